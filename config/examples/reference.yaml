@@ -28,7 +28,9 @@ replicas: 3                    # service: number of replicas to keep running
 # name to task; they run together on one node.
 image: nginx:1.27              # container image; without it, the task is a process on the host
 pull_policy: missing           # missing, always or never [missing]
-# registry: { username: me, password: secret }   # for the image's registry [the node's credentials]
+# registry: { username: me, password: { secret: hub } }
+                               # for the image's registry; or { secret: NAME } with Docker's
+                               # config.json [the node's credentials]
 # entrypoint: ["/docker-entrypoint.sh"]          # [the image's]
 command: ["nginx", "-g", "daemon off;"]          # a list, or a string that is split like in a shell
 # args: ["-q"]                                   # appended to command
@@ -36,6 +38,12 @@ environment:                   # or a list of KEY=VALUE; variables such as ${A} 
   MODE: production
   # DB: { var: db/host }       # from a variable; or { template: "${{ var.db.host }}:5432" }
                                # on_change: restart or none [restart]
+  # PW: { secret: db-password } # from a secret
+# secrets:                     # files in /run/secrets, or for a process in $ORCH_SECRETS
+#   - db-password
+#   - { source: tls.key, target: /etc/tls.key, mode: "0400", uid: 1000, gid: 1000, on_change: SIGHUP }
+                               # on_change: restart, none or a signal [restart]
+# identity: true               # a token with the roles of this job, in $ORCH_TOKEN_FILE [false]
 # env_file: app.env            # lines of KEY=VALUE; a path or a list. orch run reads the file and
                                # sends its values; environment wins. Long form of an entry:
                                # { path: app.env, required: false, format: raw }

@@ -7,6 +7,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use super::issuer::Holder;
 use super::name::{ProjectName, TokenName};
 use super::time::Timestamp;
 
@@ -115,7 +116,7 @@ words! {
         Viewer = "viewer",
         /// Keeps running what is there: restarts, scales, rolls back, drains nodes, reads logs.
         Operator = "operator",
-        /// Submits and stops jobs, writes variables, reads logs.
+        /// Submits and stops jobs, writes variables and secrets, reads logs.
         Developer = "developer",
         /// Everything.
         Admin = "admin",
@@ -143,6 +144,10 @@ words! {
         HostNetwork = "host-network",
         /// Adds capabilities of the kernel.
         Capabilities = "capabilities",
+        /// Gives a secret to a job.
+        Use = "use",
+        /// Reads the value of a secret.
+        Reveal = "reveal",
     }
 }
 
@@ -161,7 +166,7 @@ words! {
         Znode = "znode",
         /// Snapshots of the whole state.
         Snapshot = "snapshot",
-        /// Tokens, and the certificates of members.
+        /// Tokens, issuers, and the certificates of members.
         Token = "token",
         /// The audit log.
         Audit = "audit",
@@ -173,6 +178,10 @@ words! {
         Project = "project",
         /// Policies.
         Policy = "policy",
+        /// Secrets.
+        Secret = "secret",
+        /// Custom roles and their bindings.
+        Role = "role",
     }
 }
 
@@ -201,7 +210,7 @@ impl Permission {
 
     /// Whether it can be given in one project. A project reads its bounds, and can't change them.
     pub fn is_in_project(self) -> bool {
-        matches!(self.kind, Kind::Job | Kind::Variable)
+        matches!(self.kind, Kind::Job | Kind::Variable | Kind::Secret | Kind::Role)
             || (self.kind.is_bound() && self.verb == Verb::Read)
     }
 
@@ -216,6 +225,7 @@ impl Permission {
         match self.verb {
             Verb::Read => true,
             Verb::Write => self.kind != Kind::Audit && self.kind != Kind::Metrics,
+            Verb::Use | Verb::Reveal => self.kind == Kind::Secret,
             _ => self.kind == Kind::Job,
         }
     }
@@ -236,7 +246,9 @@ impl FromStr for Permission {
         if permission.exists() {
             return Ok(permission);
         }
-        let known = format!("{}:job, or read:{}", permission.verb, permission.kind);
+        let is_secret = matches!(permission.verb, Verb::Use | Verb::Reveal);
+        let kind = if is_secret { Kind::Secret } else { Kind::Job };
+        let known = format!("{}:{kind}, or read:{}", permission.verb, permission.kind);
         Err(WordError { what: "permission", text: text.to_owned(), known })
     }
 }
@@ -269,14 +281,18 @@ impl Role {
             Self::Operator => {
                 views
                     || matches!(verb, Verb::Control | Verb::Logs)
-                    || (verb == Verb::Read && matches!(kind, Kind::Variable | Kind::Znode))
+                    || (verb == Verb::Read
+                        && matches!(kind, Kind::Variable | Kind::Znode | Kind::Secret))
                     || (verb == Verb::Write && matches!(kind, Kind::Node | Kind::Proxy))
             }
             Self::Developer => {
                 views
                     || matches!(verb, Verb::Control | Verb::Logs)
-                    || (verb == Verb::Read && matches!(kind, Kind::Variable | Kind::Znode))
-                    || (verb == Verb::Write && matches!(kind, Kind::Job | Kind::Variable))
+                    || (verb == Verb::Read
+                        && matches!(kind, Kind::Variable | Kind::Znode | Kind::Secret))
+                    || (verb == Verb::Write
+                        && matches!(kind, Kind::Job | Kind::Variable | Kind::Secret))
+                    || verb == Verb::Use
             }
             Self::Admin => true,
         }
@@ -305,9 +321,37 @@ pub struct ApiToken {
     pub created_by: String,
     /// When it ends; none: never.
     pub expires_at: Option<Timestamp>,
+    /// The user or job for which it stands; its name is then no subject of bindings.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub holder: Option<Holder>,
 }
 
 impl ApiToken {
+    /// A token without secret, end and permissions.
+    pub fn named(name: TokenName) -> Self {
+        Self {
+            name,
+            digest: Digest::default(),
+            role: None,
+            project: None,
+            allow: BTreeSet::new(),
+            created_at: Timestamp::default(),
+            created_by: String::new(),
+            expires_at: None,
+            holder: None,
+        }
+    }
+
+    /// Whether it is the `admin.token` of a server. No caller's name has that form.
+    pub fn is_of_a_server(&self) -> bool {
+        self.created_by.starts_with("server ")
+    }
+
+    /// Its name in the audit log.
+    pub fn who(&self) -> String {
+        self.holder.as_ref().map_or_else(|| self.name.to_string(), |one| one.subject().to_string())
+    }
+
     /// Whether it allows something in a project, or in the whole cluster. Ignores its end.
     pub fn allows(&self, permission: Permission, project: Option<&ProjectName>) -> bool {
         let here = match (&self.project, project) {
@@ -371,17 +415,6 @@ pub struct Admission {
 
 /// The ID of a key of the keyring, with which everything that it has sealed begins.
 pub type KeyId = [u8; 8];
-
-/// A key of the keyring on its way to all servers, sealed by one that they have.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SealedKey {
-    /// Its ID.
-    #[serde(with = "serde_bytes")]
-    pub id: KeyId,
-    /// The key.
-    #[serde(with = "serde_bytes")]
-    pub sealed: Vec<u8>,
-}
 
 /// A certificate authority of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -461,6 +494,7 @@ mod tests {
             created_at: Timestamp(0),
             created_by: String::new(),
             expires_at: Some(Timestamp(5)),
+            holder: None,
         };
         let (shop, other) = ("shop".parse().unwrap(), "other".parse().unwrap());
         let write = Permission::new(Verb::Write, Kind::Job);

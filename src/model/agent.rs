@@ -45,6 +45,8 @@ pub struct Config {
     pub docker_socket: Option<String>,
     /// The file with registry credentials; none are used if absent.
     pub docker_config: Option<PathBuf>,
+    /// A directory in memory for the secrets of tasks [default: `/run`, or else `/dev/shm`].
+    pub secrets_dir: Option<PathBuf>,
     /// The orch binary that supervises processes [default: this one].
     pub program: Option<PathBuf>,
     /// Where it answers DNS.
@@ -85,6 +87,7 @@ impl Config {
             reserved: Resources::default(),
             docker_socket: None,
             docker_config: None,
+            secrets_dir: None,
             program: None,
             dns: DnsChoice::None,
             logs_keep: Self::LOGS_KEEP,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::configuration::runs_the_same;
+use super::configuration::{OnChange, runs_the_same};
 use super::constraint::{Constraint, Subject};
 pub use super::container::{ConfigFile, Logging, MountOptions, SharedNetwork, Subnet};
 use super::dependency::Dependency;
@@ -21,6 +21,7 @@ pub use super::policy::{
     UpdateStrategy,
 };
 use super::resources::{ResourceRequest, Resources};
+use super::secret::SecretName;
 use super::time::Millis;
 use super::workflow::{Action, Workflow};
 
@@ -234,6 +235,23 @@ impl JobSpec {
     /// Whether a task takes something from variables.
     pub fn has_templates(&self) -> bool {
         self.all_tasks().any(|task| !task.options.templates.is_empty())
+    }
+
+    /// The secrets that its tasks take; one that is used twice is named twice.
+    pub fn secrets(&self) -> impl Iterator<Item = &SecretName> {
+        self.all_tasks().flat_map(|task| task.options.secrets.names())
+    }
+
+    /// The most that happens to its running replicas when a secret changes.
+    pub fn on_change_of(&self, secret: &SecretName) -> Option<&OnChange> {
+        let uses = self.tasks.iter().flat_map(|task| task.options.secrets.uses());
+        let ways = uses.filter(|one| one.name == *secret).map(|one| &one.on_change);
+        ways.max_by_key(|way| (**way == OnChange::Restart, **way != OnChange::None))
+    }
+
+    /// Whether a task gets a token with the job's identity.
+    pub fn has_identity(&self) -> bool {
+        self.all_tasks().any(|task| task.options.secrets.identity)
     }
 
     /// The ports of all tasks, in order.

@@ -179,7 +179,39 @@ pub const AUTHORITY_KEPT_MS_MAX: u64 = 365 * 24 * 60 * 60 * 1000;
 /// milliseconds.
 pub const JOIN_TOKEN_KEPT_MS: u64 = 7 * 24 * 60 * 60 * 1000;
 /// Keys of a keyring.
-pub const KEYRING_KEYS_MAX: usize = 64;
+pub const KEYRING_KEYS_MAX: usize = 512;
+/// Bytes of a secret.
+pub const SECRET_BYTES_MAX: usize = 512 << 10;
+/// Characters of the name of a secret.
+pub const SECRET_NAME_CHARS_MAX: usize = 128;
+/// Versions of a secret that are kept.
+pub const SECRET_VERSIONS_KEPT: usize = 10;
+/// Secrets of a project.
+pub const PROJECT_SECRETS_MAX: usize = 5000;
+/// Secrets that a task takes.
+pub const TASK_SECRETS_MAX: usize = 100;
+/// Custom roles of a cluster.
+pub const ROLES_MAX: usize = 1000;
+/// Rules of a custom role.
+pub const ROLE_RULES_MAX: usize = 100;
+/// Bindings of roles in a cluster.
+pub const BINDINGS_MAX: usize = 20_000;
+/// Issuers of a cluster.
+pub const ISSUERS_MAX: usize = 32;
+/// Logins of a user; a further one ends the oldest.
+pub const USER_LOGINS_MAX: usize = 16;
+/// Groups of a user.
+pub const USER_GROUPS_MAX: usize = 500;
+/// Bytes of the name of a user or group, of a pattern, and of a setting of an issuer.
+pub const CLAIM_BYTES_MAX: usize = 512;
+/// Bytes of a JWT.
+pub const JWT_BYTES_MAX: usize = 64 << 10;
+/// Bytes of an answer of an issuer, and of its certificates.
+pub const ISSUER_ANSWER_BYTES_MAX: usize = 256 << 10;
+/// Milliseconds that a login may last.
+pub const LOGIN_MS_MAX: u64 = 30 * 24 * 3_600_000;
+/// Milliseconds that the token of a job's identity is valid.
+pub const JOB_TOKEN_MS: u64 = 15 * 60_000;
 /// How long a certificate authority is valid, in milliseconds.
 pub const AUTHORITY_MS: u64 = 20 * 365 * 24 * 60 * 60 * 1000;
 /// How long the certificate of a member is valid, in milliseconds: as long can an agent be cut off
@@ -431,6 +463,10 @@ pub const API_BODY_WAIT_MS: u64 = 60_000;
 pub const API_CALLERS_COUNTED_MAX: usize = 100;
 /// Open connections to one server's API.
 pub const API_CONNECTIONS_MAX: usize = 4096;
+/// Those from one address, at a server with tokens.
+pub const API_ADDRESS_CONNECTIONS_MAX: usize = 1024;
+/// Callers and addresses whose rates of requests are counted apart; further ones share a count.
+pub const API_RATES_COUNTED_MAX: usize = 65_536;
 /// Rows on one page of a list.
 pub const API_PAGE_ROWS_MAX: usize = 1000;
 /// Rows on one page, by default.
@@ -447,6 +483,8 @@ pub const EXEC_MESSAGE_BYTES_MAX: usize = 256 << 10;
 pub const SOCKET_WAITING_BYTES_MAX: usize = 8 << 20;
 /// Open streams (events, logs, exec) of one server.
 pub const API_STREAMS_MAX: usize = 1024;
+/// Those of one caller, at a server with tokens.
+pub const API_CALLER_STREAMS_MAX: usize = 512;
 /// Milliseconds without data after which a stream sends a keep-alive.
 pub const STREAM_KEEP_ALIVE_MS: u64 = 15_000;
 /// Milliseconds for which an endpoint stream collects changes before it sends a new list.

@@ -121,6 +121,10 @@ names! {
     TokenName;
     /// The name of a policy.
     PolicyName;
+    /// The name of a role.
+    RoleName;
+    /// The name of an issuer of identities.
+    IssuerName;
 }
 
 impl PolicyName {

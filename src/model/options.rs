@@ -11,6 +11,7 @@ use super::configuration::Templates;
 use super::container::{ConfigFile, Logging, MountOptions, SharedNetwork};
 use super::health::HealthCheck;
 use super::name::{NetworkName, PortName};
+use super::secret::TaskSecrets;
 use super::time::Millis;
 
 /// The network of a container.
@@ -101,6 +102,9 @@ pub struct TaskOptions {
     /// Environment variables and files that are made of variables.
     #[serde(skip_serializing_if = "Templates::is_empty")]
     pub templates: Templates,
+    /// Secrets, and the job's identity.
+    #[serde(skip_serializing_if = "TaskSecrets::is_empty")]
+    pub secrets: TaskSecrets,
     /// Files whose contents come with the job: by their path in a container, by name for a process.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub config: BTreeMap<String, ConfigFile>,
@@ -177,6 +181,7 @@ impl TaskOptions {
             (self.logging.is_some(), "logging"),
             (!self.mounts.is_empty(), "options of volumes"),
             (!self.config.is_empty(), "config"),
+            (!self.secrets.is_empty(), "secrets"),
         ];
         set.into_iter().find(|(is_set, _)| *is_set).map(|(_, key)| key)
     }

@@ -16,3 +16,14 @@ pub struct Server {
     /// `host:port` of its API.
     pub api_addr: String,
 }
+
+/// How much a server's API accepts; 0 is no limit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct RateLimits {
+    /// Requests a second of one token, user or job.
+    pub caller: u32,
+    /// Requests a second from one address.
+    pub address: u32,
+    /// Failed logins a minute from one address.
+    pub failed_logins: u32,
+}

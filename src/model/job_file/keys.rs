@@ -1,4 +1,4 @@
-//! The valid keys of a job file, and the advice for invalid ones.
+//! The valid keys of a job file.
 
 /// A key with its description.
 #[derive(Debug, Clone, Copy)]
@@ -222,6 +222,15 @@ pub(super) const TASK: &[Key] = &[
          uid, gid }; with template instead of content, they are made of variables",
     ),
     key(
+        "secrets",
+        "a list of secrets, each a file in /run/secrets, or for a process in $ORCH_SECRETS: names, or \
+         { source, target, on_change, mode, uid, gid }",
+    ),
+    key(
+        "identity",
+        "true gives it a token in $ORCH_TOKEN_FILE, with the roles that are bound to the job",
+    ),
+    key(
         "tmpfs",
         "a path, or a list of paths, to mount in memory: /run, or \"/run:size=64m,mode=755\"",
     ),
@@ -270,7 +279,7 @@ pub(super) const TASK: &[Key] = &[
         "lines of /etc/hosts: a map from name to address, or a list of NAME:ADDRESS",
     ),
     key("pull_policy", "when the image is pulled: missing, always or never [default: missing]"),
-    key("registry", "credentials for the image's registry: username, password"),
+    key("registry", "credentials for the image's registry: username and password, or secret"),
     key(
         "healthcheck",
         "liveness: a task that fails it is restarted: http, tcp, grpc, command or Compose's test; \
@@ -416,11 +425,25 @@ pub(super) const CONFIG: &[Key] = &[
     key("gid", "number of its group [default: 0]"),
 ];
 
-/// Keys of an environment variable that is made of variables.
-pub(super) const FROM_VARIABLES: &[Key] = &[
+/// Keys of a file in `secrets`.
+pub(super) const SECRET_FILE: &[Key] = &[
+    key("source", "the secret; required"),
+    key(
+        "target",
+        "the file's name, or its absolute path in a container [default: the secret's name]",
+    ),
+    key("on_change", "when the secret changes: restart, none, or a signal [default: restart]"),
+    key("mode", "permissions as an octal number [default: 0444]"),
+    key("uid", "number of its user [default: 0]"),
+    key("gid", "number of its group [default: 0]"),
+];
+
+/// Keys of an environment variable that is a secret, or made of variables.
+pub(super) const FROM_ELSEWHERE: &[Key] = &[
+    key("secret", "the secret that has the value"),
     key("var", "the variable that has the value"),
     key("template", "the value, with ${{ var.NAME }} for variables"),
-    key("on_change", "when its variables change: restart or none [default: restart]"),
+    key("on_change", "when its secret or variables change: restart or none [default: restart]"),
 ];
 
 /// Keys of `logging`.
@@ -431,8 +454,9 @@ pub(super) const LOGGING: &[Key] = &[
 
 /// Keys of `registry`.
 pub(super) const REGISTRY: &[Key] = &[
-    key("username", "user name at the registry"),
-    key("password", "password or token; never shown again"),
+    key("username", "the user name"),
+    key("password", "the password or token, which is never shown again; or { secret: NAME }"),
+    key("secret", "instead of both: a secret with Docker's config.json"),
 ];
 
 /// Keys of `healthcheck`.
@@ -629,7 +653,8 @@ pub const KNOWN: &[(&str, &[Key])] = &[
     ("volumes.tmpfs", TMPFS),
     ("volumes.bind", BIND),
     ("volumes.volume", VOLUME_OF_ENGINE),
-    ("environment", FROM_VARIABLES),
+    ("environment", FROM_ELSEWHERE),
+    ("secrets", SECRET_FILE),
     ("config", CONFIG),
     ("logging", LOGGING),
     ("registry", REGISTRY),
@@ -650,149 +675,3 @@ pub const KNOWN: &[(&str, &[Key])] = &[
     ("inputs", INPUT),
     ("on_failure", ON_FAILURE),
 ];
-
-const NETWORKS: &str = "give both the same networks: each answers by the name of its job";
-const NAMES: &str = "containers are named after their job and replica";
-const CONFIG_FILES: &str = "set the files' contents under config";
-const CPU: &str = "use limits.cpu";
-const MEMORY: &str = "use limits.memory; tasks have no swap";
-const TERMINAL: &str = "orch exec -it opens a terminal";
-const COMPOSE_FILE: &str = "it works in Compose files, which begin with services";
-
-/// Keys of Compose that orch does not support, with an alternative.
-const UNSUPPORTED: &[(&str, &str)] = &[
-    ("services", "orch run FILE reads Compose files, with all that they refer to"),
-    ("version", "remove it; job files have no version"),
-    ("annotations", "use labels"),
-    ("attach", "remove it; orch logs shows the output"),
-    ("blkio_config", "remove it; disk bandwidth is not limited"),
-    ("build", "build the image first, and set image"),
-    ("develop", "remove it"),
-    ("provider", "run it as a separate job"),
-    ("models", "run it as a separate job"),
-    ("links", NETWORKS),
-    ("external_links", NETWORKS),
-    ("mac_address", "remove it; the engine chooses one"),
-    ("app_protocol", "remove it; it has no effect"),
-    ("secrets", CONFIG_FILES),
-    ("configs", CONFIG_FILES),
-    ("extends", COMPOSE_FILE),
-    ("include", COMPOSE_FILE),
-    ("profiles", COMPOSE_FILE),
-    ("container_name", NAMES),
-    ("domainname", "set hostname to the whole name"),
-    ("label_file", "set the labels under labels"),
-    ("gpus", "use resources.gpu"),
-    ("platform", "use placement.require, for example \"attr.arch == aarch64\""),
-    ("cpu_count", CPU),
-    ("cpu_percent", CPU),
-    ("cpu_period", CPU),
-    ("cpu_quota", CPU),
-    ("cpu_rt_period", CPU),
-    ("cpu_rt_runtime", CPU),
-    ("memswap_limit", MEMORY),
-    ("mem_swappiness", MEMORY),
-    ("oom_kill_disable", "remove it; a task beyond its memory limit is killed and restarted"),
-    ("oom_score_adj", "remove it; set resources.memory to what the task needs"),
-    ("userns_mode", "set userns-remap in the node's Docker daemon.json"),
-    ("cgroup", "set default-cgroupns-mode in the node's Docker daemon.json"),
-    ("cgroup_parent", "set cgroup-parent in the node's Docker daemon.json"),
-    ("device_cgroup_rules", "list the devices under devices"),
-    ("uts", "run a process, which has the host's name: command without image"),
-    ("post_start", "run it in the command"),
-    ("pre_stop", "handle the stop signal in the task"),
-    ("storage_opt", "use resources.disk"),
-    ("tty", TERMINAL),
-    ("stdin_open", TERMINAL),
-    ("use_api_socket", "mount the engine's socket under volumes"),
-    ("volumes_from", "give both tasks the same named volume"),
-    ("endpoint_mode", "remove it; names resolve to the nodes of all ready replicas"),
-    ("generic_resources", "use resources.gpu"),
-];
-
-/// Other systems' names of a job's keys, and orch's.
-const MEANT_OF_JOB: &[(&str, &str)] = &[
-    ("name", "job"),
-    ("service", "job"),
-    ("id", "job"),
-    ("count", "replicas"),
-    ("instances", "replicas"),
-    ("scale", "replicas"),
-    ("namespace", "project"),
-    ("mode", "per: node"),
-];
-
-/// Other systems' names of any key, and orch's.
-const MEANT: &[(&str, &str)] = &[
-    ("env", "environment"),
-    ("cmd", "command"),
-    ("arguments", "args"),
-    ("cpu", "resources.cpu"),
-    ("limits", "limits, next to resources"),
-    ("requests", "cpu and memory directly under resources"),
-    ("reservations", "cpu and memory directly under resources"),
-    ("mem", "resources.memory"),
-    ("memory", "resources.memory"),
-    ("disk", "resources.disk"),
-    ("gpu", "resources.gpu"),
-    ("devices", "resources.gpu, for GPUs"),
-    ("constraints", "placement.require"),
-    ("require", "placement.require"),
-    ("prefer", "placement.prefer"),
-    ("preferences", "placement.prefer"),
-    ("spread", "placement.spread"),
-    ("max_per_node", "placement.max_per_node"),
-    ("max_replicas_per_node", "placement.max_per_node"),
-    ("check", "healthcheck"),
-    ("checks", "healthcheck"),
-    ("health", "healthcheck"),
-    ("healthcheck_test", "healthcheck.test"),
-    ("liveness", "healthcheck"),
-    ("livenessProbe", "healthcheck"),
-    ("readinessProbe", "readiness"),
-    ("readiness_check", "readiness"),
-    ("failure_threshold", "retries"),
-    ("success_threshold", "successes"),
-    ("success_before_passing", "successes"),
-    ("failures_before_critical", "retries"),
-    ("backoff_limit", "retries"),
-    ("reschedule_policy", "reschedule"),
-    ("replace", "disconnect.replace_after"),
-    ("lost_after", "disconnect.replace_after"),
-    ("stop_on_client_after", "disconnect.stop_after"),
-    ("failure_action", "auto_revert: true or false"),
-    ("auto_promote", "promote: auto"),
-    ("progress_deadline", "deadline"),
-    ("min_healthy_time", "min_healthy"),
-    ("workdir", "working_dir"),
-    ("grace_period", "stop_grace_period"),
-    ("kill_timeout", "stop_grace_period"),
-    ("kill_signal", "stop_signal"),
-    ("capabilities", "cap_add and cap_drop"),
-    ("rollback_config", "update.auto_revert, next to job"),
-    ("restart_policy", "restart, next to job"),
-    ("update_config", "update, next to job"),
-    ("max_attempts", "attempts"),
-    ("window", "within"),
-    ("monitor", "min_healthy"),
-    ("pull", "pull_policy"),
-    ("force_pull", "pull_policy: always"),
-    ("volume", "volumes"),
-    ("mounts", "volumes"),
-    ("exec", "command"),
-];
-
-fn look_up(table: &[(&str, &'static str)], key: &str) -> Option<&'static str> {
-    table.iter().find(|(name, _)| *name == key).map(|(_, text)| *text)
-}
-
-/// The alternative for an unsupported key of Compose.
-pub(super) fn unsupported(key: &str) -> Option<&'static str> {
-    look_up(UNSUPPORTED, key)
-}
-
-/// The key that corresponds to another system's key; `known` are the valid ones.
-pub(super) fn meant(key: &str, known: &[Key]) -> Option<&'static str> {
-    let of_job = known.iter().any(|k| k.name == "job");
-    of_job.then(|| look_up(MEANT_OF_JOB, key)).flatten().or_else(|| look_up(MEANT, key))
-}

@@ -7,6 +7,7 @@
 //! `keys`.
 
 pub mod compose;
+mod advice;
 mod container;
 mod dependencies;
 mod documents;
@@ -25,6 +26,7 @@ mod ports;
 mod reader;
 mod resources;
 mod rules;
+mod secrets;
 mod steps;
 mod task;
 mod templates;

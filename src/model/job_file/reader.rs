@@ -6,6 +6,7 @@ use std::fmt::Display;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 
+use super::advice;
 use super::keys;
 use super::machine::Machine;
 use super::tree::{Entry, Node, Place, Value};
@@ -378,7 +379,7 @@ impl<'n> Fields<'n> {
                 continue;
             }
             let place = elsewhere.iter().find(|place| place.keys.iter().any(|k| k.name == key));
-            let message = match (place, keys::unsupported(key), keys::meant(key, known)) {
+            let message = match (place, advice::unsupported(key), advice::meant(key, known)) {
                 (Some(place), ..) => format!("{key:?} {}", place.remedy),
                 (_, Some(why), _) => format!("{key:?} is not supported: {why}"),
                 (.., Some(meant)) => format!("unknown key {key:?}; use {meant}"),

@@ -8,7 +8,8 @@ use super::reader::{Elsewhere, Fields, Item, Report, word};
 use super::tree::Value;
 use super::words::{self, CAPABILITIES, image_problem, is_user, is_variable_name, path_problem};
 use super::{
-    container, health, history, machine, networks, options, ports, resources, templates, volumes,
+    container, health, history, machine, networks, options, ports, resources, secrets, templates,
+    volumes,
 };
 use crate::limits::{COMMAND_WORDS_MAX, MAP_ENTRIES_MAX, MAP_KEY_BYTES_MAX, MAP_VALUE_BYTES_MAX};
 use crate::model::expression::text::{Piece, has_expression, pieces};
@@ -105,6 +106,7 @@ pub(super) fn read(name: TaskName, fields: &Fields<'_>, report: &mut Report) -> 
         logs: history::logs(fields, report),
         network: networks.mode,
         networks: networks.shared,
+        secrets: secrets::read(fields, process, report),
         ..options
     };
     let mut environment =
@@ -112,7 +114,10 @@ pub(super) fn read(name: TaskName, fields: &Fields<'_>, report: &mut Report) -> 
     if let Some(item) = fields.get("environment") {
         environment.extend(text_map(&item, Texts::Environment, report));
         options.templates.environment = templates::environment(&item, report);
-        environment.retain(|name, _| !options.templates.environment.contains_key(name));
+        environment.retain(|name, _| {
+            !options.templates.environment.contains_key(name)
+                && !options.secrets.environment.contains_key(name)
+        });
     }
     let grace = fields.one_of(report, &["stop_grace_period", "stop_grace"]);
     Some(TaskSpec {
@@ -199,7 +204,8 @@ fn docker(item: &Item<'_>, fields: &Fields<'_>, report: &mut Report) -> Option<T
             _ => word(&item, report, &text, &["missing", "always", "never"]),
         }
     }
-    let registry = fields.get("registry").and_then(|item| registry(&item, report));
+    let plain = fields.get("registry").filter(|item| !secrets::has_credentials(item.node));
+    let registry = plain.and_then(|item| registry(&item, report));
     Some(TaskRuntime::Docker { image, pull, registry })
 }
 
@@ -367,7 +373,7 @@ pub(super) fn text_map(
                         report.add(at, &item.path, no_value);
                         None
                     }
-                    // It is made of variables; see `templates`.
+                    // See `templates` and `secrets`.
                     (Value::Map(_), Texts::Environment) if !report.filled => None,
                     _ => item.text(report, "a string"),
                 };

@@ -4,22 +4,27 @@ use std::collections::BTreeMap;
 
 use super::keys;
 use super::reader::{Fields, Item, Report};
+use super::secrets::is_secret;
 use super::task::{Texts, entry};
-use super::tree::Value;
+use super::tree::{Node, Value};
 use super::words;
 use crate::limits::JOB_CONFIG_BYTES_MAX;
 use crate::model::configuration::{OnChange, ROOT, Source, Template};
 use crate::model::expression::text::expressions;
 
-/// The entries of `environment` that are maps.
+/// The entries of `environment` that are maps, and no secrets.
 pub(super) fn environment(item: &Item<'_>, report: &mut Report) -> BTreeMap<String, Template> {
     let mut found = BTreeMap::new();
-    for one in item.node.entries().iter().filter(|one| matches!(one.value.value, Value::Map(_))) {
+    let is_made = |node: &Node| matches!(node.value, Value::Map(_)) && !is_secret(node);
+    for one in item.node.entries().iter().filter(|one| is_made(&one.value)) {
         let item = Item { node: &one.value, path: format!("{}.{}", item.path, one.key) };
         let Some(fields) = item.fields(report, "a map") else { continue };
-        fields.check_keys(report, keys::FROM_VARIABLES, &[]);
+        fields.check_keys(report, keys::FROM_ELSEWHERE, &[]);
         if fields.get("var").or(fields.get("template")).is_none() {
-            item.wrong(report, "is a map; use a string, or { var: PATH } for a variable");
+            item.wrong(
+                report,
+                "is a map; use a string, or { var: PATH } for a variable, or { secret: NAME }",
+            );
         }
         let Some(template) = read(&fields, report) else { continue };
         if let (OnChange::Signal(_), Some(item)) = (&template.on_change, fields.get("on_change")) {
@@ -64,7 +69,7 @@ fn text(item: &Item<'_>, report: &mut Report) -> Option<String> {
     }
 }
 
-fn on_change(item: &Item<'_>, report: &mut Report) -> Option<OnChange> {
+pub(super) fn on_change(item: &Item<'_>, report: &mut Report) -> Option<OnChange> {
     let wanted = "restart, none, or a signal, for example SIGHUP";
     let text = item.text(report, wanted)?;
     let found = match text.as_str() {

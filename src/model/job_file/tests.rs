@@ -632,7 +632,7 @@ fn every_key_is_known_once() {
         names.sort();
         names.dedup();
         assert_eq!(names.len(), count, "{place}");
-        assert!(keys.iter().all(|key| keys::unsupported(key.name).is_none()), "{place}");
+        assert!(keys.iter().all(|key| super::advice::unsupported(key.name).is_none()), "{place}");
     }
 }
 

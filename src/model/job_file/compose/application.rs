@@ -1,17 +1,19 @@
 //! The application: all services of the merged files as jobs, and what they refer to in the files.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::keys::{self, Notes, check};
 use super::load::{texts, without_dots};
 use super::merge::as_map;
-use super::{Application, Choice, network, plain, service};
+use super::{Application, Choice, SecretValue, network, plain, service};
 use crate::limits::JOB_FILE_DOCUMENTS_MAX;
 use crate::model::job::JobSpec;
 use crate::model::job_file::job;
 use crate::model::job_file::reader::{Item, Report};
 use crate::model::job_file::tree::{Entry, Node, Value};
 use crate::model::name::{JobName, ProjectName};
+use crate::model::secret::SecretName;
 
 /// The parts of the files that services refer to.
 pub(super) struct Whole<'w> {
@@ -26,6 +28,8 @@ pub(super) struct Whole<'w> {
     /// The absolute path of the first file's directory.
     pub(super) directory: String,
     home: String,
+    /// The values of the secrets that services have named so far.
+    pub(super) secrets: RefCell<BTreeMap<SecretName, SecretValue>>,
 }
 
 impl<'w> Whole<'w> {
@@ -103,6 +107,7 @@ pub(super) fn application(
         linked: network::linked(&active),
         directory,
         home,
+        secrets: RefCell::default(),
     };
     let mut names: BTreeMap<JobName, &str> = BTreeMap::new();
     for entry in all {
@@ -128,7 +133,8 @@ pub(super) fn application(
     if active.is_empty() && report.is_empty() {
         report.add(tree.at, "services", "no service is active; add one, or --profile");
     }
-    Some(Application { project, jobs, names: names.into_keys().collect(), notes: notes.lines() })
+    let (names, secrets) = (names.into_keys().collect(), whole.secrets.into_inner());
+    Some(Application { project, jobs, names, notes: notes.lines(), secrets })
 }
 
 /// Reports services of one node that want the same port of it: one of them would wait for ever.

@@ -16,7 +16,7 @@ mod storage;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub use service::LABEL;
 
@@ -29,6 +29,7 @@ use super::yaml;
 use crate::model::job::JobSpec;
 use crate::model::name::{JobName, ProjectName};
 use crate::model::problem::Problem;
+use crate::model::secret::SecretName;
 use crate::model::template::fill;
 
 /// A file with its name in messages.
@@ -60,6 +61,18 @@ pub struct Application {
     pub names: BTreeSet<JobName>,
     /// What differs from Compose or has no effect, each in a line.
     pub notes: Vec<String>,
+    /// The secrets of its services whose values are on this machine.
+    pub secrets: BTreeMap<SecretName, SecretValue>,
+}
+
+/// The value of a secret, on its way to the cluster.
+#[derive(Clone, PartialEq, Eq)]
+pub struct SecretValue(pub Vec<u8>);
+
+impl std::fmt::Debug for SecretValue {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("SecretValue")
+    }
 }
 
 /// Why the files can't be used.

@@ -3,14 +3,17 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
+use super::SecretValue;
 use super::application::Whole;
 use super::keys::{self, Notes, check};
 use super::load::texts;
 use super::network::external;
 use super::service::{Service, Writer};
+use crate::limits::SECRET_BYTES_MAX;
 use crate::model::job_file::keys as job_keys;
 use crate::model::job_file::reader::{Fields, Item, Report};
 use crate::model::job_file::tree::{Node, Place, Value};
+use crate::model::secret::SecretName;
 
 /// Options of a mount that name how others see what is mounted below it.
 const PROPAGATION: [&str; 6] = ["private", "rprivate", "shared", "rshared", "slave", "rslave"];
@@ -168,6 +171,7 @@ fn named(
 pub(super) fn files(service: &Service<'_>, job: &mut Writer, report: &mut Report) {
     let Service { whole, fields, .. } = service;
     let mut config = Writer::at(job.place());
+    let mut secrets = Vec::new();
     let most = crate::limits::TASK_OPTION_ITEMS_MAX;
     for (section, directory) in [("secrets", "/run/secrets/"), ("configs", "/")] {
         let Some(item) = fields.get(section) else { continue };
@@ -199,17 +203,46 @@ pub(super) fn files(service: &Service<'_>, job: &mut Writer, report: &mut Report
                 continue;
             };
             let declared = Item { node: declared, path: format!("{section}.{source}") };
-            let Some(bytes) = contents(whole, &declared, report) else { continue };
-            let key = if section == "secrets" { "secret" } else { "content" };
-            write(&mut file, key, item.at(), bytes);
             let path =
                 if target.starts_with('/') { target } else { format!("{directory}{target}") };
-            config.put(&path, file.node());
+            if section == "configs" {
+                let Some(bytes) = contents(whole, &declared, report) else { continue };
+                write(&mut file, "content", item.at(), bytes);
+                config.put(&path, file.node());
+            } else if let Some(name) = secret(whole, &source, &declared, report) {
+                file.text("source", item.at(), name.as_str());
+                file.text("target", item.at(), path);
+                secrets.push(file.node());
+            }
         }
     }
     if !config.is_empty() {
         job.put("config", config.node());
     }
+    if !secrets.is_empty() {
+        job.put("secrets", Node::new(job.place(), Value::List(secrets)));
+    }
+}
+
+/// The secret of the project that a declared one is. Notes its value, unless it is external.
+fn secret(
+    whole: &Whole<'_>,
+    key: &str,
+    declared: &Item<'_>,
+    report: &mut Report,
+) -> Option<SecretName> {
+    let given = external(key, declared.node);
+    let name = given.as_deref().unwrap_or(key).parse::<SecretName>();
+    let name = name.inspect_err(|error| declared.wrong(report, error.to_string())).ok()?;
+    if given.is_none() {
+        let bytes = contents(whole, declared, report)?;
+        if bytes.len() > SECRET_BYTES_MAX {
+            let message = format!("has {} bytes; the maximum is {SECRET_BYTES_MAX}", bytes.len());
+            declared.wrong(report, message);
+        }
+        whole.secrets.borrow_mut().insert(name.clone(), SecretValue(bytes));
+    }
+    Some(name)
 }
 
 fn write(file: &mut Writer, key: &str, at: Place, bytes: Vec<u8>) {
@@ -232,7 +265,7 @@ fn contents(whole: &Whole<'_>, item: &Item<'_>, report: &mut Report) -> Option<V
         .map(|name| job_keys::key(name, "where it comes from"));
     fields.check_keys(report, &known, &[]);
     if external(&item.path, item.node).is_some() {
-        item.wrong(report, "is external: orch keeps none of its own yet; use file or environment");
+        item.wrong(report, "is external: only secrets can be; use file, environment or content");
         return None;
     }
     if let Some(item) = fields.get("content") {

@@ -282,11 +282,15 @@ fn secrets_and_configs_become_files() {
     ];
     let found = read_files(&["c.yaml"], &files).unwrap_or_else(|w| panic!("{:#?}", w.problems));
     let config = &found.jobs[0].tasks[0].options.config;
-    let said = |path: &str| (config[path].content.as_str(), config[path].secret, config[path].mode);
-    assert_eq!(said("/run/secrets/s"), ("hush", true, 0o444));
-    assert_eq!(said("/e"), ("7", true, 0o400));
-    assert_eq!(said("/etc/c"), ("tag=7", false, 0o444));
-    assert_eq!((config["/etc/c"].uid, said("/c").0), (5, "tag=7"));
-    let text = "services: { a: { image: x, secrets: [s] } }\nsecrets: { s: { external: true } }\n";
-    assert!(problems(text)[0].contains("use file or environment"));
+    let said = |path: &str| (config[path].content.as_str(), config[path].mode);
+    assert_eq!(said("/etc/c"), ("tag=7", 0o444));
+    assert_eq!((config["/etc/c"].uid, said("/c").0, config.len()), (5, "tag=7", 2));
+    let secrets = &found.jobs[0].tasks[0].options.secrets.files;
+    let said = |path: &str| (&found.secrets[&secrets[path].secret.name].0[..], secrets[path].mode);
+    assert_eq!((said("s"), said("/e")), ((&b"hush"[..], 0o444), (&b"7"[..], 0o400)));
+    let text = "services: { a: { image: x, secrets: [s] } }\n\
+                secrets: { s: { external: true, name: db_pw } }\n";
+    let found = read_files(&["c.yaml"], &[("c.yaml", text)]).unwrap();
+    let secrets = &found.jobs[0].tasks[0].options.secrets.files;
+    assert_eq!((secrets["s"].secret.name.as_str(), found.secrets.len()), ("db_pw", 0));
 }

@@ -1,0 +1,257 @@
+//! Custom roles, and bindings that give a role to people, groups, tokens and jobs.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+
+use super::access::{Kind, Permission};
+use super::name::{IssuerName, JobId, ProjectName, RoleName, TokenName};
+use super::time::Timestamp;
+use crate::limits::CLAIM_BYTES_MAX;
+
+/// A rule or subject that is not valid.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct RoleError(String);
+
+/// Whether a pattern, in which `*` is any text, matches a name.
+pub fn matches(pattern: &str, name: &str) -> bool {
+    let mut parts = pattern.split('*');
+    let Some(mut rest) = name.strip_prefix(parts.next().unwrap_or_default()) else { return false };
+    let Some(last) = parts.next_back() else { return rest.is_empty() };
+    for part in parts {
+        let Some((_, after)) = rest.split_once(part) else { return false };
+        rest = after;
+    }
+    rest.ends_with(last)
+}
+
+/// Whether a text from outside can be a name in a subject or a pattern.
+pub fn is_plain(text: &str) -> bool {
+    (1..=CLAIM_BYTES_MAX).contains(&text.len()) && !text.chars().any(char::is_control)
+}
+
+/// A permission for some names, written as `write:job:web-*`.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct Rule {
+    /// What may be done.
+    pub permission: Permission,
+    /// To which names; none: to all.
+    pub names: Option<String>,
+}
+
+impl Rule {
+    /// Whether it allows something for one name, or without one for all. A pattern can stand for
+    /// the name: all that it matches are allowed then.
+    pub fn allows(&self, permission: Permission, name: Option<&str>) -> bool {
+        let is_named = |pattern: &String| name.is_some_and(|name| matches(pattern, name));
+        self.permission == permission && self.names.as_ref().is_none_or(is_named)
+    }
+}
+
+impl From<Permission> for Rule {
+    fn from(permission: Permission) -> Self {
+        Self { permission, names: None }
+    }
+}
+
+impl FromStr for Rule {
+    type Err = RoleError;
+    fn from_str(text: &str) -> Result<Self, RoleError> {
+        let second = text.match_indices(':').nth(1).map(|(at, _)| at);
+        let (permission, names) = second.map_or((text, "*"), |at| (&text[..at], &text[at + 1..]));
+        let permission =
+            permission.parse::<Permission>().map_err(|error| RoleError(error.to_string()))?;
+        if names == "*" {
+            return Ok(permission.into());
+        }
+        if !matches!(permission.kind, Kind::Job | Kind::Variable | Kind::Secret | Kind::Node) {
+            return Err(RoleError(format!(
+                "{permission} has no names; only rules for job, variable, secret and node have a \
+                 pattern"
+            )));
+        }
+        match is_plain(names) && !names.contains(char::is_whitespace) {
+            true => Ok(Self { permission, names: Some(names.to_owned()) }),
+            false => Err(RoleError(format!(
+                "{permission} has no valid pattern; use a name in which * is any text, for example \
+                 {permission}:web-*"
+            ))),
+        }
+    }
+}
+
+impl fmt::Display for Rule {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.permission)?;
+        self.names.iter().try_for_each(|names| write!(f, ":{names}"))
+    }
+}
+
+/// A role that an administrator has defined.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CustomRole {
+    /// Its name, which is none of the four roles.
+    pub name: RoleName,
+    /// What it allows.
+    pub rules: BTreeSet<Rule>,
+    /// When it was last written.
+    pub changed_at: Timestamp,
+    /// The caller that wrote it.
+    pub changed_by: String,
+}
+
+/// What a role is bound to.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub enum Subject {
+    /// A person or program that an issuer names; `*` in the name is any text.
+    User(IssuerName, String),
+    /// All who are in a group at an issuer.
+    Group(IssuerName, String),
+    /// An API token.
+    Token(TokenName),
+    /// The tasks of a job that have its identity.
+    Job(JobId),
+}
+
+impl Subject {
+    /// The issuer that vouches for it.
+    pub fn issuer(&self) -> Option<&IssuerName> {
+        match self {
+            Self::User(issuer, _) | Self::Group(issuer, _) => Some(issuer),
+            Self::Token(_) | Self::Job(_) => None,
+        }
+    }
+
+    /// Reads a subject; a job without a project is one of `project`.
+    ///
+    /// # Errors
+    /// The text is not a subject.
+    pub fn seen_from(project: &ProjectName, text: &str) -> Result<Self, RoleError> {
+        let named = |rest: &str| {
+            let (issuer, name) = rest.split_once('/').filter(|(_, name)| is_plain(name))?;
+            Some((issuer.parse().ok()?, name.to_owned()))
+        };
+        let subject = text.split_once(':').and_then(|(kind, rest)| match kind {
+            "user" => named(rest).map(|(issuer, name)| Self::User(issuer, name)),
+            "group" => named(rest).map(|(issuer, name)| Self::Group(issuer, name)),
+            "token" => rest.parse().ok().map(Self::Token),
+            "job" => JobId::seen_from(project, rest).ok().map(Self::Job),
+            _ => None,
+        });
+        subject.ok_or_else(|| {
+            let shown = &text[..text.floor_char_boundary(80)];
+            RoleError(format!(
+                "{shown:?} is not a valid subject; use user:ISSUER/NAME, group:ISSUER/NAME, \
+                 token:NAME or job:NAME"
+            ))
+        })
+    }
+}
+
+impl FromStr for Subject {
+    type Err = RoleError;
+    fn from_str(text: &str) -> Result<Self, RoleError> {
+        Self::seen_from(&ProjectName::default(), text)
+    }
+}
+
+impl fmt::Display for Subject {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::User(issuer, name) => write!(f, "user:{issuer}/{name}"),
+            Self::Group(issuer, name) => write!(f, "group:{issuer}/{name}"),
+            Self::Token(name) => write!(f, "token:{name}"),
+            Self::Job(job) => write!(f, "job:{}/{}", job.project, job.name),
+        }
+    }
+}
+
+macro_rules! as_text {
+    ($($name:ident),*) => {$(
+        impl TryFrom<String> for $name {
+            type Error = RoleError;
+            fn try_from(text: String) -> Result<Self, RoleError> {
+                text.parse()
+            }
+        }
+
+        impl From<$name> for String {
+            fn from(value: $name) -> String {
+                value.to_string()
+            }
+        }
+    )*};
+}
+as_text!(Rule, Subject);
+
+/// A role that a subject has.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Binding {
+    /// Its holder.
+    pub subject: Subject,
+    /// One of the four roles, or a custom one.
+    pub role: RoleName,
+    /// The only project where it counts; none: the whole cluster.
+    pub project: Option<ProjectName>,
+}
+
+impl fmt::Display for Binding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} to {}", self.role, self.subject)?;
+        self.project.iter().try_for_each(|project| write!(f, " in project {project}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_star_is_any_text() {
+        for (pattern, name, wanted) in [
+            ("web", "web", true),
+            ("web", "web-1", false),
+            ("web-*", "web-", true),
+            ("web-*", "a-web-1", false),
+            ("*-db", "shop-db", true),
+            ("a*b*c", "abbc", true),
+            ("a*b*c", "acb", false),
+            ("a*a", "a", false),
+            // A pattern in place of a name.
+            ("web-*", "web-a*", true),
+            ("web-a*", "web-*", false),
+        ] {
+            assert_eq!(matches(pattern, name), wanted, "{pattern} {name}");
+        }
+    }
+
+    #[test]
+    fn rules_and_subjects_are_read_as_written() {
+        for text in ["read:job", "write:job:web-*", "read:variable:db/a:b"] {
+            assert_eq!(text.parse::<Rule>().unwrap().to_string(), text);
+        }
+        assert_eq!("exec:job:*".parse::<Rule>(), "exec".parse());
+        for bad in ["read:audit:a*", "write:job:", "write:job:a b", "fly:job"] {
+            assert!(bad.parse::<Rule>().is_err(), "{bad}");
+        }
+        for text in ["user:ci/repo:a/b:*", "group:sso//ops", "token:ci", "job:shop/deploy"] {
+            assert_eq!(text.parse::<Subject>().unwrap().to_string(), text);
+        }
+        for bad in ["ann", "user:ann", "user:sso/", "group:S/ops", "token:", "user:sso/a\n"] {
+            assert!(bad.parse::<Subject>().is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn a_pattern_allows_nothing_for_all_names() {
+        let rule: Rule = "write:job:web-*".parse().unwrap();
+        assert!(rule.allows(rule.permission, Some("web-1")));
+        assert!(!rule.allows(rule.permission, Some("db")) && !rule.allows(rule.permission, None));
+        assert!(!rule.allows("read:job".parse().unwrap(), Some("web-1")));
+    }
+}

@@ -1,0 +1,240 @@
+//! Secrets: their names, their sealed versions, and how tasks take them. No type here has a value in
+//! clear text.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::str::FromStr;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::access::KeyId;
+use super::configuration::OnChange;
+use super::name::ProjectName;
+use super::time::Timestamp;
+use crate::limits::SECRET_NAME_CHARS_MAX;
+
+/// Where a container finds its secrets.
+pub const DIRECTORY: &str = "/run/secrets";
+/// The file there with the token of a job's identity.
+pub const TOKEN_FILE: &str = "orch-token";
+/// The file there with the certificates of the cluster's authorities.
+pub const AUTHORITIES_FILE: &str = "orch-ca.pem";
+
+/// The name of a secret in its project. It is also a valid file name, as in Compose.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct SecretName(Arc<str>);
+
+/// A text that is not the name of a secret. Does not repeat it, since it may be the value.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "not a valid name of a secret; use 1 to {SECRET_NAME_CHARS_MAX} letters, digits, _, . and -, \
+     and start with a letter or digit"
+)]
+pub struct SecretNameError;
+
+impl SecretName {
+    /// The name's text.
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+
+    /// A name before all others.
+    pub fn first() -> Self {
+        Self("0".into())
+    }
+
+    /// The name for a path in another store: `/db/password` is `db.password`.
+    pub fn of_path(path: &str) -> Option<Self> {
+        let name = path.trim_matches('/').replace('/', ".");
+        name.replace(|c| !is_allowed(c), "-").trim_start_matches(['_', '.', '-']).parse().ok()
+    }
+}
+
+fn is_allowed(c: char) -> bool {
+    c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '-')
+}
+
+impl FromStr for SecretName {
+    type Err = SecretNameError;
+    fn from_str(text: &str) -> Result<Self, SecretNameError> {
+        let is_valid = text.len() <= SECRET_NAME_CHARS_MAX
+            && text.starts_with(|c: char| c.is_ascii_alphanumeric())
+            && text.chars().all(is_allowed);
+        is_valid.then(|| Self(text.into())).ok_or(SecretNameError)
+    }
+}
+
+impl TryFrom<String> for SecretName {
+    type Error = SecretNameError;
+    fn try_from(text: String) -> Result<Self, SecretNameError> {
+        text.parse()
+    }
+}
+
+impl From<SecretName> for String {
+    fn from(name: SecretName) -> String {
+        name.as_str().to_owned()
+    }
+}
+
+impl fmt::Display for SecretName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(&self.0)
+    }
+}
+
+impl fmt::Debug for SecretName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(&self.0, f)
+    }
+}
+
+/// A secret in the cluster.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct SecretId {
+    /// The owning project.
+    pub project: ProjectName,
+    /// Its name there.
+    pub name: SecretName,
+}
+
+impl SecretId {
+    /// The command that gives it a value.
+    pub fn put_command(&self) -> String {
+        match self.project == ProjectName::default() {
+            true => format!("orch secret put {} FILE", self.name),
+            false => format!("orch secret put {} FILE --project {}", self.name, self.project),
+        }
+    }
+}
+
+impl fmt::Display for SecretId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.project == ProjectName::default() {
+            true => write!(f, "{}", self.name),
+            false => write!(f, "{}/{}", self.project, self.name),
+        }
+    }
+}
+
+/// One value of a secret.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SecretVersion {
+    /// Numbered from 1.
+    pub version: u64,
+    /// When it was written.
+    pub at: Timestamp,
+    /// The caller that wrote it.
+    pub by: String,
+    /// A key for this value alone, sealed by the keyring.
+    #[serde(with = "serde_bytes")]
+    pub key: Vec<u8>,
+    /// The value, sealed by that key.
+    #[serde(with = "serde_bytes")]
+    pub data: Vec<u8>,
+}
+
+impl SecretVersion {
+    /// The ID of the keyring's key that opens it.
+    pub fn sealed_by(&self) -> KeyId {
+        self.key.first_chunk().copied().unwrap_or_default()
+    }
+}
+
+/// A secret that a task takes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SecretUse {
+    /// Its name in the job's project.
+    pub name: SecretName,
+    /// What happens to running tasks when it changes.
+    #[serde(default)]
+    pub on_change: OnChange,
+}
+
+/// A secret as a file of a task.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SecretFile {
+    /// The secret.
+    pub secret: SecretUse,
+    /// The permissions.
+    pub mode: u32,
+    /// The number of its user.
+    pub uid: u32,
+    /// The number of its group.
+    pub gid: u32,
+}
+
+/// A secret with credentials for a registry.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RegistrySecret {
+    /// The secret.
+    pub name: SecretName,
+    /// The user whose password it is; none: it is Docker's `config.json`.
+    pub username: Option<String>,
+}
+
+/// Everything that a task gets from the servers when it starts.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
+#[serde(default)]
+pub struct TaskSecrets {
+    /// By their name in the directory of secrets, or their absolute path in a container.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub files: BTreeMap<String, SecretFile>,
+    /// By the name of their environment variable.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub environment: BTreeMap<String, SecretUse>,
+    /// For the registry of its image.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub registry: Option<RegistrySecret>,
+    /// Whether it gets a token with its job's identity.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub identity: bool,
+}
+
+impl TaskSecrets {
+    /// Whether it gets nothing.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// The secrets that the task itself reads.
+    pub fn uses(&self) -> impl Iterator<Item = &SecretUse> {
+        self.files.values().map(|file| &file.secret).chain(self.environment.values())
+    }
+
+    /// The names of all secrets; one that is used twice is named twice.
+    pub fn names(&self) -> impl Iterator<Item = &SecretName> {
+        self.uses().map(|one| &one.name).chain(self.registry.iter().map(|one| &one.name))
+    }
+
+    /// Whether a file is written again while the task runs.
+    pub fn has_signals(&self) -> bool {
+        self.uses().any(|one| matches!(one.on_change, OnChange::Signal(_)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_is_a_file_name_that_leads_nowhere_else() {
+        for good in ["db-password", "DB_PASSWORD", "tls.key", "0"] {
+            assert_eq!(good.parse::<SecretName>().unwrap().as_str(), good);
+        }
+        for bad in ["", ".", "..", "a/b", "-a", "a b", "é", &"a".repeat(SECRET_NAME_CHARS_MAX + 1)]
+        {
+            assert_eq!(bad.parse::<SecretName>(), Err(SecretNameError), "{bad}");
+        }
+    }
+
+    #[test]
+    fn a_path_of_another_store_becomes_a_name() {
+        let name = |path| SecretName::of_path(path).map(String::from);
+        assert_eq!(name("/db/pass word").as_deref(), Some("db.pass-word"));
+        assert_eq!(name("/.hidden").as_deref(), Some("hidden"));
+        assert_eq!(name("//"), None);
+    }
+}
