@@ -6,16 +6,15 @@ use std::sync::Arc;
 use imbl::{OrdMap, Vector};
 use serde::{Deserialize, Serialize};
 
-use super::certificates::Certificates;
 use super::event::{AccessEvent, Event};
 use super::{Change, Rejected, RejectedCode, Reply};
 use crate::limits::{
-    API_TOKENS_MAX, AUTHORITIES_MAX, JOIN_TOKEN_KEPT_MS, JOIN_TOKENS_MAX, KEYRING_KEYS_MAX,
+    API_TOKENS_MAX, AUTHORITIES_MAX, JOIN_TOKEN_KEPT_MS, JOIN_TOKENS_MAX, USER_LOGINS_MAX,
 };
 use crate::model::access::{
     Admission, ApiToken, Authority, Digest, EVERYBODY, JoinToken, KeyId, MemberId, MemberRole,
-    SealedKey,
 };
+use crate::model::issuer::{Holder, User};
 use crate::model::name::{NodeName, TokenName};
 use crate::model::node::NodeState;
 use crate::model::time::{Millis, Timestamp};
@@ -79,11 +78,6 @@ pub enum AccessChange {
         /// Its name.
         name: TokenName,
     },
-    /// Gives all servers further keys for their keyrings.
-    AddKeys {
-        /// The keys.
-        keys: Vec<SealedKey>,
-    },
 }
 
 /// The table of everything that concerns access.
@@ -93,8 +87,6 @@ pub struct Access {
     authorities: Vector<Arc<Authority>>,
     join_tokens: OrdMap<Digest, JoinToken>,
     members: OrdMap<MemberId, Admission>,
-    /// Keys that were added to the keyrings.
-    keys: OrdMap<KeyId, SealedKey>,
     tokens: OrdMap<TokenName, Arc<ApiToken>>,
     /// Derived from `tokens`.
     by_digest: OrdMap<Digest, TokenName>,
@@ -107,7 +99,6 @@ pub(super) enum AccessRow {
     JoinToken(JoinToken),
     Member(MemberId, Admission),
     Token(Arc<ApiToken>),
-    Key(SealedKey),
 }
 
 impl Access {
@@ -186,18 +177,31 @@ impl Access {
         self.join_tokens.values().filter(valid)
     }
 
-    /// Further keys for the keyrings of all servers.
-    pub fn keys(&self) -> impl Iterator<Item = &SealedKey> {
-        self.keys.values()
+    /// The keys that have sealed the authorities.
+    pub fn sealed_by(&self) -> impl Iterator<Item = KeyId> {
+        self.authorities.iter().filter_map(|one| one.sealed_by())
     }
 
-    /// A key that has sealed something in another state, and that the servers of this one don't
-    /// have.
-    pub(super) fn lacks_key_of(&self, other: &Self, certificates: &Certificates) -> Option<KeyId> {
-        let own: Vec<_> = self.authorities.iter().filter_map(|one| one.sealed_by()).collect();
-        let needed = other.authorities.iter().filter_map(|one| one.sealed_by());
-        let mut needed = needed.chain(certificates.sealed_by());
-        needed.find(|id| !own.contains(id) && !self.keys.contains_key(id))
+    /// Ends the logins that `is_over` chooses.
+    pub(super) fn end_logins(&mut self, is_over: impl Fn(&User, &ApiToken) -> bool) {
+        for token in self.tokens.clone().values() {
+            if token.holder.as_ref().and_then(Holder::user).is_some_and(|user| is_over(user, token))
+            {
+                self.drop_token(&token.name);
+            }
+        }
+    }
+
+    /// Makes room for a login: ends those that have expired, and the oldest of its user.
+    fn before_login(&mut self, new: &ApiToken, now: Timestamp) {
+        let subject = |token: &ApiToken| token.holder.as_ref().map(Holder::subject);
+        let user = subject(new);
+        let mut own: Vec<_> = self.tokens().filter(|one| subject(one) == user).cloned().collect();
+        own.sort_by_key(|token| std::cmp::Reverse(token.created_at));
+        let surplus = own.get(USER_LOGINS_MAX - 1..).unwrap_or_default();
+        self.end_logins(|_, token| {
+            token.has_expired(now) || surplus.iter().any(|old| old.name == token.name)
+        });
     }
 
     pub(super) fn rows(&self) -> impl Iterator<Item = AccessRow> + '_ {
@@ -207,8 +211,7 @@ impl Access {
         let members =
             members.map(|(member, admission)| AccessRow::Member(member.clone(), admission.clone()));
         let tokens = self.tokens.values().cloned().map(AccessRow::Token);
-        let keys = self.keys.values().cloned().map(AccessRow::Key);
-        authorities.chain(join_tokens).chain(members).chain(tokens).chain(keys)
+        authorities.chain(join_tokens).chain(members).chain(tokens)
     }
 
     pub(super) fn put_row(&mut self, row: AccessRow) {
@@ -221,9 +224,6 @@ impl Access {
                 self.members.insert(member, admission);
             }
             AccessRow::Token(token) => self.put_token(token),
-            AccessRow::Key(key) => {
-                self.keys.insert(key.id, key);
-            }
         }
     }
 
@@ -242,12 +242,12 @@ impl Access {
     }
 
     /// After a snapshot was restored: access stays as it was before, so that nothing that was
-    /// revoked since comes back. Only a backup of another cluster adds its tokens.
+    /// revoked since comes back. Only a backup of another cluster adds its tokens, without logins.
     pub(super) fn after_restore(&self, restored: &Self, other_cluster: bool) -> Self {
         let mut access = self.clone();
         if other_cluster {
             for token in restored.tokens.values() {
-                if !access.tokens.contains_key(&token.name) {
+                if token.holder.is_none() && !access.tokens.contains_key(&token.name) {
                     access.put_token(token.clone());
                 }
             }
@@ -271,6 +271,7 @@ impl Change<'_> {
                 }
                 // Whoever could reach the cluster until now could have left tokens.
                 self.state.access = Access::default();
+                self.state.roles = Default::default();
                 self.state.access.authorities.push_front(Arc::new(authority.clone()));
                 self.state.access.members.insert(founder.clone(), Admission::default());
                 self.note_access(AccessEvent::AuthorityCreated, "");
@@ -317,7 +318,12 @@ impl Change<'_> {
             }
             AccessChange::Revoke { member } => self.revoke(member),
             AccessChange::CreateToken { token, replace } => {
-                let access = &mut self.state.access;
+                let mut access = self.state.access.clone();
+                if let Some(user) = token.holder.as_ref().and_then(Holder::user) {
+                    let issuer = self.state.roles.issuer(&user.issuer);
+                    issuer.ok_or_else(|| Rejected::not_found("issuer", &user.issuer))?;
+                    access.before_login(token, now);
+                }
                 let known = access.tokens.get(&token.name);
                 let name = &token.name;
                 if !replace && known.is_some_and(|known| !known.has_expired(now)) {
@@ -332,6 +338,7 @@ impl Change<'_> {
                     return refused(RejectedCode::TooLarge, message);
                 }
                 access.put_token(Arc::new(token.clone()));
+                self.state.access = access;
                 token.project.iter().for_each(|project| self.state.name_project(project, now));
                 self.note_access(AccessEvent::TokenCreated, name.as_str());
                 Ok(Reply::Done)
@@ -343,21 +350,10 @@ impl Change<'_> {
                 self.note_access(AccessEvent::TokenRevoked, name.as_str());
                 Ok(Reply::Done)
             }
-            AccessChange::AddKeys { keys } => {
-                let known = &mut self.state.access.keys;
-                let new = keys.iter().filter(|key| !known.contains_key(&key.id)).count();
-                if known.len() + new >= KEYRING_KEYS_MAX {
-                    let message = format!("the keyring has {KEYRING_KEYS_MAX} keys, the limit");
-                    return refused(RejectedCode::TooLarge, message);
-                }
-                known.extend(keys.iter().map(|key| (key.id, key.clone())));
-                self.note_access(AccessEvent::KeysAdded, "");
-                Ok(Reply::Done)
-            }
         }
     }
 
-    fn note_access(&mut self, change: AccessEvent, name: impl Into<String>) {
+    pub(super) fn note_access(&mut self, change: AccessEvent, name: impl Into<String>) {
         self.emit(Event::AccessChanged { change, name: name.into() });
     }
 

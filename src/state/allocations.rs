@@ -8,7 +8,7 @@ use imbl::{OrdMap, OrdSet};
 use super::jobs::JobOutcome;
 use super::promises::Serving;
 use super::{
-    AllocChange, Change, Event, Placement, Placements, Rejected, RejectedCode, Reply, State,
+    AllocChange, Change, Event, Job, Placement, Placements, Rejected, RejectedCode, Reply, State,
 };
 use crate::limits::{
     ALLOCATION_NOTES_KEPT, MESSAGE_BYTES_MAX, OUTPUT_TAIL_BYTES_MAX, RUN_VALUES_BYTES_MAX,
@@ -344,8 +344,17 @@ impl Change<'_> {
     /// Sends new orders for the job's running allocations, since something has changed that needs
     /// no restart.
     pub(super) fn tell_anew(&mut self, id: &JobId, why: &str) {
+        self.tell_some(id, why, Job::runs_current);
+    }
+
+    /// The same for those of older versions too.
+    pub(super) fn tell_all_anew(&mut self, id: &JobId, why: &str) {
+        self.tell_some(id, why, |_, _| true);
+    }
+
+    fn tell_some(&mut self, id: &JobId, why: &str, is_meant: fn(&Job, u64) -> bool) {
         let Some(job) = self.state.jobs.get(id) else { return };
-        let runs_so = |alloc: &&Arc<Allocation>| alloc.wanted() && job.runs_current(alloc.version);
+        let runs_so = |alloc: &&Arc<Allocation>| alloc.wanted() && is_meant(job, alloc.version);
         let live: Vec<_> = self.state.live_of(id).filter(runs_so).cloned().collect();
         for alloc in live {
             let mut alloc = (*alloc).clone();

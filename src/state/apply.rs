@@ -158,6 +158,8 @@ impl Change<'_> {
             Command::ChangeRules(change) => self.change_rules(change),
             Command::ChangeVariable(change) => self.change_variable(change),
             Command::ChangeMarathon(change) => self.change_marathon(change),
+            Command::ChangeSecrets(change) => self.change_secrets(change),
+            Command::ChangeRoles(change) => self.change_roles(change),
             Command::RetireServer { id, name } => {
                 self.state.retired_servers.insert(*id, name.clone());
                 Ok(Reply::Done)

@@ -103,13 +103,18 @@ impl Certificates {
         self.failures.get(host)
     }
 
-    /// After a snapshot was restored: what the cluster has now is newer; what it lacks comes back.
-    pub(super) fn after_restore(&self, restored: &Self) -> Self {
+    /// After a snapshot was restored: what the cluster has now is newer; what it lacks comes back,
+    /// if a key that it has `opens` it.
+    pub(super) fn after_restore(&self, restored: &Self, opens: impl Fn(&KeyId) -> bool) -> Self {
         let mut now = self.clone();
         for (host, one) in &restored.by_host {
-            now.by_host.entry(host.clone()).or_insert_with(|| one.clone());
+            if one.sealed_by().is_none_or(|id| opens(&id)) {
+                now.by_host.entry(host.clone()).or_insert_with(|| one.clone());
+            }
         }
-        now.account = now.account.or_else(|| restored.account.clone());
+        let account = restored.account.clone();
+        now.account =
+            now.account.or(account.filter(|one| one.sealed.0.first_chunk().is_none_or(&opens)));
         now
     }
 

@@ -12,8 +12,10 @@ use super::certificates::CertificateChange;
 use super::codec::{self, CodecError};
 use super::marathon::MarathonChange;
 use super::projects::ProjectChange;
+use super::roles::RoleChange;
 use super::rules::RuleChange;
 use super::runs::RunChange;
+use super::secrets::SecretChange;
 use super::variables::VariableChange;
 use crate::limits::{LARGE_REQUEST_BYTES_MAX, REQUEST_BYTES_MAX};
 use crate::model::allocation::{AllocReport, StopReason};
@@ -333,6 +335,10 @@ pub enum Command {
     ChangeVariable(Box<VariableChange>),
     /// A change through Marathon's API.
     ChangeMarathon(Box<MarathonChange>),
+    /// Changes a secret, or the keys of all.
+    ChangeSecrets(Box<SecretChange>),
+    /// Changes a custom role, a binding or an issuer.
+    ChangeRoles(Box<RoleChange>),
 }
 
 impl From<MarathonChange> for Command {
@@ -389,6 +395,8 @@ impl Command {
             Self::ChangeRules(_) => "change_rules",
             Self::ChangeVariable(_) => "change_variable",
             Self::ChangeMarathon(_) => "change_marathon",
+            Self::ChangeSecrets(_) => "change_secrets",
+            Self::ChangeRoles(_) => "change_roles",
         }
     }
 

@@ -6,6 +6,7 @@ use crate::model::allocation::{AllocStatus, Health};
 use crate::model::deployment::DeploymentId;
 use crate::model::name::{AllocId, JobId, NodeName, PolicyName, ProjectName};
 use crate::model::node::NodeState;
+use crate::model::secret::SecretId;
 use crate::model::time::Timestamp;
 use crate::model::variable::{Layer, VariablePath};
 
@@ -146,6 +147,13 @@ pub enum Event {
         /// Details; may be empty.
         message: String,
     },
+    /// A secret was written or removed.
+    SecretChanged {
+        /// The secret.
+        secret: SecretId,
+        /// Its new version; none: it was removed.
+        version: Option<u64>,
+    },
 }
 
 /// A change of a plan.
@@ -252,6 +260,18 @@ pub enum AccessEvent {
     CertificateRemoved,
     /// An authority asks proxies whose a host name is, or does not ask any more.
     CertificateAsked,
+    /// A custom role was created or replaced.
+    RoleWritten,
+    /// A custom role was removed.
+    RoleRemoved,
+    /// A role was bound.
+    RoleBound,
+    /// A binding was removed.
+    RoleUnbound,
+    /// An issuer was created or replaced.
+    IssuerWritten,
+    /// An issuer was removed.
+    IssuerRemoved,
 }
 
 /// A change of a job.
@@ -280,6 +300,9 @@ pub enum JobChange {
     Restarted,
     /// Its variables have changed.
     Configured,
+    /// A secret that it takes has changed, and its replicas are replaced.
+    #[serde(rename = "secret_changed")]
+    SecretChanged,
 }
 
 /// A change of a deployment.

@@ -16,7 +16,7 @@ const FIRST: u32 = 1;
 /// Jobs that need others; tasks with options, and reservations beside limits; ZooKeeper requests of
 /// any size, SASL, all names and digests that ensembles have, and comparisons of a copy that correct
 /// it; access; workflows; projects, policies, and layers and revisions of variables; Marathon's
-/// API.
+/// API; secrets, custom roles and issuers.
 pub const SECOND: u32 = 2;
 /// The newest format that this release supports.
 pub const FORMAT: u32 = SECOND;
@@ -85,7 +85,9 @@ impl Command {
             | Self::ChangeProject { .. }
             | Self::ChangeRules(_)
             | Self::ChangeVariable(_)
-            | Self::ChangeMarathon(_) => SECOND,
+            | Self::ChangeMarathon(_)
+            | Self::ChangeSecrets(_)
+            | Self::ChangeRoles(_) => SECOND,
         }
     }
 }

@@ -322,7 +322,8 @@ impl Change<'_> {
     ) {
         let version = job.current().version + 1;
         // A batch job that is submitted again runs again, and so does a stopped job.
-        let anew = !job.active() || change == JobChange::Restarted;
+        let anew =
+            !job.active() || matches!(change, JobChange::Restarted | JobChange::SecretChanged);
         // If replicas of an earlier version still run, a rollback to it only replaces the others.
         let same = job.versions.iter().rev().find(|known| known.spec.runs_the_same_as(&spec));
         let same = match back {

@@ -32,8 +32,10 @@ pub mod query;
 pub mod rejected;
 mod replies;
 mod restore;
+pub mod roles;
 pub mod rules;
 pub mod runs;
+pub mod secrets;
 pub mod snapshot;
 mod together;
 pub mod variables;
@@ -63,8 +65,10 @@ pub use self::rejected::{Rejected, RejectedCode};
 use self::replies::Remembered;
 pub use self::replies::Reply;
 use self::restore::Staging;
+use self::roles::Roles;
 use self::rules::Rules;
 use self::runs::Runs;
+use self::secrets::Secrets;
 use self::together::Groups;
 use self::variables::Variables;
 use self::znodes::{Tree, ZkImport};
@@ -117,6 +121,8 @@ pub struct State {
     zk: Tree,
     zk_imports: OrdMap<String, Arc<ZkImport>>,
     access: Access,
+    roles: Roles,
+    secrets: Secrets,
     certificates: Certificates,
     runs: Runs,
     projects: Projects,

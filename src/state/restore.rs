@@ -8,6 +8,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::{Change, Event, Rejected, RejectedCode, Reply, State, snapshot};
 use crate::limits::{RESTORE_BYTES_MAX, RESTORE_CHUNK_BYTES};
+use crate::model::access::KeyId;
 use crate::model::time::Timestamp;
 
 /// The chunks received so far.
@@ -20,6 +21,11 @@ pub(super) struct Staging {
 }
 
 impl State {
+    /// Whether the servers have a key in their keyrings.
+    fn has_key(&self, id: &KeyId) -> bool {
+        self.secrets.keys().contains(id) || self.access.sealed_by().any(|own| own == *id)
+    }
+
     /// When the last chunk of an incomplete snapshot arrived.
     pub fn restored_last_at(&self) -> Option<Timestamp> {
         (self.staging.length > 0).then_some(self.staging.at)
@@ -89,25 +95,37 @@ impl Change<'_> {
     }
 
     pub(super) fn restore_commit(&mut self, length: u64, checksum: u64) -> Result<Reply, Rejected> {
-        let mut restored = self.uploaded(length, checksum)?;
-        if let Some(project) = &restored.only {
-            return self.restore_project(project, &restored).map(|()| Reply::Done);
-        }
-        let now = &self.state.access;
-        if let Some(id) =
-            now.signer().and_then(|_| now.lacks_key_of(&restored.access, &restored.certificates))
-        {
+        let restored = self.uploaded(length, checksum)?;
+        let secure = self.state.access.signer().is_some() && restored.only.is_none();
+        let needed = restored.access.sealed_by().chain(restored.certificates.sealed_by());
+        let missing = needed.chain(restored.secrets.sealed_by()).find(|id| !self.state.has_key(id));
+        if let Some(id) = missing.filter(|_| secure) {
             let id: String = id.iter().map(|byte| format!("{byte:02x}")).collect();
             return invalid(format!(
                 "the snapshot comes from another cluster and is sealed with its key {id}; restore it \
-                 with --keyring FILE, a copy of that cluster's keyring"
+                 with --keyring FILE, a copy of that cluster's keyring, or if that is lost with \
+                 --without-keyring"
             ));
+        }
+        self.restore(restored)
+    }
+
+    /// Replaces the state, or the only project of the snapshot.
+    pub(super) fn restore(&mut self, mut restored: State) -> Result<Reply, Rejected> {
+        if let Some(project) = &restored.only {
+            return self.restore_project(project, &restored).map(|()| Reply::Done);
         }
         // Counters and time never go back, so that IDs stay unique and streams can resume.
         let now: &State = self.state;
         let other = restored.cluster_id != now.cluster_id;
         restored.access = now.access.after_restore(&restored.access, other);
-        restored.certificates = now.certificates.after_restore(&restored.certificates);
+        let opens = |id: &KeyId| now.access.signer().is_none() || now.has_key(id);
+        restored.certificates = now.certificates.after_restore(&restored.certificates, opens);
+        let roles = std::mem::replace(&mut restored.roles, now.roles.clone());
+        if other {
+            restored.roles.add_missing(&roles, &now.access);
+        }
+        restored.secrets = now.secrets.after_restore(&restored.secrets);
         restored.cluster_id = now.cluster_id;
         restored.format = now.format;
         restored.staging = Staging::default();
@@ -124,6 +142,9 @@ impl Change<'_> {
         restored.marathon.follow(&now.marathon);
         restored.projects.users = restored.projects.users.max(now.projects.users);
         restored.name_projects();
+        for (id, _) in restored.secrets.clone().all() {
+            restored.name_project(&id.project, self.stamp.at);
+        }
         // Members are access, too.
         for project in restored.projects.clone().all().filter(|_| !other) {
             let mut project = (**project).clone();

@@ -14,8 +14,10 @@ use super::codec::{self, CodecError};
 use super::format::FORMAT;
 use super::marathon::MarathonRow;
 use super::projects::ProjectRow;
+use super::roles::RoleRow;
 use super::rules::RuleRow;
 use super::runs::RunRow;
+use super::secrets::SecretRow;
 use super::znodes::{self, RowReader, ZkRow};
 use super::{EventRecord, Job, Remembered, Staging, Stamp, State};
 use crate::limits::SNAPSHOT_ROW_BYTES_MAX;
@@ -94,6 +96,8 @@ enum RowRef<'s> {
     Rule(RuleRow),
     Layered(&'s VariableKey, &'s Variable),
     Marathon(MarathonRow),
+    Secret(SecretRow),
+    Role(RoleRow),
 }
 
 #[derive(Deserialize)]
@@ -137,6 +141,8 @@ enum Row {
     Rule(RuleRow),
     Layered(VariableKey, Variable),
     Marathon(MarathonRow),
+    Secret(SecretRow),
+    Role(RoleRow),
 }
 
 /// Writes the whole state.
@@ -239,6 +245,12 @@ fn write_rows(state: &State, with_nodes: bool, out: &mut impl Write) -> Result<(
     }
     for row in state.marathon.rows() {
         put(RowRef::Marathon(row))?;
+    }
+    for row in state.secrets.rows() {
+        put(RowRef::Secret(row))?;
+    }
+    for row in state.roles.rows() {
+        put(RowRef::Role(row))?;
     }
     znodes::write_all(state, with_nodes, |row| put(RowRef::Zk(row)))?;
     let before_end = rows;
@@ -367,6 +379,8 @@ fn put_row(state: &mut State, row: Row) -> Result<(), SnapshotError> {
         }
         Row::Access(row) => state.access.put_row(row),
         Row::Certificate(row) => state.certificates.put_row(row),
+        Row::Secret(row) => state.secrets.put_row(row),
+        Row::Role(row) => state.roles.put_row(row),
         Row::Run(row) => state.runs.put_row(row),
         Row::Zk(_) | Row::End { .. } => {}
     }

@@ -121,6 +121,7 @@ impl State {
         let each = [
             listed(("job", "jobs"), jobs.map(|(id, _)| id.name.to_string())),
             listed(("variable", "variables"), variables),
+            listed(("secret", "secrets"), self.secrets.of(name).map(|(id, _)| id.name.to_string())),
             listed(("policy", "policies"), policies),
             listed(("token", "tokens"), tokens.map(|token| token.name.to_string())),
         ];
@@ -295,6 +296,8 @@ impl Change<'_> {
         }
         self.state.variables.remove_below(&Layer::Project(name.clone()));
         self.state.rules.remove_all(&name);
+        self.state.secrets.remove_all(&name);
+        self.state.roles.remove_project(&name);
         let own = self.state.access.tokens().filter(|token| token.project.as_ref() == Some(&name));
         for token in own.cloned().collect::<Vec<_>>() {
             self.change_access(&AccessChange::RevokeToken { name: token.name.clone() })?;

@@ -1,5 +1,5 @@
-//! A snapshot of one project: its settings, jobs, variables and policies. Restoring it changes nothing
-//! of other projects, and stops no replica that stays the same.
+//! A snapshot of one project: its settings, jobs, variables, secrets and policies. Restoring it changes
+//! nothing of other projects, and stops no replica that stays the same.
 
 use std::sync::Arc;
 
@@ -30,6 +30,7 @@ impl State {
             part.variables.put(key.clone(), variable.clone());
         }
         self.rules.of(Some(name)).for_each(|policy| part.rules.put(policy.clone()));
+        part.secrets = self.secrets.only(name);
         Some(part)
     }
 
@@ -75,6 +76,7 @@ impl Change<'_> {
         let state = ProjectState::Active;
         self.state.put_project(Project { settings, user, state, state_since: at, ..saved.clone() });
         self.state.rules.remove_all(name);
+        self.state.secrets = self.state.secrets.after_restore(&part.secrets);
         self.restore_variables(&Layer::Project(name.clone()), &part.variables);
         for (id, job) in self.jobs_now(name) {
             match part.jobs.get(&id) {

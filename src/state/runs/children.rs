@@ -189,10 +189,12 @@ impl Change<'_> {
             };
         }
         // Who submits a workflow need not be allowed to change that job.
+        let identity = job.spec().has_identity().then(|| "has an identity".to_owned());
         let is_harmless = |key: &String| key == "replicas";
         if self.state.access.signer().is_some()
             && let Some(key) = set.keys().find(|key| !is_harmless(key))
-            && let Some((_, what)) = powers(job.spec()).first()
+            && let Some(what) =
+                powers(job.spec()).into_iter().map(|(_, what)| what).chain(identity).next()
         {
             return Err(invalid(format!(
                 "set.{key}: job {id} {what}; only orch run can change it"

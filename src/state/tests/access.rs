@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::model::access::{
-    ApiToken, Authority, Digest, JoinToken, MemberId, MemberRole, Permission, Role, SealedKey,
+    ApiToken, Authority, Digest, JoinToken, MemberId, MemberRole, Permission, Role,
 };
 use crate::state::access::AccessChange;
 
@@ -44,6 +44,7 @@ fn token(name: &str, secret: u8) -> ApiToken {
         created_at: Timestamp(1),
         created_by: "admin".into(),
         expires_at: None,
+        holder: None,
     }
 }
 
@@ -63,8 +64,7 @@ fn found(at: u64) -> Command {
 }
 
 fn add_key(id: u8) -> Command {
-    let key = SealedKey { id: [id; 8], sealed: vec![id] };
-    change(AccessChange::AddKeys { keys: vec![key] })
+    crate::state::secrets::SecretChange::Keys { ids: vec![[id; 8]], after: Vec::new() }.into()
 }
 
 fn issue(applied: &Applied) -> u64 {
@@ -331,7 +331,6 @@ fn the_bytes_of_access_are_pinned() {
         change(AccessChange::CreateToken { token: token("ci", 5), replace: false }),
         change(AccessChange::CreateToken { token: token("old", 6), replace: true }),
         change(AccessChange::RevokeToken { name: "old".parse().unwrap() }),
-        add_key(7),
     ];
     for (i, command) in commands.into_iter().enumerate() {
         assert_eq!(command.format(), 2);

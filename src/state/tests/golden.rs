@@ -197,6 +197,7 @@ fn options_are_read_back_and_need_format_2() {
             },
         )]
         .into(),
+        secrets: Default::default(),
         init: true,
         privileged: true,
         devices: vec![Device {

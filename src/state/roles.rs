@@ -1,0 +1,351 @@
+//! Custom roles, their bindings, and the issuers that vouch for those who are bound.
+
+use std::sync::Arc;
+
+use imbl::{OrdMap, OrdSet};
+use serde::{Deserialize, Serialize};
+
+use super::access::Access;
+use super::event::AccessEvent;
+use super::{Change, Command, Rejected, RejectedCode, Reply, State};
+use crate::limits::{BINDINGS_MAX, ISSUERS_MAX, ROLES_MAX};
+use crate::model::access::{ApiToken, Permission, Role};
+use crate::model::issuer::{Holder, Issuer};
+use crate::model::name::{IssuerName, ProjectName, RoleName};
+use crate::model::role::{Binding, CustomRole, Rule, Subject, matches};
+
+/// A change of roles, bindings or issuers.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RoleChange {
+    /// Creates or replaces a role.
+    Put(CustomRole),
+    /// Removes a role that is not bound.
+    Remove(RoleName),
+    /// Gives a role.
+    Bind(Binding),
+    /// Takes it away.
+    Unbind(Binding),
+    /// Creates or replaces an issuer.
+    PutIssuer(Issuer),
+    /// Removes an issuer with its logins and bindings.
+    RemoveIssuer(IssuerName),
+}
+
+impl From<RoleChange> for Command {
+    fn from(change: RoleChange) -> Self {
+        Self::ChangeRoles(Box::new(change))
+    }
+}
+
+/// The table of roles, bindings and issuers.
+#[derive(Debug, Clone, Default)]
+pub struct Roles {
+    custom: OrdMap<RoleName, Arc<CustomRole>>,
+    bindings: OrdMap<Subject, OrdSet<Binding>>,
+    issuers: OrdMap<IssuerName, Arc<Issuer>>,
+    /// The users in `bindings` that are patterns.
+    patterns: OrdSet<Subject>,
+}
+
+/// A row of a snapshot.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) enum RoleRow {
+    Role(Arc<CustomRole>),
+    Binding(Binding),
+    Issuer(Arc<Issuer>),
+}
+
+/// What a role allows.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Definition {
+    /// One of the four.
+    BuiltIn(Role),
+    /// One of an administrator.
+    Custom(Arc<CustomRole>),
+}
+
+impl Definition {
+    /// Its rules.
+    pub fn rules(&self) -> Vec<Rule> {
+        match self {
+            Self::BuiltIn(role) => {
+                Permission::every().filter(|one| role.allows(*one)).map(Rule::from).collect()
+            }
+            Self::Custom(role) => role.rules.iter().cloned().collect(),
+        }
+    }
+}
+
+/// A role that a caller has by a binding.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Granted {
+    /// The binding.
+    pub binding: Binding,
+    /// What its role allows.
+    pub definition: Definition,
+}
+
+impl Granted {
+    fn counts(&self, permission: Permission, project: Option<&ProjectName>) -> bool {
+        let is_own = |own: &ProjectName| project == Some(own) && permission.is_in_project();
+        self.binding.project.as_ref().is_none_or(is_own)
+    }
+
+    /// Whether it allows something in a project or the whole cluster, for one name or all.
+    pub fn allows(
+        &self,
+        permission: Permission,
+        project: Option<&ProjectName>,
+        name: Option<&str>,
+    ) -> bool {
+        self.counts(permission, project)
+            && match &self.definition {
+                Definition::BuiltIn(role) => role.allows(permission),
+                Definition::Custom(role) => {
+                    role.rules.iter().any(|one| one.allows(permission, name))
+                }
+            }
+    }
+
+    /// Whether it allows something there for at least some names.
+    pub fn allows_some(&self, permission: Permission, project: Option<&ProjectName>) -> bool {
+        self.counts(permission, project)
+            && match &self.definition {
+                Definition::BuiltIn(role) => role.allows(permission),
+                Definition::Custom(role) => {
+                    role.rules.iter().any(|one| one.permission == permission)
+                }
+            }
+    }
+
+    /// The rules that count where it is bound.
+    pub fn rules(&self) -> Vec<Rule> {
+        let mut rules = self.definition.rules();
+        rules.retain(|rule| self.counts(rule.permission, self.binding.project.as_ref()));
+        rules
+    }
+}
+
+impl Roles {
+    /// The custom roles by name.
+    pub fn custom(&self) -> impl Iterator<Item = &Arc<CustomRole>> {
+        self.custom.values()
+    }
+
+    /// What a role allows; none if there is no such role.
+    pub fn definition(&self, name: &RoleName) -> Option<Definition> {
+        let custom = || self.custom.get(name).cloned().map(Definition::Custom);
+        name.as_str().parse().ok().map(Definition::BuiltIn).or_else(custom)
+    }
+
+    /// All bindings by subject.
+    pub fn bindings(&self) -> impl Iterator<Item = &Binding> {
+        self.bindings.values().flatten()
+    }
+
+    /// All issuers by name.
+    pub fn issuers(&self) -> impl Iterator<Item = &Arc<Issuer>> {
+        self.issuers.values()
+    }
+
+    /// An issuer.
+    pub fn issuer(&self, name: &IssuerName) -> Option<&Arc<Issuer>> {
+        self.issuers.get(name)
+    }
+
+    /// The roles that are bound to exactly this subject.
+    pub fn of_subject(&self, subject: &Subject) -> Vec<Granted> {
+        let granted = |binding: &Binding| {
+            Some(Granted { definition: self.definition(&binding.role)?, binding: binding.clone() })
+        };
+        self.bindings.get(subject).into_iter().flatten().filter_map(granted).collect()
+    }
+
+    /// The roles that the holder of a token has by bindings.
+    pub fn of(&self, token: &ApiToken) -> Vec<Granted> {
+        let Some(holder) = &token.holder else {
+            return self.of_subject(&Subject::Token(token.name.clone()));
+        };
+        let mut subjects = vec![holder.subject()];
+        if let Holder::User(user) = holder {
+            let is_meant = |subject: &&Subject| {
+                matches!(subject, Subject::User(issuer, pattern)
+                    if *issuer == user.issuer && matches(pattern, &user.name))
+            };
+            subjects.extend(self.patterns.iter().filter(is_meant).cloned());
+            let groups = user.groups.iter().cloned();
+            subjects.extend(groups.map(|group| Subject::Group(user.issuer.clone(), group)));
+        }
+        subjects.iter().flat_map(|subject| self.of_subject(subject)).collect()
+    }
+
+    /// After a snapshot of another cluster was restored: its roles and issuers are added, where this
+    /// one has none of the same name.
+    pub(super) fn add_missing(&mut self, restored: &Self, access: &Access) {
+        let own = self.clone();
+        for row in restored.rows() {
+            let is_missing = match &row {
+                RoleRow::Role(role) => !own.custom.contains_key(&role.name),
+                RoleRow::Issuer(issuer) => !own.issuers.contains_key(&issuer.name),
+                // The same name may mean other people, or other permissions, here.
+                RoleRow::Binding(Binding { subject, role, .. }) => {
+                    !own.custom.contains_key(role)
+                        && !matches!(subject, Subject::Token(name) if access.token(name).is_some())
+                        && subject.issuer().is_none_or(|name| !own.issuers.contains_key(name))
+                }
+            };
+            if is_missing {
+                self.put_row(row);
+            }
+        }
+    }
+
+    /// Removes the bindings that count in a project, and those of its jobs.
+    pub(super) fn remove_project(&mut self, project: &ProjectName) {
+        self.unbind_all(|binding| {
+            binding.project.as_ref() == Some(project)
+                || matches!(&binding.subject, Subject::Job(job) if job.project == *project)
+        });
+    }
+
+    fn unbind_all(&mut self, is_meant: impl Fn(&Binding) -> bool) {
+        for binding in self.clone().bindings().filter(|binding| is_meant(binding)) {
+            self.unbind(binding);
+        }
+    }
+
+    fn unbind(&mut self, binding: &Binding) -> bool {
+        let Some(bound) = self.bindings.get_mut(&binding.subject) else { return false };
+        let had = bound.remove(binding).is_some();
+        if bound.is_empty() {
+            self.bindings.remove(&binding.subject);
+            self.patterns.remove(&binding.subject);
+        }
+        had
+    }
+
+    pub(super) fn rows(&self) -> impl Iterator<Item = RoleRow> + '_ {
+        let roles = self.custom().cloned().map(RoleRow::Role);
+        let issuers = self.issuers().cloned().map(RoleRow::Issuer);
+        roles.chain(issuers).chain(self.bindings().cloned().map(RoleRow::Binding))
+    }
+
+    pub(super) fn put_row(&mut self, row: RoleRow) {
+        match row {
+            RoleRow::Role(role) => drop(self.custom.insert(role.name.clone(), role)),
+            RoleRow::Issuer(issuer) => drop(self.issuers.insert(issuer.name.clone(), issuer)),
+            RoleRow::Binding(binding) => {
+                if matches!(&binding.subject, Subject::User(_, name) if name.contains('*')) {
+                    self.patterns.insert(binding.subject.clone());
+                }
+                self.bindings.entry(binding.subject.clone()).or_default().insert(binding);
+            }
+        }
+    }
+}
+
+impl State {
+    /// Custom roles, bindings and issuers.
+    pub fn roles(&self) -> &Roles {
+        &self.roles
+    }
+}
+
+fn check_count(count: usize, most: usize, what: &str) -> Result<(), Rejected> {
+    match count < most {
+        true => Ok(()),
+        false => Err(Rejected::new(
+            RejectedCode::TooLarge,
+            format!("there are {most} {what}, the limit"),
+        )),
+    }
+}
+
+fn check_custom(name: &RoleName) -> Result<(), Rejected> {
+    match name.as_str().parse::<Role>() {
+        Ok(_) => Err(Rejected::new(
+            RejectedCode::Invalid,
+            format!("role {name} is built in and can't be changed; choose another name"),
+        )),
+        Err(_) => Ok(()),
+    }
+}
+
+impl Change<'_> {
+    pub(super) fn change_roles(&mut self, change: &RoleChange) -> Result<Reply, Rejected> {
+        let roles = &mut self.state.roles;
+        match change {
+            RoleChange::Put(role) => {
+                check_custom(&role.name)?;
+                if !roles.custom.contains_key(&role.name) {
+                    check_count(roles.custom.len(), ROLES_MAX, "custom roles")?;
+                }
+                let role = CustomRole { changed_at: self.stamp.at, ..role.clone() };
+                roles.put_row(RoleRow::Role(Arc::new(role.clone())));
+                self.note_access(AccessEvent::RoleWritten, role.name.as_str());
+            }
+            RoleChange::Remove(name) => {
+                check_custom(name)?;
+                if let Some(binding) = roles.bindings().find(|binding| binding.role == *name) {
+                    let subject = &binding.subject;
+                    let flag = binding.project.as_ref().map(|one| format!(" --project {one}"));
+                    let message = format!(
+                        "role {name} is bound to {subject}; unbind it first: orch role unbind \
+                         {name} {subject}{}",
+                        flag.unwrap_or_default()
+                    );
+                    return Err(Rejected::new(RejectedCode::Conflict, message));
+                }
+                roles.custom.remove(name).ok_or_else(|| Rejected::not_found("role", name))?;
+                self.note_access(AccessEvent::RoleRemoved, name.as_str());
+            }
+            RoleChange::Bind(binding) => self.bind(binding)?,
+            RoleChange::Unbind(binding) => {
+                if !roles.unbind(binding) {
+                    return Err(Rejected::not_found("binding of role", binding));
+                }
+                self.note_access(AccessEvent::RoleUnbound, binding.to_string());
+            }
+            RoleChange::PutIssuer(issuer) => {
+                let known = roles.issuers.get(&issuer.name).cloned();
+                if known.is_none() {
+                    check_count(roles.issuers.len(), ISSUERS_MAX, "issuers")?;
+                }
+                roles.put_row(RoleRow::Issuer(Arc::new(issuer.clone())));
+                // They were checked by other settings.
+                self.state.access.end_logins(|user, _| user.issuer == issuer.name);
+                self.note_access(AccessEvent::IssuerWritten, issuer.name.as_str());
+            }
+            RoleChange::RemoveIssuer(name) => {
+                roles.issuers.remove(name).ok_or_else(|| Rejected::not_found("issuer", name))?;
+                roles.unbind_all(|binding| binding.subject.issuer() == Some(name));
+                self.state.access.end_logins(|user, _| user.issuer == *name);
+                self.note_access(AccessEvent::IssuerRemoved, name.as_str());
+            }
+        }
+        Ok(Reply::Done)
+    }
+
+    fn bind(&mut self, binding: &Binding) -> Result<(), Rejected> {
+        let roles = &self.state.roles;
+        roles
+            .definition(&binding.role)
+            .ok_or_else(|| Rejected::not_found("role", &binding.role))?;
+        if let Some(issuer) = binding.subject.issuer().filter(|name| roles.issuer(name).is_none()) {
+            return Err(Rejected::not_found("issuer", issuer));
+        }
+        match &binding.project {
+            Some(project) => self.state.check_writable(project)?,
+            None if matches!(binding.subject, Subject::Job(_)) => {
+                let message = "a job has roles in projects only; name one with --project";
+                return Err(Rejected::new(RejectedCode::Invalid, message));
+            }
+            None => {}
+        }
+        check_count(roles.bindings.values().map(OrdSet::len).sum(), BINDINGS_MAX, "bindings")?;
+        binding.project.iter().for_each(|project| self.state.name_project(project, self.stamp.at));
+        self.state.roles.put_row(RoleRow::Binding(binding.clone()));
+        self.note_access(AccessEvent::RoleBound, binding.to_string());
+        Ok(())
+    }
+}
