@@ -164,7 +164,7 @@ mod tests {
         let own = authority.sign(&key.public(), &identity, &names, now).unwrap();
         let text = to_pem(&sealed.certificate);
         let credentials = Credentials::new(own, &key, &[sealed], SystemClock::shared()).unwrap();
-        (text, acceptor(WebCertificate::new(None, credentials).unwrap()).unwrap())
+        (text, acceptor(WebCertificate::new(None, credentials).unwrap(), false).unwrap())
     }
 
     /// Connects to `name`; returns the client's error.

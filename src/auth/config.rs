@@ -11,8 +11,6 @@ pub struct Config {
     pub token: Option<JoinSecret>,
     /// gRPC addresses of servers of the cluster to join.
     pub servers: Vec<String>,
-    /// Where a server keeps the keyring; none: in its data directory.
-    pub key_file: Option<PathBuf>,
     /// Host names and addresses at which a server is reached.
     pub names: Vec<String>,
     /// Another certificate for the API and ZooKeeper's clients.

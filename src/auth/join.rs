@@ -71,6 +71,11 @@ pub enum JoinError {
         /// The cause.
         error: KeyringError,
     },
+    /// A server that has had a keyring has none.
+    #[error(
+        "the keyring {0} is missing; copy it from another server, or if it is lost: orch help secrets"
+    )]
+    NoKeyring(String),
     /// A file can't be read or written.
     #[error("{path}: {error}")]
     File {

@@ -9,15 +9,13 @@ use zeroize::Zeroizing;
 
 use super::secret::digest;
 use crate::limits::KEYRING_KEYS_MAX;
-use crate::model::access::{KeyId, SealedKey};
+use crate::model::access::KeyId;
 
 /// The first line of the file.
 const HEAD: &str = "orch keyring 1";
-const KEY_BYTES: usize = 32;
+pub(super) const KEY_BYTES: usize = 32;
 /// Bytes of a key's ID, with which everything sealed begins.
 const ID_BYTES: usize = size_of::<KeyId>();
-/// What a key is sealed for that all servers get.
-const FOR_KEYRINGS: &str = "keyring";
 
 /// A keyring that can't be used, or that can't open something.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -34,15 +32,24 @@ pub enum KeyringError {
     /// The operating system has no random numbers.
     #[error("the operating system returned no random numbers")]
     Random,
+    /// It can't take another key.
+    #[error("the keyring has {KEYRING_KEYS_MAX} keys, the limit")]
+    Full,
+    /// Its file needs a passphrase.
+    #[error("the keyring is sealed by a passphrase; name its file with --passphrase-file")]
+    Locked,
+    /// The passphrase does not open its file.
+    #[error("the keyring's passphrase is {0}; check --passphrase-file")]
+    Passphrase(&'static str),
 }
 
 /// Keys, of which the first one seals.
-#[derive(Clone)]
-pub struct Keyring(Vec<Zeroizing<[u8; KEY_BYTES]>>);
+#[derive(Clone, Default)]
+pub struct Keyring(Vec<(KeyId, Zeroizing<[u8; KEY_BYTES]>)>);
 
 impl std::fmt::Debug for Keyring {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let ids: Vec<_> = self.0.iter().map(|key| hex(&id(key))).collect();
+        let ids: Vec<_> = self.0.iter().map(|(id, _)| key_name(id)).collect();
         f.debug_tuple("Keyring").field(&ids).finish()
     }
 }
@@ -52,8 +59,16 @@ fn id(key: &[u8; KEY_BYTES]) -> KeyId {
     std::array::from_fn(|at| whole[at])
 }
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+/// The ID of a key in messages.
+pub fn key_name(id: &KeyId) -> String {
+    id.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// Random bytes of the operating system.
+pub(super) fn random<const N: usize>() -> Result<[u8; N], KeyringError> {
+    let mut bytes = [0; N];
+    SystemRandom::new().fill(&mut bytes).map_err(|_| KeyringError::Random)?;
+    Ok(bytes)
 }
 
 fn cipher(key: &[u8; KEY_BYTES]) -> Result<LessSafeKey, KeyringError> {
@@ -66,15 +81,17 @@ impl Keyring {
     /// # Errors
     /// The operating system has no random numbers.
     pub fn create() -> Result<Self, KeyringError> {
-        let mut key = Zeroizing::new([0; KEY_BYTES]);
-        SystemRandom::new().fill(&mut *key).map_err(|_| KeyringError::Random)?;
-        Ok(Self(vec![key]))
+        Ok(Self::of_key(Zeroizing::new(random()?)))
+    }
+
+    pub(super) fn of_key(key: Zeroizing<[u8; KEY_BYTES]>) -> Self {
+        Self(vec![(id(&key), key)])
     }
 
     /// The content of its file.
     pub fn to_text(&self) -> Zeroizing<String> {
         let mut text = Zeroizing::new(format!("{HEAD}\n"));
-        for key in &self.0 {
+        for (_, key) in &self.0 {
             let line = Zeroizing::new(STANDARD.encode(key.as_ref()));
             text.push_str(&line);
             text.push('\n');
@@ -87,6 +104,7 @@ impl Keyring {
     /// # Errors
     /// The text is not a keyring.
     pub fn parse(text: &str) -> Result<Self, KeyringError> {
+        let text = text.trim_start_matches('\u{feff}');
         let mut lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
         if lines.next() != Some(HEAD) {
             return Err(KeyringError::Malformed("it does not begin with \"orch keyring 1\""));
@@ -100,7 +118,7 @@ impl Keyring {
             if keys.len() >= KEYRING_KEYS_MAX {
                 return Err(KeyringError::Malformed("it has too many keys"));
             }
-            keys.push(Zeroizing::new(key));
+            keys.push((id(&key), Zeroizing::new(key)));
         }
         if keys.is_empty() {
             return Err(KeyringError::Malformed("it has no key"));
@@ -108,30 +126,42 @@ impl Keyring {
         Ok(Self(keys))
     }
 
-    /// The keys that `other` has and this one lacks, each sealed by this one.
-    ///
-    /// # Errors
-    /// The operating system has no random numbers.
-    pub fn sealed_from(&self, other: &Self) -> Result<Vec<SealedKey>, KeyringError> {
-        let new = other.0.iter().filter(|key| !self.0.contains(key));
-        let sealed = new.map(|key| {
-            Ok(SealedKey { id: id(key), sealed: self.seal(FOR_KEYRINGS, key.as_ref())? })
-        });
-        sealed.collect()
+    /// The IDs of its keys, the one that seals first.
+    pub fn ids(&self) -> Vec<KeyId> {
+        self.0.iter().map(|(id, _)| *id).collect()
     }
 
-    /// Adds a key that another server has sealed. Says whether it is new.
+    /// Whether it has a key.
+    pub fn has(&self, id: &KeyId) -> bool {
+        self.key(id).is_some()
+    }
+
+    pub(super) fn key(&self, wanted: &KeyId) -> Option<&[u8; KEY_BYTES]> {
+        self.0.iter().find(|(id, _)| id == wanted).map(|(_, key)| &**key)
+    }
+
+    /// Adds the keys of another keyring behind its own.
     ///
     /// # Errors
-    /// It can't be opened.
-    pub fn add(&mut self, key: &SealedKey) -> Result<bool, KeyringError> {
-        if self.0.iter().any(|known| id(known) == key.id) {
-            return Ok(false);
+    /// There would be too many.
+    pub fn add(&mut self, other: &Self) -> Result<(), KeyringError> {
+        let new: Vec<_> = other.0.iter().filter(|(id, _)| !self.has(id)).cloned().collect();
+        if self.0.len() + new.len() > KEYRING_KEYS_MAX {
+            return Err(KeyringError::Full);
         }
-        let plain = self.open(FOR_KEYRINGS, &key.sealed)?;
-        let plain = <[u8; KEY_BYTES]>::try_from(plain.as_slice());
-        self.0.push(Zeroizing::new(plain.map_err(|_| KeyringError::Damaged)?));
-        Ok(true)
+        self.0.extend(new);
+        Ok(())
+    }
+
+    /// Makes a key the one that seals.
+    ///
+    /// # Errors
+    /// It lacks that key.
+    pub fn seal_with(&mut self, wanted: &KeyId) -> Result<(), KeyringError> {
+        let at = self.0.iter().position(|(id, _)| id == wanted);
+        let at = at.ok_or_else(|| KeyringError::Missing(key_name(wanted)))?;
+        self.0[..=at].rotate_right(1);
+        Ok(())
     }
 
     /// Seals `plain`. It can only be opened for the same `purpose`.
@@ -139,9 +169,8 @@ impl Keyring {
     /// # Errors
     /// The operating system has no random numbers.
     pub fn seal(&self, purpose: &str, plain: &[u8]) -> Result<Vec<u8>, KeyringError> {
-        let key = self.0.first().ok_or(KeyringError::Malformed("it has no key"))?;
-        let mut nonce = [0; NONCE_LEN];
-        SystemRandom::new().fill(&mut nonce).map_err(|_| KeyringError::Random)?;
+        let (id, key) = self.0.first().ok_or(KeyringError::Malformed("it has no key"))?;
+        let nonce = random::<NONCE_LEN>()?;
         let mut sealed = plain.to_vec();
         cipher(key)?
             .seal_in_place_append_tag(
@@ -150,7 +179,7 @@ impl Keyring {
                 &mut sealed,
             )
             .map_err(|_| KeyringError::Damaged)?;
-        Ok([&id(key)[..], &nonce, &sealed].concat())
+        Ok([&id[..], &nonce, &sealed].concat())
     }
 
     /// Opens what [`Keyring::seal`] returned.
@@ -158,14 +187,13 @@ impl Keyring {
     /// # Errors
     /// The key is missing, or the bytes are damaged.
     pub fn open(&self, purpose: &str, sealed: &[u8]) -> Result<Zeroizing<Vec<u8>>, KeyringError> {
-        let Some((wanted, rest)) = sealed.split_at_checked(ID_BYTES) else {
+        let Some((wanted, rest)) = sealed.split_first_chunk::<ID_BYTES>() else {
             return Err(KeyringError::Damaged);
         };
         let Some((nonce, rest)) = rest.split_at_checked(NONCE_LEN) else {
             return Err(KeyringError::Damaged);
         };
-        let key = self.0.iter().find(|key| id(key) == wanted);
-        let key = key.ok_or_else(|| KeyringError::Missing(hex(wanted)))?;
+        let key = self.key(wanted).ok_or_else(|| KeyringError::Missing(key_name(wanted)))?;
         let mut plain = Zeroizing::new(rest.to_vec());
         let nonce = Nonce::try_assume_unique_for_key(nonce).map_err(|_| KeyringError::Damaged)?;
         let length = cipher(key)?
@@ -198,16 +226,15 @@ mod tests {
     }
 
     #[test]
-    fn keys_reach_other_keyrings_sealed() {
-        let (mut own, old) = (Keyring::create().unwrap(), Keyring::create().unwrap());
-        let sealed = old.seal("secret", b"old").unwrap();
-        let keys = own.sealed_from(&old).unwrap();
-        assert_eq!(keys.len(), 1);
-        assert_eq!((own.add(&keys[0]), own.add(&keys[0])), (Ok(true), Ok(false)));
-        assert_eq!(own.open("secret", &sealed).unwrap().as_slice(), b"old");
-        assert_eq!(own.sealed_from(&old).unwrap(), []);
-        let mut stranger = Keyring::create().unwrap();
-        assert!(matches!(stranger.add(&keys[0]), Err(KeyringError::Missing(_))));
+    fn an_added_key_opens_and_seals_only_when_it_is_chosen() {
+        let (mut own, other) = (Keyring::create().unwrap(), Keyring::create().unwrap());
+        own.add(&other).and_then(|()| own.add(&other)).unwrap();
+        assert_eq!(own.ids().len(), 2);
+        assert_eq!(own.open("a", &other.seal("a", b"b").unwrap()).unwrap().as_slice(), b"b");
+        assert!(other.open("a", &own.seal("a", b"b").unwrap()).is_err());
+        own.seal_with(&other.ids()[0]).unwrap();
+        let read = Keyring::parse(&own.to_text()).unwrap();
+        assert!(other.open("a", &read.seal("a", b"b").unwrap()).is_ok());
     }
 
     #[test]

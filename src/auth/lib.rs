@@ -1,5 +1,5 @@
 //! Certificates and secrets: the cluster's authority, what members show each other, TLS on every
-//! connection, and the secrets of tokens.
+//! connection, the secrets of tokens, the keyring, and what issuers sign.
 //!
 //! Start at `authority` for who signs, at `credentials` for what a running process uses. Knows
 //! nothing of the replicated state.
@@ -18,8 +18,13 @@ mod hooks;
 pub mod hosts;
 pub mod identity;
 pub mod join;
+pub mod jwt;
 pub mod keyring;
+pub mod keys;
 pub mod members;
+mod passphrase;
+pub mod people;
+pub mod sealed;
 pub mod secret;
 pub mod session;
 pub mod signer;

@@ -23,7 +23,11 @@ pub fn digest(bytes: &[u8]) -> Digest {
     digest
 }
 
-fn random() -> Result<String, KeyringError> {
+/// 256 random bits as text.
+///
+/// # Errors
+/// The operating system has no random numbers.
+pub fn random() -> Result<String, KeyringError> {
     let mut bytes = [0; 32];
     SystemRandom::new().fill(&mut bytes).map_err(|_| KeyringError::Random)?;
     Ok(URL_SAFE_NO_PAD.encode(bytes))

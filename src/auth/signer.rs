@@ -2,7 +2,7 @@
 //! certificate of its own before it can read the cluster's state.
 
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use rustls::pki_types::CertificateDer;
 use zeroize::Zeroizing;
@@ -13,11 +13,12 @@ use super::credentials::Credentials;
 use super::identity::Identity;
 use super::join::{self, JoinError};
 use super::keyring::{Keyring, KeyringError};
+use super::keys::Keys;
 use super::members::MemberNet;
 use super::secret::{JoinSecret, api_secret, digest};
 use super::store::{Kept, ServerFiles};
 use crate::clock::SharedClock;
-use crate::model::access::{self, Digest, MemberId, MemberRole, SealedKey};
+use crate::model::access::{self, Digest, MemberId, MemberRole};
 use crate::net::SharedNet;
 
 /// Signs for this server and for others.
@@ -26,7 +27,7 @@ pub struct Signer {
     name: String,
     names: Vec<String>,
     files: ServerFiles,
-    keyring: Mutex<Keyring>,
+    keys: Arc<Keys>,
     kept: Mutex<Kept>,
     clock: SharedClock,
 }
@@ -39,33 +40,30 @@ impl Signer {
     /// See [`JoinError`].
     pub async fn open(
         config: &Config,
+        keys: Arc<Keys>,
         dir: &Path,
         name: &str,
         net: &SharedNet,
         clock: &SharedClock,
     ) -> Result<Self, JoinError> {
-        let files = ServerFiles::new(dir, config.key_file.as_ref());
-        let (keyring, kept) = match (files.kept()?, &config.token) {
-            (Some(kept), token) if !is_new(&kept, token.as_ref(), config) => {
-                let missing = || JoinError::Damaged {
-                    path: files.key_path().display().to_string(),
-                    why: "it is missing; copy it from another server".to_owned(),
-                };
-                (files.keyring()?.ok_or_else(missing)?, kept)
-            }
+        let files = ServerFiles::new(dir);
+        let has_keys = || !keys.keyring().ids().is_empty();
+        let kept = match (files.kept()?, &config.token) {
+            (Some(kept), token) if !is_new(&kept, token.as_ref(), config) => kept,
             (kept, Some(token)) if !config.servers.is_empty() => {
                 let joining = join_as_server(config, token, name, net, clock);
                 match (join::within(kept.is_some(), joining).await, kept) {
-                    (Ok(joined), _) => {
-                        files.write_keyring(&joined.0)?;
-                        files.write_kept(&joined.1)?;
-                        joined
+                    (Ok((keyring, kept)), _) => {
+                        keys.add(&keyring)?;
+                        keyring.ids().first().map(|first| keys.seal_with(first)).transpose()?;
+                        files.write_kept(&kept)?;
+                        kept
                     }
-                    (Err(error), Some(kept)) => {
+                    (Err(error), Some(kept)) if has_keys() => {
                         tracing::warn!("going on with the authority that this server has: {error}");
-                        (files.keyring()?.ok_or(error)?, kept)
+                        kept
                     }
-                    (Err(error), None) => return Err(error),
+                    (Err(error), _) => return Err(error),
                 }
             }
             (None, None) if !config.servers.is_empty() => {
@@ -73,60 +71,31 @@ impl Signer {
                 return Err(JoinError::NoToken(servers, MemberRole::Server));
             }
             _ => {
-                let keyring = match files.keyring()? {
-                    Some(keyring) => keyring,
-                    None => {
-                        let path = files.key_path().display().to_string();
-                        let keyring = Keyring::create()
-                            .map_err(|error| JoinError::Keyring { path, error })?;
-                        files.write_keyring(&keyring)?;
-                        keyring
-                    }
-                };
-                let authority = Authority::found(clock.now())?.sealed(&keyring)?;
+                // Anybody could get the keys of a cluster without certificates.
+                if !has_keys() || config.accept_insecure {
+                    let new = Keyring::create().map_err(|error| keys.wrong(error))?;
+                    keys.add(&new)?;
+                    new.ids().first().map(|first| keys.seal_with(first)).transpose()?;
+                }
+                let authority = Authority::found(clock.now())?.sealed(&keys.keyring())?;
                 let kept = Kept { issue: 0, authorities: vec![authority], joined_with: None };
                 files.write_kept(&kept)?;
-                (keyring, kept)
+                kept
             }
         };
+        if !has_keys() {
+            return Err(JoinError::NoKeyring(keys.path().display().to_string()));
+        }
         let (name, names) = (name.to_owned(), config.names.clone());
-        let (keyring, kept) = (Mutex::new(keyring), Mutex::new(kept));
-        Ok(Self { name, names, files, keyring, kept, clock: clock.clone() })
+        Ok(Self { name, names, files, keys, kept: Mutex::new(kept), clock: clock.clone() })
     }
 
     fn kept(&self) -> MutexGuard<'_, Kept> {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn keyring(&self) -> MutexGuard<'_, Keyring> {
-        self.keyring.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Adds keys that the state has for all servers.
-    ///
-    /// # Errors
-    /// A key can't be opened, or the keyring's file can't be written.
-    pub fn add_keys<'k>(
-        &self,
-        keys: impl IntoIterator<Item = &'k SealedKey>,
-    ) -> Result<(), JoinError> {
-        let mut keyring = self.keyring();
-        let mut new = false;
-        for key in keys {
-            new |= keyring.add(key).map_err(|error| JoinError::Keyring {
-                path: self.files.key_path().display().to_string(),
-                error,
-            })?;
-        }
-        if new { self.files.write_keyring(&keyring) } else { Ok(()) }
-    }
-
-    /// The keys of another cluster's keyring file for all servers of this one.
-    ///
-    /// # Errors
-    /// The text is not a keyring.
-    pub fn keys_of(&self, text: &str) -> Result<Vec<SealedKey>, KeyringError> {
-        self.keyring().sealed_from(&Keyring::parse(text)?)
+    fn keyring(&self) -> Arc<Keyring> {
+        self.keys.keyring()
     }
 
     /// The authorities that it knows, the one that signs first.

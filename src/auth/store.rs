@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 
 use super::authority::{MemberKey, pem, to_pem};
 use super::join::JoinError;
-use super::keyring::Keyring;
 use crate::disk::replace;
 use crate::model::access::{Authority, Digest};
 use crate::rpc;
@@ -19,8 +18,6 @@ use crate::rpc;
 const MEMBER: &str = "member.pem";
 /// What a server needs to sign, but for the keyring.
 const SIGNER: &str = "signer";
-/// The keyring, unless `--key-file` names another place.
-const KEYRING: &str = "keyring";
 /// The certificates of the authorities, for clients.
 const AUTHORITIES: &str = "ca.pem";
 /// The secret of the server's own API token.
@@ -33,7 +30,7 @@ fn file_error(path: &Path) -> impl FnOnce(io::Error) -> JoinError {
     move |error| JoinError::File { path, error }
 }
 
-fn read(path: &Path) -> Result<Option<Vec<u8>>, JoinError> {
+pub(super) fn read(path: &Path) -> Result<Option<Vec<u8>>, JoinError> {
     match fs::read(path) {
         Ok(bytes) => Ok(Some(bytes)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -41,7 +38,7 @@ fn read(path: &Path) -> Result<Option<Vec<u8>>, JoinError> {
     }
 }
 
-fn write(path: &Path, bytes: &[u8]) -> Result<(), JoinError> {
+pub(super) fn write(path: &Path, bytes: &[u8]) -> Result<(), JoinError> {
     if let Some(dir) = path.parent() {
         fs::create_dir_all(dir).map_err(file_error(dir))?;
     }
@@ -106,28 +103,11 @@ pub(super) struct Kept {
 #[derive(Debug, Clone)]
 pub(super) struct ServerFiles {
     dir: PathBuf,
-    key_file: PathBuf,
 }
 
 impl ServerFiles {
-    pub(super) fn new(dir: &Path, key_file: Option<&PathBuf>) -> Self {
-        let key_file = key_file.cloned().unwrap_or_else(|| dir.join(KEYRING));
-        Self { dir: dir.to_owned(), key_file }
-    }
-
-    pub(super) fn keyring(&self) -> Result<Option<Keyring>, JoinError> {
-        let Some(bytes) = read(&self.key_file)? else { return Ok(None) };
-        let path = self.key_file.display().to_string();
-        let keyring = Keyring::parse(&String::from_utf8_lossy(&bytes));
-        keyring.map(Some).map_err(|error| JoinError::Keyring { path, error })
-    }
-
-    pub(super) fn key_path(&self) -> &Path {
-        &self.key_file
-    }
-
-    pub(super) fn write_keyring(&self, keyring: &Keyring) -> Result<(), JoinError> {
-        write(&self.key_file, keyring.to_text().as_bytes())
+    pub(super) fn new(dir: &Path) -> Self {
+        Self { dir: dir.to_owned() }
     }
 
     pub(super) fn kept(&self) -> Result<Option<Kept>, JoinError> {

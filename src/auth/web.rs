@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::server::{ClientHello, ResolvesServerCert};
+use rustls::server::{ClientHello, ResolvesServerCert, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
 use rustls::{InconsistentKeys, ServerConfig};
 use tokio_rustls::TlsAcceptor;
@@ -16,6 +16,7 @@ use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use super::config::WebFiles;
 use super::credentials::{Credentials, provider};
+use super::people::AnyClient;
 
 /// Interval at which the files are checked for changes.
 const LOOK_AGAIN: Duration = Duration::from_secs(5);
@@ -182,14 +183,21 @@ impl ResolvesServerCert for WebCertificate {
     }
 }
 
-/// The TLS acceptor of the API.
+/// The TLS acceptor of the API; with `asks`, clients may show a certificate.
 ///
 /// # Errors
 /// Never with this build's TLS library.
-pub fn acceptor(certificate: Arc<WebCertificate>) -> Result<TlsAcceptor, rustls::Error> {
+pub fn acceptor(
+    certificate: Arc<WebCertificate>,
+    asks: bool,
+) -> Result<TlsAcceptor, rustls::Error> {
+    let clients = match asks {
+        true => Arc::new(AnyClient(provider().signature_verification_algorithms)),
+        false => WebPkiClientVerifier::no_client_auth(),
+    };
     let mut config = ServerConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()?
-        .with_no_client_auth()
+        .with_client_cert_verifier(clients)
         .with_cert_resolver(certificate);
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     Ok(TlsAcceptor::from(Arc::new(config)))
