@@ -244,6 +244,7 @@ impl Hub {
                         | Event::JobChanged { .. }
                         | Event::DeploymentChanged { .. }
                         | Event::VariableChanged { .. }
+                        | Event::SecretChanged { .. }
                         | Event::RunChanged { .. }
                         | Event::ProjectChanged { .. }
                         | Event::PolicyChanged { .. }

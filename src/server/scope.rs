@@ -75,6 +75,7 @@ impl Agenda {
             // Its jobs no longer wait for each other.
             Event::PlanChanged { change: PlanEvent::Failed, .. } => self.scope.all = true,
             Event::VariableChanged { .. }
+            | Event::SecretChanged { .. }
             | Event::PlanChanged { .. }
             | Event::LayerChanged { .. }
             | Event::PolicyChanged { .. }

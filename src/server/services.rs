@@ -30,6 +30,7 @@ pub(super) fn touched(state: &State, event: &Event, jobs: &mut BTreeSet<JobId>) 
             jobs.extend(live.map(|alloc| alloc.job.clone()));
         }
         Event::VariableChanged { .. }
+        | Event::SecretChanged { .. }
         | Event::AccessChanged { .. }
         | Event::RunChanged { .. }
         | Event::ProjectChanged { .. }

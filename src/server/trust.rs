@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::vault::Vault;
 use crate::auth::agent::renew_every;
 use crate::auth::credentials::Credentials;
 use crate::auth::join::JoinError;
@@ -69,18 +70,14 @@ impl Trust {
     ///
     /// # Errors
     /// See [`TrustError`].
-    pub async fn keep(
-        self,
-        consensus: Consensus,
-        stop: CancellationToken,
-    ) -> Result<(), TrustError> {
+    pub async fn keep(self, vault: Vault, stop: CancellationToken) -> Result<(), TrustError> {
         tokio::select! {
-            ended = self.follow(consensus) => ended,
+            ended = self.follow(vault.consensus().clone(), &vault) => ended,
             () = stop.cancelled() => Ok(()),
         }
     }
 
-    async fn follow(&self, consensus: Consensus) -> Result<(), TrustError> {
+    async fn follow(&self, consensus: Consensus, vault: &Vault) -> Result<(), TrustError> {
         self.found(&consensus).await?;
         self.keep_admin(&consensus).await?;
         self.admit_own(&consensus).await;
@@ -116,8 +113,14 @@ impl Trust {
             self.connections.end(&self.credentials, |member| {
                 view.state.access().refuses(&member.member, member.issue)
             });
-            self.signer.add_keys(view.state.access().keys())?;
             let trusted = trusted(&consensus, &view);
+            // An authority that this server can't open would keep it from starting.
+            let needed = trusted.first().and_then(Authority::sealed_by);
+            if let Err(error) = vault.with(needed.as_slice()).await {
+                tracing::warn!("the new certificate authority can't be used yet: {error}");
+                seen = 0;
+                continue;
+            }
             if self.signer.follow(trusted)? || renews {
                 self.renew(&view)?;
                 renewed = Instant::now();
@@ -200,14 +203,11 @@ impl Trust {
                 return Ok(());
             }
             let token = ApiToken {
-                name: name.clone(),
                 digest: self.signer.new_admin(&self.api_url)?,
                 role: Some(Role::Admin),
-                project: None,
-                allow: BTreeSet::new(),
                 created_at: now,
                 created_by: format!("server {}", consensus.me().name),
-                expires_at: None,
+                ..ApiToken::named(name)
             };
             let change = AccessChange::CreateToken { token, replace: true };
             match consensus.propose(command(change).into()).await {
