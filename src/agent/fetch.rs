@@ -22,7 +22,8 @@ impl Fetch {
         runtime: &Arc<dyn Runtime>,
     ) -> Result<Vec<String>, RuntimeError> {
         let mut images = Vec::new();
-        for task in &self.spec.tasks {
+        // A node gets credentials in a secret only with a replica.
+        for task in self.spec.tasks.iter().filter(|task| task.options.secrets.registry.is_none()) {
             let TaskRuntime::Docker { image, pull, .. } = &task.runtime else { continue };
             if *pull == PullPolicy::Always || !runtime.has_image(image).await? {
                 match pull {

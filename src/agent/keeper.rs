@@ -21,11 +21,11 @@ use super::local_time::LocalTime;
 use super::measure::{Measure, Target};
 use super::meter::{Meter, Sample};
 use super::names::Names;
-use super::order::{Owner, TaskKey, TaskOrder};
+use super::order::{Owner, TaskKey};
 use super::probe;
 use super::runtime::{Condition, Found, Runtime, RuntimeError};
 use super::runtimes::Runtimes;
-use super::start::Start;
+use super::secrets::Secrets;
 use super::steps::Steps;
 use super::store::{self, Store};
 use super::view::View;
@@ -35,16 +35,17 @@ use crate::ground::{Ground, Offload};
 use crate::limits::{AGENT_QUEUE_MAX, AGENT_STARTS_AT_ONCE};
 use crate::model::agent::Config;
 use crate::model::allocation::Assignment;
-use crate::model::job::{TaskRuntime, TaskSpec};
+use crate::model::job::TaskSpec;
 use crate::model::name::{AllocId, JobId, TaskName};
 use crate::model::node::NodeSpec;
 use crate::model::time::{Millis, Timestamp};
 use crate::network::dns::Dns;
-use crate::rpc::v1::ImagesFetched;
 
 mod looks;
 mod refresh;
 mod saves;
+mod secrets;
+mod starts;
 mod steps;
 
 /// Interval of full listings, which find changes that no notice reported.
@@ -61,8 +62,6 @@ const SAVE_RETRY: Duration = Duration::from_secs(2);
 const LIST_RETRY: Duration = Duration::from_secs(1);
 /// An engine that has been unavailable for longer is no longer offered.
 const ENGINE_AWAY: Duration = Duration::from_secs(10);
-/// So long an image that was fetched for a successor is not pulled again for its start.
-const FETCHED_LASTS: Duration = Duration::from_secs(600);
 /// Added to the longest grace period when all tasks have to stop.
 const END_MARGIN: Duration = Duration::from_secs(20);
 
@@ -206,6 +205,7 @@ pub async fn run_with(
     }
     let steps = Steps::new(&config, &ground, line.members());
     let steps = runtimes.here.then_some(steps);
+    let secrets = runtimes.here.then(|| Secrets::new(&config, &ground, line.members()));
     // An agent that only stops leftover tasks does not connect to a server.
     let line = match stop.is_cancelled() {
         true => tracker.spawn(async { drop(line) }),
@@ -227,6 +227,8 @@ pub async fn run_with(
         runtimes: BTreeMap::new(),
         steps,
         attended: BTreeMap::new(),
+        secrets,
+        with_secrets: BTreeMap::new(),
         refreshed: BTreeMap::new(),
         calls: BTreeMap::new(),
         probes: BTreeMap::new(),
@@ -283,6 +285,9 @@ struct Keeper {
     steps: Option<Steps>,
     /// Looks after running steps.
     attended: BTreeMap<TaskKey, AbortOnDropHandle<()>>,
+    /// None if tasks don't run on this machine.
+    secrets: Option<Secrets>,
+    with_secrets: BTreeMap<TaskKey, secrets::Attended>,
     /// The generation with which the files of a running task are compared, or were.
     refreshed: BTreeMap<TaskKey, (u64, AbortOnDropHandle<()>)>,
     /// Cancels starts in flight.
@@ -359,6 +364,7 @@ impl Keeper {
                 _ = usage.tick(), if !self.sampling => {
                     self.sample();
                     self.attend_steps();
+                    self.attend_secrets();
                     self.refresh_files();
                 }
             }
@@ -379,6 +385,7 @@ impl Keeper {
         // Events that arrive from here on are dropped.
         inbox.close();
         self.jobs.wait().await;
+        self.attend_secrets();
         self.save_now().await;
     }
 
@@ -653,86 +660,6 @@ impl Keeper {
             }
             Some(Event::StrayDone(found.handle))
         });
-    }
-
-    fn start(&mut self, key: TaskKey, assignment: &Assignment, reuse: Option<String>) {
-        let owner = self.owner.borrow().clone();
-        let (address, bind) = (&self.config.address, self.config.bind_address);
-        let mut order =
-            owner.and_then(|owner| TaskOrder::new(assignment, &key.task, &owner, address, bind));
-        if let Some(order) = &mut order {
-            order.resolver = names::resolver(self.dns.as_ref(), order);
-        }
-        let call = CancellationToken::new();
-        self.calls.insert(key.clone(), call.clone());
-        let step = self.step(&key);
-        let runtime =
-            order.as_ref().and_then(|order| self.runtimes.get(order.spec.runtime.word())).cloned();
-        let (starts, events) = (self.starts.clone(), self.events.clone());
-        let fetched = match order.as_ref().map(|order| &order.spec.runtime) {
-            Some(TaskRuntime::Docker { image, .. }) => self.images.get(image),
-            Some(TaskRuntime::Process) | None => None,
-        };
-        let fetched = fetched.is_some_and(|at| at.elapsed() < FETCHED_LASTS);
-        self.spawn(async move {
-            let began = Instant::now();
-            let order = match (order, step) {
-                (Some(order), Some(step)) => step.begin(order, &call).await,
-                (order, _) => order.ok_or_else(gone),
-            };
-            let result = match (order, runtime) {
-                (Err(error), _) => Err(error),
-                (Ok(order), Some(runtime)) => {
-                    let start =
-                        Start { runtime, order, starts, call, events: events.clone(), fetched };
-                    start.carry_out(reuse.as_deref()).await
-                }
-                _ => Err(gone()),
-            };
-            if result.is_ok() {
-                let took = u32::try_from(began.elapsed().as_millis()).unwrap_or(u32::MAX);
-                let _ = events.send(Event::StartTook(took)).await;
-            }
-            Some(Event::Work(converge::Event::Started { key, result }))
-        });
-    }
-
-    fn fetch(&mut self, fetch: Fetch) {
-        // The leader asks again while it has no answer.
-        if !self.fetching.insert((fetch.job.clone(), fetch.version)) {
-            return;
-        }
-        let runtime = self.runtimes.get("docker").cloned();
-        self.spawn(async move {
-            let images = match runtime {
-                Some(runtime) => fetch.carry_out(&runtime).await,
-                None => Err(gone()),
-            };
-            Some(Event::Fetched { job: fetch.job, version: fetch.version, images })
-        });
-    }
-
-    async fn fetched(
-        &mut self,
-        job: JobId,
-        version: u64,
-        images: Result<Vec<String>, RuntimeError>,
-    ) {
-        self.fetching.remove(&(job.clone(), version));
-        let error = match images {
-            Ok(images) => {
-                tracing::info!(%job, version, "its images are here");
-                self.images.retain(|_, at| at.elapsed() < FETCHED_LASTS);
-                self.images.extend(images.into_iter().map(|image| (image, Instant::now())));
-                String::new()
-            }
-            Err(error) => {
-                tracing::warn!(%job, version, %error, "can't fetch its images");
-                error.to_string()
-            }
-        };
-        let answer = ImagesFetched { job: job.to_string(), version, error };
-        let _ = self.to_link.send(ToLink::Fetched(answer)).await;
     }
 
     fn probe(

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
+use super::secrets::SecretsOrder;
 use crate::model::allocation::Assignment;
 use crate::model::job::{LegacyEnvironment, Protocol, TaskRuntime, TaskSpec};
 use crate::model::marathon::{LABEL_ID, instance_id, task_id};
@@ -119,6 +120,8 @@ pub struct TaskOrder {
     pub resolver: Option<Resolver>,
     /// What a step of a run has beside.
     pub step: Option<StepOrder>,
+    /// Where its secrets are.
+    pub secrets: SecretsOrder,
 }
 
 /// What a step of a run has beside other tasks.
@@ -184,6 +187,7 @@ impl TaskOrder {
             gpus,
             resolver: None,
             step: None,
+            secrets: SecretsOrder::default(),
         };
         order.environment = environment(&order, assignment, address);
         Some(order)

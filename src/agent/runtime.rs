@@ -296,6 +296,11 @@ pub trait Runtime: Send + Sync + std::fmt::Debug {
         Box::pin(async { Ok(()) })
     }
 
+    /// Sends a signal, for example `SIGHUP`, to the first process of a running task.
+    fn signal<'a>(&'a self, _: &'a TaskKey, _: &'a str, _: &'a str) -> Answer<'a, ()> {
+        Box::pin(async { Ok(()) })
+    }
+
     /// Removes the task's container or directory.
     fn remove<'a>(&'a self, key: &'a TaskKey, handle: &'a str) -> Answer<'a, ()>;
 

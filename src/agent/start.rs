@@ -30,8 +30,9 @@ impl Start {
             TaskRuntime::Docker { pull, .. } => *pull,
             TaskRuntime::Process => PullPolicy::Never,
         };
-        // A newly pulled image needs a new container.
-        let reuse = reuse.filter(|_| policy != PullPolicy::Always);
+        // A newly pulled image needs a new container, and so does another environment.
+        let is_same = self.order.spec.options.secrets.environment.is_empty();
+        let reuse = reuse.filter(|_| policy != PullPolicy::Always && is_same);
         if policy == PullPolicy::Always && !self.fetched {
             self.pull().await?;
         }

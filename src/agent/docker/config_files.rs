@@ -23,12 +23,14 @@ pub(super) struct ConfigFiles {
     turn: Mutex<()>,
 }
 
-/// The mounts of a task's files; the n-th file has its number as its name.
+/// The mounts of a task's files and secrets; the n-th file has its number as its name.
 pub(super) fn mounts(order: &TaskOrder, directory: &Path) -> impl Iterator<Item = Mount> {
     let own = directory.join(order.container_name());
-    order.spec.options.config.keys().enumerate().map(move |(i, target)| Mount {
-        target: Some(target.clone()),
-        source: Some(own.join(i.to_string()).display().to_string()),
+    let files = order.spec.options.config.keys().enumerate();
+    let files = files.map(move |(i, target)| (target.clone(), own.join(i.to_string())));
+    files.chain(order.secrets.files.clone()).map(|(target, source)| Mount {
+        target: Some(target),
+        source: Some(source.display().to_string()),
         typ: Some(MountType::BIND),
         read_only: Some(true),
         ..Mount::default()
@@ -68,16 +70,8 @@ impl ConfigFiles {
         id: &str,
     ) -> Result<(), RuntimeError> {
         let own = self.directory.join(order.container_name());
-        config_files::refresh(
-            &order.spec,
-            own,
-            |number, _| number.to_string(),
-            |signal| async move {
-                let options = KillContainerOptionsBuilder::new().signal(&signal).build();
-                engine.kill_container(id, Some(options)).await.map_err(error)
-            },
-        )
-        .await
+        let send = |name: String| async move { signal(engine, id, &name).await };
+        config_files::refresh(&order.spec, own, |number, _| number.to_string(), send).await
     }
 
     /// Removes the files of containers that are gone.
@@ -95,6 +89,12 @@ impl ConfigFiles {
             }
         }
     }
+}
+
+/// Sends a signal to a container's first process.
+pub(super) async fn signal(engine: &Engine, id: &str, name: &str) -> Result<(), RuntimeError> {
+    let options = KillContainerOptionsBuilder::new().signal(name).build();
+    engine.kill_container(id, Some(options)).await.map_err(error)
 }
 
 /// Only root gets to the directory; the permissions of the files apply in the container.

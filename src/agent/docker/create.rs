@@ -306,7 +306,7 @@ fn has_tag_or_digest(image: &str) -> bool {
 }
 
 /// The registry of an image, as the engine names it.
-fn registry_of(image: &str) -> &str {
+pub(super) fn registry_of(image: &str) -> &str {
     match image.split_once('/') {
         Some(("docker.io" | "index.docker.io", _)) => HUB,
         Some((host, _)) if host.contains(['.', ':']) || host == "localhost" => host,

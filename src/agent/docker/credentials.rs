@@ -16,7 +16,9 @@ use serde::Deserialize;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 
+use super::create::registry_of;
 use crate::limits::DOCKER_CONFIG_BYTES_MAX;
+use crate::model::job::RegistryAuth;
 
 /// The key of Docker Hub in credential files.
 pub(super) const HUB: &str = "https://index.docker.io/v1/";
@@ -80,6 +82,18 @@ impl NodeCredentials {
             None => file.entry(registry).map_err(|error| format!("{}: {error}", path.display())),
         }
     }
+}
+
+/// The credentials for an image in the text of such a file, which is a secret: errors repeat nothing
+/// of it, and its helpers are not run.
+pub(crate) fn credentials_in(text: &str, image: &str) -> Result<RegistryAuth, String> {
+    let registry = registry_of(image);
+    let file = parse(text.as_bytes()).map_err(|_| "is not Docker's config.json")?;
+    let found = file.entry(registry).ok().flatten();
+    let auth = found.and_then(|found| {
+        Some(RegistryAuth { username: found.username?, password: found.password? })
+    });
+    auth.ok_or_else(|| format!("has no user and password for {} under auths", host(registry)))
 }
 
 fn read(path: &std::path::Path) -> std::io::Result<Vec<u8>> {

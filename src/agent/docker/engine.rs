@@ -324,6 +324,10 @@ impl Runtime for Docker {
         self.files.refresh(&self.engine, order, handle).boxed()
     }
 
+    fn signal<'a>(&'a self, _: &'a TaskKey, handle: &'a str, name: &'a str) -> Answer<'a, ()> {
+        super::config_files::signal(&self.engine, handle, name).boxed()
+    }
+
     fn remove<'a>(&'a self, _: &'a TaskKey, handle: &'a str) -> Answer<'a, ()> {
         create::remove(&self.engine, handle).boxed()
     }

@@ -17,4 +17,5 @@ mod networks;
 mod options;
 mod usage;
 
+pub(super) use credentials::credentials_in;
 pub(super) use engine::{Docker, EngineFacts, Settings};

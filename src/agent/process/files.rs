@@ -30,6 +30,9 @@ pub(super) enum Job {
 pub(super) struct Surroundings {
     pub(super) words: Vec<String>,
     pub(super) environment: BTreeMap<String, String>,
+    /// A JSON file in memory with further variables, which must not be on disk.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) secrets: Option<PathBuf>,
     pub(super) working_dir: PathBuf,
     /// The numbers of user and group.
     pub(super) ids: Option<(u32, u32)>,
@@ -44,6 +47,10 @@ impl Surroundings {
         let (program, words) = self.words.split_first()?;
         let mut command = std::process::Command::new(program);
         command.args(words).env_clear().envs(&self.environment).current_dir(&self.working_dir);
+        // The file is gone once the allocation has ended.
+        let secrets = self.secrets.as_ref().and_then(|path| std::fs::read(path).ok());
+        let secrets = secrets.and_then(|json| serde_json::from_slice(&json).ok());
+        command.envs::<BTreeMap<String, String>, _, _>(secrets.unwrap_or_default());
         Some(command)
     }
 

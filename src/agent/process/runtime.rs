@@ -132,6 +132,7 @@ impl Process {
             command: Surroundings {
                 words,
                 environment,
+                secrets: order.secrets.environment.clone(),
                 working_dir: spec.working_dir.clone().map_or_else(|| dir.sandbox(), PathBuf::from),
                 ids: ids.as_ref().map(|ids| (ids.uid, ids.gid)),
                 groups: ids.map(|ids| ids.groups).unwrap_or_default(),
@@ -162,6 +163,10 @@ impl Process {
             |error| RuntimeError::Failed(format!("{} can't be created: {error}", dir.0.display())),
         )?;
         let command = job.command.clone();
+        if let Some((uid, gid)) = command.ids {
+            let own = |path| std::os::unix::fs::chown(path, Some(uid), Some(gid));
+            order.secrets.files.values().try_for_each(own).map_err(failed)?;
+        }
         files::write(&dir.job(), &Job::Task(Box::new(job))).map_err(failed)?;
         if let Some(step) = &order.step {
             self.add_files(step, &dir, command).await?;
@@ -527,20 +532,20 @@ impl Runtime for Process {
         self.stop_task(key, grace).boxed()
     }
 
-    fn refresh<'a>(&'a self, order: &'a TaskOrder, _: &'a str) -> Answer<'a, ()> {
-        let dir = self.task_dir(&order.key);
-        let file = dir.running();
-        let send = move |name: String| {
-            let running = files::read::<Running>(&file).map_err(failed);
-            let sent = running.map(|running| {
-                // To the process itself: its children may not expect it.
-                let both =
-                    running.and_then(|running| running.child.alive()).zip(signal::by_name(&name));
-                both.map(|(pid, signal)| rustix::process::kill_process(pid, signal));
-            });
-            std::future::ready(sent)
-        };
-        config_files::refresh(&order.spec, dir.config(), |_, name| name.to_owned(), send).boxed()
+    fn refresh<'a>(&'a self, order: &'a TaskOrder, handle: &'a str) -> Answer<'a, ()> {
+        let send = move |name: String| async move { self.signal(&order.key, handle, &name).await };
+        let dir = self.task_dir(&order.key).config();
+        config_files::refresh(&order.spec, dir, |_, name| name.to_owned(), send).boxed()
+    }
+
+    fn signal<'a>(&'a self, key: &'a TaskKey, _: &'a str, name: &'a str) -> Answer<'a, ()> {
+        let running = files::read::<Running>(&self.task_dir(key).running()).map_err(failed);
+        let sent = running.map(|running| {
+            // To the process itself: its children may not expect it.
+            let both = running.and_then(|running| running.child.alive()).zip(signal::by_name(name));
+            both.map(|(pid, signal)| rustix::process::kill_process(pid, signal));
+        });
+        std::future::ready(sent).boxed()
     }
 
     fn remove<'a>(&'a self, key: &'a TaskKey, _: &'a str) -> Answer<'a, ()> {
