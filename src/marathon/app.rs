@@ -11,6 +11,7 @@ use super::names::Names;
 use super::placement::Placement;
 use super::policy::{self, Circumstances};
 use super::ports::{self, Network, Ports};
+use super::secrets::{Secrets, add_files};
 use super::{balancer, checks, normal, volumes};
 
 /// Converts an app; `name` is the name of its job.
@@ -20,9 +21,10 @@ pub(super) fn draft(id: &str, app: Map<String, Value>, name: &str, notes: &mut N
     let mut draft = Draft::default();
     let mut task = Map::new();
     let mut container = Container::default();
+    let secrets = Secrets::read(&mut fields, notes);
     let mut inner = fields.object("container", notes);
     if let Some(inner) = &mut inner {
-        container = container::read(inner, &mut task, notes);
+        container = container::read(inner, &secrets, &mut task, notes);
     }
     let process = container.image.is_none();
     let mapped = inner.as_ref().is_some_and(|inner| inner.peek("portMappings").is_some());
@@ -60,8 +62,7 @@ pub(super) fn draft(id: &str, app: Map<String, Value>, name: &str, notes: &mut N
     if let Some(Value::Object(given)) = task.remove("environment") {
         variables.extend(given);
     }
-    environment::own(fields.object("env", notes), &mut variables, notes);
-    secrets(&mut fields, notes);
+    environment::own(fields.object("env", notes), &secrets, &mut variables, notes);
     task.insert("environment".into(), Value::Object(variables));
     task.insert("legacy_environment".into(), json!("marathon"));
     if !ports.entries.is_empty() {
@@ -77,7 +78,8 @@ pub(super) fn draft(id: &str, app: Map<String, Value>, name: &str, notes: &mut N
     task.extend(amounts.limits());
 
     let sandbox = container::mentions_sandbox(&task);
-    let volumes = volumes::of_app(mounts, name, process, sandbox, notes);
+    let volumes = volumes::of_app(mounts, name, &secrets, process, sandbox, notes);
+    add_files(volumes.secrets, &mut task);
     draft.roots.clone_from(&volumes.roots);
     draft.has_mesos_data = volumes.local;
     // Volumes from Docker parameters are already in the task.
@@ -168,20 +170,6 @@ pub(super) fn labels(fields: &mut Fields, key: &str, notes: &mut Notes) -> Map<S
         }
     }
     labels
-}
-
-/// Reports every declared secret. Uses of a secret are reported where they occur.
-pub(super) fn secrets(fields: &mut Fields, notes: &mut Notes) {
-    let Some(secrets) = fields.object("secrets", notes) else { return };
-    for (path, _, value) in secrets.entries() {
-        let source = value.get("source").unwrap_or(&value);
-        notes.essential(
-            &path,
-            format!("source {}", said(source)),
-            "the value is in a secret store that orch can't read",
-            "set it under environment, put it on the node, or let the task fetch it",
-        );
-    }
 }
 
 /// The network mode of an app's or pod's containers.

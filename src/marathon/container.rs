@@ -4,6 +4,7 @@ use serde_json::{Map, Value, json};
 
 use super::fields::{Fields, said, shortened};
 use super::finding::Notes;
+use super::secrets::Secrets;
 
 /// The runtime that an app asks for.
 #[derive(Debug, Default)]
@@ -23,6 +24,7 @@ const ALLOW: &str = "start the agents that may run it with --allow-privileged";
 /// Converts `type` and `docker` of a container to fields of a task.
 pub(super) fn read(
     fields: &mut Fields,
+    secrets: &Secrets,
     task: &mut Map<String, Value>,
     notes: &mut Notes,
 ) -> Container {
@@ -52,8 +54,7 @@ pub(super) fn read(
         notes.adapted(&docker.at("privileged"), "true", ASKS_FOR_HOST, ALLOW);
     }
     docker.miss("credential", notes, "the registry password is in a file of Mesos", PULL);
-    let why = "the registry password is in a secret store that orch can't read";
-    docker.miss("pullConfig", notes, why, PULL);
+    secrets.pull(&mut docker, task, notes);
     for fields in docker.objects("parameters", notes) {
         parameter(fields, task, notes);
     }

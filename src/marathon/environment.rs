@@ -6,6 +6,7 @@ use super::fields::{Fields, misread};
 use super::finding::Notes;
 use super::job::Amounts;
 use super::names::variable;
+use super::secrets::Secrets;
 
 /// Marathon omits longer labels from the environment.
 const LABEL_CHARS: usize = 512;
@@ -55,7 +56,12 @@ pub(super) fn told(told: &Told<'_>, labels: &Map<String, Value>) -> Map<String, 
 }
 
 /// Adds the user's own variables.
-pub(super) fn own(env: Option<Fields>, into: &mut Map<String, Value>, notes: &mut Notes) {
+pub(super) fn own(
+    env: Option<Fields>,
+    secrets: &Secrets,
+    into: &mut Map<String, Value>,
+    notes: &mut Notes,
+) {
     let Some(env) = env else { return };
     for (path, key, value) in env.entries() {
         match value {
@@ -70,12 +76,10 @@ pub(super) fn own(env: Option<Fields>, into: &mut Map<String, Value>, notes: &mu
                 into.insert(key, json!(truth.to_string()));
             }
             Value::Object(mut map) => match map.shift_remove("secret") {
-                Some(Value::String(name)) => notes.essential(
-                    &path,
-                    format!("secret {name}"),
-                    "the value is in a secret store that orch can't read",
-                    &format!("set {key} under environment, or let the task fetch it"),
-                ),
+                Some(secret @ Value::String(_)) => {
+                    let name = secrets.named(&path, &secret, notes);
+                    into.extend(name.map(|name| (key, json!({ "secret": name }))));
+                }
                 _ => misread(&path, &Value::Object(map), "a string or a secret", notes),
             },
             other => misread(&path, &other, "a string or a secret", notes),

@@ -32,6 +32,7 @@ mod pod;
 mod policy;
 mod ports;
 mod stored;
+mod secrets;
 mod translate;
 mod volumes;
 mod wire;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
 
-use super::app::{labels, network, rest, secrets};
+use super::app::{labels, network, rest};
 use super::checks;
 use super::container;
 use super::environment::{self, Told};
@@ -15,10 +15,12 @@ use super::names::Names;
 use super::placement::Placement;
 use super::policy::{self, Circumstances};
 use super::ports::{self, Network};
+use super::secrets::{Secrets, add_files, file};
 use super::volumes::SANDBOX;
 
 /// What applies to all containers of a pod.
 struct Common {
+    secrets: Secrets,
     environment: Map<String, Value>,
     user: Option<String>,
     network: Network,
@@ -28,6 +30,8 @@ struct Common {
 
 /// Where the files of a pod's volume are stored.
 enum Source {
+    /// A secret of the project.
+    Secret(String),
     Host(String),
     /// Deleted with the pod. Whether several containers share it is checked later.
     Ephemeral,
@@ -53,12 +57,12 @@ pub(super) fn draft(id: &str, pod: Map<String, Value>, name: &str, notes: &mut N
     let told = environment::told(&Told { id, ..Told::default() }, &draft.labels);
     draft.labels.insert(LABEL_ID.into(), json!(id));
     let mut environment = Map::new();
-    environment::own(fields.object("environment", notes), &mut environment, notes);
-    secrets(&mut fields, notes);
+    let secrets = Secrets::read(&mut fields, notes);
+    environment::own(fields.object("environment", notes), &secrets, &mut environment, notes);
     let network = network(fields.objects("networks", notes), notes).unwrap_or(Network::Host);
     let user = fields.text("user", notes);
-    let (volumes, local) = sources(fields.objects("volumes", notes), name, notes);
-    let common = Common { environment, user, network, volumes, told };
+    let (volumes, local) = sources(fields.objects("volumes", notes), name, &secrets, notes);
+    let common = Common { secrets, environment, user, network, volumes, told };
     let containers = fields.objects("containers", notes);
     if containers.is_empty() {
         let why = "the pod has no containers";
@@ -99,7 +103,12 @@ pub(super) fn draft(id: &str, pod: Map<String, Value>, name: &str, notes: &mut N
     draft
 }
 
-fn sources(list: Vec<Fields>, owner: &str, notes: &mut Notes) -> (BTreeMap<String, Source>, bool) {
+fn sources(
+    list: Vec<Fields>,
+    owner: &str,
+    secrets: &Secrets,
+    notes: &mut Notes,
+) -> (BTreeMap<String, Source>, bool) {
     let (mut sources, mut names) = (BTreeMap::new(), Names::default());
     let mut local = false;
     for mut fields in list {
@@ -121,14 +130,8 @@ fn sources(list: Vec<Fields>, owner: &str, notes: &mut Notes) -> (BTreeMap<Strin
             notes.essential(&path, format!("{name} ({size} MiB)"), why, &remedy);
             local = true;
             Source::Named(volume)
-        } else if fields.has("secret") {
-            fields.miss(
-                "secret",
-                notes,
-                "the value is in a secret store that orch can't read",
-                "put the file on the node, or let the task fetch it",
-            );
-            Source::Gone
+        } else if let Some(key) = fields.take("secret") {
+            secrets.named(&fields.at("secret"), &key, notes).map_or(Source::Gone, Source::Secret)
         } else {
             Source::Ephemeral
         };
@@ -179,9 +182,7 @@ fn task(
         if inner.truth("forcePull", notes) == Some(true) {
             task.insert("pull_policy".into(), json!("always"));
         }
-        let why = "the registry password is in a secret store that orch can't read";
-        let remedy = "log in to the registry on the nodes, or set registry in the job file";
-        inner.miss("pullConfig", notes, why, remedy);
+        common.secrets.pull(&mut inner, &mut task, notes);
         inner.lose("labels", notes, "orch selects images by name only", "no action needed");
         inner.finish(notes);
     }
@@ -201,7 +202,7 @@ fn task(
     let mut environment = common.told.clone();
     environment.extend(ports.environment.iter().map(|(key, value)| (key.clone(), json!(value))));
     environment.extend(common.environment.clone());
-    environment::own(fields.object("environment", notes), &mut environment, notes);
+    environment::own(fields.object("environment", notes), &common.secrets, &mut environment, notes);
     task.insert("environment".into(), Value::Object(environment));
     task.insert("legacy_environment".into(), json!("marathon"));
     if !ports.entries.is_empty() {
@@ -300,7 +301,7 @@ fn mounts(
     draft: &mut Draft,
     notes: &mut Notes,
 ) {
-    let mut entries = Vec::new();
+    let (mut entries, mut secrets) = (Vec::new(), Vec::new());
     for mut mount in fields.objects("volumeMounts", notes) {
         let path = mount.at("name");
         let name = mount.text("name", notes).unwrap_or_default();
@@ -308,6 +309,10 @@ fn mounts(
         let read_only = mount.truth("readOnly", notes).unwrap_or(false);
         mount.finish(notes);
         let target = if inside.starts_with('/') { inside } else { format!("{SANDBOX}/{inside}") };
+        if let Some(Source::Secret(secret)) = common.volumes.get(&name) {
+            secrets.push(file(&path, secret, &target, process, notes));
+            continue;
+        }
         if process {
             let why = "a process uses the host's files directly and has no volumes";
             notes.essential(&path, format!("{name} as {target}"), why, "set an image");
@@ -326,7 +331,7 @@ fn mounts(
                 notes.adapted(&path, name, why, "use a path of the host if it holds much data");
                 json!({ "type": "tmpfs", "target": target })
             }
-            Some(Source::Gone) => continue,
+            Some(Source::Gone | Source::Secret(_)) => continue,
             None => {
                 let why = "the pod has no volume of that name";
                 notes.essential(&path, name, why, "add it under volumes");
@@ -338,6 +343,7 @@ fn mounts(
         }
         entries.push(entry);
     }
+    add_files(secrets, task);
     if !entries.is_empty() {
         task.insert("volumes".into(), Value::Array(entries));
     }

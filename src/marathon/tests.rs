@@ -105,7 +105,7 @@ fn a_command_without_an_image_is_a_process() {
 }
 
 #[test]
-fn what_would_lose_data_or_secrets_is_essential() {
+fn what_would_lose_data_is_essential() {
     let translation = of(json!({
         "id": "/db", "instances": 2,
         "container": {"type": "DOCKER",
@@ -122,8 +122,6 @@ fn what_would_lose_data_or_secrets_is_essential() {
         fields(&translation, Weight::Essential),
         [
             "fetch[0].uri",
-            "env.PASSWORD",
-            "secrets.pw",
             "container.volumes[0]",
             "constraints[0]",
             "constraints[1]",
@@ -132,7 +130,7 @@ fn what_would_lose_data_or_secrets_is_essential() {
     );
     assert_eq!(
         fields(&translation, Weight::Adapted),
-        ["container.docker.privileged", "container.docker.parameters[0]"]
+        ["secrets.pw", "container.docker.privileged", "container.docker.parameters[0]"]
     );
     let job = &translation.jobs[0];
     let task = &job.spec.tasks[0];
@@ -417,4 +415,19 @@ fn ports_that_a_container_s_network_knows_nothing_of_are_told() {
         "portDefinitions": [{"port": 8080, "name": "http"}]
     }));
     assert_eq!(fields(&translation, Weight::Lost), ["portDefinitions"]);
+}
+
+#[test]
+fn secrets_become_those_of_the_project() {
+    let translation = of(json!({
+        "id": "/db", "env": {"PASSWORD": {"secret": "pw"}, "OTHER": {"secret": "none"}},
+        "secrets": {"pw": {"source": "/db/pw"}, "pull": {"source": "hub"}},
+        "container": {"type": "MESOS", "docker": {"image": "db:1", "pullConfig": {"secret": "pull"}},
+            "volumes": [{"containerPath": "pw.txt", "secret": "pw"}]}
+    }));
+    assert_eq!(fields(&translation, Weight::Essential), ["env.OTHER"]);
+    let secrets = &translation.jobs[0].spec.tasks[0].options.secrets;
+    assert_eq!(secrets.environment["PASSWORD"].name.as_str(), "db.pw");
+    assert_eq!(secrets.files["/mnt/mesos/sandbox/pw.txt"].secret.name.as_str(), "db.pw");
+    assert_eq!(secrets.registry.as_ref().unwrap().name.as_str(), "hub");
 }

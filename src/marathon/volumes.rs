@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use super::fields::{Fields, said, says_nothing};
 use super::finding::Notes;
 use super::names::Names;
+use super::secrets::{Secrets, file};
 
 /// Path of a task's directory in Mesos containers.
 pub(super) const SANDBOX: &str = "/mnt/mesos/sandbox";
@@ -16,6 +17,8 @@ pub(super) const SANDBOX: &str = "/mnt/mesos/sandbox";
 pub(super) struct Volumes {
     /// The field `volumes` of the job file.
     pub(super) entries: Vec<Value>,
+    /// The field `secrets`.
+    pub(super) secrets: Vec<Value>,
     /// Host directories that agents must allow.
     pub(super) roots: Vec<String>,
     /// Data stays on the node.
@@ -35,6 +38,7 @@ struct Store {
 pub(super) fn of_app(
     list: Vec<Fields>,
     owner: &str,
+    secrets: &Secrets,
     process: bool,
     sandbox: bool,
     notes: &mut Notes,
@@ -51,7 +55,6 @@ pub(super) fn of_app(
         for (key, why, remedy) in [
             ("external", "orch has no external volumes", REMOTE),
             ("csi", "orch has no CSI volumes", REMOTE),
-            ("secret", "the value is in a secret store that orch can't read", FILE),
             ("image", "images can't be mounted", "put its files into the task's image"),
         ] {
             if let Some(value) = fields.take(key).filter(|value| !says_nothing(value)) {
@@ -61,6 +64,11 @@ pub(super) fn of_app(
         }
         let target =
             if inside.starts_with('/') { inside.clone() } else { format!("{SANDBOX}/{inside}") };
+        let at = fields.at("secret");
+        let secret = fields.take("secret").filter(|key| !says_nothing(key));
+        if let Some(name) = secret.and_then(|key| secrets.named(&at, &key, notes)) {
+            volumes.secrets.push(file(&at, &name, &target, process, notes));
+        }
         let store = |path: &str| stores.get(in_sandbox(path)).filter(|_| !process);
         if let Some(persistent) = persistent {
             if let Some(store) = persist(persistent, &path, &inside, &stores, process, notes) {
@@ -112,7 +120,6 @@ fn named(volume: &str, target: &str, read_only: bool) -> Value {
     entry
 }
 
-const FILE: &str = "put the file on the node, or let the task fetch it";
 const REMOTE: &str = "mount it on the nodes, and use that path under volumes";
 
 /// Converts a mounted host directory.

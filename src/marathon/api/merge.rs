@@ -57,7 +57,7 @@ pub fn merge(
     };
     for task in &base.tasks {
         match (named(&old, task), named(&new, task)) {
-            (Some(old), Some(new)) => merged.tasks.push(merge_task(task, &old, &new, form)?),
+            (Some(old), Some(new)) => merged.tasks.push(merge_task(task, &old, &new)?),
             (Some(_), None) => {}
             (None, new) => merged.tasks.push(new.unwrap_or_else(|| task.clone())),
         }
@@ -104,22 +104,11 @@ fn dependencies(base: &JobSpec, old: &JobSpec, new: &JobSpec, is_app: bool) -> V
     all
 }
 
-fn merge_task(
-    base: &TaskSpec,
-    old: &TaskSpec,
-    new: &TaskSpec,
-    form: &Form,
-) -> Result<TaskSpec, Invalid> {
+fn merge_task(base: &TaskSpec, old: &TaskSpec, new: &TaskSpec) -> Result<TaskSpec, Invalid> {
     let [bare_old, bare_new] =
         [old, new].map(|task| TaskSpec { resources: ResourceRequest::default(), ..task.clone() });
     let mut task = typed(base, &bare_old, &bare_new)?;
     task.resources = resources(&base.resources, &old.resources, &new.resources);
-    // orch can't read Marathon's secrets, so that their values are set in the job by hand.
-    let secrets = form.json()["env"].as_object().into_iter().flatten();
-    for (name, _) in secrets.filter(|(_, value)| value.is_object()) {
-        task.environment
-            .extend(base.environment.get(name).map(|value| (name.clone(), value.clone())));
-    }
     Ok(task)
 }
 
