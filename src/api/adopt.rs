@@ -44,8 +44,9 @@ pub(super) async fn adopt_job(
 ) -> Result<Json<AdoptReply>, Problem> {
     let id = JobId { project: project(query.project.as_deref())?, name };
     let spec = spec(&ask, &id)?;
-    check_jobs(&caller, Verb::Write, std::slice::from_ref(&spec))?;
     let view = context.newest().await?;
+    check_jobs(&caller, &view.state, Verb::Write, std::slice::from_ref(&spec))?;
+    view.state.secrets().check(&spec)?;
     let spec = format::stored(spec, view.state.format());
     let mut wanted = Vec::new();
     let mut refused = Vec::new();

@@ -1,4 +1,4 @@
-//! `GET /v1/audit`, and the middleware that records requests: every change, reads of what tasks keep,
+//! `GET /v1/audit`, and the middleware that records requests: every change, reads of what is sensitive,
 //! and refusals.
 //!
 //! Rows never have anything of a body: handlers only tell which jobs a request has changed, and which
@@ -26,14 +26,31 @@ use crate::model::access::EVERYBODY;
 use crate::model::name::JobId;
 use crate::state::{Command, Reply};
 
-/// Routes whose GET requests are recorded too: they reach into tasks, or read everything.
-const RECORDED_READS: [&str; 6] = [
+/// Routes whose GET requests are recorded too: they reach into tasks, or return what may be secret, or
+/// who may do what.
+const RECORDED_READS: &[&str] = &[
     "/v1/jobs/{name}/logs",
+    "/v1/jobs/{name}/spec",
+    "/v1/jobs/{name}/versions",
     "/v1/allocations/{id}/logs",
     "/v1/allocations/{id}/exec",
     "/v1/allocations/{id}/files",
     "/v1/allocations/{id}/forward",
     "/v1/snapshot",
+    "/v1/secrets",
+    "/v1/secrets/{name}",
+    "/v1/secrets/{name}/versions",
+    "/v1/variables",
+    "/v1/variables/{*path}",
+    "/v1/config/history/{*path}",
+    "/v1/config/explain/{*path}",
+    "/v1/zk/node",
+    "/v1/zk/dump",
+    "/v1/zk/imports/{name}/snapshot",
+    "/v1/tokens",
+    "/v1/roles",
+    "/v1/issuers",
+    "/v1/audit",
 ];
 
 /// Query parameters that are never secret. Of a command only its program is kept: arguments often
@@ -99,6 +116,8 @@ struct Done {
     /// It was allowed.
     allowed: bool,
     jobs: Vec<AuditedJob>,
+    /// Who it turned out to be of.
+    who: Option<String>,
     /// The last log entry that it wrote.
     index: Option<u64>,
 }
@@ -113,6 +132,11 @@ impl Progress {
 pub(super) fn allowed() {
     // Without an audit log, there is nothing to note it in.
     let _ = PROGRESS.try_with(|progress| progress.lock().allowed = true);
+}
+
+/// Notes whose login the current request is.
+pub(super) fn made_by(who: String) {
+    let _ = PROGRESS.try_with(|progress| progress.lock().who = Some(who));
 }
 
 /// The job that a command gives a new version.
@@ -165,6 +189,7 @@ pub(super) async fn record(
     // Questions can be too long for a URL.
     let reads =
         [Method::GET, Method::HEAD].contains(request.method()) || route.starts_with("/prometheus/");
+    let is_login = request.method() == Method::POST && route.starts_with("/v1/login");
     let mut asked = Asked {
         log: Some(log),
         who,
@@ -172,16 +197,22 @@ pub(super) async fn record(
         method: request.method().clone(),
         uri: request.uri().clone(),
         progress: Progress::default(),
-        is_recorded: !reads || RECORDED_READS.contains(&route),
+        // Anybody can send these two, and could fill the log with them.
+        is_recorded: (!reads && !is_login) || RECORDED_READS.contains(&route),
     };
     let response = PROGRESS.scope(asked.progress.clone(), next.run(request)).await;
-    let refused = [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN].contains(&response.status());
+    let has_logged_in = asked.progress.lock().who.is_some();
     if let Some(log) = asked.log.take()
-        && (asked.is_recorded || refused)
+        && (asked.is_recorded || has_logged_in || is_refusal(&response))
     {
         log.record(asked.row(log.request(), Some(&response))).await;
     }
     response
+}
+
+fn is_refusal(response: &Response) -> bool {
+    [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN, StatusCode::TOO_MANY_REQUESTS]
+        .contains(&response.status())
 }
 
 /// A request without an answer yet. One whose client closes the connection is dropped, and may have
@@ -198,10 +229,10 @@ struct Asked {
 
 impl Asked {
     fn row(&self, row: AuditRow, response: Option<&Response>) -> AuditRow {
-        let Done { jobs, index, .. } = std::mem::take(&mut *self.progress.lock());
+        let Done { jobs, index, who, .. } = std::mem::take(&mut *self.progress.lock());
         let path = percent_decode_str(self.uri.path()).decode_utf8_lossy();
         let mut row = AuditRow {
-            who: Some(self.who.clone()),
+            who: who.or_else(|| Some(self.who.clone())),
             from: self.from.map(|from| from.to_string()),
             what: format!("{} {path}{}", self.method, shown_query(&self.uri)),
             jobs,
@@ -216,9 +247,8 @@ impl Asked {
         row.status = Some(response.status().as_u16());
         if let Some(Reason { code, detail }) = response.extensions().get::<Reason>() {
             row.code = Some((*code).to_owned());
-            let refused = response.status() == StatusCode::UNAUTHORIZED
-                || response.status() == StatusCode::FORBIDDEN;
-            row.message = (refused || EXPLAINED.contains(code)).then(|| detail.clone());
+            row.message =
+                (is_refusal(response) || EXPLAINED.contains(code)).then(|| detail.clone());
         }
         row
     }

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use super::agents::Agents;
 use super::audit;
 use super::error::Problem;
-use super::guard::{Caller, https_required};
+use super::guard::{Caller, Held, Rates, https_required};
 use super::live::Hub;
 use super::rules;
 use super::view::query::ConsistencyChoice;
@@ -25,6 +25,8 @@ use crate::consensus::{Committed, Consensus, Consistency, ProposeError, ReadErro
 use crate::limits::API_STREAMS_MAX;
 use crate::model::name::ProjectName;
 use crate::observe::metrics::Metrics;
+use crate::server::issuers::Issuers;
+use crate::server::vault::Vault;
 use crate::server::{History, ProxyReports};
 use crate::state::access::AccessChange;
 use crate::state::{Command, Request};
@@ -33,6 +35,8 @@ use crate::state::{Command, Request};
 pub struct Security {
     /// For TLS connections.
     pub acceptor: TlsAcceptor,
+    /// The same, which asks clients for a certificate.
+    pub asking: TlsAcceptor,
     /// The host names and addresses in the server's certificate.
     pub names: Vec<String>,
     /// Accept requests without TLS, and without a token, while a cluster becomes secure.
@@ -87,21 +91,29 @@ pub struct Parts {
     pub security: Option<Arc<Security>>,
     /// Records requests; none without `security`.
     pub audit: Option<AuditLog>,
+    /// Seals and opens secrets.
+    pub vault: Vault,
+    /// What callers and addresses have sent.
+    pub rates: Rates,
+    pub(super) issuers: Issuers,
     pub(super) live: Hub,
     streams: Arc<Semaphore>,
 }
 
 impl Parts {
-    /// Without certificates and audit log.
+    /// Without certificates, audit log and limits.
     pub fn new(
-        consensus: Consensus,
+        vault: Vault,
         agents: Arc<dyn Agents>,
         metrics: Metrics,
         clock: SharedClock,
     ) -> Self {
         let streams = Arc::new(Semaphore::new(API_STREAMS_MAX));
         Self {
-            consensus,
+            consensus: vault.consensus().clone(),
+            vault,
+            rates: Rates::default(),
+            issuers: Issuers::default(),
             agents,
             history: None,
             proxies: ProxyReports::default(),
@@ -198,6 +210,7 @@ impl Context {
 
     /// Reserves a slot for a stream; fails if too many are open.
     pub(super) fn stream_slot(&self) -> Result<StreamSlot, Problem> {
+        let held = self.rates.stream()?;
         let Ok(permit) = self.streams.clone().try_acquire_owned() else {
             return Err(Problem::unavailable(
                 "too_many_streams",
@@ -207,7 +220,7 @@ impl Context {
             ));
         };
         self.metrics.api_event_streams.inc();
-        Ok(StreamSlot { metrics: self.metrics.clone(), _permit: permit })
+        Ok(StreamSlot { metrics: self.metrics.clone(), _permit: permit, _held: held })
     }
 }
 
@@ -216,6 +229,7 @@ impl Context {
 pub(super) struct StreamSlot {
     metrics: Metrics,
     _permit: OwnedSemaphorePermit,
+    _held: Held,
 }
 
 impl Drop for StreamSlot {

@@ -7,8 +7,10 @@ use super::context::{Context, Indexed, blocking, project};
 use super::error::Problem;
 use super::extract::{IdempotencyKey, NoParams, OptionalJsonBody, Params, Segment};
 use super::from_state::deployment;
+use super::guard::Caller;
 use super::jobs::changed;
 use super::page;
+use super::permissions::check_identity;
 use super::view::Page;
 use super::view::deployment::{AbortRequest, DeploymentRow, RollbackRequest};
 use super::view::job::JobChanged;
@@ -177,12 +179,17 @@ pub(super) async fn abort_deployment(
 )]
 pub(super) async fn rollback_job(
     State(context): State<Context>,
+    caller: Caller,
     Segment(name): Segment<JobName>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
     OptionalJsonBody(ask): OptionalJsonBody<RollbackRequest>,
 ) -> Result<Json<JobChanged>, Problem> {
     let job = JobId { project: project(query.project.as_deref())?, name };
+    if caller.token()?.is_some() {
+        // An earlier version may be the caller's own, from before the roles were bound.
+        check_identity(&caller, &context.newest().await?.state, &job)?;
+    }
     let command = Command::RollbackJob { job: job.clone(), to: ask.version };
     changed(job, context.propose(key, command).await?.reply)
 }

@@ -165,6 +165,7 @@ fn concerns(event: &Event, id: &JobId) -> bool {
         | Event::AllocChanged { job, .. }
         | Event::DeploymentChanged { job, .. } => job == id,
         Event::VariableChanged { .. }
+        | Event::SecretChanged { .. }
         | Event::AccessChanged { .. }
         | Event::RunChanged { .. }
         | Event::ProjectChanged { .. }

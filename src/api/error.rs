@@ -1,5 +1,7 @@
 //! Maps every error to its HTTP status, code and title.
 
+use std::time::Duration;
+
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 
@@ -7,6 +9,7 @@ use super::audit::Reason;
 use super::view::problem::{FieldProblem, ProblemDetails};
 use super::view::query::STALE;
 use crate::consensus::{ProposeError, ReadError};
+use crate::server::vault::VaultError;
 use crate::state::{Rejected, RejectedCode};
 
 /// `Retry-After` in seconds if there is no leader; an election takes less.
@@ -25,12 +28,24 @@ pub struct Problem {
     pub problems: Vec<FieldProblem>,
     /// The smallest index from which an event stream can resume.
     pub oldest_index: Option<u64>,
+    /// Seconds after which the request may be sent again.
+    pub retry_after: Option<u32>,
 }
 
 impl Problem {
     /// An error without field problems.
     pub fn new(status: StatusCode, code: &'static str, detail: impl Into<String>) -> Self {
-        Self { status, code, detail: detail.into(), problems: Vec::new(), oldest_index: None }
+        let retry_after = (status == StatusCode::SERVICE_UNAVAILABLE).then_some(RETRY_AFTER_SECS);
+        let (detail, problems) = (detail.into(), Vec::new());
+        Self { status, code, detail, problems, oldest_index: None, retry_after }
+    }
+
+    /// A caller or address is beyond the limit that `flag` sets.
+    pub fn limited(what: &str, wait: Duration, flag: &str) -> Self {
+        let seconds = u32::try_from(wait.as_millis().div_ceil(1000)).unwrap_or(u32::MAX).max(1);
+        let detail = format!("{what}; retry in {seconds}s, or change {flag} of the servers");
+        let problem = Self::new(StatusCode::TOO_MANY_REQUESTS, "rate_limited", detail);
+        Self { retry_after: Some(seconds), ..problem }
     }
 
     /// The request is well-formed, but not valid.
@@ -111,6 +126,9 @@ pub const PROBLEMS: &[(&str, u16, &str)] = &[
     ("events_gone", 410, "Events no longer kept"),
     ("too_many_streams", 503, "Too many open streams"),
     ("throttled", 503, "Rate limit exceeded"),
+    ("rate_limited", 429, "Too many requests of this caller or address"),
+    ("key_missing", 409, "Key of the keyring missing"),
+    ("issuer_failed", 502, "Issuer unreachable"),
     ("unknown_route", 404, "Unknown route"),
     ("method_not_allowed", 405, "Method not allowed"),
     ("unsupported_media_type", 415, "Unsupported content type"),
@@ -145,8 +163,8 @@ impl IntoResponse for Problem {
             .into_response();
         let reason = Reason { code: self.code, detail: self.detail };
         response.extensions_mut().insert(reason);
-        if self.status == StatusCode::SERVICE_UNAVAILABLE {
-            response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from(RETRY_AFTER_SECS));
+        if let Some(seconds) = self.retry_after {
+            response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from(seconds));
         }
         if self.status == StatusCode::UNAUTHORIZED {
             let scheme = HeaderValue::from_static("Bearer");
@@ -196,6 +214,24 @@ impl From<ReadError> for Problem {
                 format!("{error}; use {STALE} to read this server's own state"),
             ),
             ReadError::Stopping(_) => Self::unavailable("stopping", error.to_string()),
+        }
+    }
+}
+
+impl From<VaultError> for Problem {
+    fn from(error: VaultError) -> Self {
+        match error {
+            VaultError::Propose(error) => error.into(),
+            VaultError::Read(ReadError::Stopping(_)) => {
+                Self::unavailable("stopping", error.to_string())
+            }
+            VaultError::Read(_) | VaultError::Minority(..) => {
+                Self::unavailable("no_leader", error.to_string())
+            }
+            VaultError::Missing(_) => {
+                Self::new(StatusCode::CONFLICT, "key_missing", error.to_string())
+            }
+            VaultError::File(_) | VaultError::Keyring(_) => Self::internal(error.to_string()),
         }
     }
 }

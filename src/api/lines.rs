@@ -1,21 +1,24 @@
-//! Ends connections whose API token is revoked, expires, or loses a role in a project: an event
+//! Ends connections whose API token is revoked, expires, or loses a role: an event
 //! stream or a command in a task can last for days.
 
 use std::io;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
+use super::guard::{Caller, still_vouches};
+use crate::auth::people::Chain;
 use crate::consensus::Consensus;
-use crate::model::access::ApiToken;
+use crate::model::access::{ApiToken, Digest};
 use crate::model::time::Timestamp;
 use crate::state::State;
 use crate::state::projects::Memberships;
+use crate::state::roles::Granted;
 
 /// Interval at which the tokens of open connections are checked.
 const CHECK: Duration = Duration::from_secs(1);
@@ -27,12 +30,27 @@ pub(super) struct Lines(Arc<Mutex<Vec<Weak<Line>>>>);
 /// An open connection.
 #[derive(Debug, Default)]
 pub(super) struct Line {
-    /// The tokens of its requests with their roles in projects; proxies may send several.
-    tokens: Mutex<Vec<(Arc<ApiToken>, Option<Memberships>)>>,
+    /// With what its requests were allowed; proxies may send several tokens.
+    passes: Mutex<Vec<Pass>>,
+    /// The client's certificates.
+    chain: OnceLock<Chain>,
     /// Whether it has to end, for those who look at each byte.
     ends: AtomicBool,
     /// Wakes those who wait for bytes.
     over: CancellationToken,
+}
+
+/// A token with the roles that it had.
+#[derive(Debug)]
+struct Pass {
+    token: Arc<ApiToken>,
+    roles: Option<Memberships>,
+    granted: Vec<Granted>,
+}
+
+/// Whether a token is not in the state.
+fn is_vouched(token: &ApiToken) -> bool {
+    token.holder.is_some() && token.digest == Digest::default()
 }
 
 impl Lines {
@@ -66,23 +84,49 @@ impl Lines {
 }
 
 impl Line {
+    /// Notes the certificates that the client has shown.
+    pub(super) fn shows(&self, chain: Chain) {
+        let _ = self.chain.set(chain);
+    }
+
+    pub(super) fn chain(&self) -> Option<Chain> {
+        self.chain.get().cloned()
+    }
+
     /// Notes the token of a request.
-    pub(super) fn uses(&self, token: &Arc<ApiToken>, roles: Option<&Memberships>) {
-        let mut tokens = self.tokens.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_same = |known: &Arc<ApiToken>| Arc::ptr_eq(known, token) || known == token;
-        if !tokens.iter().any(|(known, had)| is_same(known) && had.as_ref() == roles) {
-            tokens.push((token.clone(), roles.cloned()));
+    pub(super) fn uses(&self, token: &Arc<ApiToken>, caller: &Caller) {
+        let mut passes = self.passes.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_same = |known: &Arc<ApiToken>| {
+            Arc::ptr_eq(known, token)
+                || known == token
+                || (is_vouched(known) && is_vouched(token) && known.holder == token.holder)
+        };
+        let has_same = |pass: &Pass| pass.roles == caller.roles && pass.granted == caller.granted;
+        match passes.iter_mut().find(|pass| is_same(&pass.token) && has_same(pass)) {
+            // A renewed one stands for its predecessor.
+            Some(pass) if pass.token.expires_at < token.expires_at => pass.token = token.clone(),
+            Some(_) => {}
+            None => {
+                let (roles, granted) = (caller.roles.clone(), caller.granted.clone());
+                passes.push(Pass { token: token.clone(), roles, granted });
+            }
         }
     }
 
     fn is_valid(&self, state: &State, now: Timestamp) -> bool {
-        let tokens = self.tokens.lock().unwrap_or_else(PoisonError::into_inner);
-        tokens.iter().all(|(token, had)| {
+        let passes = self.passes.lock().unwrap_or_else(PoisonError::into_inner);
+        passes.iter().all(|Pass { token, roles, granted }| {
             let has = state.projects().memberships(&token.name);
             let is_kept = |(project, role)| has.and_then(|has| has.get(project)) == Some(role);
+            let exists = match token.holder.as_ref().filter(|_| is_vouched(token)) {
+                Some(holder) => still_vouches(state, holder, token),
+                None => state.access().token(&token.name).is_some_and(|now| now == token),
+            };
+            let bound = if granted.is_empty() { Vec::new() } else { state.roles().of(token) };
             !token.has_expired(now)
-                && state.access().token(&token.name).is_some_and(|now| now == token)
-                && had.iter().flatten().all(is_kept)
+                && exists
+                && roles.iter().flatten().all(is_kept)
+                && granted.iter().all(|had| bound.contains(had))
         })
     }
 

@@ -8,12 +8,17 @@ use axum::http::Method;
 use super::error::Problem;
 use super::guard::Caller;
 use crate::model::access::Kind::{
-    self, Audit, Job, Metrics, Node, Policy, Proxy, Server, Snapshot, Token, Variable, Znode,
+    self, Audit, Job, Metrics, Node, Policy, Proxy, Role, Secret, Server, Snapshot, Token,
+    Variable, Znode,
 };
 use crate::model::access::Permission;
-use crate::model::access::Verb::{self, Control, Exec, Logs, Read, Write};
+use crate::model::access::Verb::{self, Control, Exec, Logs, Read, Reveal, Use, Write};
 use crate::model::job::JobSpec;
+use crate::model::name::JobId;
 use crate::model::powers::powers;
+use crate::model::role::Subject;
+use crate::model::workflow::{Action, JobStep};
+use crate::state::State;
 
 /// What a request needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,6 +69,10 @@ const TABLE: &[Row] = &[
     Row("POST", "/v1/session", Needs::Token),
     Row("GET", "/v1/manual", Needs::Token),
     Row("GET", "/v1/manual/{page}", Needs::Token),
+    Row("GET", "/v1/login", Needs::Tls),
+    Row("POST", "/v1/login", Needs::Tls),
+    Row("POST", "/v1/login/finish", Needs::Tls),
+    Row("DELETE", "/v1/login", Needs::Token),
     // It checks a secret of its own.
     Row("POST", "/v1/hooks/{name}", Needs::Tls),
     Row("GET", "/healthz", Needs::Nothing),
@@ -108,8 +117,8 @@ const TABLE: &[Row] = &[
     row("POST", "/v1/deployments/{id}/resume", Control, Job, Deployment),
     row("POST", "/v1/deployments/{id}/abort", Control, Job, Deployment),
     row("GET", "/v1/runs", Read, Job, List),
-    row("POST", "/v1/runs", Control, Job, Project),
-    row("POST", "/v1/runs/control", Control, Job, Project),
+    row("POST", "/v1/runs", Control, Job, Body),
+    row("POST", "/v1/runs/control", Control, Job, Body),
     row("GET", "/v1/runs/{id}", Read, Job, Project),
     row("GET", "/v1/runs/{id}/ledger", Read, Job, Project),
     row("POST", "/v1/runs/{id}/answer", Control, Job, Project),
@@ -137,6 +146,13 @@ const TABLE: &[Row] = &[
     row("GET", "/v1/config/history/{path}", Read, Variable, Project),
     row("GET", "/v1/config/explain/{path}", Read, Variable, Project),
     row("POST", "/v1/config/rollback/{path}", Write, Variable, Project),
+
+    row("GET", "/v1/secrets", Read, Secret, List),
+    row("GET", "/v1/secrets/{name}", Reveal, Secret, Project),
+    row("PUT", "/v1/secrets/{name}", Write, Secret, Project),
+    row("DELETE", "/v1/secrets/{name}", Write, Secret, Project),
+    row("GET", "/v1/secrets/{name}/versions", Read, Secret, Project),
+    row("POST", "/v1/keyring/rekey", Write, Server, Cluster),
 
     row("GET", "/v1/projects", Read, Kind::Project, Body),
     row("POST", "/v1/projects", Write, Kind::Project, Cluster),
@@ -177,6 +193,14 @@ const TABLE: &[Row] = &[
     row("POST", "/v1/tokens", Write, Token, Cluster),
     row("DELETE", "/v1/tokens/{name}", Write, Token, Cluster),
     row("POST", "/v1/join-tokens", Write, Token, Cluster),
+    row("GET", "/v1/issuers", Read, Token, Cluster),
+    row("PUT", "/v1/issuers/{name}", Write, Token, Cluster),
+    row("DELETE", "/v1/issuers/{name}", Write, Token, Cluster),
+    row("GET", "/v1/roles", Read, Role, Body),
+    row("PUT", "/v1/roles/{name}", Write, Role, Cluster),
+    row("DELETE", "/v1/roles/{name}", Write, Role, Cluster),
+    row("POST", "/v1/roles/{name}/bind", Write, Role, Body),
+    row("POST", "/v1/roles/{name}/unbind", Write, Role, Body),
 
     row("GET", "/v1/zk/node", Read, Znode, Cluster),
     row("PUT", "/v1/zk/node", Write, Znode, Cluster),
@@ -216,18 +240,36 @@ pub(super) fn needs(method: &Method, route: Option<&str>) -> Needs {
     BY_ROUTE.get(&(route, method)).copied().unwrap_or(Needs::Token)
 }
 
-/// Refuses jobs that the caller may not submit: in another project, or with power over their hosts.
-pub(super) fn check_jobs(caller: &Caller, verb: Verb, jobs: &[JobSpec]) -> Result<(), Problem> {
+/// Refuses jobs that the caller may not submit: in another project, with power over their hosts, or
+/// with secrets or an identity that the caller lacks.
+pub(super) fn check_jobs(
+    caller: &Caller,
+    state: &State,
+    verb: Verb,
+    jobs: &[JobSpec],
+) -> Result<(), Problem> {
     for job in jobs {
         let named = |mut problem: Problem, what: &str| {
             problem.detail = format!("job {}{what}: {}", job.id(), problem.detail);
             problem
         };
-        let needs = |permission| caller.needs(permission, Some(&job.project));
+        let project = Some(&job.project);
+        let needs = |permission| caller.needs_on(permission, project, Some(job.name.as_str()));
         needs(Permission::new(verb, Job)).map_err(|problem| named(problem, ""))?;
         if job.has_templates() {
-            let checked = needs(Permission::new(Read, Variable));
+            let checked = caller.needs(Permission::new(Read, Variable), project);
             checked.map_err(|problem| named(problem, " takes variables"))?;
+        }
+        check_taken(caller, state, job)?;
+        for step in job.workflow.iter().flat_map(|workflow| &workflow.steps) {
+            let Action::Job(JobStep { job: name, set }) = &step.action else { continue };
+            let what = format!(" starts job {name}");
+            let checked = caller.needs_on(Permission::new(verb, Job), project, Some(name.as_str()));
+            checked.map_err(|problem| named(problem, &what))?;
+            let other = state.job(&JobId { project: job.project.clone(), name: name.clone() });
+            let changed = other.filter(|_| set.keys().any(|key| key != "replicas"));
+            let checked = changed.map_or(Ok(()), |other| check_taken(caller, state, other.spec()));
+            checked.map_err(|problem| named(problem, &what))?;
         }
         for (verb, what) in powers(job) {
             let checked = needs(Permission::new(verb, Job));
@@ -235,6 +277,26 @@ pub(super) fn check_jobs(caller: &Caller, verb: Verb, jobs: &[JobSpec]) -> Resul
         }
     }
     Ok(())
+}
+
+/// Refuses who would get at secrets or an identity by changing a job.
+fn check_taken(caller: &Caller, state: &State, job: &JobSpec) -> Result<(), Problem> {
+    for name in job.secrets() {
+        let checked =
+            caller.needs_on(Permission::new(Use, Secret), Some(&job.project), Some(name.as_str()));
+        checked.map_err(|problem| {
+            let detail = format!("job {} takes secret {name}: {}", job.id(), problem.detail);
+            Problem { detail, ..problem }
+        })?;
+    }
+    if job.has_identity() { check_identity(caller, state, &job.id()) } else { Ok(()) }
+}
+
+/// Refuses who lacks something of the roles that are bound to a job.
+pub(super) fn check_identity(caller: &Caller, state: &State, job: &JobId) -> Result<(), Problem> {
+    let what = format!("job {job}: its identity has");
+    let bound = state.roles().of_subject(&Subject::Job(job.clone()));
+    bound.iter().try_for_each(|granted| caller.needs_granted(granted, &what))
 }
 
 #[cfg(test)]

@@ -42,7 +42,8 @@ pub(super) async fn plan_jobs(
     file: JobFile,
 ) -> Result<Indexed<PlanReply>, Problem> {
     let specs = file.jobs(&project(query.project.as_deref())?)?;
-    check_jobs(&caller, Verb::Read, &specs)?;
+    let known = context.consensus.views().borrow().state.clone();
+    check_jobs(&caller, &known, Verb::Read, &specs)?;
     for spec in &specs {
         // Who can't submit it anyway is not concerned.
         if caller.may(Permission::new(Verb::Write, Kind::Job), Some(&spec.project)) {

@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 use tower::Service;
 
-use super::context::{Context, Security};
+use super::context::Context;
 use super::lines::{Line, Lines};
 use super::router::router;
 use crate::auth::sniff::sniff;
@@ -61,15 +61,19 @@ pub(super) async fn listen(mut listener: Listener, context: Context, router: Rou
                 }
             },
         };
+        let Some(held) = context.rates.connection(from.ip()) else {
+            tracing::debug!(%from, "closed a connection to the API: its address has too many");
+            continue;
+        };
         let (router, stop) = (router.clone(), stop.clone());
-        let (security, lines) = (context.security.clone(), lines.clone());
+        let (context, lines) = (context.clone(), lines.clone());
         connections.spawn(async move {
-            let line = security.is_some().then(|| lines.open());
-            match arrive(stream, from, security.as_deref(), line.as_ref()).await {
+            let line = context.security.is_some().then(|| lines.open());
+            match arrive(stream, from, &context, line.as_ref()).await {
                 Ok((stream, arrival)) => carry(stream, arrival, line, router, stop).await,
                 Err(error) => tracing::debug!(%from, %error, "connection to the API failed"),
             }
-            drop(permit);
+            drop((permit, held));
         });
     }
     connections.close();
@@ -97,17 +101,25 @@ pub(super) struct Arrival {
 async fn arrive(
     stream: Connection,
     from: SocketAddr,
-    security: Option<&Security>,
+    context: &Context,
     line: Option<&Arc<Line>>,
 ) -> std::io::Result<(Connection, Arrival)> {
-    let (Some(security), Some(line)) = (security, line) else {
+    let (Some(security), Some(line)) = (&context.security, line) else {
         return Ok((stream, Arrival { from, tls: false }));
     };
     let limit = Duration::from_millis(HANDSHAKE_WAIT_MS);
     let handshake = async {
         let (tls, stream) = sniff(stream).await?;
         let stream: Connection = match tls {
-            true => Box::new(line.carry(security.acceptor.accept(stream).await?)),
+            true => {
+                // A browser would offer its user's certificates.
+                let state = context.consensus.views().borrow().state.clone();
+                let asks = state.roles().issuers().any(|issuer| issuer.provider().is_none());
+                let acceptor = if asks { &security.asking } else { &security.acceptor };
+                let stream = acceptor.accept(stream).await?;
+                stream.get_ref().1.peer_certificates().inspect(|chain| line.shows((*chain).into()));
+                Box::new(line.carry(stream))
+            }
             false => Box::new(line.carry(stream)),
         };
         Ok((stream, Arrival { from, tls }))

@@ -22,12 +22,13 @@ use super::guard::Caller;
 use super::view::problem::ProblemDetails;
 use super::view::query::{RestoreSnapshot, SaveSnapshot};
 use super::view::server::{KEYRING_HEADER, RestoreReply};
+use crate::auth::keys;
 use crate::fault::{self, Point};
 use crate::limits::{API_BODY_BYTES_MAX, RESTORE_BYTES_MAX, RESTORE_CHUNK_BYTES};
 use crate::model::name::ProjectName;
 use crate::state::Command;
-use crate::state::access::AccessChange;
 use crate::state::projects::ProjectChange;
+use crate::state::secrets::SecretChange;
 
 const BYTES: &str = "application/octet-stream";
 
@@ -91,7 +92,7 @@ pub(super) async fn restore_snapshot(
         return Err(problem);
     }
     let mut upload = Upload { context, held: Vec::new(), sent: 0, sum: Xxh3::new(), done: false };
-    let outcome = upload.run(body, only).await;
+    let outcome = upload.run(body, only, query.without_keyring).await;
     if outcome.is_err() {
         // Before the response, so that a retry does not find leftovers.
         upload.forget().await;
@@ -101,19 +102,18 @@ pub(super) async fn restore_snapshot(
 
 /// Gives all servers the keys that a snapshot of another cluster needs.
 async fn add_keys(context: &Context, headers: &HeaderMap) -> Result<(), Problem> {
-    let (Some(text), Some(security)) = (headers.get(KEYRING_HEADER), &context.security) else {
+    let Some(text) = headers.get(KEYRING_HEADER) else {
+        // This cluster may have been started with a copy of that keyring.
+        let is_named = !context.consensus.views().borrow().state.secrets().keys().is_empty();
+        if !is_named && !context.vault.keyring().ids().is_empty() {
+            context.vault.current().await?;
+        }
         return Ok(());
     };
     let invalid = |why: &dyn std::fmt::Display| Problem::invalid(format!("Orch-Keyring: {why}"));
-    let text = STANDARD.decode(text).map_err(|error| invalid(&error))?;
-    let text = Zeroizing::new(text);
-    let keys = security.signer.keys_of(&String::from_utf8_lossy(&text));
-    let keys = keys.map_err(|error| invalid(&error))?;
-    if keys.is_empty() {
-        return Ok(());
-    }
-    let change = AccessChange::AddKeys { keys };
-    context.propose(None, Command::ChangeAccess(Box::new(change))).await.map(|_| ())
+    let text = Zeroizing::new(STANDARD.decode(text).map_err(|error| invalid(&error))?);
+    let keyring = keys::parse(&String::from_utf8_lossy(&text), None);
+    Ok(context.vault.adopt(keyring.map_err(|error| invalid(&error))?).await?)
 }
 
 /// The upload of a snapshot into the log.
@@ -143,6 +143,7 @@ impl Upload {
         &mut self,
         body: Body,
         only: Option<ProjectName>,
+        without_keyring: bool,
     ) -> Result<RestoreReply, Problem> {
         let mut stream = body.into_data_stream();
         while let Some(bytes) = stream.next().await {
@@ -151,7 +152,7 @@ impl Upload {
             })?;
             self.take(&bytes).await?;
         }
-        self.commit(only).await
+        self.commit(only, without_keyring).await
     }
 
     /// Deletes the chunks of an incomplete upload from the state.
@@ -200,7 +201,11 @@ impl Upload {
         Ok(())
     }
 
-    async fn commit(&mut self, only: Option<ProjectName>) -> Result<RestoreReply, Problem> {
+    async fn commit(
+        &mut self,
+        only: Option<ProjectName>,
+        without_keyring: bool,
+    ) -> Result<RestoreReply, Problem> {
         let end = self.held.len().saturating_sub(TRAILER_BYTES);
         // Checked before the last chunk is proposed, so that an invalid file changes nothing.
         let mut sum = self.sum.clone();
@@ -218,11 +223,13 @@ impl Upload {
                 project,
                 change: ProjectChange::Restore { length, checksum },
             },
+            None if without_keyring => SecretChange::RestoreWithoutKeys { length, checksum }.into(),
             None => Command::RestoreCommit { length, checksum },
         };
         let committed = self.context.propose(None, command).await?;
         fault::point(Point::Restored);
         self.done = true;
-        Ok(RestoreReply { bytes: self.sent + TRAILER_BYTES as u64, index: committed.index })
+        let (bytes, index) = (self.sent + TRAILER_BYTES as u64, committed.index);
+        Ok(RestoreReply { bytes, index, lost_secrets: super::secrets::lost(&self.context) })
     }
 }

@@ -95,13 +95,18 @@ pub(super) async fn submit_jobs(
     file: JobFile,
 ) -> Result<Json<SubmitReply>, Problem> {
     let jobs = file.jobs(&project(query.project.as_deref())?)?;
-    check_jobs(&caller, Verb::Write, &jobs)?;
+    // Both may have been written just now, at another server.
+    let state = match jobs.iter().any(|job| job.has_identity() || job.secrets().next().is_some()) {
+        true => context.newest().await?.state,
+        false => context.consensus.views().borrow().state.clone(),
+    };
+    check_jobs(&caller, &state, Verb::Write, &jobs)?;
+    jobs.iter().try_for_each(|job| state.secrets().check(job))?;
     if query.if_version.is_some() && jobs.len() > 1 {
         return Err(Problem::bad_request(
             "?if_version= requires a job file with one job; this one has several",
         ));
     }
-    let state = context.consensus.views().borrow().state.clone();
     if let Some(circle) = state.circle_with(&jobs.iter().collect::<Vec<_>>()) {
         return Err(Problem::invalid(in_a_circle(&circle)));
     }

@@ -28,6 +28,9 @@ pub struct TokenRow {
     pub expires_at: Option<Time>,
     /// Whether it has ended.
     pub expired: bool,
+    /// Of a login: its user, for example `user:sso/ann`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
 }
 
 /// Creates an API token.
@@ -121,7 +124,7 @@ pub struct RotateRequest {
 /// Who is asking, and what they may do.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Whoami {
-    /// The name of the token; `everybody` without one.
+    /// The name of the token, `everybody` without one, or a subject such as `user:sso/ann`.
     pub name: String,
     /// Its role.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -137,6 +140,12 @@ pub struct Whoami {
     /// Everything that it allows in each of those.
     #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
     pub permissions_in: std::collections::BTreeMap<String, Vec<String>>,
+    /// The user's groups, as subjects.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub groups: Vec<String>,
+    /// The bindings that apply, for example `deployer to group:sso/ops in project shop`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub bindings: Vec<String>,
     /// When it ends.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<Time>,
@@ -156,6 +165,9 @@ pub struct CanQuery {
     /// The project of the object [default: the default project].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
+    /// The object's name [default: all of them].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
 }
 
 /// Whether the caller may do something.

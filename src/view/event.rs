@@ -12,7 +12,8 @@ pub struct EventRow {
     pub index: u64,
     /// When it was applied.
     pub at: Time,
-    /// `job`, `deployment`, `allocation`, `run`, `node`, `variable`, `project`, `policy`, `access` or `restored`.
+    /// `job`, `deployment`, `allocation`, `run`, `node`, `variable`, `secret`, `project`, `policy`,
+    /// `access` or `restored`.
     pub kind: String,
     /// Jobs: `created`, `updated`, `scaled`, `stopped`, `completed`, `failed`, `purged`,
     /// `reverted`, `rolled back`, `restarted`, `configured`. Deployments: `started`, `promoted`, `paused`,

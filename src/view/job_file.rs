@@ -18,6 +18,7 @@ use crate::model::job::{
 };
 use crate::model::name::{JobId, NetworkName};
 use crate::model::resources::ResourceRequest;
+use crate::model::secret::{SecretFile, SecretUse, TaskSecrets};
 use crate::model::time::Millis;
 
 /// Keys with secret values, which are never returned.
@@ -104,7 +105,8 @@ fn hide(value: &mut Value) {
     for (key, value) in map.iter_mut() {
         match (key.as_str(), value) {
             ("registry", Value::Object(registry)) => {
-                registry.retain(|key, _| !HIDDEN_FIELDS.contains(&key.as_str()));
+                // Names of secrets are shown.
+                registry.retain(|key, value| key != "password" || value.is_object());
             }
             ("config", Value::Object(files)) => {
                 for file in files.values_mut().filter_map(Value::as_object_mut) {
@@ -168,7 +170,11 @@ pub(super) fn task(task: &TaskSpec, labels: BTreeMap<&str, &str>) -> Map<String,
         let registry = registry.as_ref().map(
             |registry| json!({ "username": registry.username, "password": registry.password }),
         );
-        put_unless_empty(&mut map, "registry", json!(registry));
+        let secret = task.options.secrets.registry.as_ref().map(|secret| match &secret.username {
+            Some(user) => json!({ "username": user, "password": { "secret": secret.name } }),
+            None => json!({ "secret": secret.name }),
+        });
+        put_unless_empty(&mut map, "registry", json!(registry.or(secret)));
     }
     if let Some(entrypoint) = &task.entrypoint {
         put(&mut map, "entrypoint", json!(entrypoint));
@@ -331,6 +337,8 @@ fn options(map: &mut Map<String, Value>, options: &TaskOptions) {
         ("runtime", json!(options.runtime)),
         ("logging", json!(options.logging)),
         ("config", config(options)),
+        ("secrets", secrets(&options.secrets)),
+        ("identity", json!(options.secrets.identity)),
         ("cpu_shares", json!(options.cpu_shares)),
         ("cpuset", json!(options.cpuset)),
         ("pids_limit", json!(options.pids_limit)),
@@ -378,7 +386,9 @@ fn environment(task: &TaskSpec) -> Value {
     let plain = task.environment.iter().map(|(name, value)| (name.clone(), json!(value)));
     let made = task.options.templates.environment.iter();
     let made = made.map(|(name, one)| (name.clone(), Value::Object(template(one))));
-    json!(plain.chain(made).collect::<BTreeMap<_, _>>())
+    let secrets = task.options.secrets.environment.iter();
+    let secrets = secrets.map(|(name, one)| (name.clone(), Value::Object(secret("secret", one))));
+    json!(plain.chain(made).chain(secrets).collect::<BTreeMap<_, _>>())
 }
 
 fn template(template: &Template) -> Map<String, Value> {
@@ -387,12 +397,42 @@ fn template(template: &Template) -> Map<String, Value> {
         Source::Var(path) => put(&mut map, "var", json!(path)),
         Source::Template(text) => put(&mut map, "template", json!(text)),
     }
-    match &template.on_change {
-        OnChange::Restart => {}
-        OnChange::Signal(signal) => put(&mut map, "on_change", json!(signal)),
-        OnChange::None => put(&mut map, "on_change", json!("none")),
-    }
+    on_change(&mut map, &template.on_change);
     map
+}
+
+fn on_change(map: &mut Map<String, Value>, on_change: &OnChange) {
+    match on_change {
+        OnChange::Restart => {}
+        OnChange::Signal(signal) => put(map, "on_change", json!(signal)),
+        OnChange::None => put(map, "on_change", json!("none")),
+    }
+}
+
+fn secret(key: &str, secret: &SecretUse) -> Map<String, Value> {
+    let mut map = Map::from_iter([(key.to_owned(), json!(secret.name))]);
+    on_change(&mut map, &secret.on_change);
+    map
+}
+
+fn secrets(secrets: &TaskSecrets) -> Value {
+    let entry = |(target, file): (&String, &SecretFile)| {
+        let mut map = secret("source", &file.secret);
+        let target = Some(target).filter(|target| *target != file.secret.name.as_str());
+        put_unless_empty(&mut map, "target", json!(target));
+        permissions(&mut map, file.mode, file.uid, file.gid);
+        if map.len() == 1 { json!(file.secret.name) } else { Value::Object(map) }
+    };
+    secrets.files.iter().map(entry).collect()
+}
+
+fn permissions(map: &mut Map<String, Value>, mode: u32, uid: u32, gid: u32) {
+    if mode != ConfigFile::mode_default() {
+        put(map, "mode", json!(format!("{mode:04o}")));
+    }
+    for (key, number) in [("uid", uid), ("gid", gid)] {
+        put_unless_empty(map, key, json!((number != 0).then_some(number)));
+    }
 }
 
 fn config(options: &TaskOptions) -> Value {
@@ -401,12 +441,7 @@ fn config(options: &TaskOptions) -> Value {
         let plain = || Map::from_iter([(key.to_owned(), json!(file.content))]);
         let mut map = options.templates.files.get(path).map_or_else(plain, template);
         put_unless_empty(&mut map, "encoding", json!(file.base64.then_some("base64")));
-        if file.mode != ConfigFile::mode_default() {
-            put(&mut map, "mode", json!(format!("{:04o}", file.mode)));
-        }
-        for (key, number) in [("uid", file.uid), ("gid", file.gid)] {
-            put_unless_empty(&mut map, key, json!((number != 0).then_some(number)));
-        }
+        permissions(&mut map, file.mode, file.uid, file.gid);
         (path.clone(), Value::Object(map))
     };
     Value::Object(options.config.iter().map(entry).collect())

@@ -492,6 +492,8 @@ pub struct SaveSnapshot {
 pub struct RestoreSnapshot {
     /// Only this project of it; others stay as they are.
     pub project: Option<String>,
+    /// Also if its keyring is lost, and with it what that has sealed.
+    pub without_keyring: bool,
 }
 
 /// Events.

@@ -77,4 +77,7 @@ pub struct RestoreReply {
     pub bytes: u64,
     /// The index of the log entry that restored it.
     pub index: u64,
+    /// The secrets that no key of this cluster opens.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lost_secrets: Vec<String>,
 }

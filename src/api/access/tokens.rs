@@ -22,7 +22,7 @@ use crate::model::time::{Millis, Timestamp};
 use crate::state::access::AccessChange;
 
 /// For replies with a secret.
-pub(super) const NO_STORE: [(HeaderName, HeaderValue); 1] =
+pub(crate) const NO_STORE: [(HeaderName, HeaderValue); 1] =
     [(header::CACHE_CONTROL, HeaderValue::from_static("no-store"))];
 
 /// API tokens by name, without their secrets.
@@ -63,15 +63,21 @@ pub(crate) async fn create_token(
     context.secured(&caller)?;
     let now = context.consensus.state_time();
     let mut token = token(&ask, now, caller.name())?;
-    let roles = context.newest().await?.state.projects().memberships(&token.name).cloned();
-    if token.role.is_none() && token.allow.is_empty() && roles.is_none() {
+    let state = context.newest().await?.state;
+    let (roles, bound) =
+        (state.projects().memberships(&token.name).cloned(), state.roles().of(&token));
+    if token.role.is_none() && token.allow.is_empty() && roles.is_none() && bound.is_empty() {
         return Err(Problem::invalid(
             "token without permissions; set role (viewer, operator, developer or admin) or allow, \
-             for example read:metrics, or make its name a member of a project first",
+             for example read:metrics, or first bind a role to its name, or make that a member of a \
+             project",
         ));
     }
     for (project, role) in roles.iter().flatten() {
         caller.needs_role(*role, project, &format!("token {}", token.name))?;
+    }
+    for granted in &bound {
+        caller.needs_granted(granted, &format!("token {} would have", token.name))?;
     }
     let project = token.project.as_ref();
     for permission in Permission::every().filter(|one| token.allows(*one, project)) {
@@ -111,7 +117,7 @@ pub(crate) async fn revoke_token(
     Ok(StatusCode::NO_CONTENT)
 }
 
-fn row(token: &ApiToken, now: Timestamp) -> TokenRow {
+pub(super) fn row(token: &ApiToken, now: Timestamp) -> TokenRow {
     TokenRow {
         name: token.name.to_string(),
         role: token.role.map(|role| role.to_string()),
@@ -121,6 +127,7 @@ fn row(token: &ApiToken, now: Timestamp) -> TokenRow {
         created_by: token.created_by.clone(),
         expires_at: token.expires_at.map(Into::into),
         expired: token.has_expired(now),
+        user: token.holder.as_ref().map(|_| token.who()),
     }
 }
 
@@ -139,6 +146,7 @@ fn token(ask: &TokenRequest, now: Timestamp, creator: &str) -> Result<ApiToken, 
         created_at: now,
         created_by: creator.to_owned(),
         expires_at: ttl(ask.ttl.as_deref(), API_TOKEN_MS_MAX)?.map(|ttl| now + ttl),
+        holder: None,
     };
     if let Some(project) = &token.project
         && let Some(permission) = token.allow.iter().find(|one| !one.is_in_project())

@@ -1,5 +1,7 @@
 //! `/v1/whoami` and `/v1/can`: who the caller is, and what they may do.
 
+use std::collections::BTreeSet;
+
 use axum::Json;
 
 use crate::api::context::project;
@@ -9,6 +11,8 @@ use crate::api::guard::{Caller, described};
 use crate::api::view::access::{CanQuery, CanReply, Whoami};
 use crate::api::view::problem::ProblemDetails;
 use crate::model::access::{Permission, Role};
+use crate::model::name::ProjectName;
+use crate::model::role::Subject;
 
 /// The caller's token and permissions.
 #[utoipa::path(
@@ -25,14 +29,28 @@ pub(crate) async fn whoami(
         let all = Permission::every().filter(|one| caller.may(*one, project));
         all.map(|one| one.to_string()).collect()
     };
-    let roles = || caller.roles.iter().flatten();
+    let projects = caller.projects();
+    let user = token.and_then(|token| token.holder.as_ref()?.user());
+    let groups = user.iter().flat_map(|user| {
+        user.groups.iter().map(|group| Subject::Group(user.issuer.clone(), group.clone()))
+    });
+    let role_in = |project: &ProjectName| {
+        let member = caller.roles.as_ref().and_then(|all| all.get(project)).map(|role| role.word());
+        let bound = caller.granted.iter().map(|one| &one.binding);
+        let bound = bound.filter(|binding| binding.project.as_ref() == Some(project));
+        let all: BTreeSet<_> =
+            member.into_iter().chain(bound.map(|one| one.role.as_str())).collect();
+        Vec::from_iter(all).join(", ")
+    };
     Ok(Json(Whoami {
         name: caller.name().to_owned(),
         role: token.map_or(Some(Role::Admin), |token| token.role).map(|role| role.to_string()),
         project: project.map(ToString::to_string),
         permissions: allowed(project),
-        member_of: roles().map(|(one, role)| (one.to_string(), role.to_string())).collect(),
-        permissions_in: roles().map(|(one, _)| (one.to_string(), allowed(Some(one)))).collect(),
+        member_of: projects.iter().map(|one| (one.to_string(), role_in(one))).collect(),
+        permissions_in: projects.iter().map(|one| (one.to_string(), allowed(Some(one)))).collect(),
+        groups: groups.map(|group| group.to_string()).collect(),
+        bindings: caller.granted.iter().map(|one| one.binding.to_string()).collect(),
         expires_at: token.and_then(|token| token.expires_at).map(Into::into),
         secure: token.is_some(),
     }))
@@ -52,7 +70,7 @@ pub(crate) async fn can(
         .map_err(|error| Problem::invalid(format!("?verb=&kind=: {error}")))?;
     let project = project(query.project.as_deref())?;
     let project = Some(&project).filter(|_| permission.is_in_project());
-    let checked = caller.needs(permission, project);
+    let checked = caller.needs_on(permission, project, query.name.as_deref());
     let allowed = checked.is_ok();
     let reason = match (checked, caller.token()?) {
         (Err(problem), _) => problem.detail,

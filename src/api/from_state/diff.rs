@@ -35,8 +35,12 @@ fn compare(
     let Some((before_parts, after_parts)) = objects else {
         let shown = |value: &Value| {
             let name = field.rsplit('.').next().unwrap_or_default();
-            // The name of a variable says nothing about its value.
-            let hidden = HIDDEN_FIELDS.contains(&name) && !field.contains("environment.");
+            // The name of a variable or a secret says nothing about its value.
+            let is_name = field.contains("environment.")
+                || ["registry.secret", "registry.password.secret"]
+                    .iter()
+                    .any(|end| field.ends_with(end) && !field.contains("config."));
+            let hidden = HIDDEN_FIELDS.contains(&name) && !is_name;
             if hidden { Value::from(HIDDEN) } else { value.clone() }
         };
         changes.push(FieldChange {

@@ -33,6 +33,7 @@ impl Filter {
             Event::VariableChanged { project, .. } | Event::ProjectChanged { project, .. } => {
                 (None, Some(project), None)
             }
+            Event::SecretChanged { secret, .. } => (None, Some(&secret.project), None),
             Event::PolicyChanged { project, .. } => (None, project.as_ref(), None),
             Event::LayerChanged { layer: Layer::Job(job), .. } => {
                 (Some(job), Some(&job.project), None)
@@ -103,6 +104,14 @@ pub(crate) fn row(record: &EventRecord) -> EventRow {
             change: if *deleted { "deleted" } else { "written" }.to_owned(),
             project: Some(project.to_string()),
             path: Some(path.to_string()),
+            ..bare
+        },
+        Event::SecretChanged { secret, version } => EventRow {
+            kind: "secret".to_owned(),
+            change: if version.is_some() { "written" } else { "removed" }.to_owned(),
+            project: Some(secret.project.to_string()),
+            path: Some(secret.name.to_string()),
+            version: *version,
             ..bare
         },
         Event::LayerChanged { layer, path, deleted } => EventRow {
@@ -186,6 +195,12 @@ fn access_word(change: AccessEvent) -> &'static str {
         AccessEvent::CertificateAdded => "certificate added",
         AccessEvent::CertificateRemoved => "certificate removed",
         AccessEvent::CertificateAsked => "certificate asked for",
+        AccessEvent::RoleWritten => "role written",
+        AccessEvent::RoleRemoved => "role removed",
+        AccessEvent::RoleBound => "role bound",
+        AccessEvent::RoleUnbound => "role unbound",
+        AccessEvent::IssuerWritten => "issuer written",
+        AccessEvent::IssuerRemoved => "issuer removed",
     }
 }
 

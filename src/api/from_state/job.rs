@@ -557,5 +557,6 @@ pub(super) fn change_word(change: JobChange) -> &'static str {
         JobChange::RolledBack => "rolled back",
         JobChange::Restarted => "restarted",
         JobChange::Configured => "configured",
+        JobChange::SecretChanged => "secret changed",
     }
 }

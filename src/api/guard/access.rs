@@ -1,7 +1,7 @@
 //! Decides whether a request is carried out: its origin, its caller, and the permission that its
 //! route needs in the project that it concerns.
 //!
-//! Only tokens of one project and members need the project: all others are valid everywhere.
+//! Only callers with roles in projects need the project, and only rules with a pattern the name.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use axum::http::{Uri, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
-use super::identity::{Caller, https_required};
+use super::caller::{Caller, https_required};
 use super::origin::Origins;
 use crate::api::audit;
 use crate::api::context::{Context, only_project};
@@ -19,7 +19,8 @@ use crate::api::error::Problem;
 use crate::api::extract::pairs_of;
 use crate::api::permissions::{Needs, Of, needs};
 use crate::api::serve::Arrival;
-use crate::model::name::ProjectName;
+use crate::model::access::Kind;
+use crate::model::name::{JobId, JobName, ProjectName};
 use crate::state::State as ClusterState;
 
 /// Refuses what the caller of a request may not do.
@@ -50,6 +51,9 @@ async fn admit(context: &Context, origins: &Origins, request: &mut Request) -> R
     let caller = request.extensions().get::<Caller>().cloned();
     let caller = caller.ok_or_else(|| Problem::internal("a request without a caller (bug)"))?;
 
+    if let Some(problem) = caller.limited.as_ref().filter(|_| needs != Needs::Nothing) {
+        return Err(problem.clone());
+    }
     // Probes use any host name; and the first thing that a client of http:// has to know is https://.
     let is_probe = context.security.is_some() && needs == Needs::Nothing;
     if !is_probe && !caller.lacks_tls() {
@@ -71,7 +75,17 @@ async fn admit(context: &Context, origins: &Origins, request: &mut Request) -> R
                 true => None,
                 false => project(context, request, of, &own).await?,
             };
-            caller.needs(permission, project.as_ref())
+            // The handler knows the names in a body.
+            if of == Of::Body && caller.may_some(permission, project.as_ref()) {
+                return Ok(());
+            }
+            let has_patterns =
+                !caller.may(permission, project.as_ref()) && !caller.granted.is_empty();
+            let name = match has_patterns {
+                true => name(context, request, permission.kind, of).await?,
+                false => None,
+            };
+            caller.needs_on(permission, project.as_ref(), name.as_deref())
         }
     }
 }
@@ -109,18 +123,55 @@ async fn project(
                 None => Ok(Some(ProjectName::default())),
             }
         }
-        Of::Allocation | Of::Deployment => {
-            let id = segment(request).await?;
-            let known = owner(&context.consensus.views().borrow().state, of, &id);
-            let known = match known {
-                // This server may be behind.
-                None => owner(&context.newest().await?.state, of, &id),
-                known => known,
-            };
-            let kind = if of == Of::Allocation { "allocation" } else { "deployment" };
-            known.map(Some).ok_or_else(|| Problem::not_found(kind, id))
-        }
+        Of::Allocation | Of::Deployment => Ok(Some(job(context, request, of).await?.project)),
     }
+}
+
+/// Lists that have nothing but one job with the parameter `job`.
+const LISTS_OF_A_JOB: [&str; 5] =
+    ["/v1/allocations", "/v1/deployments", "/v1/events", "/v1/runs", "/v1/schedules"];
+
+/// The name of the only job, variable, secret or node that a request concerns.
+async fn name(
+    context: &Context,
+    request: &mut Request,
+    kind: Kind,
+    of: Of,
+) -> Result<Option<String>, Problem> {
+    let route = request.extensions().get::<MatchedPath>().cloned();
+    let route = route.as_ref().map(MatchedPath::as_str).unwrap_or_default();
+    let name = if matches!(of, Of::Allocation | Of::Deployment) {
+        Some(job(context, request, of).await?.name.to_string())
+    } else if route.starts_with("/v1/runs/{id}") {
+        segment(request).await?.rsplit_once('.').map(|(job, _)| job.to_owned())
+    } else if route.contains('{') {
+        Some(segment(request).await?)
+    } else if of == Of::List && LISTS_OF_A_JOB.contains(&route) {
+        let mut jobs = pairs_of(request.uri())?.into_iter().filter(|(key, _)| key == "job");
+        let job = jobs.next().filter(|_| jobs.next().is_none()).map(|(_, job)| job);
+        match route {
+            // There it has a project, and only events that also pass `project` are shown.
+            "/v1/events" => job.and_then(|job| Some(job.parse::<JobId>().ok()?.name.to_string())),
+            _ => job,
+        }
+    } else {
+        None
+    };
+    // With a project in it, it would be another job.
+    Ok(name.filter(|name| kind != Kind::Job || name.parse::<JobName>().is_ok()))
+}
+
+/// The job of the allocation or deployment in the path.
+async fn job(context: &Context, request: &mut Request, of: Of) -> Result<JobId, Problem> {
+    let id = segment(request).await?;
+    let known = owner(&context.consensus.views().borrow().state, of, &id);
+    let known = match known {
+        // This server may be behind.
+        None => owner(&context.newest().await?.state, of, &id),
+        known => known,
+    };
+    let kind = if of == Of::Allocation { "allocation" } else { "deployment" };
+    known.ok_or_else(|| Problem::not_found(kind, id))
 }
 
 /// The parameter in the path.
@@ -129,13 +180,12 @@ async fn segment(request: &mut Request) -> Result<String, Problem> {
     found.map(|Path(text)| text).map_err(|error| Problem::bad_request(error.body_text()))
 }
 
-/// The project of an allocation or deployment.
-fn owner(state: &ClusterState, of: Of, id: &str) -> Option<ProjectName> {
+fn owner(state: &ClusterState, of: Of, id: &str) -> Option<JobId> {
     let job = match of {
         Of::Allocation => &state.alloc(id.parse().ok()?)?.job,
         _ => &state.deployment(id.parse().ok()?)?.job,
     };
-    Some(job.project.clone())
+    Some(job.clone())
 }
 
 fn with_project(uri: &Uri, project: &ProjectName) -> Result<Uri, Problem> {

@@ -1,63 +1,45 @@
-//! Finds out who sends a request: the holder of an API token, or anybody at a server that does not
-//! check tokens.
+//! Finds out who sends a request, and whether they send too much.
 
-use std::convert::Infallible;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::{FromRequestParts, Request, State};
-use axum::http::request::Parts;
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::extract::{Request, State};
+use axum::http::{HeaderMap, header};
 use axum::middleware::Next;
 use axum::response::Response;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use zeroize::Zeroizing;
 
+use super::caller::{Caller, Identity, NOWHERE, Unknown};
+use super::rates::COUNTED;
+use super::vouched;
 use crate::api::context::Context;
 use crate::api::error::Problem;
 use crate::api::lines::Line;
 use crate::api::serve::Arrival;
+use crate::auth::jwt::Jwt;
+use crate::auth::people::Chain;
+use crate::auth::sealed::JOB_TOKEN;
 use crate::auth::secret::digest;
 use crate::auth::session::{Brought, HEADER};
-use crate::consensus::{Consistency, View};
-use crate::model::access::{ApiToken, Digest, EVERYBODY, Permission, Role};
-use crate::model::name::ProjectName;
-use crate::state::projects::Memberships;
-use crate::view::time::Time;
+use crate::consensus::Consistency;
+use crate::model::access::{ApiToken, EVERYBODY, Role};
+use crate::state::State as ClusterState;
 
 /// How long a token that this server does not know is looked up in the newest state.
 const NEWEST_WAIT: Duration = Duration::from_secs(1);
+/// Delay of the answer to a failed login beyond the limit.
+const SLOWED: Duration = Duration::from_secs(1);
 
-/// Who sends a request.
-#[derive(Debug, Clone)]
-pub(crate) struct Caller {
-    /// The other end of the connection.
-    pub(crate) from: SocketAddr,
-    identity: Identity,
-    /// The projects of which its token is a member.
-    pub(crate) roles: Option<Memberships>,
-}
-
-#[derive(Debug, Clone)]
-enum Identity {
-    /// This server does not check tokens: everybody may do everything.
-    Unchecked,
-    /// The holder of a token, or everybody without one if the token `everybody` exists.
-    Token(Arc<ApiToken>),
-    /// A caller of Marathon's API without a token, as if it had one with the role for such callers.
-    Anonymous(Arc<ApiToken>),
-    /// The request has no token that is valid.
-    Unknown(Unknown),
-}
-
-/// Why a caller is not known.
-#[derive(Debug, Clone)]
-enum Unknown {
-    ClearText,
-    NoToken,
-    WrongToken,
-    Expired(Arc<ApiToken>),
+/// What a request shows of its caller.
+enum Shown {
+    /// Nothing that has to be checked.
+    Known(Identity),
+    /// A token of any kind; empty if its header has none.
+    Secret(Zeroizing<Vec<u8>>),
+    /// A client certificate, or nothing.
+    Certificate(Option<Chain>),
 }
 
 /// Adds the [`Caller`] to the request. `access` refuses those that are unknown.
@@ -66,9 +48,22 @@ pub(crate) async fn identify(
     request: Request,
     next: Next,
 ) -> Response {
-    let arrival = request.extensions().get::<Arrival>().copied();
-    let identity = identity(&context, arrival, request.headers()).await;
-    next.run(with_caller(&context, identity, request)).await
+    let tls = request.extensions().get::<Arrival>().is_some_and(|arrival| arrival.tls);
+    let secret = match request.headers().get(header::AUTHORIZATION) {
+        Some(header) => Some(bearer(header.as_bytes()).unwrap_or_default().to_vec()),
+        None => of_session(request.headers()),
+    };
+    let shown = match (&context.security, secret) {
+        (Some(_), Some(secret)) if tls => Shown::Secret(secret.into()),
+        (Some(_), None) if tls => Shown::Certificate(
+            request.extensions().get::<Arc<Line>>().and_then(|line| line.chain()),
+        ),
+        (Some(security), _) if !security.accept_insecure => {
+            Shown::Known(Identity::Unknown(Unknown::ClearText))
+        }
+        _ => Shown::Known(Identity::Unchecked),
+    };
+    with_caller(&context, shown, request, next).await
 }
 
 /// The same at Marathon's port, whose clients may have no TLS, and have their token where they had
@@ -80,14 +75,13 @@ pub(crate) async fn identify_old_client(
 ) -> Response {
     let header =
         request.headers().get(header::AUTHORIZATION).filter(|_| context.security.is_some());
-    let secret = header.map(|header| old_secret(header.as_bytes()).map(|secret| digest(&secret)));
-    let identity = match (secret, anonymous) {
-        (Some(secret), _) => by_digest(&context, secret).await,
-        (None, Some(role)) => everybody_as(role),
-        (None, None) if context.security.is_none() => Identity::Unchecked,
-        (None, None) => Identity::Unknown(Unknown::NoToken),
+    let shown = match (header, anonymous) {
+        (Some(header), _) => Shown::Secret(old_secret(header.as_bytes()).unwrap_or_default()),
+        (None, Some(role)) => Shown::Known(everybody_as(role)),
+        (None, None) if context.security.is_none() => Shown::Known(Identity::Unchecked),
+        (None, None) => Shown::Known(Identity::Unknown(Unknown::NoToken)),
     };
-    next.run(with_caller(&context, identity, request)).await
+    with_caller(&context, shown, request, next).await
 }
 
 /// The secret as bearer, as `token=SECRET` of DC/OS, or as the password of basic authentication; as
@@ -105,35 +99,70 @@ fn old_secret(header: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
 
 fn everybody_as(role: Role) -> Identity {
     let Ok(name) = EVERYBODY.parse() else { return Identity::Unknown(Unknown::NoToken) };
-    Identity::Anonymous(Arc::new(ApiToken {
-        name,
-        digest: Digest([0; 32]),
-        role: Some(role),
-        project: None,
-        allow: Default::default(),
-        created_at: Default::default(),
-        created_by: String::new(),
-        expires_at: None,
-    }))
+    Identity::Anonymous(Arc::new(ApiToken { role: Some(role), ..ApiToken::named(name) }))
 }
 
-fn with_caller(context: &Context, identity: Identity, mut request: Request) -> Request {
-    let arrival = request.extensions().get::<Arrival>().copied();
-    let nowhere = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
-    let from = arrival.map_or(nowhere, |arrival| arrival.from);
-    let roles = match &identity {
-        Identity::Token(token) => {
-            context.consensus.views().borrow().state.projects().memberships(&token.name).cloned()
-        }
-        Identity::Unchecked | Identity::Anonymous(_) | Identity::Unknown(_) => None,
-    };
+async fn with_caller(
+    context: &Context,
+    shown: Shown,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    let from = request.extensions().get::<Arrival>().map_or(NOWHERE, |arrival| arrival.from);
+    let (caller, is_counted) = caller(context, from, shown).await;
     if let (Identity::Token(token), Some(line)) =
-        (&identity, request.extensions().get::<Arc<Line>>())
+        (&caller.identity, request.extensions().get::<Arc<Line>>())
     {
-        line.uses(token, roles.as_ref());
+        line.uses(token, &caller);
     }
-    request.extensions_mut().insert(Caller { from, identity, roles });
-    request
+    let counted = is_counted.then(|| caller.name().to_owned());
+    request.extensions_mut().insert(caller);
+    COUNTED.scope(counted, next.run(request)).await
+}
+
+/// The caller, and whether it has limits of its own.
+async fn caller(context: &Context, from: SocketAddr, shown: Shown) -> (Caller, bool) {
+    let mut state = context.consensus.views().borrow().state.clone();
+    let stored = match &shown {
+        Shown::Secret(secret) => state.access().token_of(&digest(secret)).cloned(),
+        Shown::Known(_) | Shown::Certificate(_) => None,
+    };
+    // Root on a server's host gets in however many others try.
+    if let Some(own) = stored.as_ref().filter(|token| token.is_of_a_server()) {
+        return (Caller::new(from, valid(context, own.clone()), &state), false);
+    }
+    let now = context.clock.uptime();
+    let mut limited = context.rates.of_address(from.ip(), now).err();
+    let identity = match (shown, stored) {
+        (_, Some(token)) => valid(context, token),
+        (Shown::Known(identity), _) => identity,
+        _ if limited.is_some() => Identity::Unknown(Unknown::NoToken),
+        (Shown::Certificate(chain), _) => by_certificate(context, &state, chain.as_ref()),
+        (Shown::Secret(secret), _) => by_secret(context, &mut state, &secret).await,
+    };
+    let mut caller = Caller::new(from, identity, &state);
+    let is_counted = matches!(caller.identity, Identity::Token(_)) && caller.name() != EVERYBODY;
+    let has_failed = match &caller.identity {
+        Identity::Unknown(Unknown::Refused(problem)) => problem.status.is_client_error(),
+        other => matches!(other, Identity::Unknown(Unknown::WrongToken)),
+    };
+    if limited.is_none() && is_counted {
+        limited = context.rates.of_caller(caller.name(), now).err();
+    } else if has_failed {
+        limited = slowed(context, from).await.err();
+    }
+    caller.limited = limited;
+    (caller, is_counted)
+}
+
+/// Counts a failed login. Beyond the limit, its answer comes late; valid ones from the same address
+/// are not concerned.
+pub(crate) async fn slowed(context: &Context, from: SocketAddr) -> Result<(), Problem> {
+    let counted = context.rates.failure(from.ip(), context.clock.uptime());
+    if counted.is_err() {
+        tokio::time::sleep(SLOWED).await;
+    }
+    counted
 }
 
 /// The secret of a browser's token.
@@ -149,40 +178,43 @@ fn of_session(headers: &HeaderMap) -> Option<Vec<u8>> {
     .secret()
 }
 
-async fn identity(context: &Context, arrival: Option<Arrival>, headers: &HeaderMap) -> Identity {
-    let Some(security) = &context.security else { return Identity::Unchecked };
-    if !arrival.is_some_and(|arrival| arrival.tls) {
-        return match security.accept_insecure {
-            true => Identity::Unchecked,
-            false => Identity::Unknown(Unknown::ClearText),
-        };
-    }
-    let secret = match headers.get(header::AUTHORIZATION) {
-        Some(header) => Some(bearer(header.as_bytes()).map(digest)),
-        None => of_session(headers).map(|secret| Some(digest(&secret))),
-    };
-    let Some(secret) = secret else {
-        let everybody = context.consensus.views().borrow().state.access().everybody().cloned();
-        return match everybody.map(|token| valid(context, token)) {
+fn by_certificate(context: &Context, state: &ClusterState, chain: Option<&Chain>) -> Identity {
+    let found = chain.map_or(Ok(None), |chain| vouched::certificate(context, state, chain));
+    let everybody = || state.access().everybody().map(|token| valid(context, token.clone()));
+    match found {
+        Ok(Some(token)) => Identity::Token(token),
+        Ok(None) => match everybody() {
             Some(Identity::Token(token)) => Identity::Token(token),
             _ => Identity::Unknown(Unknown::NoToken),
-        };
-    };
-    by_digest(context, secret).await
+        },
+        Err(problem) => Identity::Unknown(Unknown::Refused(problem)),
+    }
 }
 
-/// The holder of the secret with this digest; none: the header has no secret.
-async fn by_digest(context: &Context, secret: Option<Digest>) -> Identity {
-    let Some(digest) = secret else {
-        return Identity::Unknown(Unknown::WrongToken);
+/// The holder of a secret that is no token in `state`. That may be behind: another server may have
+/// created the token, or its issuer, just now. It is replaced by the newest one then.
+async fn by_secret(context: &Context, state: &mut Arc<ClusterState>, secret: &[u8]) -> Identity {
+    let identity = in_state(context, state, secret).await;
+    if matches!(identity, Identity::Token(_)) || secret.is_empty() {
+        return identity;
+    }
+    let newest = context.consensus.read(Consistency::Linearizable);
+    let Ok(Ok(view)) = tokio::time::timeout(NEWEST_WAIT, newest).await else { return identity };
+    *state = view.state;
+    in_state(context, state, secret).await
+}
+
+async fn in_state(context: &Context, state: &ClusterState, secret: &[u8]) -> Identity {
+    let vouched = if secret.starts_with(JOB_TOKEN.as_bytes()) {
+        vouched::job(context, state, secret)
+    } else if let Some(jwt) = std::str::from_utf8(secret).ok().and_then(Jwt::parse) {
+        vouched::program(context, state, &jwt).await
+    } else {
+        let stored = state.access().token_of(&digest(secret)).cloned();
+        return stored
+            .map_or(Identity::Unknown(Unknown::WrongToken), |token| valid(context, token));
     };
-    let known = |view: &View| view.state.access().token_of(&digest).cloned();
-    let token = known(&context.consensus.views().borrow());
-    let token = match token {
-        None => newest(context, &digest).await,
-        token => token,
-    };
-    token.map_or(Identity::Unknown(Unknown::WrongToken), |token| valid(context, token))
+    vouched.map_or_else(|problem| Identity::Unknown(Unknown::Refused(problem)), Identity::Token)
 }
 
 fn valid(context: &Context, token: Arc<ApiToken>) -> Identity {
@@ -198,197 +230,6 @@ pub(crate) fn bearer(header: &[u8]) -> Option<&[u8]> {
     scheme.eq_ignore_ascii_case(b"Bearer ").then(|| secret.trim_ascii())
 }
 
-/// Looks a token up in the newest state: another server may have created it just now.
-async fn newest(context: &Context, digest: &Digest) -> Option<Arc<ApiToken>> {
-    let newest = context.consensus.read(Consistency::Linearizable);
-    let view = tokio::time::timeout(NEWEST_WAIT, newest).await.ok()?.ok()?;
-    view.state.access().token_of(digest).cloned()
-}
-
-impl Caller {
-    /// The name of its token; `everybody` without one. Two words are no token's name.
-    pub(crate) fn name(&self) -> &str {
-        match &self.identity {
-            Identity::Unknown(Unknown::WrongToken) => "unknown token",
-            Identity::Token(token) | Identity::Unknown(Unknown::Expired(token)) => {
-                token.name.as_str()
-            }
-            Identity::Unchecked | Identity::Anonymous(_) | Identity::Unknown(_) => EVERYBODY,
-        }
-    }
-
-    /// Its token; none if this server does not check tokens.
-    ///
-    /// # Errors
-    /// The refusal of a caller that is not known.
-    pub(crate) fn token(&self) -> Result<Option<&Arc<ApiToken>>, Problem> {
-        match &self.identity {
-            Identity::Unchecked => Ok(None),
-            Identity::Token(token) | Identity::Anonymous(token) => Ok(Some(token)),
-            Identity::Unknown(unknown) => Err(unknown.problem()),
-        }
-    }
-
-    /// Whether it has sent no token where one is asked for.
-    pub(crate) fn is_anonymous(&self) -> bool {
-        matches!(self.identity, Identity::Anonymous(_) | Identity::Unknown(Unknown::NoToken))
-    }
-
-    /// Whether it uses clear text at a server that requires TLS.
-    pub(crate) fn lacks_tls(&self) -> bool {
-        matches!(self.identity, Identity::Unknown(Unknown::ClearText))
-    }
-
-    /// Whether it may do something in a project, or in the whole cluster.
-    pub(crate) fn may(&self, permission: Permission, project: Option<&ProjectName>) -> bool {
-        match &self.identity {
-            Identity::Unchecked => true,
-            Identity::Token(token) | Identity::Anonymous(token) => {
-                let role = self.roles.as_ref().zip(project).and_then(|(all, one)| all.get(one));
-                token.allows(permission, project)
-                    || role
-                        .is_some_and(|role| permission.is_in_project() && role.allows(permission))
-            }
-            Identity::Unknown(_) => false,
-        }
-    }
-
-    /// The only projects in which it has a permission; none if it has it everywhere. Without it, the
-    /// project of its token, for the refusal.
-    pub(crate) fn own_projects(&self, permission: Permission) -> Vec<ProjectName> {
-        let Identity::Token(token) = &self.identity else { return Vec::new() };
-        if self.may(permission, None) {
-            return Vec::new();
-        }
-        let all = token.project.iter().chain(self.roles.iter().flat_map(Memberships::keys));
-        let own: std::collections::BTreeSet<_> =
-            all.filter(|one| self.may(permission, Some(one))).collect();
-        match own.is_empty() {
-            true => token.project.iter().cloned().collect(),
-            false => own.into_iter().cloned().collect(),
-        }
-    }
-
-    /// Refuses who would give `whom` a role in a project with more than they have themselves.
-    pub(crate) fn needs_role(
-        &self,
-        role: Role,
-        project: &ProjectName,
-        whom: &str,
-    ) -> Result<(), Problem> {
-        let mut given = Permission::every().filter(|one| one.is_in_project() && role.allows(*one));
-        given.try_for_each(|one| self.needs(one, Some(project))).map_err(|problem| {
-            let detail =
-                format!("{whom} would be {role} of project {project}, and {}", problem.detail);
-            Problem { detail, ..problem }
-        })
-    }
-
-    /// Refuses who may not do everything; `what` is why that is needed.
-    pub(crate) fn needs_all(&self, what: &str) -> Result<(), Problem> {
-        for permission in Permission::every() {
-            self.needs(permission, None).map_err(|problem| {
-                let detail = format!("{what} all permissions, and {}", problem.detail);
-                Problem { detail, ..problem }
-            })?;
-        }
-        Ok(())
-    }
-
-    /// Refuses what it may not do. The refusal names what is missing, and how to get it.
-    pub(crate) fn needs(
-        &self,
-        permission: Permission,
-        project: Option<&ProjectName>,
-    ) -> Result<(), Problem> {
-        let Some(token) = self.token()? else { return Ok(()) };
-        if self.may(permission, project) {
-            return Ok(());
-        }
-        if token.name.as_str() == EVERYBODY {
-            return Err(unauthenticated(format!(
-                "API token missing: requests without one lack {permission}; set ORCH_TOKEN, or in \
-                 HTTP the header Authorization: Bearer TOKEN"
-            )));
-        }
-        // Only a token of a project is refused because of the project.
-        let elsewhere =
-            project.filter(|_| token.project.as_ref().is_some_and(|own| Some(own) != project));
-        let (place, flag) = match elsewhere {
-            Some(project) => (format!(" in project {project}"), format!(" --project {project}")),
-            None => Default::default(),
-        };
-        Err(Problem::new(
-            StatusCode::FORBIDDEN,
-            "forbidden",
-            format!(
-                "{} lacks {permission}{place}; an administrator can create one with: orch token \
-                 create NAME{flag} --allow {permission}",
-                described(token)
-            ),
-        ))
-    }
-}
-
-/// For example `token ci (role developer, project shop)`.
-pub(crate) fn described(token: &ApiToken) -> String {
-    let role = token.role.map(|role| format!("role {role}"));
-    let project = token.project.as_ref().map(|project| format!("project {project}"));
-    let details: Vec<_> = role.into_iter().chain(project).collect();
-    match details.is_empty() {
-        true => format!("token {}", token.name),
-        false => format!("token {} ({})", token.name, details.join(", ")),
-    }
-}
-
-fn unauthenticated(detail: impl Into<String>) -> Problem {
-    Problem::new(StatusCode::UNAUTHORIZED, "unauthenticated", detail)
-}
-
-impl Unknown {
-    fn problem(&self) -> Problem {
-        match self {
-            Self::ClearText => https_required("server"),
-            Self::NoToken => unauthenticated(
-                "API token missing; set ORCH_TOKEN, or in HTTP the header Authorization: Bearer TOKEN",
-            ),
-            Self::WrongToken => unauthenticated(
-                "API token not valid: this cluster does not know it, or it was revoked; an \
-                 administrator can create another with: orch token create NAME",
-            ),
-            Self::Expired(token) => {
-                let (name, end) = (&token.name, Time(token.expires_at.unwrap_or_default()));
-                unauthenticated(format!(
-                    "API token {name} expired at {end}; an administrator can create another with: \
-                     orch token create NAME"
-                ))
-            }
-        }
-    }
-}
-
-/// The refusal of clear text by a server or a route.
-pub(crate) fn https_required(by: &str) -> Problem {
-    let detail = format!(
-        "http:// not allowed: this {by} requires TLS; use https:// instead, and set ORCH_CACERT to a \
-         copy of the server's DATA-DIR/ca.pem"
-    );
-    Problem::new(StatusCode::FORBIDDEN, "https_required", detail)
-}
-
-impl<S: Send + Sync> FromRequestParts<S> for Caller {
-    type Rejection = Infallible;
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
-        // Each request has passed `identify`.
-        let nobody = || Self {
-            from: SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)),
-            identity: Identity::Unknown(Unknown::NoToken),
-            roles: None,
-        };
-        Ok(parts.extensions.get::<Self>().cloned().unwrap_or_else(nobody))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -400,41 +241,5 @@ mod tests {
         for bad in [&b"Bearer"[..], b"", b"Basic b3JjaA==", b"orch_x"] {
             assert_eq!(bearer(bad), None);
         }
-    }
-
-    fn caller(role: Option<&str>, project: Option<&str>, allow: &str) -> Caller {
-        let token = ApiToken {
-            name: "ci".parse().unwrap(),
-            digest: Digest::default(),
-            role: role.map(|role| role.parse().unwrap()),
-            project: project.map(|project| project.parse().unwrap()),
-            allow: allow.split_whitespace().map(|one| one.parse().unwrap()).collect(),
-            created_at: Default::default(),
-            created_by: String::new(),
-            expires_at: None,
-        };
-        let from = SocketAddr::from((Ipv4Addr::LOCALHOST, 1));
-        Caller { from, identity: Identity::Token(Arc::new(token)), roles: None }
-    }
-
-    #[test]
-    fn a_refusal_names_the_token_the_permission_and_the_remedy() {
-        let (exec, shop) = ("exec".parse().unwrap(), "shop".parse().unwrap());
-        let refused = caller(Some("developer"), Some("shop"), "").needs(exec, Some(&shop));
-        assert_eq!(
-            refused.unwrap_err().detail,
-            "token ci (role developer, project shop) lacks exec:job; an administrator can create \
-             one with: orch token create NAME --allow exec:job"
-        );
-        let other = "other".parse().unwrap();
-        let refused = caller(Some("admin"), Some("shop"), "").needs(exec, Some(&other));
-        assert_eq!(
-            refused.unwrap_err().detail,
-            "token ci (role admin, project shop) lacks exec:job in project other; an administrator \
-             can create one with: orch token create NAME --project other --allow exec:job"
-        );
-        let refused = caller(None, None, "read:job").needs(exec, Some(&other)).unwrap_err();
-        assert!(refused.detail.starts_with("token ci lacks exec:job; "), "{}", refused.detail);
-        assert!(caller(None, None, "exec").needs(exec, Some(&other)).is_ok());
     }
 }

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use axum::Router;
 use axum::extract::{Request, State};
 use axum::http::HeaderName;
+use axum::http::header::RETRY_AFTER;
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
@@ -111,7 +112,10 @@ async fn admit(
             );
         }
         if let Err(problem) = checked {
-            return Failure::from(problem).into_response();
+            let retry = problem.retry_after.map(|seconds| (RETRY_AFTER, seconds.into()));
+            let mut response = Failure::from(problem).into_response();
+            response.headers_mut().extend(retry);
+            return response;
         }
     }
     audit::allowed();
@@ -133,6 +137,7 @@ impl Door {
 
     fn check(&self, caller: &Caller, request: &Request) -> Result<(), Problem> {
         let tls = request.extensions().get::<Arrival>().is_some_and(|arrival| arrival.tls);
+        caller.limited.clone().map_or(Ok(()), Err)?;
         if self.config.tls && !tls {
             return Err(https_required("port"));
         }

@@ -350,7 +350,12 @@ impl<'d, 'c> Work<'d, 'c> {
         };
         if let Some(target) = &after {
             if target.change == JobChange::Updated || before.is_none() {
-                check_jobs(catalog.caller, Verb::Write, std::slice::from_ref(&target.spec))?;
+                check_jobs(
+                    catalog.caller,
+                    catalog.state,
+                    Verb::Write,
+                    std::slice::from_ref(&target.spec),
+                )?;
             }
             self.tell(id, &target.declaration.unmet);
         }

@@ -18,7 +18,7 @@ use crate::api::view::query::{ProjectWrite, WriteHeaders};
 use crate::api::view::run::{
     AnswerRequest, ControlRuns, RetryRequest, RunRow, RunStatus, RunsChanged, StartRun,
 };
-use crate::model::access::Role;
+use crate::model::access::{self, Permission, Role};
 use crate::model::expression::Value;
 use crate::model::name::{JobId, JobName};
 use crate::model::run::RunId;
@@ -56,6 +56,9 @@ pub(super) async fn start(
     Ok((StatusCode::CREATED, Indexed(view.applied_index, row)))
 }
 
+/// What starting and steering runs needs, for the workflow in the body.
+const CONTROL: Permission = Permission::new(access::Verb::Control, access::Kind::Job);
+
 /// Starts a run of a workflow. Its inputs are checked first.
 #[utoipa::path(
     post, path = "/v1/runs", tag = "runs", params(ProjectWrite, WriteHeaders),
@@ -72,6 +75,7 @@ pub(crate) async fn start_run(
     let name: JobName =
         ask.job.parse().map_err(|error| Problem::invalid(format!("job: {error}")))?;
     let job = JobId { project: project(query.project.as_deref())?, name };
+    caller.needs_on(CONTROL, Some(&job.project), Some(job.name.as_str()))?;
     let trigger = BTreeMap::from([("kind".to_owned(), "hand".into())]);
     start(&context, key, job, values(ask.inputs)?, trigger, caller.name().to_owned()).await
 }
@@ -105,6 +109,7 @@ pub(crate) async fn control_runs(
         return Err(Problem::invalid("run: a number needs the workflow in job"));
     }
     let project = project(query.project.as_deref())?;
+    caller.needs_on(CONTROL, Some(&project), job.as_ref().map(JobName::as_str))?;
     let of = Selection { project, job, run: ask.run };
     let change = RunChange::Control { of, verb, by: caller.name().to_owned() };
     match context.propose(key, Command::ChangeRuns(Box::new(change))).await?.reply {
@@ -142,13 +147,11 @@ pub(crate) async fn answer_run(
         && let Awaits::Approve { from, .. } = &gate.awaits
         && let Some(token) = caller.token()?
     {
-        let project = &run.job.project;
-        let own = token.role.filter(|_| token.project.as_ref().is_none_or(|own| own == project));
-        let member = caller.roles.as_ref().and_then(|all| all.get(project).copied());
-        let roles = [own, member].map(|role| role.map(Role::word));
-        let may = |name: &str| name == token.name.as_str() || roles.contains(&Some(name));
+        let roles = caller.roles_in(&run.job.project);
+        let is_named = |name: &str| token.holder.is_none() && name == token.name.as_str();
+        let may = |name: &str| is_named(name) || roles.contains(&name);
         if !from.is_empty()
-            && !roles.contains(&Some("admin"))
+            && !roles.contains(&Role::Admin.word())
             && !from.iter().any(|name| may(name.as_str()))
         {
             let from: Vec<_> = from.iter().map(|name| name.as_str()).collect();
@@ -156,7 +159,7 @@ pub(crate) async fn answer_run(
                 "{} of {run} needs the approval of {}; {} is not among them",
                 ask.step,
                 from.join(" or "),
-                token.name
+                caller.name()
             );
             return Err(Problem::new(StatusCode::FORBIDDEN, "forbidden", detail));
         }

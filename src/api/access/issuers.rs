@@ -1,0 +1,181 @@
+//! `/v1/issuers`: the systems whose word the cluster takes for who somebody is.
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+
+use super::tokens::ttl;
+use crate::api::context::{Context, Indexed};
+use crate::api::error::Problem;
+use crate::api::extract::{IdempotencyKey, JsonBody, NoParams, Params, Segment};
+use crate::api::guard::Caller;
+use crate::api::view::Page;
+use crate::api::view::problem::ProblemDetails;
+use crate::api::view::query::WriteHeaders;
+use crate::api::view::role::{IssuerRow, IssuerSettings};
+use crate::auth::client::Authorities;
+use crate::limits::{CLAIM_BYTES_MAX, ISSUER_ANSWER_BYTES_MAX, LOGIN_MS_MAX, ROLE_RULES_MAX};
+use crate::model::issuer::{Issuer, Proof, Provider};
+use crate::model::name::IssuerName;
+use crate::model::role::is_plain;
+use crate::model::time::Millis;
+use crate::server::issuers::{Issuers, private_url};
+use crate::server::vault::VaultError;
+use crate::state::roles::RoleChange;
+
+/// How long a login is valid unless the issuer's settings say it: a day at work.
+const TTL: Millis = Millis::from_secs(12 * 3600);
+const OPENID: &str = "openid";
+
+fn row(issuer: &Issuer) -> IssuerRow {
+    let settings = match issuer.proof.clone() {
+        Proof::Certificates(text) => IssuerSettings { client_ca: Some(text), ..Default::default() },
+        Proof::Oidc(provider) => IssuerSettings {
+            url: Some(provider.url),
+            ca: provider.authorities,
+            client_id: provider.client_id,
+            scopes: provider.scopes,
+            audience: provider.audience,
+            user_claim: Some(provider.user_claim),
+            groups_claim: Some(provider.groups_claim),
+            require: provider.require,
+            ttl: Some(provider.ttl.to_string()),
+            ..Default::default()
+        },
+    };
+    let (changed_at, changed_by) = (issuer.changed_at.into(), issuer.changed_by.clone());
+    IssuerRow { name: issuer.name.to_string(), settings, changed_at, changed_by }
+}
+
+/// Issuers by name, without orch's secrets there.
+#[utoipa::path(
+    get, path = "/v1/issuers", tag = "access",
+    responses((status = 200, body = Page<IssuerRow>), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+)]
+pub(crate) async fn list_issuers(
+    State(context): State<Context>,
+    caller: Caller,
+    Params(NoParams {}): Params<NoParams>,
+) -> Result<Indexed<Page<IssuerRow>>, Problem> {
+    context.secured(&caller)?;
+    let view = context.newest().await?;
+    let items = view.state.roles().issuers().map(|issuer| row(issuer)).collect();
+    Ok(Indexed(view.applied_index, Page { items, next_cursor: None }))
+}
+
+/// Creates or replaces an issuer, after a check that it answers. Its logins end. A retry needs no
+/// Idempotency-Key.
+#[utoipa::path(
+    put, path = "/v1/issuers/{name}", tag = "access",
+    params(("name" = String, Path, description = "The issuer's name")),
+    request_body = IssuerSettings,
+    responses((status = 200, body = IssuerRow), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+)]
+pub(crate) async fn put_issuer(
+    State(context): State<Context>,
+    caller: Caller,
+    Segment(name): Segment<IssuerName>,
+    Params(NoParams {}): Params<NoParams>,
+    IdempotencyKey(_key): IdempotencyKey,
+    JsonBody(ask): JsonBody<IssuerSettings>,
+) -> Result<Json<IssuerRow>, Problem> {
+    context.secured(&caller)?;
+    caller.needs_all("an issuer can name anybody, which includes")?;
+    let mut proof = proof(&ask)?;
+    if let Proof::Oidc(provider) = &mut proof {
+        Issuers::check(provider).await.map_err(|why| Problem::invalid(format!("url: {why}")))?;
+        if let Some(secret) = &ask.client_secret {
+            let sealed = context.vault.current().await?.seal_client(&name, secret);
+            provider.client_secret = sealed.map_err(VaultError::from)?;
+        }
+    }
+    let (changed_at, changed_by) = (context.consensus.state_time(), caller.name().to_owned());
+    let issuer = Issuer { name, proof, changed_at, changed_by };
+    let row = row(&issuer);
+    context.propose(None, RoleChange::PutIssuer(issuer).into()).await?;
+    Ok(Json(row))
+}
+
+/// Removes an issuer, with its logins and the bindings of its users and groups.
+#[utoipa::path(
+    delete, path = "/v1/issuers/{name}", tag = "access",
+    params(("name" = String, Path, description = "The issuer's name"), WriteHeaders),
+    responses((status = 204), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+)]
+pub(crate) async fn remove_issuer(
+    State(context): State<Context>,
+    caller: Caller,
+    Segment(name): Segment<IssuerName>,
+    Params(NoParams {}): Params<NoParams>,
+    IdempotencyKey(key): IdempotencyKey,
+) -> Result<StatusCode, Problem> {
+    context.secured(&caller)?;
+    context.propose(key, RoleChange::RemoveIssuer(name).into()).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// The certificates in a text, without anything else.
+fn certificates(field: &str, text: &str) -> Result<String, Problem> {
+    let parsed =
+        Authorities::parse(text.as_bytes()).ok().filter(|_| text.len() <= ISSUER_ANSWER_BYTES_MAX);
+    parsed.map(|found| found.to_text()).ok_or_else(|| {
+        let most = ISSUER_ANSWER_BYTES_MAX;
+        Problem::invalid(format!("{field}: no valid certificate; use PEM, at most {most} bytes"))
+    })
+}
+
+fn proof(ask: &IssuerSettings) -> Result<Proof, Problem> {
+    if let Some(text) = &ask.client_ca {
+        return match *ask
+            == (IssuerSettings { client_ca: Some(text.clone()), ..Default::default() })
+        {
+            true => certificates("client_ca", text).map(Proof::Certificates),
+            false => Err(Problem::invalid("client_ca has no other settings; make two issuers")),
+        };
+    }
+    let url = ask.url.clone().ok_or_else(|| {
+        Problem::invalid("url or client_ca is required: for OpenID Connect, or client certificates")
+    })?;
+    private_url(&url).map_err(|why| Problem::invalid(format!("url: {why}")))?;
+    if ask.client_id.is_none() && (ask.audience.is_none() || ask.client_secret.is_some()) {
+        return Err(Problem::invalid(
+            "client_id is missing; set it for logins of people, or only audience for JWTs of programs",
+        ));
+    }
+    let single = [
+        ("url", &ask.url),
+        ("client_id", &ask.client_id),
+        ("client_secret", &ask.client_secret),
+        ("audience", &ask.audience),
+        ("user_claim", &ask.user_claim),
+        ("groups_claim", &ask.groups_claim),
+    ];
+    let mut texts: Vec<_> =
+        single.iter().filter_map(|(key, text)| Some((*key, text.as_ref()?))).collect();
+    texts.extend(ask.scopes.iter().map(|scope| ("scopes", scope)));
+    texts.extend(
+        ask.require.iter().flat_map(|(claim, value)| [("require", claim), ("require", value)]),
+    );
+    if let Some((field, _)) = texts.iter().find(|(_, text)| !is_plain(text)) {
+        let detail = format!("{field}: must be one line of 1 to {CLAIM_BYTES_MAX} bytes");
+        return Err(Problem::invalid(detail));
+    }
+    if ask.scopes.len().max(ask.require.len()) > ROLE_RULES_MAX {
+        return Err(Problem::invalid(format!("scopes, require: at most {ROLE_RULES_MAX} of each")));
+    }
+    let usual = ["email", "profile"].map(str::to_owned);
+    let further = if ask.scopes.is_empty() { &usual[..] } else { &ask.scopes };
+    let further = further.iter().filter(|scope| *scope != OPENID).cloned();
+    Ok(Proof::Oidc(Box::new(Provider {
+        url,
+        authorities: ask.ca.as_ref().map(|text| certificates("ca", text)).transpose()?,
+        client_id: ask.client_id.clone(),
+        client_secret: Vec::new(),
+        scopes: std::iter::once(OPENID.to_owned()).chain(further).collect(),
+        audience: ask.audience.clone(),
+        user_claim: ask.user_claim.clone().unwrap_or_else(|| "sub".to_owned()),
+        groups_claim: ask.groups_claim.clone().unwrap_or_else(|| "groups".to_owned()),
+        require: ask.require.clone(),
+        ttl: ttl(ask.ttl.as_deref(), LOGIN_MS_MAX)?.unwrap_or(TTL),
+    })))
+}

@@ -1,0 +1,170 @@
+//! `/v1/roles`: custom roles, and the bindings of all roles. Nobody passes on more than they have.
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+
+use crate::api::context::{Context, Indexed, only_project};
+use crate::api::error::Problem;
+use crate::api::extract::{IdempotencyKey, JsonBody, NoParams, Params, Segment};
+use crate::api::guard::Caller;
+use crate::api::projects::change::check_exists;
+use crate::api::view::Page;
+use crate::api::view::problem::ProblemDetails;
+use crate::api::view::query::WriteHeaders;
+use crate::api::view::role::{BindingRow, RoleRequest, RoleRow};
+use crate::limits::ROLE_RULES_MAX;
+use crate::model::access::{Kind, Permission, Role, Verb};
+use crate::model::name::RoleName;
+use crate::model::role::{Binding, CustomRole, Rule, Subject};
+use crate::state::roles::{Definition, Granted, RoleChange};
+
+/// The four roles and the custom ones, with their bindings.
+#[utoipa::path(
+    get, path = "/v1/roles", tag = "access",
+    responses((status = 200, body = Page<RoleRow>), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+)]
+pub(crate) async fn list_roles(
+    State(context): State<Context>,
+    caller: Caller,
+    Params(NoParams {}): Params<NoParams>,
+) -> Result<Indexed<Page<RoleRow>>, Problem> {
+    context.secured(&caller)?;
+    let view = context.newest().await?;
+    let roles = view.state.roles();
+    let row = |name: &str, definition: Definition| RoleRow {
+        name: name.to_owned(),
+        built_in: matches!(definition, Definition::BuiltIn(_)),
+        rules: definition.rules().iter().map(Rule::to_string).collect(),
+        bindings: Vec::new(),
+    };
+    let built_in = Role::ALL.iter().map(|role| row(role.word(), Definition::BuiltIn(*role)));
+    let custom =
+        roles.custom().map(|role| row(role.name.as_str(), Definition::Custom(role.clone())));
+    let mut items: Vec<_> = built_in.chain(custom).collect();
+    let read = Permission::new(Verb::Read, Kind::Role);
+    for binding in roles.bindings().filter(|binding| caller.may(read, binding.project.as_ref())) {
+        let Some(row) = items.iter_mut().find(|row| row.name == binding.role.as_str()) else {
+            continue;
+        };
+        let project = binding.project.as_ref().map(ToString::to_string);
+        row.bindings.push(BindingRow { subject: binding.subject.to_string(), project });
+    }
+    Ok(Indexed(view.applied_index, Page { items, next_cursor: None }))
+}
+
+/// Creates or replaces a custom role. All to whom it is bound have the new rules at once.
+#[utoipa::path(
+    put, path = "/v1/roles/{name}", tag = "access",
+    params(("name" = String, Path, description = "The role's name"), WriteHeaders),
+    request_body = RoleRequest,
+    responses((status = 204), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+)]
+pub(crate) async fn put_role(
+    State(context): State<Context>,
+    caller: Caller,
+    Segment(name): Segment<RoleName>,
+    Params(NoParams {}): Params<NoParams>,
+    IdempotencyKey(key): IdempotencyKey,
+    JsonBody(ask): JsonBody<RoleRequest>,
+) -> Result<StatusCode, Problem> {
+    context.secured(&caller)?;
+    if !(1..=ROLE_RULES_MAX).contains(&ask.rules.len()) {
+        let detail = format!("rules: must be 1 to {ROLE_RULES_MAX}, for example write:job:web-*");
+        return Err(Problem::invalid(detail));
+    }
+    let rules = ask.rules.iter().map(|rule| rule.parse()).collect::<Result<Vec<Rule>, _>>();
+    let rules = rules.map_err(|error| Problem::invalid(format!("rules: {error}")))?;
+    caller.needs_rules(&rules, None, &format!("role {name} would have more than its author"))?;
+    let (rules, changed_by) = (rules.into_iter().collect(), caller.name().to_owned());
+    let role = CustomRole { name, rules, changed_at: Default::default(), changed_by };
+    context.propose(key, RoleChange::Put(role).into()).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Removes a custom role that is not bound.
+#[utoipa::path(
+    delete, path = "/v1/roles/{name}", tag = "access",
+    params(("name" = String, Path, description = "The role's name"), WriteHeaders),
+    responses((status = 204), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+)]
+pub(crate) async fn remove_role(
+    State(context): State<Context>,
+    caller: Caller,
+    Segment(name): Segment<RoleName>,
+    Params(NoParams {}): Params<NoParams>,
+    IdempotencyKey(key): IdempotencyKey,
+) -> Result<StatusCode, Problem> {
+    context.secured(&caller)?;
+    context.propose(key, RoleChange::Remove(name).into()).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// The binding of a request, if its caller may change bindings there.
+fn binding(caller: &Caller, role: RoleName, ask: &BindingRow) -> Result<Binding, Problem> {
+    let project = only_project(ask.project.as_deref())?;
+    let subject = Subject::seen_from(&project.clone().unwrap_or_default(), &ask.subject);
+    let subject = subject.map_err(|error| Problem::invalid(format!("subject: {error}")))?;
+    caller.needs(Permission::new(Verb::Write, Kind::Role), project.as_ref())?;
+    Ok(Binding { subject, role, project })
+}
+
+/// Gives a role to a user, a group, a token or a job, in the whole cluster or in one project.
+#[utoipa::path(
+    post, path = "/v1/roles/{name}/bind", tag = "access",
+    params(("name" = String, Path, description = "The role's name"), WriteHeaders),
+    request_body = BindingRow,
+    responses((status = 200, body = BindingRow), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+)]
+pub(crate) async fn bind_role(
+    State(context): State<Context>,
+    caller: Caller,
+    Segment(name): Segment<RoleName>,
+    Params(NoParams {}): Params<NoParams>,
+    IdempotencyKey(key): IdempotencyKey,
+    JsonBody(ask): JsonBody<BindingRow>,
+) -> Result<Json<BindingRow>, Problem> {
+    context.secured(&caller)?;
+    let binding = binding(&caller, name, &ask)?;
+    // From then on, only those who have the role can change the job.
+    if let Subject::Job(job) = &binding.subject {
+        caller.needs(Permission::new(Verb::Write, Kind::Role), Some(&job.project))?;
+    }
+    if let Some(project) = &binding.project {
+        check_exists(&context, &caller, project).await?;
+    }
+    let definition = context.newest().await?.state.roles().definition(&binding.role);
+    let definition = definition.ok_or_else(|| Problem::not_found("role", &binding.role))?;
+    let granted = Granted { binding, definition };
+    let Granted { binding: Binding { subject, role, project }, .. } = &granted;
+    caller.needs_rules(
+        &granted.rules(),
+        project.as_ref(),
+        &format!("{subject} would be {role}"),
+    )?;
+    let row = BindingRow { subject: subject.to_string(), ..ask };
+    context.propose(key, RoleChange::Bind(granted.binding).into()).await?;
+    Ok(Json(row))
+}
+
+/// Takes a role away, at once.
+#[utoipa::path(
+    post, path = "/v1/roles/{name}/unbind", tag = "access",
+    params(("name" = String, Path, description = "The role's name"), WriteHeaders),
+    request_body = BindingRow,
+    responses((status = 200, body = BindingRow), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+)]
+pub(crate) async fn unbind_role(
+    State(context): State<Context>,
+    caller: Caller,
+    Segment(name): Segment<RoleName>,
+    Params(NoParams {}): Params<NoParams>,
+    IdempotencyKey(key): IdempotencyKey,
+    JsonBody(ask): JsonBody<BindingRow>,
+) -> Result<Json<BindingRow>, Problem> {
+    context.secured(&caller)?;
+    let binding = binding(&caller, name, &ask)?;
+    let row = BindingRow { subject: binding.subject.to_string(), ..ask };
+    context.propose(key, RoleChange::Unbind(binding).into()).await?;
+    Ok(Json(row))
+}

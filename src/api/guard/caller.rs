@@ -1,0 +1,356 @@
+//! The caller of a request: what it may do, and the refusal of what it may not.
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+
+use axum::extract::FromRequestParts;
+use axum::http::StatusCode;
+use axum::http::request::Parts;
+
+use crate::api::error::Problem;
+use crate::model::access::{ApiToken, EVERYBODY, Permission, Role};
+use crate::model::name::ProjectName;
+use crate::model::role::Rule;
+use crate::state::State;
+use crate::state::projects::Memberships;
+use crate::state::roles::Granted;
+use crate::view::time::Time;
+
+/// The address of a request that has not come over a connection.
+pub(super) const NOWHERE: SocketAddr =
+    SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
+
+/// Who sends a request.
+#[derive(Debug, Clone)]
+pub(crate) struct Caller {
+    /// The other end of the connection.
+    pub(crate) from: SocketAddr,
+    pub(super) identity: Identity,
+    /// The projects of which its token is a member.
+    pub(crate) roles: Option<Memberships>,
+    /// The roles that are bound to it.
+    pub(crate) granted: Vec<Granted>,
+    /// The refusal, if it or its address sends too much.
+    pub(crate) limited: Option<Problem>,
+    name: String,
+}
+
+#[derive(Debug, Clone)]
+pub(super) enum Identity {
+    /// This server does not check tokens: everybody may do everything.
+    Unchecked,
+    /// The holder of a token, or everybody without one if the token `everybody` exists.
+    Token(Arc<ApiToken>),
+    /// A caller of Marathon's API without a token, as if it had one with the role for such callers.
+    Anonymous(Arc<ApiToken>),
+    /// The request has no token that is valid.
+    Unknown(Unknown),
+}
+
+/// Why a caller is not known.
+#[derive(Debug, Clone)]
+pub(super) enum Unknown {
+    ClearText,
+    NoToken,
+    WrongToken,
+    Expired(Arc<ApiToken>),
+    /// Nothing vouches for its JWT, certificate, or token of a job.
+    Refused(Problem),
+}
+
+impl Caller {
+    /// With the roles that it has in a state.
+    pub(super) fn new(from: SocketAddr, identity: Identity, state: &State) -> Self {
+        let mut caller = Self::bare(from, identity);
+        if let Identity::Token(token) = &caller.identity {
+            let memberships = state.projects().memberships(&token.name);
+            caller.roles = memberships.filter(|_| token.holder.is_none()).cloned();
+            caller.granted = state.roles().of(token);
+        }
+        caller
+    }
+
+    fn bare(from: SocketAddr, identity: Identity) -> Self {
+        let name = match &identity {
+            Identity::Unknown(Unknown::WrongToken | Unknown::Refused(_)) => "unknown token".into(),
+            Identity::Token(token) | Identity::Unknown(Unknown::Expired(token)) => token.who(),
+            Identity::Unchecked | Identity::Anonymous(_) | Identity::Unknown(_) => EVERYBODY.into(),
+        };
+        Self { from, identity, roles: None, granted: Vec::new(), limited: None, name }
+    }
+
+    /// The name of its token, or its subject; `everybody` without one. Two words are no token's name.
+    pub(crate) fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Its token; none if this server does not check tokens.
+    ///
+    /// # Errors
+    /// The refusal of a caller that is not known.
+    pub(crate) fn token(&self) -> Result<Option<&Arc<ApiToken>>, Problem> {
+        match &self.identity {
+            Identity::Unchecked => Ok(None),
+            Identity::Token(token) | Identity::Anonymous(token) => Ok(Some(token)),
+            Identity::Unknown(unknown) => Err(unknown.problem()),
+        }
+    }
+
+    /// Whether it has sent no token where one is asked for.
+    pub(crate) fn is_anonymous(&self) -> bool {
+        matches!(self.identity, Identity::Anonymous(_) | Identity::Unknown(Unknown::NoToken))
+    }
+
+    /// Whether it uses clear text at a server that requires TLS.
+    pub(crate) fn lacks_tls(&self) -> bool {
+        matches!(self.identity, Identity::Unknown(Unknown::ClearText))
+    }
+
+    /// Whether it may do something in a project, or in the whole cluster, whatever the name.
+    pub(crate) fn may(&self, permission: Permission, project: Option<&ProjectName>) -> bool {
+        self.may_on(permission, project, None)
+    }
+
+    /// The same for one name.
+    fn may_on(
+        &self,
+        permission: Permission,
+        project: Option<&ProjectName>,
+        name: Option<&str>,
+    ) -> bool {
+        match &self.identity {
+            Identity::Unchecked => true,
+            Identity::Token(token) | Identity::Anonymous(token) => {
+                let role = self.roles.as_ref().zip(project).and_then(|(all, one)| all.get(one));
+                token.allows(permission, project)
+                    || role
+                        .is_some_and(|role| permission.is_in_project() && role.allows(permission))
+                    || self.granted.iter().any(|one| one.allows(permission, project, name))
+            }
+            Identity::Unknown(_) => false,
+        }
+    }
+
+    /// The same for at least some names.
+    pub(crate) fn may_some(&self, permission: Permission, project: Option<&ProjectName>) -> bool {
+        self.may(permission, project)
+            || self.granted.iter().any(|one| one.allows_some(permission, project))
+    }
+
+    /// The projects in which it has a role of its own, as a member or by a binding.
+    pub(crate) fn projects(&self) -> BTreeSet<&ProjectName> {
+        let bound = self.granted.iter().filter_map(|one| one.binding.project.as_ref());
+        self.roles.iter().flat_map(Memberships::keys).chain(bound).collect()
+    }
+
+    /// The names of the roles that it has in a project.
+    pub(crate) fn roles_in(&self, project: &ProjectName) -> Vec<&str> {
+        let Ok(Some(token)) = self.token() else { return Vec::new() };
+        let counts = |own: &Option<ProjectName>| own.as_ref().is_none_or(|own| own == project);
+        let own = token.role.filter(|_| counts(&token.project));
+        let member = self.roles.as_ref().and_then(|all| all.get(project).copied());
+        let bound = self.granted.iter().map(|one| &one.binding).filter(|one| counts(&one.project));
+        let built_in = own.into_iter().chain(member).map(|role| role.word());
+        built_in.chain(bound.map(|binding| binding.role.as_str())).collect()
+    }
+
+    /// The only projects in which it has a permission; none if it has it everywhere. Without it, the
+    /// project of its token, for the refusal.
+    pub(crate) fn own_projects(&self, permission: Permission) -> Vec<ProjectName> {
+        let Identity::Token(token) = &self.identity else { return Vec::new() };
+        if self.may(permission, None) {
+            return Vec::new();
+        }
+        let all = token.project.iter().chain(self.projects());
+        let own: BTreeSet<_> = all.filter(|one| self.may_some(permission, Some(one))).collect();
+        match own.is_empty() {
+            true => token.project.iter().cloned().collect(),
+            false => own.into_iter().cloned().collect(),
+        }
+    }
+
+    /// Refuses who would give `whom` a role in a project with more than they have themselves.
+    pub(crate) fn needs_role(
+        &self,
+        role: Role,
+        project: &ProjectName,
+        whom: &str,
+    ) -> Result<(), Problem> {
+        let given = Permission::every().filter(|one| one.is_in_project() && role.allows(*one));
+        let what = format!("{whom} would be {role} of project {project}");
+        self.needs_rules(&given.map(Rule::from).collect::<Vec<_>>(), Some(project), &what)
+    }
+
+    /// Refuses who lacks something of a role that is bound; `what` is how they would get at it.
+    pub(crate) fn needs_granted(&self, granted: &Granted, what: &str) -> Result<(), Problem> {
+        let what = format!("{what} the role {}", granted.binding.role);
+        self.needs_rules(&granted.rules(), granted.binding.project.as_ref(), &what)
+    }
+
+    /// Refuses who would pass on more than they have themselves; `what` is how.
+    pub(crate) fn needs_rules(
+        &self,
+        rules: &[Rule],
+        project: Option<&ProjectName>,
+        what: &str,
+    ) -> Result<(), Problem> {
+        let each = |rule: &Rule| self.needs_on(rule.permission, project, rule.names.as_deref());
+        rules.iter().try_for_each(each).map_err(|problem| {
+            let detail = format!("{what}, and {}", problem.detail);
+            Problem { detail, ..problem }
+        })
+    }
+
+    /// Refuses who may not do everything; `what` is why that is needed.
+    pub(crate) fn needs_all(&self, what: &str) -> Result<(), Problem> {
+        let all: Vec<_> = Permission::every().map(Rule::from).collect();
+        self.needs_rules(&all, None, &format!("{what} all permissions"))
+    }
+
+    /// Refuses what it may not do for all names.
+    pub(crate) fn needs(
+        &self,
+        permission: Permission,
+        project: Option<&ProjectName>,
+    ) -> Result<(), Problem> {
+        self.needs_on(permission, project, None)
+    }
+
+    /// Refuses what it may not do. The refusal names what is missing, and how to get it.
+    pub(crate) fn needs_on(
+        &self,
+        permission: Permission,
+        project: Option<&ProjectName>,
+        name: Option<&str>,
+    ) -> Result<(), Problem> {
+        let Some(token) = self.token()? else { return Ok(()) };
+        if self.may_on(permission, project, name) {
+            return Ok(());
+        }
+        if token.name.as_str() == EVERYBODY {
+            return Err(unauthenticated(format!(
+                "API token missing: requests without one lack {permission}; set ORCH_TOKEN, or in \
+                 HTTP the header Authorization: Bearer TOKEN"
+            )));
+        }
+        // Only a token of a project, or a holder of roles in some, is refused because of the project.
+        let elsewhere = project.filter(|project| {
+            token.holder.is_some() || token.project.as_ref().is_some_and(|own| own != *project)
+        });
+        let (mut place, flag) = match elsewhere {
+            Some(project) => (format!(" in project {project}"), format!(" --project {project}")),
+            None => Default::default(),
+        };
+        if self.may_some(permission, project) {
+            let name = name.map_or("all names", |name| &name[..name.floor_char_boundary(200)]);
+            place = format!(" for {name}{place}");
+        }
+        let remedy = match token.holder {
+            Some(_) => format!("give it with: orch role bind ROLE {}{flag}", self.name),
+            None => format!("create one with: orch token create NAME{flag} --allow {permission}"),
+        };
+        let who = described(token);
+        let detail = format!("{who} lacks {permission}{place}; an administrator can {remedy}");
+        Err(Problem::new(StatusCode::FORBIDDEN, "forbidden", detail))
+    }
+}
+
+/// For example `token ci (role developer, project shop)`, or `user:sso/ann`.
+pub(crate) fn described(token: &ApiToken) -> String {
+    let role = token.role.map(|role| format!("role {role}"));
+    let project = token.project.as_ref().map(|project| format!("project {project}"));
+    let details: Vec<_> = role.into_iter().chain(project).collect();
+    match details.is_empty() {
+        _ if token.holder.is_some() => token.who(),
+        true => format!("token {}", token.name),
+        false => format!("token {} ({})", token.name, details.join(", ")),
+    }
+}
+
+pub(crate) fn unauthenticated(detail: impl Into<String>) -> Problem {
+    Problem::new(StatusCode::UNAUTHORIZED, "unauthenticated", detail)
+}
+
+impl Unknown {
+    fn problem(&self) -> Problem {
+        match self {
+            Self::ClearText => https_required("server"),
+            Self::NoToken => unauthenticated(
+                "API token missing; set ORCH_TOKEN, or in HTTP the header Authorization: Bearer TOKEN",
+            ),
+            Self::WrongToken => unauthenticated(
+                "API token not valid: this cluster does not know it, or it was revoked; an \
+                 administrator can create another with: orch token create NAME",
+            ),
+            Self::Expired(token) => {
+                let (name, end) = (token.who(), Time(token.expires_at.unwrap_or_default()));
+                unauthenticated(match token.holder {
+                    Some(_) => {
+                        format!("login of {name} expired at {end}; log in again: orch login")
+                    }
+                    None => format!(
+                        "API token {name} expired at {end}; an administrator can create another \
+                         with: orch token create NAME"
+                    ),
+                })
+            }
+            Self::Refused(problem) => problem.clone(),
+        }
+    }
+}
+
+/// The refusal of clear text by a server or a route.
+pub(crate) fn https_required(by: &str) -> Problem {
+    let detail = format!(
+        "http:// not allowed: this {by} requires TLS; use https:// instead, and set ORCH_CACERT to a \
+         copy of the server's DATA-DIR/ca.pem"
+    );
+    Problem::new(StatusCode::FORBIDDEN, "https_required", detail)
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for Caller {
+    type Rejection = Infallible;
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
+        // Each request has passed `identify`.
+        let nobody = || Self::bare(NOWHERE, Identity::Unknown(Unknown::NoToken));
+        Ok(parts.extensions.get::<Self>().cloned().unwrap_or_else(nobody))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn caller(role: Option<&str>, project: Option<&str>, allow: &str) -> Caller {
+        let token = ApiToken {
+            role: role.map(|role| role.parse().unwrap()),
+            project: project.map(|project| project.parse().unwrap()),
+            allow: allow.split_whitespace().map(|one| one.parse().unwrap()).collect(),
+            ..ApiToken::named("ci".parse().unwrap())
+        };
+        Caller::bare(NOWHERE, Identity::Token(Arc::new(token)))
+    }
+
+    #[test]
+    fn a_refusal_names_the_token_the_permission_and_the_remedy() {
+        let (exec, shop) = ("exec".parse().unwrap(), "shop".parse().unwrap());
+        let refused = caller(Some("developer"), Some("shop"), "").needs(exec, Some(&shop));
+        assert_eq!(
+            refused.unwrap_err().detail,
+            "token ci (role developer, project shop) lacks exec:job; an administrator can create \
+             one with: orch token create NAME --allow exec:job"
+        );
+        let other = "other".parse().unwrap();
+        let refused = caller(Some("admin"), Some("shop"), "").needs(exec, Some(&other));
+        assert_eq!(
+            refused.unwrap_err().detail,
+            "token ci (role admin, project shop) lacks exec:job in project other; an administrator \
+             can create one with: orch token create NAME --project other --allow exec:job"
+        );
+        let refused = caller(None, None, "read:job").needs(exec, Some(&other)).unwrap_err();
+        assert!(refused.detail.starts_with("token ci lacks exec:job; "), "{}", refused.detail);
+        assert!(caller(None, None, "exec").needs(exec, Some(&other)).is_ok());
+    }
+}

@@ -1,0 +1,112 @@
+//! Callers without a stored token: with the JWT or client certificate of an issuer, or the token of a
+//! job. Each gets a token that exists only while its connection does.
+
+use std::sync::Arc;
+
+use axum::http::StatusCode;
+
+use super::caller::unauthenticated;
+use crate::api::context::Context;
+use crate::api::error::Problem;
+use crate::auth::jwt::Jwt;
+use crate::auth::people::{self, Chain};
+use crate::model::access::ApiToken;
+use crate::model::issuer::{Holder, Issuer, Provider, User};
+use crate::model::time::Timestamp;
+use crate::state::State;
+
+/// A token for one who has only the roles that are bound to them.
+fn token(holder: Holder, since: Timestamp, end: Timestamp) -> Result<Arc<ApiToken>, Problem> {
+    let name = "vouched".parse().map_err(|_| Problem::internal("no name for a token (bug)"))?;
+    let (holder, expires_at) = (Some(holder), Some(end));
+    Ok(Arc::new(ApiToken { holder, created_at: since, expires_at, ..ApiToken::named(name) }))
+}
+
+/// Whether what has vouched for such a token still does.
+pub(crate) fn still_vouches(state: &State, holder: &Holder, token: &ApiToken) -> bool {
+    match holder {
+        Holder::User(user) => {
+            let issuer = state.roles().issuer(&user.issuer);
+            issuer.is_some_and(|issuer| issuer.changed_at == token.created_at)
+        }
+        Holder::Job(_, alloc) => state.alloc(*alloc).is_some_and(|alloc| !alloc.ended()),
+    }
+}
+
+/// The replica that has got a token.
+pub(super) fn job(context: &Context, state: &State, text: &[u8]) -> Result<Arc<ApiToken>, Problem> {
+    let now = context.consensus.state_time();
+    let keys = state.secrets().token_keys(now);
+    let pass = context.vault.keyring().job_pass(state.cluster_id(), text, keys);
+    let again = "read $ORCH_TOKEN_FILE again for each request";
+    let pass = pass.ok_or_else(|| unauthenticated(format!("token of a job not valid; {again}")))?;
+    if pass.expires_at <= now {
+        return Err(unauthenticated(format!("token of a job expired; {again}")));
+    }
+    let alloc = state.alloc(pass.alloc).filter(|alloc| !alloc.ended());
+    let ended = || unauthenticated(format!("token of a job not valid: {} has ended", pass.alloc));
+    token(Holder::Job(alloc.ok_or_else(ended)?.job.clone(), pass.alloc), now, pass.expires_at)
+}
+
+/// The user of a JWT that an issuer has signed for this audience, and when the JWT ends.
+pub(crate) async fn checked(
+    context: &Context,
+    (issuer, provider): (&Issuer, &Provider),
+    audience: &str,
+    jwt: &Jwt<'_>,
+) -> Result<(User, Timestamp), Problem> {
+    let name = &issuer.name;
+    let signed = context.issuers.has_signed(provider, jwt).await;
+    if !signed.map_err(|why| issuer_away(issuer, &why))? {
+        return Err(unauthenticated(format!(
+            "JWT not valid: no key of issuer {name} has signed it"
+        )));
+    }
+    let user = jwt.user((name, provider), audience, context.clock.now());
+    user.map_err(|why| unauthenticated(format!("JWT of issuer {name} {why}")))
+}
+
+/// An issuer can't be asked.
+pub(crate) fn issuer_away(issuer: &Issuer, why: &str) -> Problem {
+    let detail = format!("issuer {} can't be asked: {why}", issuer.name);
+    Problem::new(StatusCode::BAD_GATEWAY, "issuer_failed", detail)
+}
+
+/// The program that sends a JWT.
+pub(super) async fn program(
+    context: &Context,
+    state: &State,
+    jwt: &Jwt<'_>,
+) -> Result<Arc<ApiToken>, Problem> {
+    let mut refusal = None;
+    // One provider may be several issuers, with other audiences or required claims.
+    for issuer in state.roles().issuers() {
+        let provider = issuer.provider().filter(|one| jwt.text("iss") == Some(&one.url));
+        let Some((provider, Some(audience))) = provider.map(|one| (one, &one.audience)) else {
+            continue;
+        };
+        match checked(context, (issuer, provider), audience, jwt).await {
+            Ok((user, end)) => return token(Holder::User(user), issuer.changed_at, end),
+            Err(problem) => refusal = Some(problem),
+        }
+    }
+    Err(refusal.unwrap_or_else(|| {
+        unauthenticated(
+            "JWT not valid: its claim iss is no issuer with an audience; an administrator can add \
+             it with: orch issuer put NAME --url URL --audience AUDIENCE",
+        )
+    }))
+}
+
+/// The holder of a client certificate; none if no issuer has signed it.
+pub(super) fn certificate(
+    context: &Context,
+    state: &State,
+    chain: &Chain,
+) -> Result<Option<Arc<ApiToken>>, Problem> {
+    let found = people::user(chain, state.roles().issuers(), context.clock.now());
+    let found = found.map_err(|why| unauthenticated(format!("the client certificate {why}")))?;
+    let Some((user, end)) = found else { return Ok(None) };
+    let since = state.roles().issuer(&user.issuer).map(|issuer| issuer.changed_at);
+    token(Holder::User(user), since.unwrap_or_default(), end).map(Some)
+}

@@ -1,0 +1,182 @@
+//! `/v1/secrets`: values are sealed by the server that receives them, and only one route returns one.
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::{HeaderValue, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+
+use super::access::NO_STORE;
+use super::context::{Context, Indexed, only_project, project};
+use super::error::Problem;
+use super::extract::{IdempotencyKey, NoIdempotencyKey, Params, Segment, body_within};
+use super::guard::Caller;
+use super::page;
+use super::projects::change::check_exists;
+use super::view::Page;
+use super::view::problem::ProblemDetails;
+use super::view::query::WriteHeaders;
+use super::view::secret::{
+    ListSecrets, OfSecret, ReadSecret, Rekey, Rekeyed, SecretRow, SecretWritten,
+};
+use crate::auth::keyring::key_name;
+use crate::limits::SECRET_BYTES_MAX;
+use crate::model::configuration::OnChange;
+use crate::model::job::JobKind;
+use crate::model::secret::{SecretId, SecretName, SecretVersion};
+use crate::state::State as ClusterState;
+use crate::state::secrets::SecretChange;
+
+fn row(state: &ClusterState, id: &SecretId, version: &SecretVersion, is_newest: bool) -> SecretRow {
+    let jobs = state.users_of(id).take_while(|_| is_newest);
+    SecretRow {
+        project: id.project.to_string(),
+        name: id.name.to_string(),
+        version: version.version,
+        written_at: version.at.into(),
+        written_by: version.by.clone(),
+        key: key_name(&version.sealed_by()),
+        lost: state.secrets().is_lost(version),
+        jobs: jobs.map(|(job, _)| job.name.to_string()).collect(),
+    }
+}
+
+/// The newest version of each secret, without its value.
+#[utoipa::path(
+    get, path = "/v1/secrets", tag = "secrets", params(ListSecrets),
+    responses((status = 200, body = Page<SecretRow>), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+)]
+pub(super) async fn list_secrets(
+    State(context): State<Context>,
+    Params(query): Params<ListSecrets>,
+) -> Result<Indexed<Page<SecretRow>>, Problem> {
+    let only = only_project(query.project.as_deref())?;
+    let ask: page::Ask<SecretId> = page::ask(query.limit, query.cursor.as_deref())?;
+    let view = context.view(query.consistency).await?;
+    let rows = view
+        .state
+        .secrets()
+        .all()
+        .filter(|(id, _)| only.as_ref().is_none_or(|only| id.project == *only))
+        .filter(|(id, _)| ask.after.as_ref().is_none_or(|after| *id > after))
+        .filter_map(|(id, all)| Some((id.clone(), row(&view.state, id, all.back()?, true))));
+    Ok(Indexed(view.applied_index, page::page(ask.limit, rows)))
+}
+
+/// The versions of a secret that are kept, newest first, without their values.
+#[utoipa::path(
+    get, path = "/v1/secrets/{name}/versions", tag = "secrets",
+    params(("name" = String, Path, description = "The secret's name"), OfSecret),
+    responses((status = 200, body = Page<SecretRow>), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+)]
+pub(super) async fn list_secret_versions(
+    State(context): State<Context>,
+    Segment(name): Segment<SecretName>,
+    Params(query): Params<OfSecret>,
+) -> Result<Indexed<Page<SecretRow>>, Problem> {
+    let id = SecretId { project: project(query.project.as_deref())?, name };
+    let view = context.newest().await?;
+    let versions =
+        view.state.secrets().get(&id).ok_or_else(|| Problem::not_found("secret", &id))?;
+    let rows = versions.iter().rev().enumerate();
+    let items = rows.map(|(i, version)| row(&view.state, &id, version, i == 0)).collect();
+    Ok(Indexed(view.applied_index, Page { items, next_cursor: None }))
+}
+
+/// The value of a secret.
+#[utoipa::path(
+    get, path = "/v1/secrets/{name}", tag = "secrets",
+    params(("name" = String, Path, description = "The secret's name"), ReadSecret),
+    responses((status = 200, body = String, content_type = "application/octet-stream"), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+)]
+pub(super) async fn read_secret(
+    State(context): State<Context>,
+    Segment(name): Segment<SecretName>,
+    Params(query): Params<ReadSecret>,
+) -> Result<Response, Problem> {
+    let id = SecretId { project: project(query.project.as_deref())?, name };
+    let view = context.newest().await?;
+    let secrets = view.state.secrets();
+    let version = match query.version {
+        None => secrets.newest(&id)?,
+        Some(number) => {
+            let mut kept = secrets.get(&id).into_iter().flatten();
+            let found = kept.find(|one| one.version == number && !secrets.is_lost(one));
+            found.ok_or_else(|| Problem::not_found(&format!("version {number} of secret"), &id))?
+        }
+    };
+    let value = context.vault.open(&id, version).await?;
+    let kind = (header::CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
+    Ok(([kind], NO_STORE, value.to_vec()).into_response())
+}
+
+/// Gives a secret a value. The value that it has already changes nothing, so that a retry needs no
+/// Idempotency-Key.
+#[utoipa::path(
+    put, path = "/v1/secrets/{name}", tag = "secrets",
+    params(("name" = String, Path, description = "The secret's name"), OfSecret),
+    request_body(content = String, content_type = "application/octet-stream"),
+    responses((status = 200, body = SecretWritten), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+)]
+pub(super) async fn write_secret(
+    State(context): State<Context>,
+    caller: Caller,
+    Segment(name): Segment<SecretName>,
+    Params(query): Params<OfSecret>,
+    IdempotencyKey(_key): IdempotencyKey,
+    body: axum::body::Body,
+) -> Result<Json<SecretWritten>, Problem> {
+    let value = body_within(body, SECRET_BYTES_MAX).await?;
+    let id = SecretId { project: project(query.project.as_deref())?, name };
+    check_exists(&context, &caller, &id.project).await?;
+    let written = context.vault.put(&id, &value, caller.name()).await?;
+    let (mut restarted, mut signalled) = (Vec::new(), Vec::new());
+    let state = context.consensus.views().borrow().state.clone();
+    for (job, spec) in state.users_of(&id).filter(|_| written.changed) {
+        let runs_on = matches!(spec.kind, JobKind::Service { .. } | JobKind::System);
+        match spec.on_change_of(&id.name).filter(|_| runs_on) {
+            Some(OnChange::Restart) => restarted.push(job.name.to_string()),
+            Some(OnChange::Signal(_)) => signalled.push(job.name.to_string()),
+            Some(OnChange::None) | None => {}
+        }
+    }
+    let (version, changed) = (written.version, written.changed);
+    Ok(Json(SecretWritten { version, changed, restarted, signalled }))
+}
+
+/// Removes a secret with all its versions, unless a job takes it.
+#[utoipa::path(
+    delete, path = "/v1/secrets/{name}", tag = "secrets",
+    params(("name" = String, Path, description = "The secret's name"), OfSecret, WriteHeaders),
+    responses((status = 204), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+)]
+pub(super) async fn remove_secret(
+    State(context): State<Context>,
+    Segment(name): Segment<SecretName>,
+    Params(query): Params<OfSecret>,
+    IdempotencyKey(key): IdempotencyKey,
+) -> Result<StatusCode, Problem> {
+    let id = SecretId { project: project(query.project.as_deref())?, name };
+    context.propose(key, SecretChange::Remove { id }.into()).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Adds a key to the keyrings of all servers, and has it seal all secrets.
+#[utoipa::path(
+    post, path = "/v1/keyring/rekey", tag = "secrets", params(Rekey),
+    responses((status = 200, body = Rekeyed), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+)]
+pub(super) async fn rekey(
+    State(context): State<Context>,
+    Params(query): Params<Rekey>,
+    NoIdempotencyKey: NoIdempotencyKey,
+) -> Result<Json<Rekeyed>, Problem> {
+    let (key, versions) = context.vault.rekey(query.without_keyring).await?;
+    let (key, versions) = (key_name(&key), versions as u64);
+    Ok(Json(Rekeyed { key, versions, lost: lost(&context) }))
+}
+
+/// The secrets that no key opens.
+pub(super) fn lost(context: &Context) -> Vec<String> {
+    let state = context.consensus.views().borrow().state.clone();
+    state.secrets().lost().map(ToString::to_string).collect()
+}

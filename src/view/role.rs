@@ -1,0 +1,144 @@
+//! Roles with their bindings, issuers, and logins.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::time::Time;
+
+/// A role.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RoleRow {
+    /// Its name.
+    pub name: String,
+    /// Whether it is one of the four that every cluster has.
+    pub built_in: bool,
+    /// What it allows, for example `write:job:web-*`.
+    pub rules: Vec<String>,
+    /// Those of its bindings that the caller may see.
+    pub bindings: Vec<BindingRow>,
+}
+
+/// Creates or replaces a custom role.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RoleRequest {
+    /// What it allows: `VERB:KIND`, or `VERB:KIND:PATTERN`.
+    pub rules: Vec<String>,
+}
+
+/// The holder of a role.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct BindingRow {
+    /// `user:ISSUER/NAME`, `group:ISSUER/NAME`, `token:NAME` or `job:NAME`.
+    pub subject: String,
+    /// The only project where it counts; absent: the whole cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub project: Option<String>,
+}
+
+/// The settings of an issuer: `url` for OpenID Connect, or `client_ca` for client certificates.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct IssuerSettings {
+    /// The claim `iss` of its tokens.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub url: Option<String>,
+    /// The authorities of its web server (PEM) [default: those that a server's host trusts].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ca: Option<String>,
+    /// orch's ID there, with which people log in.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub client_id: Option<String>,
+    /// orch's secret there; never returned.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub client_secret: Option<String>,
+    /// The scopes that a login asks for beside `openid` [default: email, profile].
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub scopes: Vec<String>,
+    /// The claim `aud` of JWTs that programs send; absent: they are not accepted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub audience: Option<String>,
+    /// The claim with the user's name [default: sub].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub user_claim: Option<String>,
+    /// The claim with the user's groups [default: groups].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub groups_claim: Option<String>,
+    /// Claims that each token must have, each with a pattern.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub require: BTreeMap<String, String>,
+    /// How long a login is valid [default: 12h].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ttl: Option<String>,
+    /// The authorities that sign client certificates (PEM).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub client_ca: Option<String>,
+}
+
+/// An issuer.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct IssuerRow {
+    /// Its name in subjects.
+    pub name: String,
+    /// Its settings.
+    pub settings: IssuerSettings,
+    /// When it was last written.
+    pub changed_at: Time,
+    /// The caller that wrote it.
+    pub changed_by: String,
+}
+
+/// Where people can log in.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct LoginChoices {
+    /// The names of the issuers.
+    pub issuers: Vec<String>,
+}
+
+/// Begins a login.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct LoginRequest {
+    /// The issuer.
+    pub issuer: String,
+    /// Where it sends the browser back.
+    pub redirect_uri: String,
+}
+
+/// A login that has begun.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct LoginBegun {
+    /// The issuer's page, for a browser.
+    pub url: String,
+    /// A secret that the client keeps until it finishes the login.
+    pub ticket: String,
+}
+
+/// Finishes a login.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct LoginAnswer {
+    /// As at its beginning.
+    pub issuer: String,
+    /// As at its beginning.
+    pub redirect_uri: String,
+    /// Of its beginning.
+    pub ticket: String,
+    /// The query with which the browser came back, without `?`.
+    pub answer: String,
+}
+
+macro_rules! without_fields {
+    ($($name:ident),*) => {$(
+        impl std::fmt::Debug for $name {
+            /// Some are secret.
+            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                f.debug_struct(stringify!($name)).finish_non_exhaustive()
+            }
+        }
+    )*};
+}
+without_fields!(IssuerSettings, LoginBegun, LoginAnswer);
