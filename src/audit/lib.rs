@@ -14,10 +14,12 @@ mod files;
 mod log;
 mod refusals;
 mod search;
+mod tail;
 mod tidy;
 mod verify;
 mod writer;
 
 pub use self::files::FILES;
 pub use self::log::AuditLog;
+pub use self::tail::Tail;
 pub use self::verify::{Checked, Fault, check, verify};

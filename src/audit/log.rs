@@ -22,7 +22,7 @@ pub(crate) const TORN: &str = "torn";
 pub(crate) const LOST: &str = "lost";
 
 /// HTTP statuses of refused requests.
-const REFUSED: [u16; 2] = [401, 403];
+const REFUSED: [u16; 3] = [401, 403, 429];
 
 /// A server's audit log. Clones share it.
 #[derive(Debug, Clone)]

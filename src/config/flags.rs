@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
+use super::guard_flags::{AuditExport, AuditFlags, RateFlags};
 use super::marathon_flags::MarathonFlags;
 use super::proxy_flags::HostedProxyFlags;
 use super::secure_flags::{AcmeFlags, JoinFlags, SecureFlags};
@@ -19,6 +20,7 @@ use crate::model::marathon;
 use crate::model::name::{NodeName, ServerName};
 use crate::model::proxy;
 use crate::model::resources::{Bytes, Resources};
+use crate::model::server::RateLimits;
 use crate::model::time::Millis;
 use crate::net::own_addresses;
 use crate::server;
@@ -80,6 +82,19 @@ pub enum SettingsError {
          orch dev; leave out one of them"
     )]
     MarathonTls,
+    /// A receiver for an audit log that is not written.
+    #[error("servers with --insecure have no audit log; remove --audit-syslog and --audit-webhook")]
+    InsecureAudit,
+    /// A file that a setting names can't be used.
+    #[error("--{flag} {path}: {reason}")]
+    File {
+        /// The setting.
+        flag: &'static str,
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        reason: String,
+    },
     /// The shortest session timeout is larger than the longest.
     #[error(
         "--zk-min-session-timeout ({least} ms) is larger than --zk-max-session-timeout ({most} \
@@ -187,6 +202,12 @@ pub struct ServerFlags {
     /// Certificates.
     #[command(flatten)]
     pub security: SecureFlags,
+    /// Limits of the API.
+    #[command(flatten)]
+    pub rates: RateFlags,
+    /// Receivers of the audit log.
+    #[command(flatten)]
+    pub audit: AuditFlags,
     /// Certificates of services.
     #[command(flatten)]
     pub acme: AcmeFlags,
@@ -341,6 +362,9 @@ pub struct NodeFlags {
     /// [default: config.json in DOCKER_CONFIG or ~/.docker]
     #[arg(long, env = "ORCH_DOCKER_CONFIG", value_name = "FILE")]
     pub docker_config: Option<PathBuf>,
+    /// Directory in memory (tmpfs) for the secrets of tasks [default: /run, or else /dev/shm]
+    #[arg(long, env = "ORCH_SECRETS_DIR", value_name = "DIR")]
+    pub secrets_dir: Option<PathBuf>,
     /// The proxy in the same process.
     #[command(flatten)]
     pub proxy: HostedProxyFlags,
@@ -463,6 +487,7 @@ impl NodeFlags {
             },
             docker_socket: self.docker_socket.clone().or_else(docker_host),
             docker_config: Some(self.docker_config.clone().unwrap_or_else(docker_config)),
+            secrets_dir: self.secrets_dir.clone(),
             program: None,
             dns: match &self.dns_addr {
                 Some(choice) => choice.clone(),
@@ -528,6 +553,12 @@ pub struct ServerPart {
     pub security: Option<auth::config::Config>,
     /// Where certificates of services come from; none: only from the cluster's authority.
     pub acme: Option<server::acme::Config>,
+    /// Where the keyring is.
+    pub keys: auth::keys::KeyFiles,
+    /// Limits of the API.
+    pub rates: RateLimits,
+    /// Where the audit log is sent.
+    pub audit: AuditExport,
 }
 
 impl ServerFlags {
@@ -581,6 +612,9 @@ impl ServerFlags {
             zookeeper,
             marathon: self.marathon.config(listeners, security.is_some())?,
             history_size,
+            keys: self.security.keys(),
+            rates: self.rates.limits(security.is_some()),
+            audit: self.audit.config(security.is_some())?,
             security,
             acme,
         };
@@ -696,6 +730,9 @@ impl DevFlags {
             history_size,
             security,
             acme: None,
+            keys: Default::default(),
+            rates: Default::default(),
+            audit: Default::default(),
         };
         Ok(Process { server: Some(server), agent: Some(agent), joins: None, proxy })
     }

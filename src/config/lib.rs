@@ -12,6 +12,7 @@ use orch_zookeeper as zookeeper;
 
 mod file;
 mod flags;
+mod guard_flags;
 mod marathon_flags;
 mod parts;
 mod proxy_flags;
@@ -24,6 +25,7 @@ pub use self::flags::{
     AgentFlags, DevFlags, NodeFlags, Process, ProxyPart, ServerFlags, ServerPart, SettingsError,
     host_name,
 };
+pub use self::guard_flags::{AuditExport, AuditFlags, RateFlags};
 pub use self::marathon_flags::MarathonFlags;
 pub use self::parts::{Ended, Parts, Stop};
 pub use self::proxy_flags::{BalancerFlags, HostedProxyFlags, ProxyFlags};

@@ -7,6 +7,7 @@ use clap::Args;
 
 use super::flags::SettingsError;
 use crate::auth::config::{Config, WebFiles};
+use crate::auth::keys::KeyFiles;
 use crate::auth::secret::JoinSecret;
 use crate::limits::CONFIG_FILE_BYTES_MAX;
 use crate::server::acme;
@@ -84,6 +85,9 @@ pub struct SecureFlags {
     /// directory]
     #[arg(long, env = "ORCH_KEY_FILE", value_name = "FILE")]
     pub key_file: Option<PathBuf>,
+    /// File with a passphrase that seals the keyring's file
+    #[arg(long, env = "ORCH_PASSPHRASE_FILE", value_name = "FILE")]
+    pub passphrase_file: Option<PathBuf>,
     /// Certificate for the API and ZooKeeper's clients (PEM), read again when it changes [default:
     /// the cluster's own]
     #[arg(long, env = "ORCH_TLS_CERT", value_name = "FILE")]
@@ -136,6 +140,11 @@ impl AcmeFlags {
 }
 
 impl SecureFlags {
+    /// Where the keyring is, also with `--insecure`.
+    pub(super) fn keys(&self) -> KeyFiles {
+        KeyFiles { keyring: self.key_file.clone(), passphrase: self.passphrase_file.clone() }
+    }
+
     /// The settings of a server, which is also reached under `names`; none with `--insecure`.
     pub(super) fn server(
         &self,
@@ -155,7 +164,6 @@ impl SecureFlags {
         names.sort();
         names.dedup();
         Ok(Some(Config {
-            key_file: self.key_file.clone(),
             names,
             web: web.map(|(cert, key)| WebFiles { cert, key }),
             accept_insecure: self.accept_insecure,

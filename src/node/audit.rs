@@ -1,5 +1,5 @@
-//! Records what members and hosts that want to be ones ask for over gRPC: refused calls, admissions
-//! and certificates.
+//! Records what members and hosts that want to be ones ask for over gRPC: refused calls, admissions,
+//! certificates, secrets and keys.
 
 use std::task::{Context, Poll};
 
@@ -13,10 +13,12 @@ use tower::{Layer, Service};
 use crate::audit_log::AuditLog;
 use crate::auth::identity::Identity;
 use crate::auth::members::Caller;
+use crate::server::secrets::Opened;
 use crate::view::audit::AuditRow;
 
-/// Methods that are recorded whatever their outcome: all others only if they are refused.
-const RECORDED: &str = "/orch.v1.Admission/";
+/// Methods that are recorded whatever their outcome: all others only if they are refused, or
+/// return secrets.
+const RECORDED: [&str; 2] = ["/orch.v1.Admission/", "/orch.v1.Secrets/Exchange"];
 
 /// Records calls before they are answered. Without a log, everything passes.
 #[derive(Debug, Clone)]
@@ -76,7 +78,8 @@ fn row(
     // Only an error has its status in front of the body.
     let status = Status::from_header_map(response.headers());
     let refused = status.as_ref().is_some_and(|status| REFUSALS.contains(&status.code()));
-    if !refused && !method.starts_with(RECORDED) {
+    let opened = response.extensions().get::<Opened>();
+    if !refused && opened.is_none() && !RECORDED.iter().any(|known| method.starts_with(known)) {
         return None;
     }
     let who = caller.as_ref().and_then(|caller| caller.identity());
@@ -91,6 +94,9 @@ fn row(
         row.what = format!("{} {member}", row.what);
         // The log entry of its admission.
         row.index = Some(*issue);
+    }
+    if let Some(Opened(secrets)) = opened {
+        row.what = format!("{} {secrets}", row.what);
     }
     if let Some(status) = status {
         let (http, code) = http_status(status.code());

@@ -18,6 +18,7 @@ use orch_view as view;
 use orch_zookeeper as zookeeper;
 
 mod audit;
+mod audit_export;
 mod history;
 mod parts;
 mod process;

@@ -11,11 +11,12 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::audit::Audited;
-use super::history;
 use super::proxy::{RunningProxy, member};
 use super::security::{self, Security};
+use super::{audit_export, history};
 use crate::audit_log::{self, AuditLog};
 use crate::auth::gate::{Gate, Refusal};
+use crate::auth::keys::Keys;
 use crate::config::{Process, ServerPart, Stop};
 use crate::consensus::{Consensus, Storage};
 use crate::ground::Ground;
@@ -23,6 +24,8 @@ use crate::limits::{RPC_CONNECTION_WINDOW_BYTES, RPC_STREAM_WINDOW_BYTES};
 use crate::model::access::{MemberId, MemberRole};
 use crate::net::Listener;
 use crate::observe::metrics::{self, Metrics};
+use crate::server::secrets::Secrets;
+use crate::server::vault::Vault;
 use crate::{agent, api, auth, consensus, migrate, net, server, zookeeper};
 
 /// How long syncing the audit log may take when the server stops.
@@ -59,7 +62,7 @@ pub enum NodeError {
     #[error(transparent)]
     TlsSetup(#[from] rustls::Error),
     /// The audit log can't be written.
-    #[error("can't start the thread of the audit log: {0}")]
+    #[error("can't start the audit log: {0}")]
     Audit(std::io::Error),
     /// The certificate for people and programs can't be used.
     #[error(transparent)]
@@ -241,14 +244,15 @@ impl Server {
         let doors = Doors::open(&part, &ground).await?;
         let (dir, new_id) = (&part.consensus.data_dir, ground.clock.random());
         let storage = Storage::open(dir, new_id, metrics.clone()).await?;
+        let keys = Arc::new(Keys::open(&part.keys, dir)?);
         let security = match part.security.clone() {
             Some(config) => tokio::select! {
-                opened = Security::open(config, &part, hosted, &ground) => Some(opened?),
+                opened = Security::open(config, keys.clone(), &part, hosted, &ground) => Some(opened?),
                 () = stop.cancelled() => return Err(NodeError::StoppedAtOnce),
             },
             None => None,
         };
-        Self::start_with(storage, doors, part, security, ground, metrics, stop).await
+        Self::start_with(storage, doors, part, (keys, security), ground, metrics, stop).await
     }
 
     /// Starts a server with the data in `storage`. Returns once it is a member of its cluster, or
@@ -264,14 +268,15 @@ impl Server {
         metrics: Metrics,
         stop: &CancellationToken,
     ) -> Result<Self, NodeError> {
-        Self::start_with(storage, doors, part, None, ground, metrics, stop).await
+        let keys = Arc::new(Keys::open(&part.keys, &part.consensus.data_dir)?);
+        Self::start_with(storage, doors, part, (keys, None), ground, metrics, stop).await
     }
 
     async fn start_with(
         storage: Storage,
         Doors { rpc, api, marathon }: Doors,
         part: ServerPart,
-        security: Option<Security>,
+        (keys, security): (Arc<Keys>, Option<Security>),
         ground: Ground,
         metrics: Metrics,
         stop: &CancellationToken,
@@ -296,6 +301,9 @@ impl Server {
             Consensus::open_on(storage, part.consensus, ground, metrics.clone()).await?;
         let planners = CancellationToken::new();
         let doors = CancellationToken::new();
+        let vault = Vault::new(consensus.clone(), keys);
+        tokio::spawn(vault.clone().follow(planners.clone()));
+        audit_export::start(&part.audit, &data_dir, &doors).map_err(NodeError::Audit)?;
         let (handle, agents) = server::start(
             consensus.clone(),
             part.server,
@@ -339,7 +347,7 @@ impl Server {
         let (ended, trust_ended) = watch::channel(None);
         let admission = security.as_ref().map(|security| {
             let trust = security.trust.clone();
-            let keeping = trust.clone().keep(consensus.clone(), planners.clone());
+            let keeping = trust.clone().keep(vault.clone(), planners.clone());
             tokio::spawn(async move {
                 if let Err(error) = keeping.await {
                     let _ = ended.send(Some(error.to_string()));
@@ -369,6 +377,7 @@ impl Server {
             .add_service(endpoints)
             .add_service(measurements)
             .add_service(files)
+            .add_service(Secrets::service(vault.clone(), security.is_some()))
             .add_service(proxies)
             .add_service(zookeeper)
             .add_optional_service(admission);
@@ -389,9 +398,10 @@ impl Server {
                 tracing::error!("the gRPC listener failed: {error}");
             }
         });
-        let mut context = api::Parts::new(consensus.clone(), Arc::new(handle), metrics, clock);
+        let mut context = api::Parts::new(vault, Arc::new(handle), metrics, clock);
         context.history = Some(history);
         context.proxies = proxy_reports;
+        context.rates = api::Rates::new(part.rates);
         context.stop = doors.clone();
         context.on_loopback = on_loopback;
         context.audit = audit.clone();

@@ -10,6 +10,7 @@ use crate::api;
 use crate::auth::config::Config;
 use crate::auth::gate::{Refusal, Rules};
 use crate::auth::identity::Identity;
+use crate::auth::keys::Keys;
 use crate::auth::members::{Connections, MemberNet};
 use crate::auth::signer::Signer;
 use crate::auth::{agent, web};
@@ -36,13 +37,14 @@ impl Security {
     /// See [`NodeError`].
     pub(super) async fn open(
         config: Config,
+        keys: Arc<Keys>,
         part: &ServerPart,
         hosted: Vec<MemberId>,
         ground: &Ground,
     ) -> Result<Self, NodeError> {
         let (dir, name) = (&part.consensus.data_dir, part.consensus.name.as_str());
         let (net, clock) = (&ground.net, &ground.clock);
-        let signer = Arc::new(Signer::open(&config, dir, name, net, clock).await?);
+        let signer = Arc::new(Signer::open(&config, keys, dir, name, net, clock).await?);
         let credentials = signer.own()?;
         let issue = credentials.identity().issue;
         let signed = |member: MemberId| Ok((member.clone(), signer.hosted(&member, issue)?));
@@ -81,7 +83,8 @@ impl Security {
     /// TLS can't be set up.
     pub(super) fn api(&self) -> Result<api::Security, NodeError> {
         Ok(api::Security {
-            acceptor: web::acceptor(self.web.clone())?,
+            acceptor: web::acceptor(self.web.clone(), false)?,
+            asking: web::acceptor(self.web.clone(), true)?,
             names: [self.config.names.clone(), self.web.names()].concat(),
             accept_insecure: self.config.accept_insecure,
             signer: self.trust.signer.clone(),

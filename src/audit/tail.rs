@@ -1,0 +1,90 @@
+//! Reads the rows that a receiver has not got yet. The files are the queue, so that nothing is lost
+//! while the receiver or this server is down.
+
+use std::fs::File;
+use std::io::{self, Read as _, Seek as _, SeekFrom};
+use std::path::PathBuf;
+
+use super::files::list;
+use crate::disk::replace;
+
+/// Bytes that are read at once; more than any row.
+const BATCH_BYTES: u64 = 1 << 20;
+
+/// A receiver's position in the log.
+#[derive(Debug, Clone)]
+pub struct Tail {
+    dir: PathBuf,
+    /// The file that keeps the position.
+    mark: PathBuf,
+    /// The number of a file, and the bytes of it that were read.
+    at: (u64, u64),
+}
+
+impl Tail {
+    /// Continues where `mark` says; without it, at the oldest row in `dir`.
+    pub fn open(dir: PathBuf, mark: PathBuf) -> Self {
+        let text = std::fs::read_to_string(&mark).unwrap_or_default();
+        let numbers = text.trim().split_once(' ');
+        let at = numbers.and_then(|(file, bytes)| file.parse().ok().zip(bytes.parse().ok()));
+        Self { dir, mark, at: at.unwrap_or_default() }
+    }
+
+    /// The next rows; none if there is no new one.
+    ///
+    /// # Errors
+    /// A file can't be read.
+    pub fn read(&mut self) -> io::Result<Vec<String>> {
+        // Listed first: a file that has a successor gets no more rows.
+        let files = match list(&self.dir) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            files => files?,
+        };
+        // The log may have been removed, and begun again.
+        let from = files.last().filter(|(last, _)| *last >= self.at.0).map_or(0, |_| self.at.0);
+        for (number, path) in files.into_iter().filter(|(number, _)| *number >= from) {
+            let mut file = File::open(path)?;
+            let is_same = number == self.at.0 && self.at.1 <= file.metadata()?.len();
+            let begin = if is_same { self.at.1 } else { 0 };
+            let mut text = Vec::new();
+            file.seek(SeekFrom::Start(begin))?;
+            file.take(BATCH_BYTES).read_to_end(&mut text)?;
+            let whole = text.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1);
+            self.at = (number, begin + whole as u64);
+            // Not what a killed server has left of a row.
+            let is_row = |line: &&str| serde_json::from_str::<serde::de::IgnoredAny>(line).is_ok();
+            let text = String::from_utf8_lossy(&text[..whole]);
+            if whole > 0 {
+                return Ok(text.lines().filter(is_row).map(str::to_owned).collect());
+            }
+        }
+        Ok(Vec::new())
+    }
+
+    /// Notes that the receiver has all that was read.
+    ///
+    /// # Errors
+    /// The position can't be written.
+    pub fn delivered(&self) -> io::Result<()> {
+        replace(&self.mark, format!("{} {}\n", self.at.0, self.at.1).as_bytes())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::files::path;
+
+    #[test]
+    fn what_was_not_delivered_is_read_again() {
+        let dir = tempfile::tempdir().unwrap();
+        let open = || Tail::open(dir.path().to_owned(), dir.path().join("mark"));
+        std::fs::write(path(dir.path(), 1), "{\"a\":1}\n{\"to\n{\"a\":2}\n{\"a\"").unwrap();
+        let mut tail = open();
+        assert_eq!(tail.read().unwrap(), ["{\"a\":1}", "{\"a\":2}"]);
+        assert_eq!((tail.read().unwrap().len(), open().read().unwrap().len()), (0, 2));
+        tail.delivered().unwrap();
+        std::fs::write(path(dir.path(), 2), "{\"a\":3}\n").unwrap();
+        assert_eq!(open().read().unwrap(), ["{\"a\":3}"]);
+    }
+}
