@@ -10,20 +10,21 @@ use backon::{ExponentialBuilder, Retryable};
 use bytes::Bytes;
 use futures::{Stream, StreamExt, TryStreamExt};
 use orch_bench::Api;
-use reqwest::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
+use reqwest::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, RETRY_AFTER};
 use reqwest::redirect::Policy;
 use reqwest::{ClientBuilder, Method, Response, StatusCode, Url};
 use rustls::ClientConfig;
+use rustls::sign::SingleCertAndKey;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 use tokio_util::io::ReaderStream;
 use zeroize::Zeroizing;
 
+use super::connection::{Login, Server, certificate};
 use super::failure::{Exit, Failure, root_cause};
 use super::hosts::Hosts;
 use super::job_file::problem_lines;
-use super::login::{Login, Server};
 use super::output::note;
 use super::tls;
 use crate::auth;
@@ -204,8 +205,14 @@ impl Client {
     pub(super) fn new(login: Login, clock: SharedClock) -> Result<Self, Failure> {
         super::command::install_crypto();
         let hosts = Hosts::default();
-        let tls = auth::client::config(login.authorities.as_ref())
+        let mut tls = auth::client::config(login.authorities.as_ref())
             .map_err(|error| Failure::failed(error.to_string()))?;
+        if let Some(files) = certificate()? {
+            let pair = auth::web::pair(&files);
+            let pair =
+                pair.map_err(|error| Failure::usage(format!("ORCH_CLIENT_CERT: {error}")))?;
+            tls.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(pair));
+        }
         let mut builder = builder(&hosts, tls.clone());
         if login.servers.iter().any(|server| server.bearer.is_some()) {
             // A redirect could lead the token elsewhere.
@@ -545,6 +552,7 @@ pub(super) fn url(server: &Url, path: &[String], query: &[(String, String)]) -> 
 async fn refusal(response: Response, call: &Call, server: &Server) -> Failure {
     let status = response.status();
     let url = response.url().clone();
+    let is_short_wait = response.headers().get(RETRY_AFTER).is_some_and(|wait| wait == "1");
     let mut body = Vec::new();
     let mut stream = byte_stream(response);
     while let Some(Ok(chunk)) = stream.next().await {
@@ -560,6 +568,11 @@ async fn refusal(response: Response, call: &Call, server: &Server) -> Failure {
     // A write without a key might be applied twice.
     let repeatable = call.key.is_some() || call.method == Method::GET;
     failure.passing &= repeatable || status == StatusCode::SERVICE_UNAVAILABLE;
+    // It was not carried out.
+    if status == StatusCode::TOO_MANY_REQUESTS && is_short_wait {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        failure.passing = true;
+    }
     failure
 }
 

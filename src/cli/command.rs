@@ -12,9 +12,9 @@ use super::failure::{Exit, Failure, Outcome};
 use super::output::{self, Format};
 use super::{
     audit, authority, bench, certificate, completion, contexts, cp, deploy, dev, endpoints, events,
-    exec, graph, help, history, inspect, logs, migrate, node, permission, plan, port_forward,
-    project, proxy, ps, rebalance, rollback, rules, run, runs, scale, server, since, snapshot,
-    start, status, stop, target, token, top, var, version, zk,
+    exec, graph, help, history, inspect, issuer, login, logs, migrate, node, permission, plan,
+    port_forward, project, proxy, ps, rebalance, role, rollback, rules, run, runs, scale, secret,
+    server, since, snapshot, start, status, stop, target, token, top, var, version, zk,
 };
 use crate::config::{ConfigFileError, DevFlags, Parts};
 
@@ -124,12 +124,22 @@ enum Command {
     Snapshot(snapshot::SnapshotArgs),
     /// Manage variables: configuration of the cluster, a project or a job
     Var(var::VarArgs),
+    /// Manage secrets: values that only the tasks which take them see
+    Secret(secret::SecretArgs),
     /// Manage projects: quotas, members, nodes, usage
     Project(Box<project::ProjectArgs>),
     /// Manage policies: rules that jobs have to keep
     Policy(rules::PolicyArgs),
     /// Manage API tokens and join tokens
     Token(token::TokenArgs),
+    /// Log in with a browser
+    Login(login::LoginArgs),
+    /// End the login of a context
+    Logout,
+    /// Manage custom roles, and give roles to people, groups, tokens and jobs
+    Role(role::RoleArgs),
+    /// Manage issuers: logins, JWTs of programs, client certificates
+    Issuer(issuer::IssuerArgs),
     /// Show who you are to the cluster, and what you may do
     Whoami(permission::WhoamiArgs),
     /// Ask whether you may do something
@@ -226,6 +236,8 @@ fn dispatch(cli: Cli, parts: &'static dyn Parts) -> Outcome {
         Command::Version => version::print(&Context::offline(&globals)?),
         Command::Help(args) => help::run(&args, self::command(), &Context::offline(&globals)?),
         Command::Context(args) => in_runtime(contexts::run(args, &globals)),
+        Command::Login(args) => in_runtime(login::login(args, &globals)),
+        Command::Logout => in_runtime(login::logout(&globals)),
         other => in_runtime(ask(other, Context::new(&globals)?)),
     }
 }
@@ -286,6 +298,9 @@ async fn ask(command: Command, context: Context) -> Outcome {
         Command::Project(args) => project::run(*args, &context).await,
         Command::Policy(args) => rules::run(args, &context).await,
         Command::Token(args) => token::run(args, &context).await,
+        Command::Secret(args) => secret::run(args, &context).await,
+        Command::Role(args) => role::run(args, &context).await,
+        Command::Issuer(args) => issuer::run(args, &context).await,
         Command::Whoami(_) => permission::whoami(&context).await,
         Command::Can(args) => permission::can(args, &context).await,
         Command::Ca(args) => authority::run(args, &context).await,
@@ -297,6 +312,8 @@ async fn ask(command: Command, context: Context) -> Outcome {
         | Command::Config(_)
         | Command::Bench(_)
         | Command::Context(_)
+        | Command::Login(_)
+        | Command::Logout
         | Command::Version
         | Command::Help(_)
         | Command::Completion(_) => Err(Failure::usage("this command asks no server")),
@@ -353,6 +370,10 @@ mod tests {
             "migrate",
             "zk",
             "token",
+            "secret",
+            "login",
+            "role",
+            "issuer",
             "whoami",
             "can",
             "ca",

@@ -11,6 +11,7 @@ use super::context::Context;
 use super::failure::{Exit, Failure};
 use super::job_file::{Here, JobFile, problem_lines, text_of};
 use super::output::note;
+use super::secret;
 use super::stop::{Now, jobs_in};
 use super::target::ProjectFlag;
 use super::words::{count, printable};
@@ -18,6 +19,7 @@ use crate::limits::JOB_FILE_BYTES_MAX;
 use crate::model::job_file::Format;
 use crate::model::job_file::compose::{Application, Choice, File, LABEL, Refused, read};
 use crate::model::name::JobId;
+use crate::model::secret::SecretId;
 use crate::view;
 use crate::view::job::JobChanged;
 use crate::view::problem::FieldProblem;
@@ -80,7 +82,7 @@ pub(super) fn application(
     if text.len() > JOB_FILE_BYTES_MAX {
         let size = text.len();
         let what = format!(
-            "{name} has {size} bytes with its configs, secrets and variables; the maximum is \
+            "{name} has {size} bytes with its configs and variables; the maximum is \
              {JOB_FILE_BYTES_MAX}"
         );
         return Err(Failure::failed(what).hint("mount large files under volumes"));
@@ -112,6 +114,21 @@ pub(super) fn introduce(application: &Application) {
         false => format!("; to stay in it: export ORCH_PROJECT={project}"),
     };
     note(&format!("project {project}, {services}{how}"));
+}
+
+/// Writes the secrets whose values are on this machine.
+pub(super) async fn store_secrets(
+    application: &Application,
+    context: &Context,
+) -> Result<(), Failure> {
+    for (name, value) in &application.secrets {
+        let id = SecretId { project: application.project.clone(), name: name.clone() };
+        let written = secret::put(&id, value.0.clone(), context).await?;
+        if written.changed {
+            note(&secret::sentence(&id, &written));
+        }
+    }
+    Ok(())
 }
 
 /// Says what of the files means something else here.

@@ -14,6 +14,7 @@ use super::command::Globals;
 use super::context_file::{ContextFile, Saved};
 use super::failure::{Exit, Failure};
 use crate::auth::client::Authorities;
+use crate::auth::config::WebFiles;
 use crate::auth::store::{self, Local};
 use crate::limits::CONFIG_FILE_BYTES_MAX;
 use crate::model::name::ProjectName;
@@ -90,9 +91,9 @@ impl Server {
                 Some(format!("{}; API tokens are not sent in clear text", secure()))
             }
             // With a token, the server says what is wrong with it.
-            "unauthenticated" if self.bearer.is_none() => {
-                Some("set ORCH_TOKEN, or run this as root on a server's host".to_owned())
-            }
+            "unauthenticated" if self.bearer.is_none() => Some(
+                "orch login; set ORCH_TOKEN, or run this as root on a server's host".to_owned(),
+            ),
             "forbidden" => Some("orch whoami, for what the token allows".to_owned()),
             _ => None,
         }
@@ -122,6 +123,7 @@ impl Login {
     /// From flags, environment, contexts and the server on this host.
     pub(super) fn find(globals: &Globals) -> Result<Self, Failure> {
         let token = variable("ORCH_TOKEN").map(|text| Secret::parse(&text, "ORCH_TOKEN"));
+        let token = token.or_else(|| variable("ORCH_TOKEN_FILE").map(|path| token_in(&path)));
         let authorities = variable("ORCH_CACERT")
             .map(|path| authorities(Path::new(&path), "ORCH_CACERT"))
             .transpose()?;
@@ -219,6 +221,26 @@ fn is_loopback(url: &Url) -> bool {
 /// A variable that is set and not empty.
 fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.trim().is_empty())
+}
+
+fn token_in(path: &str) -> Result<Secret, Failure> {
+    let place = format!("ORCH_TOKEN_FILE: {path}");
+    let bytes = File::open(path).and_then(bounded);
+    let bytes = bytes.map_err(|error| Failure::usage(format!("{place}: {error}")))?;
+    Secret::parse(&String::from_utf8_lossy(&bytes), &place)
+}
+
+/// The files of a client certificate, if the environment names them.
+pub(super) fn certificate() -> Result<Option<WebFiles>, Failure> {
+    match (variable("ORCH_CLIENT_CERT"), variable("ORCH_CLIENT_KEY")) {
+        // One file may have both.
+        (Some(cert), key) => Ok(Some(WebFiles {
+            key: key.unwrap_or_else(|| cert.clone()).into(),
+            cert: cert.into(),
+        })),
+        (None, Some(_)) => Err(Failure::usage("ORCH_CLIENT_KEY requires ORCH_CLIENT_CERT")),
+        (None, None) => Ok(None),
+    }
 }
 
 /// The context that the user has named or selected.

@@ -2,8 +2,8 @@
 
 use super::client::Client;
 use super::command::Globals;
+use super::connection::Login;
 use super::failure::Failure;
-use super::login::Login;
 use super::output::Output;
 use super::target;
 use crate::clock::{Clock, SharedClock, SystemClock};

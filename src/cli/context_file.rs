@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
+use super::connection::bounded;
 use super::failure::Failure;
-use super::login::bounded;
 use crate::auth::client::Authorities;
 use crate::ground::disk::replace;
 use crate::limits::CONFIG_FILE_BYTES_MAX;

@@ -9,10 +9,10 @@ use serde_json::json;
 
 use super::client::Call;
 use super::command::Globals;
+use super::connection::{Login, Secret, authorities, bounded, urls};
 use super::context::Context;
 use super::context_file::{ContextFile, Saved};
 use super::failure::{Exit, Failure, Outcome};
-use super::login::{Login, Secret, authorities, bounded, urls};
 use super::output::Cell;
 use super::permission::sentence;
 use super::words::or_dash;
@@ -97,9 +97,7 @@ struct Row<'c> {
 const HINT: &str = "orch context ls";
 
 pub(super) async fn run(args: ContextArgs, globals: &Globals) -> Outcome {
-    let path = ContextFile::path().ok_or_else(|| {
-        Failure::usage("there is no home directory for the contexts").hint("set ORCH_CONFIG_DIR")
-    })?;
+    let path = file_path()?;
     let mut file = ContextFile::read(&path)?;
     let missing =
         |name: &str| Failure::new(Exit::NOT_FOUND, format!("context {name} not found")).hint(HINT);
@@ -132,23 +130,37 @@ pub(super) async fn run(args: ContextArgs, globals: &Globals) -> Outcome {
     Ok(Exit::DONE)
 }
 
-async fn add(
-    args: AddArgs,
-    mut file: ContextFile,
-    path: &Path,
-    globals: &Globals,
-) -> Result<(), Failure> {
+/// Where the contexts are.
+pub(super) fn file_path() -> Result<PathBuf, Failure> {
+    ContextFile::path().ok_or_else(|| {
+        Failure::usage("there is no home directory for the contexts").hint("set ORCH_CONFIG_DIR")
+    })
+}
+
+/// A context for the cluster of `--addr`, without a token.
+pub(super) fn cluster(globals: &Globals, cacert: Option<PathBuf>) -> Result<Saved, Failure> {
     let addresses = globals.addr.clone().ok_or_else(|| {
         Failure::usage("--addr is required: the addresses of the cluster's servers")
             .hint("--addr https://s1:7400")
     })?;
-    let cacert = args.cacert.filter(|path| !path.as_os_str().is_empty());
+    let cacert = cacert.filter(|path| !path.as_os_str().is_empty());
     let trusted = cacert.map(|path| authorities(&path, "--cacert")).transpose()?;
     // With their scheme, which the authority may have decided.
     let addresses: Vec<String> = urls(&addresses, trusted.is_some())?
         .iter()
         .map(|url| url.as_str().trim_end_matches('/').to_owned())
         .collect();
+    let authority = trusted.map(|trusted| trusted.to_text());
+    Ok(Saved { addresses: addresses.join(","), authority, token: None, project: None })
+}
+
+async fn add(
+    args: AddArgs,
+    mut file: ContextFile,
+    path: &Path,
+    globals: &Globals,
+) -> Result<(), Failure> {
+    let cluster = cluster(globals, args.cacert)?;
     let token = match &args.token_file {
         Some(from) => Some(token(from)?),
         None => match std::env::var("ORCH_TOKEN") {
@@ -156,12 +168,8 @@ async fn add(
             _ => None,
         },
     };
-    let saved = Saved {
-        addresses: addresses.join(","),
-        authority: trusted.map(|trusted| trusted.to_text()),
-        token: token.map(|token| token.text().to_owned()),
-        project: args.project,
-    };
+    let token = token.map(|token| token.text().to_owned());
+    let saved = Saved { token, project: args.project, ..cluster };
     let context = Context::with(Login::saved(saved.clone())?, globals)?;
     let who: Whoami = context.client.json(Call::get(["whoami"])).await?;
     let name = args.name;

@@ -147,8 +147,8 @@ fn line(event: &EventRow) -> String {
     let project = event.project.as_deref().unwrap_or("default");
     let object = match (&event.job, event.replica, &event.path, &event.node) {
         _ if event.kind == "project" => format!("project {project}"),
-        (.., Some(name), _) if event.kind == "policy" => {
-            format!("policy {}", job_name(project, name))
+        (.., Some(name), _) if ["policy", "secret"].contains(&event.kind.as_str()) => {
+            format!("{} {}", event.kind, job_name(project, name))
         }
         (Some(job), Some(index), ..) => copy_name(project, job, index),
         (.., Some(path), _) => format!("variable {}", job_name(project, path)),

@@ -29,7 +29,6 @@ const GROUPS: &[(&str, &[&str])] = &[
             "logs",
             "top",
             "endpoints",
-            "graph",
             "events",
             "history",
             "inspect",
@@ -44,13 +43,25 @@ const GROUPS: &[(&str, &[&str])] = &[
     ),
     (
         "Share a cluster, control access",
-        &["project", "policy", "var", "token", "whoami", "can", "ca", "context", "audit"],
+        &["project", "policy", "var", "secret", "login", "token", "role", "context", "audit"],
     ),
     ("Move to orch", &["migrate", "zk"]),
 ];
 
 /// Commands that `orch --help` lists without a description.
-const OTHERS: &[&str] = &["bench", "completion", "config", "help", "version"];
+const OTHERS: &[&str] = &[
+    "bench",
+    "ca",
+    "can",
+    "completion",
+    "config",
+    "graph",
+    "help",
+    "issuer",
+    "logout",
+    "version",
+    "whoami",
+];
 
 const EXAMPLES: &str = "  orch dev                  start a cluster of one on this machine
   orch run web.yaml         start or update a job, and wait until it is healthy
@@ -78,7 +89,7 @@ pub(super) fn overview(command: &Command) -> String {
     }
     let _ = write!(
         text,
-        "\nAlso: {}. Options of a command: orch COMMAND --help\n\
+        "\nAlso: {}\nOptions of a command: orch COMMAND --help\n\
          Everywhere: --addr URL,… (or ORCH_ADDR), --context NAME, -o json|yaml|wide, --stale, \
          --version\n",
         OTHERS.join(", ")

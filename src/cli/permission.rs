@@ -23,9 +23,9 @@ pub(super) struct WhoamiArgs {}
 #[command(after_help = "Examples:
   orch can write job shop/web    may I submit or stop this job?
   orch can exec job -p shop && orch exec web.0 -p shop -- ls
-Verbs: read, control, write, logs, exec, host-path, privileged, host-network, capabilities. Kinds:
-job, variable, node, server, znode, snapshot, token, audit, metrics. The exit code is 0 for yes and 1
-for no.")]
+Verbs: read, control, write, logs, exec, host-path, privileged, host-network, capabilities, use,
+reveal. Kinds: job, variable, secret, node, server, znode, snapshot, token, role, audit, metrics,
+proxy, project, policy. The exit code is 0 for yes and 1 for no.")]
 pub(super) struct CanArgs {
     /// What is done, for example exec
     #[arg(value_name = "VERB")]
@@ -57,7 +57,11 @@ pub(super) fn sentence(who: &Whoami, now: Timestamp) -> String {
     };
     let role = who.role.as_deref().unwrap_or("no role");
     let end = who.expires_at.map(|end| format!(", ends {}", until(now, end)));
-    format!("{}: {role} {place}{}", who.name, end.unwrap_or_default())
+    let has = match who.role.is_none() && !who.bindings.is_empty() {
+        true => who.bindings.join("; "),
+        false => format!("{role} {place}"),
+    };
+    format!("{}: {has}{}", who.name, end.unwrap_or_default())
 }
 
 fn describe(who: &Whoami, now: Timestamp) -> String {
@@ -67,7 +71,9 @@ fn describe(who: &Whoami, now: Timestamp) -> String {
     };
     let roles =
         who.member_of.iter().map(|(project, role)| format!("\n{role} of project {project}"));
-    format!("{}\nallowed: {allowed}{}", sentence(who, now), roles.collect::<String>())
+    let groups = (!who.groups.is_empty()).then(|| format!("\ngroups: {}", who.groups.join(" ")));
+    let more: String = roles.chain(groups).collect();
+    format!("{}\nallowed: {allowed}{more}", sentence(who, now))
 }
 
 pub(super) async fn can(args: CanArgs, context: &Context) -> Outcome {
@@ -75,17 +81,22 @@ pub(super) async fn can(args: CanArgs, context: &Context) -> Outcome {
     let permission: Permission = format!("{}:{}", args.verb, args.kind)
         .parse()
         .map_err(|error: crate::model::access::WordError| Failure::usage(error.to_string()))?;
-    let project = match &args.name {
+    let (project, name) = match &args.name {
         Some(name) if permission.kind == Kind::Job => {
             let job: JobRef = name
                 .parse()
                 .map_err(|error: super::target::JobRefError| Failure::usage(error.to_string()))?;
-            Some(job.id(&args.project)?.project.to_string())
+            let id = job.id(&args.project)?;
+            (Some(id.project.to_string()), Some(id.name.to_string()))
         }
-        _ => args.project.name().filter(|_| permission.is_in_project()),
+        name => (args.project.name().filter(|_| permission.is_in_project()), name.clone()),
     };
-    let query =
-        CanQuery { verb: permission.verb.to_string(), kind: permission.kind.to_string(), project };
+    let query = CanQuery {
+        verb: permission.verb.to_string(),
+        kind: permission.kind.to_string(),
+        project,
+        name,
+    };
     let reply: CanReply = context.client.json(Call::get(["can"]).query(&query)).await?;
     context.output.value(&reply, || {
         format!("{}: {}", if reply.allowed { "yes" } else { "no" }, reply.reason)

@@ -6,7 +6,7 @@ use clap::Args;
 use serde::Serialize;
 
 use super::client::Call;
-use super::compose::{ComposeFlags, introduce, orphans, tell_differences};
+use super::compose::{ComposeFlags, introduce, orphans, store_secrets, tell_differences};
 use super::context::Context;
 use super::failure::{Exit, Failure, Outcome};
 use super::job_file::{JobFile, JobFiles, read_all};
@@ -107,6 +107,9 @@ pub(super) async fn run(args: RunArgs, context: &Context) -> Outcome {
                 Failure::new(Exit::REFUSED, format!("{why}; nothing was changed"))
             })?;
         }
+    }
+    if let Some(application) = &application {
+        store_secrets(application, context).await?;
     }
     let mut submitted = Vec::new();
     // Workflows are never up: they have runs.

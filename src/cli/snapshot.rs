@@ -12,17 +12,20 @@ use futures::StreamExt;
 use reqwest::Method;
 
 use super::client::{Call, byte_stream};
+use super::connection::bounded;
 use super::context::Context;
 use super::failure::{Exit, Failure, Outcome};
-use super::login::bounded;
 use super::output::note;
+use super::secret::tell_lost;
 use super::words::{age, bytes};
+use crate::auth::keys;
 use crate::backup::{self, SnapshotSummary};
 use crate::fault::{self, Point};
 use crate::ground::disk::sync_directory;
 use crate::model::name::ProjectName;
 use crate::view::query::{RestoreSnapshot, SaveSnapshot};
 use crate::view::server::{KEYRING_HEADER, RestoreReply};
+use zeroize::Zeroizing;
 
 /// Verbs of `orch snapshot`.
 #[derive(Debug, Args)]
@@ -35,6 +38,36 @@ use crate::view::server::{KEYRING_HEADER, RestoreReply};
 pub(super) struct SnapshotArgs {
     #[command(subcommand)]
     verb: SnapshotVerb,
+}
+
+/// The keyring of a snapshot.
+#[derive(Debug, Args)]
+struct KeyringFlags {
+    /// Keyring of the cluster that the snapshot comes from, if that is another one
+    #[arg(long, value_name = "FILE")]
+    keyring: Option<PathBuf>,
+    /// File with the passphrase that seals that keyring
+    #[arg(long, value_name = "FILE", requires = "keyring")]
+    passphrase_file: Option<PathBuf>,
+    /// That keyring is lost: restore everything but the secrets and certificates that it has sealed
+    #[arg(long)]
+    without_keyring: bool,
+}
+
+impl KeyringFlags {
+    /// The keyring in clear text.
+    fn text(&self) -> Result<Option<Zeroizing<String>>, Failure> {
+        let read = |path: &PathBuf| {
+            let read = File::open(path).and_then(bounded).map(Zeroizing::new);
+            read.map_err(|error| Failure::failed(format!("can't read {}: {error}", path.display())))
+        };
+        let Some(path) = &self.keyring else { return Ok(None) };
+        let passphrase = self.passphrase_file.as_ref().map(read).transpose()?;
+        let passphrase = passphrase.as_ref().map(|bytes| bytes.as_slice());
+        let keyring = keys::parse(&String::from_utf8_lossy(&read(path)?), passphrase);
+        let wrong = |error| Failure::new(Exit::REFUSED, format!("{}: {error}", path.display()));
+        Ok(Some(keyring.map_err(wrong)?.to_text()))
+    }
 }
 
 #[derive(Debug, Subcommand)]
@@ -56,9 +89,8 @@ enum SnapshotVerb {
         /// Don't ask for confirmation
         #[arg(long, short)]
         yes: bool,
-        /// Keyring of the cluster that the snapshot comes from, if that is another one
-        #[arg(long, value_name = "FILE")]
-        keyring: Option<PathBuf>,
+        #[command(flatten)]
+        keyring: KeyringFlags,
         /// Only this project of the snapshot; others stay as they are
         #[arg(long, short, value_name = "PROJECT")]
         project: Option<ProjectName>,
@@ -181,16 +213,14 @@ async fn receive(response: reqwest::Response, partial: &Path) -> Result<(), Fail
 async fn restore(
     file: PathBuf,
     yes: bool,
-    keyring: Option<PathBuf>,
+    keyring: KeyringFlags,
     project: Option<ProjectName>,
     context: &Context,
 ) -> Result<(), Failure> {
     let summary = inspect(&file)?;
-    let keyring = keyring.map(|path| {
-        let read = File::open(&path).and_then(bounded);
-        read.map_err(|error| Failure::failed(format!("can't read {}: {error}", path.display())))
-    });
-    let query = RestoreSnapshot { project: project.map(String::from) };
+    let without_keyring = keyring.without_keyring;
+    let query = RestoreSnapshot { project: project.map(String::from), without_keyring };
+    let keyring = keyring.text()?;
     let only =
         query.project.as_ref().or(summary.project.as_ref()).map(|name| format!("project {name}"));
     if !yes {
@@ -198,14 +228,16 @@ async fn restore(
     }
     let mut call =
         Call::new(Method::PUT, ["snapshot"]).query(&query).file(file.clone()).without_key();
-    if let Some(keyring) = keyring.transpose()? {
+    if let Some(keyring) = keyring {
         call = call.header(KEYRING_HEADER, STANDARD.encode(keyring));
     }
     let reply: RestoreReply = context.client.json(call).await?;
     context.output.value(&reply, || {
         let what = only.as_deref().unwrap_or("the cluster");
         format!("restored {what} from {} (index {})", file.display(), reply.index)
-    })
+    })?;
+    tell_lost(&reply.lost_secrets);
+    Ok(())
 }
 
 fn confirm(summary: &SnapshotSummary, what: &str, context: &Context) -> Result<(), Failure> {

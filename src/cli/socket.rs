@@ -12,9 +12,9 @@ use tokio_tungstenite::tungstenite::client::IntoClientRequest as _;
 use tokio_tungstenite::tungstenite::{Error as WsError, Message};
 
 use super::client::{Client, pairs, refusal_of, shown, url};
+use super::connection::Server;
 use super::context::Context;
 use super::failure::Failure;
-use super::login::Server;
 use super::tls;
 use crate::net::{Connection, Net as _};
 

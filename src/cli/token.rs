@@ -38,11 +38,11 @@ enum TokenVerb {
   orch token create scraper --allow read:metrics
   orch token create everybody --allow read:metrics    for requests without a token
 Roles: viewer reads jobs, nodes and servers; operator also restarts, scales, drains and reads logs;
-developer also submits jobs and writes variables; admin may do everything. Permissions beside those
-of the role: exec, logs, host-path, privileged, host-network, capabilities, or VERB:KIND, for example
-write:variable.")]
+developer also submits jobs and writes variables and secrets; admin may do everything. Permissions
+beside those of the role: exec, logs, host-path, privileged, host-network, capabilities, or VERB:KIND,
+for example write:variable. For a custom role, first: orch role bind ROLE token:TOKEN")]
     Create(CreateArgs),
-    /// List API tokens
+    /// List API tokens and logins
     Ls,
     /// End an API token at once
     Revoke {
@@ -116,10 +116,6 @@ pub(super) async fn run(args: TokenArgs, context: &Context) -> Outcome {
 
 /// The secret alone goes to stdout, so that `$(orch token create …)` is the secret.
 async fn create(args: CreateArgs, context: &Context) -> Result<(), Failure> {
-    if args.role.is_none() && args.allow.is_empty() {
-        return Err(Failure::usage(format!("{} would allow nothing", args.name))
-            .hint("--role developer, or --allow read:metrics"));
-    }
     let request = TokenRequest {
         name: args.name.to_string(),
         role: args.role.map(|role| role.to_string()),
@@ -154,7 +150,10 @@ fn scope(token: &TokenRow) -> String {
         Some(project) => format!("in project {project}"),
         None => "in the whole cluster".to_owned(),
     };
-    format!("{} {place}", allows.join(" and "))
+    match allows.is_empty() {
+        true => "the roles that are bound to it".to_owned(),
+        false => format!("{} {place}", allows.join(" and ")),
+    }
 }
 
 async fn list(context: &Context) -> Result<(), Failure> {
@@ -175,7 +174,7 @@ async fn list(context: &Context) -> Result<(), Failure> {
             or_dash(row.allow.join(",")).into(),
             ends.into(),
             age(output.now, row.created_at).into(),
-            row.created_by.clone().into(),
+            row.user.as_ref().unwrap_or(&row.created_by).clone().into(),
         ];
         cells
     })

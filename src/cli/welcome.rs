@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::command::Globals;
+use super::connection::Login;
 use super::context::Context;
 use super::failure::Failure;
-use super::login::Login;
 use super::output::note;
 use super::token::{join_command, join_token};
 use crate::auth::store;

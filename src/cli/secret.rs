@@ -1,0 +1,236 @@
+//! `orch secret`: values that only the tasks which take them see. No value is ever an argument, since
+//! every user of a host sees those.
+
+use std::fs::File;
+use std::io::{IsTerminal as _, Read as _};
+use std::path::{Path, PathBuf};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use clap::{Args, Subcommand};
+use reqwest::Method;
+use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
+use serde_json::json;
+
+use super::client::Call;
+use super::context::Context;
+use super::failure::{Exit, Failure, Outcome, root_cause};
+use super::output::{Cell, error_bytes, note};
+use super::target::ProjectFlag;
+use super::words::{age, count, job_name, or_dash};
+use crate::limits::SECRET_BYTES_MAX;
+use crate::model::secret::{SecretId, SecretName};
+use crate::view::Page;
+use crate::view::secret::{
+    ListSecrets, OfSecret, ReadSecret, Rekey, Rekeyed, SecretRow, SecretWritten,
+};
+
+/// Verbs of `orch secret`.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  orch secret put db-password             asks for the value, without showing it
+  orch secret put tls.key key.pem -p shop from a file, in a project
+  orch secret ls
+A job takes one with secrets: [db-password], or environment: { PW: { secret: db-password } }; see orch
+help secrets.")]
+pub(super) struct SecretArgs {
+    #[command(subcommand)]
+    verb: SecretVerb,
+}
+
+#[derive(Debug, Subcommand)]
+enum SecretVerb {
+    /// Give a secret a value; jobs that take it are restarted or signalled, as they say
+    Put {
+        #[command(flatten)]
+        secret: Named,
+        /// File with the value [default: standard input]
+        #[arg(value_name = "FILE")]
+        file: Option<PathBuf>,
+    },
+    /// Print the value of a secret
+    Get {
+        #[command(flatten)]
+        secret: Named,
+        /// An earlier version, which orch secret history lists
+        #[arg(long, value_name = "N")]
+        version: Option<u64>,
+    },
+    /// List secrets, and the jobs that take them
+    Ls {
+        #[command(flatten)]
+        project: ProjectFlag,
+    },
+    /// Remove a secret with all its versions
+    Rm(Named),
+    /// List the versions of a secret
+    History(Named),
+    /// Add a new key to the keyring, and seal all secrets with it
+    Rekey {
+        /// The keyring is lost: give up its keys, and the secrets that they have sealed
+        #[arg(long)]
+        without_keyring: bool,
+    },
+}
+
+#[derive(Debug, Args)]
+struct Named {
+    /// The secret
+    #[arg(value_name = "SECRET")]
+    name: SecretName,
+    #[command(flatten)]
+    project: ProjectFlag,
+}
+
+impl Named {
+    fn id(&self) -> SecretId {
+        let project = self.project.project().cloned().unwrap_or_default();
+        SecretId { project, name: self.name.clone() }
+    }
+}
+
+const HINT: &str = "orch secret ls";
+
+fn call(method: Method, id: &SecretId) -> Call {
+    let query = OfSecret { project: Some(id.project.to_string()) };
+    Call::new(method, ["secrets", id.name.as_str()]).query(&query).hint(HINT)
+}
+
+pub(super) async fn run(args: SecretArgs, context: &Context) -> Outcome {
+    let output = &context.output;
+    match args.verb {
+        SecretVerb::Put { secret, file } => {
+            let id = secret.id();
+            let written = put(&id, value(file.as_deref(), &id)?, context).await?;
+            output.value(&written, || sentence(&id, &written))?;
+        }
+        SecretVerb::Get { secret, version } => get(&secret.id(), version, context).await?,
+        SecretVerb::Ls { project } => {
+            let (project, consistency) = (project.name(), context.consistency);
+            let query = ListSecrets { project, consistency, ..ListSecrets::default() };
+            show(&context.client.list(Call::get(["secrets"]).query(&query)).await?, context)?;
+        }
+        SecretVerb::Rm(secret) => {
+            let id = secret.id();
+            context.client.send(call(Method::DELETE, &id)).await?;
+            output.value(&json!({ "removed": id.name }), || format!("{id} removed"))?;
+        }
+        SecretVerb::History(secret) => {
+            let query = OfSecret { project: secret.project.name() };
+            let call = Call::get(["secrets", secret.name.as_str(), "versions"]).query(&query);
+            show(&context.client.json::<Page<SecretRow>>(call.hint(HINT)).await?.items, context)?;
+        }
+        SecretVerb::Rekey { without_keyring } => {
+            let call =
+                Call::new(Method::POST, ["keyring", "rekey"]).query(&Rekey { without_keyring });
+            let done: Rekeyed = context.client.json(call.without_key().unhurried()).await?;
+            let versions = count(done.versions, "version", "versions");
+            output.value(&done, || format!("key {} has sealed {versions}", done.key))?;
+            note(
+                "Replace your copy of the keyring. If the old one has leaked, also: orch ca rotate",
+            );
+            tell_lost(&done.lost);
+        }
+    }
+    Ok(Exit::DONE)
+}
+
+/// Names the secrets that no key opens.
+pub(super) fn tell_lost(secrets: &[String]) {
+    if !secrets.is_empty() {
+        let number = count(secrets.len() as u64, "secret is", "secrets are");
+        note(&format!(
+            "warning: {number} lost with the keyring; write each again: orch secret put"
+        ));
+        secrets.iter().for_each(|secret| note(&format!("  {secret}")));
+    }
+}
+
+/// Writes a value.
+pub(super) async fn put(
+    id: &SecretId,
+    value: Vec<u8>,
+    context: &Context,
+) -> Result<SecretWritten, Failure> {
+    context.client.json(call(Method::PUT, id).body(value, "application/octet-stream")).await
+}
+
+/// What a write has done.
+pub(super) fn sentence(id: &SecretId, written: &SecretWritten) -> String {
+    let what = if written.changed { "written" } else { "unchanged" };
+    let mut text = format!("secret {id} {what} (version {})", written.version);
+    for (verb, jobs) in [("restarting", &written.restarted), ("signalling", &written.signalled)] {
+        if !jobs.is_empty() {
+            text.push_str(&format!("; {verb} {}", jobs.join(", ")));
+        }
+    }
+    text
+}
+
+/// Reads a value. No error names the file: it may be the value, given by mistake.
+fn value(file: Option<&Path>, id: &SecretId) -> Result<Vec<u8>, Failure> {
+    let (most, stdin) = (SECRET_BYTES_MAX as u64 + 1, std::io::stdin());
+    let mut bytes = Vec::new();
+    let read = match file.filter(|path| path.as_os_str() != "-") {
+        Some(path) => File::open(path).and_then(|file| file.take(most).read_to_end(&mut bytes)),
+        None if stdin.is_terminal() => typed(id, &mut bytes),
+        None => stdin.lock().take(most).read_to_end(&mut bytes),
+    };
+    read.map_err(|error| {
+        Failure::failed(format!("can't read the value of {id}: {error}"))
+            .hint("a file after the name, or the value on standard input")
+    })?;
+    match bytes.len() {
+        1..=SECRET_BYTES_MAX => Ok(bytes),
+        0 => Err(Failure::failed(format!("the value of {id} is empty; nothing was changed"))),
+        _ => Err(Failure::failed(format!(
+            "the value of {id} is too large; the maximum is {SECRET_BYTES_MAX} bytes"
+        ))),
+    }
+}
+
+/// One line from the terminal, without echo.
+fn typed(id: &SecretId, bytes: &mut Vec<u8>) -> std::io::Result<usize> {
+    let stdin = std::io::stdin();
+    let before = tcgetattr(&stdin)?;
+    let mut quiet = before.clone();
+    quiet.local_modes.remove(LocalModes::ECHO);
+    quiet.local_modes.insert(LocalModes::ECHONL);
+    tcsetattr(&stdin, OptionalActions::Now, &quiet)?;
+    error_bytes(format!("Value of {id}: ").as_bytes());
+    let mut line = String::new();
+    let read = stdin.read_line(&mut line);
+    tcsetattr(&stdin, OptionalActions::Now, &before)?;
+    bytes.extend(line.trim_end_matches(['\r', '\n']).bytes());
+    read
+}
+
+async fn get(id: &SecretId, version: Option<u64>, context: &Context) -> Result<(), Failure> {
+    let query = ReadSecret { project: Some(id.project.to_string()), version };
+    let response = context.client.send(call(Method::GET, id).query(&query)).await?;
+    let bytes = response.bytes().await.map_err(|error| Failure::failed(root_cause(&error)))?;
+    if context.output.for_people() {
+        return context.output.content(&bytes);
+    }
+    let value = match std::str::from_utf8(&bytes) {
+        Ok(text) => json!({ "name": id.name, "value": text }),
+        Err(_) => json!({ "name": id.name, "value_base64": STANDARD.encode(&bytes) }),
+    };
+    context.output.value(&value, String::new)
+}
+
+fn show(rows: &[SecretRow], context: &Context) -> Result<(), Failure> {
+    let output = &context.output;
+    let headers = ["SECRET", "VERSION", "WRITTEN", "BY", "KEY", "JOBS"];
+    output.rows(rows, &headers, "no secrets; create one with: orch secret put NAME", |row| {
+        let cells: Vec<Cell> = vec![
+            job_name(&row.project, &row.name).into(),
+            Cell::number(row.version),
+            age(output.now, row.written_at).into(),
+            row.written_by.clone().into(),
+            if row.lost { Cell::state("lost") } else { row.key.clone().into() },
+            or_dash(row.jobs.join(",")).into(),
+        ];
+        cells
+    })
+}
