@@ -16,7 +16,7 @@
   let switching = $state(false);
   let open = $state(false);
   theme.apply();
-  void session.read();
+  void session.start();
 
   const menu = $derived(pages());
   const found = $derived(find(place.path, menu));

@@ -319,6 +319,26 @@ async function login(page, settings) {
   assert.equal((await page.context().cookies()).length, 0);
 }
 
+/** A person without a role is refused; one with a role comes back to the page that they wanted. */
+async function issuer(page) {
+  const as = async (name) => {
+    await page.context().clearCookies();
+    await page.goto('/ui/jobs');
+    await button(page, 'Log in with sso').click();
+    await page.getByLabel('Name', { exact: true }).fill(name);
+    await page.keyboard.press('Enter');
+  };
+  await as('bob');
+  await page.getByRole('alert').getByText('user:sso/bob has no role').waitFor();
+  await accessible(page);
+  await as('ann');
+  await heading(page, 'Jobs').waitFor();
+  await page.getByText('user:sso/ann').first().waitFor();
+  assert.ok(!page.url().includes('code='), page.url());
+  await button(page, 'Log out').click();
+  await button(page, 'Log in with sso').waitFor();
+}
+
 export const scenarios = {
   first_job,
   every_page,
@@ -329,4 +349,5 @@ export const scenarios = {
   drain,
   migration,
   login,
+  issuer,
 };

@@ -1,5 +1,6 @@
 import { Refused, type Schemas, get, keepHalf, message, send } from './api';
 import { forget } from './live.svelte';
+import { finish } from './login';
 import { place } from './place.svelte';
 
 /** Who uses the console. */
@@ -9,6 +10,8 @@ class Session {
   closed = $state(false);
   /** Why that is not known. */
   problem = $state<string>();
+  /** Why the last login has failed. */
+  refusal = $state<string>();
 
   /** The only projects that the token may see; none if it sees all. */
   own: string[] = $derived.by(() => {
@@ -34,6 +37,19 @@ class Session {
     if (permission === 'read:project' && this.who?.member_of) return true;
     const allowed = this.who?.permissions_in?.[this.project ?? ''] ?? this.who?.permissions;
     return allowed?.includes(permission) ?? false;
+  }
+
+  /** Finishes a login from which the browser has come back, and finds out who is there. */
+  async start(): Promise<void> {
+    try {
+      const token = await finish();
+      place.read();
+      if (token) await this.open(token);
+    } catch (error) {
+      this.refusal = message(error);
+      place.read();
+    }
+    if (!this.who) await this.read();
   }
 
   async read(): Promise<void> {
@@ -63,6 +79,7 @@ class Session {
   }
 
   async close(): Promise<void> {
+    await send('DELETE', '/v1/login').catch(() => undefined);
     await send('DELETE', '/v1/session').catch(() => undefined);
     keepHalf(undefined);
     forget();

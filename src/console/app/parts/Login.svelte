@@ -1,29 +1,41 @@
-<!-- Asks for a token. -->
+<!-- Offers the cluster's issuers, and asks for a token. -->
 <script lang="ts">
-  import { message } from '../lib/api';
+  import { type Schemas, get, message } from '../lib/api';
+  import { begin } from '../lib/login';
   import { session } from '../lib/session.svelte';
 
   let token = $state('');
-  let problem = $state('');
-  async function open(event: SubmitEvent): Promise<void> {
+  let issuers = $state<string[]>([]);
+  get<Schemas['LoginChoices']>('/v1/login').then(
+    (choices) => (issuers = choices.issuers),
+    (error) => (session.refusal = message(error)),
+  );
+
+  function attempt(login: Promise<void>): void {
+    session.refusal = undefined;
+    login.catch((error) => (session.refusal = message(error)));
+  }
+
+  function open(event: SubmitEvent): void {
     event.preventDefault();
-    try {
-      await session.open(token);
-    } catch (error) {
-      problem = message(error);
-    }
+    attempt(session.open(token));
   }
 </script>
 
 <main>
   <form class="card stack" onsubmit={open}>
     <h1>orch</h1>
+    {#if session.refusal}<p class="bad" role="alert">{session.refusal}</p>{/if}
+    {#each issuers as issuer (issuer)}
+      <button type="button" class="first" onclick={() => attempt(begin(issuer))}>
+        Log in with {issuer}
+      </button>
+    {/each}
     <label class="stack tight">
       API token
       <input type="password" autocomplete="current-password" required bind:value={token} />
     </label>
-    {#if problem}<p class="bad" role="alert">{problem}</p>{/if}
-    <button class="first">Log in</button>
+    <button class:first={issuers.length === 0}>Log in</button>
     <p class="quiet">
       An administrator makes one with <code>orch token create NAME --role operator</code>. The first
       is in <code>DATA-DIR/admin.token</code> on the first server.
