@@ -234,6 +234,20 @@ fn sessions_of_browsers() {
 }
 
 #[test]
+fn identities() {
+    let jwt = "eyJhbGciOiJFUzI1NiJ9.eyJhdWQiOiJvcmNoIn0.AAAA";
+    let inputs = [
+        format!(
+            "{jwt}\n{{\"keys\":[{{\"kty\":\"EC\",\"crv\":\"P-256\",\"x\":\"AQ\",\"y\":\"Ag\"}}]}}"
+        ),
+        format!("orchjob.{}\norch keyring 1\n{}=", "A".repeat(75), "A".repeat(43)),
+        "write:job:web-*-db".to_owned(),
+        "user:ci/repo:a/*".to_owned(),
+    ];
+    feed(&inputs.map(String::into_bytes), readers::identity::feed);
+}
+
+#[test]
 fn measurements() {
     use orch::series::{Batch, Group, Store};
 

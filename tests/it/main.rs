@@ -43,6 +43,7 @@ mod renamed;
 mod rest;
 mod rollouts;
 mod room;
+mod secrets;
 mod security;
 mod server;
 mod settings;

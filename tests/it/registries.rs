@@ -137,6 +137,21 @@ fn the_nodes_own_credentials_open_a_private_registry() {
     }
 }
 
+#[test]
+fn credentials_in_a_secret_open_it_too() {
+    need_image();
+    let (registry, cluster) = (Registry::start(), Cluster::single("docker"));
+    cluster.put_secret(&["password"], "s:ecret\n").ok();
+    cluster.orch(&["secret", "put", "login", &registry.login()]).ok();
+    let forms = ["{ username: me, password: { secret: password } }", "{ secret: login }"];
+    for (i, form) in forms.iter().enumerate() {
+        let image = registry.image();
+        cluster.run(&format!(
+            "job: pull-{i}\nimage: {image}\ncommand: [ls]\npull_policy: always\nregistry: {form}\n"
+        ));
+    }
+}
+
 /// The way to a registry, closed until somebody opens it.
 struct Gate {
     address: String,

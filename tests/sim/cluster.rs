@@ -114,6 +114,9 @@ fn part(number: usize, join: Vec<String>, format: u32) -> ServerPart {
         marathon: None,
         history_size: 0,
         acme: None,
+        keys: Default::default(),
+        rates: Default::default(),
+        audit: Default::default(),
         consensus: consensus::Config {
             // Nothing is kept there.
             data_dir: PathBuf::from("/nowhere"),

@@ -7,6 +7,7 @@ pub mod compose;
 pub mod cron;
 pub mod dns;
 pub mod expression;
+pub mod identity;
 pub mod job_file;
 pub mod log_entry;
 pub mod marathon;

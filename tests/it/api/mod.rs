@@ -116,7 +116,9 @@ impl TestApi {
         let agents = MadeUpAgents { opened: Arc::new(Mutex::new(Some(opened))) };
         let metrics = Metrics::new().unwrap();
         let shared: Arc<dyn Agents> = Arc::new(agents.clone());
-        let parts = Parts::new(consensus, shared, metrics, SystemClock::shared());
+        let keys = orch::auth::keys::Keys::open(&Default::default(), "/nowhere".as_ref()).unwrap();
+        let vault = orch::server::vault::Vault::new(consensus, keys.into());
+        let parts = Parts::new(vault, shared, metrics, SystemClock::shared());
         let context = Context::from(parts);
         let router = router(context.clone());
         Self { context, router, sessions, agents, _directory: directory }

@@ -15,7 +15,7 @@ fn documented() -> BTreeSet<(String, String)> {
 
 /// The table at the head of the module.
 fn tabled() -> BTreeSet<(String, String)> {
-    let text = include_str!("../../../src/api/lib.rs");
+    let text = include_str!("../../../src/api/router.rs");
     let rows = text.lines().filter_map(|line| line.strip_prefix("//! | `"));
     let mut routes = BTreeSet::new();
     for row in rows {

@@ -16,6 +16,17 @@ const SECONDS: &str = "900";
 /// Has a browser do what a scenario says, with the console of server `s1`.
 #[track_caller]
 pub fn drive(cluster: &Cluster, scenario: &str, settings: &[(&str, &str)]) {
+    drive_also_to(None, cluster, scenario, settings);
+}
+
+/// The same with a further address that the browser reaches.
+#[track_caller]
+pub fn drive_also_to(
+    other: Option<SocketAddr>,
+    cluster: &Cluster,
+    scenario: &str,
+    settings: &[(&str, &str)],
+) {
     let tests = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/console/tests");
     assert!(
         tests.join("../node_modules/playwright-core").exists(),
@@ -24,6 +35,7 @@ pub fn drive(cluster: &Cluster, scenario: &str, settings: &[(&str, &str)]) {
     let host = Namespace::new("browser");
     let address = cluster.api_address("s1");
     let _way = open_way(&host, address.parse().unwrap());
+    let _other = other.map(|address| open_way(&host, address));
     let mut command = Command::new("timeout");
     command.args([SECONDS, "node"]).arg(tests.join("drive.mjs")).arg(scenario);
     command.env("ORCH_CONSOLE", format!("http://{address}")).envs(settings.iter().copied());

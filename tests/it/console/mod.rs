@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use self::browser::drive;
+use self::browser::{drive, drive_also_to};
+use crate::support::provider::Provider;
 use crate::support::zookeeper::{Options, ZooKeeper};
 use crate::support::{Cluster, LONG, wait_until};
 
@@ -150,4 +151,21 @@ fn a_browser_logs_in_by_name_and_keeps_half_of_the_token() {
             ("ORCH_CONSOLE_TOKEN", reply["secret"].as_str().unwrap()),
         ],
     );
+}
+
+#[test]
+fn a_person_logs_in_at_an_issuer() {
+    let mut cluster = Cluster::empty();
+    cluster.set_secure(true);
+    let host = cluster.server("s1", &["--tls-name", "console.example"]);
+    let console = "https://console.example:7400";
+    let provider = Provider::start(&format!("{console}/ui/login"));
+    let (url, secret) = (provider.url(), provider.secret_file());
+    let client = ["--client-id", "orch", "--client-secret-file", &secret];
+    cluster.orch(&[&["issuer", "put", "sso", "--url", &url][..], &client].concat()).ok();
+    cluster.orch(&["role", "bind", "viewer", "group:sso/web", "-p", "shop"]).ok();
+    let rules = format!("MAP console.example {host}");
+    let settings = [("ORCH_CONSOLE", console), ("ORCH_CONSOLE_RULES", &rules)];
+    drive_also_to(Some(provider.address), &cluster, "issuer", &settings);
+    assert!(!cluster.orch(&["token", "ls"]).ok().stdout.contains("user:sso/ann"), "logged out");
 }

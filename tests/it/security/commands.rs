@@ -149,7 +149,7 @@ fn api_tokens_are_created_used_and_revoked() {
     assert!(!created.stderr.contains(&secret), "{created}");
     created.says(&["created ci: developer and exec:job in project shop, ends in 90d"]);
     cluster.orch(&["token", "create", "ci", "--role", "viewer"]).code(4).says(&["ci"]);
-    cluster.orch(&["token", "create", "x"]).code(2).says(&["x would allow nothing"]);
+    cluster.orch(&["token", "create", "x"]).code(4).says(&["token without permissions"]);
     cluster.orch(&["token", "create", "x", "--role", "root"]).code(2).says(&["developer"]);
 
     let listed = cluster.orch(&["token", "ls"]).ok().says(&["admin-s1", "ci", "shop", "exec:job"]);

@@ -12,6 +12,7 @@ use orch::rpc::v1;
 use orch::rpc::v1::agents_client::AgentsClient;
 use orch::rpc::v1::cluster_client::ClusterClient;
 use orch::rpc::v1::raft_client::RaftClient;
+use orch::rpc::v1::secrets_client::SecretsClient;
 use serde_json::{Value, json};
 use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
@@ -342,4 +343,30 @@ fn a_removed_server_has_no_certificate_any_more() {
     arguments[at + 1] = token;
     cluster.start_member("s3");
     cluster.wait_for_voters(3);
+}
+
+#[test]
+fn a_node_gets_the_secrets_of_what_it_runs_and_none_once_it_is_revoked() {
+    let mut cluster = Cluster::secure(1);
+    for node in ["n1", "n2"] {
+        cluster.agent(node, &["--runtime", "process"]);
+        cluster.put_secret(&[node], &format!("hush-{node}")).ok();
+        cluster.run(&format!(
+            "job: {node}\nreplicas: 1\ncommand: [sleep, '1000']\nsecrets: [{node}]\n\
+             placement: {{ require: ['node.name == {node}'] }}\n"
+        ));
+    }
+    let server = cluster.member("s1").address.port(7401).to_string();
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let client =
+        || SecretsClient::new(runtime.block_on(channel(&cluster.member("n1").data_dir, &server)));
+    let task = |alloc, task: &str| v1::TaskOfAlloc { alloc, task: task.to_owned() };
+    let own = runtime.block_on(client().open(task(1, "n1"))).unwrap().into_inner().secrets;
+    assert_eq!(own.iter().map(|one| &one.value[..]).collect::<Vec<_>>(), [b"hush-n1"]);
+    denied(runtime.block_on(client().open(task(2, "n2"))), "the certificate of node n1, not of n2");
+    denied(runtime.block_on(client().identify(task(1, "n1"))), "has no identity");
+    let keys = runtime.block_on(client().exchange(v1::ExchangedKeys::default()));
+    denied(keys, "is for the role server");
+    cluster.orch(&["node", "revoke", "n1"]).ok();
+    denied(runtime.block_on(client().open(task(1, "n1"))), "was revoked");
 }

@@ -4,9 +4,12 @@
 mod audit;
 mod becoming;
 mod commands;
+mod limits;
 mod members;
 mod origins;
+mod people;
 mod projects;
+mod roles;
 mod routes;
 mod secrets;
 mod tokens;

@@ -13,10 +13,23 @@ const WORKERS: &str = "operator developer admin";
 
 /// Who is answered.
 const EXPECTED: &[(&str, &[&str])] = &[
-    (EVERYBODY, &["DELETE /v1/session", "GET /", "GET /healthz", "GET /readyz", "GET /ui/{path}"]),
+    (
+        EVERYBODY,
+        &[
+            "DELETE /v1/session",
+            "GET /",
+            "GET /healthz",
+            "GET /readyz",
+            "GET /ui/{path}",
+            "GET /v1/login",
+            "POST /v1/login",
+            "POST /v1/login/finish",
+        ],
+    ),
     (
         VALID,
         &[
+            "DELETE /v1/login",
             "GET /metrics",
             "GET /prometheus/api/v1/label/{name}/values",
             "GET /prometheus/api/v1/labels",
@@ -77,6 +90,8 @@ const EXPECTED: &[(&str, &[&str])] = &[
             "GET /v1/config/explain/{path}",
             "GET /v1/config/history/{path}",
             "GET /v1/jobs/{name}/logs",
+            "GET /v1/secrets",
+            "GET /v1/secrets/{name}/versions",
             "GET /v1/variables",
             "GET /v1/variables/{path}",
             "GET /v1/zk/children",
@@ -107,12 +122,14 @@ const EXPECTED: &[(&str, &[&str])] = &[
         &[
             "DELETE /v1/jobs/{name}",
             "DELETE /v1/jobs/{name}/hook",
+            "DELETE /v1/secrets/{name}",
             "DELETE /v1/variables/{path}",
             "POST /v1/config/rollback/{path}",
             "POST /v1/jobs",
             "POST /v1/jobs/{name}/adopt",
             "POST /v1/jobs/{name}/hook",
             "PUT /v1/jobs/{name}/marathon",
+            "PUT /v1/secrets/{name}",
             "PUT /v1/variables/{path}",
         ],
     ),
@@ -130,6 +147,16 @@ const EXPECTED: &[(&str, &[&str])] = &[
     (
         "admin",
         &[
+            "DELETE /v1/issuers/{name}",
+            "DELETE /v1/roles/{name}",
+            "GET /v1/issuers",
+            "GET /v1/roles",
+            "GET /v1/secrets/{name}",
+            "POST /v1/keyring/rekey",
+            "POST /v1/roles/{name}/bind",
+            "POST /v1/roles/{name}/unbind",
+            "PUT /v1/issuers/{name}",
+            "PUT /v1/roles/{name}",
             "DELETE /v1/policies/{name}",
             "DELETE /v1/projects/{name}",
             "DELETE /v1/servers/{name}",
@@ -183,7 +210,9 @@ fn harmless(route: &str) -> String {
 
 #[test]
 fn each_route_answers_those_who_may_call_it() {
-    let cluster = Cluster::secure(1);
+    let mut cluster = Cluster::empty();
+    cluster.set_secure(true);
+    cluster.server("s1", &["--failed-login-limit", "0"]);
     let admin = cluster.http("s1");
     let expired =
         with_token(&cluster, "s1", &json!({ "name": "old", "role": "admin", "ttl": "1ms" }));

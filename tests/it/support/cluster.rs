@@ -2,15 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::command_line::{Output, command_of, orch_with, program};
-use super::docker;
 use super::process::kill_processes_under;
 use super::{Http, LONG, LoopbackAddress, Process, SHORT, wait_until};
+use super::{docker, leaks};
 
 const API_PORT: u16 = 7400;
 const RPC_PORT: u16 = 7401;
@@ -24,6 +25,8 @@ pub struct Cluster {
     members: BTreeMap<String, Member>,
     /// New members have certificates.
     secure: bool,
+    /// Whether it is searched for the values of secrets at its end.
+    has_secrets: AtomicBool,
 }
 
 /// A server or an agent: how it is started, and its process if it runs.
@@ -46,7 +49,12 @@ impl Cluster {
     /// Nothing yet.
     pub fn empty() -> Self {
         let directory = tempfile::Builder::new().prefix("orch-it-").tempdir().unwrap();
-        Self { directory: Some(directory), members: BTreeMap::new(), secure: false }
+        Self {
+            directory: Some(directory),
+            members: BTreeMap::new(),
+            secure: false,
+            has_secrets: false.into(),
+        }
     }
 
     /// Servers `s1` to `sN` with certificates, all of them voters. Clients of the cluster have the
@@ -363,10 +371,27 @@ impl Cluster {
 
     /// The command line against one server.
     pub fn orch_at(&self, server: &str, arguments: &[&str]) -> Output {
+        self.orch_fed(server, arguments, b"")
+    }
+
+    /// `orch secret put` with these arguments, and the value on standard input.
+    #[track_caller]
+    pub fn put_secret(&self, arguments: &[&str], value: &str) -> Output {
+        self.has_secrets();
+        let server = self.running_servers().into_iter().next().expect("a server runs");
+        self.orch_fed(&server, &[&["secret", "put"], arguments].concat(), value.as_bytes())
+    }
+
+    /// Has its files searched for values of secrets when the test ends.
+    pub fn has_secrets(&self) {
+        self.has_secrets.store(true, Ordering::Relaxed);
+    }
+
+    fn orch_fed(&self, server: &str, arguments: &[&str], input: &[u8]) -> Output {
         let address = self.api_address(server);
         let Some((authorities, token)) = self.login(server) else {
             let address = format!("http://{address}");
-            return orch_with(&[("ORCH_ADDR", &address)], arguments, b"");
+            return orch_with(&[("ORCH_ADDR", &address)], arguments, input);
         };
         let (address, authorities) =
             (format!("https://{address}"), authorities.display().to_string());
@@ -375,7 +400,7 @@ impl Cluster {
             ("ORCH_CACERT", &authorities),
             ("ORCH_TOKEN", &token),
         ];
-        orch_with(&environment, arguments, b"")
+        orch_with(&environment, arguments, input)
     }
 
     /// Writes a job file into the cluster's directory and returns its path.
@@ -508,7 +533,9 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        let failed = std::thread::panicking();
+        let has_secrets = self.has_secrets.load(Ordering::Relaxed) && !std::thread::panicking();
+        let leaks = if has_secrets { leaks::leaks(self.path()) } else { Vec::new() };
+        let failed = std::thread::panicking() || !leaks.is_empty();
         for member in self.members.values_mut().rev() {
             if let Some(mut process) = member.process.take() {
                 process.kill();
@@ -528,6 +555,7 @@ impl Drop for Cluster {
         if failed {
             eprintln!("files are kept in {}", directory.keep().display());
         }
+        assert!(leaks.is_empty(), "the value of a secret is in {leaks:?}");
     }
 }
 

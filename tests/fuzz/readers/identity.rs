@@ -1,0 +1,26 @@
+//! What says who somebody is, and what they may do: JWTs, their keys, tokens of jobs, keyrings, rules
+//! and subjects.
+
+use orch::auth::jwt::{Jwt, KeySet};
+use orch::auth::keys;
+use orch::model::role::{Rule, Subject};
+
+/// A text, and in further lines a key set or a keyring. Nothing that a fuzzer makes is signed, and a
+/// rule or subject reads the same as it is shown.
+pub fn feed(data: &[u8]) {
+    let Ok(text) = std::str::from_utf8(data) else { return };
+    let (first, rest) = text.split_once('\n').unwrap_or((text, ""));
+    if let (Some(jwt), Ok(keys)) = (Jwt::parse(first), serde_json::from_str::<KeySet>(rest)) {
+        assert!(!keys.has_signed(&jwt) || !jwt.is_for("orch"));
+    }
+    if let Ok(keyring) = keys::parse(rest, None) {
+        assert_eq!(keyring.job_pass(1, first.as_bytes(), &keyring.ids()), None);
+    }
+    if let Ok(rule) = first.parse::<Rule>() {
+        assert!(rule.allows(rule.permission, rule.names.as_deref()));
+        assert_eq!(rule.to_string().parse(), Ok(rule));
+    }
+    if let Ok(subject) = first.parse::<Subject>() {
+        assert_eq!(subject.to_string().parse(), Ok(subject));
+    }
+}
