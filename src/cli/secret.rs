@@ -28,8 +28,8 @@ use crate::view::secret::{
 /// Verbs of `orch secret`.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
-  orch secret put db-password             asks for the value, without showing it
-  orch secret put tls.key key.pem -p shop from a file, in a project
+  orch secret put db-password               asks for the value, without showing it
+  orch secret put tls.key key.pem -p shop   from a file, in a project
   orch secret ls
 A job takes one with secrets: [db-password], or environment: { PW: { secret: db-password } }; see orch
 help secrets.")]

@@ -139,7 +139,7 @@ fn a_refusal_says_what_to_set() {
         let status = StatusCode::FORBIDDEN;
         super::super::client::refusal_of(status, "x", body.as_bytes(), &login.servers[0]).hint
     };
-    let none = "set ORCH_TOKEN, or run this as root on a server's host";
+    let none = "orch login; set ORCH_TOKEN, or run this as root on a server's host";
     assert_eq!(hint("https://s1:7400", None, "unauthenticated"), none);
     let clear = hint("http://s1:7400", Some("key_x"), "unauthenticated");
     assert_eq!(clear, "use https://s1:7400; API tokens are not sent in clear text");

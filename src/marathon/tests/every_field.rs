@@ -99,7 +99,8 @@ fn pod() -> Value {
                 "http": {"path": "/h", "endpoint": "tcp", "scheme": "HTTPS"}},
             "check": {"exec": {"command": {"shell": "true"}}},
             "volumeMounts": [{"name": "h", "mountPath": "/h", "readOnly": true},
-                {"name": "e", "mountPath": "/e"}, {"name": "p", "mountPath": "p"}],
+                {"name": "e", "mountPath": "/e"}, {"name": "p", "mountPath": "p"},
+                {"name": "s", "mountPath": "/s"}],
             "artifacts": [{"uri": "http://a/b", "cache": true}],
             "lifecycle": {"killGracePeriodSeconds": 5}
         }, {"name": "d", "exec": {"command": {"argv": ["x", "y"]}, "overrideEntrypoint": true},
@@ -139,7 +140,6 @@ const SAID_ELSEWHERE: [(&str, &str); 16] = [
     ("/pod", "/scaling/kind"),
     ("/pod", "/containers/0/image/kind"),
     ("/pod", "/scheduling/upgrade/maximumOverCapacity"),
-    ("/pod", "/volumes/2/name"),
     ("/host", "/id"),
     ("/free", "/id"),
 ];

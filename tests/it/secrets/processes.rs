@@ -47,7 +47,7 @@ fn a_secret_has_versions_and_belongs_to_its_project() {
         json!(["web"])
     );
     let shown = cluster.orch(&["inspect", "web"]).ok().stdout;
-    cluster.orch(&["plan", &cluster.job_file(&shown)]).ok().says(&["unchanged"]);
+    cluster.orch(&["plan", &cluster.job_file(&shown)]).ok().says(&["no changes"]);
     cluster.orch(&["secret", "rm", "pw"]).code(4).says(&["job web takes secret pw"]);
     cluster.orch(&["stop", "web"]).ok();
     cluster.orch(&["secret", "rm", "pw"]).ok();

@@ -103,7 +103,7 @@ fn a_server_s_host_needs_no_setting_and_others_are_told_what_is_missing() {
     ask(&[("ORCH_ADDR", &address), ("ORCH_CACERT", &authorities), ("ORCH_TOKEN", &token)]).ok();
     ask(&[("ORCH_ADDR", &address), ("ORCH_CACERT", &authorities)])
         .code(4)
-        .says(&["try: set ORCH_TOKEN, or run this as root on a server's host"]);
+        .says(&["try: orch login; set ORCH_TOKEN, or run this as root on a server's host"]);
     ask(&[("ORCH_ADDR", &address), ("ORCH_CACERT", &authorities), ("ORCH_TOKEN", "orch_wrong")])
         .code(4)
         .says(&["API token not valid"]);

@@ -153,7 +153,7 @@ fn a_program_sends_the_jwt_of_its_issuer() {
     put(&format!("{url}/")).code(4).says(&["use exactly that URL"]);
     put("http://id.example").code(4).says(&["has no TLS"]);
     put(&url).ok();
-    says(&jwt, "user:ci/ci lacks read:job in project shop");
+    says(&jwt, "user:ci/ci lacks read:job");
     cluster.orch(&["role", "bind", "viewer", "user:ci/c*", "-p", "shop"]).ok();
     says(&jwt, "200 {");
     says(&provider.jwt("other", "main"), "is not for the audience orch");

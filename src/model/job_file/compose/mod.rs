@@ -11,6 +11,7 @@ pub mod keys;
 mod load;
 mod merge;
 mod network;
+mod project;
 mod service;
 mod storage;
 #[cfg(test)]
@@ -21,7 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub use service::LABEL;
 
 use self::application::application;
-use self::load::{Loader, texts};
+use self::load::Loader;
 use super::machine::{Defaults, Machine};
 use super::reader::Report;
 use super::tree::Place;
@@ -30,7 +31,6 @@ use crate::model::job::JobSpec;
 use crate::model::name::{JobName, ProjectName};
 use crate::model::problem::Problem;
 use crate::model::secret::SecretName;
-use crate::model::template::fill;
 
 /// A file with its name in messages.
 #[derive(Debug, Clone)]
@@ -110,7 +110,7 @@ pub fn read(
     choice: &Choice,
 ) -> Result<Application, Refused> {
     let (mut machine, problem) = Defaults::around(machine);
-    let named = name(&given, choice, &machine);
+    let named = project::name(&given, choice, &machine);
     machine.set("COMPOSE_PROJECT_NAME", &named);
     let mut report = Report::on(Box::new(machine));
     report.filled = true;
@@ -134,25 +134,4 @@ pub fn read(
             Err(Refused { problems, files })
         }
     }
-}
-
-/// The project as Compose names it: by the user's choice, the environment, the files, or the
-/// directory.
-fn name(given: &[File], choice: &Choice, machine: &dyn Machine) -> String {
-    let of_file = |file: &File| {
-        let documents = yaml::documents_to_merge(&file.text, &mut Report::default());
-        let name = documents.iter().rev().find_map(|node| texts(node.get("name")?).pop())?;
-        fill(&name, &|name| machine.variable(name), &mut Vec::new()).ok()
-    };
-    let directory = || {
-        let directory = machine.directory();
-        directory.rsplit('/').next().unwrap_or_default().to_owned()
-    };
-    let chosen = choice.project.as_ref().map(ToString::to_string);
-    let of_machine = || machine.variable("COMPOSE_PROJECT_NAME").filter(|name| !name.is_empty());
-    let name = chosen.or_else(of_machine);
-    let name = name.or_else(|| given.iter().rev().find_map(of_file)).unwrap_or_else(directory);
-    let is_kept = |c: &char| c.is_ascii_lowercase() || c.is_ascii_digit() || "_-".contains(*c);
-    let name: String = name.to_lowercase().chars().filter(is_kept).collect();
-    name.trim_start_matches(['_', '-']).to_owned()
 }
