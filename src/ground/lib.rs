@@ -9,6 +9,7 @@ pub mod fault;
 pub mod memory;
 pub mod net;
 pub mod observe;
+pub mod program;
 
 use orch_model::{self as model, limits};
 

@@ -290,6 +290,8 @@ pub const SNAPSHOT_BLOCK_BYTES: usize = 64 << 10;
 pub const RESTORE_CHUNK_BYTES: usize = 512 << 10;
 /// Bytes of a snapshot that can be restored. All servers keep it in memory beside their state.
 pub const RESTORE_BYTES_MAX: u64 = 16 << 30;
+/// Bytes of a program for `orch server upgrade`, and of the archive that has it.
+pub const PROGRAM_BYTES_MAX: u64 = 1 << 30;
 /// How long an incomplete restore waits for its next chunk, in milliseconds.
 pub const RESTORE_WAIT_MS: u64 = 10 * 60 * 1000;
 /// Bytes of one gRPC message.

@@ -1,0 +1,196 @@
+//! Programs that `orch server upgrade` has sent, below a server's data directory. A server may not
+//! write where it is installed, so the installed program hands over to the one that is kept here.
+//!
+//! | below `program/` | is |
+//! |---|---|
+//! | `next/orch` | received and tried, but never started by itself: if it fails, the old one returns |
+//! | `orch` | has started once, and is preferred to the installed program |
+//! | `installed` | path, size and time of the installed program: when they change, that one wins |
+
+use std::fmt::Write as _;
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, Read as _};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
+
+use ring::digest::{Context, SHA256};
+
+use crate::disk;
+
+/// The file of the running program, even after it was replaced.
+pub const RUNNING: &str = "/proc/self/exe";
+
+/// The programs of a server.
+#[derive(Debug, Clone)]
+pub struct Programs {
+    dir: PathBuf,
+}
+
+impl Programs {
+    /// Those below a data directory.
+    pub fn below(data_dir: &Path) -> Self {
+        Self { dir: data_dir.join("program") }
+    }
+
+    /// Where they are.
+    pub fn dir(&self) -> &Path {
+        &self.dir
+    }
+
+    /// The program that is to start next.
+    pub fn next(&self) -> PathBuf {
+        self.dir.join("next/orch")
+    }
+
+    /// An upload that has not been tried yet.
+    pub fn part(&self) -> PathBuf {
+        self.dir.join("next/part")
+    }
+
+    fn started(&self) -> PathBuf {
+        self.dir.join("orch")
+    }
+
+    fn installed(&self) -> PathBuf {
+        self.dir.join("installed")
+    }
+
+    /// Creates [`Self::part`].
+    ///
+    /// # Errors
+    /// It can't be written.
+    pub fn receive(&self) -> io::Result<File> {
+        DirBuilder::new().recursive(true).mode(0o700).create(self.dir.join("next"))?;
+        File::options().create(true).truncate(true).write(true).mode(0o700).open(self.part())
+    }
+
+    /// Makes [`Self::part`] the next program.
+    ///
+    /// # Errors
+    /// The directory can't be written.
+    pub fn accept(&self) -> io::Result<()> {
+        self.note_installed(&own_path()?)?;
+        fs::rename(self.part(), self.next())?;
+        disk::sync_directory(&self.dir.join("next"))
+    }
+
+    fn note_installed(&self, own: &Path) -> io::Result<()> {
+        let installed = match self.has(own) {
+            true => fs::read_to_string(self.installed())?.lines().next().unwrap_or_default().into(),
+            false => own.to_owned(),
+        };
+        disk::replace(&self.installed(), stamp(&installed)?.as_bytes())
+    }
+
+    fn has(&self, program: &Path) -> bool {
+        self.dir.canonicalize().is_ok_and(|dir| program.starts_with(dir))
+    }
+
+    /// Called once the server works: if this process is the next program, it is kept.
+    ///
+    /// # Errors
+    /// The directory can't be written.
+    pub fn keep_running(&self) -> io::Result<()> {
+        if self.next().canonicalize().ok() != Some(own_path()?) {
+            return Ok(());
+        }
+        fs::rename(self.next(), self.started())?;
+        disk::sync_directory(&self.dir)
+    }
+
+    /// The program that runs instead of this one, if there is one.
+    ///
+    /// # Errors
+    /// There is one, but it belongs to another user.
+    pub fn preferred(&self) -> io::Result<Option<PathBuf>> {
+        self.preferred_to(&own_path()?)
+    }
+
+    fn preferred_to(&self, own: &Path) -> io::Result<Option<PathBuf>> {
+        let Ok(about) = fs::symlink_metadata(self.started()) else { return Ok(None) };
+        let noted = fs::read_to_string(self.installed()).ok();
+        if self.has(own) || noted != Some(stamp(own)?) {
+            return Ok(None);
+        }
+        // Otherwise the server's user could have root run anything.
+        if about.uid() != rustix::process::geteuid().as_raw() {
+            return Err(io::Error::other("it belongs to another user"));
+        }
+        Ok(Some(self.started()))
+    }
+
+    /// Called once the server works: deletes a program that an installed one has superseded.
+    pub fn tidy(&self) {
+        if own_path().is_ok_and(|own| !self.has(&own)) {
+            // Usually there is none.
+            let _ = fs::remove_file(self.started());
+        }
+    }
+}
+
+/// Where this program was started from, even if another file is there now.
+fn own_path() -> io::Result<PathBuf> {
+    let path = fs::read_link(RUNNING)?;
+    Ok(path
+        .to_str()
+        .and_then(|path| path.strip_suffix(" (deleted)"))
+        .map_or(path.clone(), Into::into))
+}
+
+/// What tells one installed program from another, without reading it.
+fn stamp(program: &Path) -> io::Result<String> {
+    let about = fs::metadata(program)?;
+    Ok(format!("{}\n{} {}\n", program.display(), about.len(), about.mtime()))
+}
+
+/// The SHA-256 of a file, as `sha256sum` prints it.
+///
+/// # Errors
+/// It can't be read.
+pub fn sha256(path: &Path) -> io::Result<String> {
+    let (mut file, mut sum, mut block) =
+        (File::open(path)?, Context::new(&SHA256), vec![0; 1 << 20]);
+    loop {
+        match file.read(&mut block)? {
+            0 => break,
+            length => sum.update(&block[..length]),
+        }
+    }
+    Ok(sum.finish().as_ref().iter().fold(String::new(), |mut text, byte| {
+        let _ = write!(text, "{byte:02x}");
+        text
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_program_that_has_started_is_preferred_until_another_is_installed() {
+        let dir = tempfile::tempdir().unwrap();
+        let dir = dir.path().canonicalize().unwrap();
+        let (programs, installed) = (Programs::below(&dir), dir.join("installed-orch"));
+        fs::write(&installed, "old").unwrap();
+        drop(programs.receive().unwrap());
+        programs.note_installed(&installed).unwrap();
+        fs::rename(programs.part(), programs.next()).unwrap();
+        assert_eq!(programs.preferred_to(&installed).unwrap(), None, "it has never started");
+        fs::rename(programs.next(), programs.started()).unwrap();
+        assert_eq!(programs.preferred_to(&installed).unwrap(), Some(programs.started()));
+        assert_eq!(programs.preferred_to(&programs.started()).unwrap(), None);
+        // A second upgrade, received by the program of the first.
+        programs.note_installed(&programs.started()).unwrap();
+        assert_eq!(programs.preferred_to(&installed).unwrap(), Some(programs.started()));
+        fs::write(&installed, "newer").unwrap();
+        assert_eq!(programs.preferred_to(&installed).unwrap(), None);
+    }
+
+    #[test]
+    fn sums_are_those_of_sha256sum() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&file, "abc").unwrap();
+        let sum = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
+        assert_eq!(sha256(file.path()).unwrap(), sum);
+    }
+}
