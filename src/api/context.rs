@@ -16,6 +16,7 @@ use super::audit;
 use super::error::Problem;
 use super::guard::{Caller, Held, Rates, https_required};
 use super::live::Hub;
+use super::program::Upgrades;
 use super::rules;
 use super::view::query::ConsistencyChoice;
 use crate::AuditLog;
@@ -95,6 +96,8 @@ pub struct Parts {
     pub vault: Vault,
     /// What callers and addresses have sent.
     pub rates: Rates,
+    /// How the server replaces its program; none if it does not.
+    pub upgrades: Option<Upgrades>,
     pub(super) issuers: Issuers,
     pub(super) live: Hub,
     streams: Arc<Semaphore>,
@@ -113,6 +116,7 @@ impl Parts {
             consensus: vault.consensus().clone(),
             vault,
             rates: Rates::default(),
+            upgrades: None,
             issuers: Issuers::default(),
             agents,
             history: None,

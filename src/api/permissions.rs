@@ -181,6 +181,9 @@ const TABLE: &[Row] = &[
     row("DELETE", "/v1/servers/{name}", Write, Server, Cluster),
     row("POST", "/v1/servers/transfer", Write, Server, Cluster),
     row("GET", "/v1/servers/self/checksum", Read, Server, Cluster),
+    row("GET", "/v1/servers/self/program", Read, Server, Cluster),
+    row("PUT", "/v1/servers/self/program", Write, Server, Cluster),
+    row("POST", "/v1/servers/self/program/start", Write, Server, Cluster),
     row("GET", "/v1/authorities", Read, Server, Cluster),
     row("POST", "/v1/authorities/rotate", Write, Server, Cluster),
 

@@ -35,6 +35,8 @@
 //! | `GET /prometheus/api/v1/query`, `POST /prometheus/api/v1/query`, `GET /prometheus/api/v1/query_range`, `POST /prometheus/api/v1/query_range`, `GET /prometheus/api/v1/series`, `POST /prometheus/api/v1/series`, `GET /prometheus/api/v1/labels`, `POST /prometheus/api/v1/labels`, `GET /prometheus/api/v1/label/{name}/values`, `GET /prometheus/api/v1/metadata`, `GET /prometheus/api/v1/status/buildinfo` | as in Prometheus | as in Prometheus | as in Prometheus |
 //! | `GET /v1/servers`, `GET /v1/proxies`, `GET /v1/marathon` | | | `Page<ServerRow>`; `Page<ProxyRow>`; `MarathonStatus` |
 //! | `POST /v1/servers/transfer`, `GET /v1/servers/self/checksum` | | `TransferRequest`; none | `TransferReply`; `ChecksumReply` |
+//! | `GET /v1/servers/self/program`, `PUT /v1/servers/self/program` | | none; the program's bytes | `ProgramReply`; `ProgramReceived` |
+//! | `POST /v1/servers/self/program/start` | | `StartProgram` | 202 |
 //! | `POST /v1/certificates` | | PEM: certificate, chain and key | `CertificateRow` |
 //! | `GET /v1/authorities`, `GET /v1/certificates` | `consistency` | | `Page<AuthorityRow>`, the one that signs first; `Page<CertificateRow>` |
 //! | `POST /v1/authorities/rotate`, `POST /v1/join-tokens` | | `RotateRequest`; `JoinTokenRequest` | `AuthorityRow`; 201, `JoinTokenCreated` |
@@ -100,7 +102,8 @@ use super::view::live::{
 use super::view::query::ConsistencyChoice;
 use super::{
     access, adopt, allocations, audit, console, deployments, endpoints, events, exec, files,
-    forward, guard, history, jobs, live, logs, nodes, plan, proxies, rebalance, servers, snapshot,
+    forward, guard, history, jobs, live, logs, nodes, plan, program, proxies, rebalance, servers,
+    snapshot,
 };
 use super::{marathon, projects, rules, runs, secrets, submit, system, usage, variables, zk};
 
@@ -197,6 +200,8 @@ fn routes() -> OpenApiRouter<Context> {
         .routes(routes!(servers::remove_server))
         .routes(routes!(servers::transfer_leadership))
         .routes(routes!(servers::read_checksum))
+        .routes(routes!(program::read_program, program::receive_program))
+        .routes(routes!(program::start_program))
         .routes(routes!(access::list_authorities))
         .routes(routes!(access::rotate_authority))
         .routes(routes!(access::list_tokens, access::create_token))

@@ -26,7 +26,7 @@ static DOCUMENT: LazyLock<serde_json::Value> =
     LazyLock::new(|| serde_json::to_value(router::openapi()).unwrap_or_default());
 
 /// How long a readiness check waits for the leader.
-const READY_WAIT: Duration = Duration::from_secs(2);
+pub(super) const READY_WAIT: Duration = Duration::from_secs(2);
 
 /// Maximum number of jobs whose unplaced replicas are explained per scrape, which is expensive.
 const EXPLAINED_MAX: usize = 100;

@@ -1,4 +1,4 @@
-//! Servers: rows of the list, leadership transfer, checksum, snapshot restore.
+//! Servers: rows of the list, leadership transfer, checksum, snapshot restore, programs.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -80,4 +80,38 @@ pub struct RestoreReply {
     /// The secrets that no key of this cluster opens.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost_secrets: Vec<String>,
+}
+
+/// The program of a server.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ProgramReply {
+    /// The server that responded.
+    pub server: String,
+    /// The version that it runs.
+    pub version: String,
+    /// The SHA-256 of the program that it runs.
+    pub sha256: String,
+    /// Changes with every start of the server.
+    pub instance: String,
+    /// Whether it has a leader, and has caught up with it.
+    pub ready: bool,
+    /// Where it keeps programs that it has received.
+    pub directory: String,
+}
+
+/// A program that a server has received and tried.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ProgramReceived {
+    /// The version that it prints.
+    pub version: String,
+    /// Its SHA-256.
+    pub sha256: String,
+}
+
+/// Restarts a server with the program that it has received.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct StartProgram {
+    /// The SHA-256 of that program.
+    pub sha256: String,
 }

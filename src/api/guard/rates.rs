@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
 
 use crate::api::error::Problem;
@@ -21,7 +21,7 @@ tokio::task_local! {
 /// The counts of a server. Clones share them.
 #[derive(Debug, Clone, Default)]
 pub struct Rates {
-    limits: RateLimits,
+    limits: Arc<RwLock<RateLimits>>,
     counts: Arc<Mutex<Counts>>,
 }
 
@@ -83,7 +83,16 @@ impl Counts {
 impl Rates {
     /// Nothing is counted yet.
     pub fn new(limits: RateLimits) -> Self {
-        Self { limits, counts: Arc::default() }
+        Self { limits: Arc::new(limits.into()), counts: Arc::default() }
+    }
+
+    /// Applies other limits from now on.
+    pub fn set(&self, limits: RateLimits) {
+        *self.limits.write().unwrap_or_else(PoisonError::into_inner) = limits;
+    }
+
+    fn limits(&self) -> RateLimits {
+        *self.limits.read().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn counts(&self) -> MutexGuard<'_, Counts> {
@@ -96,7 +105,7 @@ impl Rates {
 
     /// Counts a request of a caller.
     pub(super) fn of_caller(&self, who: &str, now: Duration) -> Result<(), Problem> {
-        let most = self.limits.caller;
+        let most = self.limits().caller;
         self.take(Key::Caller(who.to_owned()), most, SECOND, now).map_err(|wait| {
             let what = format!("{who} sends more than {most} requests a second");
             Problem::limited(&what, wait, "--rate-limit")
@@ -105,7 +114,7 @@ impl Rates {
 
     /// Counts a request from an address.
     pub(super) fn of_address(&self, from: IpAddr, now: Duration) -> Result<(), Problem> {
-        let (most, from) = (self.limits.address, host(from));
+        let (most, from) = (self.limits().address, host(from));
         self.take(Key::Address(from), most, SECOND, now).map_err(|wait| {
             let what = format!("{from} sends more than {most} requests a second");
             Problem::limited(&what, wait, "--address-rate-limit")
@@ -114,7 +123,7 @@ impl Rates {
 
     /// Counts a failed login from an address.
     pub(crate) fn failure(&self, from: IpAddr, now: Duration) -> Result<(), Problem> {
-        let (most, from) = (self.limits.failed_logins, host(from));
+        let (most, from) = (self.limits().failed_logins, host(from));
         self.take(Key::Failures(from), most, MINUTE, now).map_err(|wait| {
             let what = format!("{from} has failed to log in more than {most} times a minute");
             Problem::limited(&what, wait, "--failed-login-limit")
@@ -132,7 +141,7 @@ impl Rates {
 
     /// Counts a connection; none if its address has too many.
     pub(crate) fn connection(&self, from: IpAddr) -> Option<Held> {
-        match self.limits.address {
+        match self.limits().address {
             0 => Some(Held(None)),
             _ => self.hold(Key::Address(host(from)), API_ADDRESS_CONNECTIONS_MAX),
         }
@@ -140,7 +149,8 @@ impl Rates {
 
     /// Counts a stream of the current request's caller.
     pub(crate) fn stream(&self) -> Result<Held, Problem> {
-        let who = COUNTED.try_with(Clone::clone).ok().flatten().filter(|_| self.limits.caller > 0);
+        let who =
+            COUNTED.try_with(Clone::clone).ok().flatten().filter(|_| self.limits().caller > 0);
         let Some(who) = who else { return Ok(Held(None)) };
         self.hold(Key::Caller(who.clone()), API_CALLER_STREAMS_MAX).ok_or_else(|| {
             let what = format!("{who} has {API_CALLER_STREAMS_MAX} open streams");

@@ -309,6 +309,13 @@ export interface components {
             signs: boolean;
             trusted_until?: components["schemas"]["Time"] | null;
         };
+        /** @description The holder of a role. */
+        BindingRow: {
+            /** @description The only project where it counts; absent: the whole cluster. */
+            project?: string | null;
+            /** @description `user:ISSUER/NAME`, `group:ISSUER/NAME`, `token:NAME` or `job:NAME`. */
+            subject: string;
+        };
         /** @description Whether the caller may do something. */
         CanReply: {
             /** @description The answer. */
@@ -614,7 +621,10 @@ export interface components {
             index: number;
             /** @description The job, also of a deployment or allocation. */
             job?: string | null;
-            /** @description `job`, `deployment`, `allocation`, `run`, `node`, `variable`, `project`, `policy`, `access` or `restored`. */
+            /**
+             * @description `job`, `deployment`, `allocation`, `run`, `node`, `variable`, `secret`, `project`, `policy`,
+             *     `access` or `restored`.
+             */
             kind: string;
             /** @description Details; may be empty. */
             message?: string;
@@ -844,6 +854,77 @@ export interface components {
             imports: {
                 [key: string]: components["schemas"]["ImportLine"];
             };
+        };
+        /** @description An issuer. */
+        IssuerRow: {
+            /** @description When it was last written. */
+            changed_at: components["schemas"]["Time"];
+            /** @description The caller that wrote it. */
+            changed_by: string;
+            /** @description Its name in subjects. */
+            name: string;
+            /** @description Its settings. */
+            settings: components["schemas"]["IssuerSettings"];
+        };
+        /** @description The settings of an issuer: `url` for OpenID Connect, or `client_ca` for client certificates. */
+        IssuerSettings: {
+            /**
+             * @description The claim `aud` of JWTs that programs send; absent: they are not accepted.
+             * @default null
+             */
+            audience: string | null;
+            /**
+             * @description The authorities of its web server (PEM) [default: those that a server's host trusts].
+             * @default null
+             */
+            ca: string | null;
+            /**
+             * @description The authorities that sign client certificates (PEM).
+             * @default null
+             */
+            client_ca: string | null;
+            /**
+             * @description orch's ID there, with which people log in.
+             * @default null
+             */
+            client_id: string | null;
+            /**
+             * @description orch's secret there; never returned.
+             * @default null
+             */
+            client_secret: string | null;
+            /**
+             * @description The claim with the user's groups [default: groups].
+             * @default null
+             */
+            groups_claim: string | null;
+            /**
+             * @description Claims that each token must have, each with a pattern.
+             * @default {}
+             */
+            require: {
+                [key: string]: string;
+            };
+            /**
+             * @description The scopes that a login asks for beside `openid` [default: email, profile].
+             * @default []
+             */
+            scopes: string[];
+            /**
+             * @description How long a login is valid [default: 12h].
+             * @default null
+             */
+            ttl: string | null;
+            /**
+             * @description The claim `iss` of its tokens.
+             * @default null
+             */
+            url: string | null;
+            /**
+             * @description The claim with the user's name [default: sub].
+             * @default null
+             */
+            user_claim: string | null;
         };
         /** @description The result of a change to a job. */
         JobChanged: {
@@ -1125,6 +1206,36 @@ export interface components {
             stream?: string;
             /** @description The task. */
             task?: string;
+        };
+        /** @description Finishes a login. */
+        LoginAnswer: {
+            /** @description The query with which the browser came back, without `?`. */
+            answer: string;
+            /** @description As at its beginning. */
+            issuer: string;
+            /** @description As at its beginning. */
+            redirect_uri: string;
+            /** @description Of its beginning. */
+            ticket: string;
+        };
+        /** @description A login that has begun. */
+        LoginBegun: {
+            /** @description A secret that the client keeps until it finishes the login. */
+            ticket: string;
+            /** @description The issuer's page, for a browser. */
+            url: string;
+        };
+        /** @description Where people can log in. */
+        LoginChoices: {
+            /** @description The names of the issuers. */
+            issuers: string[];
+        };
+        /** @description Begins a login. */
+        LoginRequest: {
+            /** @description The issuer. */
+            issuer: string;
+            /** @description Where it sends the browser back. */
+            redirect_uri: string;
         };
         /** @description A page, or with `search` a section that was found. */
         ManualRow: {
@@ -1579,6 +1690,22 @@ export interface components {
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
+        Page_IssuerRow: {
+            /** @description The rows, in the list's order. */
+            items: {
+                /** @description When it was last written. */
+                changed_at: components["schemas"]["Time"];
+                /** @description The caller that wrote it. */
+                changed_by: string;
+                /** @description Its name in subjects. */
+                name: string;
+                /** @description Its settings. */
+                settings: components["schemas"]["IssuerSettings"];
+            }[];
+            /** @description The `?cursor=` of the next page; absent on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description One page of a list. */
         Page_JobRow: {
             /** @description The rows, in the list's order. */
             items: {
@@ -1861,6 +1988,22 @@ export interface components {
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
+        Page_RoleRow: {
+            /** @description The rows, in the list's order. */
+            items: {
+                /** @description Those of its bindings that the caller may see. */
+                bindings: components["schemas"]["BindingRow"][];
+                /** @description Whether it is one of the four that every cluster has. */
+                built_in: boolean;
+                /** @description Its name. */
+                name: string;
+                /** @description What it allows, for example `write:job:web-*`. */
+                rules: string[];
+            }[];
+            /** @description The `?cursor=` of the next page; absent on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description One page of a list. */
         Page_RunRow: {
             /** @description The rows, in the list's order. */
             items: {
@@ -1928,6 +2071,33 @@ export interface components {
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
+        Page_SecretRow: {
+            /** @description The rows, in the list's order. */
+            items: {
+                /** @description Of the newest version: the jobs that take the secret. */
+                jobs?: string[];
+                /** @description The key of the keyring that has sealed it. */
+                key: string;
+                /** @description Whether the cluster lacks that key. */
+                lost: boolean;
+                /** @description Its name. */
+                name: string;
+                /** @description Its project. */
+                project: string;
+                /**
+                 * Format: int64
+                 * @description Numbered from 1.
+                 */
+                version: number;
+                /** @description When it was written. */
+                written_at: components["schemas"]["Time"];
+                /** @description The caller that wrote it. */
+                written_by: string;
+            }[];
+            /** @description The `?cursor=` of the next page; absent on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description One page of a list. */
         Page_ServerRow: {
             /** @description The rows, in the list's order. */
             items: {
@@ -1988,6 +2158,8 @@ export interface components {
                 project?: string | null;
                 /** @description `viewer`, `operator`, `developer` or `admin`; absent: only `allow` counts. */
                 role?: string | null;
+                /** @description Of a login: its user, for example `user:sso/ann`. */
+                user?: string | null;
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
             next_cursor?: string | null;
@@ -2315,6 +2487,28 @@ export interface components {
             /** @description `urn:orch:problem:` followed by the code. */
             type: string;
         };
+        /** @description A program that a server has received and tried. */
+        ProgramReceived: {
+            /** @description Its SHA-256. */
+            sha256: string;
+            /** @description The version that it prints. */
+            version: string;
+        };
+        /** @description The program of a server. */
+        ProgramReply: {
+            /** @description Where it keeps programs that it has received. */
+            directory: string;
+            /** @description Changes with every start of the server. */
+            instance: string;
+            /** @description Whether it has a leader, and has caught up with it. */
+            ready: boolean;
+            /** @description The server that responded. */
+            server: string;
+            /** @description The SHA-256 of the program that it runs. */
+            sha256: string;
+            /** @description The version that it runs. */
+            version: string;
+        };
         /** @description Settings of a project. What is absent stays as it is; in maps, `null` removes a key. */
         ProjectRequest: {
             /**
@@ -2606,6 +2800,18 @@ export interface components {
             /** @description Its Mesos task ID. */
             task_id: string;
         };
+        /** @description The result of replacing the key. */
+        Rekeyed: {
+            /** @description The key that seals now. */
+            key: string;
+            /** @description The secrets that no key opens. */
+            lost: string[];
+            /**
+             * Format: int64
+             * @description The number of versions that it has sealed.
+             */
+            versions: number;
+        };
         /** @description An amount of each resource. */
         Resources: {
             /**
@@ -2641,6 +2847,8 @@ export interface components {
              * @description The index of the log entry that restored it.
              */
             index: number;
+            /** @description The secrets that no key of this cluster opens. */
+            lost_secrets?: string[];
         };
         /** @description Runs steps again. */
         RetryRequest: {
@@ -2667,6 +2875,22 @@ export interface components {
             revision: number;
             /** @description The value as text; absent if the variable was deleted. */
             value?: string | null;
+        };
+        /** @description Creates or replaces a custom role. */
+        RoleRequest: {
+            /** @description What it allows: `VERB:KIND`, or `VERB:KIND:PATTERN`. */
+            rules: string[];
+        };
+        /** @description A role. */
+        RoleRow: {
+            /** @description Those of its bindings that the caller may see. */
+            bindings: components["schemas"]["BindingRow"][];
+            /** @description Whether it is one of the four that every cluster has. */
+            built_in: boolean;
+            /** @description Its name. */
+            name: string;
+            /** @description What it allows, for example `write:job:web-*`. */
+            rules: string[];
         };
         /** @description Rolls a job back to an earlier version. */
         RollbackRequest: {
@@ -2799,6 +3023,42 @@ export interface components {
             /** @description Its times, for example `30 2 * * * (Europe/Berlin)`. */
             schedule: string;
         };
+        /** @description A version of a secret. */
+        SecretRow: {
+            /** @description Of the newest version: the jobs that take the secret. */
+            jobs?: string[];
+            /** @description The key of the keyring that has sealed it. */
+            key: string;
+            /** @description Whether the cluster lacks that key. */
+            lost: boolean;
+            /** @description Its name. */
+            name: string;
+            /** @description Its project. */
+            project: string;
+            /**
+             * Format: int64
+             * @description Numbered from 1.
+             */
+            version: number;
+            /** @description When it was written. */
+            written_at: components["schemas"]["Time"];
+            /** @description The caller that wrote it. */
+            written_by: string;
+        };
+        /** @description The result of a write. */
+        SecretWritten: {
+            /** @description Whether it is a new one. */
+            changed: boolean;
+            /** @description The jobs whose replicas are replaced. */
+            restarted: string[];
+            /** @description The jobs whose replicas get a signal. */
+            signalled: string[];
+            /**
+             * Format: int64
+             * @description The version that has the value.
+             */
+            version: number;
+        };
         /** @description A server in a list. */
         ServerRow: {
             /** @description `host:port` of its API. */
@@ -2910,6 +3170,11 @@ export interface components {
             revision: number;
             /** @description What it says. */
             value: Record<string, never>;
+        };
+        /** @description Restarts a server with the program that it has received. */
+        StartProgram: {
+            /** @description The SHA-256 of that program. */
+            sha256: string;
         };
         /** @description Starts a run. */
         StartRun: {
@@ -3063,6 +3328,8 @@ export interface components {
             project?: string | null;
             /** @description `viewer`, `operator`, `developer` or `admin`; absent: only `allow` counts. */
             role?: string | null;
+            /** @description Of a login: its user, for example `user:sso/ann`. */
+            user?: string | null;
         };
         /** @description The result of a leadership transfer. */
         TransferReply: {
@@ -3209,12 +3476,16 @@ export interface components {
         };
         /** @description Who is asking, and what they may do. */
         Whoami: {
+            /** @description The bindings that apply, for example `deployer to group:sso/ops in project shop`. */
+            bindings?: string[];
             expires_at?: components["schemas"]["Time"] | null;
+            /** @description The user's groups, as subjects. */
+            groups?: string[];
             /** @description The projects of which it is a member, with its role there. */
             member_of?: {
                 [key: string]: string;
             };
-            /** @description The name of the token; `everybody` without one. */
+            /** @description The name of the token, `everybody` without one, or a subject such as `user:sso/ann`. */
             name: string;
             /** @description Everything that it allows, for example `read:job`. */
             permissions: string[];

@@ -1,0 +1,223 @@
+//! `/v1/servers/self/program`: which program this server runs; receives another one, and restarts with
+//! it. The order of the servers is up to `orch server upgrade`.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+
+use axum::Json;
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode};
+use futures::StreamExt as _;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::sync::{Mutex, OnceCell};
+use tokio::time::timeout;
+
+use super::context::{Context, blocking};
+use super::error::Problem;
+use super::extract::{JsonBody, NoIdempotencyKey, NoParams, Params, media_type, unsupported};
+use super::guard::Caller;
+use super::system::READY_WAIT;
+use super::view::problem::ProblemDetails;
+use super::view::server::{ProgramReceived, ProgramReply, StartProgram};
+use crate::ground::program::{self, Programs};
+use crate::limits::PROGRAM_BYTES_MAX;
+
+const BYTES: &str = "application/octet-stream";
+/// How long an upload may pause, and a program may take to print its version.
+const PATIENCE: Duration = Duration::from_secs(30);
+/// What is read of that output.
+const VERSION_BYTES: u64 = 4096;
+
+/// How a server replaces its program.
+pub struct Upgrades {
+    programs: Programs,
+    instance: u64,
+    restart: Box<dyn Fn() + Send + Sync>,
+    running: OnceCell<String>,
+    /// Held while the files change.
+    busy: Mutex<()>,
+}
+
+impl std::fmt::Debug for Upgrades {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Upgrades").field("programs", &self.programs).finish_non_exhaustive()
+    }
+}
+
+impl Upgrades {
+    /// `instance` is a random number; `restart` stops the server and starts the next program.
+    pub fn new(
+        programs: Programs,
+        instance: u64,
+        restart: impl Fn() + Send + Sync + 'static,
+    ) -> Self {
+        let restart = Box::new(restart);
+        Self { programs, instance, restart, running: OnceCell::new(), busy: Mutex::default() }
+    }
+}
+
+fn conflict(detail: impl Into<String>) -> Problem {
+    Problem::new(StatusCode::CONFLICT, "conflict", detail)
+}
+
+fn upgrades(context: &Context) -> Result<&Upgrades, Problem> {
+    let why = match (&context.upgrades, &context.security) {
+        (Some(upgrades), Some(_)) => return Ok(upgrades),
+        (_, None) => "has no tokens, so that anybody could send it one",
+        (None, _) => "runs with --allow-upgrade=false",
+    };
+    let server = context.consensus.me().name;
+    Err(conflict(format!(
+        "server {server} accepts no program: it {why}; install the package instead: orch help upgrade"
+    )))
+}
+
+/// A program can do all that the server can.
+fn allowed<'a>(context: &'a Context, caller: &Caller) -> Result<&'a Upgrades, Problem> {
+    let upgrades = upgrades(context)?;
+    context.secured(caller)?;
+    caller.needs_all("replacing a server's program includes")?;
+    Ok(upgrades)
+}
+
+async fn sha256(context: &Context, path: PathBuf) -> Result<io::Result<String>, Problem> {
+    blocking(context, move || program::sha256(&path)).await
+}
+
+fn unusable(path: &Path, error: &io::Error) -> Problem {
+    Problem::internal(format!("{}: {error}", path.display()))
+}
+
+/// The program that this server runs.
+#[utoipa::path(
+    get, path = "/v1/servers/self/program", tag = "servers",
+    responses((status = 200, body = ProgramReply), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+)]
+pub(super) async fn read_program(
+    State(context): State<Context>,
+    Params(NoParams {}): Params<NoParams>,
+) -> Result<Json<ProgramReply>, Problem> {
+    let upgrades = upgrades(&context)?;
+    let running = upgrades.running.get_or_try_init(|| async {
+        let path = Path::new(program::RUNNING);
+        sha256(&context, path.into()).await?.map_err(|error| unusable(path, &error))
+    });
+    Ok(Json(ProgramReply {
+        server: context.consensus.me().name.to_string(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        sha256: running.await?.clone(),
+        instance: format!("{:016x}", upgrades.instance),
+        ready: timeout(READY_WAIT, context.newest()).await.is_ok_and(|read| read.is_ok()),
+        directory: upgrades.programs.dir().display().to_string(),
+    }))
+}
+
+/// Receives a program and checks that it runs on this host; the server goes on with its own. Needs all
+/// permissions.
+#[utoipa::path(
+    put, path = "/v1/servers/self/program", tag = "servers",
+    request_body(content = Vec<u8>, content_type = "application/octet-stream"),
+    responses((status = 200, body = ProgramReceived), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+)]
+pub(super) async fn receive_program(
+    State(context): State<Context>,
+    caller: Caller,
+    Params(NoParams {}): Params<NoParams>,
+    NoIdempotencyKey: NoIdempotencyKey,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Json<ProgramReceived>, Problem> {
+    let upgrades = allowed(&context, &caller)?;
+    let media_type = media_type(&headers);
+    if media_type.as_deref() != Some(BYTES) {
+        return Err(unsupported(media_type.as_deref(), BYTES));
+    }
+    let _busy = upgrades.busy.try_lock().map_err(|_| conflict("another upgrade is under way"))?;
+    let (programs, part) = (upgrades.programs.clone(), upgrades.programs.part());
+    let received = async {
+        write(&programs, body).await?;
+        let version = version_of(&part).await.map_err(|why| {
+            let server = context.consensus.me().name;
+            Problem::invalid(format!("the program does not run on the host of {server}: {why}"))
+        })?;
+        let sha256 = sha256(&context, part.clone()).await?;
+        let accepted = blocking(&context, move || programs.accept().and(sha256)).await?;
+        Ok(ProgramReceived { version, sha256: accepted.map_err(|error| unusable(&part, &error))? })
+    };
+    let received = received.await;
+    if received.is_err() {
+        // It may not exist.
+        let _ = tokio::fs::remove_file(&part).await;
+    }
+    received.map(Json)
+}
+
+async fn write(programs: &Programs, body: Body) -> Result<(), Problem> {
+    let failed = |error: io::Error| unusable(&programs.part(), &error);
+    let mut file = tokio::fs::File::from_std(programs.receive().map_err(failed)?);
+    let (mut stream, mut length) = (body.into_data_stream(), 0);
+    let incomplete = |why: String| Problem::bad_request(format!("incomplete upload: {why}"));
+    while let Some(bytes) =
+        timeout(PATIENCE, stream.next()).await.map_err(|_| incomplete("it has stalled".into()))?
+    {
+        let bytes = bytes.map_err(|error| incomplete(error.to_string()))?;
+        length += bytes.len() as u64;
+        if length > PROGRAM_BYTES_MAX {
+            let detail = format!("the program exceeds the limit of {PROGRAM_BYTES_MAX} bytes");
+            return Err(Problem::too_large(detail));
+        }
+        file.write_all(&bytes).await.map_err(failed)?;
+    }
+    file.flush().await.map_err(failed)?;
+    file.sync_all().await.map_err(failed)?;
+    // Closed here and now: a file that is open for writing can't be started.
+    drop(file.into_std().await);
+    Ok(())
+}
+
+/// What `orch version` prints.
+async fn version_of(program: &Path) -> Result<String, String> {
+    let mut command = tokio::process::Command::new(program);
+    command.arg("version").env_clear().kill_on_drop(true);
+    let child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn();
+    let mut child = child.map_err(|error| match error.kind() {
+        io::ErrorKind::PermissionDenied => format!("{error}; is the disk mounted with noexec?"),
+        _ => format!("{error}; is it for {}?", std::env::consts::ARCH),
+    })?;
+    let mut text = String::new();
+    if let Some(out) = child.stdout.take() {
+        // What is missing is reported below.
+        let _ = timeout(PATIENCE, out.take(VERSION_BYTES).read_to_string(&mut text)).await;
+    }
+    let version = text.strip_prefix("orch ").and_then(|rest| rest.split_whitespace().next());
+    version.map(str::to_owned).ok_or_else(|| "it does not print a version of orch".to_owned())
+}
+
+/// Restarts this server with the program that it has received; a leader first transfers leadership. If
+/// that program fails to start, the server's supervisor starts the old one. Needs all permissions.
+#[utoipa::path(
+    post, path = "/v1/servers/self/program/start", tag = "servers",
+    request_body = StartProgram,
+    responses((status = 202), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+)]
+pub(super) async fn start_program(
+    State(context): State<Context>,
+    caller: Caller,
+    Params(NoParams {}): Params<NoParams>,
+    NoIdempotencyKey: NoIdempotencyKey,
+    JsonBody(ask): JsonBody<StartProgram>,
+) -> Result<StatusCode, Problem> {
+    let upgrades = allowed(&context, &caller)?;
+    let busy = upgrades.busy.try_lock().map_err(|_| conflict("another upgrade is under way"))?;
+    if sha256(&context, upgrades.programs.next()).await?.ok() != Some(ask.sha256) {
+        return Err(conflict("sha256: this server has not received that program; send it first"));
+    }
+    // No other program may take its place until the process ends.
+    std::mem::forget(busy);
+    tracing::info!("stopping, to go on with the program of orch server upgrade");
+    (upgrades.restart)();
+    Ok(StatusCode::ACCEPTED)
+}
