@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use super::docker::EngineFacts;
 use super::error::AgentError;
-use crate::limits::{NODE_ATTRIBUTES_MAX, NODE_GPUS_MAX};
+use crate::limits::{MAP_KEY_BYTES_MAX, NODE_ATTRIBUTES_MAX, NODE_GPUS_MAX, NODE_TEXT_CHARS_MAX};
 use crate::model::agent::Config;
 use crate::model::node::NodeSpec;
 use crate::model::resources::Resources;
@@ -30,6 +30,15 @@ pub(super) fn check(config: &Config) -> Result<(), AgentError> {
     if config.attributes.len() > NODE_ATTRIBUTES_MAX {
         let got = config.attributes.len();
         return bad(format!("{got} attributes exceed the maximum of {NODE_ATTRIBUTES_MAX}"));
+    }
+    let texts = config.attributes.values().chain([&config.class]);
+    if texts.map(String::len).any(|length| length > NODE_TEXT_CHARS_MAX)
+        || config.attributes.keys().any(|key| key.len() > MAP_KEY_BYTES_MAX)
+    {
+        return bad(format!(
+            "--class and values of --attr have at most {NODE_TEXT_CHARS_MAX} bytes, and keys \
+             {MAP_KEY_BYTES_MAX}"
+        ));
     }
     for root in &config.volume_roots {
         if !root.is_absolute() || !root.is_dir() {

@@ -43,6 +43,7 @@ use crate::network::dns::Dns;
 
 mod looks;
 mod refresh;
+mod reload;
 mod saves;
 mod secrets;
 mod starts;
@@ -96,6 +97,8 @@ pub(super) enum Event {
     Targets { reply: oneshot::Sender<Vec<Target>> },
     /// A session asks for the container runtime; none if it does not answer.
     Containers { reply: oneshot::Sender<Option<Arc<dyn Runtime>>> },
+    /// The settings were read again.
+    Reloaded(Box<Config>),
     /// The duration of a start in milliseconds.
     StartTook(u32),
     /// Allocations were saved, except for these.
@@ -113,13 +116,26 @@ pub(super) enum Event {
 /// If the data directory can't be used, or `--runtime docker` is set and the engine does not
 /// answer.
 pub async fn run(
-    mut config: Config,
+    config: Config,
     ground: Ground,
     stop: CancellationToken,
 ) -> Result<(), AgentError> {
+    run_reloading(watch::channel(config).1, ground, stop).await
+}
+
+/// Like [`run`]. Of later settings, it takes what describes the node, and how output is kept.
+///
+/// # Errors
+/// As [`run`].
+pub async fn run_reloading(
+    mut settings: watch::Receiver<Config>,
+    ground: Ground,
+    stop: CancellationToken,
+) -> Result<(), AgentError> {
+    let mut config = settings.borrow_and_update().clone();
     names::add_address(&mut config).await;
     let runtimes = Runtimes::first(&config, &ground).await?;
-    run_with(config, ground, stop, runtimes).await
+    keep(config, ground, stop, runtimes, Some(settings)).await
 }
 
 /// Like [`run`], with given runtimes.
@@ -127,10 +143,20 @@ pub async fn run(
 /// # Errors
 /// If the data directory can't be used.
 pub async fn run_with(
+    config: Config,
+    ground: Ground,
+    stop: CancellationToken,
+    runtimes: Runtimes,
+) -> Result<(), AgentError> {
+    keep(config, ground, stop, runtimes, None).await
+}
+
+async fn keep(
     mut config: Config,
     ground: Ground,
     stop: CancellationToken,
     runtimes: Runtimes,
+    settings: Option<watch::Receiver<Config>>,
 ) -> Result<(), AgentError> {
     let clock = ground.clock.clone();
     facts::check(&config)?;
@@ -154,6 +180,9 @@ pub async fn run_with(
     let down = CancellationToken::new();
     let _down = down.clone().drop_guard();
     let tracker = TaskTracker::new();
+    if let Some(settings) = settings {
+        tracker.spawn(until(down.clone(), reload::follow(settings, events.clone())));
+    }
 
     if identity.cluster_id != 0 {
         // Until a leader accepts another name, the tasks are those of the old one.
@@ -443,6 +472,7 @@ impl Keeper {
                 self.listed(runtime, since, found).await;
                 self.journal.keep(|id| self.converge.allocs().contains_key(id));
             }
+            Event::Reloaded(config) => self.reload(*config),
             Event::Welcome(owner) => {
                 let changed = self.owner.send_if_modified(|known| {
                     let changed = known.as_ref() != Some(&owner);

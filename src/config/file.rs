@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Command};
 
+use super::SERVER_DATA_DIR;
 use crate::limits::CONFIG_FILE_BYTES_MAX;
 use crate::model::problem::nearest;
 
@@ -111,6 +112,23 @@ pub fn with_file(
     let mut all = args.to_vec();
     all.extend(from_file.into_iter().filter(|(said, _)| !said).map(|(_, flag)| flag));
     Ok(command.clone().try_get_matches_from(all)?)
+}
+
+/// The data directory that a server with these arguments would use. Unknown flags and settings are
+/// ignored: they may be those of a newer program in that directory.
+pub fn server_data_dir(args: &[OsString]) -> PathBuf {
+    let given = |flag: &str, variable: &str| {
+        let after = args.windows(2).find(|pair| pair[0] == flag).map(|pair| pair[1].clone());
+        let joined =
+            args.iter().find_map(|arg| arg.to_str()?.strip_prefix(flag)?.strip_prefix('='));
+        let value = after.or(joined.map(OsString::from)).or_else(|| std::env::var_os(variable));
+        value.filter(|value| !value.is_empty()).map(PathBuf::from)
+    };
+    let in_file = || {
+        let table: toml::Table = read(&given("--config", "ORCH_CONFIG")?).ok()?.parse().ok()?;
+        table.get("server")?.get("data_dir")?.as_str().map(PathBuf::from)
+    };
+    given("--data-dir", "ORCH_DATA_DIR").or_else(in_file).unwrap_or_else(|| SERVER_DATA_DIR.into())
 }
 
 /// `command` without required arguments in its subcommand `name`.

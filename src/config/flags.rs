@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::guard_flags::{AuditExport, AuditFlags, RateFlags};
+use super::log_flags::LogFlags;
 use super::marathon_flags::MarathonFlags;
 use super::proxy_flags::HostedProxyFlags;
 use super::secure_flags::{AcmeFlags, JoinFlags, SecureFlags};
@@ -25,6 +26,9 @@ use crate::model::time::Millis;
 use crate::net::own_addresses;
 use crate::server;
 use crate::zookeeper;
+
+/// Where a server keeps its data.
+pub const SERVER_DATA_DIR: &str = "/var/lib/orch/server";
 
 /// Why settings are missing or invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -164,7 +168,7 @@ pub struct ServerFlags {
     #[arg(long, env = "ORCH_NAME", value_name = "NAME")]
     pub name: Option<ServerName>,
     /// Directory for the log and snapshots; if it is empty, the server is new
-    #[arg(long, env = "ORCH_DATA_DIR", value_name = "DIR", default_value = "/var/lib/orch/server")]
+    #[arg(long, env = "ORCH_DATA_DIR", value_name = "DIR", default_value = SERVER_DATA_DIR)]
     pub data_dir: PathBuf,
     /// Address to listen on for REST, WebSocket and metrics
     #[arg(long, env = "ORCH_API_ADDR", value_name = "IP:PORT", default_value = "0.0.0.0:7400")]
@@ -199,6 +203,13 @@ pub struct ServerFlags {
     #[arg(long, env = "ORCH_AGENT", num_args = 0..=1, default_missing_value = "true",
           default_value = "false", require_equals = true, value_name = "BOOL")]
     pub agent: bool,
+    /// Accept another program from orch server upgrade
+    #[arg(long, env = "ORCH_ALLOW_UPGRADE", num_args = 0..=1, default_missing_value = "true",
+          default_value = "true", require_equals = true, value_name = "BOOL")]
+    pub allow_upgrade: bool,
+    /// Its own log.
+    #[command(flatten)]
+    pub log: LogFlags,
     /// Certificates.
     #[command(flatten)]
     pub security: SecureFlags,
@@ -247,6 +258,9 @@ pub struct AgentFlags {
     #[arg(long, env = "ORCH_INSECURE", num_args = 0..=1, default_missing_value = "true",
           default_value = "false", require_equals = true, value_name = "BOOL")]
     pub insecure: bool,
+    /// Its own log.
+    #[command(flatten)]
+    pub log: LogFlags,
     /// How it joins.
     #[command(flatten)]
     pub security: JoinFlags,
@@ -279,6 +293,9 @@ pub struct DevFlags {
     /// Address to listen on for servers and agents (gRPC); loopback only
     #[arg(long, env = "ORCH_RPC_ADDR", value_name = "IP:PORT", default_value = "127.0.0.1:7401")]
     pub rpc_addr: SocketAddr,
+    /// Its own log.
+    #[command(flatten)]
+    pub log: LogFlags,
     /// The ZooKeeper endpoint.
     #[command(flatten)]
     pub zk: ZkFlags,
@@ -559,6 +576,8 @@ pub struct ServerPart {
     pub rates: RateLimits,
     /// Where the audit log is sent.
     pub audit: AuditExport,
+    /// Whether it accepts another program.
+    pub allow_upgrade: bool,
 }
 
 impl ServerFlags {
@@ -615,6 +634,7 @@ impl ServerFlags {
             keys: self.security.keys(),
             rates: self.rates.limits(security.is_some()),
             audit: self.audit.config(security.is_some())?,
+            allow_upgrade: self.allow_upgrade,
             security,
             acme,
         };
@@ -733,6 +753,7 @@ impl DevFlags {
             keys: Default::default(),
             rates: Default::default(),
             audit: Default::default(),
+            allow_upgrade: false,
         };
         Ok(Process { server: Some(server), agent: Some(agent), joins: None, proxy })
     }

@@ -13,6 +13,7 @@ use orch_zookeeper as zookeeper;
 mod file;
 mod flags;
 mod guard_flags;
+mod log_flags;
 mod marathon_flags;
 mod parts;
 mod proxy_flags;
@@ -20,14 +21,15 @@ mod secure_flags;
 mod show;
 mod zk_flags;
 
-pub use self::file::{ConfigFileError, lenient, with_file};
+pub use self::file::{ConfigFileError, lenient, server_data_dir, with_file};
 pub use self::flags::{
-    AgentFlags, DevFlags, NodeFlags, Process, ProxyPart, ServerFlags, ServerPart, SettingsError,
-    host_name,
+    AgentFlags, DevFlags, NodeFlags, Process, ProxyPart, SERVER_DATA_DIR, ServerFlags, ServerPart,
+    SettingsError, host_name,
 };
 pub use self::guard_flags::{AuditExport, AuditFlags, RateFlags};
+pub use self::log_flags::LogFlags;
 pub use self::marathon_flags::MarathonFlags;
-pub use self::parts::{Ended, Parts, Stop};
+pub use self::parts::{Ended, Parts, RELOADED, Stop};
 pub use self::proxy_flags::{BalancerFlags, HostedProxyFlags, ProxyFlags};
 pub use self::secure_flags::{AcmeFlags, JoinFlags, SecureFlags};
 pub use self::show::{Setting, Source, effective};

@@ -2,10 +2,29 @@
 //! builds on the other.
 
 use futures::future::{BoxFuture, LocalBoxFuture};
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::Process;
 use crate::model::agent;
+
+/// The settings that a running process takes over; all others need a restart.
+pub const RELOADED: [&str; 14] = [
+    "log",
+    "rate_limit",
+    "address_rate_limit",
+    "failed_login_limit",
+    "class",
+    "attr",
+    "cpu",
+    "memory",
+    "disk",
+    "gpus",
+    "reserve_cpu",
+    "reserve_memory",
+    "logs_keep",
+    "logs_size",
+];
 
 /// Signals to a running process.
 #[derive(Debug, Clone, Default)]
@@ -14,6 +33,8 @@ pub struct Stop {
     pub orderly: CancellationToken,
     /// Stop immediately.
     pub now: CancellationToken,
+    /// Set before `orderly` by a server that goes on with the program it has received.
+    pub for_upgrade: CancellationToken,
 }
 
 /// Why a process ended with an error.
@@ -28,10 +49,11 @@ pub struct Ended {
 
 /// Starts servers and agents.
 pub trait Parts: Sync {
-    /// Runs `process` until it is stopped; calls `started` once all its parts work.
+    /// Runs `process` until it is stopped; calls `started` once all its parts work. Of later values,
+    /// [`RELOADED`] take effect.
     fn run<'a>(
         &self,
-        process: Process,
+        process: watch::Receiver<Process>,
         stop: Stop,
         started: Box<dyn FnOnce() + 'a>,
     ) -> LocalBoxFuture<'a, Result<(), Ended>>;

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 
 use super::flags::{Process, ProxyPart, SettingsError, named, own_name};
+use super::log_flags::LogFlags;
 use super::secure_flags::JoinFlags;
 use crate::auth;
 use crate::model::address::AddressRange;
@@ -37,6 +38,9 @@ pub struct ProxyFlags {
     #[arg(long, env = "ORCH_INSECURE", num_args = 0..=1, default_missing_value = "true",
           default_value = "false", require_equals = true, value_name = "BOOL")]
     pub insecure: bool,
+    /// Its own log.
+    #[command(flatten)]
+    pub log: LogFlags,
     /// How it joins.
     #[command(flatten)]
     pub security: JoinFlags,

@@ -1,6 +1,7 @@
 //! Runs servers and agents for the command line.
 
 use futures::future::{BoxFuture, LocalBoxFuture};
+use tokio::sync::watch;
 
 use super::process::{self, NodeError};
 use crate::agent::{self, AgentError};
@@ -14,7 +15,7 @@ pub struct Parts;
 impl config::Parts for Parts {
     fn run<'a>(
         &self,
-        process: Process,
+        process: watch::Receiver<Process>,
         stop: Stop,
         started: Box<dyn FnOnce() + 'a>,
     ) -> LocalBoxFuture<'a, Result<(), Ended>> {

@@ -20,6 +20,7 @@ use crate::auth::keys::Keys;
 use crate::config::{Process, ServerPart, Stop};
 use crate::consensus::{Consensus, Storage};
 use crate::ground::Ground;
+use crate::ground::program::Programs;
 use crate::limits::{RPC_CONNECTION_WINDOW_BYTES, RPC_STREAM_WINDOW_BYTES};
 use crate::model::access::{MemberId, MemberRole};
 use crate::net::Listener;
@@ -97,22 +98,23 @@ pub enum NodeError {
 /// # Errors
 /// See [`NodeError`].
 pub(super) async fn run(
-    process: Process,
+    process: watch::Receiver<Process>,
     stop: Stop,
     started: impl FnOnce(),
 ) -> Result<(), NodeError> {
     let now = stop.now.clone();
     tokio::select! {
-        ended = run_parts(process, stop.orderly, started) => ended,
+        ended = run_parts(process, stop, started) => ended,
         () = now.cancelled() => Err(NodeError::StoppedAtOnce),
     }
 }
 
 async fn run_parts(
-    process: Process,
-    stop: CancellationToken,
+    mut settings: watch::Receiver<Process>,
+    signals: Stop,
     started: impl FnOnce(),
 ) -> Result<(), NodeError> {
+    let (process, stop) = (settings.borrow_and_update().clone(), signals.orderly.clone());
     let ground = Ground::machine();
     let metrics = Metrics::new()?;
     let server = match process.server {
@@ -121,7 +123,7 @@ async fn run_parts(
             let agent = node.map(|name| MemberId { role: MemberRole::Agent, name });
             let proxy = process.proxy.as_ref().map(|part| member(&part.config));
             let hosted = agent.into_iter().chain(proxy).collect();
-            let start = Server::start(part, hosted, ground.clone(), metrics, &stop);
+            let start = Server::start(part, hosted, ground.clone(), metrics, &signals);
             Some(start.await?)
         }
         None => None,
@@ -154,8 +156,12 @@ async fn run_parts(
         _ => (ground, None),
     };
     let agent_stop = CancellationToken::new();
-    let mut agent =
-        process.agent.map(|config| tokio::spawn(agent::run(config, ground, agent_stop.clone())));
+    let of_agent = process.agent.map(watch::Sender::new);
+    let mut agent = of_agent.as_ref().map(|config| {
+        tokio::spawn(agent::run_reloading(config.subscribe(), ground, agent_stop.clone()))
+    });
+    let rates = server.as_ref().map(|server| server.rates.clone());
+    let _reloading = AbortOnDropHandle::new(tokio::spawn(reload(settings, rates, of_agent)));
     started();
 
     let ended = tokio::select! {
@@ -181,6 +187,23 @@ async fn run_parts(
         server.stop(ended.is_ok()).await;
     }
     ended
+}
+
+/// Passes changed settings on to the parts that take them.
+async fn reload(
+    mut settings: watch::Receiver<Process>,
+    rates: Option<api::Rates>,
+    agent: Option<watch::Sender<agent::Config>>,
+) {
+    while settings.changed().await.is_ok() {
+        let process = settings.borrow_and_update().clone();
+        if let Some((rates, part)) = rates.as_ref().zip(process.server) {
+            rates.set(part.rates);
+        }
+        if let Some((agent, config)) = agent.as_ref().zip(process.agent) {
+            agent.send_replace(config);
+        }
+    }
 }
 
 async fn join_agent(
@@ -229,6 +252,7 @@ pub struct Server {
     audit: Option<AuditLog>,
     /// Why the server can't go on with its certificates.
     trust_ended: watch::Receiver<Option<String>>,
+    rates: api::Rates,
 }
 
 impl Server {
@@ -238,7 +262,7 @@ impl Server {
         hosted: Vec<MemberId>,
         ground: Ground,
         metrics: Metrics,
-        stop: &CancellationToken,
+        stop: &Stop,
     ) -> Result<Self, NodeError> {
         // Opens the ports first, so that a server whose ports are in use does not touch the log.
         let doors = Doors::open(&part, &ground).await?;
@@ -248,7 +272,7 @@ impl Server {
         let security = match part.security.clone() {
             Some(config) => tokio::select! {
                 opened = Security::open(config, keys.clone(), &part, hosted, &ground) => Some(opened?),
-                () = stop.cancelled() => return Err(NodeError::StoppedAtOnce),
+                () = stop.orderly.cancelled() => return Err(NodeError::StoppedAtOnce),
             },
             None => None,
         };
@@ -269,7 +293,8 @@ impl Server {
         stop: &CancellationToken,
     ) -> Result<Self, NodeError> {
         let keys = Arc::new(Keys::open(&part.keys, &part.consensus.data_dir)?);
-        Self::start_with(storage, doors, part, (keys, None), ground, metrics, stop).await
+        let stop = Stop { orderly: stop.clone(), ..Stop::default() };
+        Self::start_with(storage, doors, part, (keys, None), ground, metrics, &stop).await
     }
 
     async fn start_with(
@@ -279,7 +304,7 @@ impl Server {
         (keys, security): (Arc<Keys>, Option<Security>),
         ground: Ground,
         metrics: Metrics,
-        stop: &CancellationToken,
+        stop: &Stop,
     ) -> Result<Self, NodeError> {
         let ground = match &security {
             Some(security) => security.ground(ground),
@@ -401,7 +426,15 @@ impl Server {
         let mut context = api::Parts::new(vault, Arc::new(handle), metrics, clock);
         context.history = Some(history);
         context.proxies = proxy_reports;
-        context.rates = api::Rates::new(part.rates);
+        let rates = api::Rates::new(part.rates);
+        context.rates = rates.clone();
+        context.upgrades = part.allow_upgrade.then(|| {
+            let stop = stop.clone();
+            api::Upgrades::new(Programs::below(&data_dir), context.clock.random(), move || {
+                stop.for_upgrade.cancel();
+                stop.orderly.cancel();
+            })
+        });
         context.stop = doors.clone();
         context.on_loopback = on_loopback;
         context.audit = audit.clone();
@@ -414,11 +447,12 @@ impl Server {
         if let Some((listener, config)) = marathon.zip(part.marathon) {
             tasks.push(tokio::spawn(api::serve_marathon(listener, context, config)));
         }
-        let server = Self { consensus, planners, doors, tasks, security, audit, trust_ended };
+        let server =
+            Self { consensus, planners, doors, tasks, security, audit, trust_ended, rates };
         let joined = tokio::select! {
             joined = server.consensus.start() => joined,
             // Stopped while still joining the cluster.
-            () = stop.cancelled() => Ok(()),
+            () = stop.orderly.cancelled() => Ok(()),
         };
         if let Err(error) = joined {
             server.stop(false).await;

@@ -117,6 +117,7 @@ fn part(number: usize, join: Vec<String>, format: u32) -> ServerPart {
         keys: Default::default(),
         rates: Default::default(),
         audit: Default::default(),
+        allow_upgrade: false,
         consensus: consensus::Config {
             // Nothing is kept there.
             data_dir: PathBuf::from("/nowhere"),
