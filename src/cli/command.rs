@@ -14,7 +14,8 @@ use super::{
     audit, authority, bench, certificate, completion, contexts, cp, deploy, dev, endpoints, events,
     exec, graph, help, history, inspect, issuer, login, logs, migrate, node, permission, plan,
     port_forward, project, proxy, ps, rebalance, role, rollback, rules, run, runs, scale, secret,
-    server, since, snapshot, start, status, stop, target, token, top, var, version, zk,
+    server, settings, setup, since, snapshot, start, status, stop, target, token, top, var,
+    version, zk,
 };
 use crate::config::{ConfigFileError, DevFlags, Parts};
 
@@ -154,8 +155,10 @@ enum Command {
     Migrate(migrate::MigrateArgs),
     /// Manage znodes; import or migrate a ZooKeeper ensemble
     Zk(Box<zk::ZkArgs>),
-    /// Show settings and where each comes from
-    Config(start::ConfigArgs),
+    /// Make this host a server, agent or proxy under systemd
+    Setup(setup::SetupArgs),
+    /// Show or check settings
+    Config(settings::ConfigArgs),
     /// Measure this machine
     Bench(bench::BenchArgs),
     /// Print the version
@@ -175,12 +178,18 @@ pub fn command() -> clap::Command {
 
 /// Parses the command line and runs the command; `parts` starts servers and agents.
 pub fn main(args: &[OsString], parts: &'static dyn Parts) -> ExitCode {
+    if completion::answer(args) {
+        return ExitCode::SUCCESS;
+    }
+    if let Err(failure) = start::hand_over(args) {
+        return ExitCode::from(output::failure(&failure).0);
+    }
     let command = command();
     let help = help::help_first(&command, args);
     let args = help.as_deref().unwrap_or(args);
     let joined = since::joined(args);
     let args = joined.as_deref().unwrap_or(args);
-    let parsed = start::matches(&command, args).and_then(|matches| {
+    let parsed = settings::matches(&command, args).and_then(|matches| {
         target::note_source(&matches);
         Ok(Cli::from_arg_matches(&matches)?)
     });
@@ -228,7 +237,8 @@ fn dispatch(cli: Cli, parts: &'static dyn Parts) -> Outcome {
     match command {
         Command::Agent(flags) => start::agent(&flags, parts),
         Command::Dev(flags) => dev::dev(&flags, parts),
-        Command::Config(args) => start::config(args, &globals),
+        Command::Config(args) => settings::config(args, &globals),
+        Command::Setup(args) => in_runtime(setup::run(args, &globals)),
         Command::Server(args) if args.verb.is_none() => start::server(&args.start, parts),
         Command::Proxy(args) if args.verb.is_none() => start::proxy(&args.start, parts),
         Command::Completion(args) => completion::print(&args),
@@ -310,6 +320,7 @@ async fn ask(command: Command, context: Context) -> Outcome {
         Command::Agent(_)
         | Command::Dev(_)
         | Command::Config(_)
+        | Command::Setup(_)
         | Command::Bench(_)
         | Command::Context(_)
         | Command::Login(_)
@@ -444,6 +455,8 @@ mod tests {
             "orch node eligible n1 --off",
             "orch rebalance --dry-run --max-moves 3",
             "orch server ls --stale",
+            "orch server upgrade --from orch.tar.gz --timeout 5m",
+            "orch setup agent --join s1:7401 --token x --class web",
             "orch server transfer --to s2",
             "orch events -f --since 10 --job web",
             "orch audit --who ci --what web --since 10m --limit 50 -o json",
@@ -528,6 +541,8 @@ mod tests {
             "orch logs web --grep (",
             "orch logs web -i",
             "orch status web extra",
+            "orch server upgrade --from orch --sha256 abc",
+            "orch setup dev",
             "orch var get a --job web --cluster",
             "orch project set shop --max cpus=4",
             "orch project set shop --member ci=boss",

@@ -1,11 +1,30 @@
-//! `orch completion`: prints shell completion scripts.
+//! Shell completion. `orch completion` prints a script that calls `orch` again for each Tab, with
+//! `ORCH_COMPLETE` set; names of jobs, replicas and nodes come from the cluster.
 
-use clap::{Args, CommandFactory};
-use clap_complete::Shell;
+use std::collections::BTreeSet;
+use std::ffi::OsString;
+use std::sync::Arc;
+use std::time::Duration;
 
-use super::command::Cli;
-use super::failure::{Exit, Outcome};
+use clap::{Arg, Args, Command, CommandFactory};
+use clap_complete::env::Shells;
+use clap_complete::{ArgValueCandidates, CompleteEnv, CompletionCandidate, Shell};
+use serde_json::Value;
+
+use super::client::Call;
+use super::command::{Cli, Globals};
+use super::context::Context;
+use super::context_file::ContextFile;
+use super::failure::{Exit, Failure, Outcome};
 use super::output::print_bytes;
+use super::target::ProjectFlag;
+use crate::manual::PAGES;
+
+const VARIABLE: &str = "ORCH_COMPLETE";
+/// How long the shell waits for a cluster.
+const PATIENCE: Duration = Duration::from_secs(2);
+/// For zsh, which loads a file in `fpath` at the first Tab, and expects it to complete that one too.
+const AUTOLOADED: &str = "[[ $funcstack[1] != _orch ]] || _clap_dynamic_completer_orch \"$@\"\n";
 
 /// Flags of `orch completion`.
 #[derive(Debug, Args)]
@@ -20,8 +39,157 @@ pub(super) struct CompletionArgs {
 }
 
 pub(super) fn print(args: &CompletionArgs) -> Outcome {
-    let mut script = Vec::new();
-    clap_complete::generate(args.shell, &mut Cli::command(), "orch", &mut script);
+    let failed = || Failure::failed(format!("can't write a script for {}", args.shell));
+    let (shells, mut script) = (Shells::builtins(), Vec::new());
+    let shell = shells.completer(&args.shell.to_string()).ok_or_else(failed)?;
+    shell
+        .write_registration(VARIABLE, "orch", "orch", "orch", &mut script)
+        .map_err(|_| failed())?;
+    if args.shell == Shell::Zsh {
+        script.extend(AUTOLOADED.as_bytes());
+    }
     print_bytes(&script)?;
     Ok(Exit::DONE)
+}
+
+/// Answers a shell; false if this is no call of a shell.
+pub(super) fn answer(args: &[OsString]) -> bool {
+    let command = || with_names(Cli::command(), &Arc::new(Line::of(args)));
+    let dir = std::env::current_dir().ok();
+    // After an error the shell gets nothing, rather than a message in the middle of a line.
+    CompleteEnv::with_factory(command)
+        .var(VARIABLE)
+        .try_complete(args, dir.as_deref())
+        .unwrap_or(true)
+}
+
+/// What an argument names.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Named {
+    Job,
+    /// A job or one of its replicas.
+    Replica,
+    Node,
+    Server,
+    Project,
+    Context,
+    Page,
+}
+
+impl Named {
+    fn by(argument: &Arg) -> Option<Self> {
+        let name = argument.get_value_names()?.first()?.as_str();
+        Some(match name {
+            _ if argument.get_id() == "context" => Self::Context,
+            "JOB" | "JOB=N" | "JOB|dN" | "RUN|JOB" | "nodes|JOB" => Self::Job,
+            "JOB[.N]" | "JOB[.N]|aN" => Self::Replica,
+            "NODE" => Self::Node,
+            "SERVER" => Self::Server,
+            "PROJECT" => Self::Project,
+            "CONTEXT" => Self::Context,
+            "PAGE|COMMAND|WORD" => Self::Page,
+            _ => return None,
+        })
+    }
+}
+
+fn with_names(command: Command, line: &Arc<Line>) -> Command {
+    let command = command.mut_args(|argument| {
+        let (Some(named), line) = (Named::by(&argument), line.clone()) else { return argument };
+        argument.add(ArgValueCandidates::new(move || {
+            line.names(named).into_iter().flatten().map(CompletionCandidate::new).collect()
+        }))
+    });
+    command.mut_subcommands(|verb| with_names(verb, line))
+}
+
+/// The cluster and project that the unfinished line is about.
+#[derive(Debug)]
+struct Line {
+    globals: Globals,
+    project: ProjectFlag,
+}
+
+impl Line {
+    fn of(args: &[OsString]) -> Self {
+        // Bash splits words at these.
+        let mut words: Vec<String> = Vec::new();
+        for word in args.iter().map(|word| word.to_string_lossy()) {
+            match words.last_mut() {
+                Some(last) if ["=", ":"].contains(&&*word) || last.ends_with(['=', ':']) => {
+                    last.push_str(&word);
+                }
+                _ => words.push(word.into_owned()),
+            }
+        }
+        let given = |flags: &[&str], variable: &str| {
+            let after = words.windows(2).find(|pair| flags.contains(&pair[0].as_str()));
+            let joined =
+                words.iter().find_map(|word| word.strip_prefix(flags[0])?.strip_prefix('='));
+            let value = after.map(|pair| pair[1].as_str()).or(joined).map(str::to_owned);
+            value.or_else(|| std::env::var(variable).ok()).filter(|value| !value.is_empty())
+        };
+        let (addr, context) =
+            (given(&["--addr"], "ORCH_ADDR"), given(&["--context"], "ORCH_CONTEXT"));
+        let project =
+            given(&["--project", "-p"], "ORCH_PROJECT").and_then(|name| name.parse().ok());
+        Self {
+            globals: Globals { addr, context, ..Globals::default() },
+            project: ProjectFlag { project },
+        }
+    }
+
+    /// None if they can't be had in time.
+    fn names(&self, named: Named) -> Option<BTreeSet<String>> {
+        let lists: &[&str] = match named {
+            Named::Context => {
+                let file = ContextFile::read(&ContextFile::path()?).ok()?;
+                return Some(file.contexts.into_keys().collect());
+            }
+            Named::Page => return Some(PAGES.iter().map(|page| page.name.to_owned()).collect()),
+            Named::Job => &["jobs"],
+            Named::Replica => &["jobs", "allocations"],
+            Named::Node => &["nodes"],
+            Named::Server => &["servers"],
+            Named::Project => &["projects"],
+        };
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
+        let names = runtime.block_on(async {
+            let mut names = BTreeSet::new();
+            // What has arrived by then is offered.
+            let _ = tokio::time::timeout(PATIENCE, self.ask(lists, &mut names)).await;
+            names
+        });
+        runtime.shutdown_background();
+        Some(names)
+    }
+
+    async fn ask(&self, lists: &[&str], names: &mut BTreeSet<String>) -> Result<(), Failure> {
+        let client = Context::new(&self.globals)?.client.quietly();
+        let own = self.project.name();
+        for list in lists {
+            let rows: Vec<Value> = match (*list, &own) {
+                ("servers", _) => {
+                    client.json::<crate::view::Page<_>>(Call::get([*list])).await?.items
+                }
+                ("jobs" | "allocations", Some(project)) => {
+                    client.list(Call::get([*list]).parameter("project", project)).await?
+                }
+                _ => client.list(Call::get([*list])).await?,
+            };
+            names.extend(
+                rows.iter().filter_map(|row| name(row, own.as_deref().unwrap_or("default"))),
+            );
+        }
+        Ok(())
+    }
+}
+
+/// A row as it is typed, where `own` is the project that needs no name.
+fn name(row: &Value, own: &str) -> Option<String> {
+    let Some(job) = row["job"].as_str() else { return row["name"].as_str().map(str::to_owned) };
+    let project = row["project"].as_str().filter(|project| *project != own);
+    let project = project.map(|project| format!("{project}/")).unwrap_or_default();
+    let index = row["index"].as_u64().map(|index| format!(".{index}")).unwrap_or_default();
+    Some(format!("{project}{job}{index}"))
 }

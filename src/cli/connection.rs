@@ -16,13 +16,12 @@ use super::failure::{Exit, Failure};
 use crate::auth::client::Authorities;
 use crate::auth::config::WebFiles;
 use crate::auth::store::{self, Local};
+use crate::config::SERVER_DATA_DIR;
 use crate::limits::CONFIG_FILE_BYTES_MAX;
 use crate::model::name::ProjectName;
 
 /// Where a command finds a server without any setting.
 const DEFAULT: &str = "127.0.0.1:7400";
-/// Where `orch server` keeps its data.
-const DATA_DIR: &str = "/var/lib/orch/server";
 
 /// The secret of an API token.
 #[derive(Clone, PartialEq, Eq)]
@@ -133,7 +132,8 @@ impl Login {
             authorities,
             context: selected(globals.context.as_deref())?,
         };
-        let data_dir = variable("ORCH_DATA_DIR").map_or_else(|| DATA_DIR.into(), PathBuf::from);
+        let data_dir =
+            variable("ORCH_DATA_DIR").map_or_else(|| SERVER_DATA_DIR.into(), PathBuf::from);
         Self::of(given, || store::local(&data_dir))
     }
 
@@ -212,7 +212,7 @@ impl Server {
     }
 }
 
-fn is_loopback(url: &Url) -> bool {
+pub(super) fn is_loopback(url: &Url) -> bool {
     let host = url.host_str().unwrap_or_default();
     let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
     host == "localhost" || address.is_ok_and(|address| address.is_loopback())

@@ -27,7 +27,7 @@ pub(super) fn dev(flags: &DevFlags, parts: &'static dyn Parts) -> Outcome {
         ));
     };
     if let Some(kept) = &flags.data_dir {
-        return start::run(parts, flags.process(kept.clone())?, LOG, || {
+        return start::run(parts, flags.process(kept.clone())?, (&flags.log, LOG), || {
             ready("Data is kept; tasks keep running after it stops.");
         });
     }
@@ -42,7 +42,7 @@ pub(super) fn dev(flags: &DevFlags, parts: &'static dyn Parts) -> Outcome {
     })?;
     let agents = left.into_iter().map(|dir| Ok((flags.process(dir.clone())?.agent, dir)));
     let agents = agents.collect::<Result<Vec<_>, Failure>>()?;
-    start::run(parts, flags.process(data.path().to_owned())?, LOG, || {
+    start::run(parts, flags.process(data.path().to_owned())?, (&flags.log, LOG), || {
         ready("Data and tasks are deleted at the end; keep them with --data-dir.");
         for (agent, dir) in agents {
             tokio::spawn(throw_away(parts, agent, dir));

@@ -39,7 +39,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ),
     (
         "Run a cluster",
-        &["dev", "server", "agent", "proxy", "certificate", "node", "rebalance", "snapshot"],
+        &["dev", "setup", "server", "agent", "proxy", "node", "rebalance", "snapshot"],
     ),
     (
         "Share a cluster, control access",
@@ -53,6 +53,7 @@ const OTHERS: &[&str] = &[
     "bench",
     "ca",
     "can",
+    "certificate",
     "completion",
     "config",
     "graph",
@@ -89,10 +90,10 @@ pub(super) fn overview(command: &Command) -> String {
     }
     let _ = write!(
         text,
-        "\nAlso: {}\nOptions of a command: orch COMMAND --help\n\
+        "\n{}\nOptions of a command: orch COMMAND --help\n\
          Everywhere: --addr URL,… (or ORCH_ADDR), --context NAME, -o json|yaml|wide, --stale, \
          --version\n",
-        OTHERS.join(", ")
+        textwrap::fill(&format!("Also: {}", OTHERS.join(", ")), usize::from(COLUMNS_MAX))
     );
     text
 }

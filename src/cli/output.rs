@@ -6,9 +6,11 @@ use std::io::{IsTerminal, Write};
 use clap::ValueEnum;
 use comfy_table::{Cell as TableCell, Color, Table, TableStyle};
 use serde::Serialize;
+use tracing::Level;
 
 use super::escapes::styled;
 use super::failure::{Exit, Failure};
+use super::logging;
 use crate::model::time::Timestamp;
 
 /// The value of `--output`.
@@ -271,7 +273,8 @@ pub(super) fn note(text: &str) {
 /// Prints an error with its details and hint to stderr and returns the exit code.
 pub(super) fn failure(failure: &Failure) -> Exit {
     if !failure.what.is_empty() {
-        note(&format!("error: {}", failure.what));
+        let priority = if logging::is_journal() { logging::priority(Level::ERROR) } else { "" };
+        note(&format!("{priority}error: {}", failure.what));
     }
     if !failure.details.is_empty() {
         note(failure.details.trim_end());

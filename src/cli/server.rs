@@ -1,4 +1,4 @@
-//! `orch server ls|remove|transfer`: manages the cluster's servers. `start` implements `orch server`
+//! `orch server ls|remove|transfer|upgrade`: manages the cluster's servers. `start` implements `orch server`
 //! without a verb, which starts one.
 
 use clap::{Args, Subcommand};
@@ -10,6 +10,7 @@ use super::context::Context;
 use super::failure::{Exit, Outcome};
 use super::output::{Cell, note};
 use super::start::ServerFlags;
+use super::upgrade::{self, UpgradeArgs};
 use super::words::or_dash;
 use crate::model::name::ServerName;
 use crate::view::server::{ServerRow, TransferReply, TransferRequest};
@@ -50,6 +51,8 @@ pub(super) enum ServerVerb {
         #[arg(long, value_name = "SERVER", conflicts_with = "server")]
         to: Option<ServerName>,
     },
+    /// Give all servers another program, and restart one after the other
+    Upgrade(UpgradeArgs),
 }
 
 const HINT: &str = "orch server ls";
@@ -98,6 +101,7 @@ pub(super) async fn run(verb: ServerVerb, context: &Context) -> Outcome {
                 note(&warning);
             }
         }
+        ServerVerb::Upgrade(args) => return upgrade::run(args, context).await,
         ServerVerb::Remove { server } => {
             let call =
                 Call::new(Method::DELETE, ["servers", server.as_str()]).without_key().hint(HINT);

@@ -1,88 +1,51 @@
-//! `orch server`, `orch agent` and `orch config`: reads settings, sets up logging and signals, and
-//! runs the process.
+//! `orch server`, `orch agent` and `orch proxy`: sets up logging and signals, runs the process, and hands
+//! over to a program that `orch server upgrade` has sent.
 
 use std::ffi::OsString;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::os::unix::process::CommandExt as _;
+use std::path::Path;
 
-use clap::{ArgMatches, Args, Command, CommandFactory, Subcommand, ValueEnum};
 use rustix::process::{Resource, Rlimit};
-use tokio::signal::unix::{SignalKind, signal};
-use tracing_subscriber::EnvFilter;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::sync::watch;
 
-use super::command::{Cli, Globals, install_crypto};
-use super::context::Context;
+use super::command::install_crypto;
 use super::failure::{Exit, Failure, Outcome};
-use super::welcome;
-use crate::config::{
-    self, ConfigFileError, Ended, Parts, Process, ServerPart, Setting, SettingsError, Stop,
-};
+use super::{logging, settings, welcome};
+use crate::config::{self, Ended, LogFlags, Parts, Process, ServerPart, Stop};
 pub(super) use crate::config::{AgentFlags, ProxyFlags, ServerFlags};
+use crate::ground::program::Programs;
 
-/// Commands with a settings file.
-const STARTERS: [&str; 4] = ["server", "agent", "dev", "proxy"];
-
-/// Default log filter of servers and agents; `ORCH_LOG` overrides it. Of calls to Raft that fail because
-/// it has stopped, as at each shutdown, the callers say what matters.
-const LOG: &str = "info,openraft=error,openraft::raft::raft_inner=off,sled=warn,h2=warn,hyper=warn,\
-                   tonic=warn,tower=warn";
-
-/// Verbs of `orch config`.
-#[derive(Debug, Args)]
-pub(super) struct ConfigArgs {
-    #[command(subcommand)]
-    verb: ConfigVerb,
-}
-
-#[derive(Debug, Subcommand)]
-enum ConfigVerb {
-    /// Show the settings that a command would start with, and the source of each
-    #[command(after_help = "Examples:
-  orch config show                                     settings of orch server
-  orch config show agent --config /etc/orch/agent.toml
-  ORCH_NODE_TIMEOUT=30s orch config show -o json")]
-    Show {
-        /// The command
-        #[arg(value_enum, default_value = "server")]
-        command: Starter,
-        /// Settings file (TOML)
-        #[arg(long, env = "ORCH_CONFIG", value_name = "FILE")]
-        config: Option<PathBuf>,
-    },
-}
-
-#[derive(Debug, Clone, Copy, ValueEnum)]
-enum Starter {
-    Server,
-    Agent,
-    Dev,
-    Proxy,
-}
-
-/// Parses `args`, with the settings file of `--config` or `ORCH_CONFIG`.
-///
-/// # Errors
-/// clap's errors (help and version too), or the problem in the settings file.
-pub(super) fn matches(command: &Command, args: &[OsString]) -> Result<ArgMatches, ConfigFileError> {
-    match settings_file(command, args) {
-        Some((name, path)) => config::with_file(command, args, &name, &path),
-        None => Ok(command.clone().try_get_matches_from(args)?),
+/// If `args` start a server that was upgraded, its newer program takes this one's place. That is before
+/// the settings are parsed, since they may be newer too.
+pub(super) fn hand_over(args: &[OsString]) -> Result<(), Failure> {
+    let words: Vec<_> = args.iter().skip(1).take(3).filter_map(|word| word.to_str()).collect();
+    let starts = match words[..] {
+        ["server"] => true,
+        ["server", flag, ..] if flag.starts_with('-') => true,
+        ["config", "check", "server"] => false,
+        _ => return Ok(()),
+    };
+    let programs = Programs::below(&config::server_data_dir(args));
+    match programs.preferred() {
+        Ok(Some(program)) => Err(become_program(&program, &programs)),
+        Err(error) if starts => {
+            let dir = programs.dir().display();
+            Err(Failure::failed(format!("can't start the upgraded program in {dir}: {error}"))
+                .hint("start the server as the owner of its data directory"))
+        }
+        _ => Ok(()),
     }
 }
 
-/// The command and its settings file, if there is one.
-fn settings_file(command: &Command, args: &[OsString]) -> Option<(String, PathBuf)> {
-    let mut lenient = command.clone();
-    for name in STARTERS {
-        lenient = config::lenient(&lenient, name);
-    }
-    let given = lenient.try_get_matches_from(args).ok()?;
-    let (name, sub) = given.subcommand()?;
-    if !STARTERS.contains(&name) || sub.subcommand().is_some() {
-        return None;
-    }
-    let path = sub.get_one::<PathBuf>("config")?;
-    Some((name.to_owned(), path.clone()))
+/// Replaces this process, and returns only if that fails.
+fn become_program(program: &Path, programs: &Programs) -> Failure {
+    let mut args = std::env::args_os();
+    let name = args.next().unwrap_or_else(|| "orch".into());
+    let error = std::process::Command::new(program).arg0(name).args(args).exec();
+    Failure::failed(format!("can't start {}: {error}", program.display()))
+        .hint(format!("for the installed program: rm -r {}", programs.dir().display()))
 }
 
 pub(super) fn server(flags: &ServerFlags, parts: &dyn Parts) -> Outcome {
@@ -96,7 +59,12 @@ pub(super) fn server(flags: &ServerFlags, parts: &dyn Parts) -> Outcome {
     });
     let founds = process.server.as_ref().and_then(welcome::founds);
     let clear = process.server.as_ref().and_then(clear_port);
-    run(parts, process, LOG, move || {
+    let programs = Programs::below(&flags.data_dir);
+    run(parts, process, (&flags.log, logging::USUAL), move || {
+        if let Err(error) = programs.keep_running() {
+            tracing::error!("after a restart, this server will run its old program: {error}");
+        }
+        programs.tidy();
         if let Some(up) = up {
             tracing::info!("{up}");
         }
@@ -119,79 +87,23 @@ fn clear_port(server: &ServerPart) -> Option<SocketAddr> {
 }
 
 pub(super) fn agent(flags: &AgentFlags, parts: &dyn Parts) -> Outcome {
-    run(parts, flags.process()?, LOG, || {})
+    run(parts, flags.process()?, (&flags.log, logging::USUAL), || {})
 }
 
 pub(super) fn proxy(flags: &ProxyFlags, parts: &dyn Parts) -> Outcome {
-    run(parts, flags.process()?, LOG, || {})
-}
-
-pub(super) fn config(args: ConfigArgs, globals: &Globals) -> Outcome {
-    let ConfigVerb::Show { command, config: file } = args.verb;
-    let name = match command {
-        Starter::Server => "server",
-        Starter::Agent => "agent",
-        Starter::Dev => "dev",
-        Starter::Proxy => "proxy",
-    };
-    let settings = effective(&Cli::command(), name, file.as_ref())?;
-    let context = Context::offline(globals)?;
-    let headers = ["SETTING", "VALUE", "SOURCE", "VARIABLE"];
-    context.output.rows(&settings, &headers, "no settings", |setting: &Setting| {
-        vec![
-            setting.name.clone().into(),
-            setting.value.clone().unwrap_or_else(|| "-".to_owned()).into(),
-            setting.source.to_string().into(),
-            setting.variable.clone().into(),
-        ]
-    })?;
-    Ok(Exit::DONE)
-}
-
-/// The effective settings of `orch NAME`, from the environment and `file`.
-fn effective(
-    command: &Command,
-    name: &str,
-    file: Option<&PathBuf>,
-) -> Result<Vec<Setting>, ConfigFileError> {
-    let lenient = config::lenient(command, name);
-    let args = [OsString::from("orch"), OsString::from(name)];
-    let before = lenient.clone().try_get_matches_from(&args)?;
-    let after = match file {
-        Some(path) => config::with_file(&lenient, &args, name, path)?,
-        None => before.clone(),
-    };
-    let (Some(sub), Some(before), Some(after)) = (
-        lenient.find_subcommand(name),
-        before.subcommand_matches(name),
-        after.subcommand_matches(name),
-    ) else {
-        return Ok(Vec::new());
-    };
-    Ok(config::effective(sub, before, after))
+    run(parts, flags.process()?, (&flags.log, logging::USUAL), || {})
 }
 
 /// Runs until SIGTERM or SIGINT; a second signal stops the process immediately.
 pub(super) fn run(
     parts: &dyn Parts,
     process: Process,
-    log: &str,
+    (log, usual): (&LogFlags, &str),
     started: impl FnOnce(),
 ) -> Outcome {
-    let filter = match std::env::var("ORCH_LOG") {
-        Ok(filter) => EnvFilter::try_new(by_package(&filter)).map_err(|error| {
-            Failure::usage(format!("ORCH_LOG={filter:?}: {error}"))
-                .hint("a level like info, or levels by module like warn,orch::agent=debug")
-        })?,
-        Err(_) => EnvFilter::new(log),
-    };
-    tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_writer(std::io::stderr)
-        // It would go to the same closed stderr, and end the thread that logs.
-        .log_internal_errors(false)
-        .with_ansi(std::io::IsTerminal::is_terminal(&std::io::stderr()))
-        .init();
+    let levels = logging::start(logging::filter(log.log.as_deref().unwrap_or(usual))?);
+    let programs = process.server.as_ref().map(|part| Programs::below(&part.consensus.data_dir));
+    let stop = Stop::default();
     install_crypto();
     allow_many_connections();
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -200,29 +112,26 @@ pub(super) fn run(
         .build()
         .map_err(|error| Failure::failed(format!("can't start the runtime: {error}")))?;
     let ended = runtime.block_on(async {
-        let stop = Stop::default();
-        let signals = follow_signals(stop.clone()).map_err(|error| Ended {
+        let (reloaded, process) = watch::channel(process);
+        let signals = settings::follow(reloaded, levels).and_then(|()| follow_signals(&stop));
+        let signals = signals.map_err(|error| Ended {
             message: format!("can't handle signals: {error}"),
             at_once: false,
         })?;
-        tokio::spawn(signals);
-        parts.run(process, stop, Box::new(started)).await
+        let signalled = tokio::spawn(signals);
+        parts.run(process, stop.clone(), Box::new(started)).await?;
+        Ok::<_, Ended>(signalled.is_finished())
     });
     // Threads that wait for a disk or the Docker engine must not delay the exit.
     runtime.shutdown_timeout(match &ended {
         Err(ended) if ended.at_once => std::time::Duration::ZERO,
         _ => std::time::Duration::from_secs(1),
     });
-    ended.map(|()| Exit::DONE).map_err(|ended| Failure::failed(ended.message))
-}
-
-/// Translates module names like `orch::agent` to those of the packages, `orch_agent`.
-fn by_package(filter: &str) -> String {
-    let shared = ["archive", "clock", "fault", "net", "observe"];
-    let filter = shared.iter().fold(filter.to_owned(), |filter, module| {
-        filter.replace(&format!("orch::{module}"), &format!("orch_ground::{module}"))
-    });
-    filter.replace("orch::", "orch_")
+    let is_signalled = ended.map_err(|ended| Failure::failed(ended.message))?;
+    match programs.filter(|_| stop.for_upgrade.is_cancelled() && !is_signalled) {
+        Some(programs) => Err(become_program(&programs.next(), &programs)),
+        None => Ok(Exit::DONE),
+    }
 }
 
 /// Raises the limit of open files to the hard limit: the usual 1,024 are too few for the connections
@@ -243,43 +152,23 @@ fn workers() -> usize {
     cores.saturating_sub(1).max(2)
 }
 
-fn follow_signals(stop: Stop) -> std::io::Result<impl Future<Output = ()>> {
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
+/// Ends at the first signal, and leaves a task that waits for the second.
+fn follow_signals(stop: &Stop) -> std::io::Result<impl Future<Output = ()> + use<>> {
+    let mut signals = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let stop = stop.clone();
     Ok(async move {
-        for token in [&stop.orderly, &stop.now] {
-            tokio::select! {
-                _ = terminate.recv() => tracing::info!("SIGTERM: stopping"),
-                _ = interrupt.recv() => tracing::info!("SIGINT: stopping"),
-            }
-            token.cancel();
-        }
+        next(&mut signals).await;
+        stop.orderly.cancel();
+        tokio::spawn(async move {
+            next(&mut signals).await;
+            stop.now.cancel();
+        });
     })
 }
 
-impl From<SettingsError> for Failure {
-    fn from(error: SettingsError) -> Self {
-        Self::usage(error.to_string())
-    }
-}
-
-impl From<ConfigFileError> for Failure {
-    fn from(error: ConfigFileError) -> Self {
-        Self::usage(error.to_string())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_log_s_parts_are_named_by_module() {
-        assert_eq!(
-            by_package("warn,orch::agent::docker=debug,orch::net=trace,orch=info"),
-            "warn,orch_agent::docker=debug,orch_ground::net=trace,orch=info"
-        );
-        // The names above depend on it.
-        assert!(module_path!().starts_with("orch_cli::start"));
+async fn next((terminate, interrupt): &mut (Signal, Signal)) {
+    tokio::select! {
+        _ = terminate.recv() => tracing::info!("SIGTERM: stopping"),
+        _ = interrupt.recv() => tracing::info!("SIGINT: stopping"),
     }
 }

@@ -42,7 +42,7 @@ pub(super) async fn invite(Founded { data_dir, api_addr }: Founded) {
     let invited = async {
         loop {
             match commands(&data_dir).await {
-                Ok(Some(commands)) => return commands,
+                Ok(Some(commands)) => return format!("  {}", commands.join("\n  ")),
                 // The cluster does not know the server's token yet.
                 Ok(None) | Err(_) => tokio::time::sleep(AGAIN).await,
             }
@@ -63,14 +63,14 @@ pub(super) async fn invite(Founded { data_dir, api_addr }: Founded) {
 }
 
 /// Commands with new tokens; none if the server has no token of its own yet.
-async fn commands(data_dir: &Path) -> Result<Option<String>, Failure> {
+pub(super) async fn commands(data_dir: &Path) -> Result<Option<Vec<String>>, Failure> {
     let Some(login) = Login::local(data_dir)? else { return Ok(None) };
     let mut context = Context::with(login, &Globals::default())?;
     context.client = context.client.quietly();
     let mut lines = Vec::new();
     for role in [MemberRole::Agent, MemberRole::Server] {
         let created = join_token(role, None, None, false, &context).await?;
-        lines.push(format!("  {}", join_command(&created)));
+        lines.push(join_command(&created));
     }
-    Ok(Some(lines.join("\n")))
+    Ok(Some(lines))
 }

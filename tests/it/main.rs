@@ -12,6 +12,7 @@ mod agent;
 mod api;
 mod architecture;
 mod bad_input;
+mod completion;
 mod compose;
 mod consensus;
 mod console;

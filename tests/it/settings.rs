@@ -3,7 +3,9 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::support::{Http, LoopbackAddress, Process, SHORT, orch, orch_with, wait_until};
+use rustix::process::Signal;
+
+use crate::support::{Cluster, Http, LoopbackAddress, Process, SHORT, orch, orch_with, wait_until};
 
 #[test]
 fn environment_wins_over_file_over_default_and_each_says_where_it_came_from() {
@@ -126,6 +128,45 @@ fn the_sample_files_are_right_as_they_are_and_with_every_line_in_force() {
             assert!(known, "{} is not in {}", setting["name"], sample.display());
         }
     }
+}
+
+#[test]
+fn sighup_applies_what_can_change_and_an_invalid_file_changes_nothing() {
+    let mut cluster = Cluster::empty();
+    let file = cluster.path().join("settings.toml");
+    let write = |text: &str| std::fs::write(&file, format!("[server]\n{text}")).unwrap();
+    write("attr = { zone = 'a', old = 'x' }\n");
+    let path = file.display().to_string();
+    let flags = ["--config", &path, "--agent", "--runtime", "process"];
+    cluster.add_server("s1", &flags);
+    cluster.set_environment("s1", "ORCH_LOG", None);
+    cluster.start_member("s1");
+    cluster.wait_for_node("s1", "ready");
+    let mut reload = |text: &str, logged: &str| {
+        write(text);
+        cluster.process("s1").signal(Signal::HUP);
+        wait_until(logged, SHORT, || {
+            let log = cluster.log("s1");
+            if log.contains(logged) { Ok(()) } else { Err(log) }
+        });
+    };
+    let good = "attr = { zone = 'b' }\ncpu = 3\nnode_timeout = '1m'\n";
+    reload(good, "these settings need a restart: node_timeout");
+    reload("cpu = 'many'\n", "all settings stay as they are");
+    orch(&["config", "check", "--config", &path]).code(2).says(&[&path, "many"]);
+    let limited = format!("{good}address_rate_limit = 5\nlog = 'info,orch::api=debug'\n");
+    reload(&limited, "changed log, address_rate_limit");
+    let http = cluster.http("s1");
+    wait_until("the node to change", SHORT, || {
+        let node = http.get("/v1/nodes/s1").text();
+        let is_new = node.contains(r#""zone":"b""#) && node.contains("3000");
+        if is_new && !node.contains(r#""old""#) { Ok(()) } else { Err(node) }
+    });
+    wait_until("the limit to apply", SHORT, || {
+        let is_limited = (0..50).any(|_| http.get("/v1/jobs").status == 429);
+        if is_limited { Ok(()) } else { Err("none was refused".to_owned()) }
+    });
+    assert!(cluster.log("s1").contains("DEBUG"));
 }
 
 #[test]

@@ -1,8 +1,9 @@
 //! From one release to the next: data directories of every release that there was are opened by
 //! this one (`fixtures`, which `make` makes), and a cluster is upgraded a server at a time while
-//! clients go on (`rolling`).
+//! clients go on (`rolling`), also by `orch server upgrade` (`program`).
 
 mod fixtures;
 mod make;
+mod program;
 mod rolling;
 mod seen;

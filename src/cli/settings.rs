@@ -1,0 +1,251 @@
+//! Settings of `orch server`, `agent`, `proxy` and `dev`: reads them with their file, again on SIGHUP,
+//! and for `orch config`.
+
+use std::ffi::OsString;
+use std::io::IsTerminal as _;
+use std::path::PathBuf;
+
+use clap::{ArgMatches, Args, Command, CommandFactory, FromArgMatches, Subcommand, ValueEnum};
+use serde_json::json;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::watch;
+use tracing_subscriber::EnvFilter;
+
+use super::command::{Cli, Globals, install_crypto};
+use super::context::Context;
+use super::failure::{Exit, Failure, Outcome};
+use super::logging::{self, Levels};
+use crate::config::{
+    self, AgentFlags, ConfigFileError, DevFlags, Process, ProxyFlags, RELOADED, ServerFlags,
+    Setting, SettingsError,
+};
+
+/// Verbs of `orch config`.
+#[derive(Debug, Args)]
+pub(super) struct ConfigArgs {
+    #[command(subcommand)]
+    verb: ConfigVerb,
+}
+
+#[derive(Debug, Subcommand)]
+enum ConfigVerb {
+    /// Show the settings that a command would start with, and the source of each
+    #[command(after_help = "Examples:
+  orch config show                                     settings of orch server
+  orch config show agent --config /etc/orch/agent.toml
+  ORCH_NODE_TIMEOUT=30s orch config show -o json")]
+    Show(Whose),
+    /// Check that the settings of a command are valid and complete
+    #[command(after_help = "Examples:
+  orch config check agent --config /etc/orch/agent.toml")]
+    Check(Whose),
+}
+
+#[derive(Debug, Args)]
+struct Whose {
+    /// The command
+    #[arg(value_enum, default_value = "server")]
+    command: Starter,
+    /// Settings file (TOML)
+    #[arg(long, env = "ORCH_CONFIG", value_name = "FILE")]
+    config: Option<PathBuf>,
+}
+
+/// A command with a settings file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(super) enum Starter {
+    Server,
+    Agent,
+    Dev,
+    Proxy,
+}
+
+impl Starter {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Server => "server",
+            Self::Agent => "agent",
+            Self::Dev => "dev",
+            Self::Proxy => "proxy",
+        }
+    }
+
+    /// What it would run with these flags, and the levels of its log.
+    pub(super) fn process(self, flags: &ArgMatches) -> Result<(Process, EnvFilter), Failure> {
+        install_crypto();
+        let process = match self {
+            Self::Server => ServerFlags::from_arg_matches(flags)?.process()?,
+            Self::Agent => AgentFlags::from_arg_matches(flags)?.process()?,
+            Self::Proxy => ProxyFlags::from_arg_matches(flags)?.process()?,
+            Self::Dev => DevFlags::from_arg_matches(flags)?.process(PathBuf::new())?,
+        };
+        let levels = flags.get_one::<String>("log").map_or(logging::USUAL, String::as_str);
+        Ok((process, logging::filter(levels)?))
+    }
+}
+
+/// Parses `args`, with the settings file of `--config` or `ORCH_CONFIG`.
+///
+/// # Errors
+/// clap's errors (help and version too), or the problem in the settings file.
+pub(super) fn matches(command: &Command, args: &[OsString]) -> Result<ArgMatches, ConfigFileError> {
+    match settings_file(command, args) {
+        Some((starter, path)) => config::with_file(command, args, starter.name(), &path),
+        None => Ok(command.clone().try_get_matches_from(args)?),
+    }
+}
+
+/// The command and its settings file, if there is one.
+fn settings_file(command: &Command, args: &[OsString]) -> Option<(Starter, PathBuf)> {
+    let mut lenient = command.clone();
+    for starter in Starter::value_variants() {
+        lenient = config::lenient(&lenient, starter.name());
+    }
+    let given = lenient.try_get_matches_from(args).ok()?;
+    let (name, sub) = given.subcommand().filter(|(_, sub)| sub.subcommand().is_none())?;
+    let starter = Starter::from_str(name, false).ok()?;
+    Some((starter, sub.get_one::<PathBuf>("config")?.clone()))
+}
+
+/// The flags of the command in `args`, with those of its settings file.
+pub(super) fn flags(args: &[OsString]) -> Result<ArgMatches, Failure> {
+    let verb = matches(&Cli::command(), args)?.remove_subcommand();
+    verb.map(|(_, flags)| flags).ok_or_else(|| Failure::usage("a command is missing"))
+}
+
+pub(super) fn config(args: ConfigArgs, globals: &Globals) -> Outcome {
+    let output = Context::offline(globals)?.output;
+    match args.verb {
+        ConfigVerb::Show(Whose { command, config }) => {
+            let settings = effective(&Cli::command(), command.name(), config.as_ref())?;
+            let headers = ["SETTING", "VALUE", "SOURCE", "VARIABLE"];
+            output.rows(&settings, &headers, "no settings", |setting: &Setting| {
+                vec![
+                    setting.name.clone().into(),
+                    setting.value.clone().unwrap_or_else(|| "-".to_owned()).into(),
+                    setting.source.to_string().into(),
+                    setting.variable.clone().into(),
+                ]
+            })?;
+        }
+        ConfigVerb::Check(Whose { command, config }) => {
+            let mut args = vec!["orch".into(), command.name().into()];
+            args.extend(config.into_iter().flat_map(|file| ["--config".into(), file.into()]));
+            command.process(&flags(&args)?)?;
+            let said = || format!("the settings of orch {} are valid", command.name());
+            output.value(&json!({ "valid": true }), said)?;
+        }
+    }
+    Ok(Exit::DONE)
+}
+
+/// The effective settings of `orch NAME`, from the environment and `file`.
+fn effective(
+    command: &Command,
+    name: &str,
+    file: Option<&PathBuf>,
+) -> Result<Vec<Setting>, ConfigFileError> {
+    let lenient = config::lenient(command, name);
+    let args = [OsString::from("orch"), OsString::from(name)];
+    let before = lenient.clone().try_get_matches_from(&args)?;
+    let after = match file {
+        Some(path) => config::with_file(&lenient, &args, name, path)?,
+        None => before.clone(),
+    };
+    let (Some(sub), Some(before), Some(after)) = (
+        lenient.find_subcommand(name),
+        before.subcommand_matches(name),
+        after.subcommand_matches(name),
+    ) else {
+        return Ok(Vec::new());
+    };
+    Ok(config::effective(sub, before, after))
+}
+
+/// Reads this process's settings file again on each SIGHUP. Without a file, on a terminal and in
+/// `orch dev`, that signal ends the process as usual.
+pub(super) fn follow(process: watch::Sender<Process>, levels: Levels) -> std::io::Result<()> {
+    let args: Vec<OsString> = std::env::args_os().collect();
+    let Some((starter, path)) = settings_file(&Cli::command(), &args) else { return Ok(()) };
+    let Ok(started) = flags(&args) else { return Ok(()) };
+    if starter == Starter::Dev || std::io::stderr().is_terminal() {
+        return Ok(());
+    }
+    let mut hangups = signal(SignalKind::hangup())?;
+    tokio::spawn(async move {
+        let mut applied = started.clone();
+        while hangups.recv().await.is_some() {
+            let read = flags(&args).and_then(|flags| Ok((starter.process(&flags)?, flags)));
+            let ((changed, filter), flags) = match read {
+                Ok(read) => read,
+                Err(failure) => {
+                    tracing::error!("SIGHUP: all settings stay as they are: {}", failure.what);
+                    continue;
+                }
+            };
+            let [taken, _] = differences(starter, &applied, &flags);
+            let [_, waiting] = differences(starter, &started, &flags);
+            let taken = if taken.is_empty() { "nothing".to_owned() } else { taken.join(", ") };
+            tracing::info!("SIGHUP: read {}; changed {taken}", path.display());
+            if !waiting.is_empty() {
+                tracing::warn!("these settings need a restart: {}", waiting.join(", "));
+            }
+            // Fails only if there is no log any more.
+            let _ = levels.reload(filter);
+            process.send_replace(changed);
+            applied = flags;
+        }
+    });
+    Ok(())
+}
+
+/// The settings that differ: those that a running process takes over, and the others.
+fn differences(starter: Starter, before: &ArgMatches, after: &ArgMatches) -> [Vec<String>; 2] {
+    let command = Cli::command();
+    let arguments =
+        command.find_subcommand(starter.name()).into_iter().flat_map(Command::get_arguments);
+    let differs = |id: &&str| {
+        let [before, after] = [before, after].map(|flags| flags.get_raw(id).into_iter().flatten());
+        before.ne(after)
+    };
+    let changed = arguments.map(|argument| argument.get_id().as_str()).filter(differs);
+    changed.map(str::to_owned).partition(|id| RELOADED.contains(&id.as_str())).into()
+}
+
+impl From<SettingsError> for Failure {
+    fn from(error: SettingsError) -> Self {
+        Self::usage(error.to_string())
+    }
+}
+
+impl From<ConfigFileError> for Failure {
+    fn from(error: ConfigFileError) -> Self {
+        match error {
+            ConfigFileError::Flags(error) => error.into(),
+            error => Self::usage(error.to_string()),
+        }
+    }
+}
+
+impl From<clap::Error> for Failure {
+    fn from(error: clap::Error) -> Self {
+        let text = error.to_string();
+        let before_usage = text.split("\n\nUsage:").next().unwrap_or_default();
+        let what = before_usage.split("\n\nFor more information").next().unwrap_or_default();
+        Self::usage(what.trim_start_matches("error: ").trim_end())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_setting_that_is_reloaded_exists() {
+        let command = Cli::command();
+        let server = command.find_subcommand("server").unwrap();
+        for name in RELOADED {
+            assert!(server.get_arguments().any(|argument| argument.get_id() == name), "{name}");
+        }
+    }
+}

@@ -1,0 +1,224 @@
+//! `orch server upgrade`: gives all servers another program, and restarts one after the other.
+//!
+//! The command keeps no state: each server says which program it runs, so that the same command goes on
+//! where an earlier one has stopped.
+
+use std::time::Duration;
+
+use clap::Args;
+use reqwest::Method;
+use serde::Serialize;
+use tokio::time::{Instant, timeout_at};
+
+use self::source::Program;
+use super::client::{Call, Client};
+use super::context::Context;
+use super::failure::{Exit, Failure, Outcome};
+use super::output::note;
+use super::words::count;
+use crate::model::time::Millis;
+use crate::view::Page;
+use crate::view::server::{ProgramReceived, ProgramReply, ServerRow, StartProgram};
+
+mod source;
+
+const PROGRAM: [&str; 3] = ["servers", "self", "program"];
+/// Time between two looks at a server.
+const AGAIN: Duration = Duration::from_millis(250);
+
+/// Flags of `orch server upgrade`.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  orch server upgrade --from orch-0.3.0-linux-x86_64.tar.gz
+  orch server upgrade --from https://files.example/orch.tar.gz --timeout 5m
+
+Save a snapshot first: see orch help upgrade.")]
+pub(super) struct UpgradeArgs {
+    /// The new program, or a release's .tar.gz
+    #[arg(long, value_name = "FILE|URL", value_hint = clap::ValueHint::FilePath)]
+    from: String,
+    /// The SHA-256 of that file; required for http://
+    #[arg(long, value_name = "SUM", value_parser = source::checksum)]
+    sha256: Option<String>,
+    /// How long each server may take until it is back as a voter
+    #[arg(long, value_name = "TIME", default_value = "2m")]
+    timeout: Millis,
+}
+
+/// The result.
+#[derive(Debug, Serialize)]
+struct Upgraded {
+    version: String,
+    sha256: String,
+    /// The servers that were restarted, in their order.
+    restarted: Vec<String>,
+}
+
+/// A server, and what it runs.
+#[derive(Debug)]
+struct Member {
+    client: Client,
+    is_leader: bool,
+    runs: ProgramReply,
+}
+
+pub(super) async fn run(args: UpgradeArgs, context: &Context) -> Outcome {
+    let unchanged = |failure: Failure| Failure {
+        what: format!("{}; no server was restarted", failure.what),
+        ..failure
+    };
+    let all = members(&context.client).await.map_err(unchanged)?;
+    let program = Program::get(&args.from, args.sha256.as_deref(), &context.client).await?;
+    let is_old = |member: &Member| member.runs.sha256 != program.sha256;
+    let mut version = all.first().map(|member| member.runs.version.clone()).unwrap_or_default();
+    // All of them first: a host on which it does not run stops the upgrade before it begins.
+    for member in all.iter().filter(|member| is_old(member)) {
+        version = member.send(&program).await.map_err(unchanged)?;
+        note(&format!("{}: received orch {version}", member.runs.server));
+    }
+    if all.len() < 3 && all.iter().any(is_old) {
+        note("warning: with fewer than 3 servers, writes wait while one restarts");
+    }
+    let mut restarted: Vec<String> = Vec::new();
+    loop {
+        let stopped = |failure: Failure| failure.after(restarted.clone());
+        let until = Instant::now() + Duration::from_millis(args.timeout.0);
+        let all = settled(&context.client, until).await.map_err(stopped)?;
+        let waiting = all.iter().filter(|member| is_old(member));
+        let Some(next) = waiting.min_by_key(|member| member.is_leader) else { break };
+        let name = next.runs.server.clone();
+        if restarted.contains(&name) {
+            let what = format!("{name} runs its old program again");
+            return Err(stopped(next.ways(Failure::failed(what), &all, &program)));
+        }
+        note(&format!("{name}: restarting"));
+        let began = Instant::now();
+        let back = next.restart(&program, args.timeout).await;
+        back.map_err(|failure| next.ways(failure, &all, &program))?;
+        note(&format!("{name}: back as a voter after {:.1}s", began.elapsed().as_secs_f32()));
+        restarted.push(name);
+    }
+    let done = Upgraded { version, sha256: program.sha256.clone(), restarted };
+    context.output.value(&done, || match done.restarted.len() as u64 {
+        0 => format!("all servers run this program already (orch {})", done.version),
+        number => format!(
+            "upgraded {} to orch {}; agents and proxies get the package: orch help upgrade",
+            count(number, "server", "servers"),
+            done.version
+        ),
+    })?;
+    Ok(Exit::DONE)
+}
+
+async fn rows(client: &Client) -> Result<Vec<ServerRow>, Failure> {
+    Ok(client.json::<Page<ServerRow>>(Call::get(["servers"])).await?.items)
+}
+
+/// All servers, if each is a voter that has caught up: only then may one stop.
+async fn members(client: &Client) -> Result<Vec<Member>, Failure> {
+    let mut all = Vec::new();
+    for row in rows(client).await? {
+        let name = &row.name;
+        let unfit = |why: &str| {
+            Failure::new(Exit::REFUSED, format!("server {name} {why}"))
+                .hint(format!("orch server ls; bring it back, or: orch server remove {name}"))
+                .passing()
+        };
+        if !row.reachable {
+            return Err(unfit("is not reachable"));
+        }
+        let client = client.of_server(&row.api_addr)?;
+        let runs = client.json::<ProgramReply>(Call::get(PROGRAM)).await;
+        let runs = runs.map_err(|failure| match failure.exit {
+            Exit::NOT_FOUND => Failure::new(
+                Exit::REFUSED,
+                format!("the release on {name} can't replace its program"),
+            )
+            .hint("install the package instead: orch help upgrade"),
+            Exit::FAILED => Failure {
+                hint: format!("run this on a host that reaches the API of {name}"),
+                ..failure.passing()
+            },
+            _ => failure,
+        })?;
+        if row.role == "learner" || !runs.ready {
+            return Err(unfit("has not caught up with a leader"));
+        }
+        all.push(Member { client, is_leader: row.role == "leader", runs });
+    }
+    Ok(all)
+}
+
+/// The same, after a restart: other servers may notice it a moment later.
+async fn settled(client: &Client, until: Instant) -> Result<Vec<Member>, Failure> {
+    loop {
+        match members(client).await {
+            Err(failure) if failure.passing && Instant::now() < until => {
+                tokio::time::sleep(AGAIN).await;
+            }
+            other => return other,
+        }
+    }
+}
+
+impl Member {
+    /// Returns the program's version.
+    async fn send(&self, program: &Program) -> Result<String, Failure> {
+        let call = Call::new(Method::PUT, PROGRAM).file(program.path.clone()).without_key();
+        let received: ProgramReceived = self.client.json(call).await?;
+        if received.sha256 != program.sha256 {
+            let what = format!("the file changed while it was sent to {}", self.runs.server);
+            return Err(Failure::failed(what));
+        }
+        Ok(received.version)
+    }
+
+    async fn restart(&self, program: &Program, limit: Millis) -> Result<(), Failure> {
+        let (name, until) = (&self.runs.server, Instant::now() + Duration::from_millis(limit.0));
+        let call = Call::new(Method::POST, PROGRAM.into_iter().chain(["start"])).without_key();
+        let start = StartProgram { sha256: program.sha256.clone() };
+        self.client.send(call.json(&start)?).await?;
+        let back = async {
+            loop {
+                tokio::time::sleep(AGAIN).await;
+                let now = self.client.json::<ProgramReply>(Call::get(PROGRAM)).await;
+                let Some(now) = now.ok().filter(|now| now.instance != self.runs.instance) else {
+                    continue;
+                };
+                if now.sha256 != program.sha256 {
+                    let what =
+                        format!("the new program failed on {name}, which runs the old one again");
+                    return Err(Failure::failed(what));
+                }
+                let votes = |row: &ServerRow| row.name == *name && row.role != "learner";
+                if now.ready && rows(&self.client).await.is_ok_and(|rows| rows.iter().any(votes)) {
+                    return Ok(());
+                }
+            }
+        };
+        let late = || Failure::failed(format!("{name} is not back as a voter after {limit}"));
+        timeout_at(until, back).await.map_err(|_| late())?
+    }
+
+    /// Adds where the upgrade stands after this server has failed, and how to go on or back.
+    fn ways(&self, failure: Failure, all: &[Self], program: &Program) -> Failure {
+        let ProgramReply { server, directory, .. } = &self.runs;
+        let names = |is_new: bool| {
+            let others =
+                all.iter().map(|member| &member.runs).filter(|runs| runs.server != *server);
+            let found = others.filter(|runs| (runs.sha256 == program.sha256) == is_new);
+            let names: Vec<&str> = found.map(|runs| runs.server.as_str()).collect();
+            if names.is_empty() { "none".to_owned() } else { names.join(", ") }
+        };
+        let details = format!(
+            "  upgraded:     {}\n  not touched:  {}\n  \
+             see why:      on {server}: journalctl -u orch-server\n  \
+             to go on:     when {server} is back in orch server ls, run this command again\n  \
+             to go back:   if {server} stays away, on it: rm -r {directory}; systemctl restart orch-server\n                \
+             then run this command with the old program",
+            names(true),
+            names(false)
+        );
+        Failure { what: format!("upgrade stopped: {}", failure.what), ..failure }.details(details)
+    }
+}

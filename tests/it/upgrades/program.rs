@@ -1,0 +1,132 @@
+//! `orch server upgrade`, with real programs.
+
+use std::fs;
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpListener;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use serde_json::{Value, json};
+
+use crate::support::{Cluster, LoopbackAddress, Output, program};
+
+const PROGRAM: &str = "/v1/servers/self/program";
+
+fn upgrade(cluster: &Cluster, from: &Path, more: &[&str]) -> Output {
+    let from = from.display().to_string();
+    cluster.orch_at("s1", &[&["server", "upgrade", "--from", &from], more].concat())
+}
+
+/// A field of what each server says of its program.
+fn of_all(cluster: &Cluster, field: &str) -> Vec<Value> {
+    let said = |server: &String| cluster.http(server).get(PROGRAM).ok().value()[field].take();
+    cluster.servers().iter().map(said).collect()
+}
+
+/// A program that prints `version` for `orch version`, and fails as a server.
+fn broken(cluster: &Cluster, version: &str) -> PathBuf {
+    let (source, program) = (cluster.path().join("broken.c"), cluster.path().join("orch"));
+    let text = format!(
+        "#include <stdio.h>\nint main(int n, char **_) {{ puts(\"{version}\"); return n != 2; }}"
+    );
+    fs::write(&source, text).unwrap();
+    assert!(Command::new("cc").arg(&source).arg("-o").arg(&program).status().unwrap().success());
+    program
+}
+
+/// Serves an archive with this program, as a release has it; returns its URL.
+fn published(program: &Path) -> PathBuf {
+    let gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    let mut archive = tar::Builder::new(gzip);
+    archive.append_path_with_name(program, "orch-9.0.0/completions/orch").unwrap();
+    archive.append_path_with_name(program, "orch-9.0.0/orch").unwrap();
+    let bytes = archive.into_inner().unwrap().finish().unwrap();
+    let address = LoopbackAddress::next().port(8000);
+    let listener = TcpListener::bind(address).unwrap();
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten().take(2) {
+            BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
+            let head = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n", bytes.len());
+            stream.write_all(&[head.as_bytes(), &bytes].concat()).unwrap();
+        }
+    });
+    format!("http://{address}/orch.tar.gz").into()
+}
+
+#[test]
+fn servers_are_upgraded_in_turn_and_a_failure_stops_at_the_first() {
+    let mut cluster = Cluster::secure(3);
+    cluster.agent("n1", &["--runtime", "process"]);
+    cluster.run("job: web\nreplicas: 1\ncommand: [sleep, '1000']\n");
+    let replica = |cluster: &Cluster| {
+        let row = cluster.ps("web").remove(0);
+        [row["id"].clone(), row["restarts"].clone(), row["state"].clone()]
+    };
+    let running = replica(&cluster);
+    cluster.orch(&["server", "transfer", "s1"]).ok();
+    let (old, instances) = (of_all(&cluster, "sha256"), of_all(&cluster, "instance"));
+
+    let url = published(&broken(&cluster, "orch 9.0.0 x"));
+    upgrade(&cluster, &url, &["--sha256", &"0".repeat(64)]).code(1).says(&["its SHA-256 is"]);
+    upgrade(&cluster, &url, &["--timeout", "2s"]).code(1).says(&[
+        "s3: received orch 9.0.0",
+        "upgrade stopped: s2 is not back as a voter after 2s",
+        "not touched:  s1, s3",
+        "to go on:",
+        "to go back:",
+    ]);
+    let newer = cluster.path().join("newer");
+    fs::write(&newer, [fs::read(program()).unwrap(), vec![0]].concat()).unwrap();
+    upgrade(&cluster, &newer, &[])
+        .code(4)
+        .says(&["s2 is not reachable", "no server was restarted"]);
+    // What its supervisor does.
+    cluster.restart("s2");
+    assert_eq!(of_all(&cluster, "sha256"), old);
+    let now = of_all(&cluster, "instance");
+    assert_eq!([&now[0], &now[2]], [&instances[0], &instances[2]]);
+
+    cluster.orch(&["server", "transfer", "s1"]).ok();
+    let done = upgrade(&cluster, &newer, &["-o", "json"]).ok().json();
+    assert_eq!(done["restarted"], json!(["s2", "s3", "s1"]));
+    assert_ne!(done["sha256"], old[0]);
+    // The installed program hands over to the new one.
+    cluster.restart("s3");
+    assert_eq!(of_all(&cluster, "sha256"), vec![done["sha256"].clone(); 3]);
+    upgrade(&cluster, &newer, &[]).ok().says(&["all servers run this program already"]);
+    assert_eq!(replica(&cluster), running);
+
+    // Another installed program takes precedence.
+    cluster.set_binary("s3", Some(cluster.path().join("installed")));
+    fs::copy(program(), cluster.path().join("installed")).unwrap();
+    cluster.restart("s3");
+    assert_eq!(of_all(&cluster, "sha256")[2], old[2]);
+}
+
+#[test]
+fn what_is_no_program_or_not_allowed_changes_nothing() {
+    let mut cluster = Cluster::secure(1);
+    let instance = of_all(&cluster, "instance");
+    let (text, cut) = (cluster.path().join("text"), cluster.path().join("cut"));
+    fs::write(&text, "!<arch>\n").unwrap();
+    fs::write(&cut, b"\x1f\x8b\x08").unwrap();
+    upgrade(&cluster, &text, &[]).code(1).says(&["neither a program nor an archive", "apt"]);
+    upgrade(&cluster, &cut, &[]).code(1).says(&["--from", "cut"]);
+    upgrade(&cluster, Path::new("missing"), &[]).code(1).says(&["--from missing: No such file"]);
+    let other = broken(&cluster, "something else");
+    upgrade(&cluster, &other, &[]).code(4).says(&["does not run on the host of s1"]);
+    let http = cluster.http("s1");
+    let start = json!({ "sha256": "0".repeat(64) });
+    assert_eq!(http.json("POST", &format!("{PROGRAM}/start"), &start).status, 409);
+    let token = json!({ "name": "half", "role": "viewer", "allow": ["write:server"] });
+    let token = http.json("POST", "/v1/tokens", &token).ok().value();
+    let half = http.with_token(token["secret"].as_str());
+    let refused = half.json("POST", &format!("{PROGRAM}/start"), &start);
+    assert!(refused.status == 403 && refused.text().contains("all permissions"), "{refused:?}");
+    assert_eq!(of_all(&cluster, "instance"), instance);
+
+    cluster.set_environment("s1", "ORCH_ALLOW_UPGRADE", Some("false"));
+    cluster.restart("s1");
+    upgrade(&cluster, &other, &[]).code(4).says(&["--allow-upgrade=false", "orch help upgrade"]);
+    upgrade(&Cluster::start(1), &other, &[]).code(4).says(&["has no tokens"]);
+}
