@@ -168,6 +168,25 @@ need_python_packages() {
 
 need_chromium() { need chromium chromium; }
 
+# A directory with a fresh Debian 12, kept for the next run, and the tools that test the package in it.
+DEBIAN=$(realpath -m "${CARGO_TARGET_DIR:-target}/tmp/debian-12")
+need_debian() {
+  need systemd-analyze systemd
+  need lowdown lowdown
+  need man man-db
+  need jq jq
+  [ ! -e "$DEBIAN/complete" ] || return 0
+  need debootstrap debootstrap
+  note 'installing Debian 12 into a directory (debootstrap)'
+  rm -rf "$DEBIAN"
+  mkdir -p "$DEBIAN"
+  # What it mounts ends with it.
+  unshare --mount debootstrap --variant=minbase bookworm "$DEBIAN" >"$DEBIAN.log" 2>&1 ||
+    fail 'debootstrap failed' "$(tail -n 5 "$DEBIAN.log")"
+  rm -f "$DEBIAN"/var/cache/apt/archives/*.deb "$DEBIAN"/var/lib/apt/lists/*_*
+  touch "$DEBIAN/complete"
+}
+
 # --- Docker engine ----------------------------------------------------------------------------
 
 ENGINE_PID=''        # of the dockerd started here
