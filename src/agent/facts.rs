@@ -16,7 +16,7 @@ use crate::rpc::v1::NodeStats;
 ///
 /// # Errors
 /// The first setting that is not valid.
-pub(super) fn check(config: &Config) -> Result<(), AgentError> {
+pub fn check(config: &Config) -> Result<(), AgentError> {
     let bad = |text: String| Err(AgentError::Config(text));
     let (first, last) = config.port_range;
     if first == 0 || first > last {

@@ -50,6 +50,7 @@ mod warden;
 
 pub use earlier::{Known, end_left, known};
 pub use error::AgentError;
+pub use facts::check;
 pub use keeper::{run, run_reloading, run_with};
 pub use log_fields::field_is;
 pub use log_files::LogFiles;

@@ -111,7 +111,6 @@ pub(super) async fn read_program(
         sha256: running.await?.clone(),
         instance: format!("{:016x}", upgrades.instance),
         ready: timeout(READY_WAIT, context.newest()).await.is_ok_and(|read| read.is_ok()),
-        directory: upgrades.programs.dir().display().to_string(),
     }))
 }
 

@@ -237,8 +237,8 @@ fn dispatch(cli: Cli, parts: &'static dyn Parts) -> Outcome {
     match command {
         Command::Agent(flags) => start::agent(&flags, parts),
         Command::Dev(flags) => dev::dev(&flags, parts),
-        Command::Config(args) => settings::config(args, &globals),
-        Command::Setup(args) => in_runtime(setup::run(args, &globals)),
+        Command::Config(args) => settings::config(args, &globals, parts),
+        Command::Setup(args) => in_runtime(setup::run(args, &globals, parts)),
         Command::Server(args) if args.verb.is_none() => start::server(&args.start, parts),
         Command::Proxy(args) if args.verb.is_none() => start::proxy(&args.start, parts),
         Command::Completion(args) => completion::print(&args),

@@ -16,7 +16,7 @@ use super::context::Context;
 use super::failure::{Exit, Failure, Outcome};
 use super::logging::{self, Levels};
 use crate::config::{
-    self, AgentFlags, ConfigFileError, DevFlags, Process, ProxyFlags, RELOADED, ServerFlags,
+    self, AgentFlags, ConfigFileError, DevFlags, Parts, Process, ProxyFlags, RELOADED, ServerFlags,
     Setting, SettingsError,
 };
 
@@ -71,7 +71,11 @@ impl Starter {
     }
 
     /// What it would run with these flags, and the levels of its log.
-    pub(super) fn process(self, flags: &ArgMatches) -> Result<(Process, EnvFilter), Failure> {
+    pub(super) fn process(
+        self,
+        flags: &ArgMatches,
+        parts: &dyn Parts,
+    ) -> Result<(Process, EnvFilter), Failure> {
         install_crypto();
         let process = match self {
             Self::Server => ServerFlags::from_arg_matches(flags)?.process()?,
@@ -79,6 +83,7 @@ impl Starter {
             Self::Proxy => ProxyFlags::from_arg_matches(flags)?.process()?,
             Self::Dev => DevFlags::from_arg_matches(flags)?.process(PathBuf::new())?,
         };
+        parts.check(&process).map_err(Failure::usage)?;
         let levels = flags.get_one::<String>("log").map_or(logging::USUAL, String::as_str);
         Ok((process, logging::filter(levels)?))
     }
@@ -113,7 +118,7 @@ pub(super) fn flags(args: &[OsString]) -> Result<ArgMatches, Failure> {
     verb.map(|(_, flags)| flags).ok_or_else(|| Failure::usage("a command is missing"))
 }
 
-pub(super) fn config(args: ConfigArgs, globals: &Globals) -> Outcome {
+pub(super) fn config(args: ConfigArgs, globals: &Globals, parts: &dyn Parts) -> Outcome {
     let output = Context::offline(globals)?.output;
     match args.verb {
         ConfigVerb::Show(Whose { command, config }) => {
@@ -131,7 +136,7 @@ pub(super) fn config(args: ConfigArgs, globals: &Globals) -> Outcome {
         ConfigVerb::Check(Whose { command, config }) => {
             let mut args = vec!["orch".into(), command.name().into()];
             args.extend(config.into_iter().flat_map(|file| ["--config".into(), file.into()]));
-            command.process(&flags(&args)?)?;
+            command.process(&flags(&args)?, parts)?;
             let said = || format!("the settings of orch {} are valid", command.name());
             output.value(&json!({ "valid": true }), said)?;
         }
@@ -164,7 +169,11 @@ fn effective(
 
 /// Reads this process's settings file again on each SIGHUP. Without a file, on a terminal and in
 /// `orch dev`, that signal ends the process as usual.
-pub(super) fn follow(process: watch::Sender<Process>, levels: Levels) -> std::io::Result<()> {
+pub(super) fn follow(
+    parts: &'static dyn Parts,
+    process: watch::Sender<Process>,
+    levels: Levels,
+) -> std::io::Result<()> {
     let args: Vec<OsString> = std::env::args_os().collect();
     let Some((starter, path)) = settings_file(&Cli::command(), &args) else { return Ok(()) };
     let Ok(started) = flags(&args) else { return Ok(()) };
@@ -175,7 +184,7 @@ pub(super) fn follow(process: watch::Sender<Process>, levels: Levels) -> std::io
     tokio::spawn(async move {
         let mut applied = started.clone();
         while hangups.recv().await.is_some() {
-            let read = flags(&args).and_then(|flags| Ok((starter.process(&flags)?, flags)));
+            let read = flags(&args).and_then(|flags| Ok((starter.process(&flags, parts)?, flags)));
             let ((changed, filter), flags) = match read {
                 Ok(read) => read,
                 Err(failure) => {

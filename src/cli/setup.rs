@@ -22,15 +22,15 @@ use super::output::note;
 use super::settings::{self, Starter};
 use super::welcome;
 use crate::auth::store;
-use crate::config::Process;
+use crate::config::{Parts, Process};
 use crate::ground::disk;
 use crate::view::Page;
 use crate::view::server::{ChecksumReply, ServerRow};
 
 /// Where the units look for settings.
 const SETTINGS_DIR: &str = "/etc/orch";
-/// The first line of a file that this command has written.
-const HEADING: &str = "# Written by orch setup.";
+/// How long a unit has to keep running after it has joined.
+const STEADY: Duration = Duration::from_secs(1);
 /// How long a host may take to join.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// Time between two looks.
@@ -80,8 +80,20 @@ fn file(starter: Starter, extension: &str) -> PathBuf {
     Path::new(SETTINGS_DIR).join(starter.name()).with_extension(extension)
 }
 
-pub(super) async fn run(args: SetupArgs, globals: &Globals) -> Outcome {
-    let plan = Plan::of(args)?;
+/// The first line of a file, with a checksum of the rest.
+fn heading(rest: &str) -> String {
+    let mut sum = flate2::Crc::new();
+    sum.update(rest.as_bytes());
+    format!("# Written by orch setup ({:08x}).\n", sum.sum())
+}
+
+/// Whether this command has written a file, and nobody has changed it.
+fn is_untouched(text: &str) -> bool {
+    text.split_once('\n').is_some_and(|(_, rest)| text.starts_with(&heading(rest)))
+}
+
+pub(super) async fn run(args: SetupArgs, globals: &Globals, parts: &dyn Parts) -> Outcome {
+    let plan = Plan::of(args, parts)?;
     let (unit, settings) = (format!("orch-{}", plan.starter.name()), file(plan.starter, "toml"));
     if !rustix::process::geteuid().is_root() {
         return Err(Failure::usage("orch setup needs root").hint("the same command with sudo"));
@@ -100,7 +112,7 @@ pub(super) async fn run(args: SetupArgs, globals: &Globals) -> Outcome {
             run_program("systemctl", &["enable", "--now", &unit])?;
         }
         // Only the remains of a failed attempt are replaced.
-        Some(text) if is_member || !text.starts_with(HEADING) => {
+        Some(text) if is_member || !is_untouched(text) => {
             let what = format!("this host is set up already, in {}", settings.display());
             let hint = format!("change that file, then: systemctl restart {unit}");
             return Err(Failure::new(Exit::REFUSED, what).hint(hint));
@@ -111,7 +123,7 @@ pub(super) async fn run(args: SetupArgs, globals: &Globals) -> Outcome {
             run_program("systemctl", &["restart", &unit])?;
         }
     }
-    plan.wait(&unit).await?;
+    plan.wait(&unit, is_member).await?;
     if plan.token.is_some() {
         // It is needed once. If it stays, only root and orch can read it.
         let _ = fs::remove_file(file(plan.starter, "token"));
@@ -142,7 +154,7 @@ impl Done {
 }
 
 impl Plan {
-    fn of(args: SetupArgs) -> Result<Self, Failure> {
+    fn of(args: SetupArgs, parts: &dyn Parts) -> Result<Self, Failure> {
         let starter = match args.role {
             Role::Server => Starter::Server,
             Role::Agent => Starter::Agent,
@@ -158,7 +170,7 @@ impl Plan {
         if let Some((verb, _)) = flags.subcommand() {
             return Err(Failure::usage(format!("unexpected argument {verb:?}")));
         }
-        let (process, _) = starter.process(&flags)?;
+        let (process, _) = starter.process(&flags, parts)?;
         let data_dir = flags.get_one::<PathBuf>("data_dir").cloned().unwrap_or_default();
         fits_the_unit(starter, &flags, &process, &data_dir)?;
         let token = token(&flags)?;
@@ -176,11 +188,11 @@ impl Plan {
                 .insert("token_file".into(), file(starter, "token").display().to_string().into());
         }
         let text = format!(
-            "{HEADING} All settings: /usr/share/orch/{name}.toml, or orch help settings.\n\
+            "# All settings: /usr/share/orch/{name}.toml, or orch help settings.\n\
              # After a change: systemctl reload orch-{name}; its log says what needs a restart.\n\
              [{name}]\n{entries}"
         );
-        Ok(Self { starter, text, token, data_dir })
+        Ok(Self { starter, text: heading(&text) + &text, token, data_dir })
     }
 
     fn write(&self) -> Result<(), Failure> {
@@ -188,7 +200,12 @@ impl Plan {
         for (path, text) in token.into_iter().chain([(file(self.starter, "toml"), &self.text)]) {
             let failed =
                 |error| Failure::failed(format!("can't write {}: {error}", path.display()));
-            fs::create_dir_all(SETTINGS_DIR).map_err(failed)?;
+            if !Path::new(SETTINGS_DIR).exists() {
+                fs::create_dir_all(SETTINGS_DIR).map_err(failed)?;
+                // Whatever the umask: the user orch reads here.
+                fs::set_permissions(SETTINGS_DIR, fs::Permissions::from_mode(0o755))
+                    .map_err(failed)?;
+            }
             disk::replace(&path, text.as_bytes()).map_err(failed)?;
             // An agent runs as root.
             if self.starter != Starter::Agent {
@@ -223,17 +240,31 @@ impl Plan {
         })
     }
 
-    async fn wait(&self, unit: &str) -> Result<(), Failure> {
-        let (until, mut told) = (Instant::now() + PATIENCE, false);
-        while !self.works().await {
-            let shown = run_program("systemctl", &["show", "-p", "SubState,NRestarts", unit])?;
-            let has = |line| shown.lines().any(|shown| shown == line);
+    /// A unit that fails is stopped, unless the cluster may count on it.
+    async fn wait(&self, unit: &str, was_member: bool) -> Result<(), Failure> {
+        let state = || run_program("systemctl", &["show", "-p", "SubState,NRestarts", unit]);
+        let (until, mut told, first) = (Instant::now() + PATIENCE, false, state()?);
+        loop {
+            let works = self.works().await;
+            if works {
+                tokio::time::sleep(STEADY).await;
+            }
             let left = until.saturating_duration_since(Instant::now());
-            let failure = if !has("SubState=running") || !has("NRestarts=0") {
+            let has_failed = state()? != first || !first.contains("SubState=running");
+            let failure = if has_failed && (was_member || self.is_member()) {
+                Failure::failed(format!("{unit} has joined, but does not keep running")).hint(
+                    format!(
+                        "correct {}, then: systemctl restart {unit}",
+                        file(self.starter, "toml").display()
+                    ),
+                )
+            } else if has_failed {
                 // It would be started again every second.
                 run_program("systemctl", &["disable", "--now", unit])?;
                 Failure::failed(format!("{unit} has failed, and is stopped"))
                     .hint("correct what its log names, and run this command again")
+            } else if works {
+                return Ok(());
             } else if left.is_zero() {
                 let seconds = PATIENCE.as_secs();
                 Failure::failed(format!(
@@ -252,7 +283,6 @@ impl Plan {
             let log = log.unwrap_or_default();
             return Err(failure.details(textwrap::indent(&log, "  | ")));
         }
-        Ok(())
     }
 }
 
@@ -330,8 +360,36 @@ fn run_program(program: &str, arguments: &[&str]) -> Result<String, Failure> {
 mod tests {
     use super::*;
 
+    /// Has nothing to object, and starts nothing.
+    struct NoParts;
+
+    impl Parts for NoParts {
+        fn run<'a>(
+            &self,
+            _: tokio::sync::watch::Receiver<Process>,
+            _: crate::config::Stop,
+            _: Box<dyn FnOnce() + 'a>,
+        ) -> futures::future::LocalBoxFuture<'a, Result<(), crate::config::Ended>> {
+            unreachable!()
+        }
+
+        fn check(&self, _: &Process) -> Result<(), String> {
+            Ok(())
+        }
+
+        fn end_left(
+            &self,
+            _: crate::model::agent::Config,
+        ) -> futures::future::BoxFuture<'static, Result<bool, String>> {
+            unreachable!()
+        }
+    }
+
     fn plan(role: Role, flags: &str) -> Result<Plan, Failure> {
-        Plan::of(SetupArgs { role, flags: flags.split(' ').map(OsString::from).collect() })
+        Plan::of(
+            SetupArgs { role, flags: flags.split(' ').map(OsString::from).collect() },
+            &NoParts,
+        )
     }
 
     #[test]
@@ -345,6 +403,7 @@ mod tests {
              key_file = {ring:?}\nname = \"007\"\nrate_limit = 5\ntls_name = [\"x\", \"y\"]\n"
         );
         assert_eq!(text.parse::<toml::Table>().unwrap(), expected.parse().unwrap());
+        assert!(is_untouched(&text) && !is_untouched(&(text + "join = []\n")));
     }
 
     #[test]

@@ -21,20 +21,17 @@ use crate::ground::program::Programs;
 /// the settings are parsed, since they may be newer too.
 pub(super) fn hand_over(args: &[OsString]) -> Result<(), Failure> {
     let words: Vec<_> = args.iter().skip(1).take(3).filter_map(|word| word.to_str()).collect();
-    let starts = match words[..] {
-        ["server"] => true,
-        ["server", flag, ..] if flag.starts_with('-') => true,
-        ["config", "check", "server"] => false,
-        _ => return Ok(()),
+    let may_start = match words[..] {
+        ["server"] | ["config", "check", "server"] => true,
+        ["server", flag, ..] => flag.starts_with('-'),
+        _ => false,
     };
-    let programs = Programs::below(&config::server_data_dir(args));
+    let Some(programs) = may_start.then(|| Programs::below(&config::server_data_dir(args))) else {
+        return Ok(());
+    };
     match programs.preferred() {
         Ok(Some(program)) => Err(become_program(&program, &programs)),
-        Err(error) if starts => {
-            let dir = programs.dir().display();
-            Err(Failure::failed(format!("can't start the upgraded program in {dir}: {error}"))
-                .hint("start the server as the owner of its data directory"))
-        }
+        // An error matters only if a server does start.
         _ => Ok(()),
     }
 }
@@ -48,7 +45,7 @@ fn become_program(program: &Path, programs: &Programs) -> Failure {
         .hint(format!("for the installed program: rm -r {}", programs.dir().display()))
 }
 
-pub(super) fn server(flags: &ServerFlags, parts: &dyn Parts) -> Outcome {
+pub(super) fn server(flags: &ServerFlags, parts: &'static dyn Parts) -> Outcome {
     let process = flags.process()?;
     let up = process.server.as_ref().map(|server| {
         let (consensus, data) = (&server.consensus, server.consensus.data_dir.display());
@@ -60,11 +57,16 @@ pub(super) fn server(flags: &ServerFlags, parts: &dyn Parts) -> Outcome {
     let founds = process.server.as_ref().and_then(welcome::founds);
     let clear = process.server.as_ref().and_then(clear_port);
     let programs = Programs::below(&flags.data_dir);
+    let preferred = programs.preferred().map_err(|error| {
+        let dir = programs.dir().display();
+        Failure::failed(format!("can't start the upgraded program in {dir}: {error}"))
+            .hint("start the server as the owner of its data directory")
+    })?;
+    // Global options came before the command.
+    if let Some(program) = preferred {
+        return Err(become_program(&program, &programs));
+    }
     run(parts, process, (&flags.log, logging::USUAL), move || {
-        if let Err(error) = programs.keep_running() {
-            tracing::error!("after a restart, this server will run its old program: {error}");
-        }
-        programs.tidy();
         if let Some(up) = up {
             tracing::info!("{up}");
         }
@@ -86,17 +88,17 @@ fn clear_port(server: &ServerPart) -> Option<SocketAddr> {
     server.zookeeper.as_ref()?.addr
 }
 
-pub(super) fn agent(flags: &AgentFlags, parts: &dyn Parts) -> Outcome {
+pub(super) fn agent(flags: &AgentFlags, parts: &'static dyn Parts) -> Outcome {
     run(parts, flags.process()?, (&flags.log, logging::USUAL), || {})
 }
 
-pub(super) fn proxy(flags: &ProxyFlags, parts: &dyn Parts) -> Outcome {
+pub(super) fn proxy(flags: &ProxyFlags, parts: &'static dyn Parts) -> Outcome {
     run(parts, flags.process()?, (&flags.log, logging::USUAL), || {})
 }
 
 /// Runs until SIGTERM or SIGINT; a second signal stops the process immediately.
 pub(super) fn run(
-    parts: &dyn Parts,
+    parts: &'static dyn Parts,
     process: Process,
     (log, usual): (&LogFlags, &str),
     started: impl FnOnce(),
@@ -113,7 +115,8 @@ pub(super) fn run(
         .map_err(|error| Failure::failed(format!("can't start the runtime: {error}")))?;
     let ended = runtime.block_on(async {
         let (reloaded, process) = watch::channel(process);
-        let signals = settings::follow(reloaded, levels).and_then(|()| follow_signals(&stop));
+        let signals =
+            settings::follow(parts, reloaded, levels).and_then(|()| follow_signals(&stop));
         let signals = signals.map_err(|error| Ended {
             message: format!("can't handle signals: {error}"),
             at_once: false,

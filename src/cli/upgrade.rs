@@ -202,7 +202,7 @@ impl Member {
 
     /// Adds where the upgrade stands after this server has failed, and how to go on or back.
     fn ways(&self, failure: Failure, all: &[Self], program: &Program) -> Failure {
-        let ProgramReply { server, directory, .. } = &self.runs;
+        let server = &self.runs.server;
         let names = |is_new: bool| {
             let others =
                 all.iter().map(|member| &member.runs).filter(|runs| runs.server != *server);
@@ -214,7 +214,7 @@ impl Member {
             "  upgraded:     {}\n  not touched:  {}\n  \
              see why:      on {server}: journalctl -u orch-server\n  \
              to go on:     when {server} is back in orch server ls, run this command again\n  \
-             to go back:   if {server} stays away, on it: rm -r {directory}; systemctl restart orch-server\n                \
+             to go back:   if {server} stays away, on it: systemctl restart orch-server\n                \
              then run this command with the old program",
             names(true),
             names(false)

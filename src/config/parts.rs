@@ -58,6 +58,12 @@ pub trait Parts: Sync {
         started: Box<dyn FnOnce() + 'a>,
     ) -> LocalBoxFuture<'a, Result<(), Ended>>;
 
+    /// Checks what only the parts themselves know of their settings.
+    ///
+    /// # Errors
+    /// The first setting that is not valid.
+    fn check(&self, process: &Process) -> Result<(), String>;
+
     /// Stops the replicas left by a killed agent. Returns false if its directory is in use.
     fn end_left(&self, agent: agent::Config) -> BoxFuture<'static, Result<bool, String>>;
 }

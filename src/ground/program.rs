@@ -4,7 +4,7 @@
 //! | below `program/` | is |
 //! |---|---|
 //! | `next/orch` | received and tried, but never started by itself: if it fails, the old one returns |
-//! | `orch` | has started once, and is preferred to the installed program |
+//! | `orch` | has caught up with a leader once, and is preferred to the installed program |
 //! | `installed` | path, size and time of the installed program: when they change, that one wins |
 
 use std::fmt::Write as _;
@@ -86,16 +86,24 @@ impl Programs {
         self.dir.canonicalize().is_ok_and(|dir| program.starts_with(dir))
     }
 
-    /// Called once the server works: if this process is the next program, it is kept.
+    /// Called once the server has caught up with a leader. If this process is the next program, it is
+    /// kept; if it is a newly installed one, the kept one is deleted. Returns whether it is kept here.
     ///
     /// # Errors
     /// The directory can't be written.
-    pub fn keep_running(&self) -> io::Result<()> {
-        if self.next().canonicalize().ok() != Some(own_path()?) {
-            return Ok(());
+    pub fn settle(&self) -> io::Result<bool> {
+        let own = own_path()?;
+        if self.next().canonicalize().is_ok_and(|next| next == own) {
+            fs::rename(self.next(), self.started())?;
+            disk::sync_directory(&self.dir)?;
+        } else if !self.has(&own) && !self.is_noted(&own)? && self.started().exists() {
+            fs::remove_file(self.started())?;
         }
-        fs::rename(self.next(), self.started())?;
-        disk::sync_directory(&self.dir)
+        Ok(self.has(&own))
+    }
+
+    fn is_noted(&self, installed: &Path) -> io::Result<bool> {
+        Ok(fs::read_to_string(self.installed()).ok() == Some(stamp(installed)?))
     }
 
     /// The program that runs instead of this one, if there is one.
@@ -108,8 +116,7 @@ impl Programs {
 
     fn preferred_to(&self, own: &Path) -> io::Result<Option<PathBuf>> {
         let Ok(about) = fs::symlink_metadata(self.started()) else { return Ok(None) };
-        let noted = fs::read_to_string(self.installed()).ok();
-        if self.has(own) || noted != Some(stamp(own)?) {
+        if self.has(own) || !self.is_noted(own)? {
             return Ok(None);
         }
         // Otherwise the server's user could have root run anything.
@@ -117,14 +124,6 @@ impl Programs {
             return Err(io::Error::other("it belongs to another user"));
         }
         Ok(Some(self.started()))
-    }
-
-    /// Called once the server works: deletes a program that an installed one has superseded.
-    pub fn tidy(&self) {
-        if own_path().is_ok_and(|own| !self.has(&own)) {
-            // Usually there is none.
-            let _ = fs::remove_file(self.started());
-        }
     }
 }
 

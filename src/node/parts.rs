@@ -27,6 +27,10 @@ impl config::Parts for Parts {
         })
     }
 
+    fn check(&self, process: &Process) -> Result<(), String> {
+        process.agent.as_ref().map_or(Ok(()), agent::check).map_err(|error| error.to_string())
+    }
+
     fn end_left(&self, agent: agent::Config) -> BoxFuture<'static, Result<bool, String>> {
         Box::pin(async {
             match agent::end_left(agent, Ground::machine()).await {

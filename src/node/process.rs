@@ -206,6 +206,19 @@ async fn reload(
     }
 }
 
+/// Keeps the program of an upgrade, once it has shown that it can apply the log.
+async fn settle(programs: Programs, consensus: Consensus) {
+    while consensus.read(consensus::Consistency::Linearizable).await.is_err() {
+        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+    }
+    let dir = programs.dir().display();
+    match programs.settle() {
+        Ok(true) => tracing::info!("this is the program in {dir}, not the installed one"),
+        Ok(false) => {}
+        Err(error) => tracing::error!("{dir}: {error}; a restart may bring back the old program"),
+    }
+}
+
 async fn join_agent(
     joins: &auth::config::Config,
     config: &agent::Config,
@@ -276,7 +289,14 @@ impl Server {
             },
             None => None,
         };
-        Self::start_with(storage, doors, part, (keys, security), ground, metrics, stop).await
+        let programs = Programs::below(dir);
+        let server =
+            Self::start_with(storage, doors, part, (keys, security), ground, metrics, stop).await?;
+        if programs.dir().exists() {
+            let settled = settle(programs, server.consensus.clone());
+            tokio::spawn(server.planners.clone().run_until_cancelled_owned(settled));
+        }
+        Ok(server)
     }
 
     /// Starts a server with the data in `storage`. Returns once it is a member of its cluster, or

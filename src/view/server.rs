@@ -95,8 +95,6 @@ pub struct ProgramReply {
     pub instance: String,
     /// Whether it has a leader, and has caught up with it.
     pub ready: bool,
-    /// Where it keeps programs that it has received.
-    pub directory: String,
 }
 
 /// A program that a server has received and tried.

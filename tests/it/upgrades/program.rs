@@ -8,7 +8,7 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use crate::support::{Cluster, LoopbackAddress, Output, program};
+use crate::support::{Cluster, LoopbackAddress, Output, SHORT, program, wait_until};
 
 const PROGRAM: &str = "/v1/servers/self/program";
 
@@ -90,6 +90,10 @@ fn servers_are_upgraded_in_turn_and_a_failure_stops_at_the_first() {
     let done = upgrade(&cluster, &newer, &["-o", "json"]).ok().json();
     assert_eq!(done["restarted"], json!(["s2", "s3", "s1"]));
     assert_ne!(done["sha256"], old[0]);
+    wait_until("s3 to keep its program", SHORT, || {
+        let log = cluster.log("s3");
+        if log.contains("not the installed one") { Ok(()) } else { Err(log) }
+    });
     // The installed program hands over to the new one.
     cluster.restart("s3");
     assert_eq!(of_all(&cluster, "sha256"), vec![done["sha256"].clone(); 3]);

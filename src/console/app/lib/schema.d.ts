@@ -2496,8 +2496,6 @@ export interface components {
         };
         /** @description The program of a server. */
         ProgramReply: {
-            /** @description Where it keeps programs that it has received. */
-            directory: string;
             /** @description Changes with every start of the server. */
             instance: string;
             /** @description Whether it has a leader, and has caught up with it. */
