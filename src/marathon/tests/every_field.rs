@@ -126,7 +126,7 @@ fn free() -> Value {
 }
 
 /// What says the same as its absence, here.
-const SAID_ELSEWHERE: [(&str, &str); 16] = [
+const SAID_ELSEWHERE: [(&str, &str); 15] = [
     ("/all", "/requirePorts"),
     ("/all", "/container/volumes/1/mode"),
     ("/all", "/container/volumes/2/mode"),
