@@ -34,8 +34,16 @@ fn openapi_describes_the_routes() {
     for (path, methods) in paths {
         let stream = ["/events", "/live", "/watch"].iter().any(|end| path.ends_with(end))
             || path.contains("snapshot");
-        // Without certificates there are no authorities, tokens and audit logs.
-        let secure = ["/v1/audit", "/v1/authorities", "/v1/tokens", "/v1/can"];
+        // Without certificates there are no authorities, identities, audit logs and upgrades.
+        let secure = [
+            "/v1/audit",
+            "/v1/authorities",
+            "/v1/tokens",
+            "/v1/can",
+            "/v1/issuers",
+            "/v1/roles",
+            "/v1/servers/self/program",
+        ];
         // Questions in PromQL need one.
         let questions = ["/query", "/query_range", "/series"].iter().any(|end| path.ends_with(end));
         let other = secure.contains(&path.as_str()) || questions;
