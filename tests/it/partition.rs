@@ -259,6 +259,15 @@ fn a_cut_off_agent_stops_what_must_not_run_unseen() {
     assert_eq!(left, replacements, "the replacements are kept");
 }
 
+/// A page, through the proxy.
+async fn get(client: &reqwest::Client, page: &str) -> Result<String, String> {
+    let text = async {
+        let answer = client.get(format!("http://{CORE}:8080{page}")).send().await?;
+        answer.error_for_status()?.text().await
+    };
+    text.await.map(|text| text.trim().to_owned()).map_err(|error| format!("{error:?}"))
+}
+
 #[test]
 fn callers_of_a_proxy_do_not_notice_that_a_host_is_gone() {
     let mut split = Split::start();
@@ -267,28 +276,33 @@ fn callers_of_a_proxy_do_not_notice_that_a_host_is_gone() {
     let join = format!("{CORE}:7401");
     split.spawn(true, "proxy", &[&["proxy", "--join", &join], &proxy[..]].concat());
     let path = |name: &str| split.directory.path().join(name);
-    std::fs::write(
-        path("web.yaml"),
-        "job: web\nper: node\ncommand: [sh, -c, \"mkdir -p www && echo $ORCH_HOST >www/index.html && \
-         exec busybox httpd -f -p $PORT_HTTP -h www\"]\nports: { http: auto }\n\
-         readiness: { http: /, interval: 200ms }\nexpose: { http: { path: / } }\n",
-    )
-    .unwrap();
+    // The far replica takes a request for this page and never answers it.
+    let slow = format!(
+        "#!/bin/sh\n[ $ORCH_HOST = {CORE} ] || {{ touch {}; sleep 1000; }}\n\
+         printf 'Content-Type: text/plain\\r\\n\\r\\n%s' $ORCH_HOST\n",
+        path("taken").display()
+    );
+    std::fs::write(path("slow"), slow).unwrap();
+    let job = format!(
+        "job: web\nper: node\ncommand: [sh, -c, \"install -D {} www/cgi-bin/slow && \
+         echo $ORCH_HOST >www/index.html && exec busybox httpd -f -p $PORT_HTTP -h www\"]\n\
+         ports: {{ http: auto }}\nreadiness: {{ http: /, interval: 200ms }}\n\
+         expose: {{ http: {{ path: / }} }}\n",
+        path("slow").display()
+    );
+    std::fs::write(path("web.yaml"), job).unwrap();
     split.orch(&["run", &path("web.yaml").display().to_string()]).ok();
 
     let seen: Arc<Mutex<Vec<Result<String, String>>>> = Arc::default();
     let notes = seen.clone();
     let runtime = split.core.runtime();
     let _ = rustls::crypto::ring::default_provider().install_default();
+    let client = reqwest::Client::builder().no_proxy().timeout(LONG).build().unwrap();
+    let caller = client.clone();
     let calls = runtime.spawn(async move {
-        let client = reqwest::Client::builder().no_proxy().timeout(LONG).build().unwrap();
-        let get = async || {
-            let answer = client.get(format!("http://{CORE}:8080/")).send().await?;
-            answer.error_for_status()?.text().await
-        };
         loop {
-            let answer = get().await.map_err(|error| format!("{error:?}"));
-            notes.lock().unwrap().push(answer.map(|text| text.trim().to_owned()));
+            let answer = get(&caller, "/").await;
+            notes.lock().unwrap().push(answer);
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     });
@@ -302,7 +316,20 @@ fn callers_of_a_proxy_do_not_notice_that_a_host_is_gone() {
     };
     // What comes before the job is ready may fail.
     wait_for("the far replica to answer", EDGE, 20);
+    let taken = path("taken");
+    let under_way = runtime.spawn(async move {
+        loop {
+            let answer = get(&client, "/cgi-bin/slow").await;
+            if taken.exists() {
+                break answer;
+            }
+        }
+    });
+    wait_until("the far replica to take a request", LONG, || {
+        std::fs::metadata(path("taken")).map_err(|error| error.to_string())
+    });
     split.cut();
+    assert_eq!(runtime.block_on(under_way).unwrap().as_deref(), Ok(CORE));
     wait_until("only the near replica to answer", LONG, || {
         let seen = seen.lock().unwrap();
         let last = seen.iter().rev().take(200).filter(|answer| answer.as_deref() == Ok(CORE));

@@ -20,6 +20,7 @@ mod patient;
 mod replica;
 mod table;
 mod tcp;
+mod watched;
 mod web;
 mod workers;
 

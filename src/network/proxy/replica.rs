@@ -11,13 +11,14 @@ use std::time::Duration;
 
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use rustix::net::sockopt;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
 use super::bodies::Upload;
 use super::counts::Statuses;
 use super::lock;
+use super::watched::{Watched, expect_confirmations};
 
 /// Time for a connection to a replica.
 const CONNECT: Duration = Duration::from_secs(2);
@@ -28,8 +29,6 @@ const OUT_MS: u64 = 2_000;
 const OUT_MOST_MS: u64 = 60_000;
 /// How long others wait for the one that tries whether it is back.
 const TRIAL_MS: u64 = 2_000;
-/// Time in which a host has to confirm what it is sent.
-const SILENCE: Duration = Duration::from_secs(3);
 /// After this time without a request, a connection may just be ending on the other side.
 const FRESH: Duration = Duration::from_secs(1);
 /// An idle connection is closed after this time.
@@ -150,13 +149,6 @@ impl Replica {
         }
     }
 
-    /// A connection that fails soon after its host is gone, and also if the replica takes nothing for long.
-    async fn connect_watched(&self) -> io::Result<TcpStream> {
-        let stream = self.connect().await?;
-        let _ = sockopt::set_tcp_user_timeout(&stream, SILENCE.as_millis() as u32);
-        Ok(stream)
-    }
-
     /// A connection that is ready for a request: an idle one of this thread, or a new one.
     pub(super) async fn line(&self, thread: usize, wants: Wants) -> io::Result<Line> {
         if let Some(idle) = self.idle.get(thread).filter(|_| wants != Wants::Own) {
@@ -178,15 +170,11 @@ impl Replica {
                 }
             }
         }
-        let stream = match wants {
-            Wants::Own => self.connect().await?,
-            Wants::Any | Wants::Fresh => self.connect_watched().await?,
-        };
-        let stream = TokioIo::new(stream);
-        let (line, connection) =
-            http1::Builder::new().handshake(stream).await.map_err(io::Error::other)?;
-        tokio::spawn(connection.with_upgrades());
-        Ok(line)
+        let stream = self.connect().await?;
+        match wants {
+            Wants::Own => open_line(stream).await,
+            Wants::Any | Wants::Fresh => open_line(Watched::new(stream)?).await,
+        }
     }
 
     /// Takes back a connection whose last response has ended.
@@ -218,19 +206,29 @@ impl Replica {
         {
             return Ok(bundle);
         }
-        let stream = TokioIo::new(self.connect_watched().await?);
+        let stream = self.connect().await?;
+        expect_confirmations(&stream)?;
         let handshake = http2::Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())
             .keep_alive_interval(KEEP_ALIVE)
             .keep_alive_timeout(KEEP_ALIVE)
             .adaptive_window(true)
-            .handshake(stream);
+            .handshake(TokioIo::new(stream));
         let (sender, connection) = handshake.await.map_err(io::Error::other)?;
         tokio::spawn(connection);
         let bundle = Bundle { sender, streams: Arc::default() };
         lock(bundles).push(bundle.clone());
         Ok(bundle)
     }
+}
+
+async fn open_line(
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+) -> io::Result<Line> {
+    let handshake = http1::Builder::new().handshake(TokioIo::new(stream));
+    let (line, connection) = handshake.await.map_err(io::Error::other)?;
+    tokio::spawn(connection.with_upgrades());
+    Ok(line)
 }
 
 #[cfg(test)]
