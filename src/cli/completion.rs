@@ -18,6 +18,7 @@ use super::context_file::ContextFile;
 use super::failure::{Exit, Failure, Outcome};
 use super::output::print_bytes;
 use super::target::ProjectFlag;
+use crate::config::peek;
 use crate::manual::PAGES;
 
 const VARIABLE: &str = "ORCH_COMPLETE";
@@ -122,13 +123,8 @@ impl Line {
                 _ => words.push(word.into_owned()),
             }
         }
-        let given = |flags: &[&str], variable: &str| {
-            let after = words.windows(2).find(|pair| flags.contains(&pair[0].as_str()));
-            let joined =
-                words.iter().find_map(|word| word.strip_prefix(flags[0])?.strip_prefix('='));
-            let value = after.map(|pair| pair[1].as_str()).or(joined).map(str::to_owned);
-            value.or_else(|| std::env::var(variable).ok()).filter(|value| !value.is_empty())
-        };
+        let words: Vec<OsString> = words.into_iter().map(OsString::from).collect();
+        let given = |flags: &[&str], variable| peek(&words, flags, variable)?.into_string().ok();
         let (addr, context) =
             (given(&["--addr"], "ORCH_ADDR"), given(&["--context"], "ORCH_CONTEXT"));
         let project =

@@ -114,16 +114,23 @@ pub fn with_file(
     Ok(command.clone().try_get_matches_from(all)?)
 }
 
+/// The value of a flag with one of these names, or else of its variable, in arguments that can't be
+/// parsed yet.
+pub fn peek(args: &[OsString], names: &[&str], variable: &str) -> Option<OsString> {
+    let of = |name: &&str| {
+        let after = args.windows(2).find(|pair| pair[0] == *name).map(|pair| pair[1].clone());
+        let joined =
+            args.iter().find_map(|arg| arg.to_str()?.strip_prefix(name)?.strip_prefix('='));
+        after.or(joined.map(OsString::from))
+    };
+    let value = names.iter().find_map(of).or_else(|| std::env::var_os(variable));
+    value.filter(|value| !value.is_empty())
+}
+
 /// The data directory that a server with these arguments would use. Unknown flags and settings are
 /// ignored: they may be those of a newer program in that directory.
 pub fn server_data_dir(args: &[OsString]) -> PathBuf {
-    let given = |flag: &str, variable: &str| {
-        let after = args.windows(2).find(|pair| pair[0] == flag).map(|pair| pair[1].clone());
-        let joined =
-            args.iter().find_map(|arg| arg.to_str()?.strip_prefix(flag)?.strip_prefix('='));
-        let value = after.or(joined.map(OsString::from)).or_else(|| std::env::var_os(variable));
-        value.filter(|value| !value.is_empty()).map(PathBuf::from)
-    };
+    let given = |flag, variable| peek(args, &[flag], variable).map(PathBuf::from);
     let in_file = || {
         let table: toml::Table = read(&given("--config", "ORCH_CONFIG")?).ok()?.parse().ok()?;
         table.get("server")?.get("data_dir")?.as_str().map(PathBuf::from)

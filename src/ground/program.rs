@@ -7,7 +7,6 @@
 //! | `orch` | has caught up with a leader once, and is preferred to the installed program |
 //! | `installed` | path, size and time of the installed program: when they change, that one wins |
 
-use std::fmt::Write as _;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Read as _};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _};
@@ -16,6 +15,7 @@ use std::path::{Path, PathBuf};
 use ring::digest::{Context, SHA256};
 
 use crate::disk;
+use crate::model::access::Digest;
 
 /// The file of the running program, even after it was replaced.
 pub const RUNNING: &str = "/proc/self/exe";
@@ -155,10 +155,9 @@ pub fn sha256(path: &Path) -> io::Result<String> {
             length => sum.update(&block[..length]),
         }
     }
-    Ok(sum.finish().as_ref().iter().fold(String::new(), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    }))
+    let mut digest = Digest::default();
+    digest.0.copy_from_slice(sum.finish().as_ref());
+    Ok(digest.to_string())
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ use crate::cli::connection::is_loopback;
 use crate::cli::failure::{Failure, root_cause};
 use crate::ground::program::sha256;
 use crate::limits::PROGRAM_BYTES_MAX;
+use crate::model::access::Digest;
 
 /// How long a download may pause.
 const SILENCE: Duration = Duration::from_secs(60);
@@ -28,8 +29,7 @@ pub(super) struct Program {
 
 /// Parses `--sha256`.
 pub(super) fn checksum(text: &str) -> Result<String, &'static str> {
-    let is_sum = text.len() == 64 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-    is_sum.then(|| text.to_ascii_lowercase()).ok_or("use the 64 digits from SHA256SUMS")
+    text.parse().map(|sum: Digest| sum.to_string()).or(Err("use the 64 digits from SHA256SUMS"))
 }
 
 impl Program {
