@@ -3,7 +3,7 @@
 
 use std::ffi::OsString;
 use std::io::IsTerminal as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{ArgMatches, Args, Command, CommandFactory, FromArgMatches, Subcommand, ValueEnum};
 use serde_json::json;
@@ -134,6 +134,7 @@ pub(super) fn config(args: ConfigArgs, globals: &Globals, parts: &dyn Parts) -> 
             })?;
         }
         ConfigVerb::Check(Whose { command, config }) => {
+            config.as_deref().map_or(Ok(()), |file| is_for(command, file))?;
             let mut args = vec!["orch".into(), command.name().into()];
             args.extend(config.into_iter().flat_map(|file| ["--config".into(), file.into()]));
             command.process(&flags(&args)?, parts)?;
@@ -142,6 +143,19 @@ pub(super) fn config(args: ConfigArgs, globals: &Globals, parts: &dyn Parts) -> 
         }
     }
     Ok(Exit::DONE)
+}
+
+/// Refuses a file that has only the settings of another command: none of them would be checked.
+fn is_for(command: Starter, file: &Path) -> Result<(), Failure> {
+    let (tables, name, file) =
+        (config::tables(file).unwrap_or_default(), command.name(), file.display());
+    match tables.keys().find(|key| Starter::from_str(key, false).is_ok()) {
+        Some(other) if !tables.contains_key(name) => {
+            Err(Failure::usage(format!("settings file {file} has no table [{name}]"))
+                .hint(format!("orch config check {other} --config {file}")))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// The effective settings of `orch NAME`, from the environment and `file`.

@@ -114,6 +114,11 @@ pub fn with_file(
     Ok(command.clone().try_get_matches_from(all)?)
 }
 
+/// The tables of a settings file, unchecked; none if it is not readable TOML.
+pub fn tables(path: &Path) -> Option<toml::Table> {
+    read(path).ok()?.parse().ok()
+}
+
 /// The value of a flag with one of these names, or else of its variable, in arguments that can't be
 /// parsed yet.
 pub fn peek(args: &[OsString], names: &[&str], variable: &str) -> Option<OsString> {
@@ -132,7 +137,7 @@ pub fn peek(args: &[OsString], names: &[&str], variable: &str) -> Option<OsStrin
 pub fn server_data_dir(args: &[OsString]) -> PathBuf {
     let given = |flag, variable| peek(args, &[flag], variable).map(PathBuf::from);
     let in_file = || {
-        let table: toml::Table = read(&given("--config", "ORCH_CONFIG")?).ok()?.parse().ok()?;
+        let table = tables(&given("--config", "ORCH_CONFIG")?)?;
         table.get("server")?.get("data_dir")?.as_str().map(PathBuf::from)
     };
     given("--data-dir", "ORCH_DATA_DIR").or_else(in_file).unwrap_or_else(|| SERVER_DATA_DIR.into())

@@ -21,7 +21,7 @@ mod secure_flags;
 mod show;
 mod zk_flags;
 
-pub use self::file::{ConfigFileError, lenient, peek, server_data_dir, with_file};
+pub use self::file::{ConfigFileError, lenient, peek, server_data_dir, tables, with_file};
 pub use self::flags::{
     AgentFlags, DevFlags, NodeFlags, Process, ProxyPart, SERVER_DATA_DIR, ServerFlags, ServerPart,
     SettingsError, host_name,

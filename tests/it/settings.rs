@@ -131,6 +131,16 @@ fn the_sample_files_are_right_as_they_are_and_with_every_line_in_force() {
 }
 
 #[test]
+fn the_file_of_another_command_is_not_called_valid() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("agent.toml").display().to_string();
+    std::fs::write(&path, "[agent]\nclas = 'web'\n").unwrap();
+    orch(&["config", "check", "--config", &path])
+        .code(2)
+        .says(&["has no table [server]", "orch config check agent --config"]);
+}
+
+#[test]
 fn sighup_applies_what_can_change_and_an_invalid_file_changes_nothing() {
     let mut cluster = Cluster::empty();
     let file = cluster.path().join("settings.toml");
