@@ -79,16 +79,20 @@ fn too_large() -> io::Error {
     io::Error::other(format!("more than the limit of {PROGRAM_BYTES_MAX} bytes"))
 }
 
-async fn download(url: Url, to: &Path, is_checked: bool, http: reqwest::Client) -> io::Result<()> {
-    let protected = |url: &Url| match is_checked || url.scheme() == "https" || is_loopback(url) {
+/// Refuses a download that neither TLS nor `--sha256` protects.
+fn protected(url: &Url, is_checked: bool) -> io::Result<()> {
+    match is_checked || url.scheme() == "https" || is_loopback(url) {
         true => Ok(()),
         false => Err(io::Error::other("a download without TLS could be altered; add --sha256")),
-    };
+    }
+}
+
+async fn download(url: Url, to: &Path, is_checked: bool, http: reqwest::Client) -> io::Result<()> {
     let failed = |error: reqwest::Error| io::Error::other(root_cause(&error.without_url()));
-    protected(&url)?;
+    protected(&url, is_checked)?;
     let response = tokio::time::timeout(SILENCE, http.get(url).send()).await?;
     let mut response = response.and_then(reqwest::Response::error_for_status).map_err(failed)?;
-    protected(response.url())?;
+    protected(response.url(), is_checked)?;
     let (mut file, mut length) = (File::create(to)?, 0);
     while let Some(bytes) =
         tokio::time::timeout(SILENCE, response.chunk()).await?.map_err(failed)?
@@ -122,4 +126,18 @@ fn unpack(archive: &Path, to: &Path) -> io::Result<()> {
         }
     }
     Err(io::Error::other("the archive has no file named orch"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_download_from_another_host_needs_tls_or_a_checksum() {
+        let passes = |url: &str, is_checked| protected(&url.parse().unwrap(), is_checked).is_ok();
+        assert!(!passes("http://files.example/orch", false));
+        assert!(passes("http://files.example/orch", true));
+        assert!(passes("https://files.example/orch", false));
+        assert!(passes("http://127.0.0.1/orch", false));
+    }
 }
