@@ -66,12 +66,12 @@ fn conflict(detail: impl Into<String>) -> Problem {
 fn upgrades(context: &Context) -> Result<&Upgrades, Problem> {
     let why = match (&context.upgrades, &context.security) {
         (Some(upgrades), Some(_)) => return Ok(upgrades),
-        (_, None) => "has no tokens, so that anybody could send it one",
+        (_, None) => "has no tokens to protect that",
         (None, _) => "runs with --allow-upgrade=false",
     };
     let server = context.consensus.me().name;
     Err(conflict(format!(
-        "server {server} accepts no program: it {why}; install the package instead: orch help upgrade"
+        "server {server} does not replace its program: it {why}; install the package instead: orch help upgrade"
     )))
 }
 
@@ -114,7 +114,7 @@ pub(super) async fn read_program(
     }))
 }
 
-/// Receives a program and checks that it runs on this host; the server goes on with its own. Needs all
+/// Receives a program and checks that it runs on this host; the server continues with its own. Needs all
 /// permissions.
 #[utoipa::path(
     put, path = "/v1/servers/self/program", tag = "servers",
@@ -216,7 +216,7 @@ pub(super) async fn start_program(
     }
     // No other program may take its place until the process ends.
     std::mem::forget(busy);
-    tracing::info!("stopping, to go on with the program of orch server upgrade");
+    tracing::info!("restarting with the program of orch server upgrade");
     (upgrades.restart)();
     Ok(StatusCode::ACCEPTED)
 }

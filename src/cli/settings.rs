@@ -222,7 +222,7 @@ pub(super) fn follow(
     Ok(())
 }
 
-/// The settings that differ: those that a running process takes over, and the others.
+/// The settings that differ: those that a running process applies, and the others.
 fn differences(starter: Starter, before: &ArgMatches, after: &ArgMatches) -> [Vec<String>; 2] {
     let command = Cli::command();
     let arguments =

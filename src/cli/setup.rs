@@ -87,7 +87,7 @@ fn heading(rest: &str) -> String {
     format!("# Written by orch setup ({:08x}).\n", sum.sum())
 }
 
-/// Whether this command has written a file, and nobody has changed it.
+/// Whether this command has written a file, and it is unchanged.
 fn is_untouched(text: &str) -> bool {
     text.split_once('\n').is_some_and(|(_, rest)| text.starts_with(&heading(rest)))
 }
@@ -189,7 +189,7 @@ impl Plan {
         }
         let text = format!(
             "# All settings: /usr/share/orch/{name}.toml, or orch help settings.\n\
-             # After a change: systemctl reload orch-{name}; its log says what needs a restart.\n\
+             # After a change: systemctl reload orch-{name}; its log shows what needs a restart.\n\
              [{name}]\n{entries}"
         );
         Ok(Self { starter, text: heading(&text) + &text, token, data_dir })

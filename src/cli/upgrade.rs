@@ -1,6 +1,6 @@
 //! `orch server upgrade`: gives all servers another program, and restarts one after the other.
 //!
-//! The command keeps no state: each server says which program it runs, so that the same command goes on
+//! The command keeps no state: each server reports its program, so that the same command continues
 //! where an earlier one has stopped.
 
 use std::time::Duration;
@@ -200,7 +200,7 @@ impl Member {
         timeout_at(until, back).await.map_err(|_| late())?
     }
 
-    /// Adds where the upgrade stands after this server has failed, and how to go on or back.
+    /// Adds where the upgrade stands after this server has failed, and how to continue or go back.
     fn ways(&self, failure: Failure, all: &[Self], program: &Program) -> Failure {
         let server = &self.runs.server;
         let names = |is_new: bool| {
@@ -213,8 +213,8 @@ impl Member {
         let details = format!(
             "  upgraded:     {}\n  not touched:  {}\n  \
              see why:      on {server}: journalctl -u orch-server\n  \
-             to go on:     when {server} is back in orch server ls, run this command again\n  \
-             to go back:   if {server} stays away, on it: systemctl restart orch-server\n                \
+             to continue:  when {server} is back in orch server ls, run this command again\n  \
+             to go back:   if {server} stays down, on it: systemctl restart orch-server\n                \
              then run this command with the old program",
             names(true),
             names(false)

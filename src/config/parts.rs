@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 use super::Process;
 use crate::model::agent;
 
-/// The settings that a running process takes over; all others need a restart.
+/// The settings that a running process applies; all others need a restart.
 pub const RELOADED: [&str; 14] = [
     "log",
     "rate_limit",
@@ -33,7 +33,7 @@ pub struct Stop {
     pub orderly: CancellationToken,
     /// Stop immediately.
     pub now: CancellationToken,
-    /// Set before `orderly` by a server that goes on with the program it has received.
+    /// Set before `orderly` by a server that restarts with the program it has received.
     pub for_upgrade: CancellationToken,
 }
 

@@ -189,7 +189,7 @@ async fn run_parts(
     ended
 }
 
-/// Passes changed settings on to the parts that take them.
+/// Sends changed settings to the parts that apply them.
 async fn reload(
     mut settings: watch::Receiver<Process>,
     rates: Option<api::Rates>,

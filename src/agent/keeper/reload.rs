@@ -1,4 +1,4 @@
-//! Takes over changed settings while tasks keep running.
+//! Applies changed settings while tasks keep running.
 
 use tokio::sync::{mpsc, watch};
 
@@ -6,7 +6,7 @@ use super::{Event, Keeper};
 use crate::agent::{Config, facts};
 use crate::model::node::NodeSpec;
 
-/// Tells the keeper of each change.
+/// Sends each change to the keeper.
 pub(super) async fn follow(mut settings: watch::Receiver<Config>, events: mpsc::Sender<Event>) {
     while settings.changed().await.is_ok() {
         let config = Box::new(settings.borrow_and_update().clone());

@@ -72,7 +72,7 @@ fn servers_are_upgraded_in_turn_and_a_failure_stops_at_the_first() {
         "s3: received orch 9.0.0",
         "upgrade stopped: s2 is not back as a voter after 2s",
         "not touched:  s1, s3",
-        "to go on:",
+        "to continue:",
         "to go back:",
     ]);
     let newer = cluster.path().join("newer");
