@@ -1,6 +1,5 @@
 //! Callers that never stop while services, hosts, proxies and servers change under them.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Mutex, PoisonError};
@@ -14,11 +13,17 @@ use crate::support::{Cluster, LONG, SHORT, kill_processes_under, wait_until};
 
 const CALLERS: usize = 8;
 const PAUSE: Duration = Duration::from_millis(5);
+/// How many answers each caller gets before a step is judged.
+const ANSWERS: u64 = 12;
+
+/// A wrong answer with its status, or why there was none.
+type Trouble = Result<(u16, String), String>;
 
 /// Callers of one address.
 struct Callers {
-    answered: Arc<AtomicU64>,
-    troubles: Arc<Mutex<Vec<String>>>,
+    /// By caller.
+    answered: Arc<[AtomicU64; CALLERS]>,
+    troubles: Arc<Mutex<Vec<Trouble>>>,
     stop: Arc<AtomicBool>,
     tasks: Vec<JoinHandle<()>>,
 }
@@ -27,19 +32,18 @@ impl Callers {
     fn start(runtime: &tokio::runtime::Runtime, client: &Client, url: &'static str) -> Self {
         let (answered, troubles, stop) = (Arc::default(), Arc::default(), Arc::default());
         let this = Self { answered, troubles, stop, tasks: Vec::new() };
-        let call = |_| {
+        let call = |caller: usize| {
             let (client, answered) = (client.clone(), this.answered.clone());
             let (troubles, stop) = (this.troubles.clone(), this.stop.clone());
             runtime.spawn(async move {
                 while !stop.load(Relaxed) {
                     match super::get(&client, url).await {
                         Ok((200, text)) if text.starts_with("version ") => {
-                            answered.fetch_add(1, Relaxed);
+                            answered[caller].fetch_add(1, Relaxed);
                         }
-                        other => troubles
-                            .lock()
-                            .unwrap_or_else(PoisonError::into_inner)
-                            .push(format!("{other:?}")),
+                        other => {
+                            troubles.lock().unwrap_or_else(PoisonError::into_inner).push(other)
+                        }
                     }
                     tokio::time::sleep(PAUSE).await;
                 }
@@ -49,16 +53,21 @@ impl Callers {
         Self { tasks, ..this }
     }
 
-    /// Waits for some more calls, and returns what has gone wrong since the last time.
+    /// Waits until each caller has more answers, so that no call from before is still under way, and
+    /// returns what has gone wrong since the last time.
     #[track_caller]
-    fn troubles(&self, what: &str) -> Vec<String> {
-        let before = self.answered.load(Relaxed);
-        wait_until("more calls", SHORT, || match self.answered.load(Relaxed) - before {
-            100.. => Ok(()),
-            some => Err(format!("{some}, and {:?}", self.troubles.lock().unwrap())),
+    fn troubles(&self, what: &str) -> Vec<Trouble> {
+        let take = || self.answered.iter().map(|count| count.swap(0, Relaxed)).sum::<u64>();
+        let before = take();
+        wait_until("more answers for each caller", SHORT, || {
+            if self.answered.iter().all(|count| count.load(Relaxed) >= ANSWERS) {
+                Ok(())
+            } else {
+                Err(format!("{:?}, and {:?}", self.answered, self.troubles.lock().unwrap()))
+            }
         });
         let troubles = std::mem::take(&mut *self.troubles.lock().unwrap());
-        let answered = self.answered.swap(0, Relaxed);
+        let answered = before + take();
         println!("{what}: {answered} calls answered, {} not", troubles.len());
         troubles
     }
@@ -74,6 +83,18 @@ impl Callers {
     fn assert_only_under_way(&self, what: &str) {
         let troubles = self.troubles(what);
         assert!(troubles.len() <= CALLERS, "{what}: {troubles:#?}");
+    }
+
+    /// For a proxy that was killed. The kernel closes its connections one by one and its ports last, so a
+    /// caller can be cut off several times. None gets a wrong answer or times out, and once the process is
+    /// gone, nothing fails.
+    #[track_caller]
+    fn assert_only_cut_off(&self, what: &str) {
+        let troubles = self.troubles(what);
+        let cut_off =
+            |trouble: &Trouble| trouble.as_ref().is_err_and(|why| !why.contains("TimedOut"));
+        assert!(troubles.iter().all(cut_off), "{what}: {troubles:#?}");
+        self.assert_flawless(&format!("after {what}"));
     }
 
     fn end(self, runtime: &tokio::runtime::Runtime) {
@@ -155,7 +176,7 @@ fn callers_of_proxies_lose_nothing_but_what_a_victim_had() {
     callers.assert_flawless("a leader killed, and a rollout under the next one");
 
     cluster.kill("p1");
-    callers.assert_only_under_way("a proxy killed");
+    callers.assert_only_cut_off("a proxy killed");
     cluster.start_member("p1");
     // Servers still list the report of the killed one: only an answer shows that the new one listens.
     let only_p1 = browser(&cluster, &["web.example"], &proxies[..1]);
@@ -163,8 +184,6 @@ fn callers_of_proxies_lose_nothing_but_what_a_victim_had() {
     // An orderly stop lets everything end.
     cluster.stop("p2");
     callers.assert_only_under_way("a proxy stopped");
-    let nodes: BTreeSet<String> =
-        cluster.ps("web").iter().filter_map(|row| Some(row["node"].as_str()?.to_owned())).collect();
-    assert!(!nodes.is_empty());
+    callers.assert_flawless("after a proxy stopped");
     callers.end(&runtime);
 }
