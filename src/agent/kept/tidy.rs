@@ -82,6 +82,8 @@ fn remove(path: &Path) {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::super::about::About;
     use super::super::segments::Segments;
     use super::*;
@@ -108,7 +110,10 @@ mod tests {
         tidy_to(dir.path(), now, u64::MAX, |name| name == "active");
         assert_eq!((count("large"), count("small"), count("active")), (1, 4, 1));
         assert!(!dir.path().join("short").exists());
+        // Files that are written one after the other can have the same time.
+        let large = fs::File::open(&parts(&dir.path().join("large"))[0].path).unwrap();
+        large.set_modified(UNIX_EPOCH + Duration::from_millis(now.0 - 3_600_000)).unwrap();
         tidy_to(dir.path(), now, 128 << 10, |name| name == "active");
-        assert_eq!(count("large") + count("small"), 1);
+        assert_eq!((count("large"), count("small"), count("active")), (0, 1, 1));
     }
 }
