@@ -92,6 +92,12 @@ impl Converge {
         &self.allocs
     }
 
+    /// Whether [`Self::allocs`] is complete. Until the leader has sent the assignments, tasks may
+    /// run that the last agent started and did not get to record.
+    pub(crate) fn knows_all(&self) -> bool {
+        self.synced
+    }
+
     /// The number that the result of a listing that starts now has to carry.
     pub(crate) fn listing(&self) -> u64 {
         self.sequence

@@ -48,6 +48,8 @@ impl Keeper {
             }
         }
         self.with_secrets = attended;
-        secrets.keep_only(&needed);
+        if self.converge.knows_all() {
+            secrets.keep_only(&needed);
+        }
     }
 }

@@ -105,6 +105,20 @@ fn a_change_restarts_signals_or_does_nothing() {
 }
 
 #[test]
+fn a_task_keeps_its_secrets_when_its_agent_dies_before_recording_it() {
+    let mut cluster = Cluster::single("process");
+    cluster.put_secret(&["pw"], "hush-1").ok();
+    cluster.submit(&service("web", TELL, "secrets: [{ source: pw, on_change: SIGHUP }]"));
+    printed(&cluster, "web", "start 6 0", 1);
+
+    cluster.kill("n1");
+    std::fs::remove_dir_all(cluster.member("n1").data_dir.join("allocs")).unwrap();
+    cluster.start_member("n1");
+    cluster.put_secret(&["pw"], "hush-three").ok();
+    printed(&cluster, "web", "again 10 0", 1);
+}
+
+#[test]
 fn a_task_restarts_with_its_secrets_while_no_server_answers() {
     let mut cluster = Cluster::single("process");
     cluster.put_secret(&["pw"], "hush-1").ok();
