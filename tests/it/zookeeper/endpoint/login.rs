@@ -82,9 +82,24 @@ pub(super) fn say(address: &str, login: Option<&Path>, command: &[&str]) -> Stri
     java.args(login.map(|file| format!("-Djava.security.auth.login.config={}", file.display())));
     java.args(["-cp", CLASSES, "org.apache.zookeeper.ZooKeeperMain", "-server", address]);
     let output = java.args(command).output().unwrap();
-    let said = [output.stdout, output.stderr].concat();
-    let said = String::from_utf8_lossy(&said);
+    let said = without_events(&String::from_utf8_lossy(&output.stdout))
+        + &String::from_utf8_lossy(&output.stderr);
     said.lines().rfind(|line| !line.is_empty()).unwrap_or_default().to_owned()
+}
+
+/// Another thread of the client prints events, each between two line ends, also within an answer.
+fn without_events(output: &str) -> String {
+    let mut output = output.replace("\nWATCHER::\n", "");
+    while let Some((before, event)) = output.split_once("\nWatchedEvent ") {
+        output = before.to_owned() + event.split_once('\n').unwrap_or_default().1;
+    }
+    output
+}
+
+#[test]
+fn events_are_no_part_of_an_answer() {
+    let event = "\nWATCHER::\n\nWatchedEvent state:SaslAuthenticated type:None path:null\n";
+    assert_eq!(without_events(&format!("{event}[{event}zookeeper]\n{event}")), "[zookeeper]\n");
 }
 
 #[test]
