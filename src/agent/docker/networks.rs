@@ -23,6 +23,10 @@ use crate::network::dns::Bridge;
 /// The network that containers have by default; Podman has another name for it.
 const USUAL: [&str; 2] = ["bridge", "podman"];
 
+/// Parts of what older Docker, newer Docker and Podman answer if no subnet is free.
+const NO_SUBNET: [&str; 3] =
+    ["address pool among the defaults", "have been fully subnetted", "could not find free subnet"];
+
 /// Guards the networks of this agent.
 #[derive(Debug, Default)]
 pub(super) struct Networks {
@@ -140,8 +144,20 @@ async fn create(
     match engine.create_network(request).await {
         // Somebody else was faster.
         Err(DockerResponseServerError { status_code: 409, .. }) => Ok(()),
-        created => created.map(drop).map_err(error),
+        created => created.map(drop).map_err(|failure| not_created(name, error(failure))),
     }
+}
+
+/// Adds the remedy if the engine has run out of subnets, whatever status it gives that.
+fn not_created(name: &str, error: RuntimeError) -> RuntimeError {
+    let text = error.to_string();
+    if !NO_SUBNET.iter().any(|part| text.contains(part)) {
+        return error;
+    }
+    RuntimeError::Failed(format!(
+        "network {name} can't be created: the node's engine has no free subnet; run docker network \
+         prune there, or enlarge its default-address-pools"
+    ))
 }
 
 /// Connects a container that was created to a further network.
@@ -208,6 +224,23 @@ fn read_bridge(all: &[Value], own: &[IpAddr]) -> Bridge {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_engine_without_a_free_subnet_gets_a_remedy() {
+        let shown =
+            |text: &str| not_created("shop", RuntimeError::NotFound(text.into())).to_string();
+        for text in [
+            "could not find an available, non-overlapping IPv4 address pool among the defaults to \
+             assign to the network",
+            "all predefined address pools have been fully subnetted",
+            "could not find free subnet from subnet pools",
+        ] {
+            let shown = shown(text);
+            assert!(shown.starts_with("network shop") && shown.contains("prune"), "{shown}");
+        }
+        let other = "Pool overlaps with other one on this address space";
+        assert_eq!(shown(other), other);
+    }
 
     #[test]
     fn the_gateway_and_all_subnets_are_found() {
