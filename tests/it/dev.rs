@@ -132,7 +132,7 @@ fn with_a_data_dir_work_runs_on_and_is_found_again() {
 
 #[test]
 fn host_paths_are_those_below_the_directory_it_is_started_in() {
-    let dev = Dev::start(LoopbackAddress::next(), &["--runtime", "docker"]);
+    let mut dev = Dev::start(LoopbackAddress::next(), &["--runtime", "docker"]);
     let compose = |directory: &std::path::Path| {
         std::fs::create_dir(directory.join("www")).unwrap();
         std::fs::write(directory.join("www/page"), "a page\n").unwrap();
@@ -153,6 +153,9 @@ fn host_paths_are_those_below_the_directory_it_is_started_in() {
     let refused = dev.orch(&["run", &compose(elsewhere.path()), "-p", "develsewhere"]);
     assert_eq!(refused.code, 1, "{refused}");
     refused.says(&["outside --volume-root; start the agent of a node that has it with this flag"]);
+    // Only then does it remove its containers.
+    dev.process.signal(Signal::TERM);
+    dev.process.wait(LONG);
 }
 
 #[test]

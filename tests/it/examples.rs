@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use orch::model::job_file::{Format, KNOWN_KEYS, read};
 use serde_json::Value;
 
-use crate::support::docker::need_image;
+use crate::support::docker::{Volumes, need_image};
 use crate::support::{Cluster, Http, LONG, wait_until};
 
 fn examples() -> Vec<(PathBuf, String)> {
@@ -97,6 +97,7 @@ fn a_todo_list_is_made_tested_shipped_and_served() {
 
 #[test]
 fn five_hundred_sensors_are_collected_summed_up_and_shown() {
+    let _volumes = Volumes("sensor-page".to_owned());
     let cluster = Cluster::single("docker");
     cluster.submit(&workflow("sensors.yaml"));
     let schedules = cluster.orch(&["runs", "schedules", "-o", "json"]).ok().json();

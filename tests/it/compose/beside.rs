@@ -8,8 +8,7 @@ use std::process::Command;
 
 use serde_json::{Map, Value, json};
 
-use super::Kept;
-use crate::support::docker::{docker, inspect, need_image};
+use crate::support::docker::{Volumes, docker, inspect, need_image};
 use crate::support::{Cluster, LONG, wait_until};
 
 /// Variables of the file, for a run of its own.
@@ -159,7 +158,7 @@ fn containers_are_the_same_as_those_of_docker_compose() {
     // Unused elsewhere: several runs may share an engine.
     let unique = std::process::id();
     let (project, net) = (format!("all{unique}"), (unique % 120) as u8);
-    let _kept = Kept(project.clone());
+    let _volumes = Volumes(project.clone());
     let mut cluster = Cluster::start(1);
     let directory = cluster.path().join("shop");
     std::fs::create_dir_all(directory.join("www")).unwrap();

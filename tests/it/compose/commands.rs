@@ -1,6 +1,5 @@
 //! Commands on Compose files: what they print, and what becomes of services that leave the file.
 
-use super::Kept;
 use crate::support::docker::need_image;
 use crate::support::{Cluster, LONG, wait_until};
 
@@ -14,7 +13,6 @@ networks: { n: }
 
 #[test]
 fn an_application_is_planned_run_changed_and_stopped() {
-    let _kept = Kept("myshop".to_owned());
     let cluster = Cluster::single("docker");
     let directory = cluster.path().join("My.Shop");
     std::fs::create_dir(&directory).unwrap();

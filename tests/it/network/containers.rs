@@ -69,10 +69,6 @@ impl Drop for Host {
     fn drop(&mut self) {
         self.cluster.kill("n1");
         remove_work_of(std::slice::from_ref(&self.address));
-        // One that is in use belongs to another test.
-        for name in shared_networks() {
-            let _ = docker(&["network", "rm", &name]);
-        }
     }
 }
 
@@ -159,4 +155,19 @@ fn containers_find_services_by_name_on_all_kinds_of_networks() {
         let left = shared_networks();
         if left.iter().any(|name| own.contains(name)) { Err(format!("{left:?}")) } else { Ok(()) }
     });
+}
+
+#[test]
+fn a_test_that_ends_while_its_jobs_run_leaves_no_network() {
+    let cluster = Cluster::single("docker");
+    let image = need_image();
+    cluster.run(&format!(
+        "job: app\nreplicas: 1\nimage: {image}\ncommand: sleep 1000\nnetworks: [shop]\n"
+    ));
+    let app = cluster.wait_healthy("app", 1)[0]["container_id"].as_str().unwrap().to_owned();
+    let joined = inspect(&app)["NetworkSettings"]["Networks"].as_object().unwrap().clone();
+    let exists = || shared_networks().iter().any(|name| joined.contains_key(name));
+    assert!(exists(), "{joined:?}");
+    drop(cluster);
+    assert!(!exists(), "{joined:?}");
 }

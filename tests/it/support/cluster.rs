@@ -548,9 +548,12 @@ impl Drop for Cluster {
         }
         let Some(directory) = self.directory.take() else { return };
         // Work outlives its agent by design; here it must not.
-        let addresses: Vec<String> =
-            self.members.values().filter(|m| !m.is_server).map(|m| m.address.to_string()).collect();
+        let agents = || self.members.values().filter(|member| !member.is_server);
+        let addresses: Vec<String> = agents().map(|agent| agent.address.to_string()).collect();
         docker::remove_work_of(&addresses);
+        for agent in agents() {
+            docker::remove_networks_of(&agent.data_dir);
+        }
         kill_processes_under(directory.path());
         if failed {
             eprintln!("files are kept in {}", directory.keep().display());

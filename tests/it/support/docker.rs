@@ -126,6 +126,31 @@ pub fn remove_work_of(addresses: &[String]) {
     }
 }
 
+/// Removes the networks that the agent with this data directory has created, once its work is removed.
+/// An engine has addresses for about 30, and keeps them when it is restarted.
+pub fn remove_networks_of(data_dir: &Path) {
+    let identity = std::fs::read(data_dir.join("identity.json")).unwrap_or_default();
+    let identity: Value = serde_json::from_slice(&identity).unwrap_or_default();
+    let Some(cluster) = identity["cluster_id"].as_u64() else { return };
+    let filter = format!("label=orch.cluster={cluster:016x}");
+    for id in docker(&["network", "ls", "--quiet", "--filter", &filter]).unwrap_or_default().lines()
+    {
+        let _ = docker(&["network", "rm", id]);
+    }
+}
+
+/// The volumes with this in their names. They are removed at the end: declare it before the cluster.
+pub struct Volumes(pub String);
+
+impl Drop for Volumes {
+    fn drop(&mut self) {
+        let names = docker(&["volume", "ls", "--quiet"]).unwrap_or_default();
+        for name in names.lines().filter(|name| name.contains(&self.0)) {
+            let _ = docker(&["volume", "rm", name]);
+        }
+    }
+}
+
 /// A container as Marathon's would be, removed at the end.
 pub struct Container(pub String);
 
