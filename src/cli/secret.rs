@@ -40,7 +40,7 @@ pub(super) struct SecretArgs {
 
 #[derive(Debug, Subcommand)]
 enum SecretVerb {
-    /// Give a secret a value; jobs that take it are restarted or signalled, as they say
+    /// Give a secret a value; jobs that use it are restarted or signalled, by their `on_change`
     Put {
         #[command(flatten)]
         secret: Named,
