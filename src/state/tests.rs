@@ -2,6 +2,7 @@
 
 mod access;
 mod exposed;
+mod format_2;
 mod golden;
 mod marathon;
 mod projects;
