@@ -21,6 +21,15 @@ impl Preload {
         Self { library }
     }
 
+    /// The environment in which the clock of `orch` is so many seconds ahead.
+    pub fn clock(&self, ahead: i64) -> Vec<(&'static str, String)> {
+        vec![
+            ("LD_PRELOAD", self.library.display().to_string()),
+            ("FAULTS_PROGRAM", "orch".to_owned()),
+            ("FAULTS_CLOCK", ahead.to_string()),
+        ]
+    }
+
     /// What a program is told in its environment: that everything below `root` is on the disk that
     /// loses power, and through which pipe (made anew here) it hears more.
     #[track_caller]

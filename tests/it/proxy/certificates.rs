@@ -7,13 +7,13 @@ use super::{browser, runtime, wait_for, web};
 use crate::support::{Cluster, LONG, LoopbackAddress, Process, SHORT, wait_until};
 
 /// A certificate for a host name with its key, which nobody trusts.
-pub(super) fn self_signed(host: &str) -> String {
+pub fn self_signed(host: &str) -> String {
     let made = rcgen::generate_simple_self_signed([host.to_owned()]).unwrap();
     format!("{}{}", made.cert.pem(), made.signing_key.serialize_pem())
 }
 
 /// The issuer of the certificate that a proxy shows for a host name.
-fn issuer(proxy: LoopbackAddress, host: &str) -> String {
+pub fn issuer(proxy: LoopbackAddress, host: &str) -> String {
     let connect = proxy.port(443).to_string();
     let arguments = ["s_client", "-connect", &connect, "-servername", host, "-showcerts"];
     let mut command = Command::new("openssl");
@@ -95,12 +95,16 @@ fn certificates_of_operators_are_checked_and_shared() {
 }
 
 /// Pebble, the authority for tests of ACME, with a name server for which every host is `proxy`.
-struct Pebble {
+pub struct Pebble {
     processes: [Process; 2],
 }
 
 impl Pebble {
-    fn start(directory: &std::path::Path, own: LoopbackAddress, proxy: LoopbackAddress) -> Self {
+    pub fn start(
+        directory: &std::path::Path,
+        own: LoopbackAddress,
+        proxy: LoopbackAddress,
+    ) -> Self {
         let write = |name: &str, text: &str| {
             let path = directory.join(name);
             fs::write(&path, text).unwrap();

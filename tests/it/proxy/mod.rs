@@ -1,7 +1,7 @@
 //! Traffic through proxies.
 
 mod bad_clients;
-mod certificates;
+pub mod certificates;
 mod load;
 mod protocols;
 mod shares;

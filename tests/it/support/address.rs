@@ -24,6 +24,12 @@ impl LoopbackAddress {
         Self(Ipv4Addr::new(127, 64 + (pid >> 8) as u8 % 128, pid as u8, last))
     }
 
+    /// One that an earlier run of the tests had.
+    pub fn of(address: Ipv4Addr) -> Self {
+        assert!(address.is_loopback());
+        Self(address)
+    }
+
     /// The address.
     pub fn ip(self) -> IpAddr {
         IpAddr::V4(self.0)

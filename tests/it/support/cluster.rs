@@ -10,8 +10,9 @@ use serde_json::{Value, json};
 
 use super::command_line::{Output, command_of, orch_with, program};
 use super::process::kill_processes_under;
-use super::{Http, LONG, LoopbackAddress, Process, SHORT, wait_until};
+use super::{Http, LONG, LoopbackAddress, Process, SHORT, tls_config, wait_until};
 use super::{docker, leaks};
+use crate::faults::preload::Preload;
 
 const API_PORT: u16 = 7400;
 const RPC_PORT: u16 = 7401;
@@ -27,6 +28,8 @@ pub struct Cluster {
     secure: bool,
     /// Whether it is searched for the values of secrets at its end.
     has_secrets: AtomicBool,
+    /// Seconds by which members and clients are ahead of the machine's clock.
+    clock: Option<(i64, Preload)>,
 }
 
 /// A server or an agent: how it is started, and its process if it runs.
@@ -54,6 +57,7 @@ impl Cluster {
             members: BTreeMap::new(),
             secure: false,
             has_secrets: false.into(),
+            clock: None,
         }
     }
 
@@ -72,6 +76,16 @@ impl Cluster {
     /// Whether members that are added from now on have certificates.
     pub fn set_secure(&mut self, secure: bool) {
         self.secure = secure;
+    }
+
+    /// Sets the clock of clients, and of members from their next start on, so many seconds ahead.
+    pub fn set_clock(&mut self, ahead: i64) {
+        let built = self.clock.take().map(|(_, preload)| preload);
+        self.clock = Some((ahead, built.unwrap_or_else(|| Preload::build(self.path()))));
+    }
+
+    fn clock_environment(&self) -> Vec<(&'static str, String)> {
+        self.clock.iter().flat_map(|(ahead, preload)| preload.clock(*ahead)).collect()
     }
 
     /// Servers `s1` to `sN`, all of them voters.
@@ -159,6 +173,14 @@ impl Cluster {
 
     /// Starts a proxy, and waits until it reports; returns the address on which it listens.
     pub fn proxy(&mut self, name: &str, more: &[&str]) -> LoopbackAddress {
+        let address = self.add_proxy(name, more);
+        self.start_member(name);
+        self.wait_for_proxy(name);
+        address
+    }
+
+    /// Puts a proxy on the list without starting it.
+    pub fn add_proxy(&mut self, name: &str, more: &[&str]) -> LoopbackAddress {
         let address = LoopbackAddress::next();
         let data_dir = self.path().join(name);
         let mut arguments = words(&["proxy", "--name", name, "--data-dir"]);
@@ -171,8 +193,6 @@ impl Cluster {
         arguments.extend(["--proxy-addr".to_owned(), address.to_string()]);
         arguments.extend(words(more));
         self.add(name, address, data_dir, arguments, false);
-        self.start_member(name);
-        self.wait_for_proxy(name);
         address
     }
 
@@ -206,6 +226,14 @@ impl Cluster {
     pub fn join_token(&self, server: &str, request: &Value) -> String {
         let created = self.http(server).json("POST", "/v1/join-tokens", request).ok().value();
         created["token"].as_str().expect("a token").to_owned()
+    }
+
+    /// Gives a server that does not run another address, also in the arguments of other members.
+    pub fn set_address(&mut self, name: &str, address: LoopbackAddress) {
+        let old = format!("{}:", std::mem::replace(&mut self.member_mut(name).address, address));
+        for argument in self.members.values_mut().flat_map(|member| &mut member.arguments) {
+            *argument = argument.replace(&old, &format!("{address}:"));
+        }
     }
 
     /// The arguments with which a member starts next.
@@ -245,6 +273,7 @@ impl Cluster {
     /// Starts a member that does not run and waits for nothing.
     #[track_caller]
     pub fn spawn(&mut self, name: &str) {
+        let clock = self.clock_environment();
         let member = self.members.get_mut(name).unwrap_or_else(|| panic!("no member {name}"));
         assert!(member.process.is_none(), "{name} runs already");
         let arguments: Vec<&str> = member.arguments.iter().map(String::as_str).collect();
@@ -252,6 +281,7 @@ impl Cluster {
             member.environment.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
         let program = member.binary.as_deref().unwrap_or(program());
         let mut command = command_of(program, &environment, &arguments);
+        command.envs(clock);
         member.process = Some(Process::start(name, &mut command, &member.log));
     }
 
@@ -341,7 +371,11 @@ impl Cluster {
         match self.login(server) {
             Some((authorities, token)) => {
                 let text = std::fs::read_to_string(authorities).unwrap();
-                Http::secure(self.api_address(server), &text, Some(&token))
+                let http = Http::secure(self.api_address(server), &text, Some(&token));
+                match &self.clock {
+                    Some((ahead, _)) => http.with_tls(tls_config(&text, *ahead)),
+                    None => http,
+                }
             }
             None => Http::new(self.api_address(server)),
         }
@@ -395,11 +429,13 @@ impl Cluster {
         };
         let (address, authorities) =
             (format!("https://{address}"), authorities.display().to_string());
-        let environment = [
+        let clock = self.clock_environment();
+        let mut environment = vec![
             ("ORCH_ADDR", address.as_str()),
             ("ORCH_CACERT", &authorities),
             ("ORCH_TOKEN", &token),
         ];
+        environment.extend(clock.iter().map(|(key, value)| (*key, value.as_str())));
         orch_with(&environment, arguments, input)
     }
 

@@ -1,8 +1,10 @@
 //! A blocking HTTP client for one server.
 
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, UnixTime};
 use serde_json::Value;
 
 static RUNTIME: LazyLock<tokio::runtime::Runtime> = LazyLock::new(|| {
@@ -16,17 +18,50 @@ pub struct Http {
     client: reqwest::Client,
     /// Trusted beside nothing else.
     authorities: Vec<reqwest::Certificate>,
+    /// Replaces them for a server with another clock.
+    tls: Option<rustls::ClientConfig>,
     /// The secret of an API token.
     token: Option<String>,
 }
 
-fn client(authorities: &[reqwest::Certificate], timeout: Duration) -> reqwest::Client {
-    reqwest::Client::builder()
-        .no_proxy()
-        .tls_certs_only(authorities.iter().cloned())
-        .timeout(timeout)
-        .build()
+const TIMEOUT: Duration = Duration::from_secs(20);
+
+fn client(
+    authorities: &[reqwest::Certificate],
+    tls: Option<&rustls::ClientConfig>,
+    timeout: Duration,
+) -> reqwest::Client {
+    let builder = reqwest::Client::builder().no_proxy().timeout(timeout);
+    let builder = match tls {
+        Some(tls) => builder.tls_backend_preconfigured(tls.clone()),
+        None => builder.tls_certs_only(authorities.iter().cloned()),
+    };
+    builder.build().unwrap()
+}
+
+/// A clock that is so many seconds ahead of the machine's.
+#[derive(Debug)]
+struct ShiftedClock(i64);
+
+impl rustls::time_provider::TimeProvider for ShiftedClock {
+    fn current_time(&self) -> Option<UnixTime> {
+        let seconds = UnixTime::now().as_secs().checked_add_signed(self.0)?;
+        Some(UnixTime::since_unix_epoch(Duration::from_secs(seconds)))
+    }
+}
+
+/// TLS that trusts these certificates (PEM), by a clock that is `ahead` seconds ahead.
+pub fn tls_config(authorities: &str, ahead: i64) -> rustls::ClientConfig {
+    let mut roots = rustls::RootCertStore::empty();
+    for certificate in CertificateDer::pem_slice_iter(authorities.as_bytes()) {
+        roots.add(certificate.unwrap()).unwrap();
+    }
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    rustls::ClientConfig::builder_with_details(provider, Arc::new(ShiftedClock(ahead)))
+        .with_safe_default_protocol_versions()
         .unwrap()
+        .with_root_certificates(roots)
+        .with_no_client_auth()
 }
 
 /// An answer, whole.
@@ -55,8 +90,13 @@ impl Http {
     fn of(base: String, authorities: Vec<reqwest::Certificate>, token: Option<String>) -> Self {
         // Fails if it is installed already, which is fine.
         let _ = rustls::crypto::ring::default_provider().install_default();
-        let client = client(&authorities, Duration::from_secs(20));
-        Self { base, client, authorities, token }
+        let client = client(&authorities, None, TIMEOUT);
+        Self { base, client, authorities, tls: None, token }
+    }
+
+    /// The same with other settings of TLS.
+    pub fn with_tls(self, tls: rustls::ClientConfig) -> Self {
+        Self { tls: Some(tls), ..self }.timeout(TIMEOUT)
     }
 
     /// The same with another token, or none.
@@ -66,7 +106,7 @@ impl Http {
 
     /// The same with another limit on the whole exchange.
     pub fn timeout(mut self, timeout: Duration) -> Self {
-        self.client = client(&self.authorities, timeout);
+        self.client = client(&self.authorities, self.tls.as_ref(), timeout);
         self
     }
 

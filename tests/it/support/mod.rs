@@ -24,7 +24,7 @@ pub mod zookeeper_leader;
 pub use address::LoopbackAddress;
 pub use cluster::Cluster;
 pub use command_line::{Output, command, orch, orch_with, program};
-pub use http::{Http, Reply};
+pub use http::{Http, Reply, tls_config};
 pub use name_server::name_server;
 pub use namespace::Namespace;
 pub use process::{Process, kill_processes_under, kill_when, processes_with};

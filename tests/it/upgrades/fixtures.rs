@@ -5,25 +5,40 @@
 //! - `backup`: what `orch snapshot save` saved of the same state;
 //! - `manifest.json`: what is in them.
 //!
-//! They are opened at the time at which they were made: deadlines and times to live go on from
-//! there.
+//! From release 0.2.0 on the cluster has certificates, and there are also
+//!
+//! - `agent.tar.gz`, `proxy.tar.gz`: the data directories of node `n1` and of proxy `p1`;
+//! - `project-backup`: the snapshot of project `shop`.
+//!
+//! They are opened at the time at which they were made: deadlines and times to live continue from
+//! there, and no certificate has expired.
 
-use std::net::SocketAddr;
+use std::net::{SocketAddr, SocketAddrV4};
 use std::path::{Path, PathBuf};
 
 use orch::clock::SystemClock;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::seen::{assert_found, everything};
-use crate::faults::preload::Preload;
+use super::seen::{assert_found, everything, tables};
+use crate::proxy::certificates::issuer;
 use crate::support::zookeeper_client::Client;
-use crate::support::{Cluster, Http, LONG, LoopbackAddress, orch, wait_until};
+use crate::support::{Cluster, Http, LONG, LoopbackAddress, SHORT, orch, wait_until};
 
 /// Nobody is heard, and nobody is to be missed.
 pub const FLAGS: [&str; 4] = ["--node-timeout", "24h", "--zk-tick", "60s"];
 /// Of ZooKeeper's clients.
 pub const ZK_PORT: u16 = 2181;
+/// Of Marathon's clients.
+const MARATHON_PORT: u16 = 8080;
+/// The flags of node `n1`.
+pub const AGENT_FLAGS: [&str; 6] = ["--runtime", "process", "--attr", "zone=a", "--class", "front"];
+/// The versions of secret `shop/password`.
+pub const PASSWORDS: [&str; 2] = ["hush-first", "hush-second"];
+/// What job `talker` printed before it was purged.
+pub const KEPT_LINE: &str = "a line that is kept";
+/// The host name for which an operator has added a certificate.
+pub const HOST: &str = "web.example";
 
 /// What is in a fixture.
 #[derive(Debug, Serialize, Deserialize)]
@@ -46,6 +61,24 @@ pub struct Manifest {
     pub ephemeral: String,
     /// What a client has seen.
     pub seen: Value,
+    /// None: the cluster has no certificates, and the fixture is of the server alone.
+    #[serde(default)]
+    pub secure: Option<SecureManifest>,
+}
+
+/// What is in the fixture of a cluster with certificates.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct SecureManifest {
+    /// What a client has seen of the other tables.
+    pub tables: Value,
+    /// The secret of API token `ci`.
+    pub token: String,
+    /// The secret of the webhook of workflow `nightly`.
+    pub hook: String,
+    /// Queries for measurements of each age, with their results.
+    pub measurements: Vec<(String, Value)>,
+    /// The rows of the audit log.
+    pub audit: Vec<Value>,
 }
 
 /// The time of day, in seconds since 1970.
@@ -73,22 +106,47 @@ fn releases() -> Vec<(PathBuf, Manifest)> {
     found
 }
 
+/// Puts a server on the list that also serves the clients of ZooKeeper and of Marathon; returns the
+/// address for the former.
+pub fn add_server(cluster: &mut Cluster, name: &str) -> SocketAddr {
+    let address = cluster.add_server(name, &FLAGS);
+    let [zookeeper, marathon] = [ZK_PORT, MARATHON_PORT].map(|port| address.port(port));
+    let flags = format!("--zk-addr {zookeeper} --marathon-addr {marathon}");
+    cluster.arguments(name).extend(flags.split(' ').map(str::to_owned));
+    zookeeper
+}
+
+/// A client of Marathon's API with the administrator's token.
+pub fn marathon(cluster: &Cluster, server: &str) -> Http {
+    let token = cluster.login(server).map(|(_, token)| token);
+    Http::new(cluster.member(server).address.port(MARATHON_PORT)).with_token(token.as_deref())
+}
+
+/// The rows of the audit log, oldest first.
+pub fn audit_rows(cluster: &Cluster) -> Vec<Value> {
+    let rows = cluster.orch(&["audit", "--since", "100d", "--limit", "5000", "-o", "json"]).ok();
+    rows.json().as_array().expect("rows").clone()
+}
+
 /// A server that does not run, whose clock says that it is the time of the manifest.
 fn server_at(manifest: &Manifest) -> (Cluster, SocketAddr) {
     let mut cluster = Cluster::empty();
-    let zookeeper = LoopbackAddress::next().port(ZK_PORT);
-    let zk_addr = zookeeper.to_string();
-    let flags = [&FLAGS[..], &["--zk-addr", &zk_addr]].concat();
-    cluster.add_server(&manifest.server, &flags);
-    let preload = Preload::build(cluster.path());
-    let control = cluster.path().join("control");
-    let nothing = cluster.path().join("nothing");
-    let mut environment = preload.environment("orch", &nothing, &control);
-    environment.push(("FAULTS_CLOCK", (manifest.at - now()).to_string()));
-    for (key, value) in environment {
-        cluster.set_environment(&manifest.server, key, Some(&value));
-    }
+    cluster.set_secure(manifest.secure.is_some());
+    cluster.set_clock(manifest.at - now());
+    let zookeeper = add_server(&mut cluster, &manifest.server);
     (cluster, zookeeper)
+}
+
+fn unpack(archive: &Path, to: &Path) {
+    let packed = std::fs::File::open(archive).unwrap();
+    tar::Archive::new(flate2::read::GzDecoder::new(packed)).unpack(to).unwrap();
+}
+
+#[track_caller]
+fn has_its_secret(cluster: &Cluster) {
+    cluster.has_secrets();
+    let get = ["secret", "get", "password", "--project", "shop"];
+    assert_eq!(cluster.orch(&get).ok().stdout.trim_end(), PASSWORDS[1]);
 }
 
 /// Each project that a job names is there: active, and without a quota.
@@ -111,13 +169,14 @@ fn the_data_directory_of_every_release_is_opened() {
     for (path, manifest) in releases() {
         let (mut cluster, zookeeper) = server_at(&manifest);
         let name = manifest.server.clone();
-        let packed = std::fs::File::open(path.join("data.tar.gz")).unwrap();
-        let data = cluster.member(&name).data_dir.clone();
-        tar::Archive::new(flate2::read::GzDecoder::new(packed)).unpack(&data).unwrap();
+        unpack(&path.join("data.tar.gz"), &cluster.member(&name).data_dir);
         cluster.start_member(&name);
         let http = cluster.http(&name);
         let source = path.display().to_string();
         assert_found(&manifest.seen, &everything(&http), &source);
+        if let Some(secure) = &manifest.secure {
+            assert_found(&secure.tables, &tables(&http, &marathon(&cluster, &name)), &source);
+        }
         let row = http.get("/v1/servers").ok().value()["items"][0].clone();
         assert!(row["applied_index"].as_u64() > Some(manifest.index), "{source}: {row}");
         has_its_projects(&http);
@@ -148,12 +207,110 @@ fn the_backup_of_every_release_is_restored() {
         assert_found(&manifest.backup, &summary, &source);
         let (mut cluster, _) = server_at(&manifest);
         cluster.start_member(&manifest.server);
-        cluster.orch(&["snapshot", "restore", &source, "--yes"]).ok();
+        let old = cluster.path().join("old");
+        let keyring = old.join("keyring").display().to_string();
+        let mut restore = vec!["snapshot", "restore", &source, "--yes"];
+        if manifest.secure.is_some() {
+            unpack(&path.join("data.tar.gz"), &old);
+            restore.extend(["--keyring", &keyring]);
+        }
+        cluster.orch(&restore).ok();
         let mut expected = manifest.seen;
         // Events are the cluster's own: they go on.
         expected.as_object_mut().unwrap().remove("events");
         assert_found(&expected, &everything(&cluster.http(&manifest.server)), &source);
         cluster.restart(&manifest.server);
         assert_found(&expected, &everything(&cluster.http(&manifest.server)), &source);
+        let Some(secure) = manifest.secure else { continue };
+        let mut expected = secure.tables;
+        // The new cluster has its own access, and its ID is part of those of Marathon's deployments.
+        for path in ["/v1/authorities", "/v1/tokens", "/v2/deployments"] {
+            expected.as_object_mut().unwrap().remove(path);
+        }
+        // Failed orders are not restored.
+        let certificates = expected["/v1/certificates"]["items"].as_array_mut().unwrap();
+        certificates.retain(|row| row["problem"].is_null());
+        let found = tables(&cluster.http(&manifest.server), &marathon(&cluster, &manifest.server));
+        assert_found(&expected, &found, &source);
+        has_its_secret(&cluster);
+        // The snapshot of one project brings back what it has lost since.
+        cluster.orch(&["var", "rm", "db/host", "--project", "shop"]).ok();
+        let project = path.join("project-backup").display().to_string();
+        cluster.orch(&["snapshot", "restore", &project, "--yes"]).ok();
+        cluster.orch(&["var", "get", "db/host", "--project", "shop"]).ok().says(&["10.1.0.1"]);
     }
+}
+
+#[test]
+fn the_files_of_servers_agents_and_proxies_of_every_release_are_used() {
+    let secure = |(path, mut manifest): (PathBuf, Manifest)| {
+        let (cluster, _) = manifest.secure.is_some().then(|| server_at(&manifest))?;
+        Some((path, cluster, manifest.secure.take()?))
+    };
+    let mut opened = 0;
+    for (path, mut cluster, manifest) in releases().into_iter().filter_map(secure) {
+        let source = path.display().to_string();
+        // Without join tokens: they have their certificates.
+        cluster.add_agent("n1", &AGENT_FLAGS);
+        let proxy = cluster.add_proxy("p1", &[]);
+        for (name, archive) in [("s1", "data"), ("n1", "agent"), ("p1", "proxy")] {
+            unpack(&path.join(format!("{archive}.tar.gz")), &cluster.member(name).data_dir);
+        }
+        // Agents and clients reach a server at the address with which it became a member.
+        let identity = std::fs::read(cluster.member("n1").data_dir.join("identity.json")).unwrap();
+        let identity: Value = serde_json::from_slice(&identity).unwrap();
+        let address: SocketAddrV4 = identity["servers"][0].as_str().unwrap().parse().unwrap();
+        cluster.set_address("s1", LoopbackAddress::of(*address.ip()));
+        cluster.start_member("p1");
+        wait_until("the proxy's certificate without a server", SHORT, || {
+            let issuer = issuer(proxy, HOST);
+            if issuer.contains("rcgen") { Ok(()) } else { Err(issuer) }
+        });
+        cluster.start_member("s1");
+        cluster.start_member("n1");
+        let http = cluster.http("s1");
+        // Gates of runs in both versions open. The next step fails without its artifact.
+        for run in ["release.1", "release.3"] {
+            cluster.orch(&["runs", "approve", run, "approve", "--answer", "size=2"]).ok();
+        }
+
+        has_its_secret(&cluster);
+        let own = http.with_token(Some(&manifest.token)).get("/v1/whoami").ok().text();
+        assert!(own.contains("web-deployer"), "{source}: {own}");
+        // A signature is checked with the sealed secret.
+        let key = ring::hmac::Key::new(ring::hmac::HMAC_SHA256, manifest.hook.as_bytes());
+        let tag = ring::hmac::sign(&key, b"{}");
+        let signature: String = tag.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+        let header = [("x-hub-signature-256", &*format!("sha256={signature}"))];
+        let nobody = http.with_token(None);
+        nobody.send("POST", "/v1/hooks/nightly", &header, b"{}".to_vec()).unwrap().ok();
+        for (query, result) in &manifest.measurements {
+            assert_eq!(
+                http.get(query).ok().value()["data"]["result"],
+                *result,
+                "{source}: {query}"
+            );
+        }
+        assert_found(&manifest.audit.into(), &audit_rows(&cluster).into(), &source);
+        let data = cluster.member("s1").data_dir.display().to_string();
+        cluster.orch(&["audit", "verify", &data]).ok().says(&["whole"]);
+
+        for (run, text) in [("release.1", "first"), ("release.3", "second")] {
+            let status = wait_until(&format!("{run} to end"), LONG, || {
+                let status = http.get(&format!("/v1/runs/{run}")).ok().value();
+                if status["ended_at"].is_string() { Ok(status) } else { Err(status.to_string()) }
+            });
+            assert_eq!(status["state"], "succeeded", "{source}: {status:#}");
+            assert!(status.to_string().contains(&format!("{text} artifact")), "{status:#}");
+            cluster.orch(&["runs", "ledger", run, "--verify"]).ok();
+        }
+        cluster.orch(&["logs", "talker", "--since", "1h"]).ok().says(&[KEPT_LINE]);
+        cluster.wait_for_proxy("p1");
+        for name in ["s1", "n1", "p1"] {
+            let log = cluster.log(name);
+            assert!(!log.contains("damaged"), "{source}: {name} can't read a file:\n{log}");
+        }
+        opened += 1;
+    }
+    assert!(opened > 0, "no fixture has an agent and a proxy");
 }

@@ -1,15 +1,25 @@
 //! Makes the fixture of the release that this is: `scripts/fixture`, once for each release.
 
-use std::path::Path;
+use std::io::Write as _;
+use std::net::{TcpListener, TcpStream};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use orch::jute::data::Id;
 use orch::jute::{Acl, op};
-use serde_json::json;
+use serde_json::{Value, json};
 
-use super::fixtures::{FLAGS, Manifest, ZK_PORT, directory, now};
-use super::seen::{assert_found, everything};
+use super::fixtures::{
+    AGENT_FLAGS, HOST, KEPT_LINE, Manifest, PASSWORDS, SecureManifest, add_server, audit_rows,
+    directory, marathon, now,
+};
+use super::rows;
+use super::seen::{assert_found, everything, tables};
+use crate::proxy::certificates::{Pebble, self_signed};
 use crate::support::zookeeper_client::{Client, mode};
-use crate::support::{Cluster, LONG, LoopbackAddress, wait_until};
+use crate::support::{Cluster, LONG, LoopbackAddress, program, tls_config, wait_until};
+
+const DAY: i64 = 24 * 60 * 60;
 
 /// A job of each kind, and some that have come to an end in each way.
 const JOBS: &str = r#"
@@ -48,6 +58,7 @@ job: huge
 replicas: 1
 command: [sleep, "100000"]
 resources: { cpu: 0.1, memory: 900Gi }
+update: { deadline: 24h }
 ---
 job: stopped
 replicas: 1
@@ -59,8 +70,63 @@ project: shop
 replicas: 1
 priority: 80
 command: [sleep, "100000"]
+environment: { PORT_OF_DB: { var: db/port }, PASSWORD: { secret: password } }
+config: { app.conf: { template: "host: ${{ var.db.host }}", on_change: none } }
 resources: { cpu: 0.1, memory: 16Mi }
+---
+job: apart
+project: lab
+command: [/bin/true]
 "#;
+
+/// `release` waits at its gate, behind a matrix and a nested workflow.
+const WORKFLOWS: &str = r#"
+job: inner
+inputs: { x: number }
+steps: { one: { run: "echo ${{ inputs.x }}" } }
+---
+job: nightly
+trigger: [{ cron: "0 0 29 2 *" }, { webhook: true }]
+steps: { wait: { gate: signal, timeout: 24h } }
+---
+job: release
+inputs: { tag: { default: latest } }
+steps:
+  build:
+    run: mkdir dist; echo first artifact >dist/file; echo "digest=d-${{ inputs.tag }}" >>$ORCH_OUTPUT
+    outputs: [digest]
+    artifacts: [dist/]
+  test: { needs: build, matrix: { os: [a, b] }, run: "echo ${{ matrix.os }}" }
+  nested: { needs: test, job: inner, set: { x: 3 } }
+  approve: { needs: nested, gate: approve, answers: { size: number }, timeout: 24h }
+  ship:
+    needs: [approve, build]
+    run: text=$(cat dist/file); echo "text=$text" >>$ORCH_OUTPUT
+    outputs: [text]
+"#;
+
+/// The kinds of files that each archive must have, by a part of their path.
+const FILES: [(&str, &str, &[&str]); 3] = [
+    (
+        "s1",
+        "data.tar.gz",
+        &[
+            "keyring",
+            "admin.token",
+            "ca.pem",
+            "raft/",
+            "snapshots/",
+            "audit/",
+            "files/",
+            "history/log/",
+            "history/raw/",
+            "history/minutes/",
+            "history/hours/",
+        ],
+    ),
+    ("n1", "agent.tar.gz", &["identity.json", "allocs/", "tasks/", "output/", "services"]),
+    ("p1", "proxy.tar.gz", &["certificates", "services"]),
+];
 
 #[test]
 #[ignore = "makes a fixture: scripts/fixture"]
@@ -68,54 +134,71 @@ fn fixture() {
     let version = env!("CARGO_PKG_VERSION");
     let target = directory().join(format!("release-{version}"));
     let mut cluster = Cluster::empty();
-    let zookeeper = LoopbackAddress::next().port(ZK_PORT);
-    cluster.server("s1", &[&FLAGS[..], &["--zk-addr", &zookeeper.to_string()]].concat());
+    cluster.set_secure(true);
+    let zookeeper = add_server(&mut cluster, "s1");
+    cluster.arguments("s1").extend(["--marathon-anonymous", "viewer"].map(str::to_owned));
+    let mut times = earlier_measurements(&mut cluster);
     // A server that was there once, and can't come back.
     cluster.server("s2", &[]);
     cluster.wait_for_voters(2);
     cluster.remove_server("s1", "s2");
     cluster.kill("s2");
-    work(&mut cluster);
     variables(&cluster);
+    let token = access(&cluster);
+    let hook = workflows(&cluster);
+    kept_output(&cluster);
+    times.push(measured(&cluster, 0));
+    proxy(&mut cluster);
+    work(&mut cluster);
     let mut client = Client::connect(zookeeper, 1_200_000).unwrap();
     let ephemeral = znodes(&mut client);
     // An import of which nothing has come yet.
     let start = json!({ "step": "start", "source": "zk://elsewhere:2181" });
     cluster.http("s1").json("POST", "/v1/zk/imports/old/steps", &start).ok();
-    let snapshot_index = snapshot(&mut cluster);
+    certificate_orders(&mut cluster);
+    apps(&cluster);
+    let _scanner = policies(&cluster);
+    interrupted_restore(&mut cluster);
+    let (snapshot_index, snapshot) = snapshot(&mut cluster);
     tail(&cluster);
-    // Nothing happens any more.
-    let (seen, index) = wait_until("a state that rests", LONG, || {
-        let index = |cluster: &Cluster| {
-            let row = cluster.http("s1").get("/v1/servers/self/checksum").ok().value();
-            row["applied_index"].as_u64().unwrap()
-        };
-        let before = index(&cluster);
-        let seen = everything(&cluster.http("s1"));
-        let after = index(&cluster);
-        if before == after { Ok((seen, after)) } else { Err(format!("{before}, {after}")) }
-    });
     if target.exists() {
         std::fs::remove_dir_all(&target).unwrap();
     }
     std::fs::create_dir_all(&target).unwrap();
-    let backup = target.join("backup");
-    cluster.orch_at("s1", &["snapshot", "save", backup.to_str().unwrap()]).ok();
-    let backup = ["snapshot", "inspect", backup.to_str().unwrap(), "-o", "json"];
-    let backup = cluster.orch_at("s1", &backup).ok().json();
-    assert_found(&seen, &everything(&cluster.http("s1")), "a moment later");
+    let [backup, project] =
+        ["backup", "project-backup"].map(|name| target.join(name).display().to_string());
+    cluster.orch(&["snapshot", "save", "--project", "shop", &project]).ok();
+    // Nothing happens any more.
+    let http = cluster.http("s1");
+    let index = || http.get("/v1/servers/self/checksum").ok().value()["applied_index"].as_u64();
+    let (seen, tables, index) = wait_until("a state that rests", LONG, || {
+        let before = index();
+        let (seen, tables) = (everything(&http), tables(&http, &marathon(&cluster, "s1")));
+        cluster.orch(&["snapshot", "save", &backup]).ok();
+        match index() {
+            after if after == before => Ok((seen, tables, after.unwrap())),
+            after => Err(format!("{before:?}, {after:?}")),
+        }
+    });
+    let measurements = times.into_iter().map(|at| measurement(&cluster, at).unwrap()).collect();
+    let audit = audit_rows(&cluster);
+    assert_found(&seen, &everything(&http), "a moment later");
     cluster.kill("s1");
-    pack(&cluster.member("s1").data_dir, &target.join("data.tar.gz"));
+    rows::assert_complete(&[&snapshot, &std::fs::read(&project).unwrap()]);
+    for (member, archive, kinds) in FILES {
+        pack(&cluster.member(member).data_dir, kinds, &target.join(archive));
+    }
     let manifest = Manifest {
         version: version.to_owned(),
         at: now(),
         server: "s1".to_owned(),
         index,
         snapshot_index,
-        backup,
+        backup: crate::support::orch(&["snapshot", "inspect", &backup, "-o", "json"]).ok().json(),
         session: (client.session_id, client.password),
         ephemeral,
         seen,
+        secure: Some(SecureManifest { tables, token, hook, measurements, audit }),
     };
     assert!(manifest.snapshot_index < manifest.index, "it has a log behind its snapshot");
     let manifest = serde_json::to_vec_pretty(&manifest).unwrap();
@@ -123,13 +206,253 @@ fn fixture() {
     println!("{} is made", target.display());
 }
 
+/// Runs a command line without quotes, which has to succeed; returns what it prints.
+#[track_caller]
+fn orch(cluster: &Cluster, line: &str) -> String {
+    cluster.orch(&line.split(' ').collect::<Vec<_>>()).ok().stdout.trim().to_owned()
+}
+
+fn file(cluster: &Cluster, name: &str, text: &str) -> String {
+    let path = cluster.path().join(name);
+    std::fs::write(&path, text).unwrap();
+    path.display().to_string()
+}
+
+/// Agents write the path of their program into files, so they run a copy outside the checkout.
+fn copy_of_program(cluster: &Cluster) -> Option<PathBuf> {
+    let copy = cluster.path().join("orch");
+    if !copy.exists() {
+        std::fs::copy(program(), &copy).unwrap();
+    }
+    Some(copy)
+}
+
+/// Runs `s1` and `n1` at times whose measurements are kept by the hour, by minutes and as they
+/// were taken, and then now. Returns those times.
+fn earlier_measurements(cluster: &mut Cluster) -> Vec<i64> {
+    let mut times = Vec::new();
+    // Less than the life of a certificate is between them.
+    for days in [40, 20, 1, 0] {
+        cluster.set_clock(-days * DAY);
+        cluster.start_member("s1");
+        if times.is_empty() {
+            let names = cluster.add_agent("n1", &AGENT_FLAGS).port(5353);
+            cluster.arguments("n1").extend(["--dns-addr".to_owned(), names.to_string()]);
+            cluster.set_binary("n1", copy_of_program(cluster));
+        }
+        let renewal = (days > 0).then_some("2000");
+        cluster.set_environment("n1", "ORCH_TEST_CERTIFICATE_RENEW_MS", renewal);
+        let file = cluster.member("n1").data_dir.join("member.pem");
+        let before = std::fs::read(&file).ok();
+        cluster.start_member("n1");
+        cluster.wait_for_node("n1", "ready");
+        if days > 0 {
+            times.push(measured(cluster, -days * DAY));
+            wait_until("a new certificate", LONG, || {
+                (std::fs::read(&file).ok() != before).then_some(()).ok_or_else(String::new)
+            });
+            cluster.kill("n1");
+            cluster.stop("s1");
+        }
+    }
+    times
+}
+
+/// Waits for a measurement of `n1`; returns the time of a clock that is so far ahead.
+fn measured(cluster: &Cluster, ahead: i64) -> i64 {
+    wait_until("a measurement", LONG, || {
+        let at = now() + ahead;
+        measurement(cluster, at).map(|_| at)
+    })
+}
+
+/// A query for the hours around a time, with its result.
+fn measurement(cluster: &Cluster, at: i64) -> Result<(String, Value), String> {
+    let query = "max(max_over_time(node_memory_MemTotal_bytes%5B6h%5D))";
+    let query = format!("/prometheus/api/v1/query?query={query}&time={}", at + 3 * 60 * 60);
+    let reply = cluster.http("s1").get(&query).ok().value();
+    match &reply["data"]["result"] {
+        result if result[0].is_object() => Ok((query, result.clone())),
+        _ => Err(format!("{query}: {reply}")),
+    }
+}
+
+/// Projects, secrets, roles, an issuer and a second authority; returns the secret of a token.
+fn access(cluster: &Cluster) -> String {
+    orch(cluster, "project set shop --description shop --max jobs=10");
+    orch(cluster, "project create lab --isolate");
+    orch(cluster, "project create resting");
+    orch(cluster, "project pause resting");
+    for password in PASSWORDS {
+        cluster.put_secret(&["password", "--project", "shop"], password).ok();
+    }
+    orch(cluster, "secret rekey");
+    orch(cluster, "ca rotate");
+    orch(cluster, "role put web-deployer read:job write:job:web-*");
+    orch(cluster, "role bind web-deployer token:ci --project shop");
+    let mut authority = rcgen::CertificateParams::default();
+    authority.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    let authority = authority.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap();
+    let authority = file(cluster, "corp.pem", &authority.pem());
+    orch(cluster, &format!("issuer put corp --client-ca {authority}"));
+    orch(cluster, "role bind operator group:corp/ops");
+    orch(cluster, "token create ci")
+}
+
+/// Two waiting runs in each of two versions; returns the secret of a webhook.
+fn workflows(cluster: &Cluster) -> String {
+    let http = cluster.http("s1");
+    let yaml = [("content-type", "application/yaml")];
+    for text in ["first", "second"] {
+        let files = WORKFLOWS.replace("first artifact", &format!("{text} artifact"));
+        for file in files.split("---") {
+            http.send("POST", "/v1/jobs", &yaml, file.into()).unwrap().ok();
+        }
+        for tag in ["1", "2"] {
+            orch(cluster, &format!("runs start release --detach -i tag={tag}"));
+        }
+    }
+    for number in 1..=4 {
+        wait_until("a run that waits at its gate", LONG, || {
+            let run = http.get(&format!("/v1/runs/release.{number}")).ok().value();
+            let mut steps = run["tree"].as_array().unwrap().iter();
+            let gate = steps.find(|step| step["step"] == "approve").unwrap();
+            if gate["state"] == "pending" { Err(run.to_string()) } else { Ok(()) }
+        });
+    }
+    let hook = cluster.orch(&["runs", "hook", "nightly", "-o", "json"]).ok().json();
+    hook["secret"].as_str().unwrap().to_owned()
+}
+
+/// The output of a job that is gone.
+fn kept_output(cluster: &Cluster) {
+    cluster.run(&format!(
+        "job: talker\nreplicas: 1\ncommand: [sh, -c, 'echo {KEPT_LINE}; exec sleep 100000']\n"
+    ));
+    wait_until("its replica to be on the map", LONG, || {
+        let path = "/prometheus/api/v1/series?match[]=orch_allocation_info";
+        let text = cluster.http("s1").get(path).text();
+        if text.contains("talker") { Ok(()) } else { Err(text) }
+    });
+    orch(cluster, "stop talker --purge");
+    wait_until("its output without the job", LONG, || {
+        let gone = cluster.orch(&["status", "talker"]).code == 3;
+        let output = cluster.orch(&["logs", "talker", "--since", "1h"]);
+        if gone && output.stdout.contains(KEPT_LINE) { Ok(()) } else { Err(output.to_string()) }
+    });
+}
+
+/// A service without replicas under a host name.
+fn exposed(job: &str, host: &str) -> String {
+    format!(
+        "job: {job}\nreplicas: 0\ncommand: [sleep, '100000']\nports: {{ http: auto }}\n\
+         expose: {{ http: {{ host: {host} }} }}\n"
+    )
+}
+
+/// A proxy that has stored services and a certificate.
+fn proxy(cluster: &mut Cluster) {
+    cluster.submit(&exposed("front", HOST));
+    let certificate = file(cluster, "web.pem", &self_signed(HOST));
+    orch(cluster, &format!("certificate add {certificate}"));
+    cluster.proxy("p1", &[]);
+    wait_until("the proxy's files", LONG, || {
+        let directory = &cluster.member("p1").data_dir;
+        let size = |name| std::fs::metadata(directory.join(name)).map_or(0, |of| of.len());
+        match ["certificates", "services"].map(size) {
+            sizes if !sizes.contains(&0) => Ok(()),
+            sizes => Err(format!("{sizes:?}")),
+        }
+    });
+    cluster.kill("p1");
+}
+
+/// A group of Marathon with a plan that waits, and a caller without a token.
+fn apps(cluster: &Cluster) {
+    let app = |id: &str, needs: &[&str]| json!({ "id": id, "cmd": "exec sleep 100000", "mem": 900_000, "dependencies": needs });
+    let apps = [app("/store/db", &[]), app("/store/api", &["/store/db"])];
+    let marathon = marathon(cluster, "s1");
+    marathon.json("POST", "/v2/groups", &json!({ "id": "/store", "apps": apps })).ok();
+    marathon.with_token(None).get("/v2/apps").ok();
+}
+
+/// Waits until the state has a row.
+fn wait_for_row(cluster: &Cluster, row: &str) {
+    wait_until(&format!("a row {row}"), LONG, || {
+        let found = rows::variants(&cluster.http("s1").get("/v1/snapshot").ok().body);
+        if found.contains(row) { Ok(()) } else { Err(format!("{found:?}")) }
+    });
+}
+
+/// An account for ACME, an order that has failed, and one that the server is killed in.
+fn certificate_orders(cluster: &mut Cluster) {
+    let (authority, silent) = (LoopbackAddress::next(), LoopbackAddress::next());
+    let _silent = TcpListener::bind(silent.port(80)).unwrap();
+    let root = cluster.path().join("pebble.pem");
+    let directory = format!("https://{}/dir", authority.port(14_000));
+    let flags = format!("--acme --acme-directory {directory} --acme-ca {}", root.display());
+    let before = cluster.arguments("s1").clone();
+    cluster.arguments("s1").extend(flags.split(' ').map(str::to_owned));
+    cluster.restart("s1");
+    cluster.submit(&exposed("early", "early.example"));
+    wait_for_row(cluster, "Certificate::Failure");
+    let _pebble = Pebble::start(cluster.path(), authority, silent);
+    wait_until("the authority to listen", LONG, || {
+        TcpStream::connect(authority.port(14_000)).map_err(|error| error.to_string())
+    });
+    cluster.submit(&exposed("ordered", "ordered.example"));
+    wait_for_row(cluster, "Certificate::Answer");
+    *cluster.arguments("s1") = before;
+    cluster.restart("s1");
+}
+
+/// A policy with rules, a verdict, and an image that waits for the scanner that is returned.
+fn policies(cluster: &Cluster) -> TcpListener {
+    let address = LoopbackAddress::next().port(9310);
+    let scanner = TcpListener::bind(address).unwrap();
+    let put = |text: &str| orch(cluster, &format!("policy put {}", file(cluster, "p.yaml", text)));
+    put("policy: base\nrules: [{ privileged: false, message: ask the platform team }]\n");
+    for (project, timeout, row) in [("judged", "100ms", "Verdict"), ("asked", "20s", "Asked")] {
+        orch(cluster, &format!("project create {project}"));
+        put(&format!(
+            "policy: scan\nproject: {project}\nscanner: {{ url: 'http://{address}/', timeout: {timeout} }}\n"
+        ));
+        let job = json!({ "job": "scanned", "project": project, "image": "shop:1", "replicas": 0 });
+        let http = cluster.http("s1").timeout(Duration::from_secs(2));
+        // Refused, or not answered in time.
+        let kind = [("content-type", "application/json")];
+        let reply = http.send("POST", "/v1/jobs", &kind, job.to_string().into());
+        assert!(!reply.is_ok_and(|reply| reply.status < 300));
+        wait_for_row(cluster, &format!("Rule::{row}"));
+    }
+    scanner
+}
+
+/// The first chunk of a restore, in which the server is killed.
+fn interrupted_restore(cluster: &mut Cluster) {
+    let (authorities, token) = cluster.login("s1").unwrap();
+    let tls = tls_config(&std::fs::read_to_string(authorities).unwrap(), 0);
+    let name = cluster.member("s1").address.ip().into();
+    let connection = rustls::ClientConnection::new(tls.into(), name).unwrap();
+    let address = cluster.api_address("s1");
+    let mut stream = rustls::StreamOwned::new(connection, TcpStream::connect(&address).unwrap());
+    let http = cluster.http("s1");
+    let index = || http.get("/v1/servers/self/checksum").ok().value()["applied_index"].as_u64();
+    let (before, length) = (index(), orch::limits::RESTORE_CHUNK_BYTES + 1024);
+    let head = format!(
+        "PUT /v1/snapshot HTTP/1.1\r\nhost: {address}\r\nauthorization: Bearer {token}\r\n\
+         content-type: application/octet-stream\r\ncontent-length: {}\r\n\r\n",
+        2 * length
+    );
+    stream.write_all(&[head.into_bytes(), vec![0; length]].concat()).unwrap();
+    stream.flush().unwrap();
+    wait_until("a chunk", LONG, || if index() > before { Ok(()) } else { Err(String::new()) });
+    cluster.restart("s1");
+}
+
 /// Jobs, their deployments, and the nodes they are on.
 fn work(cluster: &mut Cluster) {
-    let node = |zone: &'static str, class: &'static str| {
-        ["--runtime", "process", "--attr", zone, "--class", class]
-    };
-    cluster.agent("n1", &node("zone=a", "front"));
-    cluster.agent("n2", &node("zone=b", "back"));
+    cluster.agent("n2", &["--runtime", "process", "--attr", "zone=b", "--class", "back"]);
     cluster.submit(JOBS);
     for (job, count) in [("web", 2), ("careful", 3), ("everywhere", 2), ("stopped", 1)] {
         cluster.wait_healthy(job, count);
@@ -167,7 +490,8 @@ fn work(cluster: &mut Cluster) {
         let all = ended("once", "complete") && ended("broken", "failed");
         if all && ended("stopped", "stopped") { Ok(()) } else { Err(rows.to_string()) }
     });
-    cluster.orch(&["node", "eligible", "n2", "--off"]);
+    cluster.wait_healthy("shop/till", 1);
+    orch(cluster, "node eligible n2 off");
     // What they run is not missed for a day.
     cluster.kill("n1");
     cluster.kill("n2");
@@ -193,6 +517,12 @@ fn variables(cluster: &Cluster) {
     put("empty", "");
     put("db/host?project=shop", "10.1.0.1");
     http.send("DELETE", "/v1/variables/db/gone", &[], Vec::new()).unwrap().ok();
+    orch(cluster, r#"var put db --cluster --json {"port":1}"#);
+    orch(cluster, r#"var put db --cluster --json {"port":5432,"host":"main"}"#);
+    orch(cluster, "var put region eu --cluster --lock");
+    orch(cluster, "var put db/port --job shop/till --json 6432");
+    let schema = file(cluster, "schema.json", r#"{"type":"object"}"#);
+    orch(cluster, &format!("var schema {schema} --project shop"));
 }
 
 /// Nodes of each kind; the path of the one that goes with the session.
@@ -215,21 +545,24 @@ fn znodes(client: &mut Client) -> String {
     client.create("/app/member-", b"alive", mode::EPHEMERAL_SEQUENTIAL)
 }
 
-/// Has the server make a snapshot; the index of the last entry in it.
-fn snapshot(cluster: &mut Cluster) -> u64 {
+/// Has the server make a snapshot; returns the index of the last entry in it, and the state.
+fn snapshot(cluster: &mut Cluster) -> (u64, Vec<u8>) {
     cluster.stop("s1");
     cluster.set_environment("s1", "ORCH_TEST_SNAPSHOT_ENTRIES", Some("1"));
     cluster.start_member("s1");
     let snapshots = cluster.member("s1").data_dir.join("snapshots");
-    let name = wait_until("a snapshot", LONG, || {
+    let newest = || {
         let names = std::fs::read_dir(&snapshots).map_err(|error| error.to_string())?;
-        let mut names = names.map(|entry| entry.unwrap().file_name().into_string().unwrap());
-        names.find(|name| name.ends_with(".snapshot")).ok_or_else(|| "none".to_owned())
-    });
+        let names = names.map(|entry| entry.unwrap().file_name().into_string().unwrap());
+        names.filter(|name| name.ends_with(".snapshot")).max().ok_or_else(|| "none".to_owned())
+    };
+    wait_until("a snapshot", LONG, newest);
     cluster.stop("s1");
+    let name = newest().unwrap();
+    let state = rows::state_in(&std::fs::read(snapshots.join(&name)).unwrap());
     cluster.set_environment("s1", "ORCH_TEST_SNAPSHOT_ENTRIES", None);
     cluster.start_member("s1");
-    name.trim_end_matches(".snapshot").split_once('-').unwrap().1.parse().unwrap()
+    (name.trim_end_matches(".snapshot").split_once('-').unwrap().1.parse().unwrap(), state)
 }
 
 /// A log behind it.
@@ -239,13 +572,32 @@ fn tail(cluster: &Cluster) {
         let path = format!("/v1/variables/tail/{number}");
         http.send("PUT", &path, &[], format!("{number}").into_bytes()).unwrap().ok();
     }
-    cluster.submit(&JOBS.split("---").next().unwrap().replace("job: web", "job: late"));
+    let late = "job: late\nupdate: { deadline: 24h }";
+    cluster.submit(&JOBS.split("---").next().unwrap().replace("job: web", late));
 }
 
-fn pack(directory: &Path, to: &Path) {
+/// Packs the files of a directory, which must have each of `kinds` and no path of the checkout.
+fn pack(directory: &Path, kinds: &[&str], to: &Path) {
     let out = std::fs::File::create(to).unwrap();
     let mut tar =
         tar::Builder::new(flate2::write::GzEncoder::new(out, flate2::Compression::best()));
-    tar.append_dir_all(".", directory).unwrap();
+    let (mut left, mut names) = (vec![directory.to_owned()], Vec::new());
+    while let Some(path) = left.pop() {
+        let name = Path::new(".").join(path.strip_prefix(directory).unwrap());
+        // Sockets and links belong to processes that are gone.
+        let kind = std::fs::symlink_metadata(&path).unwrap().file_type();
+        if kind.is_dir() {
+            tar.append_dir(&name, &path).unwrap();
+            left.extend(std::fs::read_dir(&path).unwrap().map(|entry| entry.unwrap().path()));
+        } else if kind.is_file() {
+            let text = String::from_utf8_lossy(&std::fs::read(&path).unwrap()).into_owned();
+            assert!(!text.contains(env!("CARGO_MANIFEST_DIR")), "{}", path.display());
+            tar.append_path_with_name(&path, &name).unwrap();
+            names.push(name.display().to_string());
+        }
+    }
+    for kind in kinds {
+        assert!(names.iter().any(|name| name.contains(kind)), "no {kind} among {names:?}");
+    }
     tar.into_inner().unwrap().finish().unwrap();
 }

@@ -5,5 +5,6 @@
 mod fixtures;
 mod make;
 mod program;
+mod rows;
 mod rolling;
 mod seen;

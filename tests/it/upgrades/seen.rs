@@ -57,6 +57,44 @@ pub fn everything(http: &Http) -> Value {
     seen
 }
 
+/// What a cluster with certificates has beside that, and what Marathon's clients see of it.
+#[track_caller]
+pub fn tables(http: &Http, marathon: &Http) -> Value {
+    let mut seen = Map::new();
+    let mut read = |http: &Http, path: &str| {
+        let value = http.get(path).ok().value();
+        seen.insert(path.to_owned(), value.clone());
+        value
+    };
+    for path in [
+        "/v1/authorities",
+        "/v1/certificates",
+        "/v1/issuers",
+        "/v1/policies",
+        "/v1/projects",
+        "/v1/roles",
+        "/v1/schedules",
+        "/v1/secrets?project=shop",
+        "/v1/secrets/password/versions?project=shop",
+        "/v1/tokens",
+        "/v1/config/history/db?cluster=true",
+        "/v1/config/explain/db/port?project=shop&job=till",
+    ] {
+        read(http, path);
+    }
+    for run in read(http, "/v1/runs")["items"].as_array().expect("items") {
+        let id = run["id"].as_str().expect("an ID");
+        read(http, &format!("/v1/runs/{id}"));
+        read(http, &format!("/v1/runs/{id}/ledger"));
+    }
+    for path in ["/v2/groups", "/v2/deployments"] {
+        read(marathon, path);
+    }
+    let mut seen = Value::Object(seen);
+    forget_passing(&mut seen);
+    seen
+}
+
 #[track_caller]
 fn rows(http: &Http, path: &str) -> Vec<Value> {
     let mut rows = Vec::new();

@@ -1,0 +1,102 @@
+//! Which kinds of rows a snapshot has, and which the source declares.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+/// The rows of `state/snapshot` that contain an enum, and the file of each.
+const NESTED: [(&str, &str); 9] = [
+    ("Access", "access.rs"),
+    ("Certificate", "certificates.rs"),
+    ("Marathon", "marathon/table.rs"),
+    ("Project", "projects/table.rs"),
+    ("Role", "roles.rs"),
+    ("Rule", "rules.rs"),
+    ("Run", "runs/table.rs"),
+    ("Secret", "secrets.rs"),
+    ("Zk", "znodes/rows.rs"),
+];
+
+/// Rows that no client can leave in a snapshot.
+const EXEMPT: [&str; 2] = [
+    // Exists only between two entries of one request; `tests/golden` has it.
+    "Part",
+    // Is written into checksums only.
+    "Zk::Digest",
+];
+
+/// Fails unless each kind of row is in one of the snapshots.
+pub fn assert_complete(snapshots: &[&[u8]]) {
+    let found: BTreeSet<_> = snapshots.iter().flat_map(|snapshot| variants(snapshot)).collect();
+    let mut missing = Vec::new();
+    for (row, content) in declared("snapshot.rs", "Row") {
+        let rows = match NESTED.iter().find(|(name, _)| *name == row) {
+            Some((_, file)) => {
+                let inner = declared(file, &format!("{row}Row"));
+                inner.iter().map(|(inner, _)| format!("{row}::{inner}")).collect()
+            }
+            None => {
+                assert!(!content.contains("Row"), "add {row} to NESTED");
+                vec![row]
+            }
+        };
+        missing.extend(rows.into_iter().filter(|row| !found.contains(row)));
+    }
+    missing.retain(|row| !EXEMPT.contains(&row.as_str()));
+    assert!(missing.is_empty(), "the fixture has no rows {missing:?}");
+}
+
+/// The variants of an enum of `state`, each with the rest of its line.
+fn declared(file: &str, name: &str) -> Vec<(String, String)> {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/state").join(file);
+    let source = std::fs::read_to_string(path).unwrap();
+    let (_, body) = source.split_once(&format!("enum {name} {{")).expect(name);
+    let lines = body.lines().take_while(|line| *line != "}");
+    let lines = lines.filter_map(|line| line.strip_prefix("    "));
+    let variants = lines.filter(|line| line.starts_with(char::is_uppercase)).map(|line| {
+        let (name, rest) = line.split_at(line.find(|c: char| !c.is_alphanumeric()).unwrap());
+        (name.to_owned(), rest.to_owned())
+    });
+    variants.collect()
+}
+
+/// Takes a block that follows its length, and `skip` further bytes.
+fn block<'b>(bytes: &mut &'b [u8], skip: usize) -> &'b [u8] {
+    let (length, rest) = bytes.split_first_chunk().unwrap();
+    let (block, rest) = rest[skip..].split_at(u32::from_be_bytes(*length) as usize);
+    *bytes = rest;
+    block
+}
+
+/// The state in a server's snapshot file: see `consensus/snapshot_store`.
+pub fn state_in(file: &[u8]) -> Vec<u8> {
+    let mut rest = file.strip_prefix(b"ORCHSNPF\0\0\0\x01").expect("a snapshot file");
+    let _head = block(&mut rest, 4);
+    let mut state = Vec::new();
+    while !rest.starts_with(&[0; 4]) {
+        state.extend(block(&mut rest, 4));
+    }
+    state
+}
+
+/// Takes the name of a variant in MessagePack: a short text, alone or as the only key of a map.
+fn variant(bytes: &mut &[u8]) -> String {
+    let (length, rest) = bytes.strip_prefix(&[0x81]).unwrap_or(bytes).split_first().unwrap();
+    let (name, rest) = rest.split_at(usize::from(length - 0xa0));
+    *bytes = rest;
+    String::from_utf8(name.to_vec()).unwrap()
+}
+
+/// The kinds of rows in a state, for example `Job` and `Run::Cell`.
+pub fn variants(state: &[u8]) -> BTreeSet<String> {
+    let mut rest = state.strip_prefix(b"ORCHSNAP\0\0\0\x01").expect("a snapshot");
+    let mut found = BTreeSet::new();
+    while !found.contains("End") {
+        let mut row = block(&mut rest, 0);
+        let name = variant(&mut row);
+        found.insert(match NESTED.iter().any(|(nested, _)| *nested == name) {
+            true => format!("{name}::{}", variant(&mut row)),
+            false => name,
+        });
+    }
+    found
+}
