@@ -1,6 +1,8 @@
 //! Parses the files of `env_file`, in Compose's format.
 
-use super::template::fill;
+use std::collections::BTreeMap;
+
+use super::budget::ExpansionBudget;
 
 /// A variable with its value.
 pub(crate) type Entry = (String, String);
@@ -19,13 +21,16 @@ pub(crate) struct Mistake {
 /// its value from `look_up`. `unset` gets the names of variables without a value.
 ///
 /// # Errors
-/// The first mistake.
+/// The first mistake, or the line that exceeds the budget.
 pub(crate) fn parse(
     text: &str,
     look_up: &dyn Fn(&str) -> Option<String>,
     unset: &mut Vec<String>,
+    budget: &ExpansionBudget,
 ) -> Result<Vec<Entry>, Mistake> {
     let mut entries: Vec<Entry> = Vec::new();
+    // The last entry of each key.
+    let mut places: BTreeMap<String, usize> = BTreeMap::new();
     let mut rest = text;
     while !rest.is_empty() {
         let at = text.len() - rest.len();
@@ -41,7 +46,12 @@ pub(crate) fn parse(
         }
         let Some(sign) = this.find(['=', ':']) else {
             let key = key(this).map_err(wrong)?;
-            entries.extend(look_up(key).map(|value| (key.to_owned(), value)));
+            if let Some(value) = budget.value(|| look_up(key)) {
+                places.insert(key.to_owned(), entries.len());
+                entries.push((key.to_owned(), value));
+            } else if budget.is_exceeded() {
+                return Err(wrong(ExpansionBudget::message()));
+            }
             rest = next;
             continue;
         };
@@ -50,8 +60,7 @@ pub(crate) fn parse(
         let start = rest.len() - rest.trim_start().len() + sign + 1;
         let value = rest[start..].trim_start_matches([' ', '\t']);
         let known = |name: &str| {
-            let earlier = || entries.iter().rev().find(|(key, _)| key == name);
-            look_up(name).or_else(|| earlier().map(|(_, value)| value.clone()))
+            look_up(name).or_else(|| places.get(name).map(|place| entries[*place].1.clone()))
         };
         let value = match value.chars().next() {
             Some(quote @ ('"' | '\'')) => {
@@ -63,14 +72,15 @@ pub(crate) fn parse(
                     return Err(wrong(format!("{key} has text after its closing quote")));
                 }
                 rest = below;
-                if quote == '\'' { Ok(inside) } else { fill(&inside, &known, unset) }
+                if quote == '\'' { Ok(inside) } else { budget.fill(&inside, &known, unset) }
             }
             _ => {
                 rest = next;
                 let value = value.lines().next().unwrap_or_default();
-                fill(without_comment(value).trim(), &known, unset)
+                budget.fill(without_comment(value).trim(), &known, unset)
             }
         };
+        places.insert(key.clone(), entries.len());
         entries.push((key, value.map_err(wrong)?));
     }
     Ok(entries)
@@ -104,7 +114,7 @@ fn key(text: &str) -> Result<&str, String> {
 }
 
 /// The text up to the closing quote, without its escapes, and what follows; none without a closing
-/// quote. Dollar signs that were escaped are doubled, for [`fill`].
+/// quote. Dollar signs that were escaped are doubled, for [`ExpansionBudget::fill`].
 fn quoted(text: &str, quote: char) -> Option<(String, &str)> {
     let mut inside = String::new();
     let mut chars = text.char_indices();
@@ -143,7 +153,7 @@ mod tests {
 
     fn read(text: &str) -> Result<Vec<Entry>, Mistake> {
         let look_up = |name: &str| (name == "HOME").then(|| "/root".to_owned());
-        parse(text, &look_up, &mut Vec::new())
+        parse(text, &look_up, &mut Vec::new(), &ExpansionBudget::default())
     }
 
     #[test]

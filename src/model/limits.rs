@@ -11,13 +11,16 @@ pub const NAME_CHARS_MAX: usize = 63;
 pub const JOB_FILE_BYTES_MAX: usize = 1 << 20;
 /// Jobs in one job file.
 pub const JOB_FILE_DOCUMENTS_MAX: usize = 256;
-/// Compose files of one application, with those that they include or extend.
+/// Compose files of one application, with those that they include or extend; each counts once.
 pub const COMPOSE_FILES_MAX: usize = 100;
+/// Services in a chain of `extends`, without the first.
+pub const COMPOSE_EXTENDS_MAX: usize = 100;
 /// Nesting levels in a job file.
 pub const JOB_FILE_DEPTH_MAX: usize = 32;
 /// Values in a job file; each use of a YAML alias counts.
 pub const JOB_FILE_VALUES_MAX: usize = 200_000;
-/// Bytes of text that YAML aliases repeat in a job file.
+/// Bytes of all that one job file or Compose application repeats: variables, YAML aliases,
+/// `env_file`, `include`, `extends`, configs.
 pub const JOB_FILE_REPEATED_BYTES_MAX: usize = 16 << 20;
 /// Bytes of one key in a job file: every message about a value below it contains the key.
 pub const JOB_FILE_KEY_BYTES_MAX: usize = 4096;

@@ -1,12 +1,13 @@
 //! Reads `env_file` on the machine where the job file is.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::keys;
 use super::reader::{Item, Report};
 use super::task::{Texts, entry};
 use super::tree::Value;
 use crate::limits::{ENV_FILES_MAX, MAP_ENTRIES_MAX};
+use crate::model::budget::ExpansionBudget;
 use crate::model::env_file::{parse, parse_raw};
 
 /// The machine on which a job file is read, for what the file refers to there.
@@ -38,16 +39,21 @@ pub(super) struct Defaults {
 
 impl Defaults {
     /// With the file beside the first one, and what is wrong with it.
-    pub(super) fn around(machine: Box<dyn Machine>) -> (Self, Option<String>) {
+    pub(super) fn around(
+        machine: Box<dyn Machine>,
+        budget: &ExpansionBudget,
+    ) -> (Self, Option<String>) {
         let (mut variables, mut problem) = (BTreeMap::new(), None);
         match machine.file(".env") {
             Ok(None) => {}
-            Ok(Some(text)) => match parse(&text, &|name| machine.variable(name), &mut Vec::new()) {
-                Ok(found) => variables.extend(found),
-                Err(mistake) => {
-                    problem = Some(format!("line {}: {}", mistake.line, mistake.message))
+            Ok(Some(text)) => {
+                match parse(&text, &|name| machine.variable(name), &mut Vec::new(), budget) {
+                    Ok(found) => variables.extend(found),
+                    Err(mistake) => {
+                        problem = Some(format!("line {}: {}", mistake.line, mistake.message))
+                    }
                 }
-            },
+            }
             Err(why) => problem = Some(format!("can't be read: {why}")),
         }
         (Self { machine, variables }, problem)
@@ -137,7 +143,9 @@ fn add(
     variables: &mut BTreeMap<String, String>,
     report: &mut Report,
 ) {
-    let Some(machine) = &report.machine else { return };
+    let Some(machine) = report.machine.as_ref().filter(|_| !report.budget.is_exceeded()) else {
+        return;
+    };
     let path = &file.path;
     let text = match machine.file(path) {
         Ok(Some(text)) => text,
@@ -148,12 +156,16 @@ fn add(
         }
         Err(why) => return item.wrong(report, format!("{path:?} can't be read: {why}")),
     };
+    // Each task that names the file gets a copy.
+    if !report.budget.spend(text.len()) {
+        return item.wrong_as_written(report, ExpansionBudget::message());
+    }
     let mut unset = Vec::new();
     let read = match file.raw {
         true => parse_raw(&text),
-        false => parse(&text, &|name| machine.variable(name), &mut unset),
+        false => parse(&text, &|name| machine.variable(name), &mut unset, &report.budget),
     };
-    for name in unset {
+    for name in BTreeSet::from_iter(unset) {
         machine.warn(format!("{path}: variable {name} is not set; an empty text is used"));
     }
     let entries = match read {

@@ -12,6 +12,7 @@ use super::machine::Machine;
 use super::tree::{Entry, Node, Place, Value};
 use super::variables;
 use crate::limits::JOB_FILE_PROBLEMS_MAX;
+use crate::model::budget::ExpansionBudget;
 use crate::model::problem::{Problem, nearest};
 use crate::model::resources::Bytes;
 use crate::model::time::Millis;
@@ -27,6 +28,9 @@ pub(super) struct Report {
     pub(super) file: u16,
     /// Whether its variables are filled in.
     pub(super) filled: bool,
+    /// Once it is exceeded, the next problem says so, and is the last: others would follow from it.
+    pub(super) budget: ExpansionBudget,
+    is_closed: bool,
 }
 
 impl Report {
@@ -35,7 +39,16 @@ impl Report {
     }
 
     pub(super) fn add(&mut self, at: Place, field: &str, message: impl Into<String>) {
-        if self.problems.len() == JOB_FILE_PROBLEMS_MAX {
+        if self.is_closed {
+            return;
+        }
+        let mut message = message.into();
+        if self.budget.is_exceeded() {
+            self.is_closed = true;
+            if !message.ends_with(&ExpansionBudget::message()) {
+                message = ExpansionBudget::message();
+            }
+        } else if self.problems.len() == JOB_FILE_PROBLEMS_MAX {
             self.left_out += 1;
             return;
         }
@@ -44,8 +57,18 @@ impl Report {
             line: at.line,
             column: at.column,
             field: field.to_owned(),
-            message: message.into(),
+            message,
         });
+    }
+
+    /// Counts bytes that are about to be repeated; none, and a problem, if they exceed the budget.
+    #[must_use]
+    pub(super) fn spend(&mut self, at: Place, field: &str, bytes: usize) -> Option<()> {
+        if self.budget.spend(bytes) {
+            return Some(());
+        }
+        self.add(at, field, ExpansionBudget::message());
+        None
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -69,6 +92,9 @@ impl Report {
 
     /// All problems in the file's order; none if there are none.
     pub(super) fn finish(mut self) -> Option<Vec<Problem>> {
+        if self.budget.is_exceeded() {
+            self.add(Place::default(), "", ExpansionBudget::message());
+        }
         if self.problems.is_empty() {
             return None;
         }

@@ -133,6 +133,12 @@ impl Node {
         }
     }
 
+    /// What a copy takes of the budget: its texts, and a share of the memory of each value.
+    pub(super) fn cost(&self) -> usize {
+        const VALUE_BYTES: usize = 32;
+        self.bytes() + self.size() * VALUE_BYTES
+    }
+
     /// The levels of nesting; 0 for a scalar.
     pub(super) fn height(&self) -> usize {
         match &self.value {

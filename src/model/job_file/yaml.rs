@@ -7,10 +7,8 @@ use granit_parser::{Event, Marker, Parser, ScalarStyle, Span, StrInput, Tag};
 use super::reader::Report;
 use super::tree::{Entry, Merge, Node, Place, Value, too_long};
 use crate::limits::{
-    JOB_FILE_DEPTH_MAX, JOB_FILE_DOCUMENTS_MAX, JOB_FILE_KEY_BYTES_MAX,
-    JOB_FILE_REPEATED_BYTES_MAX, JOB_FILE_VALUES_MAX,
+    JOB_FILE_DEPTH_MAX, JOB_FILE_DOCUMENTS_MAX, JOB_FILE_KEY_BYTES_MAX, JOB_FILE_VALUES_MAX,
 };
-use crate::model::resources::Bytes;
 
 /// Parses the documents, and reports problems. Empty documents are left out.
 pub(super) fn documents(text: &str, report: &mut Report) -> Vec<Node> {
@@ -35,7 +33,6 @@ fn parse(text: &str, merges: bool, report: &mut Report) -> Vec<Node> {
         anchors: BTreeMap::new(),
         merges,
         values: 0,
-        repeated: 0,
         report,
     };
     let mut documents = Vec::new();
@@ -67,8 +64,6 @@ struct Builder<'t, 'r> {
     merges: bool,
     /// The number of values, counting each use of an alias.
     values: usize,
-    /// The number of bytes repeated by aliases.
-    repeated: usize,
     report: &'r mut Report,
 }
 
@@ -156,6 +151,7 @@ impl<'t> Builder<'t, '_> {
         if anchor > 0 {
             // Copies count too, since nested anchors multiply.
             self.count(at, node.size())?;
+            self.report.spend(at, "", node.cost()).ok_or(Stop)?;
             self.anchors.insert(anchor, node.clone());
         }
         Ok(Some(node))
@@ -171,17 +167,12 @@ impl<'t> Builder<'t, '_> {
             self.report.add(at, "", "a YAML alias can't refer to the value that contains it");
             return Ok(Node::new(at, Value::Null));
         };
-        let (size, height, bytes) = (target.size(), target.height(), target.bytes());
+        let (size, height, cost) = (target.size(), target.height(), target.cost());
         if depth + height > JOB_FILE_DEPTH_MAX {
             return self.too_deep(at);
         }
         self.count(at, size)?;
-        self.repeated = self.repeated.saturating_add(bytes);
-        if self.repeated > JOB_FILE_REPEATED_BYTES_MAX {
-            let most = Bytes(JOB_FILE_REPEATED_BYTES_MAX as u64);
-            self.report.add(at, "", format!("aliases repeat more than {most} of text"));
-            return Err(Stop);
-        }
+        self.report.spend(at, "", cost).ok_or(Stop)?;
         let unchanged = Node::new(at, Value::Null);
         Ok(self.anchors.get(&id).cloned().unwrap_or(unchanged))
     }

@@ -33,12 +33,15 @@ pub(super) struct Whole<'w> {
 }
 
 impl<'w> Whole<'w> {
-    pub(super) fn declared(&self, section: &str, name: &str) -> Option<&'w Node> {
-        self.tree.get(section)?.get(name)
+    /// A network, volume, secret or config for a service, which gets a copy of it. None also if
+    /// that exceeds the budget.
+    pub(super) fn declared(&self, section: &str, name: &str, report: &Report) -> Option<&'w Node> {
+        let section = self.tree.get(section).filter(|_| !report.budget.is_exceeded())?;
+        section.get(name).filter(|node| report.budget.spend(node.cost()))
     }
 
     pub(super) fn service(&self, name: &str) -> Option<&'w Node> {
-        self.declared("services", name)
+        self.tree.get("services")?.get(name)
     }
 
     pub(super) fn has(&self, service: &str) -> bool {

@@ -1,37 +1,48 @@
 //! Makes one tree of all files of an application: fills in variables, adds what is included and
 //! extended, and merges. Paths in it begin at the directory of the first file.
 
-use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
 use super::File;
-use super::merge::{as_map, merged, without_removed};
+use super::merge::{as_map, merged, places, without_removed};
 use crate::limits::{
-    COMPOSE_FILES_MAX, JOB_FILE_DEPTH_MAX, JOB_FILE_REPEATED_BYTES_MAX, JOB_FILE_VALUES_MAX,
+    COMPOSE_EXTENDS_MAX, COMPOSE_FILES_MAX, JOB_FILE_DOCUMENTS_MAX, JOB_FILE_VALUES_MAX,
 };
 use crate::model::env_file::parse;
 use crate::model::job_file::reader::Report;
 use crate::model::job_file::tree::{Entry, Merge, Node, Place, Value};
 use crate::model::job_file::yaml;
-use crate::model::template::fill;
 
 /// Where a file's paths begin, and what it knows besides the environment.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Scope {
     directory: String,
-    variables: BTreeMap<String, String>,
+    variables: Rc<BTreeMap<String, String>>,
+}
+
+/// What is known of the files of an entry of `include`.
+enum Included {
+    /// Most are needed only once, so no copy is kept.
+    Once,
+    /// Their tree; none if they have a problem, which was reported.
+    Kept(Option<Rc<Node>>),
 }
 
 pub(super) struct Loader<'r> {
     report: &'r mut Report,
-    /// All files that were read, for messages.
+    /// All files that were read, each once, for messages.
     pub(super) files: Vec<File>,
+    /// The places in `files` of those that others name, by their path without dots.
+    numbers: BTreeMap<String, usize>,
+    /// By their paths, and what they were read with.
+    included: BTreeMap<(Vec<String>, Scope), Included>,
+    /// The files whose `include` is being read, outermost first.
+    including: Vec<String>,
     /// Those that others extend, by their path.
-    extended: BTreeMap<String, Node>,
+    extended: BTreeMap<String, Rc<Node>>,
     /// Variables that were reported as not set.
     unset: BTreeSet<String>,
-    /// Bytes that variables may still fill in.
-    budget: Cell<usize>,
 }
 
 impl<'r> Loader<'r> {
@@ -39,36 +50,40 @@ impl<'r> Loader<'r> {
         Self {
             report,
             files: Vec::new(),
+            numbers: BTreeMap::new(),
+            included: BTreeMap::new(),
+            including: Vec::new(),
             extended: BTreeMap::new(),
             unset: BTreeSet::new(),
-            budget: Cell::new(JOB_FILE_REPEATED_BYTES_MAX),
         }
     }
 
     /// The merged files; none if there is nothing to read on.
     pub(super) fn load(&mut self, given: Vec<File>) -> Option<Node> {
-        let mut whole = self.merge(given, &Scope::default(), &mut Vec::new())?;
+        let (mut whole, scope) = (None, Scope::default());
+        for file in given {
+            let number = self.add_file(Place::default(), "", file)?;
+            whole = Some(self.merge(whole, number, &scope)?);
+        }
+        let mut whole = whole?;
         without_removed(&mut whole);
         Some(whole)
     }
 
-    fn merge(&mut self, given: Vec<File>, scope: &Scope, above: &mut Vec<String>) -> Option<Node> {
-        let mut whole: Option<Node> = None;
-        for file in given {
-            let mut next = self.parsed(file, scope)?;
-            self.include(&mut next, scope, above);
-            self.extend(&mut next, whole.as_ref(), scope);
-            let all = match whole {
-                Some(earlier) => merged("", earlier, next),
-                None => next,
-            };
-            if all.size() > JOB_FILE_VALUES_MAX {
-                self.too_many(all.at);
-                return None;
-            }
-            whole = Some(all);
+    /// Reads a file with all that it refers to, and merges it into the earlier ones.
+    fn merge(&mut self, earlier: Option<Node>, number: usize, scope: &Scope) -> Option<Node> {
+        let mut next = self.parsed(number, scope)?;
+        self.include(&mut next, scope);
+        self.extend(&mut next, earlier.as_ref(), scope);
+        let all = match earlier {
+            Some(earlier) => merged("", earlier, next),
+            None => next,
+        };
+        if all.size() > JOB_FILE_VALUES_MAX {
+            self.too_many(all.at);
+            return None;
         }
-        whole
+        (!self.report.budget.is_exceeded()).then_some(all)
     }
 
     fn too_many(&mut self, at: Place) {
@@ -91,19 +106,40 @@ impl<'r> Loader<'r> {
         None
     }
 
-    /// Parses a file and fills in its variables.
-    fn parsed(&mut self, file: File, scope: &Scope) -> Option<Node> {
+    /// Adds a file to `files`; returns its place.
+    fn add_file(&mut self, at: Place, field: &str, file: File) -> Option<usize> {
         if self.files.len() >= COMPOSE_FILES_MAX {
-            let message = format!("the files refer to more than {COMPOSE_FILES_MAX} files");
-            self.report.add(Place::default(), "", message);
+            let message = format!(
+                "{}: the application has more than {COMPOSE_FILES_MAX} files; combine some",
+                file.name
+            );
+            self.report.add(at, field, message);
             return None;
         }
-        let number = u16::try_from(self.files.len()).unwrap_or(u16::MAX);
+        self.files.push(file);
+        Some(self.files.len() - 1)
+    }
+
+    /// The place in `files` of a file that another one names. Parsing it again takes of the budget.
+    fn open(&mut self, at: Place, field: &str, path: &str) -> Option<usize> {
+        if let Some(number) = self.numbers.get(&without_dots(path)).copied() {
+            self.report.spend(at, field, self.files[number].text.len())?;
+            return Some(number);
+        }
+        let text = self.text(at, field, path)?;
+        let number = self.add_file(at, field, File { name: path.to_owned(), text })?;
+        self.numbers.insert(without_dots(path), number);
+        Some(number)
+    }
+
+    /// Parses a file and fills in its variables.
+    fn parsed(&mut self, number: usize, scope: &Scope) -> Option<Node> {
+        let file = &self.files[number];
+        let number = u16::try_from(number).unwrap_or(u16::MAX);
         self.report.file = number;
         let text = file.text.strip_prefix('\u{feff}').unwrap_or(&file.text);
         let documents = yaml::documents_to_merge(text, self.report);
         self.report.file = 0;
-        self.files.push(file);
         let mut whole: Option<Node> = None;
         for mut document in documents {
             document.set_file(number);
@@ -143,20 +179,10 @@ impl<'r> Loader<'r> {
             }
             Value::Text(text) if text.contains('$') => {
                 let mut unset = Vec::new();
-                let look_up = |name: &str| {
-                    let value = self.variable(name, scope)?;
-                    let left = self.budget.get().checked_sub(value.len());
-                    self.budget.set(left.unwrap_or(0));
-                    Some(if left.is_some() { value } else { String::new() })
-                };
-                match fill(text, &look_up, &mut unset) {
+                let look_up = |name: &str| self.variable(name, scope);
+                match self.report.budget.fill(text, &look_up, &mut unset) {
                     Ok(filled) => *text = filled,
                     Err(why) => self.report.add(node.at, field, why),
-                }
-                if self.budget.get() == 0 {
-                    let most = JOB_FILE_REPEATED_BYTES_MAX;
-                    let message = format!("variables fill in more than {most} bytes");
-                    self.report.add(node.at, field, message);
                 }
                 for name in unset {
                     self.warn_of_unset(name);
@@ -189,7 +215,8 @@ impl<'r> Loader<'r> {
             if let Value::Map(variables) = &mut map.value {
                 for variable in variables.iter_mut() {
                     if matches!(variable.value.value, Value::Null)
-                        && let Some(value) = self.variable(&variable.key, scope)
+                        && let Some(value) =
+                            self.report.budget.value(|| self.variable(&variable.key, scope))
                     {
                         variable.value.value = Value::Text(value);
                     }
@@ -203,7 +230,7 @@ impl<'r> Loader<'r> {
         }
     }
 
-    fn include(&mut self, whole: &mut Node, scope: &Scope, above: &mut Vec<String>) {
+    fn include(&mut self, whole: &mut Node, scope: &Scope) {
         let Some(list) = whole.take("include") else { return };
         let Value::List(items) = list.value else {
             let message = format!("is {}; use a list of files", list.value.kind());
@@ -221,49 +248,98 @@ impl<'r> Loader<'r> {
                 None => parent(first).to_owned(),
             };
             let directory = join(&scope.directory, &below);
-            let mut files = one("env_file");
-            let usual = files.is_empty();
-            if usual {
-                files.push(join(&below, ".env"));
-            }
-            let mut variables = BTreeMap::new();
-            for path in files {
-                let path = join(&scope.directory, &path);
-                let machine = self.report.machine.as_ref();
-                if usual && machine.is_none_or(|m| !matches!(m.file(&path), Ok(Some(_)))) {
-                    continue;
-                }
-                let Some(text) = self.text(item.at, "include", &path) else { continue };
-                match parse(&text, &|name| self.variable(name, scope), &mut Vec::new()) {
-                    Ok(found) => variables.extend(found),
-                    Err(mistake) => {
-                        let message = format!("{path}, line {}: {}", mistake.line, mistake.message);
-                        self.report.add(item.at, "include", message);
-                    }
-                }
-            }
-            // What the including file knows takes precedence.
-            variables.extend(scope.variables.clone());
-            let mut given = Vec::new();
-            let depth = above.len();
-            for path in paths {
-                let name = join(&scope.directory, &path);
-                if above.contains(&name) || above.len() > JOB_FILE_DEPTH_MAX {
-                    let message = format!("{name} includes itself: {}", above.join(" -> "));
-                    self.report.add(item.at, "include", message);
-                    return;
-                }
-                let Some(text) = self.text(item.at, "include", &name) else { continue };
-                above.push(name.clone());
-                given.push(File { name, text });
-            }
-            let found = self.merge(given, &Scope { directory, variables }, above);
-            above.truncate(depth);
-            if let Some(mut found) = found {
+            let Some(variables) = self.variables_of(&item, &below, scope) else { return };
+            let paths = paths.iter().map(|path| join(&scope.directory, path)).collect();
+            let Some(mut found) = self.included(item.at, paths, Scope { directory, variables })
+            else {
+                continue;
+            };
+            if self.report.spend(item.at, "include", below.len() * found.size()).is_some() {
                 relocate(&mut found, &below);
                 self.import(whole, found);
             }
         }
+    }
+
+    /// The variables for an entry of `include`; none if the budget is exceeded.
+    fn variables_of(
+        &mut self,
+        item: &Node,
+        below: &str,
+        scope: &Scope,
+    ) -> Option<Rc<BTreeMap<String, String>>> {
+        let mut files = item.get("env_file").map(texts).unwrap_or_default();
+        let usual = files.is_empty();
+        if usual {
+            files.push(join(below, ".env"));
+        }
+        let mut variables = BTreeMap::new();
+        for path in files {
+            let path = join(&scope.directory, &path);
+            self.report.spend(item.at, "include", path.len())?;
+            let machine = self.report.machine.as_ref();
+            if usual && machine.is_none_or(|m| !matches!(m.file(&path), Ok(Some(_)))) {
+                continue;
+            }
+            let Some(text) = self.text(item.at, "include", &path) else { continue };
+            self.report.spend(item.at, "include", text.len())?;
+            let look_up = |name: &str| self.variable(name, scope);
+            match parse(&text, &look_up, &mut Vec::new(), &self.report.budget) {
+                Ok(found) => variables.extend(found),
+                Err(mistake) => {
+                    let message = format!("{path}, line {}: {}", mistake.line, mistake.message);
+                    self.report.add(item.at, "include", message);
+                }
+            }
+        }
+        // They are copied here, or compared with those of an earlier entry.
+        let inherited = scope.variables.iter().map(|(name, value)| name.len() + value.len());
+        self.report.spend(item.at, "include", inherited.sum())?;
+        if variables.is_empty() {
+            return Some(scope.variables.clone());
+        }
+        // What the including file knows takes precedence.
+        variables.extend((*scope.variables).clone());
+        Some(Rc::new(variables))
+    }
+
+    /// The merged files of an entry of `include`, which are read at most twice with one scope.
+    fn included(&mut self, at: Place, paths: Vec<String>, scope: Scope) -> Option<Node> {
+        let names: Vec<String> = paths.iter().map(|path| without_dots(path)).collect();
+        if let Some(name) = names.iter().find(|name| self.including.contains(name)) {
+            let cycle = self.including.iter().skip_while(|above| *above != name).chain([name]);
+            let cycle = cycle.map(String::as_str).collect::<Vec<_>>().join(" -> ");
+            self.report.add(at, "include", format!("{name} includes itself: {cycle}"));
+            return None;
+        }
+        let key = (names, scope);
+        let found = match self.included.get(&key) {
+            Some(Included::Kept(found)) => found.clone(),
+            Some(Included::Once) => {
+                let found = self.read_included(at, &paths, &key.1).map(Rc::new);
+                self.included.insert(key, Included::Kept(found.clone()));
+                found
+            }
+            None => {
+                let found = self.read_included(at, &paths, &key.1);
+                self.included.insert(key, Included::Once);
+                return found;
+            }
+        }?;
+        self.report.spend(at, "include", found.cost())?;
+        Some(Rc::unwrap_or_clone(found))
+    }
+
+    fn read_included(&mut self, at: Place, paths: &[String], scope: &Scope) -> Option<Node> {
+        let mut whole = None;
+        for path in paths {
+            let Some(number) = self.open(at, "include", path) else { continue };
+            self.including.push(without_dots(path));
+            let all = self.merge(whole, number, scope);
+            self.including.pop();
+            whole = Some(all?);
+        }
+        whole
     }
 
     /// Adds what an included file defines. Two definitions must say the same.
@@ -284,8 +360,10 @@ impl<'r> Loader<'r> {
                 known.value.value = Value::Map(Vec::new());
             }
             let Value::Map(known) = &mut known.value.value else { continue };
+            let mut places = places(known);
             for entry in new {
-                match known.iter().find(|other| other.key == entry.key) {
+                let place = *places.entry(entry.key.clone()).or_insert(known.len());
+                match known.get(place) {
                     None => known.push(entry),
                     Some(other) if same(&other.value, &entry.value) => {}
                     Some(other) => {
@@ -299,14 +377,17 @@ impl<'r> Loader<'r> {
     }
 
     fn extend(&mut self, whole: &mut Node, before: Option<&Node>, scope: &Scope) {
-        let services = whole.get("services").cloned();
+        // An application with more is refused.
+        let services = whole.get("services");
+        let services =
+            services.filter(|all| all.entries().len() <= JOB_FILE_DOCUMENTS_MAX).cloned();
         let Some(services) = services else { return };
         let before = before.and_then(|before| before.get("services"));
         let mut values = 0;
         for entry in entries_of(whole, "services") {
             if entry.value.get("extends").is_some()
                 && let Some(full) =
-                    self.with_base(&entry.key, &services, before, scope, &mut Vec::new())
+                    self.with_base(&entry.key, ("", &services), before, scope, &mut Vec::new())
             {
                 values += full.size();
                 if values > JOB_FILE_VALUES_MAX {
@@ -317,17 +398,22 @@ impl<'r> Loader<'r> {
         }
     }
 
-    /// A service merged with the one that it extends.
+    /// A service merged with the one that it extends. `services` are those of the file `within`,
+    /// which is empty for the file where the chain begins; `above` has the chain by file and service.
     fn with_base(
         &mut self,
         name: &str,
-        services: &Node,
+        (within, services): (&str, &Node),
         before: Option<&Node>,
         scope: &Scope,
-        above: &mut Vec<String>,
+        above: &mut Vec<(String, String)>,
     ) -> Option<Node> {
         let known = services.get(name).or_else(|| before?.get(name));
-        let mut own = known?.clone();
+        let known = known.filter(|_| !self.report.budget.is_exceeded())?;
+        if !above.is_empty() {
+            self.report.spend(known.at, "extends", known.cost())?;
+        }
+        let mut own = known.clone();
         let Some(extends) = own.take("extends") else { return Some(own) };
         let one = |key: &str| extends.get(key).map(texts).unwrap_or_default().into_iter().next();
         let (service, file) = match &extends.value {
@@ -341,18 +427,28 @@ impl<'r> Loader<'r> {
         };
         let path = file.as_ref().map(|file| join(&scope.directory, file));
         let mark = format!("{service} of {}", path.as_deref().unwrap_or("this file"));
-        if above.contains(&mark) || above.len() > JOB_FILE_DEPTH_MAX {
+        let link = (path.as_deref().map_or(within.to_owned(), without_dots), service.clone());
+        if above.contains(&link) {
             self.report.add(extends.at, "extends", format!("{mark} extends itself"));
             return None;
         }
-        above.push(mark.clone());
+        if above.len() == COMPOSE_EXTENDS_MAX {
+            let message = format!(
+                "more than {COMPOSE_EXTENDS_MAX} services extend each other in a chain; extend a                  common one instead"
+            );
+            self.report.add(extends.at, "extends", message);
+            return None;
+        }
+        above.push(link.clone());
         let base = match (path, file) {
             (Some(path), Some(file)) => {
                 let inner = Scope { directory: parent(&path).to_owned(), ..scope.clone() };
                 let other = self.other(&extends, &path, &inner)?;
                 let services = other.get("services").filter(|all| all.get(&service).is_some());
                 let Some(services) = services else { return self.unknown(&extends, &mark) };
-                let mut base = self.with_base(&service, services, None, &inner, above)?;
+                let mut base =
+                    self.with_base(&service, (&link.0, services), None, &inner, above)?;
+                self.report.spend(extends.at, "extends", parent(&file).len() * base.size())?;
                 relocate_service(&mut base, parent(&file));
                 base
             }
@@ -360,7 +456,7 @@ impl<'r> Loader<'r> {
                 if services.get(&service).or_else(|| before?.get(&service)).is_none() {
                     return self.unknown(&extends, &mark);
                 }
-                self.with_base(&service, services, before, scope, above)?
+                self.with_base(&service, (within, services), before, scope, above)?
             }
         };
         above.pop();
@@ -373,12 +469,12 @@ impl<'r> Loader<'r> {
     }
 
     /// A file that a service extends.
-    fn other(&mut self, extends: &Node, path: &str, scope: &Scope) -> Option<Node> {
+    fn other(&mut self, extends: &Node, path: &str, scope: &Scope) -> Option<Rc<Node>> {
         if let Some(known) = self.extended.get(path) {
             return Some(known.clone());
         }
-        let text = self.text(extends.at, "extends.file", path)?;
-        let found = self.parsed(File { name: path.to_owned(), text }, scope)?;
+        let number = self.open(extends.at, "extends.file", path)?;
+        let found = Rc::new(self.parsed(number, scope)?);
         self.extended.insert(path.to_owned(), found.clone());
         Some(found)
     }
@@ -416,8 +512,9 @@ fn same(one: &Node, other: &Node) -> bool {
             one.len() == other.len() && one.iter().zip(other).all(|(one, other)| same(one, other))
         }
         (Value::Map(one), Value::Map(entries)) => {
+            let places = places(entries);
             let is_there = |entry: &Entry| {
-                other.get(&entry.key).is_some_and(|value| same(&entry.value, value))
+                places.get(&entry.key).is_some_and(|at| same(&entry.value, &entries[*at].value))
             };
             one.len() == entries.len() && one.iter().all(is_there)
         }

@@ -1,5 +1,7 @@
 //! Merges Compose files: a later one adds to an earlier one or replaces parts of it, key by key.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::load::texts;
 use crate::model::job_file::tree::{Entry, Merge, Node, Value};
 
@@ -41,14 +43,21 @@ pub(super) fn merged(key: &str, earlier: Node, later: Node) -> Node {
     Node::new(at, value)
 }
 
+/// The place of the first entry with each key.
+pub(super) fn places(entries: &[Entry]) -> BTreeMap<String, usize> {
+    entries.iter().enumerate().rev().map(|(place, entry)| (entry.key.clone(), place)).collect()
+}
+
 pub(super) fn maps(mut earlier: Vec<Entry>, later: Vec<Entry>) -> Vec<Entry> {
+    let mut places = places(&earlier);
     for entry in later {
-        match earlier.iter().position(|known| known.key == entry.key) {
+        let place = *places.entry(entry.key.clone()).or_insert(earlier.len());
+        match earlier.get_mut(place) {
             None => earlier.push(entry),
-            Some(place) => {
-                let known = earlier.remove(place);
-                let value = merged(&entry.key, known.value, entry.value);
-                earlier.insert(place, Entry { key: entry.key, at: entry.at, value });
+            Some(known) => {
+                let before = std::mem::replace(&mut known.value, Node::new(entry.at, Value::Null));
+                known.value = merged(&entry.key, before, entry.value);
+                known.at = entry.at;
             }
         }
     }
@@ -56,10 +65,14 @@ pub(super) fn maps(mut earlier: Vec<Entry>, later: Vec<Entry>) -> Vec<Entry> {
 }
 
 fn lists(key: &str, mut earlier: Vec<Node>, later: Vec<Node>) -> Vec<Node> {
+    let marks = earlier.iter().enumerate().rev();
+    let mut places: BTreeMap<String, usize> =
+        marks.filter_map(|(place, node)| Some((mark(key, node)?, place))).collect();
     for node in later {
-        let mark = mark(key, &node);
-        match earlier.iter().position(|known| mark.is_some() && self::mark(key, known) == mark) {
-            Some(place) => earlier[place] = node,
+        let end = earlier.len();
+        let place = mark(key, &node).map_or(end, |mark| *places.entry(mark).or_insert(end));
+        match earlier.get_mut(place) {
+            Some(known) => *known = node,
             None => earlier.push(node),
         }
     }
@@ -118,16 +131,20 @@ pub(super) fn as_map(node: Node) -> Node {
         value => return Node { value, ..node },
     };
     let mut entries: Vec<Entry> = Vec::new();
-    for item in items {
+    let mut seen = BTreeSet::new();
+    // The last one with a key counts.
+    for item in items.into_iter().rev() {
         let (Value::Text(text) | Value::Number(text)) = &item.value else { continue };
         let (key, value) = match text.split_once('=') {
             Some((key, value)) => (key, Value::Text(value.to_owned())),
             None => (text.as_str(), Value::Null),
         };
         let entry = Entry { key: key.to_owned(), at: item.at, value: Node::new(item.at, value) };
-        entries.retain(|known| known.key != entry.key);
-        entries.push(entry);
+        if seen.insert(entry.key.clone()) {
+            entries.push(entry);
+        }
     }
+    entries.reverse();
     Node { value: Value::Map(entries), ..node }
 }
 

@@ -109,10 +109,11 @@ pub fn read(
     machine: Box<dyn Machine>,
     choice: &Choice,
 ) -> Result<Application, Refused> {
-    let (mut machine, problem) = Defaults::around(machine);
-    let named = project::name(&given, choice, &machine);
+    let mut report = Report::default();
+    let (mut machine, problem) = Defaults::around(machine, &report.budget);
+    let named = project::name(&given, choice, &machine, &report.budget);
     machine.set("COMPOSE_PROJECT_NAME", &named);
-    let mut report = Report::on(Box::new(machine));
+    report.machine = Some(Box::new(machine));
     report.filled = true;
     if let Some(problem) = problem {
         report.add(Place::default(), ".env", problem);

@@ -125,8 +125,12 @@ pub(super) fn write(
         also.insert((*name).to_owned());
     }
     let mut networks = Writer::at(service.at);
+    let repeated = also.iter().map(|alias| Node::text(service.at, alias).cost()).sum();
     for Entry { key, at, value } in networks_of(service) {
-        let declared = whole.declared("networks", &key);
+        if report.spend(at, &format!("services.{name}.networks"), repeated).is_none() {
+            return;
+        }
+        let declared = whole.declared("networks", &key, report);
         if declared.is_none() && key != DEFAULT {
             let message =
                 format!("network {key} is not defined; add it under networks, next to services");

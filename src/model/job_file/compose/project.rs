@@ -2,18 +2,23 @@
 
 use super::load::texts;
 use super::{Choice, File};
+use crate::model::budget::ExpansionBudget;
 use crate::model::job_file::machine::Machine;
 use crate::model::job_file::reader::Report;
 use crate::model::job_file::yaml;
-use crate::model::template::fill;
 
 /// The project as Compose names it: by the user's choice, the environment, the files, or the
 /// directory.
-pub(super) fn name(given: &[File], choice: &Choice, machine: &dyn Machine) -> String {
+pub(super) fn name(
+    given: &[File],
+    choice: &Choice,
+    machine: &dyn Machine,
+    budget: &ExpansionBudget,
+) -> String {
     let of_file = |file: &File| {
         let documents = yaml::documents_to_merge(&file.text, &mut Report::default());
         let name = documents.iter().rev().find_map(|node| texts(node.get("name")?).pop())?;
-        fill(&name, &|name| machine.variable(name), &mut Vec::new()).ok()
+        budget.fill(&name, &|name| machine.variable(name), &mut Vec::new()).ok()
     };
     let directory = || {
         let directory = machine.directory();

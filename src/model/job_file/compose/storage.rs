@@ -130,7 +130,7 @@ fn named(
     notes: &mut Notes,
     report: &mut Report,
 ) {
-    let Some(declared) = whole.declared("volumes", name) else {
+    let Some(declared) = whole.declared("volumes", name, report) else {
         let message =
             format!("volume {name} is not defined; add it under volumes, next to services");
         return item.wrong(report, message);
@@ -196,7 +196,7 @@ pub(super) fn files(service: &Service<'_>, job: &mut Writer, report: &mut Report
                 let Some(name) = item.text(report, "a name") else { continue };
                 (name.clone(), name)
             };
-            let Some(declared) = whole.declared(section, &source) else {
+            let Some(declared) = whole.declared(section, &source, report) else {
                 let message =
                     format!("{source} is not defined; add it under {section}, next to services");
                 item.wrong(report, message);
@@ -234,7 +234,7 @@ fn secret(
     let given = external(key, declared.node);
     let name = given.as_deref().unwrap_or(key).parse::<SecretName>();
     let name = name.inspect_err(|error| declared.wrong(report, error.to_string())).ok()?;
-    if given.is_none() {
+    if given.is_none() && !whole.secrets.borrow().contains_key(&name) {
         let bytes = contents(whole, declared, report)?;
         if bytes.len() > SECRET_BYTES_MAX {
             let message = format!("has {} bytes; the maximum is {SECRET_BYTES_MAX}", bytes.len());
@@ -273,7 +273,7 @@ fn contents(whole: &Whole<'_>, item: &Item<'_>, report: &mut Report) -> Option<V
     }
     if let Some(item) = fields.get("environment") {
         let name = item.text(report, "the name of a variable")?;
-        let value = report.machine.as_ref().and_then(|machine| machine.variable(&name));
+        let value = report.budget.value(|| report.machine.as_ref()?.variable(&name));
         if value.is_none() {
             item.wrong(report, format!("variable {name} is not set"));
         }
@@ -286,7 +286,9 @@ fn contents(whole: &Whole<'_>, item: &Item<'_>, report: &mut Report) -> Option<V
     let path = whole.absolute(&item.text(report, "a path")?);
     let found = report.machine.as_ref().map(|machine| machine.bytes(&path));
     match found {
-        Some(Ok(Some(bytes))) => return Some(bytes),
+        Some(Ok(Some(bytes))) => {
+            return report.spend(item.at(), &item.path, bytes.len()).map(|()| bytes);
+        }
         Some(Err(why)) => item.wrong(report, format!("{path} can't be read: {why}")),
         _ => item.wrong(report, format!("{path} not found; paths begin at the file's directory")),
     }

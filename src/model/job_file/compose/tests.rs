@@ -1,5 +1,7 @@
 //! Compose files as people write them, and what becomes of each part.
 
+mod expansion;
+
 use std::collections::BTreeMap;
 
 use super::*;
