@@ -4,6 +4,10 @@ use std::collections::BTreeMap;
 
 use super::pattern::{self, Pattern};
 use super::script::Script;
+use crate::limits::CRON_VARIABLES_BYTES_MAX;
+
+/// What a variable takes beside its name and value.
+const VARIABLE_BYTES: usize = 64;
 
 /// A crontab.
 #[derive(Debug, Default)]
@@ -37,9 +41,13 @@ pub(super) enum When {
 }
 
 /// Reads all lines; `with_user`: each names the user after the time.
-pub(super) fn read(text: &str, with_user: bool) -> Crontab {
+///
+/// # Errors
+/// The line at which the copies of the variables exceed their limit.
+pub(super) fn read(text: &str, with_user: bool) -> Result<Crontab, usize> {
     let mut crontab = Crontab::default();
     let mut variables = BTreeMap::new();
+    let (mut variable_bytes, mut copied) = (0, 0);
     let mut comment = None;
     for (number, line) in (1..).zip(text.lines()) {
         let line = line.trim();
@@ -53,22 +61,24 @@ pub(super) fn read(text: &str, with_user: bool) -> Crontab {
             if name == "MAILTO" && !value.is_empty() && crontab.mail.is_none() {
                 crontab.mail = Some((number, value.clone()));
             }
-            variables.insert(name, value);
+            let overhead = VARIABLE_BYTES + name.len();
+            variable_bytes += overhead + value.len();
+            variable_bytes -= variables.insert(name, value).map_or(0, |old| overhead + old.len());
         } else {
             match entry(line, with_user) {
-                Ok((when, user, script)) => crontab.entries.push(Entry {
-                    line: number,
-                    when,
-                    user,
-                    script,
-                    variables: variables.clone(),
-                    comment: above,
-                }),
+                Ok((when, user, script)) => {
+                    copied += variable_bytes;
+                    if copied > CRON_VARIABLES_BYTES_MAX {
+                        return Err(number);
+                    }
+                    let (line, variables, comment) = (number, variables.clone(), above);
+                    crontab.entries.push(Entry { line, when, user, script, variables, comment });
+                }
                 Err((said, why)) => crontab.wrong.push((number, said, why)),
             }
         }
     }
-    crontab
+    Ok(crontab)
 }
 
 /// `NAME = VALUE`; either may stand in quotes.
@@ -193,7 +203,7 @@ mod tests {
     fn variables_apply_to_the_lines_below() {
         let text =
             "0 1 * * * a\nSHELL = /bin/bash\n PATH=\"/x y:/z\"\nMAILTO=''\n0 2 * * * X=1 b\n";
-        let crontab = read(text, false);
+        let crontab = read(text, false).unwrap();
         let [first, second] = crontab.entries.as_slice() else { panic!("{crontab:?}") };
         assert!(first.variables.is_empty());
         assert_eq!((second.variables["SHELL"].as_str(), second.line), ("/bin/bash", 5));
@@ -203,7 +213,7 @@ mod tests {
 
     #[test]
     fn lines_end_as_editors_end_them() {
-        let crontab = read("# Backup\r\n@daily\ta\r\n\r\n-0\t1 * * *   b  c", false);
+        let crontab = read("# Backup\r\n@daily\ta\r\n\r\n-0\t1 * * *   b  c", false).unwrap();
         let commands: Vec<_> = crontab.entries.iter().map(|e| e.script.command.as_str()).collect();
         assert_eq!(commands, ["a", "b  c"]);
         assert_eq!(crontab.entries[0].comment.as_deref(), Some("Backup"));
@@ -211,7 +221,8 @@ mod tests {
 
     #[test]
     fn what_cron_would_refuse_is_told() {
-        let crontab = read("0 1 * *\n@often a\n0 25 * * * a\n* * * * *\n@daily root\n", true);
+        let crontab =
+            read("0 1 * *\n@often a\n0 25 * * * a\n* * * * *\n@daily root\n", true).unwrap();
         let lines: Vec<_> = crontab.wrong.iter().map(|(line, ..)| *line).collect();
         assert_eq!((lines, crontab.entries.len()), (vec![1, 2, 3, 4, 5], 0));
     }

@@ -1,6 +1,6 @@
 //! Names of jobs, from the comment above a line or from what its command runs.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::marathon::job_name;
 use super::model::name::JobName;
@@ -150,24 +150,29 @@ fn stem(word: &str) -> &str {
 
 /// Hands out each name once.
 #[derive(Debug, Default)]
-pub(super) struct Names(BTreeSet<JobName>);
+pub(super) struct Names {
+    taken: BTreeSet<JobName>,
+    /// The last number that was tried, by the first numbered name: texts can differ in what names
+    /// leave out.
+    numbers: BTreeMap<JobName, u32>,
+}
 
 impl Names {
-    /// The name itself, or with a number behind it.
+    /// The name itself, or with a number behind it. None for a text without any valid character.
     pub(super) fn fresh(&mut self, wanted: &str) -> Option<JobName> {
-        let numbered = (2..).map(|count| format!("{wanted}-{count}"));
-        let names = std::iter::once(wanted.to_owned()).chain(numbered);
-        let name = names.filter_map(|name| job_name(&name)).map(|(name, _)| name);
-        // A text without any valid character has none.
-        job_name(wanted)?;
-        let name = name.into_iter().find(|name| !self.0.contains(name))?;
-        self.0.insert(name.clone());
+        let numbered = |number: u32| job_name(&format!("{wanted}-{number}")).map(|(name, _)| name);
+        let (mut name, _) = job_name(wanted)?;
+        let number = self.numbers.entry(numbered(2)?).or_insert(1);
+        while !self.taken.insert(name.clone()) {
+            *number += 1;
+            name = numbered(*number)?;
+        }
         Some(name)
     }
 
     /// Keeps a name for the one that asked for it.
     pub(super) fn keep(&mut self, name: &JobName) {
-        self.0.insert(name.clone());
+        self.taken.insert(name.clone());
     }
 }
 
@@ -218,5 +223,16 @@ mod tests {
         let long = "x".repeat(200);
         assert_ne!(names.fresh(&long), names.fresh(&long));
         assert_eq!(names.fresh("--"), None);
+    }
+
+    #[test]
+    fn the_search_for_a_free_name_continues_where_it_ended() {
+        let mut names = Names::default();
+        names.keep(&"a-b-3".parse().unwrap());
+        let given = ["a-b", "a b", "A.B"].map(|text| names.fresh(text).unwrap().to_string());
+        assert_eq!(given, ["a-b", "a-b-2", "a-b-4"]);
+        // A search from the beginning would find this one.
+        names.taken.remove(&"a-b-2".parse::<JobName>().unwrap());
+        assert_eq!(names.fresh("a_b").unwrap().as_str(), "a-b-5");
     }
 }

@@ -187,3 +187,13 @@ fn a_file_says_what_its_job_is() {
         }
     }
 }
+
+#[test]
+fn variables_times_lines_are_bounded() {
+    let line = |i| format!("V{i}={}\n@daily work\n", "x".repeat(1000));
+    let text: String = (0..5000).map(line).collect();
+    assert!(matches!(translate(&text, &joe()), Err(CronError::TooManyVariables(..1000))));
+    // A variable that is set again counts once.
+    let text = format!("V={}\n@reboot work\n", "x".repeat(1000)).repeat(5000);
+    assert!(translate(&text, &joe()).is_ok());
+}

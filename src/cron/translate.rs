@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 
 use super::chronos;
 use super::crontab::{self, Ambiguous, Entry, When};
-use super::limits::CRON_JOBS_MAX;
+use super::limits::{CRON_JOBS_MAX, CRON_VARIABLES_BYTES_MAX};
 use super::marathon::{Finding, Weight};
 use super::model::job::JobSpec;
 use super::model::job_file::{self, Format};
@@ -93,6 +93,12 @@ pub enum CronError {
     /// More jobs than are read at once.
     #[error("{0} jobs exceed the maximum of {CRON_JOBS_MAX}; split the file")]
     TooMany(usize),
+    /// The line up to which jobs have too many variables together.
+    #[error(
+        "line {0}: the variables of all jobs exceed {CRON_VARIABLES_BYTES_MAX} bytes, since each job \
+         gets those above it; split the file"
+    )]
+    TooManyVariables(usize),
 }
 
 /// Translates a crontab, or Chronos' jobs.
@@ -113,7 +119,7 @@ pub fn translate(text: &str, options: &Options) -> Result<Translation, CronError
             Err(Ambiguous(line, word)) => return Err(CronError::Ambiguous { line, word }),
         },
     };
-    let crontab = crontab::read(text, form == Form::System);
+    let crontab = crontab::read(text, form == Form::System).map_err(CronError::TooManyVariables)?;
     bounded(crontab.entries.len())?;
     let mut of_all = Notes::of("*");
     let mut rest = Vec::new();

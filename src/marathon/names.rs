@@ -1,6 +1,6 @@
 //! Derives valid names of jobs, tasks and ports from Marathon's IDs and names.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::limits::NAME_CHARS_MAX;
 use crate::model::name::JobName;
@@ -49,19 +49,26 @@ fn mark(text: &str) -> String {
 
 /// Hands out unique names.
 #[derive(Debug, Default)]
-pub(super) struct Names(BTreeSet<String>);
+pub(super) struct Names {
+    taken: BTreeSet<String>,
+    /// The last number that was tried, by the first numbered name.
+    numbers: BTreeMap<String, u32>,
+}
 
 impl Names {
     /// A unique name derived from `text`, or from `otherwise` if `text` has no valid characters.
     pub(super) fn fresh(&mut self, text: &str, otherwise: &str) -> String {
         let wanted = name(text).unwrap_or_else(|| otherwise.to_owned());
-        let mut name = wanted.clone();
-        let mut count = 2;
-        while !self.0.insert(name.clone()) {
-            let suffix = format!("-{count}");
+        let numbered = |number: u32| {
+            let suffix = format!("-{number}");
             let stem: String = wanted.chars().take(NAME_CHARS_MAX - suffix.len()).collect();
-            name = format!("{}{suffix}", stem.trim_end_matches('-'));
-            count += 1;
+            format!("{}{suffix}", stem.trim_end_matches('-'))
+        };
+        let number = self.numbers.entry(numbered(2)).or_insert(1);
+        let mut name = wanted.clone();
+        while !self.taken.insert(name.clone()) {
+            *number += 1;
+            name = numbered(*number);
         }
         name
     }
@@ -101,5 +108,15 @@ mod tests {
         let long = "y".repeat(NAME_CHARS_MAX);
         assert_eq!(names.fresh(&long, "x"), long);
         assert_eq!(names.fresh(&long, "x").len(), NAME_CHARS_MAX);
+    }
+
+    #[test]
+    fn the_search_for_a_free_name_continues_where_it_ended() {
+        let mut names = Names::default();
+        let given = ["http-3", "http", "HTTP", "http"].map(|text| names.fresh(text, "x"));
+        assert_eq!(given, ["http-3", "http", "http-2", "http-4"]);
+        // A search from the beginning would find this one.
+        names.taken.remove("http-2");
+        assert_eq!(names.fresh("http", "x"), "http-5");
     }
 }

@@ -83,12 +83,8 @@ pub(super) fn file(
 
 /// Adds such entries to a task, each once.
 pub(super) fn add_files(mut files: Vec<Value>, task: &mut Map<String, Value>) {
-    let mut seen = Vec::new();
-    files.retain(|file| {
-        let is_new = !seen.contains(file);
-        seen.push(file.clone());
-        is_new
-    });
+    let mut seen = std::collections::BTreeSet::new();
+    files.retain(|file| seen.insert(file.to_string()));
     if !files.is_empty() {
         task.insert("secrets".into(), Value::Array(files));
     }

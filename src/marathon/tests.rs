@@ -431,3 +431,27 @@ fn secrets_become_those_of_the_project() {
     assert_eq!(secrets.files["/mnt/mesos/sandbox/pw.txt"].secret.name.as_str(), "db.pw");
     assert_eq!(secrets.registry.as_ref().unwrap().name.as_str(), "hub");
 }
+
+#[test]
+fn findings_about_equal_names_grow_with_the_number_of_apps() {
+    let size = |count: usize| {
+        // Each id has its own pattern of upper case, and all have the same name.
+        let id = |i: usize| format!("/{i:010b}").replace('0', "a").replace('1', "A");
+        let apps: Vec<_> = (0..count).map(|i| json!({ "id": id(i), "cmd": "x" })).collect();
+        let found = crate::translate(&crate::definitions(json!(apps)), &Default::default());
+        assert!(found.jobs.is_empty());
+        found.findings.iter().map(|finding| finding.why.len()).sum::<usize>()
+    };
+    assert!(size(1000) <= 12 * size(100));
+}
+
+#[test]
+fn a_dependency_is_an_app_or_all_below_a_group() {
+    let app = |id: &str| json!({ "id": id, "cmd": "x" });
+    let mut apps = ["/a", "/a-b", "/a/b/c", "/a/d", "/a0", "/ab/c"].map(app).to_vec();
+    apps.push(json!({ "id": "/a/web", "cmd": "x", "dependencies": ["/a"] }));
+    let found = crate::translate(&crate::definitions(json!(apps)), &Default::default());
+    let web = found.jobs.iter().find(|job| job.id == "/a/web").unwrap();
+    let needed: Vec<_> = web.spec.depends_on.iter().map(|one| one.job.name.as_str()).collect();
+    assert_eq!(needed, ["a", "a-b-c", "a-d"]);
+}

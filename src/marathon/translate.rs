@@ -133,11 +133,12 @@ fn needed(
 ) -> Option<Value> {
     let mut jobs = BTreeSet::new();
     for needed in &definition.needs {
-        let is_meant = |id: &str| {
-            let rest = id.strip_prefix(needed.trim_end_matches('/'));
-            rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-        };
-        let meant = names.iter().filter(|(id, _)| **id != definition.id && is_meant(id));
+        let id = needed.trim_end_matches('/');
+        let group = format!("{id}/");
+        let below = names.range::<&str, _>(group.as_str()..);
+        let below = below.take_while(|(id, _)| id.starts_with(&group));
+        let meant = names.get_key_value(id).into_iter().chain(below);
+        let meant = meant.filter(|(id, _)| **id != definition.id).take(DEPENDENCIES_MAX + 1);
         let mut meant = meant.map(|(_, name)| name.to_string()).peekable();
         let is_known = meant.peek().is_some();
         jobs.extend(meant);
@@ -148,7 +149,8 @@ fn needed(
     }
     if jobs.len() > DEPENDENCIES_MAX {
         let why = format!("a job depends on at most {DEPENDENCIES_MAX} others");
-        notes.lost("dependencies", format!("{} apps", jobs.len()), &why, "name the last of them");
+        let said = format!("more than {DEPENDENCIES_MAX} apps");
+        notes.lost("dependencies", said, &why, "name the last of them");
         return None;
     }
     let how = json!({ "condition": "healthy", "required": false });
@@ -156,6 +158,9 @@ fn needed(
     let jobs: Map<String, Value> = jobs.collect();
     (!jobs.is_empty()).then_some(Value::Object(jobs))
 }
+
+/// Other definitions with the same name that a finding lists.
+const NAMED: usize = 5;
 
 /// Chooses the job names. Definitions with the same name are reported and not converted.
 fn names<'d>(
@@ -194,8 +199,10 @@ fn names<'d>(
             continue;
         }
         for id in &ids {
-            let others: Vec<&str> = ids.iter().filter(|other| *other != id).copied().collect();
-            let why = format!("the job name {name} is also that of {}", others.join(", "));
+            let others = ids.iter().filter(|other| *other != id).take(NAMED);
+            let others = others.copied().collect::<Vec<_>>().join(", ");
+            let more = if ids.len() - 1 > NAMED { ", …" } else { "" };
+            let why = format!("the job name {name} is also that of {others}{more}");
             let mut notes = Notes::of(id);
             notes.blocked("id", *id, &why, "choose another name with --rename ID=NAME");
             findings.extend(notes.findings);

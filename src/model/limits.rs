@@ -746,8 +746,10 @@ pub const ZK_LEADER_SILENCE_MS: u64 = 60_000;
 
 /// Bytes of a crontab, or of Chronos' jobs.
 pub const CRON_FILE_BYTES_MAX: u64 = 64 << 20;
-/// Jobs that are made of one of them.
+/// Jobs that are made of a crontab, or of Chronos' jobs.
 pub const CRON_JOBS_MAX: usize = 10_000;
+/// Bytes of the variables of all jobs of a crontab together: each job gets those above its line.
+pub const CRON_VARIABLES_BYTES_MAX: usize = 64 << 20;
 /// Apps and pods that are read from one source.
 pub const MARATHON_DEFINITIONS_MAX: usize = 50_000;
 /// Nesting levels of groups.

@@ -1,6 +1,6 @@
 //! `orch migrate cron`: translates crontabs and Chronos' jobs to job files and submits them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
@@ -9,6 +9,7 @@ use clap::Args;
 use reqwest::Method;
 use serde_json::{Value, json};
 
+use super::report::FindingIndex;
 use crate::cli::client::Call;
 use crate::cli::context::Context;
 use crate::cli::failure::{Exit, Failure, Outcome};
@@ -123,11 +124,9 @@ pub(super) async fn run(args: CronArgs, context: &Context) -> Outcome {
             .hint("--system if each line names its user, or --user NAME for the crontab of one"),
         _ => Failure::failed(format!("{name}: {error}")),
     })?;
-    let is_known = |id: &String| {
-        translation.jobs.iter().any(|job| job.id == *id)
-            || translation.findings.iter().any(|finding| finding.id == *id)
-    };
-    if let Some(id) = options.names.keys().find(|id| !is_known(id)) {
+    let known = translation.jobs.iter().map(|job| &job.id);
+    let known: BTreeSet<_> = known.chain(translation.findings.iter().map(|one| &one.id)).collect();
+    if let Some(id) = options.names.keys().find(|id| !known.contains(id)) {
         return Err(Failure::usage(format!("--rename {id}=…: {id} not found in {name}")));
     }
     if translation.jobs.is_empty() && translation.findings.is_empty() {
@@ -262,15 +261,16 @@ impl Report {
         }
         let Translation { jobs, findings, .. } = &self.translation;
         let mut text = String::new();
-        let has_job = |id: &str| jobs.iter().any(|job| job.id == id);
-        for finding in findings.iter().filter(|finding| !has_job(&finding.id)) {
+        let index = FindingIndex::new(findings);
+        let ids: BTreeSet<_> = jobs.iter().map(|job| &job.id).collect();
+        for finding in findings.iter().filter(|finding| !ids.contains(&finding.id)) {
             text.push_str(&format!("# {}\n", line(finding)));
         }
         for job in jobs {
             if !text.is_empty() {
                 text.push_str("---\n");
             }
-            for finding in findings.iter().filter(|finding| finding.id == job.id) {
+            for finding in index.of(&job.id) {
                 text.push_str(&format!("# {}\n", line(finding)));
             }
             text.push_str(&job.file);
@@ -291,11 +291,9 @@ impl Report {
         }
         let Translation { jobs, findings, .. } = &self.translation;
         findings.iter().for_each(|finding| note(&line(finding)));
+        let index = FindingIndex::new(findings);
         let rows = jobs.iter().map(|job| {
-            let of = |weight| {
-                let found = findings.iter().filter(|f| f.id == job.id && f.weight == weight);
-                Cell::number(found.count())
-            };
+            let of = |weight| Cell::number(index.count(&job.id, weight));
             vec![
                 job.id.clone().into(),
                 job.spec.id().to_string().into(),

@@ -1,5 +1,7 @@
 //! Report of a migration from Marathon: job files with findings, results, and refusals.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -37,6 +39,27 @@ pub(super) struct Row {
     pub(super) job: Job,
     pub(super) adoption: Adoption,
     pub(super) became: Became,
+}
+
+/// Findings by the ID that they are about.
+pub(super) struct FindingIndex<'f>(BTreeMap<&'f str, Vec<&'f Finding>>);
+
+impl<'f> FindingIndex<'f> {
+    pub(super) fn new(findings: &'f [Finding]) -> Self {
+        let mut index: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for finding in findings {
+            index.entry(finding.id.as_str()).or_default().push(finding);
+        }
+        Self(index)
+    }
+
+    pub(super) fn of(&self, id: &str) -> &[&'f Finding] {
+        self.0.get(id).map_or(&[], Vec::as_slice)
+    }
+
+    pub(super) fn count(&self, id: &str, weight: Weight) -> usize {
+        self.of(id).iter().filter(|finding| finding.weight == weight).count()
+    }
 }
 
 /// The whole report.
@@ -78,14 +101,16 @@ impl Report {
             return output.value(&self.data(), String::new);
         }
         let mut text = String::new();
-        for finding in self.findings.iter().filter(|finding| !self.has(&finding.id)) {
+        let index = FindingIndex::new(&self.findings);
+        let ids: BTreeSet<_> = self.rows.iter().map(|row| &row.job.id).collect();
+        for finding in self.findings.iter().filter(|finding| !ids.contains(&finding.id)) {
             text.push_str(&format!("# {}\n", line(finding)));
         }
         for row in &self.rows {
             if !text.is_empty() {
                 text.push_str("---\n");
             }
-            for finding in self.findings.iter().filter(|finding| finding.id == row.job.id) {
+            for finding in index.of(&row.job.id) {
                 text.push_str(&format!("# {}\n", line(finding)));
             }
             for task in &row.adoption.adopted {
@@ -116,8 +141,9 @@ impl Report {
         for finding in &self.findings {
             note(&line(finding));
         }
+        let index = FindingIndex::new(&self.findings);
         let rows = self.rows.iter().map(|row| {
-            let of = |weight| Cell::number(self.of(&row.job.id, weight));
+            let of = |weight| Cell::number(index.count(&row.job.id, weight));
             let result = match row.became {
                 Became::Nothing => "not submitted".to_owned(),
                 Became::Adopted(count) => format!("submitted, {count} adopted"),
@@ -149,14 +175,6 @@ impl Report {
         Failure::new(Exit::REFUSED, format!("{number}; nothing was changed"))
             .details(lines.join("\n"))
             .hint("--dry-run to see all findings, --accept-losses to continue without these")
-    }
-
-    fn has(&self, id: &str) -> bool {
-        self.rows.iter().any(|row| row.job.id == id)
-    }
-
-    fn of(&self, id: &str, weight: Weight) -> usize {
-        self.findings.iter().filter(|f| f.id == id && f.weight == weight).count()
     }
 
     fn counts(&self) -> String {
