@@ -10,7 +10,7 @@ use futures::future::join_all;
 use super::client::{Call, Client};
 use super::context::Context;
 use super::failure::{Exit, Failure, Outcome};
-use super::output::{Cell, note};
+use super::output::{Cell, warn};
 use super::since::Since;
 use super::words::{count, job_name, or_dash};
 use crate::audit_log::{Checked, verify};
@@ -116,7 +116,7 @@ async fn rows_of_all(client: &Client, query: &ReadAudit) -> Result<Vec<AuditRow>
         return Err(failure);
     }
     for (name, failure) in failed {
-        note(&format!("warning: the rows of server {name} are missing: {failure}"));
+        warn(&format!("the rows of server {name} are missing: {failure}"));
     }
     Ok(rows)
 }

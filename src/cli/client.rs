@@ -592,9 +592,12 @@ pub(super) fn refusal_of(status: StatusCode, url: &str, body: &[u8], server: &Se
         return Failure::failed(format!("{url}: unexpected response: {status}"))
             .hint("--addr with the API address of an orch server");
     };
+    // One line: it may quote what others wrote, for example the message of a policy.
     let what = IN_FLAGS
         .iter()
-        .fold(problem.detail.clone(), |what, (parameter, flag)| what.replace(parameter, flag));
+        .fold(super::words::printable(&problem.detail), |what, (parameter, flag)| {
+            what.replace(parameter, flag)
+        });
     let mut failure = Failure::new(exit_of(status, &problem), what);
     failure.details = problem_lines("", None, &problem.problems);
     if problem.code == "no_leader" {

@@ -1,9 +1,12 @@
 //! Control characters and escape sequences in texts of others: names, messages, errors of servers,
 //! the output of tasks. On a terminal, they could move the cursor over other lines, set the window's
-//! title or the clipboard, or change what keys do. `output` filters all that it prints there.
+//! title or the clipboard, or change what keys do. `output` filters all text that it prints, also to
+//! files, which are read on a terminal later.
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
+use std::hash::{BuildHasher as _, RandomState};
+use std::sync::LazyLock;
 
 use anstyle_parse::{Params, Parser, Perform};
 
@@ -18,6 +21,49 @@ pub(super) fn plain(text: &str) -> Cow<'_, str> {
     filter(text, false)
 }
 
+/// Stands for ESC in orch's own styles until they are printed. Random, so that no other text has it.
+static OWN_ESCAPE: LazyLock<String> =
+    LazyLock::new(|| format!("\u{fdd0}{:016x}", RandomState::new().hash_one(0)));
+
+/// Marks the styles of a text as orch's own. The text must have none of others.
+pub(super) fn own_styles(text: &str) -> String {
+    text.replace('\u{1b}', &OWN_ESCAPE)
+}
+
+/// The text as it is printed: without control characters but line breaks and tabs, and with
+/// [`own_styles`] if `colour` is set.
+pub(super) fn filtered(text: &str, colour: bool) -> String {
+    let text = plain(text).replace(&*OWN_ESCAPE, "\u{1b}");
+    if colour { text } else { plain(&text).into_owned() }
+}
+
+/// Whether a character controls a terminal, or the order of text. Line breaks and tabs don't count.
+pub(super) fn is_harmful(c: char) -> bool {
+    (c.is_control() && !matches!(c, '\n' | '\t')) || reorders(c)
+}
+
+/// The same JSON, with escapes for the harmful characters that JSON allows in strings.
+pub(super) fn json(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for c in text.chars() {
+        if is_harmful(c) {
+            let _ = write!(escaped, "\\u{:04x}", u32::from(c));
+        } else {
+            escaped.push(c);
+        }
+    }
+    escaped
+}
+
+/// The same YAML document; as JSON if it has harmful characters, which only quotes can escape.
+pub(super) fn yaml(document: &str) -> Cow<'_, str> {
+    let value = document.contains(is_harmful).then(|| serde_saphyr::from_str(document).ok());
+    match value.flatten() {
+        Some::<serde_json::Value>(value) => json(&format!("{value:#}\n")).into(),
+        None => document.into(),
+    }
+}
+
 /// Whether a character shows text after it in another order than it has, which makes a name or a
 /// command look like another one.
 pub(super) fn reorders(c: char) -> bool {
@@ -25,7 +71,7 @@ pub(super) fn reorders(c: char) -> bool {
 }
 
 fn filter(text: &str, styles: bool) -> Cow<'_, str> {
-    if !text.chars().any(|c| (c.is_control() && !matches!(c, '\n' | '\t')) || reorders(c)) {
+    if !text.contains(is_harmful) {
         return Cow::Borrowed(text);
     }
     let mut shown =
@@ -122,5 +168,27 @@ mod tests {
             assert_eq!(styled(text), shown, "{text:?}");
         }
         assert_eq!(plain("\u{1b}[31mred\u{1b}[0m\u{1b}[2K"), "red");
+    }
+
+    #[test]
+    fn only_own_styles_are_printed() {
+        let text = format!("\u{1b}[8mother {}", own_styles("\u{1b}[31mown\u{1b}[0m"));
+        assert_eq!(filtered(&text, true), "other \u{1b}[31mown\u{1b}[0m");
+        assert_eq!(filtered(&text, false), "other own");
+    }
+
+    #[test]
+    fn no_harmful_character_is_printed_and_data_keeps_its_value() {
+        for c in ('\0'..='\u{2100}').filter(|c| is_harmful(*c)) {
+            for text in [format!("a{c}b"), format!("\u{1b}{c}b"), format!("\u{1b}[{c}{c}\nb{c}")] {
+                assert!(!filtered(&text, true).contains(is_harmful), "{text:?}");
+                let value = serde_json::json!({ "key": text, text.clone(): [1] });
+                let document = serde_saphyr::to_string(&value).unwrap();
+                let (json, yaml) = (json(&value.to_string()), yaml(&document));
+                assert!(!json.contains(is_harmful) && !yaml.contains(is_harmful), "{text:?}");
+                assert_eq!(serde_json::from_str::<serde_json::Value>(&json).unwrap(), value);
+                assert_eq!(serde_saphyr::from_str::<serde_json::Value>(&yaml).unwrap(), value);
+            }
+        }
     }
 }

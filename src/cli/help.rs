@@ -9,6 +9,7 @@ use clap::{Args, Command};
 use serde::Serialize;
 
 use super::context::Context;
+use super::escapes::own_styles;
 use super::failure::{Exit, Failure, Outcome};
 use super::markdown;
 use super::output::Output;
@@ -249,14 +250,14 @@ fn read(text: &str, output: &Output) -> Result<(), Failure> {
         // Show colours, and exit at once if the page fits on the screen.
         process.env("LESS", "FRX");
     }
-    let Ok(mut child) = process.spawn() else { return output.text(&text) };
+    let Ok(mut child) = process.spawn() else { return output.text(&own_styles(&text)) };
     if let Some(mut stdin) = child.stdin.take() {
         // The pager may be closed before it has read everything.
         let _ = stdin.write_all(text.as_bytes()).and_then(|()| stdin.write_all(b"\n"));
     }
     match child.wait() {
         // The shell did not find the pager.
-        Ok(status) if status.code() == Some(127) => output.text(&text),
+        Ok(status) if status.code() == Some(127) => output.text(&own_styles(&text)),
         _ => Ok(()),
     }
 }

@@ -64,8 +64,7 @@ pub(super) async fn run(args: InspectArgs, context: &Context) -> Outcome {
         .query(&query)
         .hint(format!("orch history {id} for its versions, orch status for all jobs"));
     let spec: Value = context.client.json(call).await?;
-    let yaml = serde_saphyr::to_string(&spec)
-        .map_err(|error| Failure::failed(format!("can't write YAML: {error}")))?;
+    let yaml = super::output::yaml(&spec)?;
     context.output.value(&spec, || yaml)?;
     Ok(Exit::DONE)
 }

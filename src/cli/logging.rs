@@ -4,13 +4,15 @@ use std::fmt;
 use std::io::IsTerminal as _;
 
 use tracing::{Event, Level, Subscriber};
-use tracing_subscriber::fmt::format::Writer;
+use tracing_subscriber::field::RecordFields;
+use tracing_subscriber::fmt::format::{DefaultFields, Writer};
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, Registry, reload};
 
+use super::escapes::is_harmful;
 use super::failure::Failure;
 
 /// Levels without `--log`. Of calls to Raft that fail because it has stopped, as at each shutdown, the
@@ -34,6 +36,7 @@ pub(super) fn filter(levels: &str) -> Result<EnvFilter, Failure> {
 pub(super) fn start(filter: EnvFilter) -> Levels {
     let (filter, levels) = reload::Layer::new(filter);
     let lines = tracing_subscriber::fmt::layer()
+        .fmt_fields(EscapedFields)
         .with_writer(std::io::stderr)
         // It would go to the same closed stderr, and end the thread that logs.
         .log_internal_errors(false)
@@ -60,6 +63,21 @@ pub(super) fn priority(level: Level) -> &'static str {
         Level::WARN => "<4>",
         Level::INFO => "<6>",
         _ => "<7>",
+    }
+}
+
+/// Writes messages and fields with escapes for line breaks and control characters, so that the text
+/// of others can neither begin a line of the log nor control a terminal.
+struct EscapedFields;
+
+impl<'w> FormatFields<'w> for EscapedFields {
+    fn format_fields<R: RecordFields>(&self, mut line: Writer<'w>, fields: R) -> fmt::Result {
+        let mut text = String::new();
+        DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
+        text.chars().try_for_each(|c| match c == '\n' || is_harmful(c) {
+            true => write!(line, "{}", c.escape_default()),
+            false => line.write_char(c),
+        })
     }
 }
 
@@ -103,5 +121,19 @@ mod tests {
         );
         // The names above depend on it.
         assert!(module_path!().starts_with("orch_cli::logging"));
+    }
+
+    #[test]
+    fn an_event_is_one_line_without_control_characters() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let log = tracing_subscriber::fmt().with_ansi(false).fmt_fields(EscapedFields);
+        let text = "a\nb\r\u{1b}[2J\u{9b}\u{7f}\u{202e}\u{e9}";
+        tracing::subscriber::with_default(log.with_writer(file.reopen().unwrap()).finish(), || {
+            let _span = tracing::info_span!("span", %text).entered();
+            tracing::warn!(shown = %text, quoted = text, "{text}");
+        });
+        let written = std::fs::read_to_string(file.path()).unwrap();
+        assert!(written.lines().count() == 1 && !written.contains(is_harmful), "{written:?}");
+        assert_eq!(written.matches("a\\nb\\r").count(), 4, "{written:?}");
     }
 }

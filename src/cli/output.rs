@@ -8,9 +8,10 @@ use comfy_table::{Cell as TableCell, Color, Table, TableStyle};
 use serde::Serialize;
 use tracing::Level;
 
-use super::escapes::styled;
+use super::escapes::{self, filtered, own_styles, styled};
 use super::failure::{Exit, Failure};
 use super::logging;
+use super::words::printable;
 use crate::model::time::Timestamp;
 
 /// The value of `--output`.
@@ -147,9 +148,9 @@ impl Output {
 
     fn data<T: Serialize>(&self, value: &T) -> Result<(), Failure> {
         let text = match self.format {
-            Format::Yaml => serde_saphyr::to_string(value)
-                .map_err(|error| Failure::failed(format!("can't write YAML: {error}")))?,
+            Format::Yaml => yaml(value)?,
             _ => serde_json::to_string_pretty(value)
+                .map(|text| escapes::json(&text))
                 .map_err(|error| Failure::failed(format!("can't write JSON: {error}")))?,
         };
         self.text(&text)
@@ -164,7 +165,7 @@ impl Output {
         match self.format {
             Format::Table | Format::Wide => self.text(&text()),
             Format::Json | Format::Dot => match serde_json::to_string(value) {
-                Ok(line) => self.text(&line),
+                Ok(line) => self.text(&escapes::json(&line)),
                 Err(error) => Err(Failure::failed(format!("can't write JSON: {error}"))),
             },
             Format::Yaml => {
@@ -190,7 +191,7 @@ impl Output {
         table.set_header(headers.iter().map(TableCell::new));
         for row in rows {
             table.add_row(row.into_iter().map(|cell| {
-                let mut shown = TableCell::new(super::words::printable(&cell.text));
+                let mut shown = TableCell::new(printable(&cell.text));
                 if let (true, Some(colour)) = (self.colour, colour(cell.tone)) {
                     shown = shown.fg(colour);
                 }
@@ -200,7 +201,7 @@ impl Output {
         for column in table.column_iter_mut() {
             column.set_padding((0, 2));
         }
-        table.trim_fmt()
+        own_styles(&table.trim_fmt())
     }
 
     /// Colours a status word by its meaning.
@@ -211,26 +212,23 @@ impl Output {
             Tone::Bad => "31",
             Tone::Plain => return word.to_owned(),
         };
-        if self.colour { format!("\u{1b}[{code}m{word}\u{1b}[0m") } else { word.to_owned() }
+        if self.colour {
+            own_styles(&format!("\u{1b}[{code}m{word}\u{1b}[0m"))
+        } else {
+            word.to_owned()
+        }
     }
 
-    /// Writes text to stdout; on a terminal, without what would control it.
+    /// Writes text to stdout, without what would control a terminal.
     pub(super) fn text(&self, text: &str) -> Result<(), Failure> {
-        let text = if self.is_terminal() { styled(text) } else { text.into() };
-        let mut stdout = std::io::stdout().lock();
-        stdout.write_all(text.as_bytes())?;
-        if !text.ends_with('\n') {
-            stdout.write_all(b"\n")?;
-        }
-        stdout.flush()?;
-        Ok(())
+        print_lines(&filtered(text, self.colour))
     }
 
     /// Writes data of others to stdout: as it is, or on a terminal as text that does not control it.
     pub(super) fn content(&self, bytes: &[u8]) -> Result<(), Failure> {
         match self.is_terminal() {
             true if bytes.is_empty() => Ok(()),
-            true => self.text(&String::from_utf8_lossy(bytes)),
+            true => print_lines(&styled(&String::from_utf8_lossy(bytes))),
             false => self.bytes(bytes),
         }
     }
@@ -239,6 +237,24 @@ impl Output {
     pub(super) fn bytes(&self, bytes: &[u8]) -> Result<(), Failure> {
         print_bytes(bytes)
     }
+}
+
+/// A value as a YAML document.
+pub(super) fn yaml<T: Serialize>(value: &T) -> Result<String, Failure> {
+    let document = serde_saphyr::to_string(value)
+        .map_err(|error| Failure::failed(format!("can't write YAML: {error}")))?;
+    Ok(escapes::yaml(&document).into_owned())
+}
+
+/// Writes a text to stdout, and ends its last line.
+fn print_lines(text: &str) -> Result<(), Failure> {
+    let mut stdout = std::io::stdout().lock();
+    stdout.write_all(text.as_bytes())?;
+    if !text.ends_with('\n') {
+        stdout.write_all(b"\n")?;
+    }
+    stdout.flush()?;
+    Ok(())
 }
 
 /// Writes raw bytes to stdout, whatever the output format.
@@ -264,10 +280,14 @@ fn colour(tone: Tone) -> Option<Color> {
     }
 }
 
-/// Prints a line to stderr, on a terminal without what would control it; errors are ignored.
+/// Prints lines to stderr, without what would control a terminal; errors are ignored.
 pub(super) fn note(text: &str) {
-    let text = if std::io::stderr().is_terminal() { styled(text) } else { text.into() };
-    error_bytes(format!("{text}\n").as_bytes());
+    error_bytes(format!("{}\n", filtered(text, std::io::stderr().is_terminal())).as_bytes());
+}
+
+/// Prints a warning to stderr, as one line whatever it contains.
+pub(super) fn warn(text: &str) {
+    note(&format!("warning: {}", printable(text)));
 }
 
 /// Prints an error with its details and hint to stderr and returns the exit code.
@@ -299,7 +319,7 @@ mod tests {
     #[test]
     fn colour_is_never_the_only_signal() {
         let output = Output { format: Format::Table, colour: true, now: Timestamp(0) };
-        let table = output.table(&["STATE"], vec![vec![Cell::state("failed")]]);
+        let table = filtered(&output.table(&["STATE"], vec![vec![Cell::state("failed")]]), true);
         assert!(table.contains("failed") && table.contains('\u{1b}'), "{table:?}");
         assert!(output.state("failed").contains("failed"));
     }

@@ -7,7 +7,7 @@ use tokio::sync::mpsc;
 
 use super::client::Call;
 use super::context::Context;
-use super::escapes::styled;
+use super::escapes::filtered;
 use super::failure::{Exit, Failure};
 use super::lines::Lines;
 use super::logs::last_lines;
@@ -231,7 +231,7 @@ impl Board {
         let Some(shown) = self.shown.get_mut(i).filter(|shown| **shown != text) else { return };
         if self.live {
             if let Some(bar) = self.bars.get(i) {
-                bar.set_message(styled(&text).into_owned());
+                bar.set_message(filtered(&text, true));
                 if verdict.is_final() {
                     bar.finish();
                 }

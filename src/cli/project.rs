@@ -13,7 +13,7 @@ use self::settings::SettingsFlags;
 use super::client::Call;
 use super::context::Context;
 use super::failure::{Exit, Failure, Outcome};
-use super::output::note;
+use super::output::{note, warn};
 use super::since::Since;
 use super::words::count;
 use crate::model::name::ProjectName;
@@ -180,7 +180,7 @@ pub(super) async fn run(args: ProjectArgs, context: &Context) -> Outcome {
             let call =
                 Call::get(["projects", named.name.as_str(), "usage"]).query(&query).hint(HINT);
             let usage: ProjectUsage = client.json(call).await?;
-            usage.gaps.iter().for_each(|gap| note(&format!("warning: {gap}")));
+            usage.gaps.iter().for_each(|gap| warn(gap));
             match csv {
                 true => output.text(&usage.csv())?,
                 false => output.value(&usage, || show::usage(&usage, output))?,
@@ -207,7 +207,7 @@ fn changed(row: &ProjectRow, context: &Context, what: String) -> Result<(), Fail
         _ => what,
     })?;
     if !row.message.is_empty() {
-        note(&format!("warning: {}", row.message));
+        warn(&row.message);
     }
     Ok(())
 }

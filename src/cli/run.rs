@@ -10,7 +10,7 @@ use super::compose::{ComposeFlags, introduce, orphans, store_secrets, tell_diffe
 use super::context::Context;
 use super::failure::{Exit, Failure, Outcome};
 use super::job_file::{JobFile, JobFiles, read_all};
-use super::output::note;
+use super::output::{note, warn, yaml};
 use super::progress::{self, Goal};
 use super::runs::{self, Pair};
 use super::status::fetch;
@@ -121,7 +121,7 @@ pub(super) async fn run(args: RunArgs, context: &Context) -> Outcome {
         })?;
         for job in jobs {
             for warning in &job.warnings {
-                note(&format!("warning: {warning}"));
+                warn(&warning);
             }
             let goal = Goal::new(id_of(&job)?, job.version);
             let spec = file.jobs.iter().find(|spec| spec.id() == goal.id);
@@ -211,8 +211,7 @@ async fn scheduled(job: SubmittedJob, id: &JobId, context: &Context) -> Result<R
 
 fn print_files(files: &[JobFile], context: &Context) -> Outcome {
     let jobs: Vec<_> = files.iter().flat_map(|file| &file.jobs).map(job_file::whole).collect();
-    let texts: Result<Vec<_>, _> = jobs.iter().map(serde_saphyr::to_string).collect();
-    let texts = texts.map_err(|error| Failure::failed(format!("can't write YAML: {error}")))?;
+    let texts = jobs.iter().map(yaml).collect::<Result<Vec<_>, _>>()?;
     context.output.value(&jobs, || texts.join("---\n"))?;
     Ok(Exit::DONE)
 }

@@ -71,7 +71,10 @@ async fn list(args: &StatusArgs, context: &Context) -> Result<(), Failure> {
     if output.for_people() {
         // Servers of older releases don't have the route.
         let status = context.client.json(Call::get(["marathon"])).await.unwrap_or_default();
-        output.bytes(of_marathon(&status, output).as_bytes())?;
+        let text = of_marathon(&status, output);
+        if !text.is_empty() {
+            output.text(&text)?;
+        }
     }
     Ok(())
 }

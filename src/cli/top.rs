@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 
 use super::client::Call;
 use super::context::Context;
-use super::escapes::styled;
+use super::escapes::filtered;
 use super::failure::{Exit, Failure, Outcome};
 use super::output::{Cell, Output, note};
 use super::since::Since;
@@ -203,7 +203,7 @@ fn draw(shown: &str, first: bool, output: &Output) -> Result<(), Failure> {
     if first {
         text.push_str(CLEAR_BELOW);
     }
-    for line in styled(shown).lines().take(rows.saturating_sub(1)) {
+    for line in filtered(shown, output.has_colour()).lines().take(rows.saturating_sub(1)) {
         text.push_str(&format!("{line}{CLEAR_LINE}\n"));
     }
     text.push_str(CLEAR_BELOW);

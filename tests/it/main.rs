@@ -16,6 +16,7 @@ mod completion;
 mod compose;
 mod consensus;
 mod console;
+mod control_characters;
 mod cron;
 mod dependencies;
 mod deploy;

@@ -12,8 +12,9 @@ use serde_json::{Value, json};
 use super::report::FindingIndex;
 use crate::cli::client::Call;
 use crate::cli::context::Context;
+use crate::cli::escapes;
 use crate::cli::failure::{Exit, Failure, Outcome};
-use crate::cli::output::{Cell, Output, note};
+use crate::cli::output::{Cell, Output, note, warn};
 use crate::cli::target::ProjectFlag;
 use crate::cli::words::{count, printable};
 use crate::cron::{CronError, Form, Job, Options, Translation, translate};
@@ -213,7 +214,7 @@ async fn submit(mut report: Report, context: &Context) -> Outcome {
             Ok(reply) => {
                 for submitted in &reply.jobs {
                     for warning in &submitted.warnings {
-                        note(&format!("warning: {}: {warning}", submitted.job));
+                        warn(&format!("{}: {warning}", submitted.job));
                     }
                 }
                 let is_changed = reply.jobs.iter().any(|job| job.changed);
@@ -273,7 +274,7 @@ impl Report {
             for finding in index.of(&job.id) {
                 text.push_str(&format!("# {}\n", line(finding)));
             }
-            text.push_str(&job.file);
+            text.push_str(&escapes::yaml(&job.file));
         }
         output.text(&text)?;
         note(&self.counts());

@@ -13,7 +13,7 @@ use super::report::{Adoption, Became, Report, Row};
 use crate::cli::client::Call;
 use crate::cli::context::Context;
 use crate::cli::failure::{Exit, Failure, Outcome};
-use crate::cli::output::note;
+use crate::cli::output::{note, warn};
 use crate::cli::target::ProjectFlag;
 use crate::cli::words::count;
 use crate::limits::ADOPT_TASKS_MAX;
@@ -421,7 +421,7 @@ async fn declare(job: &Job, definitions: &Definitions, context: &Context) {
     };
     // Servers of older releases don't have the route.
     if let Some(failure) = sent.await.err().filter(|failure| failure.exit != Exit::NOT_FOUND) {
-        note(&format!("warning: {}: its definition was not stored: {}", job.id, failure.what));
+        warn(&format!("{}: its definition was not stored: {}", job.id, failure.what));
     }
 }
 
@@ -444,7 +444,7 @@ async fn submit_one(row: &Row, context: &Context) -> Result<Became, Failure> {
     let reply: SubmitReply = context.client.json(call).await?;
     for submitted in &reply.jobs {
         for warning in &submitted.warnings {
-            note(&format!("warning: {}: {warning}", submitted.job));
+            warn(&format!("{}: {warning}", submitted.job));
         }
     }
     let changed = reply.jobs.iter().any(|job| job.changed);

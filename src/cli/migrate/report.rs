@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use crate::cli::escapes;
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::{Cell, Output, note};
 use crate::cli::words::{count, printable};
@@ -120,7 +121,7 @@ impl Report {
                     format!("adopted as replica {index}: {task_id} on {node}, {container}");
                 text.push_str(&format!("# {}\n", printable(&adopted)));
             }
-            text.push_str(&row.job.file);
+            text.push_str(&escapes::yaml(&row.job.file));
         }
         output.text(&text)?;
         note(&self.counts());

@@ -7,6 +7,7 @@ use similar::TextDiff;
 
 use super::super::client::Call;
 use super::super::context::Context;
+use super::super::escapes;
 use super::super::failure::{Exit, Failure};
 use super::super::output::Cell;
 use super::super::target::{JobRef, ProjectFlag};
@@ -156,7 +157,7 @@ pub(super) async fn explain(
             Value::Null => {
                 format!("{path} is removed by {}", used.last().map_or("", String::as_str))
             }
-            value => format!("{path} = {value}, from {}", used.join(" and ")),
+            value => escapes::json(&format!("{path} = {value}, from {}", used.join(" and "))),
         };
         let lines = found.sources.iter().map(|one| {
             let effect = match (one.effect.as_str(), one.locked) {
@@ -164,7 +165,7 @@ pub(super) async fn explain(
                 (effect, true) => format!("{effect}, locked"),
                 (effect, false) => effect.to_owned(),
             };
-            let value = short(&one.value.to_string());
+            let value = short(&escapes::json(&one.value.to_string()));
             vec![
                 whose(one).into(),
                 one.path.clone().into(),
