@@ -84,6 +84,7 @@ pub(super) struct Backoff {
 
 impl Backoff {
     const MIN: Duration = Duration::from_millis(100);
+    /// Internal.
     const MAX: Duration = Duration::from_secs(3);
 
     pub(super) fn new(clock: SharedClock) -> Self {

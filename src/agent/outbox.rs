@@ -12,7 +12,7 @@ use crate::model::allocation::{AllocReport, TaskState};
 use crate::model::name::AllocId;
 use crate::model::time::Millis;
 
-/// Maximum credit for a burst of reports, in milliseconds.
+/// Maximum credit for a burst of reports, in milliseconds. Internal.
 const CREDIT_MOST: i64 = REPORT_BURST as i64 * REPORT_PACE_MS as i64;
 
 /// Queued reports, and those in flight.

@@ -12,6 +12,7 @@ pub const FILES: &str = "audit";
 const EXTENSION: &str = "jsonl";
 const DIGITS: usize = 10;
 /// Bytes of a file that are read: the last rows go beyond the size at which the next file begins.
+/// Internal.
 const READ_MAX: u64 = 2 * AUDIT_FILE_BYTES;
 
 /// The path of a file by its number.

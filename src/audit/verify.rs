@@ -13,7 +13,7 @@ use super::log::{FILE, TORN};
 use crate::limits::AUDIT_FILE_BYTES;
 use crate::view::time::Time;
 
-/// Bytes of a line, or of what a killed server left of some.
+/// Bytes of a line, or of what a killed server left of some. Internal.
 const LINES_BYTES_MAX: usize = 2 * AUDIT_FILE_BYTES as usize;
 
 /// The first place where a file is not whole.

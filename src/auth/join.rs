@@ -32,6 +32,7 @@ use crate::rpc::v1::{AdmitRequest, KeysRequest, RenewRequest};
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
 const ANSWER_LIMIT: Duration = Duration::from_secs(20);
 const PAUSE_MIN: Duration = Duration::from_millis(200);
+/// Internal.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// Why a host can't be a member.

@@ -29,7 +29,7 @@ use super::output::note;
 use super::tls;
 use crate::auth;
 use crate::clock::SharedClock;
-use crate::limits::{API_BODY_BYTES_MAX, API_PAGE_ROWS_MAX};
+use crate::limits::{API_BODY_BYTES_MAX, API_PAGE_ROWS_MAX, LIST_ROWS_MAX};
 use crate::net::OsNet;
 use crate::view::Page;
 use crate::view::problem::ProblemDetails;
@@ -43,8 +43,6 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 const SILENCE: Duration = Duration::from_secs(3);
 /// How long a request is retried while the cluster has no leader.
 const PATIENCE: Duration = Duration::from_secs(15);
-/// Most rows over all pages of a list.
-const ROWS_MAX: usize = 1_000_000;
 
 /// A request under construction.
 #[derive(Debug, Clone)]
@@ -307,7 +305,7 @@ impl Client {
             let page: Page<T> = self.json(call).await?;
             rows.extend(page.items);
             cursor = page.next_cursor;
-            if cursor.is_none() || rows.len() >= ROWS_MAX {
+            if cursor.is_none() || rows.len() >= LIST_ROWS_MAX {
                 return Ok(rows);
             }
         }

@@ -16,7 +16,7 @@ use crate::view::node::{DrainLeft, DrainRequest, DrainRow, NodeRow, NodeStatus};
 
 /// Interval of status requests.
 const LOOK_EVERY: Duration = Duration::from_millis(300);
-/// Maximum number of replicas listed.
+/// Maximum number of replicas listed. Internal.
 const LINES_MAX: usize = 20;
 
 pub(super) async fn run(

@@ -16,7 +16,7 @@ use super::output::Output;
 use crate::manual::{self, PAGES};
 use crate::model::problem::nearest;
 
-/// Maximum width of a page, on wider terminals too.
+/// Maximum width of a page, on wider terminals too. Internal.
 const COLUMNS_MAX: u16 = 100;
 
 /// The commands of `orch --help`, grouped by purpose.

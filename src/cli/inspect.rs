@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::client::Call;
 use super::context::Context;
-use super::failure::{Exit, Failure, Outcome};
+use super::failure::{Exit, Outcome};
 use super::target::{JobRef, ProjectFlag};
 use super::words::printable;
 use crate::view::query::ReadSpec;

@@ -7,10 +7,8 @@ use serde::de::DeserializeOwned;
 
 use super::client::byte_stream;
 use super::failure::{Exit, Failure};
+use crate::limits::STREAM_LINE_BYTES_MAX;
 use crate::view::problem::ProblemDetails;
-
-/// Maximum length of a line in bytes; a longer one ends the stream with an error.
-const LINE_BYTES_MAX: usize = 4 << 20;
 
 /// Reads a response line by line.
 pub(super) struct Lines {
@@ -43,9 +41,9 @@ impl Lines {
                 let rest = self.pending.split();
                 return Ok((!rest.is_empty()).then(|| text(&rest)));
             }
-            if self.pending.len() > LINE_BYTES_MAX {
+            if self.pending.len() > STREAM_LINE_BYTES_MAX {
                 return Err(Failure::failed(format!(
-                    "the server sent a line of more than {LINE_BYTES_MAX} bytes"
+                    "the server sent a line of more than {STREAM_LINE_BYTES_MAX} bytes"
                 )));
             }
             match self.stream.next().await {

@@ -121,7 +121,7 @@ pub(super) async fn run(args: RunArgs, context: &Context) -> Outcome {
         })?;
         for job in jobs {
             for warning in &job.warnings {
-                warn(&warning);
+                warn(warning);
             }
             let goal = Goal::new(id_of(&job)?, job.version);
             let spec = file.jobs.iter().find(|spec| spec.id() == goal.id);

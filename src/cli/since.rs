@@ -10,7 +10,7 @@ use jiff::{Span, Zoned};
 use crate::model::time::{Millis, Timestamp};
 use crate::view::time::Time;
 
-/// Words of a duration before `ago`, for example `1 hour 30 minutes`.
+/// Words of a duration before `ago`, for example `1 hour 30 minutes`. Internal.
 const AGO_WORDS_MAX: usize = 4;
 
 /// A point in time, absolute or relative to now.

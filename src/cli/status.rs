@@ -79,7 +79,7 @@ async fn list(args: &StatusArgs, context: &Context) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Maximum number of jobs and of callers that are named below the list.
+/// Maximum number of jobs and of callers that are named below the list. Internal.
 const NAMED_MAX: usize = 5;
 
 /// What needs attention at Marathon's API.

@@ -8,7 +8,9 @@ use clap::Args;
 
 use super::flags::SettingsError;
 use crate::auth::config::WebFiles;
-use crate::limits::{CONFIG_FILE_BYTES_MAX, ZK_SERVED_REQUEST_BYTES_MAX, ZK_TICK_MS_MIN};
+use crate::limits::{
+    CONFIG_FILE_BYTES_MAX, ZK_OUTSTANDING_MAX, ZK_SERVED_REQUEST_BYTES_MAX, ZK_TICK_MS_MIN,
+};
 use crate::model::resources::Bytes;
 use crate::model::time::Millis;
 use crate::zookeeper::config::{Config, FourLetter};
@@ -78,7 +80,7 @@ pub struct ZkFlags {
     pub zk_max_connections: usize,
     /// Maximum unanswered requests of one connection (globalOutstandingLimit)
     #[arg(long, env = "ORCH_ZK_MAX_OUTSTANDING", value_name = "N", default_value = "1000",
-          value_parser = clap::value_parser!(u32).range(1..=100_000))]
+          value_parser = clap::value_parser!(u32).range(1..=i64::from(ZK_OUTSTANDING_MAX)))]
     pub zk_max_outstanding: u32,
     /// Refuse requests that exceed a quota's hard limits (enforceQuota)
     #[arg(long, env = "ORCH_ZK_ENFORCE_QUOTA", num_args = 0..=1, default_missing_value = "true",

@@ -228,7 +228,7 @@ pub const PERM_ALL: i32 = 31;
 pub const CONTAINER_OWNER: i64 = i64::MIN;
 /// Highest byte of `ephemeralOwner` for znodes with a TTL; the TTL is in the low 40 bits.
 pub const TTL_OWNER_MASK: i64 = 0xff00_0000_0000_0000_u64 as i64;
-/// Maximum TTL in milliseconds.
+/// Maximum TTL in milliseconds. Internal.
 pub const TTL_MS_MAX: i64 = 0x00ff_ffff_ffff;
 
 /// What a znode's lifetime depends on, decoded from `ephemeralOwner`.

@@ -6,11 +6,10 @@ use super::fields::Fields;
 use super::finding::Notes;
 use super::job::duration;
 use super::ports::Ports;
+use crate::limits::CHECK_RETRIES_MAX;
 
 /// Longest duration allowed for a check, in seconds.
 const LONGEST: f64 = 24.0 * 60.0 * 60.0;
-/// Most consecutive failures allowed.
-const RETRIES_MOST: u64 = 1000;
 const TCP_ONLY: &str = "checks don't support TLS: this one only tests whether the port is open";
 const USE_COMMAND: &str = "use a command check if that is not enough";
 
@@ -117,9 +116,10 @@ fn times(
             "use readiness instead of healthcheck to prevent that",
         );
     }
-    let retries = if failures == 0 { RETRIES_MOST } else { failures.min(RETRIES_MOST) };
-    if failures > RETRIES_MOST {
-        let why = format!("lowered to the maximum of {RETRIES_MOST}");
+    let max = u64::from(CHECK_RETRIES_MAX);
+    let retries = if failures == 0 { max } else { failures.min(max) };
+    if failures > max {
+        let why = format!("lowered to the maximum of {max}");
         let path = fields.at("maxConsecutiveFailures");
         notes.adapted(&path, failures.to_string(), &why, "no action needed");
     }

@@ -4,12 +4,9 @@ use serde_json::{Map, Value, json};
 
 use super::fields::{Fields, misread, said};
 use super::finding::Notes;
-use crate::limits::PLACEMENT_RULES_MAX;
+use crate::limits::{MARATHON_PATTERN_VALUES_MAX, PLACEMENT_RULES_MAX};
 use crate::model::constraint::{Constraint, Operator, Subject};
 use crate::model::pattern::Pattern;
-
-/// Most values that a pattern may be expanded to.
-const WORDS_MOST: usize = 64;
 
 /// `placement` of a job.
 #[derive(Debug, Default)]
@@ -329,7 +326,7 @@ fn written_out(pattern: &str) -> Option<Written> {
             '*' | '+' | '?' | '(' | ')' | '{' | '}' | ']' | '^' | '$' => return None,
             plain => vec![plain],
         };
-        if words.len() * choices.len() > WORDS_MOST {
+        if words.len() * choices.len() > MARATHON_PATTERN_VALUES_MAX {
             return None;
         }
         words = words
@@ -342,7 +339,8 @@ fn written_out(pattern: &str) -> Option<Written> {
         }
     }
     found.words.append(&mut words);
-    let good = found.words.len() <= WORDS_MOST && found.words.iter().all(|word| !word.is_empty());
+    let good = found.words.len() <= MARATHON_PATTERN_VALUES_MAX
+        && found.words.iter().all(|word| !word.is_empty());
     good.then_some(found)
 }
 
@@ -364,7 +362,7 @@ fn class(chars: &mut std::str::Chars<'_>) -> Option<Vec<char>> {
             }
             other => found.push(other),
         }
-        if found.len() > WORDS_MOST {
+        if found.len() > MARATHON_PATTERN_VALUES_MAX {
             return None;
         }
     }

@@ -12,8 +12,8 @@ use super::node::Node;
 use super::quota::{Measure, Quota, QuotaEdit};
 use super::time::Timestamp;
 use crate::limits::{
-    MAP_ENTRIES_MAX, MAP_KEY_BYTES_MAX, PLACEMENT_RULES_MAX, PROJECT_TEXT_BYTES_MAX,
-    PROJECT_WEIGHT_MAX,
+    MAP_ENTRIES_MAX, MAP_KEY_BYTES_MAX, PLACEMENT_RULES_MAX, PRIORITY_MAX, PROJECT_TEXT_BYTES_MAX,
+    PROJECT_WEIGHT_MAX, TASK_MEMORY_BYTES_MIN,
 };
 
 words! {
@@ -154,9 +154,6 @@ fn merge<K: Ord + Clone, V: Clone>(map: &mut BTreeMap<K, V>, edit: &BTreeMap<K, 
     }
 }
 
-/// Docker's minimum memory in bytes.
-const MEMORY_LEAST: u64 = 6 << 20;
-
 impl Settings {
     /// The settings after a change.
     ///
@@ -202,8 +199,8 @@ impl Settings {
             Some(format!(
                 "labels: keys must have 1 to {MAP_KEY_BYTES_MAX} bytes, values at most {text_most}"
             ))
-        } else if self.max_priority.is_some_and(|most| !(1..=100).contains(&most)) {
-            Some("max_priority: must be 1 to 100".to_owned())
+        } else if self.max_priority.is_some_and(|most| !(1..=PRIORITY_MAX).contains(&most)) {
+            Some(format!("max_priority: must be 1 to {PRIORITY_MAX}"))
         } else if !(1..=PROJECT_WEIGHT_MAX).contains(&self.weight) {
             Some(format!("weight: must be 1 to {PROJECT_WEIGHT_MAX}"))
         } else if self.nodes.len() > PLACEMENT_RULES_MAX {
@@ -214,7 +211,11 @@ impl Settings {
             Some(format!("defaults: {measure} has no default; use cpu, memory or disk"))
         } else if self.defaults.each().any(|(_, amount)| amount == 0) {
             Some("defaults: must be more than 0; remove one with none".to_owned())
-        } else if self.defaults.get(Measure::Memory).is_some_and(|bytes| bytes < MEMORY_LEAST) {
+        } else if self
+            .defaults
+            .get(Measure::Memory)
+            .is_some_and(|bytes| bytes < TASK_MEMORY_BYTES_MIN)
+        {
             Some("defaults: memory must be at least 6Mi".to_owned())
         } else if let Some(measure) = other_than(&self.guaranteed, &Measure::OF_NODES) {
             Some(format!(

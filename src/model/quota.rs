@@ -28,7 +28,7 @@ words! {
     }
 }
 
-/// The largest amount: JSON's numbers are exact up to here.
+/// The largest amount: JSON's numbers are exact up to here. Internal.
 const AMOUNT_MAX: f64 = 9_007_199_254_740_992.0;
 
 impl Measure {

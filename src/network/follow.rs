@@ -20,6 +20,7 @@ use crate::rpc::v1::endpoints_client::EndpointsClient;
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
 /// The shortest and longest pause between two attempts.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
+/// Internal.
 const PAUSE_MAX: Duration = Duration::from_secs(3);
 /// Interval of checks whether the connection is still alive.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);

@@ -23,7 +23,7 @@ use crate::view::audit::AuditRow;
 
 /// Interval at which the files are checked for new rows.
 const LOOK_AGAIN: Duration = Duration::from_millis(500);
-/// Longest pause between two attempts.
+/// Longest pause between two attempts. Internal.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// Timeout of an attempt.
 const LIMIT: Duration = Duration::from_secs(30);

@@ -37,7 +37,7 @@ impl TryFrom<v1::ServerInfo> for Server {
 /// Metadata of an error: the caller is a server that was removed from the cluster.
 pub const RETIRED: &str = "orch-retired";
 
-/// Maximum nesting of a message. No type needs more, and it prevents a stack overflow.
+/// Maximum nesting of a message. No type needs more, and it prevents a stack overflow. Internal.
 const DEPTH_MAX: usize = 64;
 
 /// The bytes don't contain a value of the expected type.

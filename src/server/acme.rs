@@ -35,6 +35,7 @@ const PATIENCE: Duration = Duration::from_secs(90);
 const AWAY: Millis = Millis::from_secs(60);
 /// Pause after it has refused, doubling up to the longest. Let's Encrypt allows five failures an hour.
 const AGAIN: Millis = Millis::from_secs(15 * 60);
+/// Internal.
 const AGAIN_MOST: Millis = Millis::from_secs(24 * 60 * 60);
 
 /// Where certificates come from.

@@ -14,6 +14,7 @@ use crate::observe::metrics::Metrics;
 /// A leader is in doubt after a quarter of the node timeout without a majority, within these
 /// limits.
 const DOUBT_MIN: Duration = Duration::from_secs(1);
+/// Internal.
 const DOUBT_MAX: Duration = Duration::from_secs(3);
 
 /// How long a leader may lack contact with a majority.

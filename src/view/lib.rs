@@ -3,7 +3,7 @@
 //! Shared by servers and clients, so every type can be serialized and deserialized. Requests refuse
 //! unknown fields; responses may gain new ones. Start at `job` and `allocation`.
 
-use orch_model as model;
+use orch_model::{self as model, limits};
 
 pub mod access;
 pub mod adopt;

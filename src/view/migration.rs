@@ -2,6 +2,7 @@
 
 use super::time::age;
 use super::zk::ZkImportRow;
+use crate::limits::ZK_CUTOVER_LAG_MAX;
 use crate::model::time::Millis;
 
 /// A zxid.
@@ -51,7 +52,7 @@ pub fn next(row: &ZkImportRow) -> String {
         "following" if row.unverified_since.is_some() && !digests_are_useless(row) => {
             "wait: the copy is being verified against the ensemble".to_owned()
         }
-        "following" if row.lag_transactions.is_none_or(|lag| lag > LAG_MAX) => {
+        "following" if row.lag_transactions.is_none_or(|lag| lag > ZK_CUTOVER_LAG_MAX) => {
             "wait: the copy is too far behind the ensemble".to_owned()
         }
         "following" => format!("when you are ready: {CUTOVER} {name}"),
@@ -80,7 +81,5 @@ pub fn next(row: &ZkImportRow) -> String {
 /// What begins a cutover.
 pub const CUTOVER: &str = "orch zk migrate cutover";
 
-/// A cut-over starts only if the copy is at most this many transactions behind.
-pub const LAG_MAX: u64 = 10_000;
-/// After this time without contact, the source counts as lost, whatever the state says.
+/// After this time without contact, the source counts as lost, whatever the state says. Internal.
 pub const SILENCE_MAX: Millis = Millis(10_000);

@@ -11,7 +11,7 @@ use crate::model::job::RestartPolicy;
 use crate::model::resources::Bytes;
 use crate::model::time::{Millis, Timestamp};
 
-/// Maximum number of restarts that are remembered per task.
+/// Maximum number of restarts that are remembered per task. Internal.
 const RESTARTS_COUNTED_MAX: usize = 1000;
 
 impl Converge {

@@ -13,7 +13,7 @@ use crate::rpc::v1::{FoundContainer, FoundPort};
 pub(super) const LABEL: &str = "MESOS_TASK_ID";
 /// The name prefix of Mesos' containers.
 const NAME: &str = "mesos-";
-/// Maximum number of containers without the label that are inspected for the variable.
+/// Maximum number of containers without the label that are inspected for the variable. Internal.
 const ASKED_MAX: usize = 256;
 
 /// Finds the running containers of these Mesos tasks. Old versions of Mesos don't set the label:

@@ -21,7 +21,7 @@ use super::engine::error;
 use crate::agent::log_files::{Joiner, LogFiles, Piece};
 use crate::agent::runtime::{Filter, Line, LogQuery, RuntimeError};
 
-/// Maximum size of the lines that are buffered to find the last ones.
+/// Maximum size of the lines that are buffered to find the last ones. Internal.
 const TAIL_BYTES_MAX: usize = 16 << 20;
 
 /// Sends the lines of a container's log to `sink`.

@@ -14,6 +14,7 @@ const ENDING: &str = "out";
 /// A task's output is in at least so many files once it has reached its size.
 const PARTS: u64 = 8;
 const PART_BYTES_MIN: u64 = 128 << 10;
+/// Internal.
 const PART_BYTES_MAX: u64 = 32 << 20;
 
 /// A file with output.

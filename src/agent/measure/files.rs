@@ -11,7 +11,7 @@ use rustix::fs::{Dir, readlinkat_raw};
 
 use super::sockets::Socket;
 
-/// No further process is read in a round after so many links, which take 0.3 % of a core.
+/// No further process is read in a round after so many links, which take 0.3 % of a core. Internal.
 const LINKS_MAX: usize = 5_000;
 
 /// How many files a process has open.

@@ -5,13 +5,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::series::Group;
+use crate::limits::{MEASURED_DEVICES_MAX, MEASURED_FILE_SYSTEMS_MAX};
 
 /// File systems on disks. Others are no disks, or may hang.
 const ON_DISK: [&str; 8] = ["ext2", "ext3", "ext4", "xfs", "btrfs", "zfs", "f2fs", "overlay"];
-/// File systems that are measured at most.
-const FILE_SYSTEMS_MAX: usize = 16;
-/// Disks, and network devices, that are measured at most.
-const DEVICES_MAX: usize = 32;
 /// Of a tick, in which the kernel shows CPU time.
 const TICKS_PER_SECOND: f64 = 100.0;
 const SECTOR_BYTES: f64 = 512.0;
@@ -122,7 +119,7 @@ impl Host {
         };
         let lines = text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
         let disks = lines.filter(|fields| fields.get(2).is_some_and(|name| whole(name)));
-        for fields in disks.take(DEVICES_MAX) {
+        for fields in disks.take(MEASURED_DEVICES_MAX) {
             let name = fields.get(2).copied().unwrap_or_default();
             for (at, metric, unit) in [
                 (3, "node_disk_reads_completed_total", 1.0),
@@ -151,7 +148,7 @@ impl Host {
                     .iter()
                     .any(|kind| name.starts_with(kind))
         };
-        for (name, fields) in devices(&text).filter(is_real).take(DEVICES_MAX) {
+        for (name, fields) in devices(&text).filter(is_real).take(MEASURED_DEVICES_MAX) {
             for (at, metric) in [
                 (0, "node_network_receive_bytes_total"),
                 (2, "node_network_receive_errs_total"),
@@ -182,7 +179,7 @@ impl Host {
             if !ON_DISK.contains(&kind) || is_inner || !seen.insert(device.to_owned()) {
                 continue;
             }
-            if seen.len() > FILE_SYSTEMS_MAX {
+            if seen.len() > MEASURED_FILE_SYSTEMS_MAX {
                 break;
             }
             let Ok(stat) = rustix::fs::statvfs(mount) else { continue };

@@ -24,14 +24,13 @@ use crate::agent::keeper::Event;
 use crate::agent::meter::ROOT;
 use crate::clock::SharedClock;
 use crate::ground::Ground;
+use crate::limits::MEASURED_PROCESSES_MAX;
 use crate::model::name::NodeName;
 use crate::network::Services;
 
 /// While no server keeps measurements, every so many points of the grid are measured, to notice when one
 /// does.
 const OFF_ROUNDS: i64 = 20;
-/// Processes of a task whose open files are counted.
-const PROCESSES_MAX: usize = 64;
 
 /// Measures this host.
 #[derive(Debug)]
@@ -146,7 +145,7 @@ impl Reader {
                     Some((*first, network))
                 });
                 let is_on_host = network.is_some_and(|(_, network)| Some(network) == here);
-                let counted = processes.iter().take(PROCESSES_MAX);
+                let counted = processes.iter().take(MEASURED_PROCESSES_MAX);
                 let open = counted.clone().map(|process| files::count(*process)).sum::<usize>();
                 group.add("container_file_descriptors", open as f64);
                 if is_on_host {

@@ -19,7 +19,7 @@ const ERROR: u16 = 2;
 const DONE: u16 = 3;
 const IPV4: u8 = 2;
 const HEAD_BYTES: usize = 16;
-/// Sockets that are read of one namespace: a round must end.
+/// Sockets that are read of one namespace: a round must end. Internal.
 const SOCKETS_MAX: usize = 200_000;
 
 /// How far a connection is.

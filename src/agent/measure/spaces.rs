@@ -12,6 +12,7 @@ use super::sockets::{Namespace, Socket};
 use super::talk::{Owner, Space};
 
 /// Sockets that the kernel may look at in one round, which takes it less than 1 % of a core.
+/// Internal.
 const LOOKS_MAX: usize = 200_000;
 /// These change with every connection that begins or ends.
 const COUNTERS: [&str; 5] =

@@ -19,7 +19,7 @@ use crate::limits::{CHECK_ANSWER_BYTES_MAX, CHECK_MESSAGE_BYTES_MAX, CHECK_OUTPU
 use crate::model::job::{HealthCheck, Probe};
 use crate::model::name::PortName;
 
-/// Maximum length of an HTTP status line.
+/// Maximum length of an HTTP status line. Internal.
 const STATUS_LINE_MAX: usize = 64;
 /// How long a connection to a published port must stay open to count.
 const PROXY_WAIT: Duration = Duration::from_millis(200);

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use crate::agent::log_files::{LogFiles, Piece};
 use crate::limits::LOG_LINE_BYTES_MAX;
 
-/// Maximum size of one file.
+/// Maximum size of one file. Internal.
 const FILE_BYTES_MAX: u64 = 10 << 20;
 /// Number of older files.
 const OLD_FILES: usize = 2;

@@ -40,7 +40,7 @@ const USER_LIMIT: Duration = Duration::from_secs(10);
 const START_LIMIT: Duration = Duration::from_secs(20);
 /// Timeout for a killed process to exit.
 const KILL_LIMIT: Duration = Duration::from_secs(10);
-/// Maximum size of a shim's message.
+/// Maximum size of a shim's message. Internal.
 const WORD_BYTES_MAX: u64 = 64 << 10;
 /// This binary, even if the file was replaced since it started.
 pub(super) const OWN_PROGRAM: &str = "/proc/self/exe";

@@ -3,19 +3,20 @@
 use std::collections::BTreeMap;
 
 use axum::Json;
+use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 
 use super::change::start;
-use crate::api::context::{Context, Indexed, project};
+use crate::api::context::{Context, Indexed, blocking, project};
 use crate::api::error::Problem;
-use crate::api::extract::{IdempotencyKey, Params, Segment, WholeBody};
+use crate::api::extract::{IdempotencyKey, Params, Segment, body_within};
 use crate::api::guard::bearer;
 use crate::api::view::problem::ProblemDetails;
 use crate::api::view::query::{ProjectWrite, WriteHeaders};
 use crate::api::view::run::{HookCreated, RunRow};
 use crate::auth::secret::{api_secret, digest};
-use crate::limits::RUN_VALUES_BYTES_MAX;
+use crate::limits::WEBHOOK_BODY_BYTES_MAX;
 use crate::model::expression::{Value, text};
 use crate::model::name::{JobId, JobName, ProjectName};
 use crate::model::workflow::{On, Trigger};
@@ -103,8 +104,10 @@ pub(crate) async fn call_hook(
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
     headers: HeaderMap,
-    WholeBody(body): WholeBody,
+    body: Body,
 ) -> Result<(StatusCode, Indexed<RunRow>), Problem> {
+    // A signature is checked only after the whole body, so this much is held for any caller.
+    let body = body_within(body, WEBHOOK_BODY_BYTES_MAX).await?;
     let id = JobId { project: project(query.project.as_deref())?, name };
     let view = context.newest().await?;
     let hook = view.state.runs().of_job(&id).and_then(|of_job| of_job.hook.clone());
@@ -113,36 +116,30 @@ pub(crate) async fn call_hook(
         let detail = "unknown workflow or secret; orch runs hook JOB makes a new one";
         return Err(Problem::new(StatusCode::UNAUTHORIZED, "unauthenticated", detail));
     }
-    if body.len() > RUN_VALUES_BYTES_MAX {
-        let detail = format!("the body has more than {RUN_VALUES_BYTES_MAX} bytes");
-        return Err(Problem::too_large(detail));
-    }
     let workflow = view.state.job(&id).and_then(|job| job.spec().workflow.clone());
     let trigger = workflow.iter().flat_map(|workflow| &workflow.triggers);
-    let trigger = trigger.into_iter().find(|trigger| trigger.on == On::Webhook);
+    let trigger = trigger.into_iter().find(|trigger| trigger.on == On::Webhook).cloned();
     let Some(trigger) = trigger else {
         let detail =
             format!("{id} has no webhook among its triggers; add trigger: {{ webhook: true }}");
         return Err(Problem::new(StatusCode::CONFLICT, "conflict", detail));
     };
-    let body: Value = match body.is_empty() {
-        true => Value::Null,
-        false => serde_json::from_slice(&body).map_err(|error| {
-            Problem::bad_request(format!("the body is not valid JSON: {error}"))
-        })?,
-    };
-    let told = BTreeMap::from([("kind".to_owned(), "webhook".into()), ("body".to_owned(), body)]);
-    let inputs = inputs(trigger, &told)?;
+    let inputs = blocking(&context, move || inputs(&trigger, &body)).await??;
     // The body may be large, and is not needed any more.
     let told = BTreeMap::from([("kind".to_owned(), "webhook".into())]);
     start(&context, key, id, inputs, told, "webhook".to_owned()).await
 }
 
-fn inputs(
-    trigger: &Trigger,
-    told: &BTreeMap<String, Value>,
-) -> Result<BTreeMap<String, Value>, Problem> {
-    let scope = BTreeMap::from([("trigger".to_owned(), Value::Map(told.clone()))]);
+/// The inputs that a trigger makes of a body.
+fn inputs(trigger: &Trigger, body: &[u8]) -> Result<BTreeMap<String, Value>, Problem> {
+    let body: Value = match body.is_empty() {
+        true => Value::Null,
+        false => serde_json::from_slice(body).map_err(|error| {
+            Problem::bad_request(format!("the body is not valid JSON: {error}"))
+        })?,
+    };
+    let told = BTreeMap::from([("kind".to_owned(), "webhook".into()), ("body".to_owned(), body)]);
+    let scope = BTreeMap::from([("trigger".to_owned(), Value::Map(told))]);
     let value = |(name, value): (&String, &Value)| match value {
         Value::Text(text) => match text::fill(text, &scope) {
             Ok(value) => Ok((name.clone(), value)),

@@ -19,8 +19,9 @@ use crate::cli::context::Context;
 use crate::cli::failure::{Exit, Failure, Outcome};
 use crate::cli::output::note;
 use crate::config::host_name;
+use crate::limits::ZK_CUTOVER_LAG_MAX;
 use crate::model::time::Millis;
-use crate::view::migration::{LAG_MAX, SILENCE_MAX, digests_are_useless};
+use crate::view::migration::{SILENCE_MAX, digests_are_useless};
 use crate::view::zk::{ZkImportRow, ZkStep};
 use crate::zookeeper::client::Ensemble;
 use orch_migrate::zookeeper::link::LiveSource;
@@ -420,7 +421,7 @@ fn fit(row: ZkImportRow) -> Result<ZkImportRow, Failure> {
         let hint = format!("orch zk migrate status {}", row.name);
         Err(Failure::new(Exit::REFUSED, why).hint(hint))
     };
-    if row.lag_transactions.is_none_or(|lag| lag > LAG_MAX) {
+    if row.lag_transactions.is_none_or(|lag| lag > ZK_CUTOVER_LAG_MAX) {
         return refuse("the copy is too far behind the ensemble".to_owned());
     }
     if row.unverified_since.is_some() && !digests_are_useless(&row) {

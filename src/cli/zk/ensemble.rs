@@ -26,7 +26,7 @@ use orch_migrate::zookeeper::walk::{WalkError, Walked, losses, walk};
 
 /// Chunks buffered between reader and sender.
 const LOTS: usize = 8;
-/// How long to try joining as an observer.
+/// How long to try joining as an observer. Internal.
 const PROBE_MAX: Duration = Duration::from_secs(15);
 
 fn failed(error: impl std::fmt::Display) -> Failure {

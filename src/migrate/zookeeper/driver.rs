@@ -25,7 +25,7 @@ use orch_zookeeper::observer::{Event, Observer, ObserverError, ids};
 /// Delay before reconnecting to the source; it doubles from the first to the last value.
 const BACKOFF_FIRST: Duration = Duration::from_millis(100);
 const BACKOFF_LAST: Duration = Duration::from_secs(2);
-/// Most events of the source processed in one batch.
+/// Most events of the source processed in one batch. Internal.
 const EVENTS_TOGETHER_MAX: usize = 4096;
 /// How long the source must lack transactions that the copy has before it counts as truncated. A
 /// leader sends transactions to observers before applying them, so an observer that reconnects in
@@ -37,7 +37,7 @@ const HEARD_EVERY: Duration = Duration::from_millis(200);
 const COMPARE_EVERY: Duration = Duration::from_secs(5);
 /// How often the time from a digest mismatch to its comparison may double. It does after each
 /// comparison that finds the copies equal while digests still never match: those of a server with an
-/// unusual character set say nothing, and each comparison transfers the whole tree.
+/// unusual character set say nothing, and each comparison transfers the whole tree. Internal.
 const DOUBLED_MAX: u32 = 5;
 
 /// Runs the active live migration while this server is the leader, until `stop`.

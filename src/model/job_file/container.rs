@@ -18,6 +18,7 @@ use crate::model::configuration::{Template, Templates};
 use crate::model::job::{ConfigFile, Logging, TaskOptions};
 
 const IPC: [&str; 4] = ["host", "none", "private", "shareable"];
+/// Internal.
 const PERMISSIONS_MOST: u32 = 0o7777;
 
 /// Adds them to the other options.

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use super::keys;
 use super::reader::{Fields, Item, Report, word};
 use super::tree::Value;
-use crate::limits::EXPOSED_NAMES_MAX;
+use crate::limits::{EXPOSED_NAMES_MAX, EXPOSED_NUMBER_MAX, JOB_DELAY_MS_MAX};
 use crate::model::expose::{Balance, Exposed, Mode, NAMED_PORTS, Place, ServicePort};
 use crate::model::job::{JobKind, Protocol, TaskSpec};
 use crate::model::name::PortName;
@@ -16,8 +16,6 @@ const WANTED: &str = "a map from a port's name to how it is reached, for example
                       { http: { host: shop.example.org } }";
 /// Keys that only mean something for HTTP.
 const HTTP_ONLY: [&str; 6] = ["host", "path", "sticky", "redirect_to_https", "priority", "timeout"];
-/// The longest that a replica may take.
-const TIMEOUT_MOST: Millis = Millis::from_secs(24 * 60 * 60);
 
 /// Reads the exposed ports of a job with these tasks.
 pub(super) fn read(
@@ -100,15 +98,16 @@ fn one(item: &Item<'_>, report: &mut Report) -> Option<Exposed> {
     {
         item.wrong(report, "needs a host: https has a certificate for its name; add host");
     }
-    let priority = fields.get("priority").and_then(|item| item.number_u32(report, 0..=1_000_000));
+    let priority =
+        fields.get("priority").and_then(|item| item.number_u32(report, 0..=EXPOSED_NUMBER_MAX));
     exposed.priority = priority.unwrap_or_default();
     if let Some(item) = fields.get("timeout")
-        && let Some(timeout) = item.duration(report, Millis(1)..=TIMEOUT_MOST)
+        && let Some(timeout) = item.duration(report, Millis(1)..=Millis(JOB_DELAY_MS_MAX))
     {
         exposed.timeout = timeout;
     }
     if let Some(item) = fields.get("max_requests")
-        && let Some(most) = item.number_u32(report, 1..=1_000_000)
+        && let Some(most) = item.number_u32(report, 1..=EXPOSED_NUMBER_MAX)
     {
         exposed.max_requests = most;
     }

@@ -4,7 +4,7 @@ use super::keys;
 use super::reader::{Fields, Item, Report};
 use super::task::words;
 use super::tree::Value;
-use crate::limits::CHECKS_MAX;
+use crate::limits::{CHECK_RETRIES_MAX, CHECKS_MAX, JOB_DELAY_MS_MAX};
 use crate::model::job::{HealthCheck, PortSpec, Probe, Protocol};
 use crate::model::name::PortName;
 use crate::model::problem::nearest;
@@ -13,7 +13,7 @@ use crate::model::time::Millis;
 const KINDS: [&str; 5] = ["http", "tcp", "grpc", "command", "test"];
 /// Compose's default for the interval and timeout of a check.
 const COMPOSE_TIME: Millis = Millis::from_secs(30);
-const DAY: Millis = Millis(24 * 60 * 60 * 1000);
+const DAY: Millis = Millis(JOB_DELAY_MS_MAX);
 
 /// Reads a check, or a list of checks that all must pass; without those that are disabled or not
 /// valid.
@@ -45,7 +45,10 @@ fn one(item: &Item<'_>, ports: &[PortSpec], report: &mut Report) -> Option<Healt
     let start_interval =
         fields.get("start_interval").map(|_| duration("start_interval", 50, interval));
     let mut count = |key: &str, default: u32| {
-        fields.get(key).and_then(|item| item.number_u32(report, 1..=1000)).unwrap_or(default)
+        fields
+            .get(key)
+            .and_then(|item| item.number_u32(report, 1..=CHECK_RETRIES_MAX))
+            .unwrap_or(default)
     };
     let retries = count("retries", HealthCheck::retries_default());
     let successes = count("successes", HealthCheck::successes_default());

@@ -4,13 +4,9 @@ use super::health::{port_asked, port_named};
 use super::keys;
 use super::reader::{Fields, Item, Report};
 use super::tree::Value;
-use crate::limits::OUTPUT_KEPT_BYTES_MIN;
+use crate::limits::{OUTPUT_KEPT_BYTES_MIN, OUTPUT_KEPT_MS};
 use crate::model::job::{MetricsSource, OutputKept, PortSpec};
 use crate::model::time::Millis;
-
-/// A year: nobody wants an end that is further away by mistake.
-const KEEP_MOST: Millis = Millis(366 * 24 * 60 * 60 * 1000);
-const KEEP_LEAST: Millis = Millis(60 * 1000);
 
 /// Reads `metrics`: a port, or a port and a path.
 pub(super) fn metrics(
@@ -52,7 +48,9 @@ pub(super) fn logs(fields: &Fields<'_>, report: &mut Report) -> OutputKept {
     };
     fields.check_keys(report, keys::LOGS, &[]);
     OutputKept {
-        keep: fields.get("keep").and_then(|item| item.duration(report, KEEP_LEAST..=KEEP_MOST)),
+        keep: fields.get("keep").and_then(|item| {
+            item.duration(report, Millis(*OUTPUT_KEPT_MS.start())..=Millis(*OUTPUT_KEPT_MS.end()))
+        }),
         size: fields.get("size").and_then(|item| item.bytes(report, OUTPUT_KEPT_BYTES_MIN)),
     }
 }

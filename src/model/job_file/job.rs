@@ -10,7 +10,10 @@ use super::reader::{Elsewhere, Fields, Item, Report, word};
 use super::task::{self, Texts, text_map};
 use super::tree::{Node, Value};
 use super::workflow::{self, Around};
-use crate::limits::{PLACEMENT_RULES_MAX, REPLICAS_MAX, TASKS_MAX};
+use crate::limits::{
+    ATTEMPTS_MAX, JOB_DELAY_MS_MAX, JOB_TIME_MS_MAX, PLACEMENT_RULES_MAX, PRIORITY_MAX,
+    REPLICAS_MAX, TASKS_MAX,
+};
 use crate::model::constraint::{Constraint, ConstraintError, Subject};
 use crate::model::job::{
     JobKind, JobSpec, Placement, Preference, Protocol, TaskRuntime, TaskSpec, UpdateOrder,
@@ -19,12 +22,10 @@ use crate::model::job::{
 use crate::model::name::{GroupName, JobName, PortName, ProjectName, TaskName};
 use crate::model::time::Millis;
 
-/// Maximum number of attempts.
-pub(super) const ATTEMPTS_MOST: u32 = 10_000;
 /// The longest time window or delay.
-pub(super) const LONG: Millis = Millis::from_secs(365 * 24 * 60 * 60);
+pub(super) const LONG: Millis = Millis(JOB_TIME_MS_MAX);
 /// The longest pause.
-pub(super) const DAY: Millis = Millis::from_secs(24 * 60 * 60);
+pub(super) const DAY: Millis = Millis(JOB_DELAY_MS_MAX);
 
 /// Reads a job as far as possible. If the report has problems, the job must not be used.
 pub(super) fn read(
@@ -71,7 +72,8 @@ pub(super) fn read_item(
     let disconnect = fields.get("disconnect").map(|item| policy::disconnect(&item, report));
     let shutdown_delay = shutdown_delay(&fields, kind, report);
     let replicas_owner = replicas_owner(&fields, kind, report);
-    let priority = fields.get("priority").and_then(|item| item.number_u32(report, 1..=100));
+    let priority =
+        fields.get("priority").and_then(|item| item.number_u32(report, 1..=PRIORITY_MAX.into()));
     if is_workflow {
         let (name, project) = (name?, project?);
         let priority = priority.and_then(|priority| u8::try_from(priority).ok());
@@ -237,7 +239,7 @@ fn batch(fields: &Fields<'_>, report: &mut Report) -> Option<JobKind> {
     };
     let completions = number("completions", 1, REPLICAS_MAX);
     let parallelism = number("parallelism", 1, REPLICAS_MAX);
-    let retries = number("retries", 0, ATTEMPTS_MOST).unwrap_or(0);
+    let retries = number("retries", 0, ATTEMPTS_MAX).unwrap_or(0);
     let timeout = match fields.get("timeout") {
         Some(item) => Some(item.duration(report, Millis(1)..=LONG)?),
         None => None,

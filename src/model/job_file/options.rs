@@ -5,11 +5,10 @@ use std::net::IpAddr;
 
 use super::keys;
 use super::reader::{Fields, Item, Report};
-use super::resources::PIDS;
 use super::task::{Texts, text_map};
 use super::tree::Value;
 use super::words::{is_user, path_problem};
-use crate::limits::TASK_OPTION_ITEMS_MAX;
+use crate::limits::{CPU_SHARES, CPUSET_CPUS_MAX, TASK_OPTION_ITEMS_MAX, TASK_PIDS_MAX};
 use crate::model::job::{Device, TaskOptions, Ulimit};
 
 /// The names of resource limits; see setrlimit(2).
@@ -30,9 +29,6 @@ const ULIMITS: [&str; 15] = [
     "sigpending",
     "stack",
 ];
-/// The limits of the kernel.
-const CPU_SHARES: std::ops::RangeInclusive<u64> = 2..=262_144;
-const CPUS_MOST: u32 = 8192;
 
 /// Reads all options but those that belong to other keys: addresses, checks, metrics,
 /// logs, networks, and `tmpfs`.
@@ -108,7 +104,7 @@ fn name_servers(fields: &Fields<'_>, report: &mut Report) -> Vec<IpAddr> {
 fn cpuset(item: &Item<'_>, report: &mut Report) -> Option<String> {
     item.text(report, "a list of CPUs, for example 0-2,5")?;
     let text = item.whole().replace(' ', "");
-    let cpu = |text: &str| text.parse::<u32>().ok().filter(|cpu| *cpu < CPUS_MOST);
+    let cpu = |text: &str| text.parse::<u32>().ok().filter(|cpu| *cpu < CPUSET_CPUS_MAX);
     let good = text.split(',').all(|part| match part.split_once('-') {
         Some((first, last)) => cpu(first).zip(cpu(last)).is_some_and(|(first, last)| first <= last),
         None => cpu(part).is_some(),
@@ -122,7 +118,7 @@ fn cpuset(item: &Item<'_>, report: &mut Report) -> Option<String> {
 
 /// Reads the maximum number of processes; none for Compose's -1 and 0, which are no limit.
 fn pids_limit(item: &Item<'_>, report: &mut Report) -> Option<u64> {
-    if matches!(&*item.whole(), "-1" | "0") { None } else { item.number(report, 1..=PIDS) }
+    if matches!(&*item.whole(), "-1" | "0") { None } else { item.number(report, 1..=TASK_PIDS_MAX) }
 }
 
 fn ulimits(item: &Item<'_>, report: &mut Report) -> BTreeMap<String, Ulimit> {

@@ -1,10 +1,10 @@
 //! Reads the policies of a job: restart, reschedule, update, disconnect.
 
-use super::job::{ATTEMPTS_MOST, DAY, LONG};
+use super::job::{DAY, LONG};
 use super::keys;
 use super::reader::{Fields, Item, Report, word};
 use super::tree::Value;
-use crate::limits::REPLICAS_MAX;
+use crate::limits::{ATTEMPTS_MAX, DELAY_FACTOR_MAX, REPLICAS_MAX};
 use crate::model::job::{
     DisconnectPolicy, JobKind, Promotion, ReschedulePolicy, RestartPolicy, UpdateOrder,
     UpdatePolicy, UpdateStrategy,
@@ -28,7 +28,7 @@ pub(super) fn restart(
     let Some(fields) = item.fields(report, "a map") else { return policy };
     fields.check_keys(report, keys::RESTART, &[]);
     if let Some(attempts) =
-        fields.get("attempts").and_then(|item| item.number_u32(report, 0..=ATTEMPTS_MOST))
+        fields.get("attempts").and_then(|item| item.number_u32(report, 0..=ATTEMPTS_MAX))
     {
         policy.attempts = attempts;
     }
@@ -107,7 +107,7 @@ fn restart_word(
         }
         "always" | "unless-stopped" | "on-failure" => {}
         _ => match text.strip_prefix("on-failure:").map(str::parse::<u32>) {
-            Some(Ok(attempts)) if attempts <= ATTEMPTS_MOST => policy.attempts = attempts,
+            Some(Ok(attempts)) if attempts <= ATTEMPTS_MAX => policy.attempts = attempts,
             Some(_) => {
                 let wanted = "on-failure:N, for example on-failure:3";
                 item.wrong(report, format!("{text:?} is not valid here; use {wanted}"));
@@ -138,11 +138,11 @@ pub(super) fn reschedule(
             && text.parse::<u32>().is_err()
         {
             let message = format!(
-                "{text:?} is not valid here; use a whole number from 0 to {ATTEMPTS_MOST}, or \
+                "{text:?} is not valid here; use a whole number from 0 to {ATTEMPTS_MAX}, or \
                  unlimited"
             );
             item.wrong(report, message);
-        } else if let Some(attempts) = item.number_u32(report, 0..=ATTEMPTS_MOST) {
+        } else if let Some(attempts) = item.number_u32(report, 0..=ATTEMPTS_MAX) {
             policy.attempts = Some(attempts);
         }
     }
@@ -161,10 +161,16 @@ pub(super) fn reschedule(
 
 /// Reads a factor such as `1.15`, in thousandths; none for the default.
 fn factor(item: &Item<'_>, report: &mut Report) -> Option<u32> {
-    let text = item.text(report, "a number from 1 to 100")?;
-    let factor = text.parse::<f64>().ok().filter(|factor| (1.0..=100.0).contains(factor));
+    let text = item.text(report, &format!("a number from 1 to {DELAY_FACTOR_MAX}"))?;
+    let factor = text
+        .parse::<f64>()
+        .ok()
+        .filter(|factor| (1.0..=f64::from(DELAY_FACTOR_MAX)).contains(factor));
     if factor.is_none() {
-        item.wrong(report, format!("{text:?} is not valid here; use a number from 1 to 100"));
+        item.wrong(
+            report,
+            format!("{text:?} is not valid here; use a number from 1 to {DELAY_FACTOR_MAX}"),
+        );
     }
     factor.map(|factor| (factor * 1000.0).round() as u32).filter(|factor| *factor != 2000)
 }

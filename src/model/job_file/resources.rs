@@ -2,13 +2,8 @@
 
 use super::keys;
 use super::reader::{Elsewhere, Fields, Item, Report};
-use crate::limits::NODE_GPUS_MAX;
+use crate::limits::{NODE_GPUS_MAX, TASK_CORES_MAX, TASK_MEMORY_BYTES_MIN, TASK_PIDS_MAX};
 use crate::model::resources::{Bytes, ResourceRequest};
-
-/// Docker's minimum memory in bytes.
-const MEMORY_LEAST: u64 = 6 << 20;
-/// Maximum CPU in thousandths of a core.
-const CPU_MILLI_MOST: f64 = 1_024_000.0;
 
 /// The maps of a task that have resources.
 struct Places<'n> {
@@ -64,7 +59,8 @@ pub(super) fn read(fields: &Fields<'_>, report: &mut Report) -> (ResourceRequest
     }
     let request = request.with_memory(reserved, most);
 
-    let pids = inside(&places.deploy_limits, "pids").and_then(|item| item.number(report, 1..=PIDS));
+    let pids = inside(&places.deploy_limits, "pids")
+        .and_then(|item| item.number(report, 1..=TASK_PIDS_MAX));
     let request = ResourceRequest {
         disk: inside(&places.own, "disk").and_then(|item| item.bytes(report, 1)),
         gpu: inside(&places.own, "gpu")
@@ -74,9 +70,6 @@ pub(super) fn read(fields: &Fields<'_>, report: &mut Report) -> (ResourceRequest
     };
     (request, pids)
 }
-
-/// The kernel's maximum number of processes.
-pub(super) const PIDS: u64 = 1 << 22;
 
 fn places<'n>(fields: &Fields<'n>, report: &mut Report) -> Places<'n> {
     let wanted = "a map, for example { cpu: 0.5, memory: 256Mi }";
@@ -127,8 +120,8 @@ fn below(item: &Item<'_>, report: &mut Report, limit: &str, reserved: &str) {
 fn bytes(item: &Item<'_>, report: &mut Report) -> Option<u64> {
     let of_compose = item.path.contains("mem_") || item.path.contains("deploy.");
     match of_compose {
-        true => item.bytes_of_compose(report, MEMORY_LEAST),
-        false => item.bytes(report, MEMORY_LEAST),
+        true => item.bytes_of_compose(report, TASK_MEMORY_BYTES_MIN),
+        false => item.bytes(report, TASK_MEMORY_BYTES_MIN),
     }
 }
 
@@ -138,10 +131,13 @@ fn cpu_milli(item: &Item<'_>, report: &mut Report) -> Option<u64> {
         Some(milli) => milli.parse::<f64>().ok(),
         None => text.parse::<f64>().ok().map(|cores| cores * 1000.0),
     };
-    let milli = milli.map(f64::round).filter(|milli| (1.0..=CPU_MILLI_MOST).contains(milli));
+    let milli = milli
+        .map(f64::round)
+        .filter(|milli| (1.0..=f64::from(TASK_CORES_MAX * 1000)).contains(milli));
     if milli.is_none() {
         let message = format!(
-            "{text:?} is not valid here; use cores from 0.001 to 1024, for example 0.5 or 500m"
+            "{text:?} is not valid here; use cores from 0.001 to {TASK_CORES_MAX}, for example 0.5 \
+             or 500m"
         );
         item.wrong(report, message);
     }

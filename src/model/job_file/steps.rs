@@ -2,13 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use super::job::{ATTEMPTS_MOST, DAY, LONG};
+use super::job::{DAY, LONG};
 use super::policy::delay;
 use super::reader::{Elsewhere, Fields, Item, Report};
 use super::tree::{Entry, Node, Value as Tree};
 use super::workflow::{Around, chosen, kinds, value};
 use super::{keys, task};
-use crate::limits::{MATRIX_CELLS_MAX, RUN_VALUES_MAX, STEPS_MAX, TASK_OPTION_ITEMS_MAX};
+use crate::limits::{
+    ATTEMPTS_MAX, CONCURRENCY_MAX, MATRIX_CELLS_MAX, RUN_VALUES_MAX, STEPS_MAX,
+    TASK_OPTION_ITEMS_MAX,
+};
 use crate::model::expression::{Expression, Value, script, text};
 use crate::model::name::{JobName, TaskName, TokenName};
 use crate::model::time::Millis;
@@ -58,8 +61,7 @@ pub(super) fn plain(fields: &Fields<'_>, around: &Around<'_>, report: &mut Repor
     }
     let name = around.name.as_str();
     let task = task::read(name.parse().ok()?, fields, report)?;
-    let attempts =
-        fields.get("retries").and_then(|item| item.number_u32(report, 0..=ATTEMPTS_MOST));
+    let attempts = fields.get("retries").and_then(|item| item.number_u32(report, 0..=ATTEMPTS_MAX));
     let timeout = fields.get("timeout").and_then(|item| item.duration(report, Millis(1)..=LONG));
     Some(Step {
         name: name.to_owned(),
@@ -198,7 +200,7 @@ fn matrix(item: &Item<'_>, report: &mut Report) -> BTreeMap<String, Axis> {
 fn retry(item: &Item<'_>, report: &mut Report) -> Retry {
     let mut retry = Retry::default();
     if !matches!(item.node.value, Tree::Map(_)) {
-        retry.attempts = item.number_u32(report, 0..=ATTEMPTS_MOST).unwrap_or_default();
+        retry.attempts = item.number_u32(report, 0..=ATTEMPTS_MAX).unwrap_or_default();
         return retry;
     }
     let Some(fields) = item.fields(report, "a number, or a map of attempts, delay, on") else {
@@ -206,7 +208,7 @@ fn retry(item: &Item<'_>, report: &mut Report) -> Retry {
     };
     fields.check_keys(report, keys::RETRY, &[]);
     let attempts =
-        fields.get("attempts").and_then(|item| item.number_u32(report, 0..=ATTEMPTS_MOST));
+        fields.get("attempts").and_then(|item| item.number_u32(report, 0..=ATTEMPTS_MAX));
     retry.attempts = attempts.unwrap_or(1);
     if let Some((least, most)) = fields.get("delay").and_then(|item| delay(&item, report)) {
         (retry.delay_min, retry.delay_max) = (least, most);
@@ -229,7 +231,7 @@ fn concurrency(item: &Item<'_>, report: &mut Report) -> Option<Concurrency> {
         fields.missing(report, "group", "name the group that shares the places");
         return None;
     };
-    let max = fields.get("max").and_then(|item| item.number_u32(report, 1..=100_000));
+    let max = fields.get("max").and_then(|item| item.number_u32(report, 1..=CONCURRENCY_MAX));
     Some(Concurrency { group: group.text(report, "a name")?, max: max.unwrap_or(1) })
 }
 

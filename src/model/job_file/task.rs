@@ -11,7 +11,9 @@ use super::{
     container, health, history, machine, networks, options, ports, resources, secrets, templates,
     volumes,
 };
-use crate::limits::{COMMAND_WORDS_MAX, MAP_ENTRIES_MAX, MAP_KEY_BYTES_MAX, MAP_VALUE_BYTES_MAX};
+use crate::limits::{
+    COMMAND_WORDS_MAX, JOB_DELAY_MS_MAX, MAP_ENTRIES_MAX, MAP_KEY_BYTES_MAX, MAP_VALUE_BYTES_MAX,
+};
 use crate::model::expression::text::{Piece, has_expression, pieces};
 use crate::model::job::{
     LegacyEnvironment, NetworkMode, PullPolicy, RegistryAuth, TaskOptions, TaskRuntime, TaskSpec,
@@ -30,7 +32,6 @@ const IMAGE_ONLY: [&str; 8] = [
     "volumes",
     "tmpfs",
 ];
-const GRACE_MOST: Millis = Millis::from_secs(24 * 60 * 60);
 
 /// Reads a task under `tasks:`, and checks its keys.
 pub(super) fn read_named(name: TaskName, item: &Item<'_>, report: &mut Report) -> Option<TaskSpec> {
@@ -158,7 +159,7 @@ pub(super) fn read(name: TaskName, fields: &Fields<'_>, report: &mut Report) -> 
             signal
         }),
         stop_grace: grace
-            .and_then(|item| item.duration(report, Millis(0)..=GRACE_MOST))
+            .and_then(|item| item.duration(report, Millis(0)..=Millis(JOB_DELAY_MS_MAX)))
             .unwrap_or(TaskSpec::stop_grace_default()),
         cap_add,
         cap_drop,

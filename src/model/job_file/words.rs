@@ -1,5 +1,7 @@
 //! Validation of signals, capabilities, paths, image references, users and variable names.
 
+use crate::limits::{IMAGE_BYTES_MAX, JOB_PATH_BYTES_MAX};
+
 /// Valid stop signals, by their number on Linux.
 const SIGNALS: [(&str, u8); 31] = [
     ("HUP", 1),
@@ -112,7 +114,8 @@ pub(super) fn path_problem(path: &str) -> Option<String> {
     if path.chars().any(char::is_control) {
         return Some(format!("{path:?} contains a control character; remove it"));
     }
-    (path.len() > 4096).then(|| "is too long for a path; the maximum is 4096 bytes".to_owned())
+    (path.len() > JOB_PATH_BYTES_MAX)
+        .then(|| format!("is too long for a path; the maximum is {JOB_PATH_BYTES_MAX} bytes"))
 }
 
 /// Whether Docker accepts it as a volume name.
@@ -125,8 +128,10 @@ pub(super) fn is_volume_name(text: &str) -> bool {
 /// Why a text is not a valid image reference, if so; by the grammar of the distribution project.
 pub fn image_problem(text: &str) -> Option<String> {
     let wrong = |why: &str| Some(format!("{text:?} is not a valid image reference: {why}"));
-    if text.len() > 512 {
-        return Some("is too long for an image reference; the maximum is 512 bytes".to_owned());
+    if text.len() > IMAGE_BYTES_MAX {
+        return Some(format!(
+            "is too long for an image reference; the maximum is {IMAGE_BYTES_MAX} bytes"
+        ));
     }
     let (rest, digest) = match text.split_once('@') {
         Some((rest, digest)) => (rest, Some(digest)),

@@ -8,7 +8,7 @@ use super::keys;
 use super::reader::{Fields, Item, Report, word};
 use super::steps;
 use super::tree::{Node, Value as Tree};
-use crate::limits::{RUN_VALUES_MAX, TRIGGERS_MAX};
+use crate::limits::{PERIOD_MS_MIN, RUN_VALUES_MAX, SPLAY_MS_MAX, TRIGGERS_MAX};
 use crate::model::expression::{Value, text};
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::{JobName, ProjectName};
@@ -18,11 +18,6 @@ use crate::model::variable::VariablePath;
 use crate::model::workflow::{
     Action, Input, JobEvent, Notice, On, Overlap, Trigger, ValueKind, Workflow,
 };
-
-/// The longest time by which starts are spread.
-const SPLAY_MOST: Millis = Millis::from_secs(24 * 60 * 60);
-/// The shortest period.
-const PERIOD_LEAST: Millis = Millis::from_secs(1);
 
 /// What a workflow needs to know of the job around it.
 pub(super) struct Around<'a> {
@@ -330,7 +325,7 @@ fn schedule(fields: &Fields<'_>, report: &mut Report) -> Option<Schedule> {
             Times::Cron(item.parsed::<Cron>(report, "a pattern, for example \"30 2 * * mon-fri\"")?)
         }
         (None, Some(item)) => {
-            let period = item.duration(report, PERIOD_LEAST..=LONG)?;
+            let period = item.duration(report, Millis(PERIOD_MS_MIN)..=LONG)?;
             let from = fields.get("from").and_then(|item| {
                 let wanted = "a time, for example 2026-01-31T08:00:00Z";
                 let text = item.text(report, wanted)?;
@@ -345,7 +340,9 @@ fn schedule(fields: &Fields<'_>, report: &mut Report) -> Option<Schedule> {
         }
         (None, None) => return None,
     };
-    let splay = fields.get("splay").and_then(|item| item.duration(report, Millis(0)..=SPLAY_MOST));
+    let splay = fields
+        .get("splay")
+        .and_then(|item| item.duration(report, Millis(0)..=Millis(SPLAY_MS_MAX)));
     const MISSED: [(&str, Missed); 3] =
         [("one", Missed::One), ("none", Missed::None), ("all", Missed::All)];
     let missed = fields.get("missed").and_then(|item| chosen(&item, &MISSED, report));

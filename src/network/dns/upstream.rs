@@ -22,7 +22,7 @@ const SYSTEMD: [IpAddr; 2] =
 const SETTINGS_LAST: Duration = Duration::from_secs(5);
 /// How long one resolver may take.
 const ANSWER_WAIT: Duration = Duration::from_secs(2);
-/// Resolvers that are asked for one question.
+/// Resolvers that are asked for one question. Internal.
 const ASKED_MAX: usize = 3;
 
 /// The host's resolvers.

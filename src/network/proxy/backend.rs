@@ -14,7 +14,7 @@ use crate::model::expose::{Balance, Exposed};
 /// What a request adds to what may be spent on retries, and what a retry costs.
 const REQUEST_EARNS: i64 = 1;
 const RETRY_COSTS: i64 = 5;
-/// The most that can be saved up: retries of a service that is hardly used.
+/// The most that can be saved up: retries of a service that is hardly used. Internal.
 const SAVED_MOST: i64 = 20 * RETRY_COSTS;
 
 /// The replicas of a port that receive traffic.

@@ -26,6 +26,7 @@ const CONNECT: Duration = Duration::from_secs(2);
 const FAILURES: u32 = 3;
 /// How long it is left out at first; doubles up to the longest.
 const OUT_MS: u64 = 2_000;
+/// Internal.
 const OUT_MOST_MS: u64 = 60_000;
 /// How long others wait for the one that tries whether it is back.
 const TRIAL_MS: u64 = 2_000;
@@ -35,9 +36,9 @@ const FRESH: Duration = Duration::from_secs(1);
 const OLD: Duration = Duration::from_secs(60);
 /// Time for a connection to become ready for its next request.
 const NOTICE: Duration = Duration::from_millis(20);
-/// Idle connections of a thread to a replica.
+/// Idle connections of a thread to a replica. Internal.
 const IDLE_MAX: usize = 256;
-/// Requests at a time on one HTTP/2 connection to a replica.
+/// Requests at a time on one HTTP/2 connection to a replica. Internal.
 const STREAMS_MAX: usize = 100;
 /// Interval of checks whether an HTTP/2 connection is still alive.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);

@@ -24,7 +24,7 @@ use crate::jute::{ErrorCode, Field as _, Op};
 use crate::limits::ZK_REQUESTS_TOGETHER_MAX;
 use crate::net::Connection;
 
-/// Maximum time to wait for one server if there are others.
+/// Maximum time to wait for one server if there are others. Internal.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 
 /// A request from a client to the task.

@@ -2,6 +2,7 @@
 //! tables are made from the code.
 
 mod examples;
+mod limits;
 mod tables;
 
 use std::collections::BTreeSet;

@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use clap::Command;
-use orch::limits;
 use orch::model::access::{Kind, Permission, Role, Verb};
 use orch::model::job_file::compose;
 use orch::observe::metrics::Metrics;
@@ -28,7 +27,7 @@ fn make(name: &str) -> String {
         "server" | "agent" | "dev" => settings(root.find_subcommand(name).unwrap()),
         "metrics" => metrics(),
         "roles" => roles(),
-        "limits" => bounds(),
+        "limits" => super::limits::tables(),
         "compose" => compose(compose::keys::SERVICE),
         "compose-deploy" => compose(compose::keys::DEPLOY),
         "compose-top" => compose(compose::keys::TOP),
@@ -60,7 +59,7 @@ fn compose(keys: &[compose::keys::Key]) -> String {
     table(["key", "", "how, or what to do"], &keys.iter().map(row).collect::<Vec<_>>())
 }
 
-fn table<const N: usize>(headers: [&str; N], rows: &[[String; N]]) -> String {
+pub(super) fn table<const N: usize>(headers: [&str; N], rows: &[[String; N]]) -> String {
     let mut text = format!("| {} |\n|{}\n", headers.join(" | "), "---|".repeat(N));
     for row in rows {
         let row = row.each_ref().map(|field| field.replace('|', "\\|").replace('\n', " "));
@@ -167,73 +166,6 @@ fn metrics() -> String {
     let named = include_str!("../../../src/ground/observe/metrics.rs").matches("\"orch_").count();
     assert_eq!(rows.iter().filter(|row| row[0].starts_with("`orch_")).count(), named);
     table(["metric", "type", "labels", "meaning"], &rows)
-}
-
-macro_rules! values {
-    ($($name:ident)*) => {
-        [$((stringify!($name), u64::try_from(limits::$name).unwrap())),*]
-    };
-}
-
-/// The bounds that users meet, in the words of `model/limits`.
-fn bounds() -> String {
-    let shown = values![
-        NAME_CHARS_MAX JOB_FILE_BYTES_MAX JOB_FILE_DOCUMENTS_MAX TASKS_MAX REPLICAS_MAX PORTS_MAX
-        VOLUMES_MAX MAP_ENTRIES_MAX MAP_VALUE_BYTES_MAX COMMAND_WORDS_MAX PLACEMENT_RULES_MAX
-        NODE_ATTRIBUTES_MAX NODE_GPUS_MAX VARIABLE_PATH_BYTES_MAX VARIABLE_VALUE_BYTES_MAX
-        VARIABLE_REVISIONS_KEPT PROJECTS_MAX POLICIES_MAX
-        MARATHON_BODY_BYTES_MAX MARATHON_EDITS_MAX MARATHON_CHANGES_KEPT
-        SERVERS_MAX RESTORE_BYTES_MAX PROGRAM_BYTES_MAX
-        JOB_VERSIONS_KEPT DEPLOYMENTS_KEPT_PER_JOB EVENTS_KEPT
-        ENDED_ALLOCATIONS_KEPT_PER_REPLICA GONE_KEPT_MS IDEMPOTENCY_KEPT_MS API_BODY_BYTES_MAX
-        API_CONNECTIONS_MAX API_STREAMS_MAX API_PAGE_ROWS_MAX REBALANCE_MOVES_MAX
-        ZK_SERVED_REQUEST_BYTES_MAX ZK_CONNECTIONS_MAX ZK_WATCHES_PER_CONNECTION_MAX
-    ];
-    let source = include_str!("../../../src/model/limits.rs");
-    let rows = shown.map(|(name, value)| {
-        let at = source.find(&format!("pub const {name}:")).unwrap();
-        let above: Vec<&str> = source[..at].lines().collect();
-        let docs = above.iter().rev().map_while(|line| line.strip_prefix("/// "));
-        let mut docs: Vec<&str> = docs.collect();
-        docs.reverse();
-        let doc = docs.join(" ").trim_end_matches('.').to_owned();
-        let (doc, value) =
-            match (doc.strip_prefix("Bytes of "), doc.split_once(", in milliseconds")) {
-                (Some(of), _) => (format!("Size of {of}"), bytes(value)),
-                (_, Some((what, rest))) => (format!("{what}{rest}"), duration(value)),
-                _ => (doc, grouped(value)),
-            };
-        [doc, value]
-    });
-    table(["what", "bound"], &rows)
-}
-
-fn bytes(bytes: u64) -> String {
-    let units = [("GiB", 30), ("MiB", 20), ("KiB", 10)];
-    let unit =
-        units.iter().find(|(_, shift)| bytes >= 1 << shift && bytes.is_multiple_of(1 << shift));
-    unit.map_or(format!("{} bytes", grouped(bytes)), |(unit, shift)| {
-        format!("{} {unit}", grouped(bytes >> shift))
-    })
-}
-
-fn duration(ms: u64) -> String {
-    let units = [("days", 86_400_000), ("hours", 3_600_000), ("minutes", 60_000), ("s", 1000)];
-    let unit = units.iter().find(|(_, length)| ms >= 2 * length && ms.is_multiple_of(*length));
-    unit.map_or(format!("{ms} ms"), |(unit, length)| format!("{} {unit}", ms / length))
-}
-
-/// 20000 as 20,000.
-fn grouped(number: u64) -> String {
-    let digits = number.to_string();
-    let mut text = String::new();
-    for (at, digit) in digits.chars().enumerate() {
-        if at > 0 && (digits.len() - at).is_multiple_of(3) {
-            text.push(',');
-        }
-        text.push(digit);
-    }
-    text
 }
 
 #[test]

@@ -99,6 +99,15 @@ fn a_program_starts_a_run_with_its_secret() {
     assert_eq!((rows.len(), &rows[0]["trigger"]), (2, &"webhook".into()), "{rows:#?}");
     let inputs = cluster.orch(&["runs", "status", "caller.1", "-o", "json"]).ok().json();
     assert_eq!(inputs["inputs"]["tag"], "1.4");
+    // Only what the inputs take of a body has to be small.
+    let of_size = |bytes: usize| {
+        let rest = bytes - json!({ "tag": "1.4", "commits": "" }).to_string().len();
+        call(&[("authorization", &bearer)], &json!({ "tag": "1.4", "commits": "x".repeat(rest) }))
+    };
+    let max = orch::limits::WEBHOOK_BODY_BYTES_MAX;
+    of_size(max).ok();
+    let refused = of_size(max + 1);
+    assert!(refused.status == 413 && refused.text().contains(&max.to_string()), "{refused:?}");
     cluster.orch(&["runs", "hook", "caller", "--remove"]).ok();
     assert_eq!(call(&[("authorization", &bearer)], &body).status, 401);
 }

@@ -3,6 +3,7 @@
 use super::keys::{self, Notes, check};
 use super::network;
 use super::service::{Service, Writer, is_empty};
+use crate::limits::{JOB_DELAY_MS_MAX, NODE_GPUS_MAX, TASK_OPTION_ITEMS_MAX};
 use crate::model::job_file::keys as job_keys;
 use crate::model::job_file::reader::{Fields, Item, Report, word};
 use crate::model::job_file::tree::{Node, Value};
@@ -239,7 +240,7 @@ fn update(
     }
     let mut wait = Millis(0);
     for item in ["delay", "monitor"].into_iter().filter_map(|key| config.get(key)) {
-        let day = Millis::from_secs(24 * 60 * 60);
+        let day = Millis(JOB_DELAY_MS_MAX);
         wait.0 += item.duration(report, Millis(0)..=day).unwrap_or_default().0;
     }
     if wait > Millis(0) {
@@ -379,14 +380,14 @@ fn resources(item: Option<Item<'_>>, job: &mut Writer, report: &mut Report) -> u
         }
         count += gpus(map.get("devices"), report);
         let generic = map.get("generic_resources");
-        let generic = generic.and_then(|item| item.list(report, 64, "a list"));
+        let generic = generic.and_then(|item| item.list(report, TASK_OPTION_ITEMS_MAX, "a list"));
         for item in generic.unwrap_or_default() {
             let spec = item.node.get("discrete_resource_spec").unwrap_or(item.node);
             let spec = Item { node: spec, path: item.path.clone() };
             let Some(map) = spec.fields(report, "{ kind: gpu, value: 1 }") else { continue };
             let is_gpu = map.get("kind").is_some_and(|kind| kind.whole().to_lowercase() == "gpu");
             match map.get("value").filter(|_| is_gpu) {
-                Some(value) => count += value.number_u32(report, 0..=64).unwrap_or(0),
+                Some(value) => count += value.number_u32(report, 0..=NODE_GPUS_MAX).unwrap_or(0),
                 None => spec.wrong(report, "is not supported; of such resources, orch knows gpu"),
             }
         }
@@ -408,7 +409,10 @@ fn gpus(item: Option<Item<'_>>, report: &mut Report) -> u32 {
         return 0;
     }
     let mut sum = 0;
-    for item in item.list(report, 64, "a list, for example [ { count: 1 } ]").unwrap_or_default() {
+    for item in item
+        .list(report, TASK_OPTION_ITEMS_MAX, "a list, for example [ { count: 1 } ]")
+        .unwrap_or_default()
+    {
         let Some(map) = item.fields(report, "a map, for example { count: 1 }") else { continue };
         map.check_keys(report, DEVICE, &[]);
         let kinds = map.get("capabilities");
@@ -419,7 +423,7 @@ fn gpus(item: Option<Item<'_>>, report: &mut Report) -> u32 {
         }
         match (map.get("count"), map.get("device_ids")) {
             (Some(count), _) if count.whole() == "all" => count.wrong(report, HOW_MANY),
-            (Some(count), _) => sum += count.number_u32(report, 1..=64).unwrap_or(0),
+            (Some(count), _) => sum += count.number_u32(report, 1..=NODE_GPUS_MAX).unwrap_or(0),
             (None, Some(ids)) => {
                 sum += u32::try_from(super::load::texts(ids.node).len()).unwrap_or(0);
             }
