@@ -39,26 +39,31 @@ impl Report {
     }
 
     pub(super) fn add(&mut self, at: Place, field: &str, message: impl Into<String>) {
+        self.add_with(at, || (field.to_owned(), message.into()));
+    }
+
+    /// Like [`add`](Self::add), for a field and a message that take work: `describe` is called only
+    /// if the problem is shown.
+    pub(super) fn add_with(&mut self, at: Place, describe: impl FnOnce() -> (String, String)) {
         if self.is_closed {
             return;
         }
-        let mut message = message.into();
-        if self.budget.is_exceeded() {
-            self.is_closed = true;
-            if !message.ends_with(&ExpansionBudget::message()) {
-                message = ExpansionBudget::message();
-            }
-        } else if self.problems.len() == JOB_FILE_PROBLEMS_MAX {
+        self.is_closed = self.budget.is_exceeded();
+        if !self.is_closed && self.problems.len() == JOB_FILE_PROBLEMS_MAX {
             self.left_out += 1;
             return;
         }
-        self.problems.push(Problem {
-            file: at.file.max(self.file),
-            line: at.line,
-            column: at.column,
-            field: field.to_owned(),
-            message,
-        });
+        let (field, mut message) = describe();
+        if self.is_closed && !message.ends_with(&ExpansionBudget::message()) {
+            message = ExpansionBudget::message();
+        }
+        let (file, line, column) = (at.file.max(self.file), at.line, at.column);
+        self.problems.push(Problem { file, line, column, field, message });
+    }
+
+    /// Whether further problems are only counted.
+    pub(super) fn is_full(&self) -> bool {
+        self.problems.len() == JOB_FILE_PROBLEMS_MAX
     }
 
     /// Counts bytes that are about to be repeated; none, and a problem, if they exceed the budget.
@@ -78,11 +83,11 @@ impl Report {
     /// Names a no-break space as the cause of a syntax error: nobody sees it, and parsers take it
     /// for a letter.
     pub(super) fn explain_spaces(&mut self, file: u16, text: &str) {
+        let lines = text.lines().zip(1_u32..).filter(|(line, _)| line.contains('\u{a0}'));
+        let lines: Vec<u32> = lines.map(|(_, number)| number).collect();
         for problem in self.problems.iter_mut().filter(|problem| problem.file == file) {
-            let before = text.lines().take(problem.line as usize).enumerate();
-            let last = before.filter(|(_, line)| line.contains('\u{a0}')).last();
-            if let Some((i, _)) = last.filter(|_| problem.message.starts_with("not valid ")) {
-                let line = i + 1;
+            let last = lines[..lines.partition_point(|line| *line <= problem.line)].last();
+            if let Some(line) = last.filter(|_| problem.message.starts_with("not valid ")) {
                 problem.message.push_str(&format!(
                     "; line {line} has a no-break space, as in text from a web page: replace it"
                 ));
@@ -320,7 +325,8 @@ impl<'n> Item<'n> {
         let mut seen = BTreeSet::new();
         for entry in entries {
             if !seen.insert(entry.key.as_str()) {
-                report.add(entry.at, &fields.path_of(&entry.key), "is given twice; remove one");
+                let message = "is given twice; remove one";
+                report.add_with(entry.at, || (fields.path_of(&entry.key), message.to_owned()));
             }
         }
         Some(fields)
@@ -404,14 +410,7 @@ impl<'n> Fields<'n> {
             if is_known || key.starts_with("x-") || !seen.insert(key) {
                 continue;
             }
-            let place = elsewhere.iter().find(|place| place.keys.iter().any(|k| k.name == key));
-            let message = match (place, advice::unsupported(key), advice::meant(key, known)) {
-                (Some(place), ..) => format!("{key:?} {}", place.remedy),
-                (_, Some(why), _) => format!("{key:?} is not supported: {why}"),
-                (.., Some(meant)) => format!("unknown key {key:?}; use {meant}"),
-                _ => unknown(key, known),
-            };
-            report.add(entry.at, &self.path_of(key), message);
+            report.add_with(entry.at, || (self.path_of(key), advise(key, known, elsewhere)));
         }
     }
 }
@@ -420,6 +419,17 @@ impl<'n> Fields<'n> {
 pub(super) struct Elsewhere {
     pub(super) keys: &'static [keys::Key],
     pub(super) remedy: &'static str,
+}
+
+/// What to do about a key that is not in `known`.
+fn advise(key: &str, known: &[keys::Key], elsewhere: &[Elsewhere]) -> String {
+    let place = elsewhere.iter().find(|place| place.keys.iter().any(|k| k.name == key));
+    match (place, advice::unsupported(key), advice::meant(key, known)) {
+        (Some(place), ..) => format!("{key:?} {}", place.remedy),
+        (_, Some(why), _) => format!("{key:?} is not supported: {why}"),
+        (.., Some(meant)) => format!("unknown key {key:?}; use {meant}"),
+        _ => unknown(key, known),
+    }
 }
 
 fn unknown(key: &str, known: &[keys::Key]) -> String {
@@ -434,9 +444,30 @@ fn unknown(key: &str, known: &[keys::Key]) -> String {
 
 /// Reports an unknown value, with the closest one in `known`.
 pub(super) fn word(item: &Item<'_>, report: &mut Report, text: &str, known: &[&str]) {
+    if report.is_full() {
+        return item.wrong_as_written(report, "");
+    }
     let message = match nearest(text, known.iter().copied()) {
         Some(near) => format!("unknown value {text:?}; did you mean {near:?}?"),
         None => format!("unknown value {text:?}; valid values: {}", known.join(", ")),
     };
     item.wrong(report, message);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn problems_that_are_not_shown_are_counted_but_not_described() {
+        let (mut report, mut described) = (Report::default(), 0);
+        for _ in 0..JOB_FILE_PROBLEMS_MAX + 50 {
+            report.add_with(Place::START, || {
+                described += 1;
+                (String::new(), described.to_string())
+            });
+        }
+        assert_eq!(described, JOB_FILE_PROBLEMS_MAX);
+        assert_eq!(report.finish().unwrap().pop().unwrap().message, "and 50 more problems");
+    }
 }

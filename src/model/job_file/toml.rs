@@ -89,25 +89,48 @@ fn too_deep(text: &str) -> Option<usize> {
     None
 }
 
+/// Bytes between two entries of [`Lines::characters`].
+const STRIDE: usize = 64;
+
 /// The offset of each line.
 struct Lines<'t> {
     text: &'t str,
     starts: Vec<usize>,
+    /// The characters before each multiple of [`STRIDE`], so that the columns of a long line are not
+    /// counted from its start for each value.
+    characters: Vec<usize>,
 }
 
 impl<'t> Lines<'t> {
     fn of(text: &'t str) -> Self {
         let ends = text.bytes().enumerate().filter(|(_, b)| *b == b'\n').map(|(i, _)| i + 1);
-        Self { text, starts: std::iter::once(0).chain(ends).collect() }
+        let mut sum = 0;
+        let sums = text.as_bytes().chunks(STRIDE).map(|bytes| {
+            sum += characters(bytes);
+            sum
+        });
+        let characters = std::iter::once(0).chain(sums).collect();
+        Self { text, starts: std::iter::once(0).chain(ends).collect(), characters }
+    }
+
+    fn characters_before(&self, byte: usize) -> usize {
+        let byte = byte.min(self.text.len());
+        let rest = &self.text.as_bytes()[byte / STRIDE * STRIDE..byte];
+        self.characters[byte / STRIDE] + characters(rest)
     }
 
     fn place(&self, byte: usize) -> Place {
         let line = self.starts.partition_point(|start| *start <= byte).max(1);
         let start = self.starts.get(line - 1).copied().unwrap_or(0);
-        let before = self.text.get(start..byte).unwrap_or_default();
+        let before = self.characters_before(byte) - self.characters_before(start);
         let count = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
-        Place { line: count(line), column: count(before.chars().count() + 1), file: 0 }
+        Place { line: count(line), column: count(before + 1), file: 0 }
     }
+}
+
+/// The characters of UTF-8 that begin in these bytes.
+fn characters(bytes: &[u8]) -> usize {
+    bytes.iter().filter(|byte| **byte & 0xC0 != 0x80).count()
 }
 
 struct Builder<'t, 'r> {
@@ -157,5 +180,21 @@ impl Builder<'_, '_> {
             DeValue::Table(table) => Value::Map(self.table(table, depth + 1)?),
         };
         Some(Node::new(at, value))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn columns_of_long_lines_count_characters() {
+        let line = "aé€😀".repeat(STRIDE);
+        let text = format!("ü\n{line}");
+        let lines = Lines::of(&text);
+        for (column, (byte, _)) in (1..).zip(line.char_indices().chain([(line.len(), ' ')])) {
+            let place = lines.place("ü\n".len() + byte);
+            assert_eq!((place.line, place.column), (2, column));
+        }
     }
 }
