@@ -8,7 +8,7 @@ use axum::extract::State as Extracted;
 
 use super::context::{Context, project};
 use super::error::Problem;
-use super::extract::{JsonBody, NoIdempotencyKey, Params, Segment};
+use super::extract::{NoIdempotencyKey, Params, Segment, SizedJsonBody};
 use super::guard::Caller;
 use super::permissions::check_jobs;
 use super::view::adopt::{AdoptReply, AdoptRequest, AdoptTask, AdoptedTask, RefusedTask};
@@ -40,51 +40,53 @@ pub(super) async fn adopt_job(
     Segment(name): Segment<JobName>,
     Params(query): Params<ProjectWrite>,
     NoIdempotencyKey: NoIdempotencyKey,
-    JsonBody(ask): JsonBody<AdoptRequest>,
+    SizedJsonBody(ask, bytes): SizedJsonBody<AdoptRequest>,
 ) -> Result<Json<AdoptReply>, Problem> {
     let id = JobId { project: project(query.project.as_deref())?, name };
-    let spec = spec(&ask, &id)?;
+    let job = id.clone();
+    let parsed = context.work.parse(bytes, move || spec(&ask, &job).map(|spec| (spec, ask)));
+    let (spec, AdoptRequest { tasks, dry_run, .. }) = parsed.await??;
     let view = context.newest().await?;
     check_jobs(&caller, &view.state, Verb::Write, std::slice::from_ref(&spec))?;
     view.state.secrets().check(&spec)?;
     let spec = format::stored(spec, view.state.format());
-    let mut wanted = Vec::new();
-    let mut refused = Vec::new();
-    for task in &ask.tasks {
-        match node_of(&view.state, &task.host) {
-            Ok(node) => wanted.push((task, node)),
-            Err(reason) => refused.push(refusal(task, reason)),
-        }
+    let state = view.state.clone();
+    let (wanted, mut refused) = context.work.parse(bytes, move || locate(&state, tasks)).await?;
+    let mut by_node: BTreeMap<NodeName, Vec<String>> = BTreeMap::new();
+    for (task, node) in &wanted {
+        by_node.entry(node.clone()).or_default().push(task.task_id.clone());
     }
-    let nodes: BTreeSet<NodeName> = wanted.iter().map(|(_, node)| node.clone()).collect();
     let mut containers = BTreeMap::new();
-    for node in nodes {
-        let tasks = wanted.iter().filter(|(_, place)| *place == node);
-        let tasks = tasks.map(|(task, _)| task.task_id.clone()).collect();
+    for (node, tasks) in by_node {
         containers.insert(node.clone(), find(&context, &node, tasks).await);
     }
-    let mut fit = Vec::new();
-    for (task, node) in wanted {
-        let found = containers.get(&node);
-        match adoption(&spec, task, node, found, fit.len()) {
-            Ok(adoption) => fit.push((task, adoption)),
-            Err(reason) => refused.push(refusal(task, reason)),
+    let checked = context.work.parse(bytes, move || {
+        let (mut fit, mut adoptions) = (Vec::new(), Vec::new());
+        for (task, node) in wanted {
+            let found = containers.get(&node);
+            match adoption(&spec, &task, node, found, fit.len()) {
+                Ok(adoption) => {
+                    fit.push(task);
+                    adoptions.push(adoption);
+                }
+                Err(reason) => refused.push(refusal(&task, reason)),
+            }
         }
-    }
-    // One refused task must not hide the others.
-    loop {
-        let adoptions: Vec<Adoption> = fit.iter().map(|(_, adoption)| adoption.clone()).collect();
-        let Some((place, reason)) = view.state.adoption_problem(&spec, &adoptions) else { break };
-        let (task, _) = fit.remove(place);
-        refused.push(refusal(task, reason));
-        for (index, (_, adoption)) in fit.iter_mut().enumerate() {
-            adoption.index = u32::try_from(index).unwrap_or(u32::MAX);
+        // One refused task must not hide the others.
+        while let Some((place, reason)) = view.state.adoption_problem(&spec, &adoptions) {
+            refused.push(refusal(&fit.remove(place), reason));
+            adoptions.remove(place);
+            for (index, adoption) in adoptions.iter_mut().enumerate().skip(place) {
+                adoption.index = u32::try_from(index).unwrap_or(u32::MAX);
+            }
         }
-    }
-    let adoptions: Vec<Adoption> = fit.iter().map(|(_, adoption)| adoption.clone()).collect();
-    let adopted = fit.iter().map(|(task, adoption)| adopted(&spec, task, adoption)).collect();
+        let both = fit.iter().zip(&adoptions);
+        let adopted = both.map(|(task, adoption)| adopted(&spec, task, adoption)).collect();
+        (spec, adoptions, adopted, refused)
+    });
+    let (spec, adoptions, adopted, refused) = checked.await?;
     let mut version = 0;
-    if !ask.dry_run && refused.is_empty() {
+    if !dry_run && refused.is_empty() {
         let command = Command::AdoptJob { spec: Arc::new(spec), adoptions };
         let Reply::Job { version: made, .. } = context.propose(None, command).await?.reply else {
             return Err(Problem::internal("unexpected reply from the state machine (bug)"));
@@ -94,6 +96,18 @@ pub(super) async fn adopt_job(
     let JobId { project, name } = id;
     let (project, job) = (project.to_string(), name.to_string());
     Ok(Json(AdoptReply { project, job, version, adopted, refused }))
+}
+
+/// The tasks with their nodes, and those whose host is no node.
+fn locate(state: &State, tasks: Vec<AdoptTask>) -> (Vec<(AdoptTask, NodeName)>, Vec<RefusedTask>) {
+    let (mut located, mut refused) = (Vec::new(), Vec::new());
+    for task in tasks {
+        match node_of(state, &task.host) {
+            Ok(node) => located.push((task, node)),
+            Err(reason) => refused.push(refusal(&task, reason)),
+        }
+    }
+    (located, refused)
 }
 
 /// Reads the job file, which must contain exactly this job.

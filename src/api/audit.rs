@@ -13,14 +13,16 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use percent_encoding::percent_decode_str;
 
-use super::context::{Context, blocking};
+use super::context::Context;
 use super::error::Problem;
 use super::extract::Params;
 use super::guard::Caller;
 use super::view::audit::{AuditRow, AuditedJob, ReadAudit};
 use super::view::problem::ProblemDetails;
+use super::work;
 use crate::AuditLog;
 use crate::consensus::Committed;
+use crate::ground::work::Cancellation;
 use crate::limits::AUDIT_ROWS_MAX;
 use crate::model::access::EVERYBODY;
 use crate::model::name::JobId;
@@ -94,8 +96,11 @@ pub(super) async fn read_audit(
     if query.limit.is_some_and(|limit| !(1..=AUDIT_ROWS_MAX).contains(&limit)) {
         return Err(Problem::bad_request(format!("?limit= must be 1 to {AUDIT_ROWS_MAX}")));
     }
-    let _turn = log.turn().await;
-    let rows = blocking(&context, move || log.search(&query)).await?;
+    let timeout = ("the search of the audit log", "set a later --since");
+    let search = move |cancellation: &Cancellation| {
+        Ok(log.search(&query, &|| cancellation.check().is_err()))
+    };
+    let rows = work::read(&context.work.audit_searches, timeout, search).await?;
     let rows =
         rows.map_err(|error| Problem::internal(format!("can't read the audit log: {error}")))?;
     let kind = HeaderValue::from_static("application/x-ndjson");

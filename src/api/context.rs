@@ -19,6 +19,7 @@ use super::live::Hub;
 use super::program::Upgrades;
 use super::rules;
 use super::view::query::ConsistencyChoice;
+use super::work::Work;
 use crate::AuditLog;
 use crate::auth::signer::Signer;
 use crate::clock::SharedClock;
@@ -100,6 +101,7 @@ pub struct Parts {
     pub upgrades: Option<Upgrades>,
     pub(super) issuers: Issuers,
     pub(super) live: Hub,
+    pub(super) work: Work,
     streams: Arc<Semaphore>,
 }
 
@@ -114,6 +116,7 @@ impl Parts {
         let streams = Arc::new(Semaphore::new(API_STREAMS_MAX));
         Self {
             consensus: vault.consensus().clone(),
+            work: Work::new(vault.consensus().ground().offload),
             vault,
             rates: Rates::default(),
             upgrades: None,
@@ -268,11 +271,10 @@ impl<T: Serialize> IntoResponse for Indexed<T> {
     }
 }
 
-/// Runs long work on a separate thread, so that it does not block other requests.
+/// Builds a list or a view on a separate thread, so that it does not block other requests.
 pub(super) async fn blocking<T: Send + 'static>(
     context: &Context,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Problem> {
-    let offload = context.consensus.ground().offload;
-    offload.run(work).await.map_err(|_| Problem::internal("internal error; see the server's log"))
+    context.work.list(work).await
 }

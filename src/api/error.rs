@@ -126,6 +126,7 @@ pub const PROBLEMS: &[(&str, u16, &str)] = &[
     ("events_gone", 410, "Events no longer kept"),
     ("too_many_streams", 503, "Too many open streams"),
     ("throttled", 503, "Rate limit exceeded"),
+    ("timeout", 503, "Read timed out"),
     ("rate_limited", 429, "Too many requests of this caller or address"),
     ("key_missing", 409, "Key of the keyring missing"),
     ("issuer_failed", 502, "Issuer unreachable"),

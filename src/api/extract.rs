@@ -12,10 +12,12 @@ use futures::StreamExt;
 use serde::de::DeserializeOwned;
 use utoipa::IntoParams;
 
+use super::context::Context;
 use super::error::Problem;
 use super::view::problem::FieldProblem;
 use crate::limits::{
-    API_BODY_BYTES_MAX, API_BODY_DRAIN_BYTES, API_BODY_WAIT_MS, IDEMPOTENCY_KEY_CHARS_MAX,
+    API_BODY_BYTES_MAX, API_BODY_DRAIN_BYTES, API_BODY_WAIT_MS, API_SMALL_BODY_BYTES,
+    IDEMPOTENCY_KEY_CHARS_MAX,
 };
 use crate::model::problem::nearest;
 
@@ -213,15 +215,28 @@ pub(super) fn unsupported(got: Option<&str>, wanted: &str) -> Problem {
 #[derive(Debug)]
 pub(super) struct JsonBody<T>(pub(super) T);
 
-impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for JsonBody<T> {
+impl<T: DeserializeOwned + Send + 'static> FromRequest<Context> for JsonBody<T> {
     type Rejection = Problem;
-    async fn from_request(request: Request, state: &S) -> Result<Self, Problem> {
+    async fn from_request(request: Request, context: &Context) -> Result<Self, Problem> {
+        let SizedJsonBody(value, _) = SizedJsonBody::from_request(request, context).await?;
+        Ok(Self(value))
+    }
+}
+
+/// Like [`JsonBody`], with its bytes: for handlers whose checks are expensive too.
+#[derive(Debug)]
+pub(super) struct SizedJsonBody<T>(pub(super) T, pub(super) usize);
+
+impl<T: DeserializeOwned + Send + 'static> FromRequest<Context> for SizedJsonBody<T> {
+    type Rejection = Problem;
+    async fn from_request(request: Request, context: &Context) -> Result<Self, Problem> {
         let media_type = media_type(request.headers());
         if media_type.as_deref() != Some("application/json") {
             return Err(unsupported(media_type.as_deref(), "application/json"));
         }
-        let WholeBody(body) = WholeBody::from_request(request, state).await?;
-        parse_json(&body).map(Self)
+        let WholeBody(body) = WholeBody::from_request(request, context).await?;
+        let bytes = body.len();
+        Ok(Self(read_json(context, body).await?, bytes))
     }
 }
 
@@ -229,19 +244,30 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for JsonBody<T> {
 #[derive(Debug)]
 pub(super) struct OptionalJsonBody<T>(pub(super) T);
 
-impl<S: Send + Sync, T: DeserializeOwned + Default> FromRequest<S> for OptionalJsonBody<T> {
+impl<T: DeserializeOwned + Default + Send + 'static> FromRequest<Context> for OptionalJsonBody<T> {
     type Rejection = Problem;
-    async fn from_request(request: Request, state: &S) -> Result<Self, Problem> {
+    async fn from_request(request: Request, context: &Context) -> Result<Self, Problem> {
         let media_type = media_type(request.headers());
         if media_type.as_deref().is_some_and(|kind| kind != "application/json") {
             return Err(unsupported(media_type.as_deref(), "application/json"));
         }
-        let WholeBody(body) = WholeBody::from_request(request, state).await?;
+        let WholeBody(body) = WholeBody::from_request(request, context).await?;
         match media_type {
             None if body.is_empty() => Ok(Self(T::default())),
             None => Err(unsupported(None, "application/json")),
-            Some(_) => parse_json(&body).map(Self),
+            Some(_) => read_json(context, body).await.map(Self),
         }
+    }
+}
+
+async fn read_json<T: DeserializeOwned + Send + 'static>(
+    context: &Context,
+    body: Bytes,
+) -> Result<T, Problem> {
+    // A small body is parsed faster than it is handed to another thread.
+    match body.len() <= API_SMALL_BODY_BYTES {
+        true => parse_json(&body),
+        false => context.work.parse(body.len(), move || parse_json(&body)).await?,
     }
 }
 

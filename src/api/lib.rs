@@ -73,6 +73,7 @@ mod submit;
 mod system;
 mod usage;
 mod variables;
+mod work;
 mod zk;
 
 pub use self::agents::Agents;

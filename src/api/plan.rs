@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use axum::extract::State;
+use axum::response::{IntoResponse, Response};
 
-use super::context::{Context, Indexed, blocking, project};
+use super::context::{Context, Indexed, project};
 use super::error::Problem;
 use super::extract::Params;
 use super::from_state::job::{changes, unplaced, warnings};
@@ -18,6 +19,8 @@ use super::view::job_file;
 use super::view::plan::{JobPlan, PlanReply, PlannedPlacement, PlannedStop};
 use super::view::problem::ProblemDetails;
 use super::view::query::PlanQuery;
+use super::work;
+use crate::ground::work::Cancellation;
 use crate::limits::PLAN_ROUNDS_MAX;
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::allocation::{AllocReport, AllocStatus, Allocation, Health, TaskState};
@@ -40,8 +43,8 @@ pub(super) async fn plan_jobs(
     caller: Caller,
     Params(query): Params<PlanQuery>,
     file: JobFile,
-) -> Result<Indexed<PlanReply>, Problem> {
-    let specs = file.jobs(&project(query.project.as_deref())?)?;
+) -> Result<Response, Problem> {
+    let specs = file.jobs(&context, project(query.project.as_deref())?).await?;
     let known = context.consensus.views().borrow().state.clone();
     check_jobs(&caller, &known, Verb::Read, &specs)?;
     for spec in &specs {
@@ -52,22 +55,26 @@ pub(super) async fn plan_jobs(
     }
     let view = context.view(query.consistency).await?;
     let now = context.clock.now();
-    blocking(&context, move || {
-        let mut copy = Copy { state: (*view.state).clone(), now };
+    let timeout = ("the plan", "plan fewer jobs or replicas at once");
+    work::read(&context.work.dry_runs, timeout, move |cancellation| {
+        let cancellation = cancellation.clone();
+        let mut copy = Copy { state: (*view.state).clone(), now, cancellation };
         let jobs = specs.into_iter().map(|spec| copy.plan_job(spec)).collect::<Result<_, _>>()?;
-        Ok(Indexed(view.applied_index, PlanReply { jobs }))
+        Ok(Indexed(view.applied_index, PlanReply { jobs }).into_response())
     })
-    .await?
+    .await
 }
 
 /// A copy of the state that the plan is applied to.
 struct Copy {
     state: ClusterState,
     now: Timestamp,
+    cancellation: Cancellation,
 }
 
 impl Copy {
     fn apply(&mut self, command: Command) -> Result<Reply, Problem> {
+        self.cancellation.check()?;
         let stamp = Stamp { index: self.state.stamp().index + 1, at: self.now };
         Ok(self.state.apply(stamp, &command.into()).reply?)
     }
@@ -138,6 +145,7 @@ impl Copy {
         let id = spec.id();
         let scope = Scope { all: false, jobs: BTreeSet::from([id.clone()]) };
         for _ in 0..PLAN_ROUNDS_MAX {
+            self.cancellation.check()?;
             let plan = plan(&self.state, &self.inputs(), &scope);
             outcome.unplaced = plan.unplaced.get(&id).map_or(0, |unplaced| unplaced.count);
             let next = plan.next_look.filter(|_| self.waits_for_promotion(&id));
@@ -278,4 +286,21 @@ struct Outcome {
     stops: Vec<PlannedStop>,
     unplaced: u32,
     cut_short: bool,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::job_file::{Format, read};
+
+    #[test]
+    fn a_cancelled_plan_makes_no_further_round() {
+        let spec = read("job: web\nimage: nginx:1\n", Format::Yaml).unwrap().remove(0);
+        let (state, cancellation) = (ClusterState::default(), Cancellation::default());
+        let mut copy = Copy { state, now: Timestamp(1), cancellation };
+        assert_eq!(copy.plan_job(spec.clone()).unwrap().action, "create");
+        copy.cancellation.cancel();
+        assert_eq!(copy.run(&spec).err().unwrap().code, "timeout");
+        assert_eq!(copy.plan_job(spec).err().unwrap().code, "timeout");
+    }
 }

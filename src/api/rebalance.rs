@@ -2,11 +2,12 @@
 
 use axum::extract::State;
 
-use super::context::{Context, Indexed, blocking};
+use super::context::{Context, Indexed};
 use super::error::Problem;
 use super::extract::{JsonBody, NoIdempotencyKey, NoParams, Params};
 use super::view::problem::ProblemDetails;
 use super::view::rebalance::{MoveRow, RebalanceReply, RebalanceRequest};
+use super::work;
 use crate::limits::REBALANCE_MOVES_MAX;
 use crate::planner::rebalance::{Proposal, propose};
 use crate::state::Command;
@@ -36,7 +37,9 @@ pub(super) async fn rebalance(
     }
     let view = context.newest().await?;
     let (now, mut index) = (context.clock.now(), view.applied_index);
-    let proposals = blocking(&context, move || propose(&view.state, now, most)).await?;
+    let timeout = ("the search for moves", "ask for fewer moves");
+    let search = move |_: &_| Ok(propose(&view.state, now, most));
+    let proposals = work::read(&context.work.dry_runs, timeout, search).await?;
     if !ask.dry_run && !proposals.is_empty() {
         let moves = proposals.iter().map(Into::into).collect();
         index = context.propose(None, Command::MoveAllocs { moves }).await?.index;

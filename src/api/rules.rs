@@ -1,17 +1,21 @@
 //! `/v1/policies`: rules for jobs, what they would refuse, and the wait for their scanners.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
+use xxhash_rust::xxh3::xxh3_128;
 
-use super::context::{Context, Indexed, blocking, only_project};
+use super::context::{Context, Indexed, only_project};
 use super::error::Problem;
 use super::extract::{IdempotencyKey, Params, Segment};
 use super::guard::Caller;
 use super::submit::JobFile;
+use super::work;
+use crate::ground::work::{Cancellation, Cancelled};
 use crate::limits::{API_PAGE_ROWS_MAX, SCAN_MS_MAX};
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::job::JobSpec;
@@ -75,7 +79,7 @@ pub(super) async fn put_policies(
     IdempotencyKey(key): IdempotencyKey,
     file: JobFile,
 ) -> Result<Json<Page<PolicyRow>>, Problem> {
-    let policies = file.policies(only_project(query.project.as_deref())?.as_ref())?;
+    let policies = file.policies(&context, only_project(query.project.as_deref())?).await?;
     let items = policies.iter().map(PolicyRow::from).collect();
     let put = RuleChange::Put(policies.into_iter().map(Arc::new).collect());
     context.propose(key, Command::ChangeRules(Box::new(put))).await?;
@@ -112,13 +116,33 @@ pub(super) async fn test_policies(
     Params(query): Params<PolicyQuery>,
     file: JobFile,
 ) -> Result<Json<PolicyTest>, Problem> {
-    let policies = file.policies(only_project(query.project.as_deref())?.as_ref())?;
+    let policies = file.policies(&context, only_project(query.project.as_deref())?).await?;
     let state = context.newest().await?.state;
-    blocking(&context, move || Json(test(&state, &caller, &policies))).await
+    let timeout = ("the policy test", "test fewer policies, or those of one project");
+    work::read(&context.work.dry_runs, timeout, move |cancellation| {
+        Ok(Json(test(&state, &caller, &policies, cancellation)?))
+    })
+    .await
 }
 
-fn test(state: &ClusterState, caller: &Caller, policies: &[Policy]) -> PolicyTest {
+fn test(
+    state: &ClusterState,
+    caller: &Caller,
+    policies: &[Policy],
+    cancellation: &Cancellation,
+) -> Result<PolicyTest, Cancelled> {
     let mut test = PolicyTest { jobs: 0, versions: 0, refusals: Vec::new(), more: 0 };
+    // Rule by rule, so that neither memory nor the time until a cancellation is noticed grows with
+    // the size of a policy.
+    let rules = policies.iter().flat_map(|policy| {
+        policy.rules.iter().map(|rule| Policy {
+            name: policy.name.clone(),
+            project: policy.project.clone(),
+            rules: vec![rule.clone()],
+            scanner: None,
+        })
+    });
+    let rules: Vec<Policy> = rules.collect();
     for (id, job) in state.jobs() {
         let concerns = |one: &&Policy| one.project.as_ref().is_none_or(|only| *only == id.project);
         let sees = caller.may(Permission::new(Verb::Read, Kind::Job), Some(&id.project));
@@ -128,13 +152,21 @@ fn test(state: &ClusterState, caller: &Caller, policies: &[Policy]) -> PolicyTes
         test.jobs += 1;
         test.versions += job.versions.len() as u64;
         let mut found: Vec<PolicyRefusal> = Vec::new();
-        for (known, policy) in
-            job.versions.iter().rev().flat_map(|known| {
-                policies.iter().filter(concerns).map(move |policy| (known, policy))
-            })
+        let room = API_PAGE_ROWS_MAX.saturating_sub(test.refusals.len());
+        // By the digest of a message, since those that are only counted can be millions.
+        let mut places: BTreeMap<u128, usize> = BTreeMap::new();
+        for (known, policy) in job
+            .versions
+            .iter()
+            .rev()
+            .flat_map(|known| rules.iter().filter(concerns).map(move |policy| (known, policy)))
         {
+            cancellation.check()?;
             for message in policy.refusals(&known.spec) {
-                match found.iter_mut().find(|one| one.message == message) {
+                let next = places.len();
+                let place = *places.entry(xxh3_128(message.as_bytes())).or_insert(next);
+                match found.get_mut(place) {
+                    None if place >= room => {}
                     Some(same) => same.versions.push(known.version),
                     None => found.push(PolicyRefusal {
                         project: id.project.to_string(),
@@ -147,9 +179,8 @@ fn test(state: &ClusterState, caller: &Caller, policies: &[Policy]) -> PolicyTes
                 }
             }
         }
-        let room = API_PAGE_ROWS_MAX.saturating_sub(test.refusals.len());
-        test.more += found.len().saturating_sub(room) as u64;
-        test.refusals.extend(found.into_iter().take(room));
+        test.more += (places.len() - found.len()) as u64;
+        test.refusals.append(&mut found);
     }
-    test
+    Ok(test)
 }

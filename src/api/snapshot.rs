@@ -48,7 +48,7 @@ pub(super) async fn save_snapshot(
         }
         None => (*view.state).clone(),
     };
-    let slot = context.stream_slot()?;
+    let slot = (context.stream_slot()?, context.work.download().await?);
     let body = in_blocks(move |out| {
         let _slot = slot;
         orch_backup::write(&state, out).map_err(io::Error::other)

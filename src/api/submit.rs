@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use axum::Json;
+use axum::body::Bytes;
 use axum::extract::{FromRequest, Request, State};
 
-use super::context::{Context, blocking, project};
+use super::context::{Context, project};
 use super::error::Problem;
 use super::extract::{IdempotencyKey, Params, WholeBody, media_type, unsupported};
 use super::from_state::job::warnings;
@@ -34,20 +35,49 @@ const FORMATS: &str =
 /// preflight, unlike `text/plain`.
 #[derive(Debug)]
 pub(super) struct JobFile {
-    text: String,
-    format: Format,
+    body: Bytes,
+    /// None: detected from the text.
+    format: Option<Format>,
 }
 
 impl JobFile {
     /// Parses the jobs; `project` applies to those that name none.
-    pub(super) fn jobs(&self, project: &ProjectName) -> Result<Vec<JobSpec>, Problem> {
-        job_file::read_in(&self.text, self.format, project).map_err(|all| invalid("job", all))
+    pub(super) async fn jobs(
+        self,
+        context: &Context,
+        project: ProjectName,
+    ) -> Result<Vec<JobSpec>, Problem> {
+        self.parse(context, move |text, format| {
+            job_file::read_in(text, format, &project).map_err(|all| invalid("job", all))
+        })
+        .await
     }
 
     /// Parses it as policies; `project` applies to those that name none.
-    pub(super) fn policies(&self, project: Option<&ProjectName>) -> Result<Vec<Policy>, Problem> {
-        job_file::read_policies(&self.text, self.format, project)
-            .map_err(|all| invalid("policy", all))
+    pub(super) async fn policies(
+        self,
+        context: &Context,
+        project: Option<ProjectName>,
+    ) -> Result<Vec<Policy>, Problem> {
+        self.parse(context, move |text, format| {
+            job_file::read_policies(text, format, project.as_ref())
+                .map_err(|all| invalid("policy", all))
+        })
+        .await
+    }
+
+    async fn parse<T: Send + 'static>(
+        self,
+        context: &Context,
+        read: impl FnOnce(&str, Format) -> Result<T, Problem> + Send + 'static,
+    ) -> Result<T, Problem> {
+        let Self { body, format } = self;
+        let parsed = context.work.parse(body.len(), move || {
+            let text = job_file::decode(body.into())
+                .map_err(|why| Problem::invalid(format!("the job file {why}")))?;
+            read(&text, format.unwrap_or_else(|| Format::of_text(&text)))
+        });
+        parsed.await?
     }
 }
 
@@ -73,10 +103,7 @@ impl<S: Send + Sync> FromRequest<S> for JobFile {
             None => return Err(unsupported(None, FORMATS)),
         };
         let WholeBody(body) = WholeBody::from_request(request, state).await?;
-        let text = job_file::decode(body.into())
-            .map_err(|why| Problem::invalid(format!("the job file {why}")))?;
-        let format = format.unwrap_or_else(|| Format::of_text(&text));
-        Ok(Self { text, format })
+        Ok(Self { body, format })
     }
 }
 
@@ -94,7 +121,8 @@ pub(super) async fn submit_jobs(
     IdempotencyKey(key): IdempotencyKey,
     file: JobFile,
 ) -> Result<Json<SubmitReply>, Problem> {
-    let jobs = file.jobs(&project(query.project.as_deref())?)?;
+    let bytes = file.body.len();
+    let jobs = file.jobs(&context, project(query.project.as_deref())?).await?;
     // Both may have been written just now, at another server.
     let state = match jobs.iter().any(|job| job.has_identity() || job.secrets().next().is_some()) {
         true => context.newest().await?.state,
@@ -107,9 +135,13 @@ pub(super) async fn submit_jobs(
             "?if_version= requires a job file with one job; this one has several",
         ));
     }
-    if let Some(circle) = state.circle_with(&jobs.iter().collect::<Vec<_>>()) {
-        return Err(Problem::invalid(in_a_circle(&circle)));
-    }
+    let checked = context.work.parse(bytes, move || {
+        match state.circle_with(&jobs.iter().collect::<Vec<_>>()) {
+            Some(circle) => Err(Problem::invalid(in_a_circle(&circle))),
+            None => Ok(jobs),
+        }
+    });
+    let mut jobs = checked.await??;
     for job in &jobs {
         check_exists(&context, &caller, &job.project).await?;
     }
@@ -117,7 +149,10 @@ pub(super) async fn submit_jobs(
     if several {
         // What their projects refuse is found before the first is submitted.
         let state = context.newest().await?.state;
-        jobs.iter().try_for_each(|job| state.check_job(&Arc::new(job.clone())))?;
+        let checked = context.work.parse(bytes, move || {
+            jobs.iter().try_for_each(|job| state.check_job(&Arc::new(job.clone()))).map(|()| jobs)
+        });
+        jobs = checked.await??;
     }
     let order = needed_first_of(&jobs);
     let mut jobs: Vec<_> = jobs.into_iter().enumerate().collect();
@@ -144,7 +179,7 @@ pub(super) async fn submit_jobs(
             job: spec.name.to_string(),
             version,
             changed,
-            warnings: warn(&context, spec).await?,
+            warnings: warn(&context, spec, bytes).await?,
         };
         submitted.push((i, job));
     }
@@ -162,9 +197,15 @@ pub(super) async fn stored(context: &Context, spec: JobSpec) -> Result<JobSpec, 
 }
 
 /// Warnings need no linearizable read: nodes change at any time.
-async fn warn(context: &Context, spec: Arc<JobSpec>) -> Result<Vec<String>, Problem> {
+async fn warn(context: &Context, spec: Arc<JobSpec>, bytes: usize) -> Result<Vec<String>, Problem> {
     let view = context.view(ConsistencyChoice::Stale).await?;
-    blocking(context, move || warnings(&view.state, &spec)).await
+    match context.work.parse(bytes, move || warnings(&view.state, &spec)).await {
+        // The job is submitted, so that the request must not look refused.
+        Err(problem) if problem.code == "throttled" => {
+            Ok(vec!["the server is busy and has not checked the job for warnings".to_owned()])
+        }
+        warnings => warnings,
+    }
 }
 
 /// The limit applies to the client's key only; the state accepts longer ones.

@@ -5,13 +5,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot};
 
 use super::search::search;
 use super::tidy::tidy;
 use super::writer::Writer;
 use crate::clock::SharedClock;
-use crate::limits::{AUDIT_QUEUE_MAX, AUDIT_SEARCHES_MAX};
+use crate::limits::AUDIT_QUEUE_MAX;
 use crate::view::audit::{AuditRow, ReadAudit};
 
 /// Kinds of rows, see [`AuditRow::kind`].
@@ -36,7 +36,6 @@ struct Shared {
     queue: mpsc::Sender<Order>,
     /// Rows that found no place in the queue.
     dropped: Arc<AtomicU64>,
-    searches: Arc<Semaphore>,
 }
 
 /// What the thread gets to do.
@@ -70,8 +69,7 @@ impl AuditLog {
         std::thread::Builder::new()
             .name("audit".to_owned())
             .spawn(move || runtime.block_on(writer.run(orders)))?;
-        let searches = Arc::new(Semaphore::new(AUDIT_SEARCHES_MAX));
-        Ok(Self(Arc::new(Shared { dir, server, clock, queue, dropped, searches })))
+        Ok(Self(Arc::new(Shared { dir, server, clock, queue, dropped })))
     }
 
     /// An empty row for a request of the REST API.
@@ -99,17 +97,16 @@ impl AuditLog {
         }
     }
 
-    /// Waits until another search may begin.
-    pub async fn turn(&self) -> Option<OwnedSemaphorePermit> {
-        self.0.searches.clone().acquire_owned().await.ok()
-    }
-
     /// The rows that `query` asks for, one line each, newest last. Reads files: may take seconds.
     ///
     /// # Errors
-    /// A file can't be read.
-    pub fn search(&self, query: &ReadAudit) -> io::Result<Vec<u8>> {
-        search(&self.0.dir, query)
+    /// A file can't be read, or the search was cancelled.
+    pub fn search(
+        &self,
+        query: &ReadAudit,
+        is_cancelled: &dyn Fn() -> bool,
+    ) -> io::Result<Vec<u8>> {
+        search(&self.0.dir, query, is_cancelled)
     }
 
     /// Syncs what was written, and ends the thread. Later rows are lost.

@@ -10,7 +10,11 @@ use crate::limits::{AUDIT_ANSWER_BYTES_MAX, AUDIT_ROWS, AUDIT_ROWS_MAX};
 use crate::view::audit::{AuditRow, ReadAudit};
 
 /// The rows that `query` asks for, as they are in the files, newest last.
-pub(crate) fn search(dir: &Path, query: &ReadAudit) -> io::Result<Vec<u8>> {
+pub(crate) fn search(
+    dir: &Path,
+    query: &ReadAudit,
+    is_cancelled: &dyn Fn() -> bool,
+) -> io::Result<Vec<u8>> {
     let limit = query.limit.unwrap_or(AUDIT_ROWS).min(AUDIT_ROWS_MAX);
     let mut found: Vec<Vec<u8>> = Vec::new();
     let mut bytes = 0;
@@ -22,6 +26,9 @@ pub(crate) fn search(dir: &Path, query: &ReadAudit) -> io::Result<Vec<u8>> {
         let Some(text) = read(&path)? else { continue };
         let mut older = true;
         for line in text.rsplit(|byte| *byte == b'\n') {
+            if is_cancelled() {
+                return Err(io::ErrorKind::Interrupted.into());
+            }
             let Some(Line { row, .. }) = Line::read(line) else { continue };
             if row.kind == FILE {
                 // All rows of the files before this one are older.
@@ -64,4 +71,21 @@ fn fits(row: &AuditRow, query: &ReadAudit) -> bool {
     since.is_none_or(|since| row.until.unwrap_or(row.at) >= since)
         && who.as_deref().is_none_or(is)
         && what.as_deref().is_none_or(has)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    #[test]
+    fn a_cancelled_search_ends_within_a_file() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(crate::files::path(dir.path(), 1), "{}\n".repeat(100)).unwrap();
+        let lines = Cell::new(0);
+        let is_cancelled = || lines.replace(lines.get() + 1) == 10;
+        let error = search(dir.path(), &ReadAudit::default(), &is_cancelled).unwrap_err();
+        assert_eq!((error.kind(), lines.get()), (io::ErrorKind::Interrupted, 11));
+    }
 }

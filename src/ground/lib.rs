@@ -10,6 +10,7 @@ pub mod memory;
 pub mod net;
 pub mod observe;
 pub mod program;
+pub mod work;
 
 use orch_model::{self as model, limits};
 

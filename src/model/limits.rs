@@ -559,6 +559,27 @@ pub const API_FAILURES_SHOWN_MAX: usize = 50;
 pub const PLAN_ROUNDS_MAX: usize = 500;
 /// Replicas whose output one request merges.
 pub const API_LOG_SOURCES_MAX: usize = 64;
+/// Bytes up to which a request body is small: it never waits for larger ones to be parsed.
+pub const API_SMALL_BODY_BYTES: usize = 16 << 10;
+/// Bytes above which a request body is large: smaller ones never wait for it to be parsed.
+pub const API_LARGE_BODY_BYTES: usize = 128 << 10;
+/// Small request bodies that one server parses and checks at the same time; others wait.
+pub const API_SMALL_PARSES_MAX: usize = 16;
+/// Medium request bodies, and large ones, that one server parses and checks at the same time, of
+/// each kind; others wait.
+pub const API_PARSES_MAX: usize = 2;
+/// Timeout for a request to get its turn to be parsed, listed or downloaded, in milliseconds.
+pub const API_QUEUE_WAIT_MS: u64 = 30_000;
+/// Lists and views of the state that one server builds at the same time; others wait.
+pub const API_LISTS_MAX: usize = 32;
+/// Snapshots and dumps of znodes that one server sends at the same time; others wait.
+pub const API_DOWNLOADS_MAX: usize = 32;
+/// Plans, policy tests and searches for moves that one server computes at the same time; others
+/// wait.
+pub const API_DRY_RUNS_MAX: usize = 4;
+/// Timeout of a query in PromQL, the map, a usage report, a plan, a policy test, a search for moves
+/// and a search of the audit log, including the wait for its turn, in milliseconds.
+pub const API_READ_TIMEOUT_MS: u64 = 30_000;
 /// Bytes of one message of an exec session.
 pub const EXEC_MESSAGE_BYTES_MAX: usize = 256 << 10;
 /// Unsent bytes of one WebSocket client; larger than any single message. Internal.
@@ -684,6 +705,28 @@ pub const QUERY_DEPTH_MAX: usize = 200;
 pub const QUERY_STEPS_MAX: i64 = 11_000;
 /// Numbers in one answer and in each of its steps.
 pub const QUERY_NUMBERS_MAX: usize = 50_000_000;
+/// Bytes of memory of one query in PromQL at any moment: its patterns, the series from all servers,
+/// intermediate results and the encoded answer. A sample takes 16.
+pub const QUERY_MEMORY_BYTES_MAX: usize = 16 * QUERY_NUMBERS_MAX;
+/// Bytes of memory of all queries of one server together.
+pub const QUERIES_MEMORY_BYTES_MAX: usize = 1 << 30;
+/// Bytes of that memory that are reserved for small queries.
+pub const QUERIES_RESERVED_BYTES: usize = 128 << 20;
+/// Bytes of memory up to which a query is small.
+pub const QUERY_SMALL_BYTES: usize = 16 << 20;
+/// Queries in PromQL that one server answers at the same time; others wait.
+pub const QUERIES_MAX: usize = 4;
+/// Maps, usage reports and searches for ended replicas that one server computes at the same time;
+/// others wait.
+pub const REPORTS_AT_ONCE_MAX: usize = 4;
+/// Selections of series that one server reads for other servers at the same time; others wait.
+pub const SERIES_PEER_READS_MAX: usize = 8;
+/// Bytes of the labels of one series that a query makes.
+pub const QUERY_LABELS_BYTES_MAX: usize = 1 << 20;
+/// Bytes of memory of a compiled regular expression for a label.
+pub const SERIES_PATTERN_MEMORY_BYTES_MAX: usize = 10 << 20;
+/// Steps of one match of such an expression at worst: its states times the bytes of the label.
+pub const SERIES_PATTERN_STEPS_MAX: usize = 1_000_000_000;
 
 // --- the client of ZooKeeper's protocol ---
 
@@ -800,6 +843,11 @@ pub const OUTPUT_BLOCK_BYTES: usize = 256 << 10;
 pub const OUTPUT_BLOCK_BYTES_MAX: usize = 4 << 20;
 /// Bytes of one task's output that are taken before those of others have their turn. Internal.
 pub const OUTPUT_TURN_BYTES: usize = 8 << 20;
+/// Reads of output with `--grep`, `--where` or `--tail` that use a CPU of one node at the same time;
+/// they take turns.
+pub const LOG_SEARCHES_MAX: usize = 2;
+/// How long such a read may use a CPU without finding a line to send, in milliseconds.
+pub const LOG_SEARCH_TIMEOUT_MS: u64 = 30_000;
 /// Conditions for fields of log lines in one request.
 pub const LOG_CONDITIONS_MAX: usize = 16;
 

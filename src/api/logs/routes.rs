@@ -79,6 +79,14 @@ fn time(text: Option<String>, name: &str) -> Result<Option<Timestamp>, Problem> 
 }
 
 impl Wanted {
+    /// Like [`Wanted::new`]; a regular expression is compiled on a thread of its own.
+    async fn parse(context: &Context, asked: Asked) -> Result<Self, Problem> {
+        match asked.grep.as_ref().map(String::len) {
+            Some(bytes) => context.work.parse(bytes, move || Self::new(asked)).await?,
+            None => Self::new(asked),
+        }
+    }
+
     fn new(asked: Asked) -> Result<Self, Problem> {
         let Asked { follow, tail, since, until, task, grep, ignore_case, fields } = asked;
         if tail.is_some_and(|tail| tail > LOG_TAIL_LINES_MAX) {
@@ -207,7 +215,7 @@ pub(crate) async fn allocation_logs(
     let AllocationLogs { follow, tail, since, until, task, grep, ignore_case, r#where: fields } =
         query;
     let asked = Asked { follow, tail, since, until, task, grep, ignore_case, fields };
-    let wanted = Wanted::new(asked)?;
+    let wanted = Wanted::parse(&context, asked).await?;
     let slot = context.stream_slot()?;
     let view = context.newest().await?;
     let Some(alloc) = view.state.alloc(id) else {
@@ -246,7 +254,7 @@ pub(crate) async fn job_logs(
     let ended_since = time(query.ended_since, "ended_since")?;
     let id = JobId { project: project(query.project.as_deref())?, name };
     let asked = Asked { follow, tail, since, until, task, grep, ignore_case, fields };
-    let wanted = Wanted::new(asked)?;
+    let wanted = Wanted::parse(&context, asked).await?;
     let since = Some(Timestamp(wanted.since)).filter(|since| since.0 > 0 && !follow);
     let choice = choice.since(since);
     let slot = context.stream_slot()?;

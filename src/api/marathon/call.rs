@@ -20,7 +20,7 @@ use crate::api::extract::{body_within, pairs_of};
 use crate::api::guard::Caller;
 use crate::api::projects::change::check_exists;
 use crate::api::rules;
-use crate::limits::MARATHON_BODY_BYTES_MAX;
+use crate::limits::{API_SMALL_BODY_BYTES, MARATHON_BODY_BYTES_MAX};
 use crate::model::access::Verb;
 use crate::state::JobChange;
 use crate::state::marathon::{MarathonChange, OUTDATED};
@@ -124,6 +124,15 @@ impl Call {
         Ok(object(self.json()?, "/")?)
     }
 
+    /// Parses the body on a thread of its own.
+    pub(super) async fn parse<T: Send + 'static>(
+        &self,
+        parse: impl FnOnce(&Call) -> Result<T, Failure> + Send + 'static,
+    ) -> Result<T, Failure> {
+        let call = self.clone();
+        self.context().work.parse(self.body.len(), move || parse(&call)).await?
+    }
+
     /// Looks at the newest state, on a thread of its own: a list of all tasks takes a while.
     pub(super) async fn read<T: Send + 'static>(
         &self,
@@ -132,7 +141,10 @@ impl Call {
         let (view, call) = (self.context().newest().await?, self.clone());
         let now = self.context().consensus.state_time();
         let look = move || look(&call, &Catalog::new(&view.state, &call.caller, now));
-        blocking(self.context(), look).await?
+        match self.body.len() {
+            0 => blocking(self.context(), look).await?,
+            bytes => self.context().work.parse(bytes, look).await?,
+        }
     }
 
     /// What `edit` would change.
@@ -160,10 +172,20 @@ impl Call {
         edit: impl Fn(&Call, &mut Draft<'_>) -> Result<T, Failure> + Clone + Send + 'static,
     ) -> Result<(T, Deployed), Failure> {
         let context = self.context();
+        // Small changes wait for a large body only if it is valid and another change has outdated its
+        // first draft, and then for one at most.
+        let (_large_turn, mut first) = match self.body.len() > API_SMALL_BODY_BYTES {
+            true => {
+                (Some(self.door.large_turn.lock().await), Some(self.draft(edit.clone()).await?))
+            }
+            false => (None, None),
+        };
         for _ in 0..DRAFTS_MAX {
             let turn = self.door.turn.lock().await;
-            let (outcome, Drafted { deploy, version, told, scans }) =
-                self.draft(edit.clone()).await?;
+            let (outcome, Drafted { deploy, version, told, scans }) = match first.take() {
+                Some(drafted) => drafted,
+                None => self.draft(edit.clone()).await?,
+            };
             if deploy.writes.iter().any(|write| write.if_version == 0) {
                 check_exists(context, &self.caller, &deploy.plan.project).await?;
             }

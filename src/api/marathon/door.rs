@@ -44,6 +44,8 @@ pub(super) struct Door {
     pub(super) address: String,
     /// Changes are drafted one at a time, since each is refused if another came in between.
     pub(super) turn: tokio::sync::Mutex<()>,
+    /// Changes with a body that is not small take this turn first.
+    pub(super) large_turn: tokio::sync::Mutex<()>,
     origins: Origins,
     noted_at: Mutex<Timestamp>,
 }
@@ -61,6 +63,7 @@ pub async fn serve_marathon(listener: Listener, context: Context, config: Config
         config,
         address,
         turn: tokio::sync::Mutex::default(),
+        large_turn: tokio::sync::Mutex::default(),
         origins: Origins::new(&context).under_any_name(),
         noted_at: Mutex::default(),
     });

@@ -10,9 +10,9 @@ use axum::http::StatusCode;
 use orch_marathon::api::{Form, Surroundings, id};
 
 use super::catalog::{Catalog, to};
-use crate::api::context::{Context, blocking, project};
+use crate::api::context::{Context, project};
 use crate::api::error::Problem;
-use crate::api::extract::{JsonBody, NoIdempotencyKey, NoParams, Params, Segment};
+use crate::api::extract::{NoIdempotencyKey, NoParams, Params, Segment, SizedJsonBody};
 use crate::api::guard::Caller;
 use crate::limits::API_PAGE_ROWS_MAX;
 use crate::model::access::{self, Permission, Verb};
@@ -75,12 +75,13 @@ pub(crate) async fn declare_job(
     Segment(name): Segment<JobName>,
     Params(query): Params<ProjectWrite>,
     NoIdempotencyKey: NoIdempotencyKey,
-    JsonBody(ask): JsonBody<DeclareRequest>,
+    SizedJsonBody(ask, bytes): SizedJsonBody<DeclareRequest>,
 ) -> Result<StatusCode, Problem> {
     let job = JobId { project: project(query.project.as_deref())?, name };
     let (view, now) = (context.newest().await?, context.consensus.state_time());
-    let declared =
-        blocking(&context, move || declare(&Catalog::new(&view.state, &caller, now), job, ask));
+    let declared = context
+        .work
+        .parse(bytes, move || declare(&Catalog::new(&view.state, &caller, now), job, ask));
     if let Some(declare) = declared.await?? {
         context.propose(None, MarathonChange::Declare(declare).into()).await?;
     }

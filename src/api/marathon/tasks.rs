@@ -123,12 +123,13 @@ pub(super) async fn kill_of_app(call: Call, app: String, task: Option<String>) -
 }
 
 pub(super) async fn kill_named(call: Call) -> Answer {
-    let ids = call
-        .object()?
-        .shift_remove("ids")
-        .ok_or_else(|| Invalid::json("/ids", "error.path.missing"))?;
-    let ids =
-        serde_json::from_value(ids).map_err(|_| Invalid::json("/ids", "error.expected.jsarray"))?;
+    let ids = call.parse(|call| {
+        let ids = call.object()?.shift_remove("ids");
+        let ids = ids.ok_or_else(|| Invalid::json("/ids", "error.path.missing"))?;
+        serde_json::from_value(ids)
+            .map_err(|_| Invalid::json("/ids", "error.expected.jsarray").into())
+    });
+    let ids = ids.await?;
     kill(call, Victims::Named(ids)).await
 }
 

@@ -10,9 +10,10 @@ use axum::http::StatusCode;
 
 use crate::api::context::Context;
 use crate::api::error::Problem;
-use crate::api::extract::{IdempotencyKey, JsonBody, NoParams, Params, Segment};
+use crate::api::extract::{IdempotencyKey, NoParams, Params, Segment, SizedJsonBody};
 use crate::api::from_state::project;
 use crate::api::guard::Caller;
+use crate::limits::PLACEMENT_RULES_MAX;
 use crate::model::access::{Kind, Permission, Role, Verb};
 use crate::model::name::ProjectName;
 use crate::model::project::Edit;
@@ -51,7 +52,10 @@ fn edit(caller: &Caller, name: &ProjectName, ask: ProjectRequest) -> Result<Box<
         role.map_or(Ok(()), |role| caller.needs_role(role, name, &format!("member {token}")))?;
         members.insert(parsed(&field, token)?, role);
     }
-    let nodes = ask.nodes.map(|rules| rules.iter().map(|rule| parsed("nodes", rule)).collect());
+    // Each may compile a regular expression. One too many is enough for the state to refuse them.
+    let nodes = ask.nodes.map(|rules| {
+        rules.iter().take(PLACEMENT_RULES_MAX + 1).map(|rule| parsed("nodes", rule)).collect()
+    });
     Ok(Box::new(Edit {
         description: ask.description,
         labels: ask.labels,
@@ -113,11 +117,13 @@ pub(crate) async fn create_project(
     caller: Caller,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
-    JsonBody(ask): JsonBody<ProjectRequest>,
+    SizedJsonBody(ask, bytes): SizedJsonBody<ProjectRequest>,
 ) -> Result<(StatusCode, Json<ProjectRow>), Problem> {
     let name = parsed("name", ask.name.as_deref().unwrap_or_default())?;
     let (inactive, by) = (ask.inactive, caller.name().to_owned());
-    let create = ProjectChange::Create { edit: edit(&caller, &name, ask)?, inactive, by };
+    let project = ProjectName::clone(&name);
+    let edit = context.work.parse(bytes, move || edit(&caller, &project, ask)).await??;
+    let create = ProjectChange::Create { edit, inactive, by };
     Ok((StatusCode::CREATED, change(&context, key, name, create).await?))
 }
 
@@ -133,13 +139,14 @@ pub(crate) async fn set_project(
     Segment(name): Segment<ProjectName>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
-    JsonBody(ask): JsonBody<ProjectRequest>,
+    SizedJsonBody(ask, bytes): SizedJsonBody<ProjectRequest>,
 ) -> Result<Json<ProjectRow>, Problem> {
     if ask.inactive || ask.name.as_deref().is_some_and(|other| other != name.as_str()) {
         return Err(Problem::invalid("name and inactive apply to a new project only; remove them"));
     }
-    let set = ProjectChange::Set(edit(&caller, &name, ask)?);
-    change(&context, key, name, set).await
+    let project = name.clone();
+    let edit = context.work.parse(bytes, move || edit(&caller, &project, ask)).await??;
+    change(&context, key, name, ProjectChange::Set(edit)).await
 }
 
 /// Makes an inactive or paused project active.

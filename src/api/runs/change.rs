@@ -10,7 +10,9 @@ use serde_json::Value as Any;
 use super::read::in_project;
 use crate::api::context::{Context, Indexed, project};
 use crate::api::error::Problem;
-use crate::api::extract::{IdempotencyKey, JsonBody, OptionalJsonBody, Params, Segment};
+use crate::api::extract::{
+    IdempotencyKey, JsonBody, OptionalJsonBody, Params, Segment, SizedJsonBody,
+};
 use crate::api::from_state::run;
 use crate::api::guard::Caller;
 use crate::api::view::problem::ProblemDetails;
@@ -70,14 +72,15 @@ pub(crate) async fn start_run(
     caller: Caller,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
-    JsonBody(ask): JsonBody<StartRun>,
+    SizedJsonBody(ask, bytes): SizedJsonBody<StartRun>,
 ) -> Result<(StatusCode, Indexed<RunRow>), Problem> {
     let name: JobName =
         ask.job.parse().map_err(|error| Problem::invalid(format!("job: {error}")))?;
     let job = JobId { project: project(query.project.as_deref())?, name };
     caller.needs_on(CONTROL, Some(&job.project), Some(job.name.as_str()))?;
     let trigger = BTreeMap::from([("kind".to_owned(), "hand".into())]);
-    start(&context, key, job, values(ask.inputs)?, trigger, caller.name().to_owned()).await
+    let inputs = context.work.parse(bytes, move || values(ask.inputs)).await??;
+    start(&context, key, job, inputs, trigger, caller.name().to_owned()).await
 }
 
 /// Pauses, resumes or cancels one run, those of a workflow, or all of a project, at once. A workflow that
@@ -137,7 +140,7 @@ pub(crate) async fn answer_run(
     Segment(id): Segment<RunId>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
-    JsonBody(ask): JsonBody<AnswerRequest>,
+    SizedJsonBody(ask, bytes): SizedJsonBody<AnswerRequest>,
 ) -> Result<Indexed<RunStatus>, Problem> {
     let run = in_project(id, query.project.as_deref())?;
     let view = context.newest().await?;
@@ -168,7 +171,7 @@ pub(crate) async fn answer_run(
         run: run.clone(),
         step: ask.step,
         yes: ask.yes,
-        answers: values(ask.answers)?,
+        answers: context.work.parse(bytes, move || values(ask.answers)).await??,
         by: caller.name().to_owned(),
     };
     context.propose(key, Command::ChangeRuns(Box::new(change))).await?;

@@ -266,7 +266,7 @@ pub(crate) async fn read_zk_import_snapshot(
             ),
         ));
     }
-    let slot = context.stream_slot()?;
+    let slot = (context.stream_slot()?, context.work.download().await?);
     let index = view.applied_index;
     drop(view);
     let body = in_blocks(move |out| {

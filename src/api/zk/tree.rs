@@ -110,7 +110,7 @@ pub(crate) async fn dump_zk(
     if view.state.zk().get(&top).is_none() {
         return Err(Problem::not_found("znode", &top));
     }
-    let slot = context.stream_slot()?;
+    let slot = (context.stream_slot()?, context.work.download().await?);
     let index = view.applied_index;
     let body = in_blocks(move |out| {
         let _slot = slot;

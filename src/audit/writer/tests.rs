@@ -36,7 +36,7 @@ fn files(dir: &Path) -> Vec<PathBuf> {
 
 /// What rows say, of all files.
 fn found(dir: &Path) -> Vec<AuditRow> {
-    let text = crate::search::search(dir, &ReadAudit::default()).unwrap();
+    let text = crate::search::search(dir, &ReadAudit::default(), &|| false).unwrap();
     text.split(|byte| *byte == b'\n')
         .filter(|line| !line.is_empty())
         .map(|line| serde_json::from_slice(line).unwrap())
