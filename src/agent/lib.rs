@@ -28,6 +28,7 @@ mod link;
 mod local_time;
 mod log_fields;
 mod log_files;
+mod log_scan;
 pub mod measure;
 mod meter;
 mod names;

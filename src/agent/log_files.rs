@@ -15,6 +15,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use tokio::sync::mpsc;
 
+use super::log_scan::Scan;
 use super::runtime::{Filter, Line, LogQuery};
 use crate::limits::{LOG_FILE_LINE_BYTES_MAX, LOG_FILES_MAX, LOG_LINE_BYTES_MAX};
 
@@ -217,21 +218,25 @@ impl LogFiles {
         sink: &mpsc::Sender<Line>,
         ended: impl Fn() -> bool,
     ) {
+        let mut scan = Scan::new(query, sink);
         let files = match query.tail {
             None => self.snapshot(),
-            Some(lines) => self.tail(query, lines as usize, sink),
+            Some(lines) => self.tail(query, lines as usize, &mut scan),
         };
         let mut follower = Follower { files, ..Follower::of(self.clone()) };
         let mut filter = Filter::new(query);
         let mut last_look = false;
-        while follower.pass(|line| !filter.wants(&line) || sink.blocking_send(line).is_ok()) {
+        while follower
+            .pass(|line| scan.proceed(line.text.len()) && (!filter.wants(&line) || scan.send(line)))
+        {
+            scan.pause();
             if !query.follow || last_look {
                 for line in follower.rest().filter(|line| filter.wants(line)) {
                     let _ = sink.blocking_send(line);
                 }
                 return;
             }
-            if sink.is_closed() {
+            if scan.is_over() {
                 return;
             }
             // Reads once more, for lines written before the end was noticed.
@@ -244,7 +249,7 @@ impl LogFiles {
     }
 
     /// Opens the files at the position where the last `lines` matching lines start.
-    fn tail(&self, query: &LogQuery, lines: usize, sink: &mpsc::Sender<Line>) -> VecDeque<Reading> {
+    fn tail(&self, query: &LogQuery, lines: usize, scan: &mut Scan<'_>) -> VecDeque<Reading> {
         let mut files = self.snapshot();
         // The file and offset at which each of them starts.
         let mut starts: VecDeque<(usize, u64)> = VecDeque::new();
@@ -255,7 +260,7 @@ impl LogFiles {
             loop {
                 let at = file.at;
                 // Reading a long file takes a while, and the receiver may be gone.
-                if sink.is_closed() || !file.next(&mut text) {
+                if !file.next(&mut text) || !scan.proceed(text.len()) {
                     break;
                 }
                 let Some(piece) = (self.parse)(&text) else { continue };
@@ -424,6 +429,25 @@ mod tests {
 
     fn query() -> LogQuery {
         LogQuery::default()
+    }
+
+    #[test]
+    fn a_search_without_matches_stops_reading_once_its_receiver_is_gone() {
+        use std::sync::atomic::{AtomicUsize, Ordering};
+        static PARSED: AtomicUsize = AtomicUsize::new(0);
+        let log = Log::new();
+        log.write(&"line\n".repeat(1000));
+        let counting = |line: &[u8]| {
+            PARSED.fetch_add(1, Ordering::Relaxed);
+            Some(Piece::of_engine(1, false, Bytes::copy_from_slice(line)))
+        };
+        let query = LogQuery { grep: "absent".parse().ok(), ..query() };
+        let (sink, lines) = mpsc::channel(1);
+        LogFiles::new(log.path(), 0, counting).read(&query, &sink, || true);
+        assert_eq!(PARSED.swap(0, Ordering::Relaxed), 1000);
+        drop(lines);
+        LogFiles::new(log.path(), 0, counting).read(&query, &sink, || true);
+        assert_eq!(PARSED.load(Ordering::Relaxed), 1);
     }
 
     #[test]

@@ -11,6 +11,7 @@ use tokio::sync::mpsc;
 
 use super::log_fields::field_is;
 use super::log_files::LogFiles;
+use super::log_scan::Search;
 use super::meter::Sample;
 use super::order::{Owner, TaskKey, TaskOrder};
 use crate::limits::OUTPUT_TAIL_BYTES_MAX;
@@ -130,6 +131,8 @@ pub struct LogQuery {
     pub grep: Option<Pattern>,
     /// Only lines whose fields have these values.
     pub fields: Vec<(String, String)>,
+    /// Set if it takes turns with other searches, and has a timeout.
+    pub search: Option<Search>,
 }
 
 impl LogQuery {

@@ -12,13 +12,14 @@ use tonic::transport::Channel;
 
 use super::keeper::Event;
 use super::kept::Output;
+use super::log_scan::Search;
 use super::order::TaskKey;
 use super::runtime::{After, ExecInput, ExecOrder, ExecOutput, Line, LogQuery, RuntimeError};
 use super::view::View;
 use crate::clock::SharedClock;
 use crate::limits::{
-    ADOPT_TASKS_MAX, COMMAND_WORDS_MAX, LOG_CONDITIONS_MAX, LOG_TAIL_LINES_MAX,
-    SESSION_FRAME_BYTES, SESSION_QUEUE_MAX,
+    ADOPT_TASKS_MAX, COMMAND_WORDS_MAX, LOG_CONDITIONS_MAX, LOG_SEARCH_TIMEOUT_MS,
+    LOG_TAIL_LINES_MAX, SESSION_FRAME_BYTES, SESSION_QUEUE_MAX,
 };
 use crate::model::name::{AllocId, TaskName};
 use crate::model::pattern::Pattern;
@@ -54,6 +55,19 @@ impl From<RuntimeError> for Failure {
         };
         Self(code, error.to_string())
     }
+}
+
+/// Fails if a search has ended before the end of the output.
+fn check_timeout(key: &TaskKey, query: &LogQuery) -> Result<(), Failure> {
+    if query.search.as_ref().is_some_and(Search::has_timed_out) {
+        let seconds = LOG_SEARCH_TIMEOUT_MS / 1000;
+        let why = format!(
+            "the search in the output of {key} timed out after {seconds}s without a line; narrow it \
+             with --since and --until, or use a simpler pattern"
+        );
+        return Err(Failure("refused", why));
+    }
+    Ok(())
 }
 
 /// Runs a session; fails with `refused` if there are too many.
@@ -205,12 +219,18 @@ impl Session {
         tasks: Vec<TaskName>,
         request: LogsRequest,
     ) -> Result<(), Failure> {
-        let grep = match request.grep.as_str() {
-            "" => None,
-            text => Some(
-                Pattern::new(text, request.ignore_case)
-                    .map_err(|error| Failure("refused", format!("search pattern: {error}")))?,
-            ),
+        let grep = match request.grep.clone() {
+            text if text.is_empty() => None,
+            text => {
+                let ignore_case = request.ignore_case;
+                let compile = move || Pattern::new(&text, ignore_case);
+                let compiled = tokio::task::spawn_blocking(compile).await;
+                let compiled = compiled.map_err(|error| Failure("failed", error.to_string()))?;
+                Some(
+                    compiled
+                        .map_err(|error| Failure("refused", format!("search pattern: {error}")))?,
+                )
+            }
         };
         // Includes lines of the same millisecond.
         let since = After::both(request.since.saturating_mul(1_000_000).saturating_sub(1));
@@ -226,6 +246,7 @@ impl Session {
         let until = until.map(|until| until.saturating_mul(1_000_000).saturating_add(999_999));
         let fields = request.fields.into_iter().take(LOG_CONDITIONS_MAX);
         let fields: Vec<_> = fields.map(|field| (field.name, field.value)).collect();
+        let searches = grep.is_some() || !fields.is_empty() || request.tail.is_some();
         let mut sources = Vec::new();
         for task in tasks {
             let query = LogQuery {
@@ -235,6 +256,7 @@ impl Session {
                 until,
                 grep: grep.clone(),
                 fields: fields.clone(),
+                search: searches.then(Search::new),
             };
             let (sink, lines) = mpsc::channel(LINES_WAITING);
             let (session, key) = (self.clone(), TaskKey { alloc, task: task.clone() });
@@ -259,7 +281,9 @@ impl Session {
                 output.follow(view).await;
             }
             let is_over = views.first().is_none_or(|view| view.over && view.runtime.is_none());
-            if let Some((last, is_behind)) = output.read(&key, &query, &sink).await {
+            let read = output.read(&key, &query, &sink).await;
+            check_timeout(&key, &query)?;
+            if let Some((last, is_behind)) = read {
                 if !query.follow && (!is_behind || is_over) {
                     return Ok(());
                 }
@@ -298,6 +322,7 @@ impl Session {
                     }
                 };
                 let (read, ()) = futures::future::join(read, pass).await;
+                check_timeout(&key, &query)?;
                 match read {
                     Ok(()) => {}
                     // It is being replaced, or the engine is briefly unavailable.

@@ -1,13 +1,14 @@
 //! Reads kept output: all of it, or the last lines.
 
-use std::collections::VecDeque;
 use std::fs::File;
 use std::path::Path;
+use std::rc::Rc;
 
 use tokio::sync::mpsc;
 
 use super::block::{self, Head, Lines, Open};
 use super::segments::Part;
+use crate::agent::log_scan::Scan;
 use crate::agent::runtime::{After, Filter, Line, LogQuery};
 
 /// What a reader sees in the place of a damaged block.
@@ -21,36 +22,41 @@ pub(super) fn find(
     (query, to): (&LogQuery, After),
     sink: &mpsc::Sender<Line>,
 ) {
-    match query.tail {
-        Some(count) => {
-            for line in last(parts, open, (query, to), count as usize) {
-                if sink.blocking_send(line).is_err() {
-                    return;
-                }
+    let mut scan = Scan::new(query, sink);
+    if let Some(count) = query.tail {
+        return last(parts, open, (query, to), count as usize, &mut scan);
+    }
+    let mut send = |lines| each(lines, (query, to), &mut scan, |scan, line, _| scan.send(line));
+    for part in parts {
+        let Ok(file) = File::open(&part.path) else { continue };
+        for (at, head) in heads(&file, part.length).filter(|(_, head)| may_have(head, query)) {
+            if !send(lines(&part.path, &file, at, &head)) {
+                return;
             }
-        }
-        None => {
-            for part in parts {
-                let Ok(file) = File::open(&part.path) else { continue };
-                for (at, head) in
-                    heads(&file, part.length).filter(|(_, head)| may_have(head, query))
-                {
-                    if !send(lines(&part.path, &file, at, &head), (query, to), sink) {
-                        return;
-                    }
-                }
-            }
-            send(open.lines(), (query, to), sink);
         }
     }
+    send(open.lines());
 }
 
-fn send(lines: Lines, (query, to): (&LogQuery, After), sink: &mpsc::Sender<Line>) -> bool {
-    let mut filter = Filter::new(query);
-    let lines = lines.filter(|line| line.at <= to.of(line.stderr));
-    let mut wanted = lines.filter(|line| filter.wants(line));
-    // A search that finds nothing ends as well when nobody waits for it any more.
-    wanted.all(|line| sink.blocking_send(line).is_ok()) && !sink.is_closed()
+/// Passes each wanted line of a block to `take`, and whether it begins a line of the task. False if
+/// `take` has returned that, or the scan is over.
+fn each<'q>(
+    mut lines: Lines,
+    (query, to): (&LogQuery, After),
+    scan: &mut Scan<'q>,
+    mut take: impl FnMut(&mut Scan<'q>, Line, bool) -> bool,
+) -> bool {
+    let (mut filter, mut inside) = (Filter::new(query), [false; 2]);
+    lines.all(|line| {
+        if !scan.proceed(line.text.len()) {
+            return false;
+        }
+        if line.at > to.of(line.stderr) || !filter.wants(&line) {
+            return true;
+        }
+        let begins = !std::mem::replace(&mut inside[usize::from(line.stderr)], line.more);
+        take(scan, line, begins)
+    })
 }
 
 /// The blocks of a file with their places.
@@ -89,41 +95,82 @@ pub(super) fn last_times(parts: &[Part]) -> After {
     })
 }
 
-/// The last lines, from the newest block backwards. A line in several parts counts once.
-fn last(parts: &[Part], open: Open, (query, to): (&LogQuery, After), count: usize) -> Vec<Line> {
-    let mut found: VecDeque<(Line, bool)> = VecDeque::new();
-    let mut whole = 0;
-    let mut add = |lines: Lines| {
-        let (mut filter, mut inside) = (Filter::new(query), [false; 2]);
-        let mut wanted = Vec::new();
-        let lines = lines.filter(|line| line.at <= to.of(line.stderr));
-        for line in lines.filter(|line| filter.wants(line)) {
-            let inside = &mut inside[usize::from(line.stderr)];
-            let begins = !std::mem::replace(inside, line.more);
-            whole += usize::from(begins);
-            wanted.push((line, begins));
-        }
-        wanted.into_iter().rev().for_each(|line| found.push_front(line));
-        whole < count
+/// Sends the last lines. Counts them from the newest block backwards, then reads their blocks again: they
+/// can be gigabytes. A line in several parts counts once.
+fn last(parts: &[Part], open: Open, wanted: (&LogQuery, After), count: usize, scan: &mut Scan<'_>) {
+    let mut count_in = |lines| {
+        let mut found = 0;
+        let count = |_: &mut Scan<'_>, _, begins| {
+            found += usize::from(begins);
+            true
+        };
+        each(lines, wanted, scan, count).then_some(found)
     };
-    let mut goes_on = count > 0 && add(open.lines());
-    for part in parts.iter().rev() {
-        let Ok(file) = File::open(&part.path) else { continue };
-        let heads: Vec<_> =
-            heads(&file, part.length).filter(|(_, head)| may_have(head, query)).collect();
-        for (at, head) in heads.into_iter().rev() {
-            if !goes_on {
-                break;
+    let Some(mut whole) = count_in(open.clone().lines()) else { return };
+    let mut blocks = Vec::new();
+    'parts: for part in parts.iter().rev() {
+        let Ok(file) = File::open(&part.path).map(Rc::new) else { continue };
+        let heads = heads(&file, part.length).filter(|(_, head)| may_have(head, wanted.0));
+        for (at, head) in heads.collect::<Vec<_>>().into_iter().rev() {
+            if whole >= count {
+                break 'parts;
             }
-            goes_on = add(lines(&part.path, &file, at, &head));
+            let Some(found) = count_in(lines(&part.path, &file, at, &head)) else { return };
+            whole += found;
+            if found > 0 {
+                blocks.push((&part.path, file.clone(), at, head));
+            }
         }
     }
-    while whole > count && found.pop_front().is_some() {
-        // The parts of a line go together.
-        while found.front().is_some_and(|(_, begins)| !begins) {
-            found.pop_front();
+    let (surplus, mut begun) = (whole.saturating_sub(count), 0);
+    let blocks =
+        blocks.into_iter().rev().map(|(path, file, at, head)| lines(path, &file, at, &head));
+    blocks.chain([open.lines()]).all(|lines| {
+        each(lines, wanted, scan, |scan, line, begins| {
+            // The parts of a line go together.
+            begun += usize::from(begins);
+            begun <= surplus || scan.send(line)
+        })
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn block(texts: &[&'static str]) -> Open {
+        let mut open = Open::default();
+        for text in texts {
+            let (more, text) = (text.ends_with('-'), text.as_bytes().into());
+            open.push(&Line { at: 1, stderr: false, text, more, gap: false });
         }
-        whole -= 1;
+        open
     }
-    found.into_iter().map(|(line, _)| line).collect()
+
+    #[test]
+    fn the_last_lines_are_found_across_blocks() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("0");
+        let blocks = [&["a1", "a2-", "rest", "a3"][..], &["b1"], &["a4", "b2"]];
+        let bytes = blocks.map(|texts| block(texts).pack().unwrap()).concat();
+        std::fs::write(&path, &bytes).unwrap();
+        let parts = [Part { number: 0, path, length: bytes.len() as u64 }];
+        for (tail, grep, expected) in [
+            (Some(0), "", ""),
+            (Some(1), "", "a5"),
+            (Some(2), "", "b2 a5"),
+            (Some(3), "a", "a3 a4 a5"),
+            (Some(4), "a", "a2- rest a3 a4 a5"),
+            (Some(9), "b", "b1 b2"),
+            (None, "[25]", "a2- rest b2 a5"),
+        ] {
+            let query = LogQuery { tail, grep: grep.parse().ok(), ..LogQuery::default() };
+            let (sink, mut lines) = mpsc::channel(100);
+            find(&parts, block(&["a5"]), (&query, After::both(u64::MAX)), &sink);
+            let texts = std::iter::from_fn(|| lines.try_recv().ok());
+            let texts: Vec<_> =
+                texts.map(|line| String::from_utf8(line.text.into()).unwrap()).collect();
+            assert_eq!(texts.join(" "), expected, "{tail:?} {grep}");
+        }
+    }
 }
