@@ -15,7 +15,7 @@ const BLOCKS: usize = 4;
 const BLOCK_BYTES: usize = 64 << 10;
 /// A client that reads nothing for this long is disconnected: it would hold a thread and an old
 /// state forever.
-const STALLED: Duration = Duration::from_secs(60);
+pub(super) const STALLED: Duration = Duration::from_secs(60);
 
 /// The body that `write` writes. If it fails, the response is aborted instead of ending normally.
 pub(super) fn in_blocks(

@@ -10,7 +10,7 @@ use crate::ground::work::{Cancellation, Cancelled, Permit, WorkQueue};
 use crate::limits::{
     API_DOWNLOADS_MAX, API_DRY_RUNS_MAX, API_LARGE_BODY_BYTES, API_LISTS_MAX, API_PARSES_MAX,
     API_QUEUE_WAIT_MS, API_READ_TIMEOUT_MS, API_SMALL_BODY_BYTES, API_SMALL_PARSES_MAX,
-    AUDIT_SEARCHES_MAX,
+    AUDIT_SEARCHES_MAX, QUERIES_MAX, REPORTS_AT_ONCE_MAX,
 };
 
 /// Timeout of an expensive read, including the wait for its turn.
@@ -27,6 +27,10 @@ pub(super) struct Work {
     /// Plans, policy tests and searches for moves.
     pub(super) dry_runs: WorkQueue,
     pub(super) audit_searches: WorkQueue,
+    /// Queries in PromQL that clients have written.
+    pub(super) queries: WorkQueue,
+    /// What orch itself reads of the measurements.
+    pub(super) reports: WorkQueue,
 }
 
 impl Work {
@@ -38,6 +42,8 @@ impl Work {
             downloads: queue(API_DOWNLOADS_MAX),
             dry_runs: queue(API_DRY_RUNS_MAX),
             audit_searches: queue(AUDIT_SEARCHES_MAX),
+            queries: queue(QUERIES_MAX),
+            reports: queue(REPORTS_AT_ONCE_MAX),
         }
     }
 

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
 use super::GRID_MS;
+use super::budget::{Budget, BudgetError};
 use super::column;
 use super::disk::sync_directory;
 use super::found::Found;
@@ -168,6 +169,15 @@ pub(crate) struct Block {
     told: AtomicBool,
 }
 
+/// Why a chunk was not read to its end.
+#[derive(Debug, thiserror::Error)]
+enum SelectError {
+    #[error(transparent)]
+    Damaged(#[from] io::Error),
+    #[error(transparent)]
+    Budget(#[from] BudgetError),
+}
+
 fn damaged(what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what)
 }
@@ -225,12 +235,21 @@ impl Block {
     }
 
     /// Adds the numbers of wanted series after `from`, up to and including `to`.
-    pub(crate) fn select(&self, wanted: &Selection, (from, to): (i64, i64), found: &mut Found) {
+    pub(crate) fn select(
+        &self,
+        wanted: &Selection,
+        (from, to): (i64, i64),
+        found: &mut Found,
+        budget: &Budget,
+    ) -> Result<(), BudgetError> {
         for chunk in self.chunks.get(self.chunks_of(wanted.name())).unwrap_or_default() {
-            if let Err(error) = self.select_in(chunk, wanted, (from, to), found) {
-                found.gaps.push(self.tell(&error));
+            match self.select_in(chunk, wanted, (from, to), found, budget) {
+                Ok(()) => {}
+                Err(SelectError::Damaged(error)) => found.gaps.push(self.tell(&error)),
+                Err(SelectError::Budget(error)) => return Err(error),
             }
         }
+        Ok(())
     }
 
     fn select_in(
@@ -239,15 +258,16 @@ impl Block {
         wanted: &Selection,
         (from, to): (i64, i64),
         found: &mut Found,
-    ) -> io::Result<()> {
+        budget: &Budget,
+    ) -> Result<(), SelectError> {
         let labels: Vec<Labels> = self.part(chunk.at, chunk.labels)?;
         let mut columns = None;
         for (number, labels) in labels.into_iter().enumerate() {
-            if !wanted.wants(&labels) {
+            if !wanted.wants(&labels, budget)? {
                 continue;
             }
             if wanted.labels_only {
-                found.series.entry(labels).or_default();
+                budget.reserve(found.put(labels, Points::default()))?;
                 continue;
             }
             let columns = match &columns {
@@ -265,7 +285,7 @@ impl Block {
                 }
             }
             if !points.is_empty() {
-                found.series.entry(labels).or_default().merge(points);
+                budget.reserve(found.put(labels, points))?;
             }
         }
         Ok(())
@@ -367,7 +387,8 @@ mod tests {
         let range = (SPAN.start, SPAN.start + 30_000);
         let (from, to) = range;
         let mut found = Found::default();
-        block.select(&Selection { matchers, from, to, labels_only: false }, range, &mut found);
+        let wanted = Selection { matchers, from, to, labels_only: false };
+        block.select(&wanted, range, &mut found, &Budget::default()).unwrap();
         found
     }
 

@@ -9,6 +9,9 @@ use super::points::{Points, Row, Series};
 use super::store::Refused;
 use crate::limits::SERIES_NUMBERS_MAX;
 
+/// Bytes of memory of a series beside its labels and numbers.
+const SERIES_BYTES: usize = 192;
+
 /// Series that were found, and what is missing.
 #[derive(Debug, Clone, Default)]
 pub struct Found {
@@ -32,13 +35,29 @@ impl Found {
         Self { gaps: vec![why], ..Self::default() }
     }
 
+    /// Adds numbers of a series, and returns the bytes of memory that this took.
+    pub(crate) fn put(&mut self, labels: Labels, points: Points) -> usize {
+        let mut bytes = SERIES_BYTES + labels.bytes();
+        let known = self.series.entry(labels).and_modify(|_| bytes = 0).or_default();
+        let before = known.bytes();
+        known.merge(points);
+        known.shrink();
+        bytes + known.bytes().saturating_sub(before)
+    }
+
+    /// Bytes of memory.
+    pub fn bytes(&self) -> usize {
+        let each = self.series.iter();
+        each.map(|(labels, points)| SERIES_BYTES + labels.bytes() + points.bytes()).sum()
+    }
+
     /// Adds what another server has found.
     ///
     /// # Errors
     /// There are too many numbers.
     pub fn add(&mut self, other: Self) -> Result<(), Refused> {
         for (labels, points) in other.series {
-            self.series.entry(labels).or_default().merge(points);
+            self.put(labels, points);
         }
         for gap in other.gaps {
             if !self.gaps.contains(&gap) {
@@ -84,24 +103,27 @@ impl Found {
         let (mut messages, mut parts, mut size) = (Vec::new(), Vec::new(), 0);
         let mut series = self.series.into_iter().peekable();
         while let Some((labels, points)) = series.next() {
-            size += 17 * points.len() + 256;
+            size += 17 * points.len() + 41 * points.rows.len() + labels.bytes().max(256);
             let rows = points.rows.iter();
             let rows = rows.map(|(every, r)| (*every, [r.min, r.max, r.sum, r.count])).collect();
             parts.push(Part { labels, at: points.at, value: points.value, rows });
             if size >= bytes || series.peek().is_none() {
-                messages.push(rmp_serde::to_vec(&std::mem::take(&mut parts))?);
+                let mut message = rmp_serde::to_vec(&std::mem::take(&mut parts))?;
+                message.shrink_to_fit();
+                messages.push(message);
                 size = 0;
             }
         }
         Ok(messages)
     }
 
-    /// Adds a message of another server.
+    /// Adds a message of another server, and returns the bytes of memory that this took.
     ///
     /// # Errors
     /// It is none.
-    pub fn unpack(&mut self, message: &[u8]) -> Result<(), rmp_serde::decode::Error> {
+    pub fn unpack(&mut self, message: &[u8]) -> Result<usize, rmp_serde::decode::Error> {
         let parts: Vec<Part> = rmp_serde::from_slice(message)?;
+        let mut bytes = 0;
         for Part { labels, at, value, rows } in parts {
             if !labels.is_whole()
                 || at.len() != value.len()
@@ -116,9 +138,9 @@ impl Found {
                 (every, Row { min, max, sum, count })
             };
             let rows = rows.into_iter().map(row).collect();
-            self.series.entry(labels).or_default().merge(Points { at, value, rows });
+            bytes += self.put(labels, Points { at, value, rows });
         }
-        Ok(())
+        Ok(bytes)
     }
 }
 
@@ -139,9 +161,10 @@ mod tests {
         assert!(messages.len() > 2, "{}", messages.len());
         let mut again = Found::default();
         for message in messages {
-            again.unpack(&message).unwrap();
+            let before = again.bytes();
+            assert_eq!(again.unpack(&message).unwrap() + before, again.bytes());
             // A second copy changes nothing.
-            again.unpack(&message).unwrap();
+            assert_eq!(again.unpack(&message).unwrap(), 0);
         }
         assert_eq!(again.series, found.series);
         assert_eq!((again.len(), again.numbers()), (20, 40));

@@ -1,5 +1,6 @@
 //! The hour that is being measured: in memory, and in a log from which it is read again after a crash.
 
+use std::borrow::Borrow;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, BufReader, Read as _, Write as _};
@@ -11,7 +12,6 @@ use serde_bytes::ByteBuf;
 use super::batch::{Batch, Group};
 use super::block::{Block, Span, Writer};
 use super::column::Column;
-use super::found::Found;
 use super::labels::{self, Labels};
 use super::names::INSTANCE;
 use super::points::Points;
@@ -27,7 +27,7 @@ pub(crate) struct Head {
     pub(crate) span: Span,
     /// When the last batch came, in milliseconds since 1970.
     pub(crate) heard: i64,
-    path: PathBuf,
+    pub(crate) path: PathBuf,
     /// None after an error: the hour is only in memory.
     log: Option<File>,
     pub(crate) series: BTreeMap<Labels, Column>,
@@ -136,29 +136,34 @@ impl Head {
         self.log.as_ref()?.try_clone().ok()
     }
 
-    pub(crate) fn select(&self, wanted: &Selection, found: &mut Found) {
+    /// The labels of the next `count` series after `last`; only those of one name, if it is given.
+    pub(crate) fn labels(
+        &self,
+        name: Option<&str>,
+        last: Option<&Labels>,
+        count: usize,
+    ) -> Vec<Labels> {
         // The series of a name are neighbours.
-        let name = wanted.name();
-        let begin = name.unwrap_or_default();
-        let from = (Bound::Included(begin), Bound::Unbounded);
-        let series = self.series.range::<str, _>(from);
-        let series = series.take_while(|(labels, _)| name.is_none_or(|name| labels.name() == name));
-        for (labels, column) in series.filter(|(labels, _)| wanted.wants(labels)) {
-            if wanted.labels_only {
-                found.series.entry(labels.clone()).or_default();
-                continue;
-            }
-            let mut points = Points::default();
-            for (place, value) in column.numbers() {
-                let at = self.span.time(place);
-                if at > wanted.from && at <= wanted.to {
-                    points.push(at, value);
-                }
-            }
-            if !points.is_empty() {
-                found.series.entry(labels.clone()).or_default().merge(points);
+        let from = match last {
+            Some(last) => Bound::Excluded(Borrow::<str>::borrow(last)),
+            None => Bound::Included(name.unwrap_or_default()),
+        };
+        let series =
+            self.series.range::<str, _>((from, Bound::Unbounded)).map(|(labels, _)| labels);
+        let series = series.take_while(|labels| name.is_none_or(|name| labels.name() == name));
+        series.take(count).cloned().collect()
+    }
+
+    /// The numbers of a series in the wanted time.
+    pub(crate) fn points(&self, labels: &Labels, wanted: &Selection) -> Points {
+        let mut points = Points::default();
+        for (place, value) in self.series.get(labels).into_iter().flat_map(Column::numbers) {
+            let at = self.span.time(place);
+            if at > wanted.from && at <= wanted.to {
+                points.push(at, value);
             }
         }
+        points
     }
 
     /// Writes it to a file for good.

@@ -47,6 +47,11 @@ impl Labels {
         self.0.ends_with(END) && self.0.matches(END).count() % 2 == 1
     }
 
+    /// Bytes of its text.
+    pub fn bytes(&self) -> usize {
+        self.0.len()
+    }
+
     /// The name of the series; empty if it has none.
     pub fn name(&self) -> &str {
         self.0.split(END).next().unwrap_or_default()

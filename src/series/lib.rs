@@ -4,16 +4,18 @@
 //! Nothing here enters the log. Start at `store` for how measurements are kept, at `block` for the
 //! files, at `column` for how numbers get small, at `promql/mod` for questions.
 
-use orch_ground::disk;
+use orch_ground::{disk, work};
 use orch_model::limits;
 
 mod batch;
 mod block;
+mod budget;
 mod column;
 mod found;
 mod head;
 mod labels;
 pub mod names;
+mod pattern;
 mod points;
 pub mod promql;
 mod select;
@@ -21,6 +23,7 @@ mod store;
 mod thin;
 
 pub use self::batch::{Batch, BatchError, Group, Sample};
+pub use self::budget::{Budget, BudgetError, QueryMemory};
 pub use self::found::Found;
 pub use self::labels::Labels;
 pub use self::points::{Points, Row, Series};

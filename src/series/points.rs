@@ -72,6 +72,19 @@ impl Points {
         self.at.is_empty()
     }
 
+    /// Bytes of memory.
+    pub(crate) fn bytes(&self) -> usize {
+        8 * (self.at.capacity() + self.value.capacity())
+            + size_of::<(i64, Row)>() * self.rows.capacity()
+    }
+
+    /// Frees the capacity that was left for growth.
+    pub(crate) fn shrink(&mut self) {
+        self.at.shrink_to_fit();
+        self.value.shrink_to_fit();
+        self.rows.shrink_to_fit();
+    }
+
     /// The milliseconds for which the number at `index` stands; 0 if it is a single one.
     pub(crate) fn distance(&self, index: usize) -> i64 {
         self.rows.get(index).map_or(0, |(distance, _)| *distance)
@@ -95,6 +108,9 @@ impl Points {
         // Most parts come in the order of their times.
         let keeps_order = other.rows.is_empty() || self.rows.len() == self.at.len();
         if keeps_order && self.at.last() < other.at.first() {
+            self.at.reserve_exact(other.at.len());
+            self.value.reserve_exact(other.value.len());
+            self.rows.reserve_exact(other.rows.len());
             self.at.extend(other.at);
             self.value.extend(other.value);
             self.rows.extend(other.rows);

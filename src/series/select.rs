@@ -2,11 +2,11 @@
 
 use std::fmt;
 
-use regex::Regex;
 use serde::{Deserialize, Serialize};
 
+use super::budget::{Budget, BudgetError};
 use super::labels::{Labels, NAME};
-use crate::limits::SERIES_PATTERN_BYTES_MAX;
+use super::pattern::LabelPattern;
 
 /// Series and the time of which their numbers are wanted.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -28,8 +28,19 @@ impl Selection {
         self.matchers.iter().find(exact).map(|matcher| matcher.value.as_str())
     }
 
-    pub(crate) fn wants(&self, labels: &Labels) -> bool {
-        self.matchers.iter().all(|matcher| matcher.admits(labels.get(&matcher.label)))
+    pub(crate) fn wants(&self, labels: &Labels, budget: &Budget) -> Result<bool, BudgetError> {
+        budget.check()?;
+        for matcher in &self.matchers {
+            if !matcher.admits(labels.get(&matcher.label), budget)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Memory of its regular expressions.
+    pub fn pattern_bytes(&self) -> usize {
+        self.matchers.iter().flat_map(|matcher| &matcher.pattern).map(LabelPattern::bytes).sum()
     }
 }
 
@@ -40,7 +51,7 @@ pub struct Matcher {
     label: String,
     how: How,
     value: String,
-    pattern: Option<Regex>,
+    pattern: Option<LabelPattern>,
 }
 
 /// How a label's value is compared.
@@ -50,6 +61,19 @@ pub(crate) enum How {
     IsNot,
     Matches,
     MatchesNot,
+}
+
+impl How {
+    /// The condition in PromQL.
+    pub(crate) fn text(self, label: &str, value: &str) -> String {
+        let how = match self {
+            Self::Is => "=",
+            Self::IsNot => "!=",
+            Self::Matches => "=~",
+            Self::MatchesNot => "!~",
+        };
+        format!("{label}{how}{value:?}")
+    }
 }
 
 /// A condition that can't be.
@@ -72,37 +96,19 @@ impl Matcher {
     pub(crate) fn new(label: String, how: How, value: String) -> Result<Self, MatcherError> {
         let pattern = match how {
             How::Is | How::IsNot => None,
-            How::Matches | How::MatchesNot if value.len() > SERIES_PATTERN_BYTES_MAX => {
-                let most = SERIES_PATTERN_BYTES_MAX;
-                let what = format!("the pattern for {label} has more than {most} bytes");
-                return Err(MatcherError(what));
-            }
-            // It has to match the whole value.
             How::Matches | How::MatchesNot => Some(
-                Regex::new(&format!("^(?s:{value})$"))
-                    .map_err(|error| MatcherError(format!("{label}: {error}")))?,
+                LabelPattern::new(&value).map_err(|why| MatcherError(format!("{label}: {why}")))?,
             ),
         };
         Ok(Self { label, how, value, pattern })
     }
 
-    pub(crate) fn admits(&self, value: &str) -> bool {
-        let matches = || self.pattern.as_ref().is_some_and(|pattern| pattern.is_match(value));
-        match self.how {
-            How::Is => self.value == value,
-            How::IsNot => self.value != value,
-            How::Matches => matches(),
-            How::MatchesNot => !matches(),
-        }
-    }
-
-    pub(crate) fn label(&self) -> &str {
-        &self.label
-    }
-
-    /// The label and its value, if it can have only one.
-    pub(crate) fn exact(&self) -> Option<(&str, &str)> {
-        (self.how == How::Is).then_some((&self.label, &self.value))
+    fn admits(&self, value: &str, budget: &Budget) -> Result<bool, BudgetError> {
+        let is_equal = match &self.pattern {
+            Some(pattern) => pattern.is_match(value, budget)?,
+            None => self.value == value,
+        };
+        Ok(is_equal == matches!(self.how, How::Is | How::Matches))
     }
 }
 
@@ -121,12 +127,6 @@ impl From<Matcher> for (String, How, String) {
 
 impl fmt::Display for Matcher {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let how = match self.how {
-            How::Is => "=",
-            How::IsNot => "!=",
-            How::Matches => "=~",
-            How::MatchesNot => "!~",
-        };
-        write!(f, "{}{how}{:?}", self.label, self.value)
+        f.write_str(&self.how.text(&self.label, &self.value))
     }
 }

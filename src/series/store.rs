@@ -9,8 +9,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use super::GRID_MS;
 use super::batch::Batch;
 use super::block::{Block, Span};
+use super::budget::{Budget, BudgetError};
 use super::found::Found;
 use super::head::Head;
+use super::points::Points;
 use super::select::Selection;
 use super::thin::thin;
 use crate::limits::{SERIES_AHEAD_MS, SERIES_LATE_MS, SERIES_NUMBERS_MAX};
@@ -22,6 +24,9 @@ const DAY: i64 = 24 * HOUR;
 const QUIET: i64 = 5 * MINUTE;
 /// Late measurements come until then; an hour that gets them all the time is written all the same.
 const CLOSED: i64 = SERIES_LATE_MS + HOUR;
+
+/// Series that a query reads from an open hour while it holds the lock.
+const SERIES_PER_LOCK: usize = 256;
 
 /// How long numbers of one kind are kept.
 #[derive(Debug)]
@@ -61,6 +66,9 @@ pub enum Refused {
         "the question needs more than {SERIES_NUMBERS_MAX} numbers; ask for fewer series or a shorter time"
     )]
     TooMany,
+    /// The query may not continue.
+    #[error(transparent)]
+    Budget(#[from] BudgetError),
 }
 
 /// Files by the start of their time; several if some measurements came late.
@@ -86,6 +94,16 @@ struct Heads {
     sealing: Option<Arc<Head>>,
     /// Numbers of earlier hours.
     numbers: u64,
+}
+
+impl Heads {
+    fn all(&self) -> impl Iterator<Item = &Head> {
+        self.sealing.as_deref().into_iter().chain(self.open.values())
+    }
+
+    fn by_log(&self, log: &Path) -> Option<&Head> {
+        self.all().find(|head| head.path == log)
+    }
 }
 
 /// What a store has.
@@ -189,16 +207,26 @@ impl Store {
     /// # Errors
     /// There are too many numbers.
     pub fn select(&self, wanted: &Selection) -> Result<Found, Refused> {
+        self.select_within(wanted, &Budget::default())
+    }
+
+    /// Like [`select`](Self::select), as a part of a query.
+    ///
+    /// # Errors
+    /// The budget is used up.
+    pub fn select_within(&self, wanted: &Selection, budget: &Budget) -> Result<Found, Refused> {
+        let (logs, first_head) = {
+            let heads = self.heads();
+            let of_time =
+                |head: &&Head| head.span.end() > wanted.from && head.span.start <= wanted.to;
+            let logs: Vec<_> = heads.all().filter(of_time).map(|head| head.path.clone()).collect();
+            (logs, heads.open.keys().next().map(|(start, _)| *start))
+        };
         // Before the files, so that an hour that is being written to one is not missed.
         let mut recent = Found::default();
-        let heads = self.heads();
-        for head in heads.sealing.as_deref().into_iter().chain(heads.open.values()) {
-            if head.span.end() > wanted.from && head.span.start <= wanted.to {
-                head.select(wanted, &mut recent);
-            }
+        for log in logs {
+            self.select_recent(&log, wanted, &mut recent, budget)?;
         }
-        let first_head = heads.open.keys().next().map(|(start, _)| *start);
-        drop(heads);
         let mut found = Found::default();
         let blocks = self.blocks().clone();
         let mut to = wanted.to;
@@ -216,15 +244,49 @@ impl Store {
         for (from, to, blocks) in parts.into_iter().rev() {
             for block in blocks.values() {
                 if block.span.end() > from && block.span.start <= to {
-                    block.select(wanted, (from, to), &mut found);
-                }
-                if found.numbers() > SERIES_NUMBERS_MAX {
-                    return Err(Refused::TooMany);
+                    block.select(wanted, (from, to), &mut found, budget)?;
                 }
             }
         }
         found.add(recent)?;
         Ok(found)
+    }
+
+    /// Reads an open hour in slices, and matches them without the lock, so that new measurements
+    /// never wait for a query. Ends early if the hour has become a file.
+    fn select_recent(
+        &self,
+        log: &Path,
+        wanted: &Selection,
+        found: &mut Found,
+        budget: &Budget,
+    ) -> Result<(), BudgetError> {
+        let mut last = None;
+        loop {
+            let next = |head: &Head| head.labels(wanted.name(), last.as_ref(), SERIES_PER_LOCK);
+            let slice = self.heads().by_log(log).map(next).unwrap_or_default();
+            last = slice.last().cloned();
+            if last.is_none() {
+                return Ok(());
+            }
+            let mut matching = Vec::new();
+            for labels in slice {
+                if wanted.wants(&labels, budget)? {
+                    matching.push(labels);
+                }
+            }
+            let heads = self.heads();
+            let Some(head) = heads.by_log(log) else { return Ok(()) };
+            for labels in matching {
+                let points = match wanted.labels_only {
+                    true => Points::default(),
+                    false => head.points(&labels, wanted),
+                };
+                if wanted.labels_only || !points.is_empty() {
+                    budget.reserve(found.put(labels, points))?;
+                }
+            }
+        }
     }
 
     /// Makes durable what has come, writes hours that are over to files, thins old ones and removes the
@@ -426,6 +488,36 @@ mod tests {
         small.tick(end);
         assert!(small.size().bytes <= before / 2);
         assert!(!read(&small, "load", end - DAY / 2, end).is_empty());
+    }
+
+    #[test]
+    fn a_selection_keeps_to_its_budget_in_memory_and_in_files() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::open(dir.path(), 1 << 30, BEGIN).unwrap();
+        let count = 2 * SERIES_PER_LOCK + 1;
+        let group = |number: usize| {
+            let mut group = Group::new([("n", number.to_string())]);
+            group.add("load", 1.0);
+            group
+        };
+        let batch =
+            Batch { at: BEGIN, groups: (0..count).map(group).collect(), ..Batch::default() };
+        store.append(&batch, &batch.pack().unwrap(), BEGIN).unwrap();
+        for (now, labels_only) in [(0, true), (0, false), (DAY, true), (DAY, false)] {
+            store.tick(BEGIN + now);
+            let select = |matcher, budget| {
+                let wanted = Selection { matchers: vec![matcher], from: 0, to: BEGIN, labels_only };
+                store.select_within(&wanted, &budget)
+            };
+            let found = select(Matcher::named("load"), Budget::default()).unwrap();
+            assert_eq!(found.len(), count);
+            let tight =
+                select(Matcher::named("load"), Budget::fixed(found.bytes() - 1, usize::MAX));
+            assert!(matches!(tight, Err(Refused::Budget(BudgetError::Memory))));
+            // Also while nothing matches.
+            let cancelled = select(Matcher::is("n", "none"), Budget::fixed(usize::MAX, count / 2));
+            assert!(matches!(cancelled, Err(Refused::Budget(BudgetError::Cancelled))));
+        }
     }
 
     #[test]

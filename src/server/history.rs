@@ -6,18 +6,22 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::Stream;
 use futures::future::join_all;
+use futures::{Stream, StreamExt as _};
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Endpoint;
-use tonic::{Request, Response, Status};
+use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::checks;
 use crate::auth::members::Caller;
 use crate::consensus::Consensus;
-use crate::limits::{RPC_MESSAGE_BYTES_MAX, SERIES_MESSAGE_BYTES};
+use crate::ground::work::{Cancellation, WorkQueue};
+use crate::limits::{
+    API_READ_TIMEOUT_MS, RPC_MESSAGE_BYTES_MAX, SERIES_MESSAGE_BYTES, SERIES_PEER_READS_MAX,
+};
 use crate::model::allocation::{Allocation, Desired};
-use crate::model::name::JobId;
+use crate::model::name::{JobId, ServerName};
 use crate::model::server::Server;
 use crate::model::time::{Millis, Timestamp};
 use crate::net;
@@ -29,13 +33,14 @@ use crate::series::names::{
     ALLOCATION, INSTANCE, JOB, NAME, NODE, PROJECT, REPLICA, RESERVED_CPU, RESERVED_GPUS,
     RESERVED_MEMORY,
 };
-use crate::series::{Batch, Found, GRID_MS, Group, Refused, Selection, Store};
+use crate::series::{Batch, Budget, Found, GRID_MS, Group, QueryMemory, Refused, Selection, Store};
 use crate::state::State;
 
 /// Timeout for connecting to another server.
 const CONNECT_LIMIT: Duration = Duration::from_secs(2);
-/// Timeout for the whole answer of another server.
-const ANSWER_LIMIT: Duration = Duration::from_secs(30);
+/// Timeout for another server to begin or continue its answer. Shorter than that of a query, which so
+/// has time to finish without that server.
+const ANSWER_LIMIT: Duration = Duration::from_millis(API_READ_TIMEOUT_MS / 3 * 2);
 /// Allocations in one batch.
 const ALLOCATIONS: usize = 5000;
 
@@ -49,6 +54,9 @@ struct Shared {
     /// None: this server keeps none.
     store: Option<Store>,
     metrics: Metrics,
+    memory: QueryMemory,
+    /// Apart from this server's own queries, which wait for such reads at other servers.
+    peer_reads: WorkQueue,
 }
 
 /// Milliseconds since 1970, as series have them.
@@ -64,7 +72,9 @@ impl History {
         metrics: Metrics,
         stop: CancellationToken,
     ) -> (Self, HistoryServer<Self>) {
-        let this = Self(Arc::new(Shared { consensus, store, metrics }));
+        let peer_reads = WorkQueue::new(consensus.ground().offload, SERIES_PEER_READS_MAX);
+        let memory = QueryMemory::default();
+        let this = Self(Arc::new(Shared { consensus, store, metrics, memory, peer_reads }));
         if this.0.store.is_some() {
             let keeping = this.clone();
             tokio::spawn(async move {
@@ -87,7 +97,7 @@ impl History {
 
     /// At each point of the grid, notes what is in the state, and has the files looked after.
     async fn keep(&self) {
-        let Shared { consensus, store, metrics } = &*self.0;
+        let Shared { consensus, store, metrics, .. } = &*self.0;
         let Some(store) = store else { return };
         loop {
             let now = millis(consensus);
@@ -117,62 +127,132 @@ impl History {
         }
     }
 
-    /// The wanted series of all servers. Each node's are on two of them.
-    ///
-    /// # Errors
-    /// There are too many numbers.
-    pub async fn select(&self, selection: Selection) -> Result<Found, Refused> {
-        let Shared { consensus, store, .. } = &*self.0;
-        let me = consensus.me().id;
-        let others = consensus.members().into_iter().filter(|server| server.id != me);
-        let selection_of = &selection;
-        let asked = others.map(|server| async move {
-            let answer = tokio::time::timeout(ANSWER_LIMIT, self.ask(&server, selection_of)).await;
-            let answer = answer.unwrap_or_else(|_| Err("it does not answer".to_owned()));
-            answer.unwrap_or_else(|why| {
-                let gap = format!(
-                    "server {} can't be asked ({why}); what only it has is missing",
-                    server.name
-                );
-                Found::missing(gap)
-            })
-        });
-        let own = async {
-            let (Some(store), wanted) = (store.clone(), selection.clone()) else {
-                return Ok(Found::default());
-            };
-            let found = tokio::task::spawn_blocking(move || store.select(&wanted)).await;
-            found.unwrap_or_else(|_| Ok(Found::default()))
-        };
-        let (own, others) = tokio::join!(own, join_all(asked));
-        let mut found = own?;
-        for other in others {
-            found.add(other)?;
-        }
-        Ok(found)
+    /// Begins a request that reads measurements.
+    pub fn reader(&self, cancellation: Cancellation) -> SeriesReader {
+        let budget = Budget::new(&self.0.memory, cancellation);
+        SeriesReader { history: self.clone(), budget, unreachable: BTreeMap::new() }
     }
 
-    async fn ask(&self, server: &Server, selection: &Selection) -> Result<Found, String> {
-        let selection = rmp_serde::to_vec(selection).map_err(|error| error.to_string())?;
+    /// Has another server select series; returns once that one has them.
+    async fn ask(&self, server: &Server, selection: &Selection) -> Result<Parts, Status> {
+        let failed = |error: &dyn std::fmt::Display| Status::unavailable(error.to_string());
+        let selection = rmp_serde::to_vec(selection).map_err(|error| failed(&error))?;
         let endpoint = Endpoint::from_shared(format!("http://{}", server.rpc_addr));
-        let endpoint = endpoint.map_err(|error| error.to_string())?;
+        let endpoint = endpoint.map_err(|error| failed(&error))?;
         let net = &self.0.consensus.ground().members;
         let channel = net::connected(net, &endpoint, CONNECT_LIMIT).await;
-        let channel = channel.map_err(|error| error.to_string())?;
+        let channel = channel.map_err(|error| failed(&error))?;
         let mut client =
             HistoryClient::new(channel).max_decoding_message_size(RPC_MESSAGE_BYTES_MAX);
         let request = v1::SelectRequest { selection: selection.into() };
-        let refused = |status: Status| status.message().to_owned();
-        let mut answer = client.select(request).await.map_err(refused)?.into_inner();
-        let mut found = Found::default();
-        while let Some(part) = answer.message().await.map_err(refused)? {
-            if !part.series.is_empty() {
-                found.unpack(&part.series).map_err(|error| error.to_string())?;
+        Ok(in_time(client.select(request)).await?.into_inner())
+    }
+}
+
+type Parts = Streaming<v1::SeriesPart>;
+
+async fn in_time<T>(answer: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
+    let answer = timeout(ANSWER_LIMIT, answer).await;
+    answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("it does not answer")))
+}
+
+/// Reads the series of all servers for one request, within one budget. Decodes them on the calling
+/// thread, which should not be one that serves requests.
+#[derive(Debug)]
+pub struct SeriesReader {
+    history: History,
+    budget: Budget,
+    /// Servers that have failed, with the reason: the request waits for each of them only once.
+    unreachable: BTreeMap<ServerName, Status>,
+}
+
+impl SeriesReader {
+    /// The budget of the request.
+    pub fn budget(&self) -> &Budget {
+        &self.budget
+    }
+
+    /// The wanted series of all servers; their memory stays reserved. Each node's are on two servers.
+    ///
+    /// # Errors
+    /// The budget is used up.
+    pub async fn select(&mut self, selection: Selection) -> Result<Found, Refused> {
+        let Self { history, budget, unreachable } = self;
+        let Shared { consensus, store, .. } = &*history.0;
+        let (me, before) = (consensus.me().id, budget.used());
+        let mut others = consensus.members();
+        others.retain(|server| server.id != me);
+        let asked = join_all(others.iter().map(|server| async {
+            match unreachable.get(&server.name) {
+                Some(status) => Err(status.clone()),
+                None => history.ask(server, &selection).await,
             }
-            found.gaps.extend(part.gaps);
+        }));
+        let own = async {
+            let Some(store) = store.clone() else { return Ok(Found::default()) };
+            let (wanted, budget) = (selection.clone(), budget.clone());
+            let found =
+                consensus.ground().offload.run(move || store.select_within(&wanted, &budget));
+            found.await.unwrap_or_else(|_| Ok(Found::default()))
+        };
+        let (mut found, answers) = tokio::try_join!(own, async { Ok::<_, Refused>(asked.await) })?;
+        budget.settle(before + found.bytes())?;
+        // Message by message, so that the second copy of a series takes no memory.
+        for (server, answer) in others.iter().zip(answers) {
+            let received = match answer {
+                Ok(parts) => receive(parts, &mut found, budget).await?,
+                Err(status) => Err(status),
+            };
+            let Err(status) = received else { continue };
+            let (name, why) = (&server.name, status.message());
+            let gap = format!("server {name} can't be asked ({why}); what only it has is missing");
+            found.gaps.push(gap);
+            if status.code() != Code::ResourceExhausted {
+                unreachable.insert(name.clone(), status);
+            }
         }
         Ok(found)
     }
+}
+
+/// Adds the answer of another server. The outer error ends the query; the inner one leaves a gap.
+async fn receive(
+    mut parts: Parts,
+    found: &mut Found,
+    budget: &Budget,
+) -> Result<Result<(), Status>, Refused> {
+    loop {
+        let part = match in_time(parts.message()).await {
+            Ok(Some(part)) => part,
+            end => return Ok(end.map(drop)),
+        };
+        if !part.series.is_empty() {
+            match found.unpack(&part.series) {
+                Ok(bytes) => budget.reserve(bytes)?,
+                Err(error) => return Ok(Err(Status::internal(error.to_string()))),
+            }
+        }
+        found.gaps.extend(part.gaps);
+    }
+}
+
+/// The messages that answer the selection of another server; their memory stays reserved.
+fn select_for_peer(
+    store: &Store,
+    selection: &[u8],
+    budget: &Budget,
+) -> Result<Vec<v1::SeriesPart>, Status> {
+    let exhausted = |error: &dyn std::fmt::Display| Status::resource_exhausted(error.to_string());
+    let selection: Selection = rmp_serde::from_slice(selection)
+        .map_err(|error| Status::invalid_argument(error.to_string()))?;
+    budget.reserve(selection.pattern_bytes()).map_err(|error| exhausted(&error))?;
+    let mut found = store.select_within(&selection, budget).map_err(|error| exhausted(&error))?;
+    let gaps =
+        v1::SeriesPart { gaps: std::mem::take(&mut found.gaps), ..v1::SeriesPart::default() };
+    let parts = found.pack(SERIES_MESSAGE_BYTES).map_err(|error| exhausted(&error))?;
+    budget.settle(parts.iter().map(Vec::capacity).sum()).map_err(|error| exhausted(&error))?;
+    let part = |series: Vec<u8>| v1::SeriesPart { series: series.into(), gaps: Vec::new() };
+    Ok(parts.into_iter().map(part).chain([gaps]).collect())
 }
 
 /// What is in the state, as series whose numbers are 1.
@@ -271,23 +351,22 @@ impl v1::history_server::History for History {
         &self,
         request: Request<v1::SelectRequest>,
     ) -> Result<Response<Self::SelectStream>, Status> {
-        let selection: Selection = rmp_serde::from_slice(&request.into_inner().selection)
-            .map_err(|error| Status::invalid_argument(error.to_string()))?;
         let Some(store) = self.0.store.clone() else {
             return Ok(Response::new(Box::pin(futures::stream::empty())));
         };
-        let read = tokio::task::spawn_blocking(move || {
-            let mut found = store.select(&selection).map_err(|error| error.to_string())?;
-            let gaps = std::mem::take(&mut found.gaps);
-            let parts = found.pack(SERIES_MESSAGE_BYTES).map_err(|error| error.to_string())?;
-            Ok::<_, String>((parts, gaps))
-        });
-        let read = read.await.unwrap_or_else(|error| Err(error.to_string()));
-        let (parts, gaps) = read.map_err(Status::resource_exhausted)?;
-        let told = v1::SeriesPart { gaps, ..v1::SeriesPart::default() };
-        let parts = parts.into_iter();
-        let parts = parts.map(|series| v1::SeriesPart { series: series.into(), gaps: Vec::new() });
-        let parts = parts.chain([told]).map(Ok);
-        Ok(Response::new(Box::pin(futures::stream::iter(parts))))
+        let (selection, memory) = (request.into_inner().selection, self.0.memory.clone());
+        let select = move |cancellation: &Cancellation| {
+            let budget = Budget::new(&memory, cancellation.clone());
+            select_for_peer(&store, &selection, &budget).map(|parts| (parts, budget))
+        };
+        // Also dropped, and so cancelled, when the query ends at the other server.
+        let (parts, budget) = in_time(async {
+            let selected = self.0.peer_reads.enter().await.run(select).await;
+            selected.unwrap_or_else(|error| Err(Status::internal(error.to_string())))
+        })
+        .await?;
+        let parts =
+            futures::stream::iter(parts).inspect(move |part| budget.release(part.series.len()));
+        Ok(Response::new(Box::pin(parts.map(Ok))))
     }
 }

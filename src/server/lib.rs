@@ -50,7 +50,7 @@ pub use self::agents::Agents;
 pub use self::endpoints::Endpoints;
 pub use self::files::Files;
 pub use self::handle::{Config, ServerHandle, start};
-pub use self::history::History;
+pub use self::history::{History, SeriesReader};
 pub use self::proxies::{Proxies, ProxyReports};
 pub use self::sessions::{Session, SessionError};
 pub use self::usage::{NodeInfo, Usage};

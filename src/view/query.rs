@@ -112,6 +112,8 @@ pub struct PromQuery {
     pub query: String,
     /// The point in time: RFC 3339, or seconds since 1970 [default: now].
     pub time: Option<String>,
+    /// Shortens the timeout: seconds, or a duration such as 5s [default: 30s].
+    pub timeout: Option<String>,
 }
 
 /// A question in PromQL for several points in time, as Prometheus takes it.
@@ -126,6 +128,8 @@ pub struct PromRange {
     pub end: String,
     /// Between two points in time: seconds, or a duration such as 5m.
     pub step: String,
+    /// Shortens the timeout: seconds, or a duration such as 5s [default: 30s].
+    pub timeout: Option<String>,
 }
 
 /// Which series are listed, as Prometheus takes it.
@@ -139,6 +143,8 @@ pub struct PromSeries {
     pub start: Option<String>,
     /// Only series that had numbers until then [default: now].
     pub end: Option<String>,
+    /// Shortens the timeout: seconds, or a duration such as 5s [default: 30s].
+    pub timeout: Option<String>,
 }
 
 /// A page of a job's versions.

@@ -1,19 +1,18 @@
 //! Answers questions in PromQL about what was measured, for several routes.
+//!
+//! A request runs on a thread of its own from its first question to its encoded response, with one
+//! timeout and one budget of memory.
 
-use crate::api::context::{Context, blocking};
+use std::time::Duration;
+
+use crate::api::context::Context;
 use crate::api::error::Problem;
-use crate::limits::SERIES_NUMBERS_MAX;
+use crate::api::work::{READ_TIMEOUT, panicked, timed_out};
+use crate::ground::work::WorkQueue;
 use crate::model::time::Timestamp;
 use crate::series::promql::{Answer, Data, Query, QueryError, Steps};
-use crate::series::{Found, Labels, Refused, Selection};
-use crate::server::History;
-
-/// An answer, and why something is missing in it.
-#[derive(Debug)]
-pub(super) struct Answered {
-    pub(super) answer: Answer,
-    pub(super) gaps: Vec<String>,
-}
+use crate::series::{Budget, BudgetError, Found, Labels, Refused, Selection};
+use crate::server::{History, SeriesReader};
 
 /// Why there is no answer.
 #[derive(Debug, thiserror::Error)]
@@ -22,13 +21,31 @@ pub(crate) enum Unanswered {
     Query(#[from] QueryError),
     #[error(transparent)]
     Refused(#[from] Refused),
-    #[error("the answer took too long")]
-    Stopped,
+}
+
+impl From<BudgetError> for Unanswered {
+    fn from(error: BudgetError) -> Self {
+        Self::Query(error.into())
+    }
+}
+
+impl Unanswered {
+    /// Whether other queries are the cause, so that it may succeed later.
+    pub(super) fn is_busy(&self) -> bool {
+        matches!(
+            self,
+            Self::Query(QueryError::Budget(BudgetError::Busy))
+                | Self::Refused(Refused::Budget(BudgetError::Busy))
+        )
+    }
 }
 
 impl From<Unanswered> for Problem {
     fn from(error: Unanswered) -> Self {
-        Self::invalid(error.to_string())
+        match error.is_busy() {
+            true => Self::unavailable("throttled", error.to_string()),
+            false => Self::invalid(error.to_string()),
+        }
     }
 }
 
@@ -45,64 +62,97 @@ pub(crate) fn history(context: &Context) -> Result<&History, Problem> {
     context.history.as_ref().ok_or_else(|| Problem::unavailable("no_leader", "nothing is measured"))
 }
 
-/// Answers a question for one point in time, or for several.
-pub(super) async fn ask(
-    context: &Context,
+/// Runs a request in its queue; none if it has timed out.
+pub(super) async fn within<F>(
     history: &History,
-    text: &str,
-    (steps, once): (Steps, Option<i64>),
-) -> Result<Answered, Unanswered> {
-    let query = Query::parse(text)?;
-    let (mut data, mut gaps, mut numbers) = (Data::default(), Vec::new(), 0);
-    for (key, selection) in query.needs(steps)? {
-        let mut found = history.select(selection).await?;
-        numbers += found.numbers();
-        if numbers > SERIES_NUMBERS_MAX {
-            return Err(Refused::TooMany.into());
-        }
-        gaps.append(&mut found.gaps);
-        data.put(key, found);
-    }
-    gaps.sort();
-    gaps.dedup();
-    let answer = blocking(context, move || match once {
-        Some(at) => query.at(at, &data),
-        None => query.over(steps, &data),
-    });
-    let answer = answer.await.map_err(|_| Unanswered::Stopped)??;
-    Ok(Answered { answer, gaps })
+    (queue, timeout): (&WorkQueue, Duration),
+    work: impl FnOnce(Reader) -> F,
+) -> Option<std::io::Result<F::Output>>
+where
+    F: Future<Output: Send + 'static> + Send + 'static,
+{
+    let work =
+        |cancellation| work(Reader { series: history.reader(cancellation), gaps: Vec::new() });
+    tokio::time::timeout(timeout, async { queue.enter().await.run_async(work).await }).await.ok()
 }
 
-/// The series of one point in time with their numbers.
-pub(crate) async fn at(
+/// Runs a request whose questions are orch's own; `name` is for the message of its timeout.
+pub(crate) async fn report<T: Send + 'static, F>(
     context: &Context,
-    history: &History,
-    text: &str,
-    at: i64,
-    gaps: &mut Vec<String>,
-) -> Result<Vec<(Labels, f64)>, Unanswered> {
-    let answered = ask(context, history, text, (Steps::once(at), Some(at))).await?;
-    for gap in answered.gaps {
-        if !gaps.contains(&gap) {
-            gaps.push(gap);
-        }
-    }
-    Ok(match answered.answer {
-        Answer::Vector(lines) => {
-            lines.into_iter().map(|(labels, _, value)| (labels, value)).collect()
-        }
-        _ => Vec::new(),
-    })
+    name: &str,
+    work: impl FnOnce(Reader) -> F,
+) -> Result<T, Problem>
+where
+    F: Future<Output = Result<T, Problem>> + Send + 'static,
+{
+    let done = within(history(context)?, (&context.work.reports, READ_TIMEOUT), work).await;
+    done.ok_or_else(|| timed_out(name, "ask for one project or a shorter time"))?
+        .map_err(panicked)?
 }
 
-/// The labels of all series that match any of these selections.
-pub(super) async fn labels(
-    history: &History,
-    selections: Vec<Selection>,
-) -> Result<Found, Unanswered> {
-    let mut all = Found::default();
-    for selection in selections {
-        all.add(history.select(Selection { labels_only: true, ..selection }).await?)?;
+/// Answers the questions of one request.
+#[derive(Debug)]
+pub(crate) struct Reader {
+    series: SeriesReader,
+    /// Why something is missing in the answers so far.
+    pub(crate) gaps: Vec<String>,
+}
+
+impl Reader {
+    pub(super) fn budget(&self) -> &Budget {
+        self.series.budget()
     }
-    Ok(all)
+
+    async fn select(&mut self, selection: Selection) -> Result<Found, Refused> {
+        let mut found = self.series.select(selection).await?;
+        self.gaps.append(&mut found.gaps);
+        self.gaps.sort();
+        self.gaps.dedup();
+        Ok(found)
+    }
+
+    /// Answers a question for one point in time, or for several. The answer stays reserved.
+    pub(super) async fn ask(
+        &mut self,
+        text: &str,
+        (steps, once): (Steps, Option<i64>),
+    ) -> Result<Answer, Unanswered> {
+        let before = self.budget().used();
+        let query = Query::parse_within(text, self.budget())?;
+        let mut data = Data::within(self.budget().clone());
+        for (key, selection) in query.needs(steps)? {
+            data.put(key, self.select(selection).await?);
+        }
+        let answer = match once {
+            Some(at) => query.at(at, &data)?,
+            None => query.over(steps, &data)?,
+        };
+        drop((query, data));
+        self.budget().settle(before + answer.bytes())?;
+        Ok(answer)
+    }
+
+    /// The series of one point in time with their numbers.
+    pub(crate) async fn at(
+        &mut self,
+        text: &str,
+        at: i64,
+    ) -> Result<Vec<(Labels, f64)>, Unanswered> {
+        Ok(match self.ask(text, (Steps::once(at), Some(at))).await? {
+            Answer::Vector(lines) => {
+                lines.into_iter().map(|(labels, _, value)| (labels, value)).collect()
+            }
+            _ => Vec::new(),
+        })
+    }
+
+    /// The labels of all series that match any of these selections.
+    pub(crate) async fn labels(&mut self, selections: Vec<Selection>) -> Result<Found, Unanswered> {
+        let (mut all, before) = (Found::default(), self.budget().used());
+        for selection in selections {
+            all.add(self.select(Selection { labels_only: true, ..selection }).await?)?;
+            self.budget().settle(before + all.bytes())?;
+        }
+        Ok(all)
+    }
 }

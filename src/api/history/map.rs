@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use axum::Json;
 use axum::extract::State;
+use axum::response::{IntoResponse, Response};
 
-use super::ask::{at, history, millis};
+use super::ask::{Reader, millis, report};
 use crate::api::context::{Context, only_project};
 use crate::api::error::Problem;
 use crate::api::extract::Params;
@@ -21,7 +22,6 @@ use crate::series::names::{
     ALLOCATION, CONNECTIONS, INSTANCE, JOB, NODE, PROJECT, REPLICA, UNANSWERED,
 };
 use crate::series::{GRID_MS, Labels};
-use crate::server::History;
 
 /// Nodes, replicas and who talked to whom, at any moment of the last 48 hours. Without the permission
 /// read:node, the list of nodes is empty.
@@ -33,23 +33,34 @@ pub(crate) async fn read_map(
     State(context): State<Context>,
     caller: Caller,
     Params(query): Params<ReadMap>,
-) -> Result<Json<MapReply>, Problem> {
+) -> Result<Response, Problem> {
     let now = context.clock.now();
     let moment = past(query.at.as_deref(), now, "at")?.unwrap_or(now);
-    let history = history(&context)?;
     let matchers = matchers(only_project(query.project.as_deref())?.as_ref());
-    let (when, mut gaps) = (millis(moment), Vec::new());
+    let sees_nodes = caller.may(Permission::new(Verb::Read, Kind::Node), None);
+    report(&context, "the map", |reader| async move {
+        Ok(Json(map(reader, &matchers, millis(moment), sees_nodes).await?).into_response())
+    })
+    .await
+}
+
+async fn map(
+    mut reader: Reader,
+    matchers: &str,
+    when: i64,
+    sees_nodes: bool,
+) -> Result<MapReply, Problem> {
     // Each state is a series of its own: the number is the time at which it was last seen.
     let seen = format!("timestamp({ALLOCATION}{matchers})");
-    let replicas = latest(at(&context, history, &seen, when, &mut gaps).await?, "allocation");
-    let nodes = match caller.may(Permission::new(Verb::Read, Kind::Node), None) {
+    let replicas = latest(reader.at(&seen, when).await?, "allocation");
+    let nodes = match sees_nodes {
         true => {
             let seen = format!("timestamp({NODE})");
-            latest(at(&context, history, &seen, when, &mut gaps).await?, INSTANCE)
+            latest(reader.at(&seen, when).await?, INSTANCE)
         }
         false => Vec::new(),
     };
-    let connections = connections(&context, history, &matchers, when, &mut gaps).await?;
+    let connections = connections(&mut reader, matchers, when).await?;
     let mut replicas: Vec<_> = replicas.iter().filter(|of| !has_ended(of)).map(replica).collect();
     replicas.sort();
     let node = |labels: &Labels| MapNode {
@@ -57,13 +68,13 @@ pub(crate) async fn read_map(
         state: labels.get("state").to_owned(),
     };
     let noted = when.div_euclid(GRID_MS) * GRID_MS;
-    Ok(Json(MapReply {
+    Ok(MapReply {
         at: Timestamp(noted.unsigned_abs()).into(),
         nodes: nodes.iter().map(node).collect(),
         replicas,
         connections,
-        gaps,
-    }))
+        gaps: reader.gaps,
+    })
 }
 
 pub(crate) fn matchers(project: Option<&ProjectName>) -> String {
@@ -75,21 +86,22 @@ pub(crate) async fn connections_now(
     context: &Context,
     project: Option<&ProjectName>,
 ) -> Result<Vec<MapConnection>, Problem> {
-    let when = millis(context.clock.now());
-    connections(context, history(context)?, &matchers(project), when, &mut Vec::new()).await
+    let (when, matchers) = (millis(context.clock.now()), matchers(project));
+    report(context, "the map", |mut reader| async move {
+        connections(&mut reader, &matchers, when).await
+    })
+    .await
 }
 
 async fn connections(
-    context: &Context,
-    history: &History,
+    reader: &mut Reader,
     matchers: &str,
     when: i64,
-    gaps: &mut Vec<String>,
 ) -> Result<Vec<MapConnection>, Problem> {
     let mut connections: BTreeMap<(String, String, String), (u64, u64)> = BTreeMap::new();
     for name in [CONNECTIONS, UNANSWERED] {
         let sum = format!("sum by ({PROJECT}, {JOB}, to) ({name}{matchers})");
-        for (labels, count) in at(context, history, &sum, when, gaps).await? {
+        for (labels, count) in reader.at(&sum, when).await? {
             let key = [PROJECT, JOB, "to"].map(|label| labels.get(label).to_owned());
             let counts = connections.entry(key.into()).or_default();
             let counted = if name == CONNECTIONS { &mut counts.0 } else { &mut counts.1 };

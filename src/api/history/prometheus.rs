@@ -1,6 +1,8 @@
 //! Prometheus' HTTP API over what orch has measured, so that Grafana and others read it as theirs.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+use std::io;
+use std::time::Duration;
 
 use axum::Json;
 use axum::extract::{FromRequest, Path, Request, State};
@@ -9,37 +11,45 @@ use axum::response::{IntoResponse, Response};
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 
-use super::ask::{Answered, Unanswered, ask, history, labels, millis};
+use super::ask::{Reader, Unanswered, history, millis, within};
+use super::encode::Encoded;
 use crate::api::context::Context;
 use crate::api::error::Problem;
 use crate::api::extract::{WholeBody, pairs_of};
 use crate::api::view::query::{PromQuery, PromRange, PromSeries};
 use crate::api::view::time::Time;
+use crate::api::work::{READ_TIMEOUT, panicked};
+use crate::limits::API_SMALL_BODY_BYTES;
 use crate::model::time::Millis;
-use crate::series::promql::{Answer, Query, QueryError, Steps, Values, number};
-use crate::series::{Found, Labels, Matcher, Selection, names};
+use crate::series::promql::{Query, QueryError, Steps};
+use crate::series::{Budget, Found, Matcher, Selection, names};
 
 const HOUR_MS: i64 = 60 * 60 * 1000;
 
 /// The parameters of a request, from its URL and from a form.
 pub(crate) struct Asked(Vec<(String, String)>);
 
-impl<S: Send + Sync> FromRequest<S> for Asked {
+impl FromRequest<Context> for Asked {
     type Rejection = Problem;
-    async fn from_request(request: Request, state: &S) -> Result<Self, Problem> {
+    async fn from_request(request: Request, context: &Context) -> Result<Self, Problem> {
         let mut pairs = pairs_of(request.uri())?;
         if request.method() == Method::POST {
-            let WholeBody(body) = WholeBody::from_request(request, state).await?;
-            let form = String::from_utf8_lossy(&body);
-            let text = |text: &str| {
-                let text = text.replace('+', " ");
-                percent_decode_str(&text).decode_utf8_lossy().into_owned()
-            };
-            let fields = form.split('&').filter_map(|field| field.split_once('='));
-            pairs.extend(fields.map(|(name, value)| (text(name), text(value))));
+            let WholeBody(body) = WholeBody::from_request(request, context).await?;
+            pairs.extend(match body.len() <= API_SMALL_BODY_BYTES {
+                true => form(&body),
+                false => context.work.parse(body.len(), move || form(&body)).await?,
+            });
         }
         Ok(Self(pairs))
     }
+}
+
+fn form(body: &[u8]) -> Vec<(String, String)> {
+    let text =
+        |text: &str| percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy().into_owned();
+    let form = String::from_utf8_lossy(body);
+    let fields = form.split('&').filter_map(|field| field.split_once('='));
+    fields.map(|(name, value)| (text(name), text(value))).collect()
 }
 
 type Refusal = (StatusCode, &'static str, String);
@@ -48,23 +58,46 @@ fn bad(text: impl Into<String>) -> Refusal {
     (StatusCode::BAD_REQUEST, "bad_data", text.into())
 }
 
-fn refusal(error: &Unanswered) -> Refusal {
+fn refusal(error: impl Into<Unanswered>) -> Refusal {
+    let error = error.into();
     let text = error.to_string();
     match error {
         Unanswered::Query(QueryError::Invalid(_)) => bad(text),
+        _ if error.is_busy() => (StatusCode::SERVICE_UNAVAILABLE, "unavailable", text),
         _ => (StatusCode::UNPROCESSABLE_ENTITY, "execution", text),
     }
 }
 
-fn answered(outcome: Result<(Value, Vec<String>), Refusal>) -> Response {
-    match outcome {
-        Ok((data, gaps)) => {
-            let mut reply = json!({ "status": "success", "data": data });
-            if !gaps.is_empty() {
-                reply["warnings"] = json!(gaps);
-            }
-            Json(reply).into_response()
-        }
+fn success(data: &Value) -> Response {
+    Json(json!({ "status": "success", "data": data })).into_response()
+}
+
+/// Runs a request in the queue of queries, within its timeout.
+async fn respond<F>(
+    context: &Context,
+    asked: Asked,
+    work: impl FnOnce(Reader, Asked, i64) -> F,
+) -> Response
+where
+    F: Future<Output = Result<Encoded, Refusal>> + Send + 'static,
+{
+    let now = millis(context.clock.now());
+    let outcome = async {
+        let timeout = asked.timeout()?;
+        let history = history(context).map_err(|problem| bad(problem.detail))?;
+        let work = |reader| work(reader, asked, now);
+        let Some(done) = within(history, (&context.work.queries, timeout), work).await else {
+            let text = format!(
+                "query timed out after {timeout:?}; ask for fewer series, a shorter time or a larger step"
+            );
+            return Err((StatusCode::SERVICE_UNAVAILABLE, "timeout", text));
+        };
+        done.map_err(|error| {
+            (StatusCode::INTERNAL_SERVER_ERROR, "internal", panicked(error).detail)
+        })?
+    };
+    match outcome.await {
+        Ok(encoded) => encoded.into_response(),
         Err((status, kind, error)) => {
             let reply = json!({ "status": "error", "errorType": kind, "error": error });
             (status, Json(reply)).into_response()
@@ -101,8 +134,16 @@ impl Asked {
         millis.or_else(spelled).ok_or_else(wrong)
     }
 
+    /// The parameter `timeout`, which can only shorten that of the server; 0 leaves it.
+    fn timeout(&self) -> Result<Duration, Refusal> {
+        let given = self.get("timeout").filter(|text| !text.is_empty());
+        let millis = given.map(|_| self.duration("timeout")).transpose()?.filter(|by| *by > 0);
+        Ok(millis
+            .map_or(READ_TIMEOUT, |by| Duration::from_millis(by.unsigned_abs()).min(READ_TIMEOUT)))
+    }
+
     /// What series are asked for; all of the time if no selector is given.
-    fn selections(&self, now: i64) -> Result<Vec<Selection>, Refusal> {
+    fn selections(&self, now: i64, budget: &Budget) -> Result<Vec<Selection>, Refusal> {
         let to = self.time("end")?.unwrap_or(now);
         let from = self.time("start")?.unwrap_or(to - HOUR_MS);
         let texts: Vec<_> = self.0.iter().filter(|(key, _)| key == "match[]").collect();
@@ -112,82 +153,63 @@ impl Asked {
         }
         let mut selections = Vec::new();
         for (_, text) in texts {
-            let needs = Query::parse(text).and_then(|query| query.needs(Steps::once(to)));
-            let needs = needs.map_err(|error| bad(format!("match[]={text:?}: {error}")))?;
+            let needs =
+                Query::parse_within(text, budget).and_then(|query| query.needs(Steps::once(to)));
+            let needs = needs.map_err(|error| match error {
+                QueryError::Budget(_) => refusal(error),
+                _ => bad(format!("match[]={text:?}: {error}")),
+            })?;
             selections.extend(needs.into_values().map(|selection| of(selection.matchers)));
         }
         Ok(selections)
     }
 }
 
-/// Seconds as Prometheus writes them.
-fn seconds(at: i64) -> Value {
-    if at % 1000 == 0 { json!(at / 1000) } else { json!(at as f64 / 1000.0) }
+async fn evaluate(
+    mut reader: Reader,
+    asked: &Asked,
+    steps: (Steps, Option<i64>),
+) -> Result<Encoded, Refusal> {
+    let answer = reader.ask(asked.needed("query")?, steps).await.map_err(refusal)?;
+    Encoded::success(reader.budget(), &reader.gaps, |out| out.answer(&answer)).map_err(refusal)
 }
 
-fn values(values: &Values) -> Value {
-    values.iter().map(|(at, value)| json!([seconds(*at), number(*value)])).collect()
+async fn instant(reader: Reader, asked: Asked, now: i64) -> Result<Encoded, Refusal> {
+    let at = asked.time("time")?.unwrap_or(now);
+    evaluate(reader, &asked, (Steps::once(at), Some(at))).await
 }
 
-fn metric(labels: &Labels) -> Value {
-    json!(labels.with_name().collect::<BTreeMap<_, _>>())
-}
-
-fn data(answer: &Answer) -> Value {
-    let (kind, result) = match answer {
-        Answer::Scalar(list) => ("scalar", values(list).get(0).cloned().unwrap_or_default()),
-        Answer::Text(text) => ("string", json!([0, text])),
-        Answer::Vector(lines) => {
-            let line = |(labels, at, value): &(_, i64, f64)| json!({ "metric": metric(labels), "value": [seconds(*at), number(*value)] });
-            ("vector", lines.iter().map(line).collect())
-        }
-        Answer::Matrix(lines) => {
-            let line = |(labels, list): &(_, Values)| json!({ "metric": metric(labels), "values": values(list) });
-            ("matrix", lines.iter().map(line).collect())
-        }
-    };
-    json!({ "resultType": kind, "result": result })
-}
-
-async fn instant(context: &Context, asked: &Asked) -> Result<(Value, Vec<String>), Refusal> {
-    let at = asked.time("time")?.unwrap_or_else(|| millis(context.clock.now()));
-    let history = history(context).map_err(|problem| bad(problem.detail))?;
-    let steps = (Steps::once(at), Some(at));
-    let found = ask(context, history, asked.needed("query")?, steps).await;
-    let Answered { answer, gaps } = found.map_err(|error| refusal(&error))?;
-    Ok((data(&answer), gaps))
-}
-
-async fn range(context: &Context, asked: &Asked) -> Result<(Value, Vec<String>), Refusal> {
+async fn range(reader: Reader, asked: Asked, _: i64) -> Result<Encoded, Refusal> {
     let time = |name: &'static str| {
         asked.time(name)?.ok_or_else(|| bad(format!("the parameter {name} is missing")))
     };
     let steps = Steps::new(time("start")?, time("end")?, asked.duration("step")?);
-    let steps = steps.map_err(|error| bad(error.to_string()))?;
-    let history = history(context).map_err(|problem| bad(problem.detail))?;
-    let found = ask(context, history, asked.needed("query")?, (steps, None)).await;
-    let Answered { answer, gaps } = found.map_err(|error| refusal(&error))?;
-    Ok((data(&answer), gaps))
+    evaluate(reader, &asked, (steps.map_err(refusal)?, None)).await
 }
 
 /// Lists something of the series that were asked for.
-async fn listed(context: &Context, asked: &Asked, list: impl FnOnce(&Found) -> Value) -> Response {
-    let outcome = async {
-        let selections = asked.selections(millis(context.clock.now()))?;
-        let history = history(context).map_err(|problem| bad(problem.detail))?;
-        let found = labels(history, selections).await.map_err(|error| refusal(&error))?;
-        Ok((list(&found), found.gaps))
-    };
-    answered(outcome.await)
+async fn listed(
+    context: &Context,
+    asked: Asked,
+    list: impl FnOnce(&Found, &mut Encoded) -> io::Result<()> + Send + 'static,
+) -> Response {
+    respond(context, asked, |mut reader, asked, now| async move {
+        let selections = asked.selections(now, reader.budget())?;
+        let found = reader.labels(selections).await.map_err(refusal)?;
+        Encoded::success(reader.budget(), &reader.gaps, |out| list(&found, out)).map_err(refusal)
+    })
+    .await
 }
 
-fn all_series(found: &Found) -> Value {
-    found.labels().map(metric).collect()
+fn all_series(found: &Found, out: &mut Encoded) -> io::Result<()> {
+    out.list(found.labels(), Encoded::labels)
 }
 
-fn label_names(found: &Found) -> Value {
-    let names = found.labels().flat_map(|labels| labels.with_name().map(|(name, _)| name));
-    json!(names.collect::<BTreeSet<_>>())
+fn label_names(found: &Found, out: &mut Encoded) -> io::Result<()> {
+    let mut names = BTreeSet::new();
+    // Unlike `collect`, this keeps no list of all of them with their repetitions.
+    names.extend(found.labels().flat_map(|labels| labels.with_name().map(|(name, _)| name)));
+    out.json(&names)
 }
 
 /// The answer to a question in PromQL at one point in time.
@@ -196,7 +218,7 @@ fn label_names(found: &Found) -> Value {
     responses((status = 200, description = "As Prometheus answers")),
 )]
 pub(crate) async fn query(State(context): State<Context>, asked: Asked) -> Response {
-    answered(instant(&context, &asked).await)
+    respond(&context, asked, instant).await
 }
 
 /// The same with the parameters in a form.
@@ -205,7 +227,7 @@ pub(crate) async fn query(State(context): State<Context>, asked: Asked) -> Respo
     responses((status = 200, description = "As Prometheus answers")),
 )]
 pub(crate) async fn query_form(State(context): State<Context>, asked: Asked) -> Response {
-    answered(instant(&context, &asked).await)
+    respond(&context, asked, instant).await
 }
 
 /// The answers to a question in PromQL at several points in time.
@@ -214,7 +236,7 @@ pub(crate) async fn query_form(State(context): State<Context>, asked: Asked) -> 
     responses((status = 200, description = "As Prometheus answers")),
 )]
 pub(crate) async fn query_range(State(context): State<Context>, asked: Asked) -> Response {
-    answered(range(&context, &asked).await)
+    respond(&context, asked, range).await
 }
 
 /// The same with the parameters in a form.
@@ -223,7 +245,7 @@ pub(crate) async fn query_range(State(context): State<Context>, asked: Asked) ->
     responses((status = 200, description = "As Prometheus answers")),
 )]
 pub(crate) async fn query_range_form(State(context): State<Context>, asked: Asked) -> Response {
-    answered(range(&context, &asked).await)
+    respond(&context, asked, range).await
 }
 
 /// The series that match.
@@ -232,7 +254,7 @@ pub(crate) async fn query_range_form(State(context): State<Context>, asked: Aske
     responses((status = 200, description = "As Prometheus answers")),
 )]
 pub(crate) async fn series(State(context): State<Context>, asked: Asked) -> Response {
-    listed(&context, &asked, all_series).await
+    listed(&context, asked, all_series).await
 }
 
 /// The same with the parameters in a form.
@@ -241,7 +263,7 @@ pub(crate) async fn series(State(context): State<Context>, asked: Asked) -> Resp
     responses((status = 200, description = "As Prometheus answers")),
 )]
 pub(crate) async fn series_form(State(context): State<Context>, asked: Asked) -> Response {
-    listed(&context, &asked, all_series).await
+    listed(&context, asked, all_series).await
 }
 
 /// The names of labels.
@@ -250,7 +272,7 @@ pub(crate) async fn series_form(State(context): State<Context>, asked: Asked) ->
     responses((status = 200, description = "As Prometheus answers")),
 )]
 pub(crate) async fn label_list(State(context): State<Context>, asked: Asked) -> Response {
-    listed(&context, &asked, label_names).await
+    listed(&context, asked, label_names).await
 }
 
 /// The same with the parameters in a form.
@@ -259,7 +281,7 @@ pub(crate) async fn label_list(State(context): State<Context>, asked: Asked) -> 
     responses((status = 200, description = "As Prometheus answers")),
 )]
 pub(crate) async fn label_list_form(State(context): State<Context>, asked: Asked) -> Response {
-    listed(&context, &asked, label_names).await
+    listed(&context, asked, label_names).await
 }
 
 /// The values of a label.
@@ -273,11 +295,11 @@ pub(crate) async fn label_values(
     Path(name): Path<String>,
     asked: Asked,
 ) -> Response {
-    let values = |found: &Found| {
-        let values = found.labels().map(|labels| labels.get(&name).to_owned());
-        json!(values.filter(|value| !value.is_empty()).collect::<BTreeSet<_>>())
+    let values = move |found: &Found, out: &mut Encoded| {
+        let values = found.labels().map(|labels| labels.get(&name));
+        out.json(&values.filter(|value| !value.is_empty()).collect::<BTreeSet<_>>())
     };
-    listed(&context, &asked, values).await
+    listed(&context, asked, values).await
 }
 
 /// What the names of series mean.
@@ -292,7 +314,7 @@ pub(crate) async fn metadata(asked: Asked) -> Response {
     let entry = |(name, help): &(&str, &str)| {
         ((*name).to_owned(), json!([{ "type": names::kind(name), "help": help, "unit": "" }]))
     };
-    answered(Ok((Value::Object(all.map(entry).collect()), Vec::new())))
+    success(&Value::Object(all.map(entry).collect()))
 }
 
 /// The version, by which clients know what they may ask.
@@ -306,5 +328,5 @@ pub(crate) async fn build_info() -> Response {
         "version": "3.0.0", "revision": env!("CARGO_PKG_VERSION"), "branch": "orch",
         "buildUser": "", "buildDate": "", "goVersion": "",
     });
-    answered(Ok((info, Vec::new())))
+    success(&info)
 }

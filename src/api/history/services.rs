@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use axum::Json;
 use axum::extract::State;
 
-use super::ask::{at, history, millis};
+use super::ask::{Reader, millis, report};
 use super::map::{matchers, past};
 use crate::api::context::{Context, only_project};
 use crate::api::error::Problem;
@@ -14,6 +14,7 @@ use crate::api::view::problem::ProblemDetails;
 use crate::api::view::query::ReadServices;
 use crate::api::view::usage::{ServiceUse, ServicesReply};
 use crate::limits::USAGE_ROWS_MAX;
+use crate::model::time::Timestamp;
 use crate::series::names::{
     JOB, PORT, PROJECT, PROXY_ACTIVE, PROXY_CONNECTIONS, PROXY_REQUESTS, PROXY_RETRIES,
     PROXY_SECONDS_BUCKET,
@@ -33,6 +34,17 @@ pub(crate) async fn read_services(
     let now = context.clock.now();
     let moment = past(query.at.as_deref(), now, "at")?;
     let (m, when) = (matchers(project.as_ref()), millis(moment.unwrap_or(now)));
+    report(&context, "the list of services", |reader| services(reader, m, when, moment))
+        .await
+        .map(Json)
+}
+
+async fn services(
+    mut reader: Reader,
+    m: String,
+    when: i64,
+    moment: Option<Timestamp>,
+) -> Result<ServicesReply, Problem> {
     let failed = match m.strip_suffix('}') {
         Some(m) => format!("{m},code=\"5xx\"}}"),
         None => "{code=\"5xx\"}".to_owned(),
@@ -54,9 +66,8 @@ pub(crate) async fn read_services(
         (quantile(0.99), |row, value| row.slowest = Some(value).filter(|value| value.is_finite())),
     ];
     let mut rows: BTreeMap<[String; 3], ServiceUse> = BTreeMap::new();
-    let mut gaps = Vec::new();
     for (question, set) in questions {
-        let found = at(&context, history(&context)?, &question, when, &mut gaps).await?;
+        let found = reader.at(&question, when).await?;
         for (labels, value) in found {
             let key = [PROJECT, JOB, PORT].map(|label| labels.get(label).to_owned());
             set(rows.entry(key).or_default(), value);
@@ -71,5 +82,5 @@ pub(crate) async fn read_services(
     let mut services: Vec<ServiceUse> = rows.into_iter().map(named).collect();
     services.sort_by(|left, right| right.requests.total_cmp(&left.requests));
     services.truncate(USAGE_ROWS_MAX);
-    Ok(Json(ServicesReply { services, at: moment.map(Into::into), gaps }))
+    Ok(ServicesReply { services, at: moment.map(Into::into), gaps: reader.gaps })
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::ask::{Unanswered, ask, at, history, millis};
+use super::ask::{self, Unanswered, millis, report};
 use super::map::{has_ended, latest, past};
 use crate::api::context::Context;
 use crate::api::error::Problem;
@@ -12,10 +12,10 @@ use crate::api::view::query::UsageQuery;
 use crate::api::view::usage::{AllocationUse, NodeUse, UsageHistory, UsageReply};
 use crate::limits::USAGE_ROWS_MAX;
 use crate::model::name::{JobName, ProjectName};
+use crate::model::time::Timestamp;
 use crate::series::names::{ALLOCATION, INSTANCE, JOB, NAME, NODE, PROJECT, REPLICA};
 use crate::series::promql::{Answer, Steps};
 use crate::series::{GRID_MS, Labels};
-use crate::server::History;
 
 /// Stretches of time in a history.
 const STRETCHES: i64 = 40;
@@ -38,16 +38,14 @@ impl Wanted {
     }
 }
 
-struct Reader<'c> {
-    context: &'c Context,
-    history: &'c History,
+struct Reader {
+    questions: ask::Reader,
     at: i64,
-    gaps: Vec<String>,
 }
 
-impl Reader<'_> {
+impl Reader {
     async fn read(&mut self, text: &str) -> Result<Vec<(Labels, f64)>, Unanswered> {
-        at(self.context, self.history, text, self.at, &mut self.gaps).await
+        self.questions.at(text, self.at).await
     }
 
     /// Numbers by what they are of.
@@ -61,15 +59,13 @@ impl Reader<'_> {
 
     /// The numbers of each stretch of time since then.
     async fn changes(
-        &self,
+        &mut self,
         text: &str,
         (since, every): (i64, i64),
         of: fn(&Labels) -> String,
     ) -> Result<BTreeMap<String, Vec<Option<f64>>>, Unanswered> {
         let steps = Steps::new(since + every, self.at, every)?;
-        let Answer::Matrix(lines) =
-            ask(self.context, self.history, text, (steps, None)).await?.answer
-        else {
+        let Answer::Matrix(lines) = self.questions.ask(text, (steps, None)).await? else {
             return Ok(BTreeMap::new());
         };
         let length = usize::try_from((self.at - since) / every).unwrap_or_default();
@@ -106,26 +102,42 @@ pub(crate) async fn read(
     let now = context.clock.now();
     let moment = past(query.at.as_deref(), now, "at")?.unwrap_or(now);
     let since = past(query.since.as_deref(), moment, "since")?;
-    let mut reader =
-        Reader { context, history: history(context)?, at: millis(moment), gaps: Vec::new() };
+    let wanted = Wanted { project, job };
+    report(context, "the usage report", |questions| {
+        usage(Reader { questions, at: millis(moment) }, wanted, (since, moment), sees_nodes)
+    })
+    .await
+}
+
+async fn usage(
+    mut reader: Reader,
+    wanted: Wanted,
+    (since, moment): (Option<Timestamp>, Timestamp),
+    sees_nodes: bool,
+) -> Result<UsageReply, Problem> {
     // Whole points of the grid, so that each stretch has as many.
     let since = since.map(|since| {
         let length = reader.at - millis(since);
         let every = (length / STRETCHES / GRID_MS + 1).max(4) * GRID_MS;
         (reader.at - length / every * every, every)
     });
-    let wanted = Wanted { project, job };
     let mut allocations = allocations(&mut reader, &wanted, since).await?;
     allocations
         .sort_by(|left, right| right.cpu.total_cmp(&left.cpu).then(right.memory.cmp(&left.memory)));
     let more = allocations.len().saturating_sub(USAGE_ROWS_MAX) as u64;
     allocations.truncate(USAGE_ROWS_MAX);
     let nodes = if sees_nodes { nodes(&mut reader, since).await? } else { Vec::new() };
-    Ok(UsageReply { nodes, allocations, more, at: Some(moment.into()), gaps: reader.gaps })
+    Ok(UsageReply {
+        nodes,
+        allocations,
+        more,
+        at: Some(moment.into()),
+        gaps: reader.questions.gaps,
+    })
 }
 
 async fn allocations(
-    reader: &mut Reader<'_>,
+    reader: &mut Reader,
     wanted: &Wanted,
     since: Option<(i64, i64)>,
 ) -> Result<Vec<AllocationUse>, Unanswered> {
@@ -200,10 +212,7 @@ fn newest(seen: Vec<(Labels, f64)>) -> Vec<Labels> {
     last.into_values().map(|(_, labels)| labels).collect()
 }
 
-async fn nodes(
-    reader: &mut Reader<'_>,
-    since: Option<(i64, i64)>,
-) -> Result<Vec<NodeUse>, Unanswered> {
+async fn nodes(reader: &mut Reader, since: Option<(i64, i64)>) -> Result<Vec<NodeUse>, Unanswered> {
     let cpu = |range: i64| {
         format!(
             "(1 - sum by ({INSTANCE}) (rate(node_cpu_seconds_total{{{IDLE}}}[{range}s]))) \

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use super::choice::Choice;
 use super::merge::Source;
 use crate::api::context::Context;
+use crate::api::error::Problem;
+use crate::api::history::ask::report;
 use crate::model::name::{AllocId, JobId};
 use crate::model::time::Timestamp;
 use crate::rpc::v1::SessionRequest;
@@ -39,21 +41,21 @@ impl Forgotten {
         job: &JobId,
         (since, until): (Timestamp, Timestamp),
         choice: &Choice,
-    ) -> Vec<Self> {
+    ) -> Result<Vec<Self>, Problem> {
         let job = [(PROJECT, job.project.as_str()), (JOB, job.name.as_str())];
         let job = job.map(|(label, value)| Matcher::is(label, value)).to_vec();
-        let mut found = find(context, job, (since, until)).await;
+        let mut found = find(context, job, (since, until)).await?;
         found.retain(|one| {
             choice.index.is_none_or(|index| one.index == index)
                 && choice.version.is_none_or(|version| one.version == version)
         });
-        found
+        Ok(found)
     }
 
     /// One by its ID.
-    pub(super) async fn by_id(context: &Context, id: AllocId) -> Option<Self> {
+    pub(super) async fn by_id(context: &Context, id: AllocId) -> Result<Option<Self>, Problem> {
         let matcher = Matcher::is("allocation", &id.to_string());
-        find(context, vec![matcher], (Timestamp(0), context.clock.now())).await.pop()
+        Ok(find(context, vec![matcher], (Timestamp(0), context.clock.now())).await?.pop())
     }
 
     /// Its output, from the node that has it.
@@ -74,20 +76,19 @@ async fn find(
     context: &Context,
     mut matchers: Vec<Matcher>,
     (since, until): (Timestamp, Timestamp),
-) -> Vec<Forgotten> {
-    let Some(history) = &context.history else { return Vec::new() };
+) -> Result<Vec<Forgotten>, Problem> {
+    if context.history.is_none() {
+        return Ok(Vec::new());
+    }
     matchers.push(Matcher::named(ALLOCATION));
     let millis = |at: Timestamp| i64::try_from(at.0).unwrap_or(i64::MAX);
     let (from, to) = (millis(since), millis(until));
     let selection = Selection { matchers, from, to, labels_only: true };
-    let found = match history.select(selection).await {
-        Ok(found) => found,
-        Err(error) => {
-            tracing::warn!(%error, "can't look for replicas that have ended");
-            return Vec::new();
-        }
-    };
-    // Each of its states is a series.
-    let found = found.labels().filter_map(Forgotten::of).map(|one| (one.id, one));
-    found.collect::<BTreeMap<_, _>>().into_values().collect()
+    report(context, "the search for ended replicas", |mut reader| async move {
+        let found = reader.labels(vec![selection]).await?;
+        // Each of its states is a series.
+        let found = found.labels().filter_map(Forgotten::of).map(|one| (one.id, one));
+        Ok(found.collect::<BTreeMap<_, _>>().into_values().collect())
+    })
+    .await
 }

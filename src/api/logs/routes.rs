@@ -219,7 +219,7 @@ pub(crate) async fn allocation_logs(
     let slot = context.stream_slot()?;
     let view = context.newest().await?;
     let Some(alloc) = view.state.alloc(id) else {
-        if let Some(forgotten) = Forgotten::by_id(&context, id).await {
+        if let Some(forgotten) = Forgotten::by_id(&context, id).await? {
             let source = forgotten.source(&context, wanted.of_forgotten()).await;
             return Ok(stream(Feed::new(context, wanted, Merge::new(vec![source]), None), slot));
         }
@@ -268,7 +268,7 @@ pub(crate) async fn job_logs(
             until => Timestamp(until),
         };
         let time = (Timestamp(wanted.since), until);
-        forgotten = Forgotten::of_job(&context, &id, time, &choice).await;
+        forgotten = Forgotten::of_job(&context, &id, time, &choice).await?;
         forgotten.retain(|one| view.state.alloc(one.id).is_none());
     }
     // The newest, if there are too many.

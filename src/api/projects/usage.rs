@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Response};
 use crate::api::context::Context;
 use crate::api::error::Problem;
 use crate::api::extract::{Params, Segment};
-use crate::api::history::ask::{at, history, millis};
+use crate::api::history::ask::{history, millis, report};
 use crate::api::history::map::{matchers, past};
 use crate::model::name::ProjectName;
 use crate::model::time::Millis;
@@ -73,15 +73,19 @@ pub(crate) async fn read_project_usage(
     let since = past(query.since.as_deref(), until, "since")?.unwrap_or(until - MONTH);
     let state = context.newest().await?.state;
     let (history, only) = (history(&context)?, matchers(Some(&name)));
-    let (mut jobs, mut total, mut gaps) = (BTreeMap::new(), Hours::default(), Vec::new());
     let length = until.since(since).0.max(1);
-    for (function, metric, factor, field) in PARTS {
-        let text = format!("sum by ({JOB}) ({function}({metric}{only}[{length}ms]))");
-        for (labels, value) in at(&context, history, &text, millis(until), &mut gaps).await? {
-            *field(jobs.entry(labels.get(JOB).to_owned()).or_default()) = value * factor;
-            *field(&mut total) += value * factor;
+    let measured = report(&context, "the usage report", |mut reader| async move {
+        let (mut jobs, mut total) = (BTreeMap::new(), Hours::default());
+        for (function, metric, factor, field) in PARTS {
+            let text = format!("sum by ({JOB}) ({function}({metric}{only}[{length}ms]))");
+            for (labels, value) in reader.at(&text, millis(until)).await? {
+                *field(jobs.entry(labels.get(JOB).to_owned()).or_default()) = value * factor;
+                *field(&mut total) += value * factor;
+            }
         }
-    }
+        Ok((jobs, total, reader.gaps))
+    });
+    let (mut jobs, mut total, mut gaps) = measured.await?;
     // A project that was deleted may still have to pay.
     if jobs.is_empty() && state.projects().get(&name).is_none() {
         return Err(Problem::not_found("project", name));

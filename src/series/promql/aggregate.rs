@@ -1,11 +1,12 @@
 //! Many series as few: sums, averages, the largest.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 
 use promql_parser::parser::{AggregateExpr, LabelModifier};
 
 use super::QueryError;
-use super::eval::{Eval, Line, distinct, failed, unsupported};
+use super::eval::{Eval, Line, failed, order, unsupported};
 use super::range::{quantile, variance};
 use crate::labels::Labels;
 
@@ -16,6 +17,7 @@ pub(super) fn value(eval: &Eval<'_>, expr: &AggregateExpr) -> Result<Vec<Line>, 
     let name = expr.op.to_string();
     let mut groups = Groups::new();
     for line in eval.vector(&expr.expr)? {
+        eval.budget().check()?;
         let labels = match &expr.modifier {
             None => Labels::default(),
             Some(LabelModifier::Include(by)) => line.labels.only(&by.labels),
@@ -37,85 +39,79 @@ pub(super) fn value(eval: &Eval<'_>, expr: &AggregateExpr) -> Result<Vec<Line>, 
         "stddev" => |values| variance(values).sqrt(),
         "quantile" => {
             let of = eval.scalar(param()?)?;
-            return Ok(combined(eval, groups, |values, step| {
+            return combined(eval, groups, |values, step| {
                 quantile(of.get(step).copied().unwrap_or(f64::NAN), values.to_vec())
-            }));
+            });
         }
         "topk" | "bottomk" => {
-            return Ok(extremes(&eval.scalar(param()?)?, groups, name == "topk"));
+            return extremes(eval, &eval.scalar(param()?)?, groups, name == "topk");
         }
-        "count_values" => return count_values(&eval.text(param()?)?, groups),
+        "count_values" => return count_values(eval, &eval.text(param()?)?, groups),
         _ => return unsupported(&format!("{name}()")),
     };
-    Ok(combined(eval, groups, |values, _| function(values)))
+    combined(eval, groups, |values, _| function(values))
 }
 
 /// One series of each group.
-fn combined(eval: &Eval<'_>, groups: Groups, function: impl Fn(&[f64], usize) -> f64) -> Vec<Line> {
-    let mut values = Vec::new();
-    let mut line = |(labels, lines): (Labels, Vec<Line>)| {
-        let mut combine = |step| {
+fn combined(
+    eval: &Eval<'_>,
+    groups: Groups,
+    function: impl Fn(&[f64], usize) -> f64,
+) -> Result<Vec<Line>, QueryError> {
+    let (mut values, mut combined) = (Vec::new(), Vec::new());
+    for (labels, lines) in groups {
+        combined.push(eval.line(labels, |step| {
             values.clear();
-            values.extend(lines.iter().filter_map(|line| line.values.get(step).copied().flatten()));
+            values.extend(lines.iter().filter_map(|line| line.at(step)));
             (!values.is_empty()).then(|| function(&values, step))
-        };
-        Line { labels, values: (0..eval.steps.len()).map(&mut combine).collect() }
-    };
-    groups.into_iter().map(&mut line).collect()
+        })?);
+        eval.budget().release(lines.iter().map(Line::bytes).sum());
+    }
+    Ok(combined)
 }
 
 /// The series of each group with the largest or smallest numbers, at each point in time.
-fn extremes(most: &[f64], groups: Groups, largest: bool) -> Vec<Line> {
+fn extremes(
+    eval: &Eval<'_>,
+    most: &[f64],
+    groups: Groups,
+    largest: bool,
+) -> Result<Vec<Line>, QueryError> {
     let mut kept = Vec::new();
     for mut lines in groups.into_values() {
         for (step, most) in most.iter().enumerate() {
-            let there = |line: &Line| line.values.get(step).copied().flatten();
-            let mut order: Vec<(usize, f64)> = lines
-                .iter()
-                .enumerate()
-                .filter_map(|(index, line)| Some((index, there(line)?)))
-                .collect();
-            order.sort_by(|(_, left), (_, right)| {
-                let order = left.partial_cmp(right).unwrap_or(std::cmp::Ordering::Equal);
-                let order = if largest { order.reverse() } else { order };
-                // Numbers come before NaN.
-                left.is_nan().cmp(&right.is_nan()).then(order)
-            });
-            for (index, _) in order.into_iter().skip(most.max(0.0) as usize) {
-                if let Some(value) = lines.get_mut(index).and_then(|line| line.values.get_mut(step))
-                {
-                    *value = None;
-                }
-            }
+            eval.budget().check()?;
+            let there = lines.iter_mut().filter_map(|line| line.values.get_mut(step));
+            let mut there: Vec<_> = there.filter(|value| value.is_some()).collect();
+            there.sort_by(|left, right| order(**left, **right, largest));
+            there.into_iter().skip(most.max(0.0) as usize).for_each(|value| *value = None);
         }
-        lines.retain(|line| line.values.iter().any(Option::is_some));
+        lines.retain(|line| !line.is_empty());
         if most.len() == 1 {
-            lines.sort_by(|left, right| {
-                let first = |line: &Line| line.values.first().copied().flatten();
-                let order = first(left).partial_cmp(&first(right));
-                let order = order.unwrap_or(std::cmp::Ordering::Equal);
-                if largest { order.reverse() } else { order }
-            });
+            lines.sort_by(|left, right| order(left.at(0), right.at(0), largest));
         }
         kept.append(&mut lines);
     }
-    kept
+    Ok(kept)
 }
 
-fn count_values(label: &str, groups: Groups) -> Result<Vec<Line>, QueryError> {
-    let mut counted: BTreeMap<Labels, Vec<Option<f64>>> = BTreeMap::new();
+fn count_values(eval: &Eval<'_>, label: &str, groups: Groups) -> Result<Vec<Line>, QueryError> {
+    let mut counted: BTreeMap<Labels, Line> = BTreeMap::new();
     for (labels, lines) in groups {
-        for line in lines {
-            let length = line.values.len();
-            for (step, value) in line.values.into_iter().enumerate() {
-                let Some(value) = value else { continue };
-                let labels = labels.with(label, &super::number(value));
-                let counts = counted.entry(labels).or_insert_with(|| vec![None; length]);
-                if let Some(count) = counts.get_mut(step) {
-                    *count = Some(count.unwrap_or_default() + 1.0);
+        for (step, value) in lines.iter().flat_map(|line| line.values.iter().enumerate()) {
+            let Some(value) = value else { continue };
+            eval.budget().check()?;
+            let line = match counted.entry(labels.with(label, &super::number(*value))) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(new) => {
+                    let line = eval.line(new.key().clone(), |_| None)?;
+                    new.insert(line)
                 }
+            };
+            if let Some(count) = line.values.get_mut(step) {
+                *count = Some(count.unwrap_or_default() + 1.0);
             }
         }
     }
-    distinct(counted.into_iter().map(|(labels, values)| Line { labels, values }))
+    Ok(counted.into_values().collect())
 }

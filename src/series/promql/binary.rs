@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use promql_parser::parser::{BinModifier, BinaryExpr, LabelModifier, VectorMatchCardinality};
 
 use super::QueryError;
-use super::eval::{Eval, Line, Value, distinct, failed, unsupported};
+use super::eval::{Eval, Line, Value, check_labels, distinct, failed, unsupported};
 use crate::labels::Labels;
 
 /// An operator for two numbers. A comparison has a result of 0 or 1.
@@ -48,17 +48,26 @@ impl Operator {
 }
 
 pub(super) fn value(eval: &Eval<'_>, expr: &BinaryExpr) -> Result<Value, QueryError> {
+    let (left, right) = (eval.value(&expr.lhs)?, eval.value(&expr.rhs)?);
+    combine(eval, expr, left, right)
+}
+
+fn combine(
+    eval: &Eval<'_>,
+    expr: &BinaryExpr,
+    left: Value,
+    right: Value,
+) -> Result<Value, QueryError> {
     let text = expr.op.to_string();
     let modifier = expr.modifier.clone().unwrap_or_default();
     if modifier.fill_values.lhs.is_some() || modifier.fill_values.rhs.is_some() {
         return unsupported("fill()");
     }
-    let (left, right) = (eval.value(&expr.lhs)?, eval.value(&expr.rhs)?);
     if expr.op.is_set_operator() {
         let (Value::Vector(left), Value::Vector(right)) = (left, right) else {
             return failed(format!("{text} needs series on both sides"));
         };
-        return Ok(Value::Vector(set(&text, left, right, &modifier)?));
+        return Ok(Value::Vector(set(eval, &text, left, right, &modifier)?));
     }
     let Some(operator) = operator(&text) else {
         return unsupported(&format!("the operator {text}"));
@@ -66,20 +75,21 @@ pub(super) fn value(eval: &Eval<'_>, expr: &BinaryExpr) -> Result<Value, QueryEr
     let as_bool = modifier.return_bool;
     let keeps_name = operator.compares && !as_bool;
     let with_numbers = |lines: Vec<Line>, numbers: Vec<f64>, swapped: bool| {
-        distinct(lines.into_iter().map(|line| {
-            let values = line.values.iter().zip(&numbers).map(|(value, number)| {
-                let value = (*value)?;
-                let (left, right) = if swapped { (*number, value) } else { (value, *number) };
+        let lines = lines.into_iter().map(|mut line| {
+            line.change(|value, step| {
+                let number = *numbers.get(step)?;
+                let (left, right) = if swapped { (number, value) } else { (value, number) };
                 operator.result(left, right, value, as_bool)
             });
-            let labels = if keeps_name { line.labels.clone() } else { line.labels.nameless() };
-            Line { labels, values: values.collect() }
-        }))
+            if keeps_name { line } else { Line { labels: line.labels.nameless(), ..line } }
+        });
+        distinct(eval, lines)
     };
     Ok(match (left, right) {
-        (Value::Scalar(left), Value::Scalar(right)) => {
-            let both = left.iter().zip(&right);
-            Value::Scalar(both.map(|(left, right)| (operator.apply)(*left, *right)).collect())
+        (Value::Scalar(mut left), Value::Scalar(right)) => {
+            let both = left.iter_mut().zip(right);
+            both.for_each(|(left, right)| *left = (operator.apply)(*left, right));
+            Value::Scalar(left)
         }
         (Value::Vector(lines), Value::Scalar(numbers)) => {
             Value::Vector(with_numbers(lines, numbers, false)?)
@@ -88,7 +98,7 @@ pub(super) fn value(eval: &Eval<'_>, expr: &BinaryExpr) -> Result<Value, QueryEr
             Value::Vector(with_numbers(lines, numbers, true)?)
         }
         (Value::Vector(left), Value::Vector(right)) => {
-            Value::Vector(pairs(operator, left, right, &modifier)?)
+            Value::Vector(pairs(eval, operator, left, right, &modifier)?)
         }
         _ => return failed(format!("{text} can't be used with a text")),
     })
@@ -104,6 +114,7 @@ fn signature(labels: &Labels, modifier: &BinModifier) -> Labels {
 }
 
 fn set(
+    eval: &Eval<'_>,
     text: &str,
     left: Vec<Line>,
     right: Vec<Line>,
@@ -112,36 +123,37 @@ fn set(
     let presence = |lines: &[Line]| {
         let mut there: BTreeMap<Labels, Vec<bool>> = BTreeMap::new();
         for line in lines {
+            eval.budget().reserve(line.values.len())?;
             let known = there.entry(signature(&line.labels, modifier));
             let known = known.or_insert_with(|| vec![false; line.values.len()]);
             for (known, value) in known.iter_mut().zip(&line.values) {
                 *known |= value.is_some();
             }
         }
-        there
+        Ok::<_, QueryError>(there)
     };
     let keep = |lines: Vec<Line>, there: BTreeMap<Labels, Vec<bool>>, if_there: bool| {
-        lines.into_iter().map(move |line| {
+        lines.into_iter().map(move |mut line| {
             let other = there.get(&signature(&line.labels, modifier));
-            let values = line.values.into_iter().enumerate().map(|(step, value)| {
+            line.change(|value, step| {
                 let is_there = other.and_then(|other| other.get(step).copied()).unwrap_or_default();
-                value.filter(|_| is_there == if_there)
+                (is_there == if_there).then_some(value)
             });
-            Line { labels: line.labels, values: values.collect() }
+            line
         })
     };
     match text {
-        "and" => distinct(keep(left, presence(&right), true)),
-        "unless" => distinct(keep(left, presence(&right), false)),
+        "and" => distinct(eval, keep(left, presence(&right)?, true)),
+        "unless" => distinct(eval, keep(left, presence(&right)?, false)),
         _ => {
-            let there = presence(&left);
-            let right = keep(right, there, false).collect::<Vec<_>>();
-            distinct(left.into_iter().chain(right))
+            let right = keep(right, presence(&left)?, false);
+            distinct(eval, left.into_iter().chain(right))
         }
     }
 }
 
 fn pairs(
+    eval: &Eval<'_>,
     operator: Operator,
     left: Vec<Line>,
     right: Vec<Line>,
@@ -158,6 +170,7 @@ fn pairs(
     for line in one {
         let signature = signature(&line.labels, modifier);
         let known = ones.entry(signature).or_default();
+        eval.budget().check()?;
         if let Some(other) = known.iter().find(|other| overlap(&other.values, &line.values)) {
             return failed(format!(
                 "found duplicate series for the match group on the {side} hand-side of the \
@@ -172,18 +185,19 @@ fn pairs(
     let mut taken: BTreeMap<Labels, Vec<bool>> = BTreeMap::new();
     let mut lines = Vec::new();
     for line in many {
+        eval.budget().check()?;
         let signature = signature(&line.labels, modifier);
         for other in ones.get(&signature).into_iter().flatten() {
-            let both = line.values.iter().zip(&other.values).map(|(value, other)| {
-                let (value, other) = ((*value)?, (*other)?);
+            let labels = result_labels(eval, operator, &line.labels, &other.labels, modifier)?;
+            let pair = eval.line(labels, |step| {
+                let (value, other) = (line.at(step)?, other.at(step)?);
                 let (left, right) = if swapped { (other, value) } else { (value, other) };
                 operator.result(left, right, left, modifier.return_bool)
-            });
-            let values: Vec<_> = both.collect();
+            })?;
             if is_one_to_one {
                 let taken = taken.entry(signature.clone());
-                let taken = taken.or_insert_with(|| vec![false; values.len()]);
-                for (taken, value) in taken.iter_mut().zip(&values) {
+                let taken = taken.or_insert_with(|| vec![false; pair.values.len()]);
+                for (taken, value) in taken.iter_mut().zip(&pair.values) {
                     if *taken && value.is_some() {
                         return failed(
                             "multiple matches for labels: many-to-one matching must be explicit \
@@ -193,11 +207,12 @@ fn pairs(
                     *taken |= value.is_some();
                 }
             }
-            let labels = result_labels(operator, &line.labels, &other.labels, modifier);
-            lines.push(Line { labels, values });
+            eval.keep(&mut lines, pair);
         }
+        // A byte for each point in time stays reserved, for `taken`.
+        eval.budget().release(line.bytes() - line.values.len());
     }
-    distinct(lines.into_iter())
+    distinct(eval, lines)
 }
 
 fn overlap(left: &[Option<f64>], right: &[Option<f64>]) -> bool {
@@ -205,21 +220,27 @@ fn overlap(left: &[Option<f64>], right: &[Option<f64>]) -> bool {
 }
 
 fn result_labels(
+    eval: &Eval<'_>,
     operator: Operator,
     many: &Labels,
     one: &Labels,
     modifier: &BinModifier,
-) -> Labels {
+) -> Result<Labels, QueryError> {
     let drops_name = !operator.compares || modifier.return_bool;
-    let labels = if drops_name { many.nameless() } else { many.clone() };
-    match &modifier.card {
+    let mut labels = if drops_name { many.nameless() } else { many.clone() };
+    Ok(match &modifier.card {
         VectorMatchCardinality::ManyToOne(include) | VectorMatchCardinality::OneToMany(include) => {
-            include.labels.iter().fold(labels, |labels, label| labels.with(label, one.get(label)))
+            for label in &include.labels {
+                eval.budget().check()?;
+                labels = labels.with(label, one.get(label));
+                check_labels(labels.bytes())?;
+            }
+            labels
         }
         _ => match &modifier.matching {
             None => labels,
             Some(LabelModifier::Include(on)) => labels.only(&on.labels),
             Some(LabelModifier::Exclude(ignoring)) => labels.without(&ignoring.labels),
         },
-    }
+    })
 }

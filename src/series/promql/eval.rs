@@ -1,15 +1,28 @@
 //! Computes an expression for all its points in time.
+//!
+//! Each part reserves memory before it allocates; when it returns, only its result stays reserved.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use promql_parser::parser::{Expr, MatrixSelector, SubqueryExpr, VectorSelector};
 
-use super::needs::{SUBQUERY_STEP_MS, Shift, matchers, millis};
+use super::needs::{SUBQUERY_STEP_MS, Shift, key, millis};
 use super::range::Window;
 use super::{Answer, Data, LOOK_BACK_MS, QueryError, Steps, aggregate, binary, instant};
+use crate::budget::{Budget, BudgetError};
 use crate::labels::Labels;
-use crate::limits::QUERY_NUMBERS_MAX;
+use crate::limits::{QUERY_LABELS_BYTES_MAX, QUERY_NUMBERS_MAX};
 use crate::points::{Points, Series};
+
+/// Bytes of a number with its time, or with whether it is there.
+pub(super) const NUMBER_BYTES: usize = 16;
+
+/// Bytes of memory of a series of a result, with the copies of its labels by which operators group and
+/// join it.
+fn line_bytes(labels: &Labels, steps: usize) -> usize {
+    128 + 3 * labels.bytes() + NUMBER_BYTES * steps
+}
 
 /// A series of a result: its number at each point in time, if it has one.
 #[derive(Debug, Clone, PartialEq)]
@@ -18,12 +31,44 @@ pub(super) struct Line {
     pub(super) values: Vec<Option<f64>>,
 }
 
+impl Line {
+    pub(super) fn bytes(&self) -> usize {
+        line_bytes(&self.labels, self.values.len())
+    }
+
+    /// Its number at one point in time.
+    pub(super) fn at(&self, step: usize) -> Option<f64> {
+        self.values.get(step).copied().flatten()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.values.iter().all(Option::is_none)
+    }
+
+    /// Replaces or removes each number, in place.
+    pub(super) fn change(&mut self, function: impl Fn(f64, usize) -> Option<f64>) {
+        for (step, value) in self.values.iter_mut().enumerate() {
+            *value = value.and_then(|value| function(value, step));
+        }
+    }
+}
+
 /// The result of an expression.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Value {
     Scalar(Vec<f64>),
     Text(String),
     Vector(Vec<Line>),
+}
+
+impl Value {
+    fn bytes(&self) -> usize {
+        match self {
+            Self::Scalar(values) => size_of_val(values.as_slice()),
+            Self::Text(text) => text.len(),
+            Self::Vector(lines) => lines.iter().map(Line::bytes).sum(),
+        }
+    }
 }
 
 pub(super) fn failed<T>(why: impl Into<String>) -> Result<T, QueryError> {
@@ -41,12 +86,17 @@ pub(super) fn once(expr: &Expr, at: i64, data: &Data) -> Result<Answer, QueryErr
     if let Some(series) = eval.matrix(expr)? {
         let (range, shift) = (series.range, series.shift);
         let (from, to) = (shift.apply(at) - range, shift.apply(at));
-        let lines = series.series.iter().map(|series| {
-            let points = series.points.at.iter().copied().zip(series.points.value.iter().copied());
-            let points = points.filter(|(at, _)| *at > from && *at <= to).collect::<Vec<_>>();
-            (series.labels.clone(), points)
-        });
-        return Ok(Answer::Matrix(lines.filter(|(_, points)| !points.is_empty()).collect()));
+        let mut lines = Vec::new();
+        for Series { labels, points } in series.series.iter() {
+            let window = |time| points.at.partition_point(|at| *at <= time);
+            let window = window(from)..window(to);
+            if !window.is_empty() {
+                data.budget.reserve(line_bytes(labels, window.len()))?;
+                let values = window.map(|index| (points.at[index], points.value[index]));
+                lines.push((labels.clone(), values.collect()));
+            }
+        }
+        return Ok(Answer::Matrix(lines));
     }
     Ok(match eval.value(expr)? {
         Value::Scalar(values) => {
@@ -70,9 +120,9 @@ pub(super) fn over(expr: &Expr, steps: Steps, data: &Data) -> Result<Answer, Que
         Value::Text(_) => return failed("a text has no values over a range"),
         Value::Vector(lines) => {
             let all = |line: Line| {
-                let values = steps.times().zip(line.values);
-                let values =
-                    values.filter_map(|(at, value)| Some((at, value?))).collect::<Vec<_>>();
+                let mut values = Vec::with_capacity(line.values.iter().flatten().count());
+                let there = steps.times().zip(line.values);
+                values.extend(there.filter_map(|(at, value)| Some((at, value?))));
                 (!values.is_empty()).then_some((line.labels, values))
             };
             lines.into_iter().filter_map(all).collect()
@@ -99,15 +149,64 @@ pub(super) struct Eval<'a> {
 }
 
 impl Eval<'_> {
+    pub(super) fn budget(&self) -> &Budget {
+        &self.data.budget
+    }
+
+    /// A number for each point in time.
+    pub(super) fn numbers(
+        &self,
+        mut number: impl FnMut(usize) -> f64,
+    ) -> Result<Vec<f64>, QueryError> {
+        self.budget().reserve(size_of::<f64>() * self.steps.len())?;
+        let mut numbers = Vec::with_capacity(self.steps.len());
+        for step in 0..self.steps.len() {
+            self.budget().check()?;
+            numbers.push(number(step));
+        }
+        Ok(numbers)
+    }
+
+    /// A new series.
+    pub(super) fn line(
+        &self,
+        labels: Labels,
+        mut value: impl FnMut(usize) -> Option<f64>,
+    ) -> Result<Line, QueryError> {
+        let budget = self.budget();
+        budget.reserve(line_bytes(&labels, self.steps.len()))?;
+        let mut values = Vec::with_capacity(self.steps.len());
+        for step in 0..self.steps.len() {
+            budget.check()?;
+            values.push(value(step));
+        }
+        Ok(Line { labels, values })
+    }
+
+    /// Adds a new series to a result, or frees it if it has no number.
+    pub(super) fn keep(&self, lines: &mut Vec<Line>, line: Line) {
+        match line.is_empty() {
+            true => self.budget().release(line.bytes()),
+            false => lines.push(line),
+        }
+    }
+
     pub(super) fn value(&self, expr: &Expr) -> Result<Value, QueryError> {
+        let before = self.budget().used();
+        let value = self.compute(expr)?;
+        self.budget().settle(before + value.bytes())?;
+        Ok(value)
+    }
+
+    fn compute(&self, expr: &Expr) -> Result<Value, QueryError> {
         Ok(match expr {
-            Expr::NumberLiteral(number) => Value::Scalar(vec![number.val; self.steps.len()]),
+            Expr::NumberLiteral(number) => Value::Scalar(self.numbers(|_| number.val)?),
             Expr::StringLiteral(text) => Value::Text(text.val.clone()),
             Expr::Paren(paren) => self.value(&paren.expr)?,
             Expr::VectorSelector(selector) => Value::Vector(self.select(selector, false)?),
             Expr::Unary(unary) => match self.value(&unary.expr)? {
                 Value::Scalar(values) => Value::Scalar(values.into_iter().map(|v| -v).collect()),
-                Value::Vector(lines) => Value::Vector(each(lines, |value, _| -value)?),
+                Value::Vector(lines) => Value::Vector(each(self, lines, |value, _| -value)?),
                 Value::Text(_) => return failed("a text has no sign"),
             },
             Expr::Aggregate(expr) => Value::Vector(aggregate::value(self, expr)?),
@@ -118,6 +217,13 @@ impl Eval<'_> {
             }
             Expr::Extension(_) => return unsupported("this expression"),
         })
+    }
+
+    /// Numbers as a series without labels.
+    pub(super) fn unlabelled(&self, numbers: Vec<f64>) -> Result<Line, QueryError> {
+        let line = self.line(Labels::default(), |step| numbers.get(step).copied())?;
+        self.budget().release(size_of_val(numbers.as_slice()));
+        Ok(line)
     }
 
     pub(super) fn vector(&self, expr: &Expr) -> Result<Vec<Line>, QueryError> {
@@ -142,21 +248,7 @@ impl Eval<'_> {
     }
 
     fn series(&self, selector: &VectorSelector) -> Result<&[Series], QueryError> {
-        let (text, _) = matchers(selector)?;
-        let series = self.data.0.get(&text).map(Vec::as_slice).unwrap_or_default();
-        self.check(series.len())?;
-        Ok(series)
-    }
-
-    /// Bounds the memory of one result.
-    fn check(&self, lines: usize) -> Result<(), QueryError> {
-        if lines.saturating_mul(self.steps.len()) > QUERY_NUMBERS_MAX {
-            return failed(format!(
-                "the query needs more than {QUERY_NUMBERS_MAX} numbers; ask for fewer series, a \
-                 shorter time or a larger step"
-            ));
-        }
-        Ok(())
+        Ok(self.data.series.get(&key(selector)?).map(Vec::as_slice).unwrap_or_default())
     }
 
     /// The last number of each series, or its time in seconds.
@@ -166,20 +258,19 @@ impl Eval<'_> {
         its_time: bool,
     ) -> Result<Vec<Line>, QueryError> {
         let shift = Shift::of_selector(selector, self.whole);
-        let line = |series: &Series| {
-            let points = &series.points;
-            let last = |time: i64| {
-                let time = shift.apply(time);
+        let mut lines = Vec::new();
+        for Series { labels, points } in self.series(selector)? {
+            let last = |step| {
+                let time = shift.apply(self.steps.time(step));
                 let index = points.at.partition_point(|at| *at <= time).checked_sub(1)?;
                 let at = *points.at.get(index)?;
                 let known = time - at < LOOK_BACK_MS + points.distance(index);
                 let value = if its_time { at as f64 / 1000.0 } else { *points.value.get(index)? };
                 known.then_some(value)
             };
-            Line { labels: series.labels.clone(), values: self.steps.times().map(last).collect() }
-        };
-        let lines = self.series(selector)?.iter().map(line);
-        Ok(lines.filter(|line| line.values.iter().any(Option::is_some)).collect())
+            self.keep(&mut lines, self.line(labels.clone(), last)?);
+        }
+        Ok(lines)
     }
 
     /// The series of a range; none if the expression is something else.
@@ -207,22 +298,27 @@ impl Eval<'_> {
         if start <= to {
             let steps = Steps { start, every, count: (to - start) / every + 1, end: to };
             let eval = Self { steps, ..*self };
-            eval.check(1)?;
+            if steps.len() > QUERY_NUMBERS_MAX {
+                return Err(BudgetError::Memory.into());
+            }
             let lines = match eval.value(&inner.expr)? {
                 Value::Vector(lines) => lines,
                 Value::Scalar(values) => {
-                    let values = values.into_iter().map(Some).collect();
-                    vec![Line { labels: Labels::default(), values }]
+                    vec![eval.unlabelled(values)?]
                 }
                 Value::Text(_) => return failed("a text has no range"),
             };
             for Line { labels, values } in lines {
-                let mut points = Points::default();
+                let count = values.iter().flatten().count();
+                self.budget().reserve(NUMBER_BYTES * count)?;
+                let (at, value) = (Vec::with_capacity(count), Vec::with_capacity(count));
+                let mut points = Points { at, value, rows: Vec::new() };
                 for (at, value) in steps.times().zip(values) {
                     if let Some(value) = value {
                         points.push(at, value);
                     }
                 }
+                self.budget().release(NUMBER_BYTES * steps.len());
                 series.push(Series { labels, points });
             }
         }
@@ -235,38 +331,63 @@ impl Eval<'_> {
         matrix: &Matrix<'_>,
         needs: i64,
         function: impl Fn(&Window<'_>, usize) -> Option<f64>,
-    ) -> Vec<Line> {
-        let line = |series: &Series| {
-            let value = |(step, time)| {
-                let to = matrix.shift.apply(time);
-                let window = Window::new(&series.points, (to - matrix.range, to), needs);
+    ) -> Result<Vec<Line>, QueryError> {
+        // A function may copy the numbers of its range.
+        let longest = matrix.series.iter().map(|series| series.points.len()).max();
+        self.budget().reserve(size_of::<f64>() * longest.unwrap_or_default())?;
+        let mut lines = Vec::new();
+        for Series { labels, points } in matrix.series.iter() {
+            let value = |step| {
+                let to = matrix.shift.apply(self.steps.time(step));
+                let window = Window::new(points, (to - matrix.range, to), needs);
                 function(&window, step).filter(|_| !window.is_empty())
             };
-            let values = self.steps.times().enumerate().map(|(step, time)| value((step, time)));
-            Line { labels: series.labels.clone(), values: values.collect() }
-        };
-        let lines = matrix.series.iter().map(line);
-        lines.filter(|line| line.values.iter().any(Option::is_some)).collect()
+            self.keep(&mut lines, self.line(labels.clone(), value)?);
+        }
+        Ok(lines)
     }
 }
 
 /// Changes each number; the result has no name.
 pub(super) fn each(
+    eval: &Eval<'_>,
     lines: Vec<Line>,
     function: impl Fn(f64, usize) -> f64,
 ) -> Result<Vec<Line>, QueryError> {
-    distinct(lines.into_iter().map(|line| {
-        let values = line.values.into_iter().enumerate();
-        let values = values.map(|(step, value)| value.map(|value| function(value, step)));
-        Line { labels: line.labels.nameless(), values: values.collect() }
-    }))
+    let lines = lines.into_iter().map(|mut line| {
+        line.change(|value, step| Some(function(value, step)));
+        Line { labels: line.labels.nameless(), ..line }
+    });
+    distinct(eval, lines)
+}
+
+/// Bounds the labels that a query makes for one series: nested functions multiply their length.
+pub(super) fn check_labels(bytes: usize) -> Result<(), QueryError> {
+    if bytes > QUERY_LABELS_BYTES_MAX {
+        return failed(format!(
+            "the labels of a series would have more than {QUERY_LABELS_BYTES_MAX} bytes; join or \
+             repeat fewer of them"
+        ));
+    }
+    Ok(())
+}
+
+/// The order of numbers, with NaN last in both directions.
+pub(super) fn order(left: Option<f64>, right: Option<f64>, descending: bool) -> Ordering {
+    let [left, right] = [left, right].map(|value| value.unwrap_or(f64::NAN));
+    let order = left.partial_cmp(&right).unwrap_or(Ordering::Equal);
+    left.is_nan().cmp(&right.is_nan()).then(if descending { order.reverse() } else { order })
 }
 
 /// Joins series that have the same labels, unless they have numbers of the same time.
-pub(super) fn distinct(lines: impl Iterator<Item = Line>) -> Result<Vec<Line>, QueryError> {
+pub(super) fn distinct(
+    eval: &Eval<'_>,
+    lines: impl IntoIterator<Item = Line>,
+) -> Result<Vec<Line>, QueryError> {
     let mut known: BTreeMap<Labels, usize> = BTreeMap::new();
     let mut joined: Vec<Line> = Vec::new();
     for line in lines {
+        eval.budget().check()?;
         let Some(first) = known.get(&line.labels).and_then(|index| joined.get_mut(*index)) else {
             known.insert(line.labels.clone(), joined.len());
             joined.push(line);

@@ -3,15 +3,20 @@
 use std::collections::BTreeMap;
 
 use super::QueryError;
-use super::eval::Line;
+use super::eval::{Eval, Line};
 use crate::labels::Labels;
 
 /// The label with a bucket's upper bound.
 const BOUND: &str = "le";
 
-pub(super) fn quantiles(of: &[f64], lines: Vec<Line>) -> Result<Vec<Line>, QueryError> {
+pub(super) fn quantiles(
+    eval: &Eval<'_>,
+    of: &[f64],
+    lines: Vec<Line>,
+) -> Result<Vec<Line>, QueryError> {
     let mut histograms: BTreeMap<Labels, Vec<(f64, Line)>> = BTreeMap::new();
     for line in lines {
+        eval.budget().check()?;
         // Series that are no buckets don't count.
         let Ok(bound) = line.labels.get(BOUND).parse::<f64>() else { continue };
         let labels = line.labels.nameless().with(BOUND, "");
@@ -19,16 +24,14 @@ pub(super) fn quantiles(of: &[f64], lines: Vec<Line>) -> Result<Vec<Line>, Query
     }
     let histograms = histograms.into_iter().map(|(labels, mut buckets)| {
         buckets.sort_by(|(left, _), (right, _)| left.total_cmp(right));
-        let value = |(step, of): (usize, &f64)| {
-            let there = buckets.iter().filter_map(|(bound, line)| {
-                Some((*bound, line.values.get(step).copied().flatten()?))
-            });
+        let value = |step| {
+            let there = buckets.iter().filter_map(|(bound, line)| Some((*bound, line.at(step)?)));
             let there: Vec<_> = there.collect();
-            (!there.is_empty()).then(|| quantile(*of, there))
+            of.get(step).filter(|_| !there.is_empty()).map(|of| quantile(*of, there))
         };
-        Line { labels, values: of.iter().enumerate().map(value).collect() }
+        eval.line(labels, value)
     });
-    Ok(histograms.collect())
+    histograms.collect()
 }
 
 /// Where the quantile is within its bucket, if all numbers in it are evenly spread.

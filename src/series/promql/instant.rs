@@ -3,75 +3,102 @@
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
 use promql_parser::parser::{Call, Expr};
-use regex::Regex;
 
 use super::QueryError;
-use super::eval::{Eval, Line, Value, distinct, each, failed, unsupported};
-use super::needs::matchers;
+use super::eval::{Eval, Line, Value, check_labels, distinct, each, failed, order, unsupported};
+use super::needs::conditions;
 use super::range::{function, predict_linear, quantile_over_time};
 use super::{histogram, range};
-use crate::labels::Labels;
-use crate::limits::SERIES_PATTERN_BYTES_MAX;
+use crate::labels::{Labels, NAME};
+use crate::pattern::LabelPattern;
+use crate::select::How;
 
+/// The functions are in groups, so that a level of nesting takes little stack also without optimization.
 pub(super) fn call(eval: &Eval<'_>, call: &Call) -> Result<Value, QueryError> {
     let name = call.func.name;
     let args: Vec<&Expr> = call.args.args.iter().map(|arg| &**arg).collect();
+    let group = match name {
+        "absent_over_time" | "quantile_over_time" | "predict_linear" => of_ranges,
+        _ if function(name).is_some() => of_ranges,
+        "label_replace" | "label_join" => of_labels,
+        "histogram_quantile" | "clamp" | "clamp_min" | "clamp_max" | "round" | "sort"
+        | "sort_desc" => of_series,
+        _ => of_numbers,
+    };
+    group(eval, name, &args)
+}
+
+fn unknown(name: &str) -> Result<Value, QueryError> {
+    unsupported(&format!("the function {name}()"))
+}
+
+fn of_ranges(eval: &Eval<'_>, name: &str, args: &[&Expr]) -> Result<Value, QueryError> {
     if let Some((needs, function)) = function(name) {
         let matrix = range_of(eval, name, args.first())?;
-        let lines = eval.windows(&matrix, needs, |window, _| function(window));
+        let lines = eval.windows(&matrix, needs, |window, _| function(window))?;
         let keeps_name = ["last_over_time", "first_over_time"].contains(&name);
-        return named(lines, keeps_name);
+        return named(eval, lines, keeps_name);
     }
-    if let [one] = args[..]
-        && let Some(function) = mathematics(name)
-    {
-        return Ok(Value::Vector(each(eval.vector(one)?, |value, _| function(value))?));
-    }
-    if let Some(function) = calendar(name) {
-        let lines = match args.first() {
-            Some(arg) => eval.vector(arg)?,
-            None => vec![now(eval)],
-        };
-        return Ok(Value::Vector(each(lines, |value, _| date(value).map_or(f64::NAN, function))?));
-    }
-    Ok(match (name, &args[..]) {
-        ("time", []) => Value::Scalar(seconds(eval).collect()),
-        ("pi", []) => Value::Scalar(vec![std::f64::consts::PI; eval.steps.len()]),
-        ("vector", [arg]) => {
-            let values = eval.scalar(arg)?.into_iter().map(Some).collect();
-            Value::Vector(vec![Line { labels: Labels::default(), values }])
-        }
-        ("scalar", [arg]) => Value::Scalar(scalar(eval, &eval.vector(arg)?)),
-        ("timestamp", [arg]) => Value::Vector(timestamp(eval, arg)?),
-        ("absent", [arg]) => Value::Vector(absent(eval, arg, &eval.vector(arg)?)),
+    Ok(match (name, args) {
         ("absent_over_time", [arg]) => {
             let matrix = range_of(eval, name, Some(arg))?;
-            Value::Vector(absent(eval, arg, &eval.windows(&matrix, 1, |_, _| Some(1.0))))
+            Value::Vector(absent(eval, arg, &eval.windows(&matrix, 1, |_, _| Some(1.0))?)?)
         }
         ("quantile_over_time", [of, arg]) => {
             let (of, matrix) = (eval.scalar(of)?, range_of(eval, name, Some(arg))?);
             let quantile = |window: &range::Window<'_>, step: usize| {
                 quantile_over_time(window, of.get(step).copied()?)
             };
-            return named(eval.windows(&matrix, 1, quantile), false);
+            return named(eval, eval.windows(&matrix, 1, quantile)?, false);
         }
         ("predict_linear", [arg, by]) => {
             let (by, matrix) = (eval.scalar(by)?, range_of(eval, name, Some(arg))?);
-            let times: Vec<i64> = eval.steps.times().collect();
             let predict = |window: &range::Window<'_>, step: usize| {
-                predict_linear(window, by.get(step).copied()?, times.get(step).copied()?)
+                predict_linear(window, by.get(step).copied()?, eval.steps.time(step))
             };
-            return named(eval.windows(&matrix, 2, predict), false);
+            return named(eval, eval.windows(&matrix, 2, predict)?, false);
         }
+        _ => return unknown(name),
+    })
+}
+
+fn of_numbers(eval: &Eval<'_>, name: &str, args: &[&Expr]) -> Result<Value, QueryError> {
+    if let [one] = args[..]
+        && let Some(function) = mathematics(name)
+    {
+        return Ok(Value::Vector(each(eval, eval.vector(one)?, |value, _| function(value))?));
+    }
+    if let Some(function) = calendar(name) {
+        let lines = match args.first() {
+            Some(arg) => eval.vector(arg)?,
+            None => vec![eval.line(Labels::default(), |step| Some(seconds(eval, step)))?],
+        };
+        return Ok(Value::Vector(each(eval, lines, |value, _| {
+            date(value).map_or(f64::NAN, function)
+        })?));
+    }
+    Ok(match (name, args) {
+        ("time", []) => Value::Scalar(eval.numbers(|step| seconds(eval, step))?),
+        ("pi", []) => Value::Scalar(eval.numbers(|_| std::f64::consts::PI)?),
+        ("vector", [arg]) => Value::Vector(vec![eval.unlabelled(eval.scalar(arg)?)?]),
+        ("scalar", [arg]) => Value::Scalar(scalar(eval, &eval.vector(arg)?)?),
+        ("timestamp", [arg]) => Value::Vector(timestamp(eval, arg)?),
+        ("absent", [arg]) => Value::Vector(absent(eval, arg, &eval.vector(arg)?)?),
+        _ => return unknown(name),
+    })
+}
+
+fn of_series(eval: &Eval<'_>, name: &str, args: &[&Expr]) -> Result<Value, QueryError> {
+    Ok(match (name, args) {
         ("histogram_quantile", [of, arg]) => {
-            Value::Vector(histogram::quantiles(&eval.scalar(of)?, eval.vector(arg)?)?)
+            Value::Vector(histogram::quantiles(eval, &eval.scalar(of)?, eval.vector(arg)?)?)
         }
         ("clamp", [arg, min, max]) => clamp(eval, arg, Some(min), Some(max))?,
         ("clamp_min", [arg, min]) => clamp(eval, arg, Some(min), None)?,
         ("clamp_max", [arg, max]) => clamp(eval, arg, None, Some(max))?,
         ("round", [arg, to @ ..]) => {
             let to = to.first().map(|to| eval.scalar(to)).transpose()?;
-            Value::Vector(each(eval.vector(arg)?, |value, step| {
+            Value::Vector(each(eval, eval.vector(arg)?, |value, step| {
                 let to = to.as_ref().and_then(|to| to.get(step).copied()).unwrap_or(1.0);
                 let parts = 1.0 / to;
                 (value * parts + 0.5).floor() / parts
@@ -80,53 +107,86 @@ pub(super) fn call(eval: &Eval<'_>, call: &Call) -> Result<Value, QueryError> {
         ("sort" | "sort_desc", [arg]) => {
             let mut lines = eval.vector(arg)?;
             if eval.steps.len() == 1 {
-                lines.sort_by(|left, right| {
-                    let value = |line: &Line| line.values.first().copied().flatten();
-                    let (left, right) = (value(left), value(right));
-                    let (left, right) = if name == "sort" { (left, right) } else { (right, left) };
-                    left.partial_cmp(&right).unwrap_or(std::cmp::Ordering::Equal)
-                });
+                lines.sort_by(|left, right| order(left.at(0), right.at(0), name == "sort_desc"));
             }
             Value::Vector(lines)
         }
+        _ => return unknown(name),
+    })
+}
+
+fn of_labels(eval: &Eval<'_>, name: &str, args: &[&Expr]) -> Result<Value, QueryError> {
+    Ok(match (name, args) {
         ("label_replace", [arg, to, replacement, from, pattern]) => {
             let (to, replacement) = (eval.text(to)?, eval.text(replacement)?);
             let (from, pattern) = (eval.text(from)?, eval.text(pattern)?);
             check_label(name, &to)?;
-            if pattern.len() > SERIES_PATTERN_BYTES_MAX {
-                return failed("the pattern of label_replace() is too long");
-            }
-            let pattern = Regex::new(&format!("^(?s:{pattern})$"))
-                .map_err(|error| QueryError::Invalid(format!("label_replace(): {error}")))?;
-            let replaced = eval.vector(arg)?.into_iter().map(|line| {
-                let Some(found) = pattern.captures(line.labels.get(&from)) else { return line };
-                let mut value = String::new();
-                found.expand(&replacement, &mut value);
-                let labels = line.labels.with(&to, &value);
-                Line { labels, ..line }
-            });
-            Value::Vector(distinct(replaced.collect::<Vec<_>>().into_iter())?)
+            Value::Vector(label_replace(
+                eval,
+                eval.vector(arg)?,
+                [&to, &replacement, &from, &pattern],
+            )?)
         }
         ("label_join", [arg, to, separator, from @ ..]) => {
             let (to, separator) = (eval.text(to)?, eval.text(separator)?);
             check_label(name, &to)?;
             let from = from.iter().map(|from| eval.text(from)).collect::<Result<Vec<_>, _>>()?;
-            let joined = eval.vector(arg)?.into_iter().map(|line| {
-                let values: Vec<&str> = from.iter().map(|from| line.labels.get(from)).collect();
-                Line { labels: line.labels.with(&to, &values.join(&separator)), ..line }
-            });
-            Value::Vector(distinct(joined)?)
+            let join = |labels: &Labels| {
+                let values =
+                    from.iter().map(|from| eval.budget().check().map(|()| labels.get(from)));
+                let values = values.collect::<Result<Vec<&str>, _>>()?;
+                let bytes: usize = values.iter().map(|value| value.len() + separator.len()).sum();
+                check_labels(bytes)?;
+                Ok(Some(values.join(&separator)))
+            };
+            Value::Vector(relabel(eval, eval.vector(arg)?, &to, join)?)
         }
-        _ => return unsupported(&format!("the function {name}()")),
+        _ => return unknown(name),
     })
 }
 
-fn named(lines: Vec<Line>, keeps_name: bool) -> Result<Value, QueryError> {
+fn named(eval: &Eval<'_>, lines: Vec<Line>, keeps_name: bool) -> Result<Value, QueryError> {
     let lines = match keeps_name {
         true => lines,
-        false => each(lines, |value, _| value)?,
+        false => each(eval, lines, |value, _| value)?,
     };
     Ok(Value::Vector(lines))
+}
+
+fn label_replace(
+    eval: &Eval<'_>,
+    lines: Vec<Line>,
+    [to, replacement, from, pattern]: [&str; 4],
+) -> Result<Vec<Line>, QueryError> {
+    let pattern = LabelPattern::new(pattern)
+        .map_err(|why| QueryError::Invalid(format!("label_replace(): {why}")))?;
+    eval.budget().reserve(pattern.bytes() + pattern.group_bytes())?;
+    let references = replacement.matches('$').count();
+    relabel(eval, lines, to, |labels| {
+        let source = labels.get(from);
+        let Some(found) = pattern.captures(source, eval.budget())? else { return Ok(None) };
+        check_labels(replacement.len() + references * source.len())?;
+        let mut value = String::new();
+        found.expand(replacement, &mut value);
+        Ok(Some(value))
+    })
+}
+
+/// Sets the label `to` of each series for which `value` returns one.
+fn relabel(
+    eval: &Eval<'_>,
+    mut lines: Vec<Line>,
+    to: &str,
+    value: impl Fn(&Labels) -> Result<Option<String>, QueryError>,
+) -> Result<Vec<Line>, QueryError> {
+    for line in &mut lines {
+        let Some(value) = value(&line.labels)? else { continue };
+        let before = line.bytes();
+        line.labels = line.labels.with(to, &value);
+        check_labels(line.labels.bytes())?;
+        eval.budget().reserve(line.bytes().saturating_sub(before))?;
+    }
+    distinct(eval, lines)
 }
 
 fn range_of<'e>(
@@ -148,52 +208,41 @@ fn check_label(function: &str, label: &str) -> Result<(), QueryError> {
     Ok(())
 }
 
-fn seconds(eval: &Eval<'_>) -> impl Iterator<Item = f64> {
-    eval.steps.times().map(|at| at as f64 / 1000.0)
+fn seconds(eval: &Eval<'_>, step: usize) -> f64 {
+    eval.steps.time(step) as f64 / 1000.0
 }
 
-fn now(eval: &Eval<'_>) -> Line {
-    Line { labels: Labels::default(), values: seconds(eval).map(Some).collect() }
-}
-
-fn scalar(eval: &Eval<'_>, lines: &[Line]) -> Vec<f64> {
-    let only = |step| {
-        let mut there = lines.iter().filter_map(|line| line.values.get(step).copied().flatten());
+fn scalar(eval: &Eval<'_>, lines: &[Line]) -> Result<Vec<f64>, QueryError> {
+    eval.numbers(|step| {
+        let mut there = lines.iter().filter_map(|line| line.at(step));
         there.next().filter(|_| there.next().is_none()).unwrap_or(f64::NAN)
-    };
-    (0..eval.steps.len()).map(only).collect()
+    })
 }
 
 fn timestamp(eval: &Eval<'_>, arg: &Expr) -> Result<Vec<Line>, QueryError> {
     match arg {
         Expr::Paren(paren) => timestamp(eval, &paren.expr),
-        Expr::VectorSelector(selector) => each(eval.select(selector, true)?, |value, _| value),
-        _ => {
-            let times: Vec<f64> = seconds(eval).collect();
-            each(eval.vector(arg)?, |_, step| times.get(step).copied().unwrap_or(f64::NAN))
+        Expr::VectorSelector(selector) => {
+            each(eval, eval.select(selector, true)?, |value, _| value)
         }
+        _ => each(eval, eval.vector(arg)?, |_, step| seconds(eval, step)),
     }
 }
 
 /// One series while there is none, with the labels that it would have.
-fn absent(eval: &Eval<'_>, arg: &Expr, lines: &[Line]) -> Vec<Line> {
-    let missing = |step| {
-        let there = |line: &Line| line.values.get(step).copied().flatten().is_some();
-        (!lines.iter().any(there)).then_some(1.0)
+fn absent(eval: &Eval<'_>, arg: &Expr, lines: &[Line]) -> Result<Vec<Line>, QueryError> {
+    let known = match arg {
+        Expr::VectorSelector(selector) => conditions(selector),
+        Expr::MatrixSelector(matrix) => conditions(&matrix.vs),
+        _ => Vec::new(),
     };
-    let values: Vec<_> = (0..eval.steps.len()).map(missing).collect();
-    let selector = match arg {
-        Expr::VectorSelector(selector) => Some(selector),
-        Expr::MatrixSelector(matrix) => Some(&matrix.vs),
-        _ => None,
-    };
-    let known = selector.and_then(|selector| matchers(selector).ok());
-    let known = known.map(|(_, matchers)| matchers).unwrap_or_default();
-    let exact: Vec<_> = known.iter().filter_map(|matcher| matcher.exact()).collect();
     // A label with two conditions can't have one value.
-    let once = |label: &str| known.iter().filter(|matcher| matcher.label() == label).count() == 1;
-    let labels = exact.into_iter().filter(|(label, _)| *label != "__name__" && once(label));
-    vec![Line { labels: Labels::new("", labels), values }]
+    let once = |label: &str| known.iter().filter(|(other, ..)| *other == label).count() == 1;
+    let exact =
+        known.iter().filter(|(label, how, _)| *how == How::Is && *label != NAME && once(label));
+    let labels = Labels::new("", exact.map(|(label, _, value)| (*label, *value)));
+    let missing = |step| lines.iter().all(|line| line.at(step).is_none()).then_some(1.0);
+    Ok(vec![eval.line(labels, missing)?])
 }
 
 fn clamp(
@@ -204,10 +253,10 @@ fn clamp(
 ) -> Result<Value, QueryError> {
     let bound = |bound: Option<&Expr>, none: f64| match bound {
         Some(bound) => eval.scalar(bound),
-        None => Ok(vec![none; eval.steps.len()]),
+        None => eval.numbers(|_| none),
     };
     let (min, max) = (bound(min, f64::NEG_INFINITY)?, bound(max, f64::INFINITY)?);
-    let mut lines = each(eval.vector(arg)?, |value, step| {
+    let mut lines = each(eval, eval.vector(arg)?, |value, step| {
         // NaN as a bound makes NaN.
         let (Some(min), Some(max)) = (min.get(step), max.get(step)) else { return value };
         if min.is_nan() || max.is_nan() { f64::NAN } else { value.min(*max).max(*min) }

@@ -6,11 +6,12 @@
 //!
 //! Start at `query` for questions and answers, at `eval` for how they are computed. `range` has the
 //! functions of ranges, `instant` all others, `aggregate` sums and the like, `binary` operators between
-//! series.
+//! series. `guard` bounds a text before it is parsed, and `budget` everything after that.
 
 mod aggregate;
 mod binary;
 mod eval;
+mod guard;
 mod histogram;
 mod instant;
 mod needs;

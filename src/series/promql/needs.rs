@@ -2,11 +2,12 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use promql_parser::label::{MatchOp, Matcher as Parsed};
+use promql_parser::label::MatchOp;
 use promql_parser::parser::{AtModifier, Expr, Offset, VectorSelector};
 
 use super::query::Needs;
 use super::{LOOK_BACK_MS, QueryError, Steps};
+use crate::labels::NAME;
 use crate::select::{How, Matcher, Selection};
 
 /// The time of a part whose step is left out.
@@ -53,26 +54,30 @@ impl Shift {
     }
 }
 
-/// The selector's conditions, and the text by which its series are found again.
-pub(super) fn matchers(selector: &VectorSelector) -> Result<(String, Vec<Matcher>), QueryError> {
-    if !selector.matchers.or_matchers.is_empty() {
-        return Err(QueryError::Invalid("`or` between labels is not supported".to_owned()));
-    }
-    let own = |parsed: &Parsed| {
+/// The selector's conditions: label, comparison and value.
+pub(super) fn conditions(selector: &VectorSelector) -> Vec<(&str, How, &str)> {
+    let name = selector.name.as_deref().map(|name| (NAME, How::Is, name));
+    let others = selector.matchers.matchers.iter().map(|parsed| {
         let how = match parsed.op {
             MatchOp::Equal => How::Is,
             MatchOp::NotEqual => How::IsNot,
             MatchOp::Re(_) => How::Matches,
             MatchOp::NotRe(_) => How::MatchesNot,
         };
-        Matcher::new(parsed.name.clone(), how, parsed.value.clone())
-    };
-    let name = selector.name.as_deref().map(|name| Ok(Matcher::named(name)));
-    let matchers = name.into_iter().chain(selector.matchers.matchers.iter().map(own));
-    let matchers = matchers.collect::<Result<Vec<_>, _>>()?;
-    let mut texts: Vec<_> = matchers.iter().map(ToString::to_string).collect();
+        (parsed.name.as_str(), how, parsed.value.as_str())
+    });
+    name.into_iter().chain(others).collect()
+}
+
+/// The text by which the selector's series are found again.
+pub(super) fn key(selector: &VectorSelector) -> Result<String, QueryError> {
+    if !selector.matchers.or_matchers.is_empty() {
+        return Err(QueryError::Invalid("`or` between labels is not supported".to_owned()));
+    }
+    let texts = conditions(selector).into_iter().map(|(label, how, value)| how.text(label, value));
+    let mut texts: Vec<_> = texts.collect();
     texts.sort();
-    Ok((texts.join(","), matchers))
+    Ok(texts.join(","))
 }
 
 pub(super) fn of(expr: &Expr, steps: Steps) -> Result<Needs, QueryError> {
@@ -95,7 +100,11 @@ impl Walk {
     ) -> Result<(), QueryError> {
         let shift = Shift::of_selector(selector, self.whole);
         let (from, to) = (shift.apply(start) - before, shift.apply(end));
-        let (text, matchers) = matchers(selector)?;
+        let text = key(selector)?;
+        let matchers = conditions(selector).into_iter();
+        let matchers =
+            matchers.map(|(label, how, value)| Matcher::new(label.into(), how, value.into()));
+        let matchers = matchers.collect::<Result<_, _>>()?;
         let new = Selection { matchers, from, to, labels_only: false };
         let known = self.needs.entry(text).or_insert(new);
         (known.from, known.to) = (known.from.min(from), known.to.max(to));

@@ -1,15 +1,15 @@
 //! Questions and their answers.
 
+use crate::budget::{Budget, BudgetError};
 use crate::found::Found;
 use crate::labels::Labels;
-use crate::limits::{QUERY_BYTES_MAX, QUERY_DEPTH_MAX, QUERY_STEPS_MAX};
+use crate::limits::QUERY_STEPS_MAX;
 use crate::points::Series;
 use crate::select::{MatcherError, Selection};
 use promql_parser::parser::Expr;
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 
-use super::{eval, needs};
+use super::{eval, guard, needs};
 
 /// A series ends so long after its last number, in milliseconds: agents miss single measurements.
 pub const LOOK_BACK_MS: i64 = 60_000;
@@ -23,6 +23,9 @@ pub enum QueryError {
     /// It has no answer.
     #[error("{0}")]
     Failed(String),
+    /// It may not continue.
+    #[error(transparent)]
+    Budget(#[from] BudgetError),
 }
 
 impl From<MatcherError> for QueryError {
@@ -72,6 +75,10 @@ impl Steps {
         (0..self.count).map(move |step| self.start + step * self.every)
     }
 
+    pub(super) fn time(self, step: usize) -> i64 {
+        self.start + i64::try_from(step).unwrap_or_default() * self.every
+    }
+
     pub(super) fn last(self) -> i64 {
         self.start + (self.count - 1) * self.every
     }
@@ -97,6 +104,23 @@ pub enum Answer {
     Matrix(Vec<(Labels, Values)>),
 }
 
+impl Answer {
+    /// Bytes of memory.
+    pub fn bytes(&self) -> usize {
+        let series = |labels: &Labels, numbers: usize| {
+            size_of::<(Labels, Values)>() + labels.bytes() + eval::NUMBER_BYTES * numbers
+        };
+        match self {
+            Self::Scalar(values) => eval::NUMBER_BYTES * values.len(),
+            Self::Text(text) => text.len(),
+            Self::Vector(all) => all.iter().map(|(labels, ..)| series(labels, 1)).sum(),
+            Self::Matrix(all) => {
+                all.iter().map(|(labels, values)| series(labels, values.len())).sum()
+            }
+        }
+    }
+}
+
 /// A question in PromQL.
 #[derive(Debug, Clone)]
 pub struct Query(Expr);
@@ -104,14 +128,22 @@ pub struct Query(Expr);
 /// Selections by their text: each is needed only once.
 pub(super) type Needs = BTreeMap<String, Selection>;
 
-/// The series of each selection.
+/// The series of each selection, and the budget for computing an answer from them.
 #[derive(Debug, Clone, Default)]
-pub struct Data(pub(super) BTreeMap<String, Vec<Series>>);
+pub struct Data {
+    pub(super) series: BTreeMap<String, Vec<Series>>,
+    pub(super) budget: Budget,
+}
 
 impl Data {
+    /// For series that are read within this budget.
+    pub fn within(budget: Budget) -> Self {
+        Self { series: BTreeMap::new(), budget }
+    }
+
     /// Adds what was found for a selection.
     pub fn put(&mut self, selection: String, found: Found) {
-        self.0.insert(selection, found.into_series());
+        self.series.insert(selection, found.into_series());
     }
 }
 
@@ -121,22 +153,16 @@ impl Query {
     /// # Errors
     /// It is none.
     pub fn parse(text: &str) -> Result<Self, QueryError> {
-        if text.len() > QUERY_BYTES_MAX {
-            let what = format!("the query has more than {QUERY_BYTES_MAX} bytes");
-            return Err(QueryError::Invalid(what));
-        }
-        if depth(text) > QUERY_DEPTH_MAX {
-            let what =
-                format!("the query has more than {QUERY_DEPTH_MAX} operators and parentheses");
-            return Err(QueryError::Invalid(what));
-        }
-        promql_parser::parser::parse(text).map(Self).map_err(|error| {
-            let mut what = "invalid PromQL".to_owned();
-            if !error.is_empty() && error != "invalid promql query" {
-                let _ = write!(what, ": {error}");
-            }
-            QueryError::Invalid(what)
-        })
+        Self::parse_within(text, &Budget::default())
+    }
+
+    /// Like [`parse`](Self::parse); its memory stays reserved.
+    ///
+    /// # Errors
+    /// It is none, or the budget is used up.
+    pub fn parse_within(text: &str, budget: &Budget) -> Result<Self, QueryError> {
+        guard::check(text, budget)?;
+        promql_parser::parser::parse(text).map(Self).map_err(|error| guard::invalid(&error))
     }
 
     /// What it needs for an answer, by its text.
@@ -171,27 +197,4 @@ pub fn number(value: f64) -> String {
         f64::NEG_INFINITY => "-Inf".to_owned(),
         value => value.to_string(),
     }
-}
-
-/// How deep an expression can be: each operator outside texts may be inside another.
-fn depth(text: &str) -> usize {
-    let mut quote = None;
-    let mut escaped = false;
-    let mut count = 0;
-    for c in text.chars() {
-        match quote {
-            Some(open) if c == open && !escaped => quote = None,
-            Some(open) => escaped = c == '\\' && !escaped && open != '`',
-            None if matches!(c, '"' | '\'' | '`') => quote = Some(c),
-            None => count += usize::from("(+-*/%^<>=![".contains(c)),
-        }
-    }
-    // Words between series: and, or, unless, atan2.
-    count
-        + text
-            .split_whitespace()
-            .filter(|word| {
-                ["and", "or", "unless", "atan2"].contains(&word.to_ascii_lowercase().as_str())
-            })
-            .count()
 }

@@ -92,9 +92,10 @@ pub(super) fn function(name: &str) -> Option<(i64, Function)> {
         "stdvar_over_time" => (1, |window| Some(variance(&window.means()))),
         "stddev_over_time" => (1, |window| Some(variance(&window.means()).sqrt())),
         "mad_over_time" => (1, |window| {
-            let means = window.means();
-            let middle = quantile(0.5, means.clone());
-            Some(quantile(0.5, means.into_iter().map(|value| (value - middle).abs()).collect()))
+            let middle = quantile(0.5, window.means());
+            let mut distances = window.means();
+            distances.iter_mut().for_each(|value| *value = (*value - middle).abs());
+            Some(quantile(0.5, distances))
         }),
         _ => return None,
     })
@@ -187,12 +188,13 @@ pub(super) fn quantile(of: f64, mut values: Vec<f64>) -> f64 {
     if of > 1.0 {
         return f64::INFINITY;
     }
-    values.sort_by(|left, right| {
+    let order = |left: &f64, right: &f64| {
         left.partial_cmp(right).unwrap_or_else(|| right.is_nan().cmp(&left.is_nan()))
-    });
+    };
     let rank = of * (values.len() - 1) as f64;
-    let lower = rank.floor() as usize;
-    let upper = (lower + 1).min(values.len() - 1);
+    // In linear time: it can't be cancelled, and a range may have millions of numbers.
+    let (_, &mut lower, above) = values.select_nth_unstable_by(rank.floor() as usize, order);
+    let upper = above.iter().copied().min_by(order).unwrap_or(lower);
     let weight = rank - rank.floor();
-    values[lower] * (1.0 - weight) + values[upper] * weight
+    lower * (1.0 - weight) + upper * weight
 }

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::GRID_MS;
+use crate::budget::{Budget, BudgetError};
 use crate::found::Found;
 use crate::labels::Labels;
 use crate::limits::{QUERY_BYTES_MAX, QUERY_DEPTH_MAX};
@@ -20,7 +21,7 @@ fn data(query: &Query, steps: Steps) -> Data {
             ("g", [("n", "1"), ("x", "z")], |i| (i % 4) as f64),
         ] {
             let labels = Labels::new(name, labels);
-            if !selection.wants(&labels) {
+            if !selection.wants(&labels, &Budget::default()).unwrap() {
                 continue;
             }
             let points = found.series.entry(labels).or_default();
@@ -83,7 +84,7 @@ fn questions_are_answered() {
 #[test]
 fn questions_have_bounds() {
     for text in [
-        "(".repeat(QUERY_DEPTH_MAX + 1),
+        format!("{}1{}", "(".repeat(QUERY_DEPTH_MAX + 1), ")".repeat(QUERY_DEPTH_MAX + 1)),
         format!("1{}", "+1".repeat(QUERY_DEPTH_MAX + 1)),
         "1".repeat(QUERY_BYTES_MAX + 1),
     ] {
@@ -95,6 +96,127 @@ fn questions_have_bounds() {
     assert_eq!(ask(&nested), "1");
     assert!(Steps::new(0, 11_000, 1).is_err() && Steps::new(5, 0, 1).is_err());
     assert!(Steps::new(0, 1, 0).is_err() && Steps::new(0, 10_999, 1).is_ok());
+}
+
+#[test]
+fn nothing_hides_operators_from_the_guard() {
+    let chains = ["+1", "^1", "or(g)", "and\tg", "[1m:]", "atan2(1)", "unless#\ng", "<=bool 1"];
+    let heads = [
+        "# what's up\n1",
+        "# \"\r1",
+        "#`\n1",
+        "g{a=\"#\"}",
+        "g{a='\\''}",
+        "g{a=\"\\\\\"}",
+        "g{a=`\\``}",
+        "g{ # it's\n}",
+    ];
+    for (head, chain) in heads.iter().flat_map(|head| chains.map(|chain| (head, chain))) {
+        let refusal = ask(&format!("{head} {}", format!("{chain} ").repeat(QUERY_DEPTH_MAX + 1)));
+        assert!(refusal.contains("more than 200 operators"), "{head} {chain}: {refusal}");
+    }
+    for text in [format!("#'\n1{}", "+1".repeat(30_000)), format!("#'\n{}g", "-".repeat(60_000))] {
+        assert!(ask(&text).contains("more than 200 operators"));
+    }
+    // Nor are there operators in comments, strings and numbers.
+    let many = "+ or (".repeat(QUERY_DEPTH_MAX);
+    assert_eq!(ask(&format!("# {many}\nabsent(g{{a='{many}'}}) > 1")), "");
+    assert_eq!(ask(&format!("0{}", "+1e+0".repeat(QUERY_DEPTH_MAX))), QUERY_DEPTH_MAX.to_string());
+}
+
+#[test]
+fn the_deepest_queries_fit_the_stack_of_a_thread() {
+    let nested = |open: &str, close: &str, operators: usize| {
+        let levels = QUERY_DEPTH_MAX / operators;
+        format!("{}g{}", open.repeat(levels), close.repeat(levels))
+    };
+    let texts = [
+        nested("-", "", 1),
+        nested("abs(", ")", 1),
+        nested("sum(", ")", 1),
+        nested("clamp_min(", ",0)", 1),
+        nested("label_join(", ",'a','')", 1),
+        nested("g^", "", 1),
+        nested("", " or g", 1),
+        nested("last_over_time(", "[1m:1m])", 2),
+    ];
+    let thread = std::thread::Builder::new().stack_size(2 << 20);
+    let answers = thread.spawn(move || texts.map(|text| ask(&text))).unwrap().join().unwrap();
+    assert!(answers.iter().all(|answer| answer.contains("} ")), "{answers:?}");
+}
+
+/// The error of a query within a budget.
+fn failure(text: &str, budget: &Budget) -> Option<QueryError> {
+    let answer = Query::parse_within(text, budget).and_then(|query| {
+        query.at(END, &Data { budget: budget.clone(), ..data(&query, Steps::once(END)) })
+    });
+    answer.err()
+}
+
+#[test]
+fn all_parts_of_a_query_share_one_budget() {
+    let failure = |text: &str| failure(text, &Budget::fixed(1 << 20, usize::MAX));
+    let over = |inner: &str| format!("count_over_time(({inner})[4h:1s])");
+    // Results that were used are freed.
+    assert_eq!(failure(&over(&["vector(1)"; 7].join("+"))), None);
+    assert_eq!(failure("g{n=~'1'}"), None);
+    let long = format!("label_replace(a_total, 'l', '{}', '', '')", "x".repeat(1000));
+    for text in [
+        over(&format!("{}vector(1){}", "vector(1)+(".repeat(6), ")".repeat(6))),
+        over(&format!("vector({}1{})", "1+(".repeat(12), ")".repeat(12))),
+        "count_over_time(vector(1)[1d:1s])".to_owned(),
+        "count_over_time(count_values('v', vector(time()))[10m:1s])".to_owned(),
+        "count_over_time(a_total[10h:1s])".to_owned(),
+        format!("label_join({long}, 'm', ''{})", ",'l'".repeat(200)),
+        format!("g{{{}}}", "n=~'1',".repeat(10)),
+        r"g{n=~'\\w{10}'}".to_owned(),
+        format!("label_replace(g, 'a', '', 'n', '{}')", "(.)".repeat(100)),
+    ] {
+        assert_eq!(failure(&text), Some(BudgetError::Memory.into()), "{text}");
+    }
+}
+
+#[test]
+fn grids_beyond_the_budget_are_refused_before_they_are_allocated() {
+    for inner in ["vector(1)", "vector(time())", "hour()", "absent(g)", "g", "vector(scalar(g))"] {
+        for grid in ["50000000s:1s", "1y:1ms", "100000y:1ms"] {
+            let text = format!("count_over_time({inner}[{grid}])");
+            let error = failure(&text, &Budget::fixed(100 << 20, 1000));
+            assert_eq!(error, Some(BudgetError::Memory.into()), "{text}");
+        }
+    }
+}
+
+#[test]
+fn labels_do_not_grow_without_bound() {
+    for (open, close) in [
+        ("label_replace(", ", 'x', '$1$1$1$1$1$1$1$1$1$1', 'x', '(.*)')"),
+        ("label_join(", ", 'x', '', 'x','x','x','x','x','x','x','x','x','x')"),
+    ] {
+        let refusal = ask(&format!("{}g{}", open.repeat(12), close.repeat(12)));
+        assert!(refusal.contains("labels of a series would have more than"), "{refusal}");
+    }
+    let long = format!("label_replace(g, 'x', '{}', '', '')", "x".repeat(50_000));
+    let slow = format!("label_replace({long}, 'y', '', 'x', '(.*){{1000}}')");
+    assert_eq!(failure(&slow, &Budget::default()), Some(BudgetError::Pattern.into()));
+}
+
+#[test]
+fn a_cancelled_query_ends_within_a_series() {
+    // One series: 600 checks for the number, 1,200 for the selector, and 600 for the quantiles.
+    let text = "max_over_time(quantile_over_time(0.9, g[10m:1s])[10m:1s])";
+    assert_eq!(failure(text, &Budget::fixed(usize::MAX, 2500)), None);
+    assert_eq!(
+        failure(text, &Budget::fixed(usize::MAX, 2100)),
+        Some(BudgetError::Cancelled.into())
+    );
+    // The selector takes 600 checks, and a number as many.
+    for (inner, checks) in
+        [("sum(g)", 900), ("topk(1, g)", 1500), ("count_values('v', g*0)", 2100), ("g + g", 1500)]
+    {
+        let error = failure(&format!("({inner})[10m:1s]"), &Budget::fixed(usize::MAX, checks));
+        assert_eq!(error, Some(BudgetError::Cancelled.into()), "{inner}");
+    }
 }
 
 #[test]

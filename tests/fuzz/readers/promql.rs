@@ -3,11 +3,19 @@
 use std::sync::LazyLock;
 
 use orch::series::promql::{Answer, Data, Query, Steps};
-use orch::series::{Batch, Group, Store};
+use orch::series::{Batch, Budget, Group, Store};
 use tempfile::TempDir;
 
 const START: i64 = 1_700_000_010_000;
 const MOMENTS: i64 = 8;
+/// The budget of each question; the fuzzer's limits on memory and time find what it does not count.
+const BYTES: usize = 32 << 20;
+const CHECKS: usize = 20_000;
+/// The stack of a server's threads.
+const STACK_BYTES: usize = 2 << 20;
+/// Stands for [`REPEATS`] copies of the text up to the next one, so that short inputs reach the guards.
+const REPEAT: char = '\u{1}';
+const REPEATS: usize = 3000;
 
 static STORE: LazyLock<(TempDir, Store)> = LazyLock::new(|| {
     let dir = tempfile::tempdir().expect("a directory");
@@ -29,15 +37,25 @@ static STORE: LazyLock<(TempDir, Store)> = LazyLock::new(|| {
 /// A question: it has an answer of the points in time that were asked for, or an error with a reason.
 pub fn feed(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
-    let query = match Query::parse(&text) {
+    let parts = text.splitn(5, REPEAT).zip([1, REPEATS].into_iter().cycle());
+    let text: String = parts.map(|(part, count)| part.repeat(count)).collect();
+    let thread = std::thread::Builder::new().stack_size(STACK_BYTES).spawn(move || ask(&text));
+    if let Err(panic) = thread.expect("a thread").join() {
+        std::panic::resume_unwind(panic);
+    }
+}
+
+fn ask(text: &str) {
+    let budget = Budget::fixed(BYTES, CHECKS);
+    let query = match Query::parse_within(text, &budget) {
         Ok(query) => query,
         Err(error) => return assert!(!error.to_string().is_empty()),
     };
     let steps = Steps::new(START, START + MOMENTS * 15_000, 30_000).expect("points in time");
     let Ok(needs) = query.needs(steps) else { return };
-    let mut data = Data::default();
+    let mut data = Data::within(budget.clone());
     for (name, selection) in needs {
-        let Ok(found) = STORE.1.select(&selection) else { return };
+        let Ok(found) = STORE.1.select_within(&selection, &budget) else { return };
         data.put(name, found);
     }
     if let Ok(Answer::Matrix(series)) = query.over(steps, &data) {

@@ -1,0 +1,72 @@
+//! Regular expressions for labels, with what they cost.
+
+use regex::{Captures, Regex, RegexBuilder};
+
+use super::budget::{Budget, BudgetError};
+use crate::limits::{
+    SERIES_PATTERN_BYTES_MAX, SERIES_PATTERN_MEMORY_BYTES_MAX, SERIES_PATTERN_STEPS_MAX,
+};
+
+/// The library does not report the size of an expression, only whether it is within a limit.
+const SIZES: [usize; 4] = [16 << 10, 128 << 10, 1 << 20, SERIES_PATTERN_MEMORY_BYTES_MAX];
+/// Bytes of one state of a compiled expression.
+const STATE_BYTES: usize = 32;
+/// Bytes of the cache that makes searches fast, at least.
+const CACHE_BYTES: usize = 64 << 10;
+/// Groups whose positions are copied in the time of one step.
+const GROUPS_PER_STEP: usize = 8;
+
+/// A regular expression that has to match the whole value.
+#[derive(Debug, Clone)]
+pub(crate) struct LabelPattern {
+    regex: Regex,
+    /// The first of [`SIZES`] that it fits into.
+    size: usize,
+}
+
+impl LabelPattern {
+    pub(crate) fn new(text: &str) -> Result<Self, String> {
+        if text.len() > SERIES_PATTERN_BYTES_MAX {
+            return Err(format!("the pattern has more than {SERIES_PATTERN_BYTES_MAX} bytes"));
+        }
+        let mut builder = RegexBuilder::new(&format!("^(?s:{text})$"));
+        for size in SIZES {
+            match builder.size_limit(size).dfa_size_limit(size.max(CACHE_BYTES)).build() {
+                Ok(regex) => return Ok(Self { regex, size }),
+                Err(regex::Error::CompiledTooBig(_)) => {}
+                Err(error) => return Err(error.to_string()),
+            }
+        }
+        Err("the compiled pattern is too large; use fewer or smaller repetitions".to_owned())
+    }
+
+    /// Memory of the automata for both directions, and of their caches.
+    pub(crate) fn bytes(&self) -> usize {
+        2 * (self.size + self.size.max(CACHE_BYTES))
+    }
+
+    /// Further memory of a search for groups: their positions in each state.
+    pub(crate) fn group_bytes(&self) -> usize {
+        self.size * self.regex.captures_len()
+    }
+
+    pub(crate) fn is_match(&self, value: &str, budget: &Budget) -> Result<bool, BudgetError> {
+        self.admit(value, 1, budget)?;
+        Ok(self.regex.is_match(value))
+    }
+
+    pub(crate) fn captures<'v>(
+        &self,
+        value: &'v str,
+        budget: &Budget,
+    ) -> Result<Option<Captures<'v>>, BudgetError> {
+        self.admit(value, self.regex.captures_len().div_ceil(GROUPS_PER_STEP), budget)?;
+        Ok(self.regex.captures(value))
+    }
+
+    /// A search can't be interrupted, so that its worst case has to be short.
+    fn admit(&self, value: &str, factor: usize, budget: &Budget) -> Result<(), BudgetError> {
+        let steps = (self.size / STATE_BYTES * factor).saturating_mul(value.len());
+        if steps > SERIES_PATTERN_STEPS_MAX { Err(BudgetError::Pattern) } else { budget.check() }
+    }
+}

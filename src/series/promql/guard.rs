@@ -1,0 +1,59 @@
+//! Bounds a query before the parser sees it, from the tokens of the parser's own lexer.
+//!
+//! The parser checks, and drops, its tree by recursion, and compiles each regular expression.
+
+use lrpar::{Lexeme as _, Lexer as _, NonStreamingLexer as _};
+use promql_parser::parser::lexer;
+use promql_parser::parser::token::{
+    T_AT, T_EQL, T_EQL_REGEX, T_LEFT_BRACKET, T_LEFT_PAREN, T_NEQ_REGEX, T_STRING, TokenId,
+    TokenType,
+};
+use promql_parser::util::unquote_string;
+
+use super::QueryError;
+use crate::budget::Budget;
+use crate::limits::{QUERY_BYTES_MAX, QUERY_DEPTH_MAX};
+use crate::pattern::LabelPattern;
+
+/// Bytes of memory of tokens and tree for each byte of a query.
+const TREE_BYTES: usize = 64;
+
+/// Refuses what the parser must not see, and reserves the memory of the parsed query.
+pub(super) fn check(text: &str, budget: &Budget) -> Result<(), QueryError> {
+    if text.len() > QUERY_BYTES_MAX {
+        return Err(QueryError::Invalid(format!(
+            "the query has more than {QUERY_BYTES_MAX} bytes"
+        )));
+    }
+    budget.reserve(TREE_BYTES * text.len())?;
+    let lexer = lexer(text).map_err(|error| invalid(&error))?;
+    let tokens: Vec<_> = lexer.iter().flatten().collect();
+    if tokens.iter().filter(|token| nests(token.tok_id())).count() > QUERY_DEPTH_MAX {
+        let what = format!("the query has more than {QUERY_DEPTH_MAX} operators and parentheses");
+        return Err(QueryError::Invalid(what));
+    }
+    for (operator, value) in tokens.iter().zip(tokens.iter().skip(1)) {
+        if matches!(operator.tok_id(), T_EQL_REGEX | T_NEQ_REGEX) && value.tok_id() == T_STRING {
+            let pattern = unquote_string(lexer.span_str(value.span()))
+                .and_then(|pattern| LabelPattern::new(&pattern))
+                .map_err(|error| invalid(&error))?;
+            // Once in the tree, and once in its selection.
+            budget.reserve(2 * pattern.bytes())?;
+        }
+    }
+    Ok(())
+}
+
+/// Whether a token counts as an operator or a parenthesis. No other adds a level to the tree.
+fn nests(token: TokenId) -> bool {
+    (TokenType::new(token).is_operator() && token != T_AT)
+        || matches!(token, T_LEFT_PAREN | T_LEFT_BRACKET | T_EQL)
+}
+
+/// The refusal for an error of the lexer or the parser.
+pub(super) fn invalid(error: &str) -> QueryError {
+    QueryError::Invalid(match error {
+        "" | "invalid promql query" => "invalid PromQL".to_owned(),
+        error => format!("invalid PromQL: {error}"),
+    })
+}
