@@ -725,7 +725,9 @@ pub const SERIES_PEER_READS_MAX: usize = 8;
 pub const QUERY_LABELS_BYTES_MAX: usize = 1 << 20;
 /// Bytes of memory of a compiled regular expression for a label.
 pub const SERIES_PATTERN_MEMORY_BYTES_MAX: usize = 10 << 20;
-/// Steps of one match of such an expression at worst: its states times the bytes of the label.
+/// Character classes beyond ASCII in the case-insensitive regular expressions of one query.
+pub const QUERY_FOLDED_CLASSES_MAX: usize = 64;
+/// Steps of one match of a regular expression at worst: its states times the bytes of the label.
 pub const SERIES_PATTERN_STEPS_MAX: usize = 1_000_000_000;
 
 // --- the client of ZooKeeper's protocol ---

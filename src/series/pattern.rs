@@ -1,10 +1,12 @@
 //! Regular expressions for labels, with what they cost.
 
 use regex::{Captures, Regex, RegexBuilder};
+use regex_syntax::ast::{self, Ast, ClassSetItem, Flag, Visitor};
 
 use super::budget::{Budget, BudgetError};
 use crate::limits::{
-    SERIES_PATTERN_BYTES_MAX, SERIES_PATTERN_MEMORY_BYTES_MAX, SERIES_PATTERN_STEPS_MAX,
+    QUERY_FOLDED_CLASSES_MAX, SERIES_PATTERN_BYTES_MAX, SERIES_PATTERN_MEMORY_BYTES_MAX,
+    SERIES_PATTERN_STEPS_MAX,
 };
 
 /// The library does not report the size of an expression, only whether it is within a limit.
@@ -22,6 +24,8 @@ pub(crate) struct LabelPattern {
     regex: Regex,
     /// The first of [`SIZES`] that it fits into.
     size: usize,
+    /// See [`FoldedClasses`].
+    pub(crate) folded_classes: usize,
 }
 
 impl LabelPattern {
@@ -29,10 +33,14 @@ impl LabelPattern {
         if text.len() > SERIES_PATTERN_BYTES_MAX {
             return Err(format!("the pattern has more than {SERIES_PATTERN_BYTES_MAX} bytes"));
         }
-        let mut builder = RegexBuilder::new(&format!("^(?s:{text})$"));
+        let whole = format!("^(?s:{text})$");
+        let tree = ast::parse::Parser::new().parse(&whole).map_err(|error| error.to_string())?;
+        let Ok(folded_classes) = ast::visit(&tree, FoldedClasses::default());
+        check_folded_classes(folded_classes)?;
+        let mut builder = RegexBuilder::new(&whole);
         for size in SIZES {
             match builder.size_limit(size).dfa_size_limit(size.max(CACHE_BYTES)).build() {
-                Ok(regex) => return Ok(Self { regex, size }),
+                Ok(regex) => return Ok(Self { regex, size, folded_classes }),
                 Err(regex::Error::CompiledTooBig(_)) => {}
                 Err(error) => return Err(error.to_string()),
             }
@@ -68,5 +76,54 @@ impl LabelPattern {
     fn admit(&self, value: &str, factor: usize, budget: &Budget) -> Result<(), BudgetError> {
         let steps = (self.size / STATE_BYTES * factor).saturating_mul(value.len());
         if steps > SERIES_PATTERN_STEPS_MAX { Err(BudgetError::Pattern) } else { budget.check() }
+    }
+}
+
+pub(crate) fn check_folded_classes(count: usize) -> Result<(), String> {
+    if count > QUERY_FOLDED_CLASSES_MAX {
+        return Err(format!(
+            "patterns with (?i) have more than {QUERY_FOLDED_CLASSES_MAX} classes beyond ASCII; use \
+             fewer, or remove (?i)"
+        ));
+    }
+    Ok(())
+}
+
+/// Counts the classes beyond ASCII of a case-insensitive expression. Compiling it looks up the cases
+/// of each of their characters, up to a million, and can't be interrupted.
+#[derive(Default)]
+struct FoldedClasses {
+    ignores_case: bool,
+    count: usize,
+}
+
+impl Visitor for FoldedClasses {
+    type Output = usize;
+    type Err = std::convert::Infallible;
+
+    fn finish(self) -> Result<usize, Self::Err> {
+        Ok(if self.ignores_case { self.count } else { 0 })
+    }
+
+    fn visit_pre(&mut self, ast: &Ast) -> Result<(), Self::Err> {
+        let flags = match ast {
+            Ast::Flags(set) => Some(&set.flags),
+            Ast::Group(group) => group.flags(),
+            _ => None,
+        };
+        self.ignores_case |=
+            flags.and_then(|flags| flags.flag_state(Flag::CaseInsensitive)) == Some(true);
+        self.count += usize::from(matches!(ast, Ast::ClassUnicode(_)));
+        Ok(())
+    }
+
+    fn visit_class_set_item_pre(&mut self, item: &ClassSetItem) -> Result<(), Self::Err> {
+        self.count += usize::from(match item {
+            ClassSetItem::Empty(_) | ClassSetItem::Literal(_) | ClassSetItem::Union(_) => false,
+            ClassSetItem::Range(range) => !range.end.c.is_ascii(),
+            ClassSetItem::Ascii(class) => class.negated,
+            ClassSetItem::Unicode(_) | ClassSetItem::Perl(_) | ClassSetItem::Bracketed(_) => true,
+        });
+        Ok(())
     }
 }

@@ -287,13 +287,19 @@ fn questions_in_promql() {
         "histogram_quantile(0.9, rate(seconds_bucket[1m])) > bool 0.05 or up",
         "max_over_time((requests_total / on (job) group_left up)[1m:15s]) ^ -2",
         "topk(2, label_replace({__name__=~\"up|requests_total\"}, \"a\", \"$1\", \"job\", \"(.*)\"))",
+        "# what's up\nup{job=`\\``}or(up[60] offset -1e3)",
+    ];
+    let inputs = inputs.map(|text| text.as_bytes().to_vec());
+    feed(&inputs, readers::promql::feed);
+    // Too slow for thousands of variations; the text between two \u{1} is repeated.
+    for text in [
         "# what's up\n1\u{1}+1\u{1}",
         "up{job=`\\``}\u{1}or(up)\u{1}",
         "# \"\n\u{1}-(\u{1}up\u{1})\u{1}",
         "count_over_time(count_values('v', vector(time()))[1y:1s])",
-    ];
-    let inputs = inputs.map(|text| text.as_bytes().to_vec());
-    feed(&inputs, readers::promql::feed);
+    ] {
+        readers::promql::feed(text.as_bytes());
+    }
 }
 
 #[test]

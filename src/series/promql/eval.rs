@@ -309,20 +309,27 @@ impl Eval<'_> {
                 Value::Text(_) => return failed("a text has no range"),
             };
             for Line { labels, values } in lines {
-                let count = values.iter().flatten().count();
-                self.budget().reserve(NUMBER_BYTES * count)?;
-                let (at, value) = (Vec::with_capacity(count), Vec::with_capacity(count));
-                let mut points = Points { at, value, rows: Vec::new() };
-                for (at, value) in steps.times().zip(values) {
-                    if let Some(value) = value {
-                        points.push(at, value);
-                    }
-                }
-                self.budget().release(NUMBER_BYTES * steps.len());
+                let points = eval.points(values)?;
                 series.push(Series { labels, points });
             }
         }
         Ok(Matrix { series: series.into(), range, shift })
+    }
+
+    /// The numbers of a result with their times.
+    fn points(&self, mut values: Vec<Option<f64>>) -> Result<Points, QueryError> {
+        let count = values.iter().flatten().count();
+        self.budget().reserve(size_of::<i64>() * count)?;
+        let mut at = Vec::with_capacity(count);
+        at.extend(self.steps.times().zip(&values).filter_map(|(at, value)| value.map(|_| at)));
+        // Collected in place, which keeps the capacity. A copy frees that, if there is memory for one.
+        values.retain(Option::is_some);
+        let mut value: Vec<f64> = values.into_iter().map(Option::unwrap_or_default).collect();
+        if self.budget().reserve(size_of::<f64>() * count).is_ok() {
+            value = value.as_slice().to_vec();
+            self.budget().release(NUMBER_BYTES * self.steps.len());
+        }
+        Ok(Points { at, value, rows: Vec::new() })
     }
 
     /// Applies a function to the range before each point in time. It needs that many numbers.
@@ -332,9 +339,6 @@ impl Eval<'_> {
         needs: i64,
         function: impl Fn(&Window<'_>, usize) -> Option<f64>,
     ) -> Result<Vec<Line>, QueryError> {
-        // A function may copy the numbers of its range.
-        let longest = matrix.series.iter().map(|series| series.points.len()).max();
-        self.budget().reserve(size_of::<f64>() * longest.unwrap_or_default())?;
         let mut lines = Vec::new();
         for Series { labels, points } in matrix.series.iter() {
             let value = |step| {

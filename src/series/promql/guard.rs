@@ -2,18 +2,20 @@
 //!
 //! The parser checks, and drops, its tree by recursion, and compiles each regular expression.
 
+use std::time::Duration;
+
 use lrpar::{Lexeme as _, Lexer as _, NonStreamingLexer as _};
 use promql_parser::parser::lexer;
 use promql_parser::parser::token::{
-    T_AT, T_EQL, T_EQL_REGEX, T_LEFT_BRACKET, T_LEFT_PAREN, T_NEQ_REGEX, T_STRING, TokenId,
-    TokenType,
+    T_ADD, T_AT, T_COLON, T_EQL, T_EQL_REGEX, T_LEFT_BRACKET, T_LEFT_PAREN, T_NEQ_REGEX, T_NUMBER,
+    T_OFFSET, T_STRING, T_SUB, TokenId, TokenType,
 };
-use promql_parser::util::unquote_string;
+use promql_parser::util::{parse_str_radix, unquote_string};
 
 use super::QueryError;
 use crate::budget::Budget;
 use crate::limits::{QUERY_BYTES_MAX, QUERY_DEPTH_MAX};
-use crate::pattern::LabelPattern;
+use crate::pattern::{LabelPattern, check_folded_classes};
 
 /// Bytes of memory of tokens and tree for each byte of a query.
 const TREE_BYTES: usize = 64;
@@ -32,14 +34,31 @@ pub(super) fn check(text: &str, budget: &Budget) -> Result<(), QueryError> {
         let what = format!("the query has more than {QUERY_DEPTH_MAX} operators and parentheses");
         return Err(QueryError::Invalid(what));
     }
-    for (operator, value) in tokens.iter().zip(tokens.iter().skip(1)) {
-        if matches!(operator.tok_id(), T_EQL_REGEX | T_NEQ_REGEX) && value.tok_id() == T_STRING {
-            let pattern = unquote_string(lexer.span_str(value.span()))
-                .and_then(|pattern| LabelPattern::new(&pattern))
-                .map_err(|error| invalid(&error))?;
-            // Once in the tree, and once in its selection.
-            budget.reserve(2 * pattern.bytes())?;
+    let (mut before, mut folded_classes) = (None, 0);
+    for token in tokens {
+        let text = lexer.span_str(token.span());
+        match (before, token.tok_id()) {
+            (Some(T_EQL_REGEX | T_NEQ_REGEX), T_STRING) => {
+                let pattern = unquote_string(text).and_then(|pattern| LabelPattern::new(&pattern));
+                let pattern = pattern.map_err(|error| invalid(&error))?;
+                folded_classes += pattern.folded_classes;
+                check_folded_classes(folded_classes).map_err(QueryError::Invalid)?;
+                // Once in the tree, and once in its selection.
+                budget.reserve(2 * pattern.bytes())?;
+            }
+            (Some(T_OFFSET), T_ADD | T_SUB) => continue,
+            // The parser panics at seconds that are no duration.
+            (Some(T_OFFSET | T_LEFT_BRACKET | T_COLON), T_NUMBER)
+                if parse_str_radix(text)
+                    .is_ok_and(|by| Duration::try_from_secs_f64(by).is_err()) =>
+            {
+                return Err(invalid(&format!(
+                    "{text} is not a valid duration; use for example 5m"
+                )));
+            }
+            _ => {}
         }
+        before = Some(token.tok_id());
     }
     Ok(())
 }

@@ -196,7 +196,12 @@ fn range_of<'e>(
 ) -> Result<super::eval::Matrix<'e>, QueryError> {
     let matrix = arg.map(|arg| eval.matrix(arg)).transpose()?.flatten();
     let missing = || format!("{name}() needs a range, for example {name}(up[5m])");
-    matrix.ok_or_else(|| QueryError::Failed(missing()))
+    let matrix = matrix.ok_or_else(|| QueryError::Failed(missing()))?;
+    if range::copies(name) {
+        let longest = matrix.series.iter().map(|series| series.points.len()).max();
+        eval.budget().reserve(size_of::<f64>() * longest.unwrap_or_default())?;
+    }
+    Ok(matrix)
 }
 
 fn check_label(function: &str, label: &str) -> Result<(), QueryError> {

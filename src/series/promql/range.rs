@@ -101,6 +101,11 @@ pub(super) fn function(name: &str) -> Option<(i64, Function)> {
     })
 }
 
+/// Whether a function copies the numbers of its range, with [`Window::means`].
+pub(super) fn copies(name: &str) -> bool {
+    matches!(name, "stdvar_over_time" | "stddev_over_time" | "mad_over_time" | "quantile_over_time")
+}
+
 pub(super) fn quantile_over_time(window: &Window<'_>, quantile_of: f64) -> Option<f64> {
     Some(quantile(quantile_of, window.means()))
 }

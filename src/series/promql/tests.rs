@@ -5,7 +5,7 @@ use crate::GRID_MS;
 use crate::budget::{Budget, BudgetError};
 use crate::found::Found;
 use crate::labels::Labels;
-use crate::limits::{QUERY_BYTES_MAX, QUERY_DEPTH_MAX};
+use crate::limits::{QUERY_BYTES_MAX, QUERY_DEPTH_MAX, QUERY_FOLDED_CLASSES_MAX};
 use crate::points::{Points, Row};
 
 const END: i64 = 1_766_361_600_000;
@@ -74,6 +74,10 @@ fn questions_are_answered() {
         ("holt_winters(g[1m], 0.5, 0.5)", "unknown function"),
         ("limitk(1, g)", "limitk() is not supported"),
         ("sum(", "invalid PromQL"),
+        ("g[1e300]", "not a valid duration"),
+        ("g[1m:1e300]", "not a valid duration"),
+        ("g offset -Inf", "not a valid duration"),
+        ("g offset 15 - 1e300 < 0", "-1000000"),
     ] {
         let got = ask(text);
         let fine = if answer.is_empty() { got.is_empty() } else { got.contains(answer) };
@@ -160,13 +164,16 @@ fn all_parts_of_a_query_share_one_budget() {
     // Results that were used are freed.
     assert_eq!(failure(&over(&["vector(1)"; 7].join("+"))), None);
     assert_eq!(failure("g{n=~'1'}"), None);
+    // As [1y:1s] fits into the budget of a server, and a copy of its numbers does not.
+    assert_eq!(failure("count_over_time(vector(1)[41000s:1s])"), None);
     let long = format!("label_replace(a_total, 'l', '{}', '', '')", "x".repeat(1000));
     for text in [
         over(&format!("{}vector(1){}", "vector(1)+(".repeat(6), ")".repeat(6))),
         over(&format!("vector({}1{})", "1+(".repeat(12), ")".repeat(12))),
         "count_over_time(vector(1)[1d:1s])".to_owned(),
+        "quantile_over_time(0.5, vector(1)[41000s:1s])".to_owned(),
         "count_over_time(count_values('v', vector(time()))[10m:1s])".to_owned(),
-        "count_over_time(a_total[10h:1s])".to_owned(),
+        "count_over_time(a_total[1d:1s])".to_owned(),
         format!("label_join({long}, 'm', ''{})", ",'l'".repeat(200)),
         format!("g{{{}}}", "n=~'1',".repeat(10)),
         r"g{n=~'\\w{10}'}".to_owned(),
@@ -199,6 +206,23 @@ fn labels_do_not_grow_without_bound() {
     let long = format!("label_replace(g, 'x', '{}', '', '')", "x".repeat(50_000));
     let slow = format!("label_replace({long}, 'y', '', 'x', '(.*){{1000}}')");
     assert_eq!(failure(&slow, &Budget::default()), Some(BudgetError::Pattern.into()));
+}
+
+#[test]
+fn patterns_that_take_long_to_compile_are_refused() {
+    let selector = |pattern: &str| format!("g{{n=~'{}'}}", pattern.replace('\\', "\\\\"));
+    let many = |class: &str| class.repeat(QUERY_FOLDED_CLASSES_MAX + 1);
+    for text in [
+        selector(&format!("(?i){}", many(r"\p{Any}"))),
+        selector(&format!("(?i:{})", many(r"[\x00-\x{10ffff}]"))),
+        selector(&format!("(?i){}", many(r"[a\S]"))),
+        many(&format!("{} or ", selector("(?i)[ä-ü]"))) + "g",
+        format!("label_replace(g, 'a', '', 'n', '(?i){}')", many("[[^a]b]")),
+    ] {
+        assert!(ask(&text).contains("classes beyond ASCII"), "{text}");
+    }
+    assert_eq!(ask(&selector(&format!("(?i){}", many("[a-z]")))), "");
+    assert_eq!(ask(&selector(&many("[ä-ü]"))), "");
 }
 
 #[test]

@@ -37,6 +37,9 @@ static STORE: LazyLock<(TempDir, Store)> = LazyLock::new(|| {
 /// A question: it has an answer of the points in time that were asked for, or an error with a reason.
 pub fn feed(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
+    if !text.contains(REPEAT) {
+        return ask(&text);
+    }
     let parts = text.splitn(5, REPEAT).zip([1, REPEATS].into_iter().cycle());
     let text: String = parts.map(|(part, count)| part.repeat(count)).collect();
     let thread = std::thread::Builder::new().stack_size(STACK_BYTES).spawn(move || ask(&text));
