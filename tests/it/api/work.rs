@@ -2,7 +2,8 @@
 
 use axum::body::Body;
 use futures::FutureExt as _;
-use orch::limits::API_SMALL_BODY_BYTES;
+use orch::limits::{API_PAGE_ROWS_MAX, API_SMALL_BODY_BYTES};
+use serde_json::json;
 
 use super::{TestApi, within};
 
@@ -58,4 +59,19 @@ async fn deep_bodies_are_refused() {
     ] {
         api.send("POST", path, &[("content-type", kind)], body).await.problem(422, "invalid");
     }
+}
+
+#[tokio::test]
+async fn a_policy_test_counts_the_refusals_that_it_does_not_list() {
+    let api = TestApi::start().await;
+    for replicas in [1, 2] {
+        api.submit(&format!("job: web\nimage: nginx:1\nreplicas: {replicas}\n")).await.ok();
+    }
+    let labels = |rule| (0..250).map(|label| format!("l{rule}-{label}")).collect::<Vec<_>>();
+    let rules: Vec<_> = (0..5).map(|rule| json!({ "labels": labels(rule) })).collect();
+    let policy = json!({ "policy": "labels", "rules": rules });
+    let test = api.json("POST", "/v1/policy-tests", policy).await.ok().value();
+    assert_eq!(test["refusals"].as_array().unwrap().len(), API_PAGE_ROWS_MAX);
+    assert_eq!(test["refusals"][0]["versions"], json!([2, 1]));
+    assert_eq!(test["more"], 1250 - API_PAGE_ROWS_MAX);
 }

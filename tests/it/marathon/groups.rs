@@ -94,3 +94,23 @@ fn a_whole_tree_creates_changes_and_removes_and_can_be_rolled_back() {
     assert_eq!(marathon.app("/grows")["mem"], 16);
     assert_eq!(each(&marathon.get("/v2/groups")["groups"], "id"), ["/empty", "/old"]);
 }
+
+#[test]
+fn a_large_change_is_applied_while_small_ones_outdate_its_draft() {
+    let (_cluster, marathon) = start(&[]);
+    let app = |id: String| json!({ "id": id, "cmd": "x".repeat(200), "instances": 0 });
+    let apps: Vec<_> = (0..100).map(|number| app(format!("/large/a{number}"))).collect();
+    let group = json!({ "id": "/large", "apps": apps });
+    assert!(group.to_string().len() > orch::limits::API_SMALL_BODY_BYTES);
+    let small = std::thread::scope(|scope| {
+        let large = scope.spawn(|| marathon.post("/v2/groups", &group).status);
+        let mut small = 0;
+        while !large.is_finished() {
+            assert_eq!(marathon.post("/v2/apps", &app(format!("/s{small}"))).status, 201);
+            small += 1;
+        }
+        assert_eq!(large.join().unwrap(), 201);
+        small
+    });
+    assert_eq!(marathon.get("/v2/apps")["apps"].as_array().unwrap().len(), 100 + small);
+}
