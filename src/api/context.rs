@@ -181,6 +181,15 @@ impl Context {
                 .map_err(|error| ProposeError::TooLarge(error.to_string()))?,
             None => command.into(),
         };
+        let state = self.consensus.views().borrow().state.clone();
+        let request = match state.lacks_bounds_for(&request.command) {
+            true => {
+                let state = self.newest().await?.state;
+                blocking(self, move || state.check_bounds(&request).map(|()| request)).await??
+            }
+            false => request,
+        };
+        drop(state);
         let committed = self.consensus.propose(request).await?;
         audit::changed(job, &committed);
         Ok(committed)

@@ -186,6 +186,7 @@ impl From<Rejected> for Problem {
             RejectedCode::NameTaken => (StatusCode::CONFLICT, "name_taken"),
             RejectedCode::Refused => (StatusCode::CONFLICT, "refused"),
             RejectedCode::Unchecked => (StatusCode::CONFLICT, UNCHECKED),
+            RejectedCode::Postponed => (StatusCode::SERVICE_UNAVAILABLE, "throttled"),
         };
         Self::new(status, code, rejected.message)
     }

@@ -10,7 +10,7 @@ use super::error::Problem;
 use super::view::Page;
 use crate::limits::{API_PAGE_ROWS, API_PAGE_ROWS_MAX};
 
-/// Maximum length of a cursor. The names of znodes may have several thousand characters.
+/// Maximum length of a cursor. The names of znodes may have several thousand characters. Internal.
 const CURSOR_CHARS_MAX: usize = 32 << 10;
 
 /// The requested page.

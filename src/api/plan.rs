@@ -76,7 +76,7 @@ impl Copy {
     fn apply(&mut self, command: Command) -> Result<Reply, Problem> {
         self.cancellation.check()?;
         let stamp = Stamp { index: self.state.stamp().index + 1, at: self.now };
-        Ok(self.state.apply(stamp, &command.into()).reply?)
+        Ok(self.state.apply_wholly(stamp, &command.into()).reply?)
     }
 
     fn plan_job(&mut self, spec: JobSpec) -> Result<JobPlan, Problem> {

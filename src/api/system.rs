@@ -29,6 +29,7 @@ static DOCUMENT: LazyLock<serde_json::Value> =
 pub(super) const READY_WAIT: Duration = Duration::from_secs(2);
 
 /// Maximum number of jobs whose unplaced replicas are explained per scrape, which is expensive.
+/// Internal.
 const EXPLAINED_MAX: usize = 100;
 
 /// The OpenAPI document of all routes.

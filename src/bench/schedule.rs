@@ -9,9 +9,9 @@ use serde::Serialize;
 
 use super::Spread;
 use crate::clock::SharedClock;
-use crate::limits::REPLICAS_MAX;
 use crate::model::allocation::{AllocReport, AllocStatus, Health};
 use crate::model::job::{JobKind, JobSpec, PortSpec, Protocol, TaskRuntime, TaskSpec};
+use crate::model::limits::REPLICAS_MAX;
 use crate::model::name::{JobId, NameError};
 use crate::model::node::NodeSpec;
 use crate::model::resources::{ResourceRequest, Resources};
@@ -155,7 +155,7 @@ impl Bench {
     pub(super) fn apply(&mut self, command: Command) -> Option<Reply> {
         let index = self.state.stamp().index + 1;
         let stamp = Stamp { index, at: self.now };
-        self.state.apply(stamp, &command.into()).reply.ok()
+        self.state.apply_wholly(stamp, &command.into()).reply.ok()
     }
 
     pub(super) fn measure(&mut self, into: &mut Measured, scope: &Scope) {

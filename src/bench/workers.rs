@@ -10,8 +10,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Endpoint;
 
 use super::error::{ServerError, setup};
-use crate::limits::{AGENT_QUEUE_MAX, RPC_MESSAGE_BYTES_MAX};
 use crate::model::allocation::{AllocReport, AllocStatus, Assignment, Health};
+use crate::model::limits::{AGENT_QUEUE_MAX, RPC_MESSAGE_BYTES_MAX};
 use crate::model::name::AllocId;
 use crate::model::node::NodeSpec;
 use crate::model::resources::Resources;

@@ -73,7 +73,7 @@ impl Core {
         }
         let mut writer = BatchWriter::new(self.state_time());
         for request in requests {
-            let fits = request.len() <= REQUEST_BYTES_MAX && writer.has_room(request.len());
+            let fits = request.len() <= REQUEST_BYTES_MAX && writer.can_hold(request.len());
             // An entry that can't be decoded would stop every server that applies it.
             let decoded = codec::decode_request(request);
             if let Ok(decoded) = &decoded {

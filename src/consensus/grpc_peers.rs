@@ -206,7 +206,7 @@ impl TryFrom<StatusReply> for PeerStatus {
             applied_index: reply.applied_index,
             checksum: reply.checksum,
             checksum_index: reply.checksum_index,
-            version: reply.version,
+            version: crate::state::format::release(reply.version, reply.format),
             format: reply.format,
             zk: ZkAddrs {
                 plain: Some(reply.zk_addr).filter(|addr| !addr.is_empty()),

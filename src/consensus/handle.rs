@@ -135,11 +135,12 @@ impl Consensus {
     /// See [`ProposeError`].
     pub async fn propose(&self, request: Request) -> Result<Committed, ProposeError> {
         let bytes = self.encoded_any(&request)?;
-        if bytes.len() > REQUEST_BYTES_MAX {
-            drop(request);
-            return Box::pin(self.propose_in_parts(bytes, None)).await;
-        }
-        self.propose_encoded(bytes).await
+        drop(request);
+        let committed = match bytes.len() > REQUEST_BYTES_MAX {
+            true => Box::pin(self.propose_in_parts(bytes, None)).await?,
+            false => self.propose_encoded(bytes).await?,
+        };
+        Ok(self.core.finished(committed).await)
     }
 
     /// Proposes an encoded request that fits into one log entry.
@@ -172,8 +173,8 @@ impl Consensus {
         answer.await.unwrap_or_else(|_| Err(stopping()))
     }
 
-    /// Proposes several requests, and waits for all replies. They enter the log in this order;
-    /// requests of others may come between them.
+    /// Proposes several requests, and waits for all replies. They enter the log in this order,
+    /// unless an entry is too much work; requests of others may come between them.
     ///
     /// # Errors
     /// Each request has its own; see [`ProposeError`].
@@ -190,8 +191,12 @@ impl Consensus {
         }
         let mut outcomes = Vec::with_capacity(answers.len());
         for answer in answers {
-            outcomes.push(match answer {
+            let answer = match answer {
                 Ok(answer) => answer.await.unwrap_or_else(|_| Err(stopping())),
+                Err(error) => Err(error),
+            };
+            outcomes.push(match answer {
+                Ok(committed) => Ok(self.core.finished(committed).await),
                 Err(error) => Err(error),
             });
         }

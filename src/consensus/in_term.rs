@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use tokio::time::Instant;
 
+use super::backlog;
 use super::handle::{Consensus, ProposeError};
 use super::proposer::not_written;
 use crate::limits::REQUEST_BYTES_MAX;
@@ -35,7 +36,7 @@ impl Consensus {
         if bytes.len() > REQUEST_BYTES_MAX {
             drop(request);
             let committed = Box::pin(self.propose_in_parts(bytes, Some(term))).await?;
-            return Ok((committed.reply, committed.index));
+            return Ok((backlog::unmarked(committed.reply), committed.index));
         }
         self.propose_one_encoded(term, bytes).await
     }
@@ -77,10 +78,12 @@ impl Consensus {
     ) -> Result<Decided, ProposeError> {
         let core = self.core();
         let mut decided = Decided { replies: Vec::with_capacity(requests.len()), index: 0 };
-        let mut rest = requests;
-        while !rest.is_empty() {
+        let mut max = usize::MAX;
+        while decided.replies.len() < requests.len() {
+            let mut rest = &requests[decided.replies.len()..];
             let mut writer = BatchWriter::new(core.state_time());
             while let Some((first, others)) = rest.split_first()
+                && writer.len() < max
                 && writer.has_room(first.len())
             {
                 writer.push(first);
@@ -94,7 +97,14 @@ impl Consensus {
                 let message = "the number of replies does not match the requests".to_owned();
                 return Err(ProposeError::Unknown(message));
             }
-            decided.replies.extend(replies);
+            let applied = backlog::applied(&replies);
+            max = if applied < count || max < usize::MAX {
+                backlog::next_batch(applied)
+            } else {
+                max
+            };
+            let replies = replies.into_iter().take(applied);
+            decided.replies.extend(replies.map(|reply| reply.map(backlog::unmarked)));
             decided.index = index;
         }
         Ok(decided)

@@ -30,10 +30,11 @@ const BURST_BYTES: u64 = 4 << 20;
 const BURST_SHARES: u64 = 4;
 /// Delays before a failed snapshot is retried, doubling.
 const RETRY_MIN: Duration = Duration::from_secs(5);
+/// Internal.
 const RETRY_MAX: Duration = Duration::from_secs(300);
 const PRESENCE_INTERVAL: Duration = Duration::from_secs(1);
 const COMPARISON_INTERVAL: Duration = Duration::from_secs(3);
-/// After this time without a leader, a server asks whether it is still a member.
+/// After this time without a leader, a server asks whether it is still a member. Internal.
 const LEADERLESS_MAX: Duration = Duration::from_secs(3);
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 /// Number of checksums that are kept for comparison.

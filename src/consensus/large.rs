@@ -14,9 +14,9 @@ use futures::StreamExt;
 use tokio::sync::oneshot;
 
 use super::core::Core;
-use super::formats;
 use super::handle::{Committed, Consensus, ProposeError};
 use super::keeper::Ticks;
+use super::{backlog, formats};
 use crate::limits::{REQUEST_PART_BYTES, REQUEST_PARTS_IN_FLIGHT, REQUEST_PARTS_WAIT_MS};
 use crate::model::time::Millis;
 use crate::state::{Command, Rejected, RejectedCode, Reply, Request, codec};
@@ -57,6 +57,9 @@ impl OwnReplies {
         reply: Result<Reply, Rejected>,
     ) -> Result<Reply, Rejected> {
         let Command::WholeRequest { id, .. } = command else { return reply };
+        if backlog::is_postponed(&reply) {
+            return reply;
+        }
         let short = reply.as_ref().map(|_| Reply::Done).map_err(Rejected::clone);
         if let Some(waiting) = self.with(|waiting| waiting.remove(id)) {
             // The receiver may have given up.

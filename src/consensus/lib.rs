@@ -9,6 +9,7 @@ use orch_model::{self as model, limits};
 use orch_rpc as rpc;
 use orch_state as state;
 
+mod backlog;
 mod channels;
 mod cluster;
 pub mod config;

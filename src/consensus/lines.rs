@@ -13,7 +13,7 @@ use super::channels::addressed;
 use crate::rpc::v1::cluster_client::ClusterClient;
 use crate::rpc::v1::{Answer, Question, answer, question};
 
-/// Maximum number of idle streams to one server.
+/// Maximum number of idle streams to one server. Internal.
 const IDLE_MAX: usize = 16;
 
 /// The address and ID of a server.

@@ -12,6 +12,7 @@ use openraft::impls::ProgressResponder;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use tokio::time::Instant;
 
+use super::backlog;
 use super::core::Core;
 use super::handle::{Committed, ProposeError};
 use super::peers::{Answer, Call, CallError};
@@ -86,20 +87,32 @@ pub(super) async fn run(core: Arc<Core>, mut queue: mpsc::Receiver<Pending>) {
 
 async fn carry_out(
     core: Arc<Core>,
-    batch: Vec<Pending>,
-    entry: Bytes,
+    mut batch: Vec<Pending>,
+    mut entry: Bytes,
     _turn: Option<OwnedSemaphorePermit>,
 ) {
-    let outcome = propose(&core, &batch, entry).await;
-    match outcome {
-        Ok((index, replies)) if replies.len() == batch.len() => {
-            for (pending, reply) in batch.into_iter().zip(replies) {
-                let answer = reply.map(|reply| Committed { reply, index });
-                let _ = pending.answer.send(answer.map_err(ProposeError::Rejected));
+    // The entry has so many of the first requests.
+    let mut count = batch.len();
+    loop {
+        let applied = match propose(&core, &batch[..count], entry).await {
+            Ok((index, replies)) if replies.len() == count => {
+                let applied = backlog::applied(&replies);
+                for (pending, reply) in batch.drain(..applied).zip(replies) {
+                    let answer = reply.map(|reply| Committed { reply, index });
+                    let _ = pending.answer.send(answer.map_err(ProposeError::Rejected));
+                }
+                applied
             }
+            Ok(_) => return answer_all(batch, &unfit()),
+            Err(error) => return answer_all(batch, &error),
+        };
+        if batch.is_empty() {
+            return;
         }
-        Ok(_) => answer_all(batch, &unfit()),
-        Err(error) => answer_all(batch, &error),
+        count = backlog::next_batch(applied).min(batch.len());
+        let mut writer = BatchWriter::new(core.state_time());
+        batch[..count].iter().for_each(|pending| writer.push(&pending.request));
+        entry = writer.finish().into();
     }
 }
 

@@ -18,6 +18,7 @@ use crate::state::{State, codec, snapshot};
 
 const MAGIC: &[u8; 8] = b"ORCHSNPF";
 const VERSION: u32 = 1;
+/// Internal.
 const HEAD_BYTES_MAX: usize = 1 << 20;
 const SUFFIX: &str = ".snapshot";
 const UNFINISHED: &str = ".tmp";

@@ -41,6 +41,7 @@ use crate::state::State;
 /// Timeout of a request to join: the leader answers when the new member has caught up.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 const JOIN_PAUSE_MIN: Duration = Duration::from_millis(100);
+/// Internal.
 const JOIN_PAUSE_MAX: Duration = Duration::from_secs(2);
 /// Tasks that have not stopped by then are abandoned.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -204,6 +205,7 @@ impl Consensus {
         core.tasks.spawn(keeper::checksum(core.clone(), checkpoints_made, publish_checksum));
         core.tasks.spawn(keeper::compare_checksums(core.clone()));
         core.tasks.spawn(formats::raise(core.clone()));
+        core.tasks.spawn(super::backlog::drain(core.clone()));
         core.tasks.spawn(large::clean(core.clone()));
         let services = Services::new(core.clone());
         Ok((Self::of(core), services))

@@ -11,7 +11,6 @@ use openraft::storage::{
 };
 use tokio::sync::{mpsc, watch};
 
-use super::formats;
 use super::handle::View;
 use super::large::OwnReplies;
 use super::snapshot_store::{SnapshotData, SnapshotStore};
@@ -19,6 +18,7 @@ use super::types::{
     Batch, LogId, Payload, Replies, SnapshotMeta, StoredMembership, TypeConfig, entry_bytes,
 };
 use super::witness::Witness;
+use super::{backlog, formats};
 use crate::fault::{self, Point};
 use crate::ground::Offload;
 use crate::observe::metrics::Metrics;
@@ -125,6 +125,7 @@ impl StateMachine {
             *known = view;
             are_news
         });
+        self.metrics.raft_backlog.set(i64::try_from(self.state.backlog()).unwrap_or(i64::MAX));
         self.metrics.raft_applied_index.set(i64::try_from(applied_index).unwrap_or(i64::MAX));
     }
 
@@ -148,30 +149,33 @@ impl StateMachine {
                 })?;
             }
         }
-        for request in &requests {
-            *counts.entry(request.command.word()).or_default() += 1;
-        }
+        let words: Vec<_> = requests.iter().map(|request| request.command.word()).collect();
         if requests.is_empty() {
             self.state.pass(index);
         }
         let (stamp, own_replies) = (Stamp { index, at }, self.own_replies.clone());
         let apply = move |state: &mut State| {
-            let replies = requests.iter().map(|request| {
-                own_replies.pass_on(&request.command, index, state.apply(stamp, request).reply)
-            });
+            let replies = requests.iter().zip(state.apply_entry(stamp, &requests));
+            let replies =
+                replies.map(|(request, reply)| own_replies.pass_on(&request.command, index, reply));
             Replies(replies.collect())
         };
-        if !is_long {
-            return Ok(apply(&mut self.state));
+        let replies = if is_long {
+            // Elsewhere, since it would delay the heartbeats of this thread's other tasks.
+            let mut state = std::mem::take(&mut self.state);
+            let applied = self.offload.run(move || {
+                let replies = apply(&mut state);
+                (state, replies)
+            });
+            let (state, replies) = applied.await?;
+            self.state = state;
+            replies
+        } else {
+            apply(&mut self.state)
+        };
+        for word in &words[..backlog::applied(&replies.0)] {
+            *counts.entry(word).or_default() += 1;
         }
-        // Elsewhere, since it would delay the heartbeats of this thread's other tasks.
-        let mut state = std::mem::take(&mut self.state);
-        let applied = self.offload.run(move || {
-            let replies = apply(&mut state);
-            (state, replies)
-        });
-        let (state, replies) = applied.await?;
-        self.state = state;
         Ok(replies)
     }
 
@@ -238,6 +242,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             if index.is_multiple_of(self.checkpoint_every) {
                 // Skipped if the receiver is still busy.
                 let _ = self.checkpoints.try_send(Checkpoint { index, state: self.state.clone() });
+            }
+            if self.state.backlog() > 0 {
+                // The entry has taken all the time that one may.
+                bytes = BYTES_PER_TURN;
             }
             requests += replies.0.len();
             if let Some(responder) = responder {

@@ -41,6 +41,7 @@ const LOOK_AT_FOLLOWER: Duration = Duration::from_secs(1);
 
 /// Delays before a snapshot is sent again to a server without free disk space, doubling.
 const NO_ROOM_MIN: Duration = Duration::from_secs(5);
+/// Internal.
 const NO_ROOM_MAX: Duration = Duration::from_secs(300);
 
 /// Creates the connections to other servers.

@@ -6,13 +6,75 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::expression::text::{expressions, fill_text};
-use super::expression::{Scope, Value};
+use super::expression::{Metered, Scope, Value};
 use super::job::TaskSpec;
 use super::variable::{Variable, VariablePath};
+use super::work::{self, Meter};
 use crate::limits::{JOB_CONFIG_BYTES_MAX, MAP_VALUE_BYTES_MAX};
 
 /// The name under which templates find the tree.
 pub const ROOT: &str = "var";
+
+/// The work of a part of a variable's path, which may become a map.
+const PART_WORK: u64 = 300;
+
+/// Parts of the tree, each with all that is below it.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Paths {
+    /// The whole tree.
+    all: bool,
+    paths: BTreeSet<VariablePath>,
+}
+
+impl Paths {
+    /// The whole tree.
+    pub fn all() -> Self {
+        Self { all: true, paths: BTreeSet::new() }
+    }
+
+    /// What the templates of tasks read.
+    pub fn of_tasks(tasks: &[TaskSpec]) -> Self {
+        let mut paths = Self::default();
+        for Templates { environment, files } in tasks.iter().map(|task| &task.options.templates) {
+            environment.values().chain(files.values()).for_each(|one| one.add_paths(&mut paths));
+        }
+        paths
+    }
+
+    /// Adds one.
+    pub fn insert(&mut self, path: VariablePath) {
+        self.paths.insert(path);
+    }
+
+    /// Those that are not below another one; none for the whole tree.
+    pub fn outermost(&self) -> Option<impl Iterator<Item = &VariablePath>> {
+        let is_outermost =
+            |path: &&VariablePath| !path.ancestors().any(|above| self.paths.contains(above));
+        (!self.all).then(|| self.paths.iter().filter(is_outermost))
+    }
+
+    /// The same with everything that is below the same keys at the top.
+    #[must_use]
+    pub fn tops(&self) -> Self {
+        let tops = self.paths.iter().filter_map(|path| path.parts().next()?.parse().ok());
+        Self { all: self.all, paths: tops.collect() }
+    }
+
+    /// Whether one of them is `path`, is below it, or contains it.
+    pub fn meets(&self, path: &VariablePath) -> bool {
+        let first = path.first_below();
+        let below = first.and_then(|first| self.paths.range::<VariablePath, _>(&first..).next());
+        self.all
+            || path.ancestors().chain([path.as_str()]).any(|one| self.paths.contains(one))
+            || below.is_some_and(|below| below.is_below(path))
+    }
+}
+
+impl FromIterator<VariablePath> for Paths {
+    fn from_iter<I: IntoIterator<Item = VariablePath>>(paths: I) -> Self {
+        Self { all: false, paths: paths.into_iter().collect() }
+    }
+}
 
 /// The values of several layers, merged.
 #[derive(Debug, Clone, Default)]
@@ -23,10 +85,20 @@ pub struct Tree {
 }
 
 impl Tree {
-    /// Adds the variables of the next lower layer, in the order of their paths.
-    pub fn add<'v>(&mut self, layer: impl IntoIterator<Item = (&'v VariablePath, &'v Variable)>) {
+    /// Adds the variables of the next lower layer, in the order of their paths. The tree is
+    /// incomplete if that exceeds the meter.
+    pub fn add<'v>(
+        &mut self,
+        layer: impl IntoIterator<Item = (&'v VariablePath, &'v Variable)>,
+        meter: &Meter,
+    ) {
         let mut locked = Vec::new();
         for (path, variable) in layer {
+            meter.add_each(path.parts().count(), PART_WORK);
+            meter.add(variable.content_work());
+            if meter.is_exceeded() {
+                return;
+            }
             self.put(path, variable.content(), merge);
             locked.extend(variable.locked.then_some(path));
         }
@@ -34,10 +106,25 @@ impl Tree {
         for (path, value) in self.locks.clone().into_iter().rev() {
             self.put(&path, value, |known, value| *known = value);
         }
-        for path in locked {
+        for path in locked.into_iter().take_while(|_| !meter.is_exceeded()) {
             let value = self.get(path).cloned().unwrap_or_default();
+            meter.add(3 * work::of(&value));
             self.locks.push((path.clone(), value));
         }
+    }
+
+    /// The path of a list that contains `path`. Templates read a field of each of its items there,
+    /// unless a variable beside `path` replaces the list with a map.
+    pub fn list_above(&self, path: &VariablePath) -> Option<VariablePath> {
+        let mut map = &self.top;
+        for (part, above) in path.parts().zip(path.ancestors()) {
+            match map.get(part)? {
+                Value::Map(inner) => map = inner,
+                Value::List(_) => return above.parse().ok(),
+                _ => return None,
+            }
+        }
+        None
     }
 
     fn put(&mut self, path: &VariablePath, value: Value, join: fn(&mut Value, Value)) {
@@ -71,15 +158,23 @@ impl Tree {
     }
 
     /// A locked variable of which a task has another value than its template makes now.
-    pub fn broken_lock(&self, task: &TaskSpec) -> Option<&VariablePath> {
+    pub fn broken_lock(&self, task: &TaskSpec, meter: &Meter) -> Option<&VariablePath> {
         let Templates { environment, files } = &task.options.templates;
         let environment = environment.iter().map(|(name, one)| (one, task.environment.get(name)));
         let content = |path| task.options.config.get(path).map(|file| &file.content);
         let files = files.iter().map(|(path, one)| (one, content(path)));
         environment.chain(files).find_map(|(template, has)| {
-            let lock = self.locks.iter().map(|(path, _)| path).find(|path| template.reads(path))?;
-            let now = template.render(self, usize::MAX, &mut { usize::MAX });
-            (now.as_ref().ok() != has).then_some(lock)
+            if self.locks.is_empty() || meter.is_exceeded() {
+                return None;
+            }
+            let now = template.render(self, usize::MAX, &mut { usize::MAX }, meter);
+            if now.as_ref().ok() == has {
+                return None;
+            }
+            let mut read = Paths::default();
+            template.add_paths(&mut read);
+            meter.add_each(self.locks.len(), PART_WORK);
+            self.locks.iter().map(|(path, _)| path).find(|path| read.meets(path))
         })
     }
 
@@ -96,6 +191,10 @@ impl Scope for Tree {
             Some((field, value)) => Value::Map([(field.clone(), value.clone())].into()),
             None => self.whole(),
         })
+    }
+
+    fn field(&self, name: &str, field: &str) -> Option<&Value> {
+        self.top.get(field).filter(|_| name == ROOT)
     }
 }
 
@@ -175,14 +274,23 @@ pub struct Templates {
 }
 
 impl Template {
-    fn render(&self, tree: &Tree, most: usize, room: &mut usize) -> Result<String, String> {
+    fn render(
+        &self,
+        tree: &Tree,
+        most: usize,
+        room: &mut usize,
+        meter: &Meter,
+    ) -> Result<String, String> {
         let most = most.min(*room);
         let text = match &self.source {
             Source::Var(path) => tree.get(path).map(ToString::to_string).ok_or_else(|| {
                 format!("variable {path} is not set; set it with: orch var put {path} VALUE")
             })?,
-            Source::Template(text) => fill_text(text, tree).map_err(|error| error.to_string())?,
+            Source::Template(text) => {
+                fill_text(text, &Metered(tree, meter)).map_err(|error| error.to_string())?
+            }
         };
+        meter.add_each(text.len(), 2);
         if text.len() > most {
             return Err(format!("the result has {} bytes; the maximum is {most}", text.len()));
         }
@@ -193,32 +301,20 @@ impl Template {
         Ok(text)
     }
 
-    /// Whether it reads a variable, a part of it, or what contains it.
-    fn reads(&self, variable: &VariablePath) -> bool {
-        let meets =
-            |key: &[&str]| key.iter().zip(variable.parts()).all(|(one, other)| *one == other);
-        match &self.source {
-            Source::Var(path) => meets(&path.parts().collect::<Vec<_>>()),
-            Source::Template(text) => expressions(text).is_ok_and(|all| {
-                let mut keys = all.iter().flat_map(|one| one.references());
-                keys.any(|key| meets(key.get(1..).unwrap_or_default()))
-            }),
-        }
-    }
-
-    /// Adds the keys at the top of the tree that it reads; none if it may read all.
-    fn add_keys(&self, keys: &mut BTreeSet<String>) -> Option<()> {
-        match &self.source {
-            Source::Var(path) => keys.extend(path.parts().next().map(str::to_owned)),
-            Source::Template(text) => {
-                for expression in expressions(text).ok()? {
-                    for path in expression.references() {
-                        keys.insert((*path.get(1)?).to_owned());
-                    }
-                }
+    /// Adds what it reads.
+    fn add_paths(&self, paths: &mut Paths) {
+        let expressions = match &self.source {
+            Source::Var(path) => return paths.insert(path.clone()),
+            Source::Template(text) => expressions(text),
+        };
+        paths.all |= expressions.is_err();
+        for reference in expressions.iter().flatten().flat_map(|one| one.references()) {
+            // A key that no path can have is inside the JSON of a variable above it.
+            match VariablePath::longest_of(reference.get(1..).unwrap_or_default()) {
+                Some(path) => paths.insert(path),
+                None => paths.all |= reference.len() < 2,
             }
         }
-        Some(())
     }
 }
 
@@ -229,31 +325,24 @@ impl Templates {
     }
 }
 
-/// The keys at the top of the tree that tasks read; none if they may read all.
-pub fn keys_of<'t>(tasks: impl IntoIterator<Item = &'t TaskSpec>) -> Option<BTreeSet<String>> {
-    let mut keys = BTreeSet::new();
-    for task in tasks {
-        let templates = &task.options.templates;
-        for template in templates.environment.values().chain(templates.files.values()) {
-            template.add_keys(&mut keys)?;
-        }
-    }
-    Some(keys)
-}
-
 /// Makes the environment variables and files of a task from its templates, and takes their size from
 /// `room`.
 ///
 /// # Errors
 /// One has no value; begins with its field.
-pub fn render(task: &mut TaskSpec, tree: &Tree, room: &mut usize) -> Result<(), String> {
+pub fn render(
+    task: &mut TaskSpec,
+    tree: &Tree,
+    room: &mut usize,
+    meter: &Meter,
+) -> Result<(), String> {
     for (name, template) in &task.options.templates.environment {
-        let text = template.render(tree, MAP_VALUE_BYTES_MAX, room);
+        let text = template.render(tree, MAP_VALUE_BYTES_MAX, room, meter);
         let text = text.map_err(|why| format!("environment.{name}: {why}"))?;
         task.environment.insert(name.clone(), text);
     }
     for (path, template) in &task.options.templates.files {
-        let text = template.render(tree, JOB_CONFIG_BYTES_MAX, room);
+        let text = template.render(tree, JOB_CONFIG_BYTES_MAX, room, meter);
         let text = text.map_err(|why| format!("config.{path}: {why}"))?;
         if let Some(file) = task.options.config.get_mut(path) {
             file.content = text;
@@ -275,7 +364,19 @@ pub fn runs_the_same(one: &TaskSpec, other: &TaskSpec) -> bool {
         }
         task
     };
-    one == other || (!one.options.templates.is_empty() && without(one) == without(other))
+    // Most versions of a job differ in these, which shows without a copy.
+    let templates = &one.options.templates;
+    let stays = |all: &BTreeMap<String, Template>, name: &String| {
+        all.get(name).is_some_and(|template| template.on_change != OnChange::Restart)
+    };
+    let may_be_same = || {
+        one.command == other.command
+            && one.runtime == other.runtime
+            && one.environment.iter().all(|(name, value)| {
+                other.environment.get(name) == Some(value) || stays(&templates.environment, name)
+            })
+    };
+    one == other || (!templates.is_empty() && may_be_same() && without(one) == without(other))
 }
 
 /// The files of a task that are written again while it runs: path, contents and signal.
@@ -305,7 +406,7 @@ mod tests {
                 (VariablePath::try_from(path.trim_end_matches('!').to_owned()).unwrap(), variable)
             };
             let layer: BTreeMap<_, _> = layer.iter().map(one).collect();
-            tree.add(&layer);
+            tree.add(&layer, &Meter::unlimited());
         }
         tree.whole().to_string()
     }

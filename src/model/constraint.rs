@@ -148,6 +148,19 @@ const OPERATORS: [(&str, Operator); 8] = [
 impl FromStr for Constraint {
     type Err = ConstraintError;
     fn from_str(text: &str) -> Result<Self, ConstraintError> {
+        let rule = Self::unchecked(text)?;
+        if rule.has_pattern() {
+            // Alone first: its own parentheses have to be balanced.
+            let checked = Pattern::new(&rule.value, false).and_then(|_| matches(&rule.value, ""));
+            checked.map_err(|why| ConstraintError::Pattern(text.trim().to_owned(), why))?;
+        }
+        Ok(rule)
+    }
+}
+
+impl Constraint {
+    /// Reads one without compiling its regular expression, which can take milliseconds.
+    pub(crate) fn unchecked(text: &str) -> Result<Self, ConstraintError> {
         let text = text.trim();
         let end = text
             .find(|c: char| c.is_whitespace() || matches!(c, '=' | '!' | '<' | '>'))
@@ -175,12 +188,7 @@ impl FromStr for Constraint {
         if value.is_empty() {
             return Err(ConstraintError::Value(text.to_owned()));
         }
-        let rule = Self { subject, operator, value };
-        if rule.has_pattern() {
-            matches(&rule.value, "")
-                .map_err(|why| ConstraintError::Pattern(text.to_owned(), why))?;
-        }
-        Ok(rule)
+        Ok(Self { subject, operator, value })
     }
 }
 
@@ -196,10 +204,11 @@ impl fmt::Display for Constraint {
     }
 }
 
+/// For log entries and snapshots, whose constraints were checked when they were received.
 impl TryFrom<String> for Constraint {
     type Error = ConstraintError;
     fn try_from(text: String) -> Result<Self, ConstraintError> {
-        text.parse()
+        Self::unchecked(&text)
     }
 }
 
@@ -246,8 +255,6 @@ fn matches(pattern: &str, value: &str) -> Result<bool, PatternError> {
         if let Some(known) = compiled.get(pattern) {
             return Ok(known.is_in(value.as_bytes()));
         }
-        // Alone first: its own parentheses have to be balanced.
-        Pattern::new(pattern, false)?;
         let whole = Pattern::new(&format!("^(?:{pattern})$"), false)?;
         if compiled.len() >= PATTERNS_KEPT {
             compiled.pop_first();

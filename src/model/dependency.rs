@@ -77,6 +77,35 @@ pub fn circle<I: IntoIterator<Item = JobId>>(
     None
 }
 
+/// Whether any circle can be reached from these jobs. Visits each job once.
+pub fn has_circle<I: IntoIterator<Item = JobId>>(
+    jobs: &[JobId],
+    needs: impl Fn(&JobId) -> I,
+) -> bool {
+    // Whether a job is on the current path.
+    let mut seen: BTreeMap<JobId, bool> = BTreeMap::new();
+    for job in jobs {
+        let mut path = Vec::new();
+        if !seen.contains_key(job) {
+            seen.insert(job.clone(), true);
+            path.push((job.clone(), needs(job).into_iter()));
+        }
+        while let Some((_, rest)) = path.last_mut() {
+            match rest.next().map(|next| (seen.get(&next).copied(), next)) {
+                Some((Some(true), _)) => return true,
+                Some((Some(false), _)) => {}
+                Some((None, next)) => {
+                    seen.insert(next.clone(), true);
+                    let rest = needs(&next).into_iter();
+                    path.push((next, rest));
+                }
+                None => seen.extend(path.pop().map(|(job, _)| (job, false))),
+            }
+        }
+    }
+    false
+}
+
 /// Sorts jobs so that each comes after those that it needs. Others keep their order.
 pub fn needed_first<I: IntoIterator<Item = JobId>>(
     jobs: &[JobId],
@@ -144,6 +173,20 @@ mod tests {
         assert_eq!(as_arrows(&found("web").unwrap()), "web -> db -> shop/queue -> web");
         assert_eq!(as_arrows(&found("x").unwrap()), "x -> cache -> x");
         assert_eq!(found("disk"), None);
+        assert!(has_circle(&["db".parse().unwrap()], needs));
+    }
+
+    #[test]
+    fn all_jobs_are_checked_for_circles_with_one_visit_each() {
+        let job = |number: usize| -> JobId { format!("j{number}").parse().unwrap() };
+        let visits = std::cell::Cell::new(0);
+        let needs = |id: &JobId| {
+            visits.set(visits.get() + 1);
+            let number: usize = id.name.as_str()[1..].parse().unwrap();
+            (number.saturating_sub(3)..number).map(job)
+        };
+        assert!(!has_circle(&(0..1000).rev().map(job).collect::<Vec<_>>(), needs));
+        assert_eq!(visits.get(), 1000);
     }
 
     #[test]

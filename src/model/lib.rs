@@ -45,4 +45,5 @@ pub mod server;
 mod template;
 pub mod time;
 pub mod variable;
+pub mod work;
 pub mod workflow;

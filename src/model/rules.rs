@@ -126,7 +126,47 @@ pub fn images(spec: &JobSpec) -> BTreeSet<&str> {
     images.filter(|image| !has_expression(image)).collect()
 }
 
+/// The sizes of a job on which the work of checking it against rules depends.
+#[derive(Debug, Clone, Copy)]
+pub struct CheckSize {
+    /// Tasks, and their capabilities, volumes and devices.
+    items: u64,
+    /// Capabilities and volumes.
+    compared: u64,
+    images: u64,
+    image_bytes: u64,
+}
+
+impl CheckSize {
+    /// Those of a job.
+    pub fn of(spec: &JobSpec) -> Self {
+        let sum = |of: fn(&TaskSpec) -> usize| spec.all_tasks().map(of).sum::<usize>() as u64;
+        let (compared, images) =
+            (sum(|task| task.cap_add.len() + task.volumes.len()), images(spec));
+        Self {
+            items: compared + sum(|task| 1 + task.options.devices.len()),
+            compared,
+            images: images.len() as u64,
+            image_bytes: images.iter().map(|image| image.len() as u64).sum(),
+        }
+    }
+}
+
 impl Check {
+    /// The [work](super::work) of checking a job of this size.
+    pub fn work(&self, job: CheckSize) -> u64 {
+        let bytes = |list: &[String]| list.iter().map(|one| 20 + one.len() as u64).sum::<u64>();
+        let own = match self {
+            Self::Images(patterns) => {
+                3 * job.images * bytes(patterns) + job.image_bytes * patterns.len() as u64
+            }
+            Self::Labels(keys) => 4 * bytes(keys),
+            Self::Capabilities(list) | Self::HostPaths(list) => job.compared * bytes(list),
+            _ => 0,
+        };
+        own + 150 * (job.items + job.images) + job.image_bytes
+    }
+
     /// What is wrong with a job.
     fn findings(&self, spec: &JobSpec) -> BTreeSet<String> {
         let images = || images(spec).into_iter();

@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::limits::INTERPOLATION_DEPTH_MAX;
+
 /// A part of a text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Piece<'t> {
@@ -26,8 +28,6 @@ pub(crate) struct Variable<'t> {
 
 /// The operators of a reference in braces, longer ones first.
 const OPERATORS: [&str; 6] = [":-", ":?", ":+", "-", "?", "+"];
-/// Nesting of references that are replaced; those below stay as they are.
-const DEPTH_MAX: usize = 16;
 
 /// Splits a text at its references.
 pub(crate) fn pieces(text: &str) -> Vec<Piece<'_>> {
@@ -119,7 +119,7 @@ fn fill_below(
     unset: &mut Vec<String>,
     depth: usize,
 ) -> Result<String, String> {
-    if depth > DEPTH_MAX {
+    if depth > INTERPOLATION_DEPTH_MAX {
         return Ok(text.to_owned());
     }
     let mut filled = String::with_capacity(text.len());

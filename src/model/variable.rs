@@ -33,6 +33,31 @@ impl VariablePath {
         self.0.split('/')
     }
 
+    /// The paths above it, the shortest first.
+    pub fn ancestors(&self) -> impl Iterator<Item = &str> {
+        self.0.match_indices('/').map(|(at, _)| &self.0[..at])
+    }
+
+    /// Whether `other` is above it.
+    pub fn is_below(&self, other: &Self) -> bool {
+        self.0.strip_prefix(other.as_str()).is_some_and(|rest| rest.starts_with('/'))
+    }
+
+    /// The first of all paths below it; none if it is too long to have any.
+    pub fn first_below(&self) -> Option<Self> {
+        format!("{self}/{}", Self::first()).try_into().ok()
+    }
+
+    /// The longest path that consists of the first of these parts.
+    pub fn longest_of(parts: &[&str]) -> Option<Self> {
+        let mut bytes = 0;
+        let fits = |part: &&&str| {
+            bytes += part.len() + 1;
+            is_part(part) && bytes <= VARIABLE_PATH_BYTES_MAX + 1
+        };
+        parts[..parts.iter().take_while(fits).count()].join("/").try_into().ok()
+    }
+
     /// Where a layer has its JSON Schema.
     pub fn schema() -> Self {
         Self("orch/schema".into())
@@ -54,6 +79,17 @@ impl VariablePath {
     }
 }
 
+fn is_part(part: &str) -> bool {
+    !matches!(part, "" | "." | "..")
+        && part.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b))
+}
+
+impl std::borrow::Borrow<str> for VariablePath {
+    fn borrow(&self) -> &str {
+        &self.0
+    }
+}
+
 impl std::str::FromStr for VariablePath {
     type Err = VariablePathError;
     fn from_str(text: &str) -> Result<Self, VariablePathError> {
@@ -64,13 +100,7 @@ impl std::str::FromStr for VariablePath {
 impl TryFrom<String> for VariablePath {
     type Error = VariablePathError;
     fn try_from(text: String) -> Result<Self, VariablePathError> {
-        let fine = text.len() <= VARIABLE_PATH_BYTES_MAX
-            && text.split('/').all(|part| {
-                !part.is_empty()
-                    && part != "."
-                    && part != ".."
-                    && part.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b))
-            });
+        let fine = text.len() <= VARIABLE_PATH_BYTES_MAX && text.split('/').all(is_part);
         if fine { Ok(Self(text.into())) } else { Err(VariablePathError(text)) }
     }
 }
@@ -179,6 +209,16 @@ impl Variable {
     /// All revisions that are kept, oldest first.
     pub fn revisions(&self) -> impl DoubleEndedIterator<Item = &Variable> {
         self.earlier.iter().map(|earlier| &**earlier).chain([self])
+    }
+
+    /// The [work](super::work) of [`Variable::content`].
+    pub fn content_work(&self) -> u64 {
+        let of_json = |byte: &u8| match byte {
+            b'{' => 600,
+            b'[' | b',' | b':' => 60,
+            _ => 2,
+        };
+        if self.json { self.value.iter().map(of_json).sum() } else { self.value.len() as u64 }
     }
 
     /// Its value in the tree of configuration.

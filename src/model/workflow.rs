@@ -148,7 +148,7 @@ pub enum On {
 }
 
 /// What can happen to a job.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum JobEvent {
     /// A batch job or a run of a workflow has succeeded.
@@ -579,6 +579,23 @@ impl Workflow {
             }
         }
         before
+    }
+
+    /// These steps, and all that need one of them, also through others.
+    pub fn with_dependents(&self, first: &[u16]) -> Vec<bool> {
+        let mut needed_by = vec![Vec::new(); self.steps.len()];
+        for (step, index) in self.steps.iter().zip(0..) {
+            for need in &step.needs {
+                needed_by.get_mut(usize::from(need.step)).into_iter().for_each(|by| by.push(index));
+            }
+        }
+        let (mut found, mut next) = (vec![false; self.steps.len()], first.to_vec());
+        while let Some(step) = next.pop().map(usize::from) {
+            if found.get_mut(step).is_some_and(|known| !std::mem::replace(known, true)) {
+                next.extend(&needed_by[step]);
+            }
+        }
+        found
     }
 
     /// What its steps run.

@@ -64,8 +64,6 @@ pub(super) fn look(pass: &mut Pass<'_>, id: &JobId, job: &Job) {
         let surplus = ids.len().saturating_sub(ENDED_ALLOCATIONS_KEPT_PER_REPLICA);
         allocs.extend(&ids[..surplus]);
     }
-    // The next pass deletes the rest.
-    allocs.truncate(STOPS_PER_COMMAND_MAX);
     // Others may wait for its outcome when they start again.
     let is_needed = || {
         let starts = |job: &Job| job.spec().workflow.as_ref().is_some_and(|w| w.starts(&id.name));
@@ -84,6 +82,14 @@ pub(super) fn look(pass: &mut Pass<'_>, id: &JobId, job: &Job) {
         return;
     }
     let replies_before = now - Millis(IDEMPOTENCY_KEPT_MS);
+    while allocs.len() > STOPS_PER_COMMAND_MAX {
+        let allocs = allocs.split_off(allocs.len() - STOPS_PER_COMMAND_MAX);
+        pass.plan.commands.push(Command::CollectGarbage {
+            allocs,
+            jobs: Vec::new(),
+            replies_before,
+        });
+    }
     pass.plan.commands.push(Command::CollectGarbage { allocs, jobs, replies_before });
 }
 

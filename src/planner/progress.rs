@@ -68,7 +68,7 @@ pub fn progress(state: &State, now: Timestamp, job: &Job, deployment: &Deploymen
 }
 
 /// So many others are asked whether one of them has told it. Where thousands start at once, none
-/// has for a moment, and each would ask all.
+/// has for a moment, and each would ask all. Internal.
 const PROVEN_BY_MAX: usize = 100;
 
 /// Whether a replica counts: it has been ready for `min_healthy`. If the job has no check, that

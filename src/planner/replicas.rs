@@ -55,6 +55,7 @@ fn waits_for_group(pass: &mut Pass<'_>, id: &JobId, job: &Job) -> bool {
 /// The shortest and the longest delay after an agent has refused a placement because something else
 /// uses the port.
 const NEXT_TRY: Millis = Millis::from_secs(1);
+/// Internal.
 const NEXT_TRY_MAX: Millis = Millis::from_secs(60);
 /// So many ports are tried one after the other before the delay grows.
 const TRIED_AT_ONCE: u64 = 64;

@@ -14,6 +14,7 @@ use crate::state::Job;
 const FETCHES_MIN: u32 = 3;
 /// The first and the longest delay after a failed attempt.
 const FETCH_AGAIN_MIN: Millis = Millis::from_secs(1);
+/// Internal.
 const FETCH_AGAIN_MAX: Millis = Millis::from_secs(60);
 /// An agent that has not answered is asked again after this time: it may have been replaced.
 const ANSWER_WAIT: Millis = Millis::from_secs(10);

@@ -19,7 +19,7 @@ use crate::state::{Command, Job};
 const AT_ONCE: usize = 1000;
 /// A run that starts later than this counts as missed.
 const LATE: Millis = Millis::from_secs(60);
-/// Times that are looked at after a long outage; of more, the newest ones count.
+/// Times that are looked at after a long outage; of more, the newest ones count. Internal.
 const TIMES_MAX: usize = 10_000;
 
 /// Has everything done that is due.
@@ -43,25 +43,26 @@ pub(super) fn look<'s>(pass: &mut Pass<'s>, id: &'s JobId, job: &'s Job) {
     pass.stops.extend(replicas.map(|alloc| (alloc.id, StopReason::Updated)));
     let runs = pass.state.runs();
     for (version, step, cells) in runs.ready(id) {
-        let first = cells.get_min().map(|(number, _)| RunId { job: id.clone(), number: *number });
+        let mut cells = cells.peekable();
+        let first = cells.peek().map(|(number, _)| RunId { job: id.clone(), number: *number });
         let run = first.and_then(|first| runs.get(&first));
         let Some(Action::Task(task)) =
             run.and_then(|run| run.workflow.steps.get(usize::from(step))).map(|step| &step.action)
         else {
             continue;
         };
-        pass.asks.extend(cells.iter().take(AT_ONCE).map(|(number, cell)| Ask {
+        pass.asks.extend(cells.take(AT_ONCE).map(|(number, cell)| Ask {
             id,
             version,
             spec: &task.spec,
-            index: *number,
+            index: number,
             node: None,
             previous: None,
             failed: None,
             turned_down: None,
             prepared: Prepared::default(),
             now: pass.inputs.now,
-            step: Some((step, *cell)),
+            step: Some((step, cell)),
         }));
     }
 }

@@ -6,7 +6,7 @@
 
 /// Bits of the kind of a count.
 const KINDS: u32 = 1;
-/// Integers beyond it are not exact in floating-point numbers.
+/// Integers beyond it are not exact in floating-point numbers. Internal.
 const EXACT_MAX: f64 = 9_007_199_254_740_992.0;
 
 /// How numbers become integers. The first that holds all numbers of a column is taken.

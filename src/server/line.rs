@@ -17,7 +17,7 @@ use super::hub::{Attach, Fetched, Heard, HubEvent};
 use crate::consensus::ProposeError;
 use crate::limits::{
     HEARTBEAT_ALLOCS_MAX, HEARTBEAT_STARTS_MAX, MESSAGE_BYTES_MAX, REPORTS_PER_PROPOSAL_BYTES,
-    REPORTS_WAITING_BYTES_MAX,
+    REPORTS_PER_PROPOSAL_MAX, REPORTS_WAITING_BYTES_MAX,
 };
 use crate::model::allocation::AllocReport;
 use crate::model::name::{AllocId, NodeName};
@@ -89,7 +89,8 @@ impl Backlog {
         let mut latest: BTreeMap<AllocId, AllocReport> = BTreeMap::new();
         let (mut bytes, mut ack) = (0, None);
         while let Some(first) = self.waiting.front() {
-            if bytes > 0 && bytes + first.bytes > REPORTS_PER_PROPOSAL_BYTES {
+            let is_full = latest.len() >= REPORTS_PER_PROPOSAL_MAX;
+            if is_full || (bytes > 0 && bytes + first.bytes > REPORTS_PER_PROPOSAL_BYTES) {
                 break;
             }
             bytes += first.bytes;

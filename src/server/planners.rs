@@ -235,11 +235,11 @@ impl Planners {
                 Ok(Reply::Placed { placed, refused }) => {
                     self.metrics.scheduler_placed.inc_by(u64::from(placed));
                     if refused > 0 {
-                        // The state had changed; the next pass plans again.
+                        // The state had changed, or they were too much for one entry.
                         tracing::info!(
                             placed,
                             refused,
-                            "placements refused because the state had changed; planning again"
+                            "some placements were not applied; planning again"
                         );
                         agenda.look_again(placed_jobs(&request.command));
                         whole &= placed > 0;

@@ -214,6 +214,11 @@ impl Access {
         authorities.chain(join_tokens).chain(members).chain(tokens)
     }
 
+    /// The tokens that a change may have to go through.
+    pub(super) fn rows_count(&self) -> usize {
+        self.tokens.len() + self.join_tokens.len()
+    }
+
     pub(super) fn put_row(&mut self, row: AccessRow) {
         match row {
             AccessRow::Authority(authority) => self.authorities.push_back(authority),

@@ -1,6 +1,6 @@
 //! Adoption: the first replicas of a job are containers that already run under another scheduler.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::allocations::note;
@@ -10,8 +10,8 @@ use super::projects::Origin;
 use super::{Change, Placement, Rejected, RejectedCode, Reply, State};
 use crate::limits::ADOPT_TASKS_MAX;
 use crate::model::job::{JobKind, JobSpec, TaskRuntime};
+use crate::model::name::NodeName;
 use crate::model::quota::Held;
-use crate::model::resources::Resources;
 
 impl State {
     /// Why these containers can't become the replicas of a new job: the index of the first
@@ -45,8 +45,8 @@ impl State {
         if let Some(rule) = spec.placement.require.iter().find(|rule| !rule.holds(node)) {
             return Some(format!("node {name} does not keep the rule {rule}"));
         }
-        let here = seen.nodes.iter().filter(|(known, ..)| known == name).count();
-        if spec.placement.max_per_node.is_some_and(|most| here >= most as usize) {
+        let here = seen.nodes.get(name).copied().unwrap_or(0);
+        if spec.placement.max_per_node.is_some_and(|most| here >= most) {
             return Some(format!("node {name} would have more copies than max_per_node"));
         }
         let mut names: Vec<_> = spec.tasks.iter().map(|task| &task.name).collect();
@@ -62,20 +62,24 @@ impl State {
             return Some("which GPUs a container has can't be known".to_owned());
         }
         let used = self.node_use(name);
-        let others = seen.nodes.iter().filter(|(known, ..)| known == name);
-        let taken = others.fold(used.resources, |sum, (_, reserved)| sum.plus(*reserved));
+        let taken = used.resources.plus(reserved.times(here));
         if let Some(lacks) = node.resources.minus(taken).lacks(reserved) {
             return Some(format!("node {name} has not enough {lacks} free for it"));
         }
         if self.projects.bars(&spec.project, node).is_some() {
             return Some(format!("node {name} is not one of project {}", spec.project));
         }
-        let held = seen.nodes.iter().map(|(_, reserved)| Held::one(*reserved));
-        let held = held.fold(self.projects.held(&spec.project), Held::plus);
+        let held = self.projects.held(&spec.project).plus(seen.held);
         if let Some(hindrance) = self.hindrance(&spec.project, held, reserved) {
             return Some(hindrance.to_string());
         }
-        seen.nodes.push((name.clone(), reserved));
+        seen.held = seen.held.plus(Held::one(reserved));
+        seen.nodes.insert(name.clone(), here + 1);
+        if here == 0 {
+            let live = self.allocs_on(name).filter(|alloc| !alloc.ended());
+            let adopted = live.flat_map(|alloc| alloc.grant.adopted.values());
+            seen.adopted.extend(adopted.map(|container| (name.clone(), container.clone())));
+        }
         if spec.ports().count() != one.ports.len() {
             return Some(format!(
                 "the job has {} ports, and {} are known of the container",
@@ -92,10 +96,7 @@ impl State {
                 return Some(format!("port {number}/{} of {name} is taken", port.protocol));
             }
         }
-        let known = |container: &String| {
-            let live = self.allocs_on(name).filter(|alloc| !alloc.ended());
-            live.flat_map(|alloc| alloc.grant.adopted.values()).any(|known| known == container)
-        };
+        let known = |container: &String| seen.adopted.contains(&(name.clone(), container.clone()));
         let mut containers = one.containers.values();
         containers
             .any(|container| known(container) || !seen.containers.insert(container.clone()))
@@ -107,8 +108,12 @@ impl State {
 #[derive(Default)]
 struct Seen {
     indices: BTreeSet<u32>,
-    nodes: Vec<(crate::model::name::NodeName, Resources)>,
-    ports: BTreeSet<(crate::model::name::NodeName, u16, crate::model::job::Protocol)>,
+    /// Their number on each node.
+    nodes: BTreeMap<NodeName, u32>,
+    held: Held,
+    /// The containers that other jobs have adopted on those nodes.
+    adopted: BTreeSet<(NodeName, String)>,
+    ports: BTreeSet<(NodeName, u16, crate::model::job::Protocol)>,
     containers: BTreeSet<String>,
 }
 
@@ -124,6 +129,7 @@ impl Change<'_> {
             let message = format!("at most {ADOPT_TASKS_MAX} containers are taken over at once");
             return Err(Rejected::new(RejectedCode::Invalid, message));
         }
+        self.check_patterns("placement.require", &spec.placement.require)?;
         if let Some((_, why)) =
             self.state.adoption_problem(&self.state.with_defaults(spec, Origin::New), adoptions)
         {

@@ -5,10 +5,13 @@ use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 
+use super::backlog::FollowUp;
+use super::bulk::{AllocAction, JobAction};
 use super::jobs::JobOutcome;
 use super::promises::Serving;
 use super::{
-    AllocChange, Change, Event, Job, Placement, Placements, Rejected, RejectedCode, Reply, State,
+    AllocChange, Change, Command, Event, Placement, Placements, Rejected, RejectedCode, Reply,
+    State, cost,
 };
 use crate::limits::{
     ALLOCATION_NOTES_KEPT, MESSAGE_BYTES_MAX, OUTPUT_TAIL_BYTES_MAX, RUN_VALUES_BYTES_MAX,
@@ -24,7 +27,7 @@ use crate::model::resources::Resources;
 use crate::model::time::Timestamp;
 
 /// Maximum number of a job's newest allocations that are searched for the last attempt at a
-/// replacement.
+/// replacement. Internal.
 const SUCCESSORS_SEEN_MAX: usize = 256;
 
 /// What an allocation reserves: resources, host ports, and those by name.
@@ -115,6 +118,7 @@ impl State {
             self.allocs_on_node.entry(alloc.node.clone()).or_default().insert(alloc.id);
         }
         self.count_restless(before.as_deref(), Some(&alloc));
+        self.count_complete(before.as_deref(), Some(&alloc));
         let held = before.is_some_and(|before| !before.ended());
         if held == alloc.ended() {
             self.projects.count(&alloc, !held);
@@ -147,19 +151,21 @@ impl State {
         }
     }
 
+    fn count_complete(&mut self, before: Option<&Allocation>, now: Option<&Allocation>) {
+        let counts = |alloc: &&Allocation| alloc.status == AllocStatus::Complete;
+        match (before.filter(counts), now.filter(counts)) {
+            (None, Some(alloc)) => *self.complete_of_job.entry(alloc.job.clone()).or_default() += 1,
+            (Some(alloc), None) => match self.complete_of_job.get_mut(&alloc.job) {
+                Some(count @ 2..) => *count -= 1,
+                _ => drop(self.complete_of_job.remove(&alloc.job)),
+            },
+            _ => {}
+        }
+    }
+
     /// The user of a project's new replicas, if it is isolated.
     pub(super) fn isolated_as(&self, job: &JobId) -> Option<u32> {
         self.projects.get(&job.project)?.isolated_as()
-    }
-
-    /// The last attempt to replace a running allocation, if it has ended.
-    fn last_successor(&self, alloc: &Allocation) -> Option<Arc<Allocation>> {
-        self.newest_of(&alloc.job)
-            .take(SUCCESSORS_SEEN_MAX)
-            .take_while(|other| other.id > alloc.id)
-            .find(|other| other.index == alloc.index && !other.turned_down())
-            .filter(|other| other.ended())
-            .cloned()
     }
 
     /// The successful runs of a batch job, which are not repeated.
@@ -197,6 +203,7 @@ impl State {
         remove_from(&mut self.allocs_of_job, &alloc.job, id);
         remove_from(&mut self.allocs_on_node, &alloc.node, id);
         self.count_restless(Some(&alloc), None);
+        self.count_complete(Some(&alloc), None);
         if !alloc.ended() {
             self.projects.count(&alloc, false);
             remove_from(&mut self.live_of_job, &alloc.job, (alloc.index, id, alloc.version));
@@ -227,7 +234,8 @@ impl Change<'_> {
     pub(super) fn place(&mut self, placements: &Placements) -> Result<Reply, Rejected> {
         let (mut placed, mut refused) = (0, 0);
         for row in placements.rows() {
-            match self.place_one(row) {
+            // Rows that are too much for this entry are planned again.
+            match (!self.must_pause()).then(|| self.place_one(row)).flatten() {
                 Some(_) => placed += 1,
                 None => refused += 1,
             }
@@ -238,6 +246,7 @@ impl Change<'_> {
     /// Checks a placement against the current state, since the plan may be older; returns the
     /// allocation if it was created.
     pub(super) fn place_one(&mut self, row: Placement) -> Option<AllocId> {
+        self.work.add_each(1 + row.ports.len(), cost::LOOKUP);
         if let Some(cell) = row.step {
             return self.place_step(row, cell);
         }
@@ -257,6 +266,7 @@ impl Change<'_> {
         if !planned || !job.active() || !node.takes_work() {
             return None;
         }
+        self.count_placement(&row.job, job.spec(), &row.node);
         if !self.state.place_is_free(&row.job, row.index, &row.node, row.version, row.previous) {
             return None;
         }
@@ -278,7 +288,7 @@ impl Change<'_> {
         let latest = self.state.latest_deployment(&job);
         // If the previous allocation keeps running, the last attempt to replace it counts.
         let tried = previous.as_ref().filter(|previous| previous.wanted());
-        let tried = tried.and_then(|previous| self.state.last_successor(previous));
+        let tried = tried.and_then(|previous| self.last_successor(previous));
         // Failures are consecutive if they happened within the policy's time window.
         let in_a_row = tried.as_ref().or(previous.as_ref()).filter(|previous| {
             let same = job.version(previous.version).map(|known| known.runs_as);
@@ -341,28 +351,34 @@ impl Change<'_> {
         Some(id)
     }
 
+    /// Counts the work of checking a placement, beyond that of its allocation.
+    pub(super) fn count_placement(&self, id: &JobId, spec: &JobSpec, node: &NodeName) {
+        let state = &*self.state;
+        let on_node = state.allocs_on_node.get(node).filter(|_| spec.kind == JobKind::System);
+        let group = spec.placement.together.iter().flat_map(|name| state.group(&id.project, name));
+        let in_group = group.map(|(id, _)| 1 + state.live_of_job.get(id).map_or(0, OrdSet::len));
+        self.work.add_each(on_node.map_or(0, OrdSet::len) + in_group.sum::<usize>(), cost::LOOKUP);
+        self.work.add_each(spec.tasks.iter().map(|task| 1 + task.volumes.len()).sum(), cost::SCAN);
+        let rules = state.projects.get(&id.project).map(|project| project.settings.nodes.len());
+        self.work.add_each(rules.unwrap_or(0), cost::LOOKUP);
+    }
+
     /// Sends new orders for the job's running allocations, since something has changed that needs
-    /// no restart.
-    pub(super) fn tell_anew(&mut self, id: &JobId, why: &str) {
-        self.tell_some(id, why, Job::runs_current);
+    /// no restart; with `all`, also for those of older versions.
+    pub(super) fn tell_anew(&mut self, id: &JobId, why: &str, all: bool) {
+        self.each_alloc(&self.live_ids(id), &AllocAction::Renew { why: why.to_owned(), all });
     }
 
-    /// The same for those of older versions too.
-    pub(super) fn tell_all_anew(&mut self, id: &JobId, why: &str) {
-        self.tell_some(id, why, |_, _| true);
-    }
-
-    fn tell_some(&mut self, id: &JobId, why: &str, is_meant: fn(&Job, u64) -> bool) {
-        let Some(job) = self.state.jobs.get(id) else { return };
-        let runs_so = |alloc: &&Arc<Allocation>| alloc.wanted() && is_meant(job, alloc.version);
-        let live: Vec<_> = self.state.live_of(id).filter(runs_so).cloned().collect();
-        for alloc in live {
-            let mut alloc = (*alloc).clone();
-            alloc.grant.generation = self.stamp.index;
-            let id = alloc.id;
-            self.state.put_alloc(alloc);
-            self.emit_alloc(id, AllocChange::Message, why);
-        }
+    /// The last attempt to replace a running allocation, if it has ended.
+    fn last_successor(&self, alloc: &Allocation) -> Option<Arc<Allocation>> {
+        self.state
+            .newest_of(&alloc.job)
+            .take(SUCCESSORS_SEEN_MAX)
+            .inspect(|_| self.work.add(cost::SCAN))
+            .take_while(|other| other.id > alloc.id)
+            .find(|other| other.index == alloc.index && !other.turned_down())
+            .filter(|other| other.ended())
+            .cloned()
     }
 
     /// Records where a replica has its data. One that never ran has none.
@@ -373,6 +389,7 @@ impl Change<'_> {
         // An allocation that is being stopped has no say: its replacement may already run
         // elsewhere.
         if has_home && alloc.desired == Desired::Run && !job.homes.contains_key(&alloc.index) {
+            self.work.add(cost::JOB);
             let mut job = (**job).clone();
             job.homes.insert(alloc.index, alloc.node.clone());
             self.state.put_job(alloc.job.clone(), Arc::new(job));
@@ -384,12 +401,15 @@ impl Change<'_> {
         stops: &[(AllocId, StopReason)],
     ) -> Result<Reply, Rejected> {
         let mut serving = Serving::default();
-        for (id, reason) in stops {
-            let Some(alloc) = self.state.allocs.get(id) else { continue };
-            if !self.state.breaks_promise(alloc, *reason, self.stamp.at, &mut serving) {
-                self.ask_to_stop(*id, *reason);
+        let rest = |stops| FollowUp::Rows(Box::new(Command::StopAllocs { stops }));
+        self.each(stops, rest, |change, (id, reason)| {
+            let Some(alloc) = change.state.allocs.get(id) else { return };
+            if !change.state.breaks_promise(alloc, *reason, change.stamp.at, &mut serving) {
+                change.ask_to_stop(*id, *reason);
             }
-        }
+        });
+        // Counted last, or a large job would get one stop an entry.
+        serving.jobs().for_each(|job| self.count_allocs_of(job));
         Ok(Reply::Done)
     }
 
@@ -456,6 +476,7 @@ impl Change<'_> {
             }
             Some(_) => {}
         }
+        self.work.add_each(reports.len(), cost::ROW);
         for report in reports {
             self.report_alloc(node, report);
         }
@@ -544,8 +565,10 @@ impl Change<'_> {
     /// permanently.
     fn follow_batch(&mut self, id: AllocId) {
         let Some(alloc) = self.state.allocs.get(&id).cloned() else { return };
-        if self.follow_step(&alloc) {
-            return;
+        match alloc.grant.attempt {
+            Some(_) if self.must_pause() => return self.later(FollowUp::Attempt(alloc)),
+            Some(_) => return self.follow_step(&alloc),
+            None => {}
         }
         let Some(job) = self.state.jobs.get(&alloc.job) else { return };
         let JobKind::Batch { retries, .. } = job.spec().kind else { return };
@@ -569,9 +592,14 @@ impl Change<'_> {
         let Some(job) = self.state.jobs.get(id).filter(|job| job.active()) else { return };
         let JobKind::Batch { completions, .. } = job.spec().kind else { return };
         // A cheap check, since most runs that end are not the last.
-        if self.state.ended_count(id) >= completions as usize
-            && self.state.complete_runs(id).range(..completions).count() >= completions as usize
-        {
+        if self.state.complete_of_job.get(id).copied().unwrap_or(0) < completions as usize {
+            return;
+        }
+        if self.must_pause() {
+            return self.later(FollowUp::Jobs(vec![id.clone()], JobAction::EndIfComplete));
+        }
+        self.count_allocs_of(id);
+        if self.state.complete_runs(id).range(..completions).count() >= completions as usize {
             self.end_job(id, JobOutcome::Complete);
         }
     }
@@ -582,14 +610,8 @@ impl Change<'_> {
         jobs: &[JobId],
         replies_before: Timestamp,
     ) -> Result<Reply, Rejected> {
-        for id in allocs {
-            if self.state.allocs.get(id).is_some_and(|alloc| alloc.ended()) {
-                self.forget_alloc(*id);
-            }
-        }
-        for job in jobs {
-            self.forget_job(job);
-        }
+        self.each_alloc(allocs, &AllocAction::Forget);
+        self.each_job(jobs, &JobAction::Forget);
         self.state.forget_replies_before(replies_before);
         Ok(Reply::Done)
     }
@@ -604,6 +626,13 @@ impl Change<'_> {
 
     pub(super) fn emit_alloc(&mut self, id: AllocId, change: AllocChange, message: &str) {
         let Some(alloc) = self.state.allocs.get(&id) else { return };
+        let texts = alloc.tasks.values().map(|task| {
+            let outputs = task.outputs.values().map(String::len).sum::<usize>();
+            cost::LOOKUP as usize + task.error.len() + task.output_tail.len() + outputs
+        });
+        let texts = texts.chain(alloc.notes.iter().map(|note| note.text.len()));
+        self.work.add(cost::ALLOCATION + texts.sum::<usize>() as u64);
+        self.work.add_each(alloc.reserved_ports.len(), cost::LOOKUP);
         let event = Event::AllocChanged {
             alloc: id,
             job: alloc.job.clone(),
@@ -651,7 +680,7 @@ fn bounded(task: &TaskState) -> TaskState {
 }
 
 /// The first `max` bytes at most, without splitting a character.
-fn cut(text: &str, max: usize) -> String {
+pub(super) fn cut(text: &str, max: usize) -> String {
     text[..text.floor_char_boundary(max)].to_owned()
 }
 

@@ -1,16 +1,80 @@
 //! Applies requests: the entry point of every change to the state.
 
+use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::runs::Later;
+use imbl::Vector;
+use serde::{Deserialize, Serialize};
+
+use super::backlog::FollowUp;
+use super::format::{SECOND, THIRD};
+use super::projects::ProjectChange;
+use super::runs::CellCount;
 use super::variables::VariableChange;
-use super::{
-    Applied, Command, Event, EventRecord, Rejected, RejectedCode, Reply, Request, Stamp, State,
+use super::{Command, Event, EventRecord, Rejected, RejectedCode, Reply, Request, State, cost};
+use crate::limits::{
+    CHECK_WORK_MS, ENTRY_WORK_MAX, EVENTS_KEPT, FORMAT_2_WORK_MS, REQUEST_WORK_MAX,
 };
-use crate::limits::EVENTS_KEPT;
+use crate::model::name::JobId;
 use crate::model::run::RunId;
+use crate::model::time::Timestamp;
+use crate::model::work::{self, MILLISECOND, Meter};
+
+/// The log position and time at which a command is applied: the same on every server.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, Default)]
+pub struct Stamp {
+    /// The index of the log entry.
+    pub index: u64,
+    /// Cluster time, never earlier than that of the previous entry.
+    pub at: Timestamp,
+}
+
+/// The result of applying a command.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Applied {
+    /// The reply for the caller.
+    pub reply: Result<Reply, Rejected>,
+    /// The changes in order; empty if the command was refused.
+    pub events: Vec<EventRecord>,
+    /// The [work] that it took.
+    pub work: u64,
+    /// Whether the rest of it is in the backlog.
+    pub unfinished: bool,
+}
+
+impl Applied {
+    /// That of a request that changes nothing.
+    fn without_change(reply: Result<Reply, Rejected>) -> Self {
+        Self { reply, events: Vec::new(), work: cost::REQUEST, unfinished: false }
+    }
+}
 
 impl State {
+    /// Applies the requests of a log entry. Once they have taken enough work, the others are
+    /// [postponed](RejectedCode::Postponed).
+    pub fn apply_entry(
+        &mut self,
+        stamp: Stamp,
+        requests: &[Request],
+    ) -> Vec<Result<Reply, Rejected>> {
+        let mut work = 0;
+        let each = requests.iter().map(|request| {
+            if work >= ENTRY_WORK_MAX {
+                return Err(Rejected::new(RejectedCode::Postponed, "its log entry is full"));
+            }
+            let applied = self.apply(stamp, request);
+            if self.is_bounded() {
+                work += applied.work;
+            }
+            match applied.unfinished {
+                true => applied.reply.map(|reply| Reply::Unfinished(Box::new(reply))),
+                false => applied.reply,
+            }
+        });
+        each.collect()
+    }
+
     /// Applies a request. If `stamp.at` is earlier than the last one, that one is used, so that
     /// time never goes back.
     pub fn apply(&mut self, stamp: Stamp, request: &Request) -> Applied {
@@ -18,34 +82,116 @@ impl State {
         self.last = stamp;
         if let Command::WholeRequest { id, parts } = request.command {
             return match self.take_whole(id, parts) {
-                Ok(whole) => self.apply_one(stamp, &whole),
-                Err(rejected) => Applied { reply: Err(rejected), events: Vec::new() },
+                Ok(whole) => self.apply_one(stamp, &whole).0,
+                Err(rejected) => Applied::without_change(Err(rejected)),
             };
         }
-        self.apply_one(stamp, request)
+        self.apply_one(stamp, request).0
     }
 
-    fn apply_one(&mut self, stamp: Stamp, request: &Request) -> Applied {
+    /// Like [`State::apply`], and then applies the whole backlog: for a copy of the state.
+    pub fn apply_wholly(&mut self, stamp: Stamp, request: &Request) -> Applied {
+        let mut applied = self.apply(stamp, request);
+        while !self.backlog.is_empty() {
+            let rest = self.apply(stamp, &Command::Continue.into());
+            applied.events.extend(rest.events);
+            applied.work += rest.work;
+        }
+        Applied { unfinished: false, ..applied }
+    }
+
+    /// Also returns whether the request has exceeded a bound of format 3.
+    fn apply_one(&mut self, stamp: Stamp, request: &Request) -> (Applied, bool) {
         if let Some(reply) = self.remembered_reply(request) {
-            return Applied { reply, events: Vec::new() };
+            return (Applied::without_change(reply), false);
         }
-        let mut change = Change {
-            state: self,
-            stamp,
-            events: Vec::new(),
-            later: Vec::new(),
-            started: 0,
-            filling: Vec::new(),
+        let may_start_steps = match request.command {
+            Command::ChangeRuns(_) => true,
+            Command::Zk(_) | Command::ImportZk { .. } => false,
+            _ => !self.runs.is_idle(),
         };
-        let reply = change.carry_out(&request.command);
-        if reply.is_ok() {
-            change.follow_up();
-            change.follow_plans();
+        let before = (may_start_steps && !self.is_bounded()).then(|| self.clone());
+        let mut cells = if before.is_some() { CellCount::Trial(0) } else { CellCount::All };
+        loop {
+            let mut change = Change::new(self, stamp);
+            change.cells = cells;
+            let reply = change.carry_out(&request.command);
+            if reply.is_ok() {
+                change.follow_up();
+                change.follow_plans();
+            }
+            if let (Some(again), Some(before)) = (change.cells.again(), &before) {
+                (cells, *self) = (again, before.clone());
+                continue;
+            }
+            let unfinished = reply.is_ok() && !change.follow_ups.is_empty();
+            let (work, exceeded) = (cost::REQUEST + change.work.used(), change.exceeded.get());
+            let events = change.events;
+            debug_assert!(reply.is_ok() || events.is_empty(), "a refused command changes nothing");
+            self.remember_reply(stamp, request, &reply);
+            return (Applied { reply, events, work, unfinished }, exceeded);
         }
-        let events = change.events;
-        debug_assert!(reply.is_ok() || events.is_empty(), "a refused command changes nothing");
-        self.remember_reply(stamp, request, &reply);
-        Applied { reply, events }
+    }
+
+    /// Whether [`State::check_bounds`] has anything to say about a command.
+    pub fn lacks_bounds_for(&self, command: &Command) -> bool {
+        let may_multiply = matches!(
+            command,
+            Command::SubmitJob { .. }
+                | Command::AdoptJob { .. }
+                | Command::RollbackJob { .. }
+                | Command::RestartJob { .. }
+                | Command::PutVariable { .. }
+                | Command::DeleteVariable { .. }
+                | Command::ChangeVariable(_)
+                | Command::ChangeRuns(_)
+                | Command::ChangeMarathon(_)
+                | Command::ChangeProject {
+                    change: ProjectChange::Create { .. } | ProjectChange::Set(_),
+                    ..
+                }
+        );
+        may_multiply && self.format() == SECOND
+    }
+
+    /// In a cluster of format 2, whose `apply` has no bounds: refuses a request that would exceed
+    /// one of format 3, or take too long in one entry.
+    ///
+    /// # Errors
+    /// The bound.
+    pub fn check_bounds(&self, request: &Request) -> Result<(), Rejected> {
+        let too_large = |message: String| Err(Rejected::new(RejectedCode::TooLarge, message));
+        let mut copy = Self { format: THIRD, ..self.clone() };
+        copy.last.index += 1;
+        let (rest, mut next, mut work) = (Request::from(Command::Continue), request, 0);
+        loop {
+            let (applied, exceeded) = copy.apply_one(copy.last, next);
+            work += applied.work;
+            let failure = applied.events.iter().find_map(|record| match &record.event {
+                Event::RunChanged { job, step, message, .. } if message.starts_with("failed: ") => {
+                    Some(format!("step {step} of {job} would have {message}"))
+                }
+                _ => None,
+            });
+            match (applied.reply, failure) {
+                (Err(rejected), _) if exceeded => return Err(rejected),
+                (Ok(_), Some(failure)) if exceeded => return too_large(failure),
+                _ if work > FORMAT_2_WORK_MS * MILLISECOND => {
+                    return too_large(format!(
+                        "the request would hold up all others for more than {FORMAT_2_WORK_MS} ms; \
+                         upgrade every server to this release (see `orch server ls -o wide`), then \
+                         try again"
+                    ));
+                }
+                _ if applied.unfinished => next = &rest,
+                _ => return Ok(()),
+            }
+        }
+    }
+
+    /// A meter for work that can't be divided, such as filling in the templates of one job.
+    pub(crate) fn check_meter(&self) -> Meter {
+        if self.is_bounded() { Meter::new(CHECK_WORK_MS * MILLISECOND) } else { Meter::unlimited() }
     }
 
     /// Records a log entry without a command, for example a membership change.
@@ -59,23 +205,71 @@ pub(super) struct Change<'s> {
     pub(super) state: &'s mut State,
     pub(super) stamp: Stamp,
     events: Vec<EventRecord>,
-    /// What follows from it for runs.
-    pub(super) later: Vec<Later>,
+    /// What follows from it; the last one is next.
+    pub(super) follow_ups: Vector<Arc<FollowUp>>,
+    /// Its work so far, which is exceeded when the rest has to wait for another entry.
+    pub(super) work: Meter,
+    /// Whether it has exceeded a bound of format 3.
+    pub(super) exceeded: Cell<bool>,
+    /// The log entry of the request that it continues.
+    pub(super) continues: Option<u64>,
+    /// Then: the workflows for which it has emitted an event, so that planners see their new cells.
+    pub(super) announced: BTreeSet<JobId>,
     /// Runs that it has started.
     pub(super) started: u32,
     /// Steps whose cells are being started.
     pub(super) filling: Vec<(RunId, u16)>,
+    /// Runs that have exceeded a bound, with the reason.
+    pub(super) aborts: Vec<(RunId, String)>,
+    /// What it does about its cells, before format 3.
+    pub(super) cells: CellCount,
+}
+
+impl<'s> Change<'s> {
+    pub(super) fn new(state: &'s mut State, stamp: Stamp) -> Self {
+        let work = Meter::new(if state.is_bounded() { REQUEST_WORK_MAX } else { u64::MAX });
+        Self {
+            state,
+            stamp,
+            events: Vec::new(),
+            follow_ups: Vector::new(),
+            work,
+            exceeded: Cell::new(false),
+            continues: None,
+            announced: BTreeSet::new(),
+            started: 0,
+            filling: Vec::new(),
+            aborts: Vec::new(),
+            cells: CellCount::All,
+        }
+    }
 }
 
 impl Change<'_> {
+    /// Does work that can't be divided, with a meter of its own.
+    pub(super) fn metered<T>(&self, work: impl FnOnce(&State, &Meter) -> T) -> T {
+        let meter = self.state.check_meter();
+        let result = work(self.state, &meter);
+        // What exceeds the meter is counted, and then not done.
+        self.work.add(meter.used().min(CHECK_WORK_MS * MILLISECOND));
+        self.exceeded.set(self.exceeded.get() || meter.is_exceeded());
+        result
+    }
+
+    /// The refusal of a request that exceeds a bound of format 3.
+    pub(super) fn beyond_bound(&self, message: String) -> Rejected {
+        self.exceeded.set(true);
+        Rejected::new(RejectedCode::TooLarge, message)
+    }
+
     /// The number of events of this command so far.
     pub(super) fn events_so_far(&self) -> usize {
         self.events.len()
     }
 
     /// One of them.
-    pub(super) fn event_at(&self, place: usize) -> Option<Event> {
-        self.events.get(place).map(|record| record.event.clone())
+    pub(super) fn event_at(&self, place: usize) -> Option<&Event> {
+        self.events.get(place).map(|record| &record.event)
     }
 
     /// Does something in several steps, and undoes all of them if one is refused.
@@ -83,16 +277,18 @@ impl Change<'_> {
         &mut self,
         work: impl FnOnce(&mut Self) -> Result<(), Rejected>,
     ) -> Result<(), Rejected> {
-        let (before, events, later) = (self.state.clone(), self.events.len(), self.later.len());
+        let (before, events) = (self.state.clone(), self.events.len());
+        let follow_ups = self.follow_ups.clone();
         work(self).inspect_err(|_| {
             *self.state = before;
             self.events.truncate(events);
-            self.later.truncate(later);
+            self.follow_ups = follow_ups;
         })
     }
 
-    fn carry_out(&mut self, command: &Command) -> Result<Reply, Rejected> {
+    pub(super) fn carry_out(&mut self, command: &Command) -> Result<Reply, Rejected> {
         self.state.check_project_of(command)?;
+        self.work.add(self.state.plain_work(command));
         match command {
             Command::FoundCluster { cluster_id } => {
                 if self.state.cluster_id == 0 {
@@ -160,6 +356,9 @@ impl Change<'_> {
             Command::ChangeMarathon(change) => self.change_marathon(change),
             Command::ChangeSecrets(change) => self.change_secrets(change),
             Command::ChangeRoles(change) => self.change_roles(change),
+            Command::Continue => self.continue_backlog(),
+            Command::ReserveLayer { id, layer } => self.reserve_layer(*id, layer),
+            Command::ReleaseLayer { id } => self.release_layer(*id),
             Command::RetireServer { id, name } => {
                 self.state.retired_servers.insert(*id, name.clone());
                 Ok(Reply::Done)
@@ -168,6 +367,7 @@ impl Change<'_> {
     }
 
     pub(super) fn emit(&mut self, event: Event) {
+        self.work.add(cost::EVENT + work::of(&event));
         self.state.next_event += 1;
         let record = EventRecord { index: self.state.next_event, at: self.stamp.at, event };
         if self.state.events.len() >= EVENTS_KEPT {

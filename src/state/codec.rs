@@ -6,7 +6,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::command::Request;
-use crate::limits::{BATCH_REQUESTS_MAX, ENTRY_BYTES_MAX, REQUEST_BYTES_MAX};
+use crate::limits::{BATCH_BYTES_MAX, BATCH_REQUESTS_MAX, ENTRY_BYTES_MAX, REQUEST_BYTES_MAX};
 use crate::model::time::{Millis, Timestamp};
 
 const VERSION: u8 = 1;
@@ -15,13 +15,13 @@ const HEAD_BYTES: usize = 1 + 8 + 4;
 pub const FIRST_REQUEST_AT: usize = HEAD_BYTES + 4;
 /// The position of the time.
 const AT: Range<usize> = 1..9;
-/// An entry that is older than this when it is written gets the current time.
+/// An entry that is older than this when it is written gets the current time. Internal.
 const ENTRY_AGE_MAX: Millis = Millis::from_secs(1);
 /// An empty byte string in MessagePack.
 const NO_BYTES: [u8; 2] = [0xc4, 0];
 /// Above this size, memory for a whole entry is reserved at once.
 const LARGE_BYTES: usize = 128 << 10;
-/// Deeper than any valid value; prevents a stack overflow.
+/// Deeper than any valid value; prevents a stack overflow. Internal.
 const DEPTH_MAX: usize = 64;
 
 /// Why an entry or a request can't be encoded or decoded.
@@ -147,16 +147,25 @@ impl BatchWriter {
 
     /// Whether a request of this size still fits.
     pub fn has_room(&self, request_bytes: usize) -> bool {
+        self.fits(request_bytes, BATCH_BYTES_MAX)
+    }
+
+    /// Whether the entry would still be valid with it. Servers of format 2 forward larger batches.
+    pub fn can_hold(&self, request_bytes: usize) -> bool {
+        self.fits(request_bytes, ENTRY_BYTES_MAX)
+    }
+
+    fn fits(&self, request_bytes: usize, max: usize) -> bool {
         self.count == 0
             || ((self.count as usize) < BATCH_REQUESTS_MAX
-                && self.bytes.len() + 4 + request_bytes <= ENTRY_BYTES_MAX)
+                && self.bytes.len() + 4 + request_bytes <= max)
     }
 
     /// Adds an encoded request.
     pub fn push(&mut self, request: &[u8]) {
-        if request.len() >= LARGE_BYTES && self.bytes.capacity() < ENTRY_BYTES_MAX {
+        if request.len() >= LARGE_BYTES && self.bytes.capacity() < BATCH_BYTES_MAX {
             // Large requests usually follow each other, and each reallocation would copy them.
-            self.bytes.reserve_exact(ENTRY_BYTES_MAX - self.bytes.len());
+            self.bytes.reserve_exact(BATCH_BYTES_MAX - self.bytes.len());
         }
         self.begin_request(request.len());
         self.bytes.extend_from_slice(request);

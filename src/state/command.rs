@@ -24,7 +24,7 @@ use crate::model::job::JobSpec;
 use crate::model::name::{AllocId, JobId, NodeName, ProjectName, ServerName, TaskName};
 use crate::model::node::{NodeSpec, NodeState};
 use crate::model::time::{Millis, Timestamp};
-use crate::model::variable::VariablePath;
+use crate::model::variable::{Layer, VariablePath};
 use crate::state::znodes::{ZkBatch, ZkImportStep};
 
 /// A command with its idempotency key. A log entry contains a batch of them.
@@ -61,6 +61,7 @@ impl Request {
             // A retry is checked against the variables of its own time.
             Command::ChangeVariable(change) => codec::to_bytes(&Command::from(VariableChange {
                 checked: None,
+                reservation: None,
                 ..(**change).clone()
             }))?,
             _ => codec::to_bytes(&command)?,
@@ -339,6 +340,20 @@ pub enum Command {
     ChangeSecrets(Box<SecretChange>),
     /// Changes a custom role, a binding or an issuer.
     ChangeRoles(Box<RoleChange>),
+    /// Continues a request that was too much for one entry; see `backlog`.
+    Continue,
+    /// Makes later writes of variables wait for one in this layer.
+    ReserveLayer {
+        /// A random ID of the reservation.
+        id: u64,
+        /// The layer.
+        layer: Layer,
+    },
+    /// Ends the reservation of a write that was not made.
+    ReleaseLayer {
+        /// The ID of the reservation.
+        id: u64,
+    },
 }
 
 impl From<MarathonChange> for Command {
@@ -397,6 +412,9 @@ impl Command {
             Self::ChangeMarathon(_) => "change_marathon",
             Self::ChangeSecrets(_) => "change_secrets",
             Self::ChangeRoles(_) => "change_roles",
+            Self::Continue => "continue",
+            Self::ReserveLayer { .. } => "reserve_layer",
+            Self::ReleaseLayer { .. } => "release_layer",
         }
     }
 

@@ -1,13 +1,17 @@
 //! Which jobs need which, and that they do so in no circle.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use imbl::OrdSet;
 
-use super::{Change, Job, Rejected, RejectedCode, State};
-use crate::model::dependency::{as_arrows, circle};
+use super::{Change, Job, Rejected, RejectedCode, State, cost};
+use crate::limits::CHECK_WORK_MS;
+use crate::model::configuration::Paths;
+use crate::model::dependency::{as_arrows, circle, has_circle};
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::JobId;
+use crate::model::work::Meter;
 
 impl State {
     /// The jobs that need this one: they depend on it, or run with it.
@@ -27,22 +31,49 @@ impl State {
 
     /// The circle that jobs would make with each other, if `specs` were submitted.
     pub fn circle_with(&self, specs: &[&JobSpec]) -> Option<String> {
+        self.circle_within(specs, &Meter::unlimited())
+    }
+
+    /// The same; the search ends when the meter is exceeded.
+    fn circle_within(&self, specs: &[&JobSpec], meter: &Meter) -> Option<String> {
+        let new: BTreeMap<JobId, &JobSpec> =
+            specs.iter().rev().map(|spec| (spec.id(), *spec)).collect();
+        let named: BTreeSet<&JobId> = specs.iter().flat_map(|spec| spec.needs()).collect();
+        // Only a job that another one needs can be in a circle.
+        let is_needed = |id: &&JobId| named.contains(*id) || self.needed_by.contains_key(*id);
+        let needed: Vec<JobId> = new.keys().filter(is_needed).cloned().collect();
         let needs = |id: &JobId| -> Vec<JobId> {
-            let new = specs.iter().find(|spec| spec.id() == *id).copied();
-            let spec = new.or_else(|| self.jobs.get(id).map(|job| &**job.spec()));
-            spec.map(|spec| spec.needs().cloned().collect()).unwrap_or_default()
+            let spec = new.get(id).copied().or_else(|| self.jobs.get(id).map(|job| &**job.spec()));
+            let needs = spec.filter(|_| !meter.is_exceeded()).into_iter().flat_map(JobSpec::needs);
+            meter.add(2 * cost::LOOKUP);
+            needs.cloned().inspect(|_| meter.add(cost::LOOKUP)).collect()
         };
+        if needed.is_empty() || (needed.len() > 1 && !has_circle(&needed, needs)) {
+            return None;
+        }
         let found = specs.iter().find_map(|spec| circle(&spec.id(), needs));
         found.map(|circle| as_arrows(&circle))
     }
 
     /// Adds or changes a job, and what others need of it.
     pub(super) fn put_job(&mut self, id: JobId, job: Arc<Job>) {
+        // Most changes of a job, for example of its homes, concern no index.
+        let is_same = |known: &Arc<Job>| {
+            Arc::ptr_eq(known.spec(), job.spec())
+                && (known.active(), known.stable, known.current().version)
+                    == (job.active(), job.stable, job.current().version)
+        };
+        if self.jobs.get(&id).is_some_and(is_same) {
+            self.jobs.insert(id, job);
+            return;
+        }
         self.expose(&id, Some(&job));
         self.listen(&id, Some(&job));
         let runs_on = matches!(job.spec().kind, JobKind::Service { .. } | JobKind::System);
         match job.active() && runs_on && job.spec().has_templates() {
-            true => self.configured.insert(id.clone()),
+            true => {
+                self.configured.insert(id.clone(), Arc::new(Paths::of_tasks(&job.spec().tasks)))
+            }
             false => self.configured.remove(&id),
         };
         let before = self.jobs.get(&id).map(|job| job.spec().clone());
@@ -83,10 +114,24 @@ impl State {
 impl Change<'_> {
     /// Refuses a job that would wait for itself.
     pub(super) fn check_needs(&self, spec: &JobSpec) -> Result<(), Rejected> {
-        match self.state.circle_with(&[spec]) {
-            Some(circle) => Err(Rejected::new(RejectedCode::Invalid, in_a_circle(&circle))),
-            None => Ok(()),
+        let id = spec.id();
+        let had: BTreeSet<&JobId> =
+            self.state.jobs.get(&id).into_iter().flat_map(|job| job.spec().needs()).collect();
+        if self.state.is_bounded() && spec.needs().all(|needed| had.contains(needed)) {
+            return Ok(());
         }
+        self.work.add_each(spec.needs().count(), cost::ROW);
+        self.metered(|state, meter| match state.circle_within(&[spec], meter) {
+            Some(circle) => Err(Rejected::new(RejectedCode::Invalid, in_a_circle(&circle))),
+            None if meter.is_exceeded() => {
+                let message = format!(
+                    "job {id}: checking its dependencies for a circle would take more than \
+                     {CHECK_WORK_MS} ms; let it and the jobs that it needs depend on fewer others"
+                );
+                Err(Rejected::new(RejectedCode::TooLarge, message))
+            }
+            None => Ok(()),
+        })
     }
 }
 

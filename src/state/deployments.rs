@@ -199,6 +199,7 @@ impl Change<'_> {
         if deployment.promoted_at.is_some() {
             return conflict(format!("deployment {id} of {} is promoted already", deployment.job));
         }
+        self.count_allocs_of(&deployment.job);
         let wanted = self.state.set_size(&job);
         let ready = self.state.available_now(&deployment.job, &job);
         if ready < wanted {

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 
-use super::{Change, Job, Rejected, RejectedCode, State};
-use crate::limits::SERVICE_PORTS;
+use super::{Change, Job, Rejected, RejectedCode, State, cost};
+use crate::limits::{EXPOSED_ROUTES_MAX, SERVICE_PORTS};
 use crate::model::expose::{Exposed, Place, ServicePort};
 use crate::model::job::JobSpec;
 use crate::model::name::{JobId, PortName};
@@ -22,7 +22,27 @@ fn places(job: &Job) -> BTreeSet<Place> {
     specs.flat_map(|spec| spec.expose.values().flat_map(Exposed::places)).collect()
 }
 
+/// The combinations of a host name and a path that a job exposes.
+pub(super) fn routes(spec: &JobSpec) -> usize {
+    let named = spec.expose.values().filter(|exposed| exposed.is_named());
+    named.map(|exposed| exposed.hosts.len().max(1) * exposed.paths.len().max(1)).sum()
+}
+
 impl State {
+    /// Refuses a job with too many routes, unless it had as many before.
+    pub(super) fn check_routes(&self, spec: &JobSpec) -> Result<(), Rejected> {
+        let (id, count) = (spec.id(), routes(spec));
+        let had = self.jobs.get(&id).map_or(0, |job| routes(job.spec()));
+        if !self.is_bounded() || count <= EXPOSED_ROUTES_MAX.max(had) {
+            return Ok(());
+        }
+        let message = format!(
+            "job {id}: expose has {count} combinations of a host name and a path; the maximum is \
+             {EXPOSED_ROUTES_MAX}: use fewer, or wildcards and shorter paths"
+        );
+        Err(Rejected::new(RejectedCode::TooLarge, message))
+    }
+
     /// The job that has a place on proxies.
     pub fn has_place(&self, place: &Place) -> Option<&JobId> {
         self.taken.get(place)?.iter().next()
@@ -45,8 +65,13 @@ impl State {
         }
     }
 
-    /// A service port for a port of a job: the one that it had, or the first that nobody has.
-    fn service_port(&self, id: &JobId, name: &PortName, own: &BTreeSet<u16>) -> Option<u16> {
+    /// A service port for a port of a job: the one that it had, or the next of `unused`.
+    fn service_port(
+        &self,
+        (id, name): (&JobId, &PortName),
+        own: &BTreeSet<u16>,
+        unused: &mut impl Iterator<Item = u16>,
+    ) -> Option<u16> {
         let is_free = |port: &u16| {
             !own.contains(port)
                 && self.has_place(&Place::Port(*port)).is_none_or(|owner| owner == id)
@@ -56,10 +81,14 @@ impl State {
             ServicePort::Chosen(port) if port > 0 => Some(port),
             _ => None,
         });
-        // Ports that another port of the job has had are not free for this one.
-        let is_others = |port: &u16| self.has_place(&Place::Port(*port)).is_some();
-        had.find(is_free)
-            .or_else(|| SERVICE_PORTS.clone().find(|port| is_free(port) && !is_others(port)))
+        had.find(is_free).or_else(|| unused.find(|port| !own.contains(port)))
+    }
+
+    /// The service ports that no job has, the lowest first.
+    fn unused_ports(&self) -> impl Iterator<Item = u16> + use<'_> {
+        let mut taken = self.taken.range(Place::Port(*SERVICE_PORTS.start())..).peekable();
+        SERVICE_PORTS
+            .filter(move |port| taken.next_if(|(place, _)| **place == Place::Port(*port)).is_none())
     }
 }
 
@@ -72,6 +101,8 @@ impl Change<'_> {
         if spec.expose.is_empty() {
             return Ok(spec.clone());
         }
+        self.state.check_routes(spec).map_err(|rejected| self.beyond_bound(rejected.message))?;
+        self.work.add_each(routes(spec) + spec.expose.len(), cost::ROW);
         let id = spec.id();
         let other = |place: &Place| {
             self.state.taken.get(place).into_iter().flatten().find(|owner| **owner != id)
@@ -100,11 +131,13 @@ impl Change<'_> {
         let kept = spec.expose.values().filter(|exposed| !is_open(exposed));
         let numbers = kept.filter_map(|exposed| exposed.port?.number());
         let mut own: BTreeSet<u16> = numbers.collect();
+        let mut unused = self.state.unused_ports();
+        self.work.add_each(self.state.taken.len().min(SERVICE_PORTS.len()), cost::SCAN);
         for (name, exposed) in &mut Arc::make_mut(&mut spec).expose {
             if !is_open(exposed) {
                 continue;
             }
-            let Some(port) = self.state.service_port(&id, name, &own) else {
+            let Some(port) = self.state.service_port((&id, name), &own, &mut unused) else {
                 let (first, last) = (SERVICE_PORTS.start(), SERVICE_PORTS.end());
                 let message = format!(
                     "all service ports from {first} to {last} are taken; stop a job, or name a port \

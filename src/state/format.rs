@@ -13,13 +13,23 @@ use crate::model::job::JobSpec;
 
 /// The format of release 0.1.0.
 const FIRST: u32 = 1;
+/// The format of release 0.2.0.
+///
 /// Jobs that need others; tasks with options, and reservations beside limits; ZooKeeper requests of
 /// any size, SASL, all names and digests that ensembles have, and comparisons of a copy that correct
 /// it; access; workflows; projects, policies, and layers and revisions of variables; Marathon's
 /// API; secrets, custom roles and issuers.
 pub const SECOND: u32 = 2;
+/// Bounds on the work of a log entry, with a backlog for the rest; bounds on the cells of runs;
+/// reservations of layers; snapshots with each version of a workflow once.
+pub const THIRD: u32 = 3;
 /// The newest format that this release supports.
-pub const FORMAT: u32 = SECOND;
+pub const FORMAT: u32 = THIRD;
+
+/// The release of a server that reports this version and format: 0.2.0 may report 0.1.0.
+pub fn release(version: String, format: u32) -> String {
+    if version == "0.1.0" && format == SECOND { "0.2.0".to_owned() } else { version }
+}
 
 /// The job as a cluster of `format` stores it: as release 0.1.0 does, as long as one of its
 /// servers may have to read it.
@@ -32,6 +42,11 @@ impl State {
     pub fn format(&self) -> u32 {
         self.format.max(FIRST)
     }
+
+    /// Whether apply bounds its work.
+    pub(crate) fn is_bounded(&self) -> bool {
+        self.format >= THIRD
+    }
 }
 
 impl Command {
@@ -39,6 +54,8 @@ impl Command {
     /// job types that were added later count too.
     pub fn format(&self) -> u32 {
         match self {
+            Self::Continue | Self::ReserveLayer { .. } | Self::ReleaseLayer { .. } => THIRD,
+            Self::ChangeVariable(change) if change.reservation.is_some() => THIRD,
             Self::SubmitJob { spec, .. } | Self::AdoptJob { spec, .. } if spec.is_newer() => SECOND,
             Self::ImportZk { step, .. } if step.corrects() => SECOND,
             Self::Place(placements) if !placements.step.is_empty() => SECOND,
@@ -94,8 +111,11 @@ impl Command {
 
 impl Change<'_> {
     pub(super) fn raise_format(&mut self, format: u32) -> Result<Reply, Rejected> {
+        let has_projects = self.state.format() >= SECOND && format >= THIRD;
         self.state.format = self.state.format().max(format);
-        self.state.name_projects();
+        if !has_projects {
+            self.state.name_projects();
+        }
         Ok(Reply::Done)
     }
 }

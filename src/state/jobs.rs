@@ -1,13 +1,17 @@
 //! Jobs and their versions.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
+use super::backlog::FollowUp;
+use super::bulk::{AllocAction, JobAction};
+use super::exposed::routes;
 use super::projects::Origin;
-use super::{Change, Event, JobChange, Rejected, RejectedCode, Reply, State};
-use crate::limits::{JOB_VERSIONS_KEPT, REPLICAS_MAX};
+use super::{Change, Event, JobChange, Rejected, RejectedCode, Reply, State, cost};
+use crate::limits::{CHECK_WORK_MS, JOB_VERSIONS_KEPT, REPLICAS_MAX};
 use crate::model::allocation::{AllocStatus, Allocation, StopReason};
 use crate::model::configuration::signalled;
 use crate::model::deployment::DeploymentId;
@@ -16,6 +20,7 @@ use crate::model::marathon::{Declaration, LABEL_ID};
 use crate::model::name::{JobId, NodeName};
 use crate::model::rules::Check;
 use crate::model::time::{Millis, Timestamp};
+use crate::model::work::{self, MILLISECOND};
 
 /// A job with its versions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,8 +38,8 @@ pub struct Job {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub deployments: Vec<DeploymentId>,
     /// The node with the data of each replica, if the job has named volumes.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub homes: BTreeMap<u32, NodeName>,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    pub homes: OrdMap<u32, NodeName>,
     /// The version with which a batch job was last started again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub begun: Option<u64>,
@@ -180,15 +185,6 @@ pub(super) struct Back {
 }
 
 impl State {
-    /// A policy that is newer than the job only refuses what makes it worse.
-    pub(super) fn check_scale(&self, spec: &JobSpec, from: u32, to: u32) -> Result<(), Rejected> {
-        self.check_by(spec, |check| match check {
-            Check::Largest(_) => to > from,
-            Check::MinReplicas(_) => to < from,
-            _ => false,
-        })
-    }
-
     pub(super) fn prune_versions(&self, id: &JobId, job: &mut Job) {
         let stable = job.stable;
         if job.versions.len() <= JOB_VERSIONS_KEPT {
@@ -221,6 +217,22 @@ impl State {
 }
 
 impl Change<'_> {
+    /// A policy that is newer than the job only refuses what makes it worse.
+    pub(super) fn check_scale(&self, spec: &JobSpec, from: u32, to: u32) -> Result<(), Rejected> {
+        let is_worse = |check: &Check| match check {
+            Check::Largest(_) => to > from,
+            Check::MinReplicas(_) => to < from,
+            _ => false,
+        };
+        self.metered(|state, meter| state.check_by(spec, is_worse, meter))
+    }
+
+    /// Counts the work of going through the allocations of a job.
+    pub(super) fn count_allocs_of(&self, id: &JobId) {
+        let count = self.state.allocs_of_job.get(id).map_or(0, |ids| ids.len());
+        self.work.add_each(count, cost::LOOKUP);
+    }
+
     pub(super) fn submit_job(
         &mut self,
         spec: &Arc<JobSpec>,
@@ -237,7 +249,7 @@ impl Change<'_> {
             };
             return Err(Rejected::new(RejectedCode::Conflict, message));
         }
-        self.store_job(&self.state.accept(spec, Origin::New)?, None)
+        self.store_job(&self.accept(spec, Origin::New)?, None)
     }
 
     /// Creates a job, or a new version of it, that its project has accepted.
@@ -250,6 +262,7 @@ impl Change<'_> {
         self.check_needs(spec)?;
         let spec = &self.check_exposed(spec)?;
         let Some(known) = self.state.jobs.get(&id).cloned() else {
+            self.work.add(cost::JOB + work::of(&marathon));
             self.state.name_project(&id.project, at);
             let first = JobVersion {
                 version: 1,
@@ -264,7 +277,7 @@ impl Change<'_> {
                 versions: vec![first],
                 stable: None,
                 deployments: Vec::new(),
-                homes: BTreeMap::new(),
+                homes: OrdMap::new(),
                 begun: None,
                 stopped: false,
                 purged: false,
@@ -321,14 +334,26 @@ impl Change<'_> {
         back: Option<Back>,
     ) {
         let version = job.current().version + 1;
+        // It is copied, and compared with each version; a very large one only with the newest.
+        let size = work::of(&spec);
+        let compared = match self.state.is_bounded() {
+            true => job.versions.len().min(1 + (CHECK_WORK_MS * MILLISECOND / size) as usize),
+            false => job.versions.len(),
+        };
+        self.work.add(cost::JOB + size + work::of(&marathon));
+        self.work.add_each(compared, size / 4);
+        self.work.add_each(routes(&spec) + routes(job.spec()), cost::ROW);
+        if job.versions.len() >= JOB_VERSIONS_KEPT {
+            self.count_allocs_of(id);
+        }
         // A batch job that is submitted again runs again, and so does a stopped job.
         let anew =
             !job.active() || matches!(change, JobChange::Restarted | JobChange::SecretChanged);
         // If replicas of an earlier version still run, a rollback to it only replaces the others.
-        let same = job.versions.iter().rev().find(|known| known.spec.runs_the_same_as(&spec));
+        let mut newest = job.versions.iter().rev().take(compared);
         let same = match back {
             Some(back) => job.version(back.to),
-            None => same,
+            None => newest.find(|known| known.spec.runs_the_same_as(&spec)),
         };
         // Runs from before the last start of a batch job don't count.
         let is_batch = matches!(spec.kind, JobKind::Batch { .. });
@@ -379,9 +404,9 @@ impl Change<'_> {
         self.begin_deployment(id, job, back.and_then(|back| back.reverts));
         self.state.put_job(id.clone(), Arc::new(job.clone()));
         if told_anew {
-            self.tell_anew(id, "how it is to end has changed");
+            self.tell_anew(id, "how it is to end has changed", false);
         } else if other_files {
-            self.tell_anew(id, "its configuration has changed");
+            self.tell_anew(id, "its configuration has changed", false);
         }
         // The new version may need fewer runs than have succeeded.
         self.end_if_complete(id);
@@ -423,8 +448,8 @@ impl Change<'_> {
             *replicas = now;
         }
         self.check_needs(&spec)?;
-        self.state.check_locked_values(&spec)?;
-        let spec = self.check_exposed(&self.state.accept(&Arc::new(spec), Origin::Kept)?)?;
+        self.check_locked_values(&spec)?;
+        let spec = self.check_exposed(&self.accept(&Arc::new(spec), Origin::Kept)?)?;
         let back = Back { to: target.version, reverts: None };
         let version = job.current().version;
         if job.active() && *job.spec() == spec && job.runs_current(back.to) {
@@ -440,7 +465,7 @@ impl Change<'_> {
         let version = job.current().version;
         let mut spec = self.check_exposed(job.spec())?;
         if !job.active() {
-            spec = self.state.configured(&self.state.accept(&spec, Origin::Kept)?)?;
+            spec = self.accept_again(&spec)?;
         }
         self.push_version(id, &mut job, spec, JobChange::Restarted, None);
         Ok(Reply::Job { version: version + 1, changed: true })
@@ -474,7 +499,7 @@ impl Change<'_> {
         }
         let mut spec = (**job.spec()).clone();
         spec.kind = JobKind::Service { replicas };
-        self.state.check_scale(&spec, now, replicas)?;
+        self.check_scale(&spec, now, replicas)?;
         self.push_version(id, &mut job, Arc::new(spec), JobChange::Scaled, None);
         Ok(Reply::Job { version: version + 1, changed: true })
     }
@@ -486,6 +511,9 @@ impl Change<'_> {
         if !changed {
             return Ok(Reply::Job { version, changed });
         }
+        self.work.add(cost::JOB);
+        self.work.add_each(routes(job.spec()), cost::ROW);
+        self.work.add_each(self.state.needed_by(id).count(), cost::LOOKUP);
         job.stopped = true;
         job.purged |= purge;
         job.changed_at = self.stamp.at;
@@ -498,11 +526,9 @@ impl Change<'_> {
             // The planner stops it when the others have ended.
             return Ok(Reply::Job { version, changed });
         }
-        let stops: Vec<_> =
-            self.state.allocs_of(id).filter(|alloc| alloc.wanted()).map(|alloc| alloc.id).collect();
-        for alloc in stops {
-            self.ask_to_stop(alloc, StopReason::JobStopped);
-        }
+        let mut live = self.live_ids(id);
+        live.sort_unstable();
+        self.each_alloc(&live, &AllocAction::Stop(StopReason::JobStopped));
         Ok(Reply::Job { version, changed })
     }
 
@@ -527,11 +553,24 @@ impl Change<'_> {
         if !(job.purged || done) || self.state.live_of(id).next().is_some() {
             return;
         }
-        self.forget_runs(id);
-        let allocs: Vec<_> = self.state.allocs_of(id).map(|alloc| alloc.id).collect();
-        for alloc in allocs {
+        // Its runs are still being cancelled; their end makes the planner ask again.
+        if self.state.backlog() > 0 && !self.state.runs.active_of(id).is_empty() {
+            return;
+        }
+        let mut is_empty = self.forget_runs(id);
+        for alloc in self.state.allocs_of_job.get(id).cloned().unwrap_or_default() {
+            is_empty &= !self.must_pause();
+            if !is_empty {
+                break;
+            }
             self.forget_alloc(alloc);
         }
+        if !is_empty {
+            return self.later(FollowUp::Jobs(vec![id.clone()], JobAction::Forget));
+        }
+        self.work.add(cost::JOB);
+        self.work.add_each(job.versions.len(), work::of(job.spec()) / 2);
+        self.state.runs.remove_job(id);
         for deployment in &job.deployments {
             self.state.deployments.remove(deployment);
         }

@@ -12,9 +12,12 @@ pub mod access;
 mod adoptions;
 mod allocations;
 mod apply;
+mod backlog;
+mod bulk;
 pub mod certificates;
 pub mod codec;
 pub mod command;
+mod cost;
 pub mod dependencies;
 mod deployments;
 mod endpoints;
@@ -44,10 +47,11 @@ pub mod znodes;
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet, Vector};
-use serde::{Deserialize, Serialize};
 
 use self::access::Access;
 use self::apply::Change;
+pub use self::apply::{Applied, Stamp};
+use self::backlog::Remainder;
 use self::certificates::Certificates;
 pub use self::command::{Adoption, AllocMove, Command, Placement, Placements, Request};
 use self::dependencies::NeededBy;
@@ -73,28 +77,10 @@ use self::together::Groups;
 use self::variables::Variables;
 use self::znodes::{Tree, ZkImport};
 use crate::model::allocation::Allocation;
+use crate::model::configuration::Paths;
 use crate::model::deployment::{Deployment, DeploymentId};
 use crate::model::name::{AllocId, JobId, NodeName, ProjectName, ServerName};
 use crate::model::node::Node;
-use crate::model::time::Timestamp;
-
-/// The log position and time at which a command is applied: the same on every server.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, Default)]
-pub struct Stamp {
-    /// The index of the log entry.
-    pub index: u64,
-    /// Cluster time, never earlier than that of the previous entry.
-    pub at: Timestamp,
-}
-
-/// The result of applying a command.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Applied {
-    /// The reply for the caller.
-    pub reply: Result<Reply, Rejected>,
-    /// The changes in order; empty if the command was refused.
-    pub events: Vec<EventRecord>,
-}
 
 /// The cluster's state. Cheap to clone, since tables share their structure.
 #[derive(Debug, Clone, Default)]
@@ -128,20 +114,24 @@ pub struct State {
     projects: Projects,
     rules: Rules,
     marathon: Marathon,
+    /// What is left of requests; the first one is continued next.
+    backlog: Vector<Remainder>,
     /// In the state of a snapshot: the project beside which it has nothing.
     only: Option<ProjectName>,
     // Indexes, derived from `jobs` and `allocs`, and not part of a snapshot.
     needed_by: NeededBy,
     groups: Groups,
     taken: Taken,
-    /// Services and system jobs that are to run, and have templates.
-    configured: OrdSet<JobId>,
+    /// Services and system jobs that are to run, and have templates, with what those read.
+    configured: OrdMap<JobId, Arc<Paths>>,
     allocs_of_job: OrdMap<JobId, OrdSet<AllocId>>,
     allocs_on_node: OrdMap<NodeName, OrdSet<AllocId>>,
     /// Allocations that have not ended, by replica number, with their version.
     live_of_job: OrdMap<JobId, OrdSet<(u32, AllocId, u64)>>,
     /// The number of those that are not ready, or are being moved or stopped.
     restless_of_job: OrdMap<JobId, u32>,
+    /// The number of allocations that are complete.
+    complete_of_job: OrdMap<JobId, usize>,
     uses: OrdMap<NodeName, NodeUse>,
 }
 

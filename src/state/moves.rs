@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 
 use super::allocations::note;
-use super::{AllocChange, AllocMove, Change, Rejected, Reply};
+use super::backlog::FollowUp;
+use super::{AllocChange, AllocMove, Change, Command, Rejected, Reply, cost};
 use crate::limits::MESSAGE_BYTES_MAX;
-use crate::model::allocation::{AllocStatus, Move, StopReason};
-use crate::model::name::{AllocId, JobId, NodeName};
+use crate::model::allocation::{AllocStatus, Allocation, Move, StopReason};
+use crate::model::name::{AllocId, JobId};
+use crate::model::node::NodeState;
 
 impl Change<'_> {
     pub(super) fn move_allocs(&mut self, moves: &[AllocMove]) -> Result<Reply, Rejected> {
@@ -39,6 +41,7 @@ impl Change<'_> {
         let job = job.clone();
         let priority = job.spec().parts().map(|part| part.priority).max().unwrap_or(0);
         let (mut covers, mut capacity) = (BTreeMap::new(), None);
+        let mut has_room = None;
         // Checked again, since the plan may be older than a change of priority or quota.
         for id in victims {
             let state = &*self.state;
@@ -58,10 +61,11 @@ impl Change<'_> {
                 let capacity = *capacity.get_or_insert_with(|| state.capacity());
                 covers.entry(project.clone()).or_insert_with(|| state.cover(project, capacity));
             }
-            let mut parts = job.versions.iter().flat_map(|known| known.spec.parts());
-            if covers[theirs].is_borrowed(*id)
-                && parts.any(|part| covers[own].has_room(part.reserved(), 0))
-            {
+            let has_room = *has_room.get_or_insert_with(|| {
+                let mut parts = job.versions.iter().flat_map(|known| known.spec.parts());
+                parts.any(|part| covers[own].has_room(part.reserved(), 0))
+            });
+            if covers[theirs].is_borrowed(*id) && has_room {
                 let why = format!(
                     "preempted by {by}: it ran on borrowed capacity, and project {own} is guaranteed {}",
                     covers[own].guarantee
@@ -69,21 +73,23 @@ impl Change<'_> {
                 self.ask_to_stop_because(*id, StopReason::Reclaimed, &why);
             }
         }
+        for project in covers.keys() {
+            self.work
+                .add(self.state.projects.held(project).replicas.saturating_mul(2 * cost::LOOKUP));
+        }
         Ok(Reply::Done)
     }
 
     pub(super) fn lose_disconnected(&mut self, allocs: &[AllocId]) -> Result<Reply, Rejected> {
-        for id in allocs {
-            let gone = self
-                .state
-                .allocs
-                .get(id)
-                .filter(|alloc| !alloc.ended() && alloc.disconnected_at.is_some());
+        let rest = |allocs| FollowUp::Rows(Box::new(Command::LoseAllocs { allocs }));
+        self.each(allocs, rest, |change, id| {
+            let alloc = change.state.allocs.get(id);
+            let gone = alloc.filter(|alloc| !alloc.ended() && alloc.disconnected_at.is_some());
             if let Some(alloc) = gone {
                 let reason = format!("{} was not heard for as long as the job waits", alloc.node);
-                self.set_alloc_status(*id, AllocStatus::Lost, &reason);
+                change.set_alloc_status(*id, AllocStatus::Lost, &reason);
             }
-        }
+        });
         Ok(Reply::Done)
     }
 
@@ -91,58 +97,56 @@ impl Change<'_> {
         &mut self,
         allocs: &[(AllocId, String)],
     ) -> Result<Reply, Rejected> {
-        for (id, reason) in allocs {
-            let Some(known) = self.state.allocs.get(id) else { continue };
+        let rest = |allocs| FollowUp::Rows(Box::new(Command::GiveUpAllocs { allocs }));
+        self.each(allocs, rest, |change, (id, reason)| {
+            let Some(known) = change.state.allocs.get(id) else { return };
             if known.status != AllocStatus::Failed || known.gave_up {
-                continue;
+                return;
             }
             let mut alloc = (**known).clone();
             alloc.gave_up = true;
             let reason = &reason[..reason.floor_char_boundary(MESSAGE_BYTES_MAX)];
-            note(&mut alloc, self.stamp.at, reason.to_owned());
-            self.state.put_alloc(alloc);
-            self.emit_alloc(*id, AllocChange::GaveUp, reason);
-        }
+            note(&mut alloc, change.stamp.at, reason.to_owned());
+            change.state.put_alloc(alloc);
+            change.emit_alloc(*id, AllocChange::GaveUp, reason);
+        });
         Ok(Reply::Done)
     }
 
-    /// Handles the allocations of a node that is lost: if the job has `replace_after`, they are not
-    /// replaced yet.
-    pub(super) fn disconnect_allocs(&mut self, node: &NodeName, reason: &str) {
-        let live: Vec<_> =
-            self.state.allocs_on(node).filter(|alloc| !alloc.ended()).cloned().collect();
-        for known in live {
-            let is_step = known.grant.attempt.is_some();
-            let waits = !is_step
-                && self.state.jobs.get(&known.job).is_some_and(|job| {
-                    job.policies_of(known.version).disconnect.replace_after.0 > 0 && known.wanted()
-                });
-            if !waits {
-                self.set_alloc_status(known.id, AllocStatus::Lost, reason);
-                continue;
-            }
-            let mut alloc = (*known).clone();
-            alloc.disconnected_at = Some(self.stamp.at);
-            note(&mut alloc, self.stamp.at, format!("disconnected: {reason}"));
-            self.state.put_alloc(alloc);
-            self.emit_alloc(known.id, AllocChange::Message, &format!("disconnected: {reason}"));
-        }
+    /// The state of an allocation's node, which may have changed again since an earlier entry.
+    fn node_state(&self, alloc: &Allocation) -> Option<NodeState> {
+        self.state.nodes.get(&alloc.node).map(|node| node.state)
     }
 
-    /// Handles the allocations of a node that reconnects before they were replaced.
-    pub(super) fn reconnect_allocs(&mut self, node: &NodeName) {
-        let waiting: Vec<_> = self
-            .state
-            .allocs_on(node)
-            .filter(|alloc| alloc.disconnected_at.is_some())
-            .cloned()
-            .collect();
-        for known in waiting {
-            let mut alloc = (*known).clone();
-            alloc.disconnected_at = None;
-            note(&mut alloc, self.stamp.at, "connected again".to_owned());
-            self.state.put_alloc(alloc);
-            self.emit_alloc(known.id, AllocChange::Message, "connected again");
+    /// Handles an allocation of a node that is lost: if the job has `replace_after`, it is not
+    /// replaced yet.
+    pub(super) fn disconnect_alloc(&mut self, known: &Allocation, reason: &str) {
+        if self.node_state(known) == Some(NodeState::Ready) {
+            return;
         }
+        let waits = known.grant.attempt.is_none()
+            && self.state.jobs.get(&known.job).is_some_and(|job| {
+                job.policies_of(known.version).disconnect.replace_after.0 > 0 && known.wanted()
+            });
+        if !waits {
+            return self.set_alloc_status(known.id, AllocStatus::Lost, reason);
+        }
+        let mut alloc = known.clone();
+        alloc.disconnected_at = Some(self.stamp.at);
+        note(&mut alloc, self.stamp.at, format!("disconnected: {reason}"));
+        self.state.put_alloc(alloc);
+        self.emit_alloc(known.id, AllocChange::Message, &format!("disconnected: {reason}"));
+    }
+
+    /// Handles an allocation of a node that reconnects before it was replaced.
+    pub(super) fn reconnect_alloc(&mut self, known: &Allocation) {
+        if known.disconnected_at.is_none() || self.node_state(known) != Some(NodeState::Ready) {
+            return;
+        }
+        let mut alloc = known.clone();
+        alloc.disconnected_at = None;
+        note(&mut alloc, self.stamp.at, "connected again".to_owned());
+        self.state.put_alloc(alloc);
+        self.emit_alloc(known.id, AllocChange::Message, "connected again");
     }
 }

@@ -3,11 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{Change, Event, NodeChange, Rejected, RejectedCode, Reply};
+use super::bulk::AllocAction;
+use super::{Change, Event, NodeChange, Rejected, RejectedCode, Reply, cost};
 use crate::limits::{
     NODE_LOSSES_KEPT, PROBATION_LOSSES, PROBATION_MS, PROBATION_MS_MAX, PROBATION_WITHIN_MS,
+    REQUEST_WORK_MAX,
 };
-use crate::model::allocation::{AllocStatus, Allocation, Desired};
+use crate::model::allocation::{AllocStatus, Desired};
 use crate::model::job::JobKind;
 use crate::model::name::{JobId, NodeName};
 use crate::model::node::{Drain, Node, NodeSpec, NodeState};
@@ -82,6 +84,7 @@ impl Change<'_> {
             state: node.state,
             message: node.reason.clone(),
         };
+        self.work.add_each(self.state.projects.exclusive_constraints(), cost::LOOKUP);
         self.state.projects.note_node(&node.name, Some(&node));
         self.state.nodes.insert(node.name.clone(), Arc::new(node));
         self.emit(event);
@@ -120,7 +123,9 @@ impl Change<'_> {
         self.put_node(node, NodeChange::State);
         match state {
             NodeState::Ready => {}
-            NodeState::Lost => self.disconnect_allocs(name, reason),
+            NodeState::Lost => {
+                self.each_alloc(&self.ids_on(name), &AllocAction::Disconnect(reason.to_owned()));
+            }
             // It had stopped its tasks before it said goodbye.
             NodeState::Left => self.lose_allocs(name, reason),
         }
@@ -129,15 +134,7 @@ impl Change<'_> {
 
     /// Marks a node's allocations as lost, since their state is unknown.
     pub(super) fn lose_allocs(&mut self, name: &NodeName, reason: &str) {
-        let lost: Vec<_> = self
-            .state
-            .allocs_on(name)
-            .filter(|alloc| !alloc.ended())
-            .map(|alloc| alloc.id)
-            .collect();
-        for id in lost {
-            self.set_alloc_status(id, AllocStatus::Lost, reason);
-        }
+        self.each_alloc(&self.ids_on(name), &AllocAction::Lose(reason.to_owned()));
     }
 
     /// Takes back the allocations of a lost node that reconnects, if the job still needs them. If
@@ -145,7 +142,7 @@ impl Change<'_> {
     /// is healthy; the older one is preferred. On probation, a node gets nothing back that was
     /// replaced.
     fn take_back_allocs(&mut self, name: &NodeName, since: Timestamp) {
-        self.reconnect_allocs(name);
+        self.each_alloc(&self.ids_on(name), &AllocAction::Reconnect);
         let mut lost: Vec<_> = self
             .state
             .allocs_on(name)
@@ -161,14 +158,29 @@ impl Change<'_> {
         // Computed once per job: many runs of the same job may reconnect together.
         let mut complete: BTreeMap<JobId, BTreeSet<u32>> = BTreeMap::new();
         lost.retain(|alloc| {
-            let of_job = || self.state.complete_runs(&alloc.job);
+            let of_job = || {
+                if self.state.complete_of_job.contains_key(&alloc.job) {
+                    self.count_allocs_of(&alloc.job);
+                    return self.state.complete_runs(&alloc.job);
+                }
+                BTreeSet::new()
+            };
             !complete.entry(alloc.job.clone()).or_insert_with(of_job).contains(&alloc.index)
         });
         let probation =
             self.state.nodes.get(name).is_some_and(|node| node.probation_until.is_some());
         let mut taken = BTreeSet::new();
+        // They can't wait for later entries, since the agent stops what is not assigned to it. Of
+        // many thousands, the rest stays lost and is replaced.
+        let enough = self.work.used() + 2 * REQUEST_WORK_MAX;
         // Newest first: of two for the same replica, the newer one was running.
         for alloc in lost.iter().rev() {
+            if self.state.is_bounded() && self.work.used() > enough {
+                break;
+            }
+            if let Some(job) = self.state.jobs.get(&alloc.job) {
+                self.count_placement(&alloc.job, job.spec(), name);
+            }
             let place = (alloc.job.clone(), alloc.index);
             let service = self
                 .state
@@ -237,17 +249,7 @@ impl Change<'_> {
             );
             return Err(Rejected::new(RejectedCode::Conflict, message));
         }
-        // Successful runs still count, so that they are not repeated.
-        let state = &self.state;
-        let counts = |alloc: &Allocation| {
-            let job = state.jobs.get(&alloc.job);
-            alloc.status == AllocStatus::Complete && job.is_some_and(|job| job.active())
-        };
-        let allocs = state.allocs_on(name).filter(|alloc| !counts(alloc));
-        let allocs: Vec<_> = allocs.map(|alloc| alloc.id).collect();
-        for alloc in allocs {
-            self.forget_alloc(alloc);
-        }
+        self.each_alloc(&self.ids_on(name), &AllocAction::Abandon);
         self.state.nodes.remove(name);
         self.state.projects.note_node(name, None);
         let message = self.forget_homes(name);
@@ -267,18 +269,18 @@ impl Change<'_> {
             .state
             .jobs
             .iter()
+            .inspect(|(_, job)| self.work.add_each(1 + job.homes.len(), cost::SCAN))
             .filter(|(_, job)| job.homes.values().any(|home| home == name))
             .map(|(id, job)| (id.clone(), job.clone()))
             .collect();
         let mut gone = Vec::new();
-        for (id, job) in at_home {
-            let mut job = (*job).clone();
-            job.homes.retain(|index, home| {
-                if home == name {
-                    gone.push(format!("{id}.{index}"));
-                }
-                home != name
-            });
+        for (id, known) in at_home {
+            let mut job = (*known).clone();
+            for (index, _) in known.homes.iter().filter(|(_, home)| *home == name) {
+                gone.push(format!("{id}.{index}"));
+                job.homes.remove(index);
+            }
+            self.work.add(cost::JOB);
             self.state.put_job(id, Arc::new(job));
         }
         if gone.is_empty() {

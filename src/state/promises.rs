@@ -27,6 +27,13 @@ impl Job {
 #[derive(Debug, Default)]
 pub(super) struct Serving(BTreeMap<JobId, u32>);
 
+impl Serving {
+    /// The services that were counted.
+    pub(super) fn jobs(&self) -> impl Iterator<Item = &JobId> {
+        self.0.keys()
+    }
+}
+
 impl State {
     /// Whether a stop would leave its service too few ready replicas. If not, the caller carries it
     /// out.
@@ -43,11 +50,18 @@ impl State {
         if !service || !counts {
             return false;
         }
+        let serves = |other: &Arc<Allocation>| other.id != alloc.id && self.serves(job, other);
         if !is_bound(reason) || self.overdue(alloc, reason, at) {
-            serving.0.remove(&alloc.job);
+            match serving.0.get_mut(&alloc.job).filter(|_| self.is_bounded()) {
+                Some(known) if !self.live_in(&alloc.job, alloc.index).any(serves) => {
+                    *known = known.saturating_sub(1);
+                }
+                Some(_) => {}
+                // Before format 3, it is counted again.
+                None => drop(serving.0.remove(&alloc.job)),
+            }
             return false;
         }
-        let serves = |other: &Arc<Allocation>| other.id != alloc.id && self.serves(job, other);
         if self.live_in(&alloc.job, alloc.index).any(serves) {
             return false;
         }

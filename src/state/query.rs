@@ -95,9 +95,11 @@ impl State {
     }
 
     /// Whether anything changed since `earlier` that does not only concern ZooKeeper clients: there
-    /// are new events, or an import made progress.
+    /// are new events, an import made progress, or the backlog has another length.
     pub fn has_news_since(&self, earlier: &Self) -> bool {
-        self.next_event != earlier.next_event || !self.zk_imports.ptr_eq(&earlier.zk_imports)
+        self.next_event != earlier.next_event
+            || !self.zk_imports.ptr_eq(&earlier.zk_imports)
+            || self.backlog.len() != earlier.backlog.len()
     }
 
     /// The index of the last event; 0 before the first.

@@ -51,6 +51,8 @@ pub enum Reply {
         /// So many.
         changed: u32,
     },
+    /// The reply to a request whose rest is in the backlog. Only `State::apply_entry` returns it.
+    Unfinished(Box<Reply>),
 }
 
 /// A stored reply.

@@ -230,6 +230,11 @@ impl Roles {
         roles.chain(issuers).chain(self.bindings().cloned().map(RoleRow::Binding))
     }
 
+    /// The subjects that a change may have to go through.
+    pub(super) fn rows_count(&self) -> usize {
+        self.bindings.len()
+    }
+
     pub(super) fn put_row(&mut self, row: RoleRow) {
         match row {
             RoleRow::Role(role) => drop(self.custom.insert(role.name.clone(), role)),

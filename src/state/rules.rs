@@ -9,12 +9,13 @@ use serde::{Deserialize, Serialize};
 
 use super::event::PolicyEvent;
 use super::projects::Origin;
-use super::{Change, Event, Rejected, RejectedCode, Reply, State};
-use crate::limits::{MESSAGE_BYTES_MAX, POLICIES_MAX, SCANS_MAX, VERDICT_MS};
+use super::{Change, Event, Rejected, RejectedCode, Reply, State, cost};
+use crate::limits::{CHECK_WORK_MS, MESSAGE_BYTES_MAX, POLICIES_MAX, SCANS_MAX, VERDICT_MS};
 use crate::model::job::{JobSpec, TaskRuntime};
 use crate::model::name::{PolicyName, ProjectName};
-use crate::model::rules::{Check, Policy, PolicyId, Verdict, images};
+use crate::model::rules::{Check, CheckSize, Policy, PolicyId, Verdict, images};
 use crate::model::time::Millis;
+use crate::model::work::Meter;
 
 /// Refusals that one message names.
 const NAMED: usize = 10;
@@ -116,6 +117,11 @@ impl Rules {
             .chain(verdicts.map(|(scan, one)| RuleRow::Verdict(scan.clone(), one.clone())))
     }
 
+    /// The scans that a change may have to go through.
+    pub(super) fn scans_count(&self) -> usize {
+        self.asked.len() + self.verdicts.len()
+    }
+
     pub(super) fn put_row(&mut self, row: RuleRow) {
         match row {
             RuleRow::Policy(policy) => self.put(policy),
@@ -135,8 +141,34 @@ impl State {
         &self.rules
     }
 
+    /// Counts the work of checking a job against some rules, and refuses it if that is too much.
+    fn count_rules(
+        &self,
+        spec: &JobSpec,
+        wanted: impl Fn(&Check) -> bool,
+        meter: &Meter,
+    ) -> Result<(), Rejected> {
+        let mut size = None;
+        for rule in self.rules.over(&spec.project).flat_map(|policy| &policy.rules) {
+            meter.add(cost::SCAN);
+            if wanted(&rule.check) {
+                meter.add(rule.check.work(*size.get_or_insert_with(|| CheckSize::of(spec))));
+            }
+            if meter.is_exceeded() {
+                let message = format!(
+                    "job {}: checking it against the policies would take more than {CHECK_WORK_MS} \
+                     ms; use fewer different images and steps, or fewer rules and patterns",
+                    spec.id()
+                );
+                return Err(Rejected::new(RejectedCode::TooLarge, message));
+            }
+        }
+        Ok(())
+    }
+
     /// Refuses a job that breaks a rule.
-    pub(super) fn check_rules(&self, spec: &JobSpec) -> Result<(), Rejected> {
+    pub(super) fn check_rules(&self, spec: &JobSpec, meter: &Meter) -> Result<(), Rejected> {
+        self.count_rules(spec, |_| true, meter)?;
         let all = self.rules.over(&spec.project).flat_map(|policy| policy.refusals(spec));
         let said: Vec<String> = all.take(NAMED).collect();
         if said.is_empty() { Ok(()) } else { Err(refused(spec, &said.join("; "))) }
@@ -147,7 +179,9 @@ impl State {
         &self,
         spec: &JobSpec,
         wanted: impl Fn(&Check) -> bool,
+        meter: &Meter,
     ) -> Result<(), Rejected> {
+        self.count_rules(spec, &wanted, meter)?;
         let mut policies = self.rules.over(&spec.project);
         let why = policies.find_map(|policy| policy.refusal_by(spec, &wanted));
         why.map_or(Ok(()), |why| Err(refused(spec, &why)))
@@ -162,18 +196,23 @@ impl State {
     /// What scanners have to say before a job is submitted; nothing if rules refuse it anyway.
     pub fn scans_for(&self, spec: &Arc<JobSpec>) -> Vec<Scan> {
         let scans = self.scans(spec, &self.current_images(spec));
-        let is_refused = || self.check_rules(&self.with_defaults(spec, Origin::New)).is_err();
+        let is_refused = || {
+            self.check_rules(&self.with_defaults(spec, Origin::New), &self.check_meter()).is_err()
+        };
         if scans.is_empty() || is_refused() { Vec::new() } else { scans }
     }
 
     /// Each scanner of its project with each of its images that is not `known`.
     pub(super) fn scans(&self, spec: &JobSpec, known: &BTreeSet<&str>) -> Vec<Scan> {
+        self.each_scan(spec, known).collect()
+    }
+
+    fn each_scan(&self, spec: &JobSpec, known: &BTreeSet<&str>) -> impl Iterator<Item = Scan> {
         let policies = self.rules.over(&spec.project).filter(|policy| policy.scanner.is_some());
-        let each = policies.flat_map(|policy| {
+        policies.flat_map(|policy| {
             let new = images(spec).into_iter().filter(|image| !known.contains(image));
             new.map(|image| (policy.id(), image.to_owned()))
-        });
-        each.collect()
+        })
     }
 
     fn verdict(&self, scan: &Scan) -> Option<&Verdict> {
@@ -188,7 +227,7 @@ impl State {
     ) -> Result<Arc<JobSpec>, Rejected> {
         let mut pinned = spec.clone();
         let mut digests = std::collections::BTreeMap::new();
-        for scan in self.scans(spec, known) {
+        for scan in self.each_scan(spec, known) {
             let ((_, policy), image) = &scan;
             let Some(verdict) = self.verdict(&scan) else {
                 let message = format!("image {image} waits for the scanner of policy {policy}");
@@ -282,6 +321,7 @@ impl Change<'_> {
     /// Asks about those images of a job that have no verdict.
     pub(super) fn ask_scanners(&mut self, spec: &JobSpec, known: &BTreeSet<&str>) {
         for scan in self.state.scans(spec, known) {
+            self.work.add(cost::LOOKUP);
             if self.state.verdict(&scan).is_none() {
                 self.ask_scanner(&scan);
             }

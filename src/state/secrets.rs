@@ -7,8 +7,9 @@ use std::sync::Arc;
 use imbl::{OrdMap, Vector};
 use serde::{Deserialize, Serialize};
 
+use super::bulk::JobAction;
 use super::event::{AccessEvent, Event};
-use super::{Change, Command, JobChange, Rejected, RejectedCode, Reply, State};
+use super::{Change, Command, JobChange, Rejected, RejectedCode, Reply, State, cost};
 use crate::limits::{JOB_TOKEN_MS, KEYRING_KEYS_MAX, PROJECT_SECRETS_MAX, SECRET_VERSIONS_KEPT};
 use crate::model::access::KeyId;
 use crate::model::configuration::OnChange;
@@ -287,28 +288,27 @@ impl Change<'_> {
             versions.pop_front();
         }
         self.emit(Event::SecretChanged { secret: id.clone(), version: Some(version.version) });
-        self.tell_users(id);
+        self.each_job(&self.job_ids(&id.project), &JobAction::SecretChanged(id.clone()));
         Ok(Reply::Done)
     }
 
-    /// Does to running replicas what their jobs say. Runs of batch jobs and steps are not disturbed.
-    fn tell_users(&mut self, id: &SecretId) {
-        let runs_on =
-            |spec: &JobSpec| matches!(spec.kind, JobKind::Service { .. } | JobKind::System);
-        let users = self.state.users_of(id).filter(|(_, spec)| runs_on(spec));
-        for job_id in users.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
-            let Ok(mut job) = self.known_job(&job_id) else { continue };
-            let spec = job.spec().clone();
-            match spec.on_change_of(&id.name) {
-                Some(OnChange::Restart) => {
-                    let change = JobChange::SecretChanged;
-                    self.push_version(&job_id, &mut job, spec.clone(), change, None);
-                }
-                Some(OnChange::Signal(_)) => {
-                    self.tell_all_anew(&job_id, &format!("secret {} has changed", id.name));
-                }
-                Some(OnChange::None) | None => {}
+    /// Does to running replicas what their job says. Runs of batch jobs and steps are not disturbed.
+    pub(super) fn follow_secret(&mut self, id: &JobId, secret: &SecretId) {
+        let Some(job) = self.state.jobs.get(id).filter(|job| job.active()).cloned() else { return };
+        let spec = job.spec();
+        if !matches!(spec.kind, JobKind::Service { .. } | JobKind::System) {
+            return;
+        }
+        self.work.add_each(spec.secrets().count(), cost::SCAN);
+        match spec.on_change_of(&secret.name) {
+            Some(OnChange::Restart) => {
+                let (mut job, change) = ((*job).clone(), JobChange::SecretChanged);
+                self.push_version(id, &mut job, spec.clone(), change, None);
             }
+            Some(OnChange::Signal(_)) => {
+                self.tell_anew(id, &format!("secret {} has changed", secret.name), true);
+            }
+            Some(OnChange::None) | None => {}
         }
     }
 
@@ -317,6 +317,7 @@ impl Change<'_> {
         if self.state.secrets.get(id).is_none() {
             return Err(Rejected::not_found("secret", id));
         }
+        self.work.add_each(self.state.jobs_of(&id.project).count(), cost::LOOKUP);
         if let Some((job, _)) = self.state.users_of(id).next() {
             return conflict(format!("job {job} takes secret {id}; change or stop the job first"));
         }

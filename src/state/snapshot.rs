@@ -2,6 +2,7 @@
 //! length. Rows are ordered by table and key, so that equal states have equal bytes. New tables
 //! become new row variants; readers never skip an unknown row silently.
 
+use std::collections::BTreeMap;
 use std::io::{ErrorKind, Read, Write};
 use std::sync::Arc;
 
@@ -9,6 +10,7 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use super::access::AccessRow;
+use super::backlog::Remainder;
 use super::certificates::CertificateRow;
 use super::codec::{self, CodecError};
 use super::format::FORMAT;
@@ -16,13 +18,15 @@ use super::marathon::MarathonRow;
 use super::projects::ProjectRow;
 use super::roles::RoleRow;
 use super::rules::RuleRow;
-use super::runs::RunRow;
+use super::runs::{RunRow, SharedWorkflows};
 use super::secrets::SecretRow;
+use super::variables::Reservation;
 use super::znodes::{self, RowReader, ZkRow};
 use super::{EventRecord, Job, Remembered, Staging, Stamp, State};
 use crate::limits::SNAPSHOT_ROW_BYTES_MAX;
 use crate::model::allocation::Allocation;
 use crate::model::deployment::Deployment;
+use crate::model::job::JobSpec;
 use crate::model::name::{JobId, ProjectName, ServerName};
 use crate::model::node::Node;
 use crate::model::time::Timestamp;
@@ -98,6 +102,10 @@ enum RowRef<'s> {
     Marathon(MarathonRow),
     Secret(SecretRow),
     Role(RoleRow),
+    /// An allocation that runs the same as the last one of its step, without that specification.
+    SameAttempt(&'s Allocation),
+    Remainder(&'s Remainder),
+    Reservation(&'s Reservation),
 }
 
 #[derive(Deserialize)]
@@ -143,6 +151,33 @@ enum Row {
     Marathon(MarathonRow),
     Secret(SecretRow),
     Role(RoleRow),
+    SameAttempt(Allocation),
+    Remainder(Remainder),
+    Reservation(Reservation),
+}
+
+/// What earlier rows have, and later ones leave out from format 3 on.
+#[derive(Default)]
+struct Shared {
+    workflows: SharedWorkflows,
+    /// What the last allocation of each step of a workflow runs.
+    steps: BTreeMap<(JobId, u16), Arc<JobSpec>>,
+}
+
+impl Shared {
+    /// Notes what an attempt runs; returns that of the last one, if it is the same.
+    fn same_spec(&mut self, alloc: &Allocation) -> Option<Arc<JobSpec>> {
+        let (step, spec) = (step_of(alloc)?, alloc.own_spec.as_ref()?);
+        let same = self.steps.get(&step).filter(|last| *last == spec).cloned();
+        if same.is_none() {
+            self.steps.insert(step, spec.clone());
+        }
+        same
+    }
+}
+
+fn step_of(alloc: &Allocation) -> Option<(JobId, u16)> {
+    Some((alloc.job.clone(), alloc.grant.attempt.as_ref()?.step))
 }
 
 /// Writes the whole state.
@@ -197,8 +232,12 @@ fn write_rows(state: &State, with_nodes: bool, out: &mut impl Write) -> Result<(
     for node in state.nodes.values() {
         put(RowRef::Node(node))?;
     }
+    let mut shared = Shared::default();
     for alloc in state.allocs.values() {
-        put(RowRef::Alloc(alloc))?;
+        match state.is_bounded() && shared.same_spec(alloc).is_some() {
+            true => put(RowRef::SameAttempt(&Allocation { own_spec: None, ..(**alloc).clone() }))?,
+            false => put(RowRef::Alloc(alloc))?,
+        }
     }
     for (key, variable) in state.variables.rows() {
         put(match key {
@@ -235,7 +274,7 @@ fn write_rows(state: &State, with_nodes: bool, out: &mut impl Write) -> Result<(
         put(RowRef::Certificate(row))?;
     }
     for row in state.runs.rows() {
-        put(RowRef::Run(row))?;
+        put(RowRef::Run(if state.is_bounded() { shared.workflows.omit(state, row) } else { row }))?;
     }
     for row in state.projects.rows().chain(state.only.clone().map(ProjectRow::Only)) {
         put(RowRef::Project(row))?;
@@ -251,6 +290,12 @@ fn write_rows(state: &State, with_nodes: bool, out: &mut impl Write) -> Result<(
     }
     for row in state.roles.rows() {
         put(RowRef::Role(row))?;
+    }
+    for remainder in &state.backlog {
+        put(RowRef::Remainder(remainder))?;
+    }
+    for reservation in &state.variables.reservations {
+        put(RowRef::Reservation(reservation))?;
     }
     znodes::write_all(state, with_nodes, |row| put(RowRef::Zk(row)))?;
     let before_end = rows;
@@ -283,7 +328,7 @@ pub fn read_up_to(input: &mut impl Read, known: u32) -> Result<State, SnapshotEr
     }
     let mut state = State::default();
     let mut count = 0;
-    let mut trees = RowReader::default();
+    let (mut trees, mut shared) = (RowReader::default(), Shared::default());
     loop {
         let length = read_u32(input)? as usize;
         if length > SNAPSHOT_ROW_BYTES_MAX {
@@ -302,7 +347,7 @@ pub fn read_up_to(input: &mut impl Read, known: u32) -> Result<State, SnapshotEr
                 return Err(SnapshotError::Format { format, known });
             }
             Row::Zk(row) => trees.put(&mut state, row).map_err(SnapshotError::Damaged)?,
-            row => put_row(&mut state, row)?,
+            row => put_row(&mut state, row, &mut shared)?,
         }
         count += 1;
     }
@@ -321,7 +366,7 @@ fn read_array<const N: usize>(input: &mut impl Read) -> Result<[u8; N], Snapshot
     Ok(bytes)
 }
 
-fn put_row(state: &mut State, row: Row) -> Result<(), SnapshotError> {
+fn put_row(state: &mut State, row: Row, shared: &mut Shared) -> Result<(), SnapshotError> {
     match row {
         Row::Head {
             cluster_id,
@@ -349,7 +394,17 @@ fn put_row(state: &mut State, row: Row) -> Result<(), SnapshotError> {
         Row::Node(node) => {
             state.nodes.insert(node.name.clone(), Arc::new(node));
         }
-        Row::Alloc(alloc) => state.put_alloc(alloc),
+        Row::Alloc(alloc) => {
+            let own_spec = shared.same_spec(&alloc).or(alloc.own_spec);
+            state.put_alloc(Allocation { own_spec, ..alloc });
+        }
+        Row::SameAttempt(alloc) => {
+            let spec = step_of(&alloc).and_then(|step| shared.steps.get(&step)).cloned();
+            let spec = spec.ok_or(SnapshotError::Damaged("an attempt has no specification"))?;
+            state.put_alloc(Allocation { own_spec: Some(spec), ..alloc });
+        }
+        Row::Remainder(remainder) => state.backlog.push_back(remainder),
+        Row::Reservation(reservation) => state.variables.reservations.push_back(reservation),
         Row::Variable((project, path), variable) => {
             state.variables.put((Layer::Project(project), path), Arc::new(variable));
         }
@@ -381,7 +436,10 @@ fn put_row(state: &mut State, row: Row) -> Result<(), SnapshotError> {
         Row::Certificate(row) => state.certificates.put_row(row),
         Row::Secret(row) => state.secrets.put_row(row),
         Row::Role(row) => state.roles.put_row(row),
-        Row::Run(row) => state.runs.put_row(row),
+        Row::Run(row) => {
+            let row = shared.workflows.fill_in(state, row);
+            state.runs.put_row(row.ok_or(SnapshotError::Damaged("a run has no workflow"))?);
+        }
         Row::Zk(_) | Row::End { .. } => {}
     }
     Ok(())

@@ -1,6 +1,7 @@
 //! Determinism and refused commands.
 
 mod access;
+mod bounds;
 mod exposed;
 mod format_2;
 mod golden;
@@ -21,7 +22,7 @@ use crate::model::job::{
     UpdatePolicy, UpdateStrategy,
 };
 use crate::model::node::NodeState;
-use crate::model::time::Millis;
+use crate::model::time::{Millis, Timestamp};
 
 fn spec(name: &str, kind: JobKind, command: &str) -> Arc<JobSpec> {
     let task = TaskSpec {
@@ -463,6 +464,7 @@ fn arb_command() -> impl Strategy<Value = Command> {
         }),
         node().prop_map(|name| Command::RemoveNode { node: name.parse().unwrap() }),
         Just(Command::RaiseFormat { format: format::FORMAT }),
+        prop::sample::select(format_2::later_commands()),
         (job(), 1..4_u64, 0..4_u32, node())
             .prop_map(|(job, version, index, node)| place(&job, version, index, &node)),
         (0..12_u64).prop_map(|alloc| Command::StopAllocs {

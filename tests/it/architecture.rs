@@ -143,8 +143,7 @@ fn files_are_short_and_say_what_they_are() {
         } else {
             FILE_LINES_MAX
         };
-        // One list of constants.
-        if lines > most && !file.is_test && file.relative != "model/limits.rs" {
+        if lines > most && !file.is_test {
             faults.push(format!("{}: {lines} lines; the most is {most}", file.path.display()));
         }
         if !file.text.starts_with("//! ") {

@@ -13,7 +13,7 @@ use crate::planner::scheduler::share;
 use crate::state::{Job, State};
 use crate::view::project::{ProjectRow, ProjectStatus, QuotaRow, WaitingJob};
 
-/// Maximum number of waiting jobs that are explained, which is expensive.
+/// Maximum number of waiting jobs that are explained, which is expensive. Internal.
 const EXPLAINED_MAX: usize = 50;
 
 /// The jobs with replicas or steps that are not placed, with their number.
@@ -23,7 +23,7 @@ fn waiting<'s>(
 ) -> impl Iterator<Item = (&'s JobId, &'s Job, u32)> {
     state.jobs_of(name).filter(|(_, job)| job.active()).filter_map(|(id, known)| {
         let count = match known.spec().kind {
-            JobKind::Workflow => state.runs().ready(id).map(|(.., cells)| cells.len()).sum(),
+            JobKind::Workflow => state.runs().ready(id).map(|(.., cells)| cells.count()).sum(),
             _ => job::missing(state, id, known).len(),
         };
         (count > 0).then_some((id, &**known, count as u32))

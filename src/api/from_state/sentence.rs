@@ -183,6 +183,10 @@ impl Subject<'_> {
             }
             (count, _) => format!("has {count} runs that have not ended"),
         };
+        let now = match runs.of_job(self.id).and_then(|of_job| of_job.refused.as_ref()) {
+            Some(why) => format!("{now}; its last trigger started no run: {why}"),
+            None => now,
+        };
         let schedules = run::schedules(self.state, self.now, self.id, self.job);
         match schedules.iter().filter_map(|schedule| schedule.next).min() {
             _ if schedules.iter().any(|schedule| schedule.paused) => {

@@ -20,7 +20,7 @@ use crate::view::next_step::{NextStep, next_steps};
 use crate::view::node::NodeRow;
 use crate::view::server::ServerRow;
 
-/// Jobs whose state is explained: with more, the cause is elsewhere.
+/// Jobs whose state is explained: with more, the cause is elsewhere. Internal.
 const EXPLAINED_MAX: usize = 50;
 /// A deployment that was reverted is news for this long.
 const NEWS: Millis = Millis(24 * 3600 * 1000);

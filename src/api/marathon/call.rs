@@ -25,7 +25,7 @@ use crate::model::access::Verb;
 use crate::state::JobChange;
 use crate::state::marathon::{MarathonChange, OUTDATED};
 
-/// How often a change is drafted again because others came first.
+/// How often a change is drafted again because others came first. Internal.
 const DRAFTS_MAX: usize = 64;
 
 /// A request; clones refer to the same one.

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::catalog::{kind_of, name_of};
 use super::reply::title;
-use crate::model::dependency::{circle, needed_first_of};
+use crate::model::dependency::{has_circle, needed_first_of};
 use crate::model::deployment::{Deployment, DeploymentId};
 use crate::model::marathon::{Action, Kind, Plan, Verb, uuid};
 use crate::model::name::JobId;
@@ -55,7 +55,7 @@ pub(super) fn steps(state: &State, writes: &mut [Write]) -> Result<Vec<Vec<Actio
             specs.get(job).map_or_else(|| state.job(job).map(|job| job.spec()), Option::as_ref);
         spec.into_iter().flat_map(|spec| spec.needs().cloned()).collect()
     };
-    if specs.keys().any(|job| circle(job, needs).is_some()) {
+    if has_circle(&specs.keys().cloned().collect::<Vec<_>>(), needs) {
         return Err(Invalid::object("/", "Dependency graph has cyclic dependencies."));
     }
     let order = needed_first_of(specs.values().flatten().map(|spec| &**spec));

@@ -20,7 +20,7 @@ use crate::planner::{Again, again};
 use crate::state::marathon::MarathonChange;
 use crate::view::time::Time;
 
-/// Apps for which all nodes are asked why they don't take them, which is expensive.
+/// Apps for which all nodes are asked why they don't take them, which is expensive. Internal.
 const EXPLAINED_MAX: usize = 100;
 
 /// The number of its replicas that have no allocation of the current version.

@@ -8,7 +8,7 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 
 use super::change::start;
-use crate::api::context::{Context, Indexed, blocking, project};
+use crate::api::context::{Context, Indexed, project};
 use crate::api::error::Problem;
 use crate::api::extract::{IdempotencyKey, Params, Segment, body_within};
 use crate::api::guard::bearer;
@@ -16,9 +16,10 @@ use crate::api::view::problem::ProblemDetails;
 use crate::api::view::query::{ProjectWrite, WriteHeaders};
 use crate::api::view::run::{HookCreated, RunRow};
 use crate::auth::secret::{api_secret, digest};
-use crate::limits::WEBHOOK_BODY_BYTES_MAX;
-use crate::model::expression::{Value, text};
+use crate::limits::{CHECK_WORK_MS, WEBHOOK_BODY_BYTES_MAX};
+use crate::model::expression::{Metered, Value, text};
 use crate::model::name::{JobId, JobName, ProjectName};
+use crate::model::work::{MILLISECOND, Meter};
 use crate::model::workflow::{On, Trigger};
 use crate::state::Command;
 use crate::state::runs::{Hook, RunChange};
@@ -124,7 +125,7 @@ pub(crate) async fn call_hook(
             format!("{id} has no webhook among its triggers; add trigger: {{ webhook: true }}");
         return Err(Problem::new(StatusCode::CONFLICT, "conflict", detail));
     };
-    let inputs = blocking(&context, move || inputs(&trigger, &body)).await??;
+    let inputs = context.work.parse(body.len(), move || inputs(&trigger, &body)).await??;
     // The body may be large, and is not needed any more.
     let told = BTreeMap::from([("kind".to_owned(), "webhook".into())]);
     start(&context, key, id, inputs, told, "webhook".to_owned()).await
@@ -140,6 +141,8 @@ fn inputs(trigger: &Trigger, body: &[u8]) -> Result<BTreeMap<String, Value>, Pro
     };
     let told = BTreeMap::from([("kind".to_owned(), "webhook".into()), ("body".to_owned(), body)]);
     let scope = BTreeMap::from([("trigger".to_owned(), Value::Map(told))]);
+    let meter = Meter::new(CHECK_WORK_MS * MILLISECOND);
+    let scope = Metered(&scope, &meter);
     let value = |(name, value): (&String, &Value)| match value {
         Value::Text(text) => match text::fill(text, &scope) {
             Ok(value) => Ok((name.clone(), value)),

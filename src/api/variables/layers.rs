@@ -6,13 +6,14 @@ use axum::Json;
 use axum::extract::State;
 
 use super::{change, layer};
-use crate::api::context::{Context, Indexed};
+use crate::api::context::{Context, Indexed, blocking};
 use crate::api::error::Problem;
 use crate::api::extract::{IdempotencyKey, Params, Segment};
 use crate::api::guard::Caller;
-use crate::model::configuration::concerns;
+use crate::model::configuration::{Paths, concerns};
 use crate::model::expression::Value;
 use crate::model::variable::{Layer, Variable, VariablePath};
+use crate::model::work::Meter;
 use crate::state::variables::{VariableChange, VariableEdit, Variables};
 use crate::view::Page;
 use crate::view::problem::ProblemDetails;
@@ -64,7 +65,7 @@ pub(crate) async fn roll_back(
 ) -> Result<Json<Revision>, Problem> {
     let key = (layer(query.project.as_deref(), query.job.as_deref(), query.cluster)?, path);
     let edit = VariableEdit::Rollback { to: query.to };
-    let back = VariableChange { key: key.clone(), edit, if_index: None, checked: None };
+    let back = VariableChange::new(key.clone(), edit, None);
     change(&context, &caller, once, back).await?;
     let state = context.newest().await?.state;
     let last = state.layers().last(&key).ok_or_else(|| Problem::not_found("variable", &key.1))?;
@@ -84,7 +85,8 @@ pub(crate) async fn explain(
 ) -> Result<Indexed<Explanation>, Problem> {
     let layer = layer(query.project.as_deref(), query.job.as_deref(), query.cluster)?;
     let view = context.view(query.consistency).await?;
-    let found = explanation(view.state.layers(), &layer, &path);
+    let (state, key) = (view.state, path.clone());
+    let found = blocking(&context, move || explanation(state.layers(), &layer, &key)).await?;
     Ok(Indexed(view.applied_index, found.ok_or_else(|| Problem::not_found("variable", &path))?))
 }
 
@@ -98,18 +100,25 @@ fn leaves<'v>(at: Vec<&'v str>, value: &'v Value, found: &mut Vec<(Vec<&'v str>,
     }
 }
 
+/// Whether one of the paths is `path`, is below it, or contains it.
+fn meets(paths: &BTreeSet<Vec<&str>>, path: &[&str]) -> bool {
+    (1..path.len()).any(|length| paths.contains(&path[..length]))
+        || paths.range(path.to_vec()..).next().is_some_and(|next| next.starts_with(path))
+}
+
 fn explanation(variables: &Variables, layer: &Layer, key: &VariablePath) -> Option<Explanation> {
-    let top = key.parts().next().filter(|_| !key.is_own())?;
-    let chain = layer.chain();
-    let rows =
-        chain.iter().flat_map(|one| variables.of_layer(one, Some(top)).map(move |row| (one, row)));
+    let chain = if key.is_own() { Vec::new() } else { layer.chain() };
+    let rows = chain.iter().flat_map(|one| variables.around(one, key).map(move |row| (one, row)));
     let said: Vec<_> = rows
         .filter_map(|(one, (path, variable))| {
             Some((one, path, variable, concerns(path, &variable.content(), key)?))
         })
         .collect();
-    let meets =
-        |one: &[&str], other: &[&str]| one.iter().zip(other).all(|(one, other)| one == other);
+    let locks_above = |one: &Layer| -> BTreeSet<Vec<&str>> {
+        let locks = said.iter().filter(|(above, _, variable, _)| *above < one && variable.locked);
+        locks.map(|(_, lock, ..)| lock.parts().collect()).collect()
+    };
+    let locks: Vec<_> = chain.iter().map(locks_above).collect();
     // What each says, value by value; none where a higher lock has the last word.
     let mut parts: Vec<Vec<Vec<&str>>> = Vec::new();
     let mut totals = Vec::new();
@@ -118,20 +127,20 @@ fn explanation(variables: &Variables, layer: &Layer, key: &VariablePath) -> Opti
         let mut found = Vec::new();
         leaves(at.parts().collect(), value, &mut found);
         totals.push(found.len());
-        let is_locked = |leaf: &[&str]| {
-            let mut locks =
-                said.iter().filter(|(above, _, variable, _)| above < one && variable.locked);
-            locks.any(|(_, lock, ..)| meets(&lock.parts().collect::<Vec<_>>(), leaf))
-        };
+        let is_locked = |leaf: &[&str]| meets(&locks[one.chain().len() - 1], leaf);
         parts.push(
             found.into_iter().map(|(leaf, _)| leaf).filter(|leaf| !is_locked(leaf)).collect(),
         );
     }
+    // How much of that no later one changes.
+    let (mut later, mut stays) = (BTreeSet::new(), vec![0; parts.len()]);
+    for (i, own) in parts.iter().enumerate().rev() {
+        stays[i] = own.iter().filter(|leaf| !meets(&later, leaf)).count();
+        later.extend(own.iter().cloned());
+    }
     let json = |value: &Value| serde_json::to_value(value).unwrap_or_default();
     let sources = said.iter().enumerate().map(|(i, (one, path, variable, value))| {
-        let stays =
-            |leaf: &&Vec<&str>| !parts[i + 1..].iter().flatten().any(|later| meets(later, leaf));
-        let effect = match parts[i].iter().filter(stays).count() {
+        let effect = match stays[i] {
             0 if parts[i].is_empty() => "ignored",
             0 => "overridden",
             count if count == totals[i] => "used",
@@ -153,7 +162,7 @@ fn explanation(variables: &Variables, layer: &Layer, key: &VariablePath) -> Opti
     });
     let sources: Vec<Source> = sources.collect();
     let last = sources.iter().rfind(|source| source.effect.ends_with("used"))?;
-    let tree = variables.tree(layer, Some(&BTreeSet::from([top.to_owned()])));
+    let tree = variables.tree(layer, &Paths::from_iter([key.clone()]), &Meter::unlimited());
     let value = tree.get(key).map(json).unwrap_or_default();
     Some(Explanation { path: key.to_string(), value, layer: last.layer.clone(), sources })
 }

@@ -1,22 +1,28 @@
 //! `/v1/variables` and `/v1/config`: values in layers, their revisions, and what a job gets of them.
 
 pub(super) mod layers;
+mod partial;
+mod reservation;
 mod schema;
 pub(super) mod values;
 
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use self::reservation::Reservation;
+use self::schema::Checks;
 use super::context::{Context, blocking, project};
 use super::error::Problem;
 use super::guard::Caller;
 use super::projects::change::check_exists;
 use super::projects::usage::read_prices;
 use crate::consensus::Committed;
+use crate::limits::VARIABLE_RETRY_MS;
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::name::JobId;
 use crate::model::variable::{Layer, VariablePath};
 use crate::state::variables::{VariableChange, VariableEdit};
-
-/// So often a change is checked against schemas while others change variables.
-const CHECKS: usize = 8;
 
 /// The layer that the parameters `project`, `job` and `cluster` name.
 fn layer(name: Option<&str>, job: Option<&str>, cluster: bool) -> Result<Layer, Problem> {
@@ -49,15 +55,30 @@ async fn change(
     {
         read_prices(value).map_err(Problem::invalid)?;
     }
-    let mut needs_check = context.consensus.views().borrow().state.needs_check(&change);
-    for _ in 0..CHECKS {
-        let mut change = change.clone();
+    let layer = &change.key.0;
+    let (mut needs_check, mut contended) = {
+        let state = context.consensus.views().borrow().state.clone();
+        (state.needs_check(&change), state.layers().is_reserved(layer, None, state.stamp().at))
+    };
+    let (mut checks, mut reservation) = (Checks::default(), None);
+    let deadline = Instant::now() + Duration::from_millis(VARIABLE_RETRY_MS);
+    while Instant::now() < deadline {
+        if contended {
+            // An earlier one would be ahead of the new one in the queue.
+            drop(reservation.take());
+            reservation = Reservation::wait(context, layer).await?;
+        }
+        let id = reservation.as_ref().map(Reservation::id);
+        let mut change = VariableChange { reservation: id, ..change.clone() };
         if needs_check {
             let state = context.newest().await?.state;
-            change = blocking(context, move || schema::checked(&state, change)).await??;
+            let check = move || checks.check(&state, change).map(|change| (change, checks));
+            (change, checks) = blocking(context, check).await??;
         }
         match context.propose(key.clone(), change.into()).await {
-            Err(problem) if problem.code == super::error::UNCHECKED => needs_check = true,
+            Err(problem) if problem.code == super::error::UNCHECKED => {
+                (contended, needs_check) = (needs_check, true);
+            }
             outcome => return outcome,
         }
     }

@@ -1,67 +1,136 @@
 //! Checks a change of a variable against the JSON Schemas of all layers that it concerns.
 
 use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
 
 use boon::{Compiler, SchemaIndex, Schemas, SchemeUrlLoader, ValidationError};
 use serde_json::Value;
 
+use super::partial::Partial;
 use crate::api::error::Problem;
-use crate::limits::SCHEMA_VALUES_MAX;
-use crate::model::variable::Layer;
+use crate::limits::{SCHEMA_DEPTH_MAX, SCHEMA_VALUES_MAX};
+use crate::model::configuration::Paths;
+use crate::model::variable::{Layer, VariableKey, VariablePath};
+use crate::model::work::Meter;
+use crate::state::State;
 use crate::state::variables::{VariableChange, Variables};
-use crate::state::{Command, Stamp, State};
 
 /// Mistakes that one refusal names.
 const NAMED: usize = 5;
-/// Levels of a schema, with what its references stand for.
-const DEPTH_MAX: usize = 128;
 
-/// The change, marked as checked against the variables of `state`.
-pub(super) fn checked(state: &State, change: VariableChange) -> Result<VariableChange, Problem> {
-    let (layer, path) = change.key.clone();
-    let change = VariableChange { checked: Some(state.layers().fingerprint(&layer)), ..change };
-    let mut after = state.clone();
-    let stamp = Stamp { index: state.stamp().index + 1, ..state.stamp() };
-    // The log refuses it too; or it is a retry, and gets its first reply there.
-    if after.apply(stamp, &Command::ChangeVariable(Box::new(change.clone())).into()).reply.is_ok() {
-        let refused = |why| Problem::invalid(format!("variable {path} is refused: {why}"));
-        check(after.layers(), &layer).map_err(refused)?;
-    }
-    Ok(change)
+/// The checks of one change. When it is checked again, only layers that others have changed are.
+#[derive(Debug, Default)]
+pub(super) struct Checks {
+    /// The layers that match, each with a hash of its variables and those above it.
+    valid: BTreeMap<Layer, u64>,
+    /// The number of layers of which all values were checked.
+    in_full: usize,
 }
 
-/// Checks what a layer has, and each below it.
-fn check(variables: &Variables, changed: &Layer) -> Result<(), String> {
-    let mut compiled = BTreeMap::new();
-    for layer in variables.layers_from(changed) {
-        let mut values = None;
-        for owner in layer.chain() {
-            let Some(schema) = variables.schema(&owner) else { continue };
-            if !compiled.contains_key(&owner) {
-                let invalid = |why| format!("the schema of {owner} is not valid: {why}");
-                compiled.insert(owner.clone(), compile(&schema.value).map_err(invalid)?);
-            }
-            let (schemas, index) = &compiled[&owner];
-            let values = values.get_or_insert_with(|| {
-                serde_json::to_value(variables.tree(&layer, None).whole()).unwrap_or_default()
-            });
-            if let Err(error) = schemas.validate(values, *index) {
-                let whose = if owner == layer {
-                    "its schema".to_owned()
-                } else {
-                    format!("the schema of {owner}")
-                };
-                return Err(format!(
-                    "the values of {layer} would not match {whose}: {}",
-                    mistakes(&error)
-                ));
+impl Checks {
+    /// The change, marked as checked against the variables of `state`.
+    pub(super) fn check(
+        &mut self,
+        state: &State,
+        change: VariableChange,
+    ) -> Result<VariableChange, Problem> {
+        let key @ (layer, path) = &change.key;
+        // Otherwise the log refuses it too; or it is a retry, and gets its first reply there.
+        if let Some(after) = state.variables_after(&change) {
+            state.check_readers(key, &after)?;
+            let refused = |why| Problem::invalid(format!("variable {path} is refused: {why}"));
+            if state.needs_check(&change) {
+                self.check_layers(&after, key).map_err(refused)?;
             }
         }
+        let checked = Some(state.layers().fingerprint(layer, &Meter::unlimited()));
+        Ok(VariableChange { checked, ..change })
     }
-    Ok(())
+
+    /// Checks what a layer has, and then each below it.
+    fn check_layers(&mut self, variables: &Variables, key: &VariableKey) -> Result<(), String> {
+        let (mut compiled, mut hashes) = (BTreeMap::new(), BTreeMap::new());
+        let (mut partial, (changed, path)) = (Partial::new(variables), key);
+        let top = VariablePath::longest_of(&Vec::from_iter(path.parts().next()));
+        for layer in variables.layers_from(changed) {
+            let mut hasher = DefaultHasher::new();
+            for one in layer.chain() {
+                hashes.entry(one).or_insert_with_key(|one| hash(variables, one)).hash(&mut hasher);
+            }
+            if self.valid.get(&layer) == Some(&hasher.finish()) {
+                continue;
+            }
+            let mut all = None;
+            for owner in layer.chain() {
+                let Some(schema) = variables.schema(&owner) else { continue };
+                if !compiled.contains_key(&owner) {
+                    let invalid = |why| format!("the schema of {owner} is not valid: {why}");
+                    compiled.insert(owner.clone(), compile(&schema.value).map_err(invalid)?);
+                }
+                let (schema, own) = (&compiled[&owner], variables.of_layer(&layer));
+                let is_certain = match layer == *changed {
+                    true => false,
+                    // It matched its own schema before the change.
+                    false if owner == layer => partial.matches(schema, &layer, top.iter()),
+                    // The layer above it has just been checked.
+                    false => partial.matches(schema, &layer, own.map(|(path, _)| path)),
+                };
+                if is_certain {
+                    continue;
+                }
+                let all = all.get_or_insert_with(|| {
+                    self.in_full += 1;
+                    values(variables, &layer, &Paths::all())
+                });
+                if let Some(error) = schema.mismatch(all) {
+                    let whose = if owner == layer {
+                        "its schema".to_owned()
+                    } else {
+                        format!("the schema of {owner}")
+                    };
+                    return Err(format!(
+                        "the values of {layer} would not match {whose}: {}",
+                        mistakes(&error)
+                    ));
+                }
+            }
+            self.valid.insert(layer, hasher.finish());
+        }
+        tracing::debug!(layers = self.valid.len(), in_full = self.in_full, "checked schemas");
+        Ok(())
+    }
 }
 
-fn compile(text: &[u8]) -> Result<(Schemas, SchemaIndex), String> {
+/// Changes with every variable of a layer.
+fn hash(variables: &Variables, layer: &Layer) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    for (path, variable) in variables.of_layer(layer) {
+        (path, &variable.value, variable.json, variable.locked).hash(&mut hasher);
+    }
+    hasher.finish()
+}
+
+/// What a layer has at some paths, as JSON.
+pub(super) fn values(variables: &Variables, layer: &Layer, paths: &Paths) -> Value {
+    let tree = variables.tree(layer, paths, &Meter::unlimited());
+    serde_json::to_value(tree.whole()).unwrap_or_default()
+}
+
+/// A JSON Schema.
+pub(super) struct Schema {
+    pub(super) source: Value,
+    compiled: Schemas,
+    index: SchemaIndex,
+}
+
+impl Schema {
+    /// Why values don't match it; none if they do.
+    pub(super) fn mismatch<'s, 'v>(&'s self, values: &'v Value) -> Option<ValidationError<'s, 'v>> {
+        self.compiled.validate(values, self.index).err()
+    }
+}
+
+fn compile(text: &[u8]) -> Result<Schema, String> {
     const NAME: &str = "orch:schema";
     let schema: Value = serde_json::from_slice(text).map_err(|error| error.to_string())?;
     weigh(&schema, &schema, 0, &mut { SCHEMA_VALUES_MAX })?;
@@ -72,15 +141,15 @@ fn compile(text: &[u8]) -> Result<(Schemas, SchemaIndex), String> {
         boon::CompileError::ValidationError { src, .. } => mistakes(src),
         other => other.to_string(),
     };
-    compiler.add_resource(NAME, schema).map_err(said)?;
+    compiler.add_resource(NAME, schema.clone()).map_err(said)?;
     let index = compiler.compile(NAME, &mut schemas).map_err(said)?;
-    Ok((schemas, index))
+    Ok(Schema { source: schema, compiled: schemas, index })
 }
 
 /// Refuses a schema that refers to others or to itself, or whose references multiply its size: checking
 /// values against it could take for ever.
 fn weigh(root: &Value, part: &Value, depth: usize, room: &mut usize) -> Result<(), String> {
-    *room = room.checked_sub(1).filter(|_| depth < DEPTH_MAX).ok_or_else(|| {
+    *room = room.checked_sub(1).filter(|_| depth < SCHEMA_DEPTH_MAX).ok_or_else(|| {
         format!("with its references, it has no end or more than {SCHEMA_VALUES_MAX} values")
     })?;
     let inner: Vec<&Value> = match part {
@@ -104,22 +173,28 @@ fn weigh(root: &Value, part: &Value, depth: usize, room: &mut usize) -> Result<(
         .try_for_each(|one| weigh(root, one, depth + 1, room))
 }
 
+/// The innermost causes of an error.
+pub(super) fn causes<'e, 's, 'v>(
+    error: &'e ValidationError<'s, 'v>,
+) -> impl Iterator<Item = &'e ValidationError<'s, 'v>> {
+    let mut next = vec![error];
+    let all = std::iter::from_fn(move || next.pop().inspect(|one| next.extend(&one.causes)));
+    all.filter(|one| one.causes.is_empty())
+}
+
 /// `db/port: want integer, but got string`, for the innermost causes.
 fn mistakes(error: &ValidationError<'_, '_>) -> String {
-    let (mut look, mut said) = (vec![error], Vec::new());
-    while let Some(one) = look.pop() {
-        look.extend(&one.causes);
-        if one.causes.is_empty() {
-            let place = one.instance_location.to_string();
-            let hint = match one.kind {
-                boon::ErrorKind::Type { got: boon::Type::String, .. } => " (write it with --json)",
-                _ => "",
-            };
-            said.push(match place.trim_start_matches('/') {
-                "" => format!("{}{hint}", one.kind),
-                place => format!("{place}: {}{hint}", one.kind),
-            });
-        }
+    let mut said = Vec::new();
+    for one in causes(error) {
+        let place = one.instance_location.to_string();
+        let hint = match one.kind {
+            boon::ErrorKind::Type { got: boon::Type::String, .. } => " (write it with --json)",
+            _ => "",
+        };
+        said.push(match place.trim_start_matches('/') {
+            "" => format!("{}{hint}", one.kind),
+            place => format!("{place}: {}{hint}", one.kind),
+        });
     }
     said.sort();
     said.dedup();
@@ -132,6 +207,91 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::state::Stamp;
+    use crate::state::variables::VariableEdit;
+
+    fn put(layer: &str, path: &str, value: &Value) -> VariableChange {
+        let layer = match layer {
+            "" => Layer::Cluster,
+            job if job.contains('/') => Layer::Job(job.parse().unwrap()),
+            project => Layer::Project(project.parse().unwrap()),
+        };
+        let edit = VariableEdit::Put { value: value.to_string().into(), json: true, lock: None };
+        VariableChange::new((layer, path.parse().unwrap()), edit, None)
+    }
+
+    fn state_of(changes: impl IntoIterator<Item = VariableChange>) -> State {
+        let mut state = State::default();
+        for change in changes {
+            state
+                .apply(Stamp::default(), &crate::state::Command::from(change).into())
+                .reply
+                .unwrap();
+        }
+        state
+    }
+
+    #[test]
+    fn inherited_variables_are_checked_once_and_not_for_each_project() {
+        let cluster = (0..300).map(|i| put("", &format!("app/k{i}"), &json!(i)));
+        let projects = (0..30).map(|i| put(&format!("p{i}"), ["app/k1", "own"][i % 2], &json!(1)));
+        let state = state_of(cluster.chain(projects));
+        let app = json!({ "required": ["k7"], "additionalProperties": { "type": "integer" } });
+        for schema in [
+            json!({ "type": "object" }),
+            json!({ "required": ["app"], "properties": { "app": { "$ref": "#/$defs/app" } }, "$defs": { "app": app } }),
+        ] {
+            let mut checks = Checks::default();
+            checks.check(&state, put("", "orch/schema", &schema)).unwrap();
+            assert_eq!((checks.valid.len(), checks.in_full), (31, 1), "{schema}");
+            checks.check(&state, put("", "orch/schema", &schema)).unwrap();
+            assert_eq!(checks.in_full, 1, "nothing has changed since");
+        }
+    }
+
+    #[test]
+    fn a_partial_check_refuses_what_a_full_one_does() {
+        let cluster =
+            [put("", "app/a", &json!(1)), put("", "app/b", &json!(2)), put("", "log", &json!("x"))];
+        let of_app = |schema: Value| json!({ "properties": { "app": schema } });
+        let schemas = [
+            json!({ "required": ["app", "log"] }),
+            json!({ "maxProperties": 2 }),
+            json!({ "properties": { "app": {}, "log": {} }, "additionalProperties": false }),
+            json!({ "patternProperties": { "^d": { "required": ["host"] } } }),
+            json!({ "allOf": [of_app(json!({ "maxProperties": 2 }))] }),
+            of_app(json!({ "type": "object", "required": ["a", "b"] })),
+            of_app(json!({ "additionalProperties": { "type": "integer" } })),
+            of_app(json!({ "not": { "required": ["a", "c"] } })),
+            of_app(json!({ "dependentRequired": { "a": ["b"] } })),
+        ];
+        let lower = [
+            ("app", json!(null)),
+            ("app", json!(5)),
+            ("app", json!({ "b": null })),
+            ("app/b", json!(null)),
+            ("app/b", json!(7)),
+            ("app/c", json!(3)),
+            ("app/a/deep", json!(3)),
+            ("db/port", json!(1)),
+        ];
+        let mut refused = 0;
+        for (schema, (path, value)) in
+            schemas.iter().flat_map(|one| lower.iter().map(move |own| (one, own)))
+        {
+            for layer in ["shop", "shop/web"] {
+                let own = put(layer, path, value);
+                let state = state_of(cluster.iter().chain([&own]).cloned());
+                let all = values(state.layers(), &own.key.0, &Paths::all());
+                let matches =
+                    compile(schema.to_string().as_bytes()).unwrap().mismatch(&all).is_none();
+                let found = Checks::default().check(&state, put("", "orch/schema", schema));
+                assert_eq!(found.is_ok(), matches, "{schema} with {path} = {value} in {layer}");
+                refused += usize::from(!matches);
+            }
+        }
+        assert!((20..100).contains(&refused), "{refused}");
+    }
 
     #[test]
     fn a_schema_reaches_nothing_outside_and_has_an_end() {

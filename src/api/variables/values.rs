@@ -130,7 +130,7 @@ pub(crate) async fn write_variable(
     }
     let expected = expected(query.if_index, &headers)?;
     let edit = VariableEdit::Put { value: value.to_vec(), json: query.json, lock: query.lock };
-    let put = VariableChange { key: (layer, path), edit, if_index: expected.index, checked: None };
+    let put = VariableChange::new((layer, path), edit, expected.index);
     match expected.check(change(&context, &caller, key, put).await)?.reply {
         Reply::Variable { index } => {
             Ok((etag(index), Json(VariableWritten { index })).into_response())
@@ -156,7 +156,7 @@ pub(crate) async fn delete_variable(
     let layer = layer(query.project.as_deref(), query.job.as_deref(), query.cluster)?;
     let expected = expected(query.if_index, &headers)?;
     let (edit, if_index) = (VariableEdit::Delete, expected.index);
-    let delete = VariableChange { key: (layer, path), edit, if_index, checked: None };
+    let delete = VariableChange::new((layer, path), edit, if_index);
     expected.check(change(&context, &caller, key, delete).await)?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -18,7 +18,7 @@ use crate::jute::quorum::{self, AuthInfo, QuorumPacket, SNAP_END, packet_bytes};
 use crate::jute::rows::write_tables;
 use crate::jute::txn::{CreateKind, CreateTxn, SetDataTxn, Transaction, Txn, TxnDigest, TxnHeader};
 use crate::jute::{Acl, Field, digest};
-use crate::limits::ZK_READ_BYTES;
+use crate::model::limits::ZK_READ_BYTES;
 use crate::state::znodes::ZkImport;
 
 /// Epoch of the leader.

@@ -45,6 +45,8 @@ pub struct Values {
     pub raft_last_log_index: IntGauge,
     /// Last log index applied.
     pub raft_applied_index: IntGauge,
+    /// Requests of which later log entries apply the rest.
+    pub raft_backlog: IntGauge,
     /// Time from proposal to application, on the leader.
     pub raft_commit_seconds: Histogram,
     /// Time to make one write of the log durable.
@@ -152,6 +154,10 @@ impl Metrics {
             raft_applied_index: gauge(
                 "orch_raft_applied_index",
                 "Index of the last log entry applied",
+            )?,
+            raft_backlog: gauge(
+                "orch_raft_backlog_requests",
+                "Large requests of which later log entries still have to apply a part",
             )?,
             raft_commit_seconds: histogram(
                 "orch_raft_commit_seconds",

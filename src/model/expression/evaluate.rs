@@ -1,23 +1,20 @@
 //! Evaluates expressions.
 
+use std::borrow::Cow;
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
 
-use super::{Expression, ExpressionError, Function, Operator, Term, Value, path, wrong};
-use crate::limits::EXPRESSION_VALUE_BYTES_MAX;
+use super::{
+    Expression, ExpressionError, Function, List, Operator, Scope, Term, Value, path, wrong,
+};
+use crate::limits::{CHECK_WORK_MS, EXPRESSION_VALUE_BYTES_MAX};
+use crate::model::work::{self, Meter};
 
-/// What the names in an expression stand for.
-pub trait Scope {
-    /// A name at the beginning, such as `inputs`; none if there is no such name. With `field`, only
-    /// that field of it is needed.
-    fn value(&self, name: &str, field: Option<&str>) -> Option<Value>;
-}
+/// The work of parsing a byte of an expression.
+const BYTE_WORK: u64 = 40;
+/// The work of finding an item of a [`List`].
+const ITEM_WORK: u64 = 100;
 
-impl Scope for BTreeMap<String, Value> {
-    fn value(&self, name: &str, _: Option<&str>) -> Option<Value> {
-        self.get(name).cloned()
-    }
-}
+type Evaluated<'s> = Result<Cow<'s, Value>, ExpressionError>;
 
 impl Expression {
     /// Its value.
@@ -25,69 +22,193 @@ impl Expression {
     /// # Errors
     /// Why it has none, for example that a field does not exist.
     pub fn evaluate(&self, scope: &dyn Scope) -> Result<Value, ExpressionError> {
-        evaluate(&self.0, scope)
+        let unlimited = Meter::unlimited();
+        let evaluation = Evaluation { scope, meter: scope.meter().unwrap_or(&unlimited) };
+        let value = evaluation.term(&self.0).map(|value| evaluation.owned(value));
+        // Also if `has` took it for a missing value.
+        evaluation.check().and(value)
+    }
+
+    /// Parses and evaluates one.
+    pub(super) fn value_of(text: &str, scope: &dyn Scope) -> Result<Value, ExpressionError> {
+        count_parsing(text, scope);
+        Self::parse(text)?.evaluate(scope)
     }
 }
 
-fn evaluate(term: &Term, scope: &dyn Scope) -> Result<Value, ExpressionError> {
-    match term {
-        Term::Literal(value) => Ok(value.clone()),
-        Term::Name(name) => scope.value(name, None).ok_or_else(|| unknown(name)),
-        Term::Field(of, field) => {
-            if let Term::Name(name) = &**of {
-                let whole = scope.value(name, Some(field)).ok_or_else(|| unknown(name))?;
-                return self::field(&whole, field, name);
-            }
-            let whole = evaluate(of, scope)?;
-            self::field(&whole, field, &name_of(of))
-        }
-        Term::Index(of, at) => {
-            let (whole, at) = (evaluate(of, scope)?, evaluate(at, scope)?);
-            match (&whole, &at) {
-                (Value::Map(_), Value::Text(field)) => self::field(&whole, field, &name_of(of)),
-                (Value::List(items), Value::Int(at)) => {
-                    let item = usize::try_from(*at).ok().and_then(|at| items.get(at)).cloned();
-                    item.ok_or_else(|| {
-                        let (name, length) = (name_of(of), items.len());
-                        wrong(format!("{name} has {length} items, and none with the index {at}"))
-                    })
-                }
-                _ => {
-                    Err(wrong(format!("{} can't have [{at}]: it is {}", name_of(of), whole.kind())))
-                }
-            }
-        }
-        Term::List(items) => {
-            let items = items.iter().map(|item| evaluate(item, scope));
-            bounded(Value::List(items.collect::<Result<_, _>>()?))
-        }
-        Term::Not(of) => Ok(Value::Bool(!truth(&evaluate(of, scope)?)?)),
-        Term::Negate(of) => match evaluate(of, scope)? {
-            Value::Int(number) => number.checked_neg().map(Value::Int).ok_or_else(too_large),
-            Value::Double(number) => Value::double(-number.0).ok_or_else(too_large),
-            other => Err(wrong(format!("- needs a number, not {}", other.kind()))),
-        },
-        Term::Binary(Operator::Or, one, other) => {
-            Ok(Value::Bool(truth(&evaluate(one, scope)?)? || truth(&evaluate(other, scope)?)?))
-        }
-        Term::Binary(Operator::And, one, other) => {
-            Ok(Value::Bool(truth(&evaluate(one, scope)?)? && truth(&evaluate(other, scope)?)?))
-        }
-        Term::Binary(operator, one, other) => {
-            binary(*operator, &evaluate(one, scope)?, &evaluate(other, scope)?)
-        }
-        Term::Choice(condition, one, other) => match truth(&evaluate(condition, scope)?)? {
-            true => evaluate(one, scope),
-            false => evaluate(other, scope),
-        },
-        Term::Call(Function::Has, arguments) => Ok(Value::Bool(
-            arguments.iter().all(|of| evaluate(of, scope).is_ok_and(|value| value != Value::Null)),
-        )),
-        Term::Call(function, arguments) => {
-            let values = arguments.iter().map(|of| evaluate(of, scope));
-            call(*function, &values.collect::<Result<Vec<_>, _>>()?)
+/// Counts the work of parsing an expression.
+pub(super) fn count_parsing(text: &str, scope: &dyn Scope) {
+    scope.meter().inspect(|meter| meter.add_each(text.len(), BYTE_WORK));
+}
+
+struct Evaluation<'s> {
+    scope: &'s dyn Scope,
+    meter: &'s Meter,
+}
+
+impl<'s> Evaluation<'s> {
+    fn check(&self) -> Result<(), ExpressionError> {
+        match self.meter.is_exceeded() {
+            true => Err(wrong(format!(
+                "reads too much: it would take more than {CHECK_WORK_MS} ms; read single keys \
+                 instead of whole maps and lists"
+            ))),
+            false => Ok(()),
         }
     }
+
+    fn owned(&self, value: Cow<'_, Value>) -> Value {
+        self.meter.add(work::of(&*value));
+        value.into_owned()
+    }
+
+    /// A term whose value is read as a whole.
+    fn operand(&self, term: &'s Term) -> Evaluated<'s> {
+        self.term(term).inspect(|value| self.meter.add_each(value.bytes(), 1))
+    }
+
+    fn holds(&self, term: &'s Term) -> Result<bool, ExpressionError> {
+        truth(&*self.term(term)?)
+    }
+
+    fn term(&self, term: &'s Term) -> Evaluated<'s> {
+        self.check()?;
+        let value = match term {
+            Term::Literal(value) => return Ok(Cow::Borrowed(value)),
+            Term::Name(name) => self.named(name, None)?,
+            Term::Field(of, key) => return self.field(of, key),
+            Term::Index(of, at) => return self.index(of, at),
+            Term::List(items) => {
+                let items = items.iter().map(|item| self.term(item).map(|item| self.owned(item)));
+                bounded(Value::List(items.collect::<Result<_, _>>()?))?
+            }
+            Term::Not(of) => Value::Bool(!self.holds(of)?),
+            Term::Negate(of) => match &*self.term(of)? {
+                Value::Int(number) => number.checked_neg().map(Value::Int).ok_or_else(too_large)?,
+                Value::Double(number) => Value::double(-number.0).ok_or_else(too_large)?,
+                other => return Err(wrong(format!("- needs a number, not {}", other.kind()))),
+            },
+            Term::Binary(Operator::Or, one, other) => {
+                Value::Bool(self.holds(one)? || self.holds(other)?)
+            }
+            Term::Binary(Operator::And, one, other) => {
+                Value::Bool(self.holds(one)? && self.holds(other)?)
+            }
+            Term::Binary(operator, one, other) => {
+                binary(*operator, &*self.operand(one)?, &*self.operand(other)?)?
+            }
+            Term::Choice(condition, one, other) => {
+                return self.term(if self.holds(condition)? { one } else { other });
+            }
+            Term::Call(Function::Has, arguments) => Value::Bool(
+                arguments.iter().all(|of| self.term(of).is_ok_and(|value| *value != Value::Null)),
+            ),
+            Term::Call(function, arguments) => self.call(*function, arguments)?,
+        };
+        Ok(Cow::Owned(value))
+    }
+
+    fn named(&self, name: &str, field: Option<&str>) -> Result<Value, ExpressionError> {
+        let value = self.scope.value(name, field).ok_or_else(|| unknown(name))?;
+        Ok(self.owned(Cow::Owned(value)))
+    }
+
+    /// The [`List`] that a term names, with the key that follows its name.
+    fn list(&self, term: &'s Term) -> Option<(&'s dyn List, Option<&'s str>)> {
+        match *path(term)? {
+            [name, field] => Some((self.scope.list(name, field)?, None)),
+            [name, field, key] if matches!(term, Term::Field(..)) => {
+                Some((self.scope.list(name, field)?, Some(key)))
+            }
+            _ => None,
+        }
+    }
+
+    fn field(&self, of: &'s Term, key: &str) -> Evaluated<'s> {
+        if let Term::Name(name) = of {
+            return match self.scope.field(name, key) {
+                Some(value) => Ok(Cow::Borrowed(value)),
+                None => self.part(Cow::Owned(self.named(name, Some(key))?), key, of),
+            };
+        }
+        if let Some((list, None)) = self.list(of) {
+            self.meter.add_each(list.count(), ITEM_WORK);
+            let item = |index| {
+                let item = list.get(index, Some(key)).filter(|_| !self.meter.is_exceeded());
+                item.map(|item| self.owned(item))
+            };
+            if let Some(items) = (0..list.count()).map(item).collect() {
+                return bounded(Value::List(items)).map(Cow::Owned);
+            }
+        }
+        self.part(self.term(of)?, key, of)
+    }
+
+    /// A field of the value of `of`.
+    fn part(&self, whole: Cow<'s, Value>, key: &str, of: &Term) -> Evaluated<'s> {
+        if let Cow::Borrowed(Value::Map(map)) = whole
+            && let Some(value) = map.get(key)
+        {
+            return Ok(Cow::Borrowed(value));
+        }
+        field(&whole, key, &name_of(of)).map(|value| Cow::Owned(self.owned(Cow::Owned(value))))
+    }
+
+    fn index(&self, of: &'s Term, at: &'s Term) -> Evaluated<'s> {
+        let missing = |length: usize, at: i64| {
+            wrong(format!("{} has {length} items, and none with the index {at}", name_of(of)))
+        };
+        let at = self.term(at);
+        match (of, at.as_deref(), self.list(of)) {
+            (Term::Name(_), Ok(Value::Text(key)), _) => {
+                if let found @ Ok(_) = self.field(of, key) {
+                    return found;
+                }
+            }
+            (_, Ok(Value::Int(at)), Some((list, key)))
+                if key.is_none() || !self.scope.reads_whole_lists() =>
+            {
+                let index = usize::try_from(*at).ok().filter(|index| *index < list.count());
+                let index = index.ok_or_else(|| missing(list.count(), *at))?;
+                if let Some(item) = list.get(index, key) {
+                    return Ok(Cow::Owned(self.owned(item)));
+                }
+            }
+            _ => {}
+        }
+        let (whole, at) = (self.term(of)?, at?);
+        match (&*whole, &*at) {
+            (Value::Map(_), Value::Text(key)) => self.part(whole, key, of),
+            (Value::List(items), Value::Int(at)) => {
+                let index = usize::try_from(*at).ok().filter(|index| *index < items.len());
+                let index = index.ok_or_else(|| missing(items.len(), *at))?;
+                Ok(match whole {
+                    Cow::Borrowed(Value::List(items)) => Cow::Borrowed(&items[index]),
+                    _ => Cow::Owned(items[index].clone()),
+                })
+            }
+            _ => Err(wrong(format!("{} can't have [{at}]: it is {}", name_of(of), whole.kind()))),
+        }
+    }
+
+    fn call(&self, function: Function, arguments: &'s [Term]) -> Result<Value, ExpressionError> {
+        if let (Function::Size, [of]) = (function, arguments) {
+            if let Some((list, None)) = self.list(of) {
+                return Ok(size(list.count()));
+            }
+            let value = self.term(of)?;
+            if let Value::Text(text) = &*value {
+                self.meter.add_each(text.len(), 1);
+            }
+            return call(function, &[&value]);
+        }
+        let values = arguments.iter().map(|of| self.operand(of)).collect::<Result<Vec<_>, _>>()?;
+        call(function, &values.iter().map(|value| &**value).collect::<Vec<_>>())
+    }
+}
+
+fn size(count: usize) -> Value {
+    Value::Int(i64::try_from(count).unwrap_or(i64::MAX))
 }
 
 fn unknown(name: &str) -> ExpressionError {
@@ -197,18 +318,15 @@ fn arithmetic(operator: Operator, one: &Value, other: &Value) -> Result<Value, E
     Value::double(result).ok_or_else(too_large)
 }
 
-fn call(function: Function, values: &[Value]) -> Result<Value, ExpressionError> {
+fn call(function: Function, values: &[&Value]) -> Result<Value, ExpressionError> {
     let refused = |what: &str, of: &Value| Err(wrong(format!("{what} takes no {}", of.kind())));
     match (function, values) {
-        (Function::Size, [value]) => {
-            let size = match value {
-                Value::Text(text) => text.chars().count(),
-                Value::List(items) => items.len(),
-                Value::Map(map) => map.len(),
-                other => return refused("size", other),
-            };
-            Ok(Value::Int(i64::try_from(size).unwrap_or(i64::MAX)))
-        }
+        (Function::Size, [value]) => match value {
+            Value::Text(text) => Ok(size(text.chars().count())),
+            Value::List(items) => Ok(size(items.len())),
+            Value::Map(map) => Ok(size(map.len())),
+            other => refused("size", other),
+        },
         (Function::Int, [value]) => {
             let number = match value {
                 Value::Int(number) => Some(*number),
@@ -240,7 +358,7 @@ fn call(function: Function, values: &[Value]) -> Result<Value, ExpressionError> 
             _ => text.contains(part),
         })),
         (_, values) => {
-            let kinds: Vec<_> = values.iter().map(Value::kind).collect();
+            let kinds: Vec<_> = values.iter().map(|value| value.kind()).collect();
             Err(wrong(format!(
                 "startsWith, endsWith and contains compare strings, not {}",
                 kinds.join(" and ")

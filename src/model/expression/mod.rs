@@ -6,6 +6,7 @@
 
 mod evaluate;
 mod parse;
+mod scope;
 pub mod script;
 pub mod text;
 mod value;
@@ -13,7 +14,7 @@ mod value;
 #[cfg(test)]
 mod tests;
 
-pub use evaluate::Scope;
+pub use scope::{List, Metered, Scope};
 pub use value::{Double, Value};
 
 /// An expression that was parsed.

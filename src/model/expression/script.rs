@@ -8,6 +8,8 @@ use super::{Expression, ExpressionError, Scope, wrong};
 
 /// What the variables of values begin with.
 const VARIABLE: &str = "ORCH_VALUE_";
+/// The work of following a byte of a script.
+const BYTE_WORK: u64 = 6;
 
 /// Where in a script a place is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -155,8 +157,9 @@ pub fn fill(
     script: &str,
     scope: &dyn Scope,
 ) -> Result<(String, BTreeMap<String, String>), ExpressionError> {
+    scope.meter().inspect(|meter| meter.add_each(script.len(), BYTE_WORK));
     replace(script, |inside| {
-        let value = Expression::parse(inside)?.evaluate(scope)?.to_string();
+        let value = Expression::value_of(inside, scope)?.to_string();
         match value.contains('\0') {
             true => Err(wrong("has a NUL byte in a value")),
             false => Ok(value),

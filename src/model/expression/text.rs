@@ -1,5 +1,6 @@
 //! Texts with expressions in them: `shop:${{ steps.build.digest }}`. `$${{` is a literal `${{`.
 
+use super::evaluate::count_parsing;
 use super::{Expression, ExpressionError, Scope, Value, wrong};
 use crate::limits::EXPRESSION_VALUE_BYTES_MAX;
 
@@ -79,19 +80,20 @@ pub fn expressions(text: &str) -> Result<Vec<Expression>, ExpressionError> {
 /// # Errors
 /// An expression has no value.
 pub fn fill(text: &str, scope: &dyn Scope) -> Result<Value, ExpressionError> {
+    scope.meter().inspect(|meter| meter.add_each(text.len(), 1));
     if !has_expression(text) {
         return Ok(Value::Text(text.to_owned()));
     }
     let pieces = pieces(text.trim())?;
     if let [Piece::Expression(inside)] = pieces.as_slice() {
-        return Expression::parse(inside)?.evaluate(scope);
+        return Expression::value_of(inside, scope);
     }
     let mut filled = String::new();
     for piece in self::pieces(text)? {
         match piece {
             Piece::Text(text) => filled.push_str(text),
             Piece::Expression(inside) => {
-                filled.push_str(&Expression::parse(inside)?.evaluate(scope)?.to_string());
+                filled.push_str(&Expression::value_of(inside, scope)?.to_string());
             }
         }
         if filled.len() > EXPRESSION_VALUE_BYTES_MAX {
@@ -115,6 +117,7 @@ pub fn fill_text(text: &str, scope: &dyn Scope) -> Result<String, ExpressionErro
 /// # Errors
 /// It has no value, or one that is neither true nor false.
 pub fn holds(condition: &str, scope: &dyn Scope) -> Result<bool, ExpressionError> {
+    count_parsing(condition, scope);
     match self::condition(condition)?.evaluate(scope)? {
         Value::Bool(is) => Ok(is),
         other => Err(wrong(format!("is {}, and neither true nor false", other.kind()))),

@@ -11,8 +11,8 @@ use super::task::{self, Texts, text_map};
 use super::tree::{Node, Value};
 use super::workflow::{self, Around};
 use crate::limits::{
-    ATTEMPTS_MAX, JOB_DELAY_MS_MAX, JOB_TIME_MS_MAX, PLACEMENT_RULES_MAX, PRIORITY_MAX,
-    REPLICAS_MAX, TASKS_MAX,
+    ATTEMPTS_MAX, JOB_DELAY_MS_MAX, JOB_FILE_PATTERNS_MAX, JOB_TIME_MS_MAX, PLACEMENT_RULES_MAX,
+    PRIORITY_MAX, REPLICAS_MAX, TASKS_MAX,
 };
 use crate::model::constraint::{Constraint, ConstraintError, Subject};
 use crate::model::job::{
@@ -398,7 +398,7 @@ pub(super) fn placement(
             .iter()
             .filter_map(|item| {
                 let text = item.text(report, rule)?;
-                constraint(&text).map_err(|message| item.wrong(report, message)).ok()
+                constraint(&text, report).map_err(|message| item.wrong(report, message)).ok()
             })
             .collect(),
         prefer: prefer.iter().filter_map(|item| preference(item, report)).collect(),
@@ -429,11 +429,23 @@ fn max_per(item: &Item<'_>, report: &mut Report) -> std::collections::BTreeMap<S
 }
 
 /// The constraint, or what is wrong with it, the constraint itself named.
-fn constraint(text: &str) -> Result<Constraint, String> {
-    text.parse().map_err(|error: ConstraintError| match error {
+fn constraint(text: &str, report: &mut Report) -> Result<Constraint, String> {
+    let described = |error: ConstraintError| match error {
         ConstraintError::Subject(_) => format!("in {text:?}: {error}"),
         _ => error.to_string(),
-    })
+    };
+    let rule = Constraint::unchecked(text).map_err(described)?;
+    if !rule.has_pattern() {
+        return Ok(rule);
+    }
+    if report.patterns.len() >= JOB_FILE_PATTERNS_MAX && !report.patterns.contains_key(text) {
+        return Err(format!(
+            "the file has more than {JOB_FILE_PATTERNS_MAX} different regular expressions; use in \
+             or == for some, or split the file"
+        ));
+    }
+    let checked = report.patterns.entry(text.to_owned());
+    checked.or_insert_with(|| text.parse().map_err(described)).clone()
 }
 
 fn preference(item: &Item<'_>, report: &mut Report) -> Option<Preference> {
@@ -444,7 +456,7 @@ fn preference(item: &Item<'_>, report: &mut Report) -> Option<Preference> {
         item.wrong(report, format!("has {} constraints; use {wanted}", fields.len()));
         return None;
     };
-    let rule = constraint(key);
+    let rule = constraint(key, report);
     if let Err(message) = &rule {
         report.add(at, &item.path, message);
     }

@@ -13,6 +13,7 @@ use super::tree::{Entry, Node, Place, Value};
 use super::variables;
 use crate::limits::JOB_FILE_PROBLEMS_MAX;
 use crate::model::budget::ExpansionBudget;
+use crate::model::constraint::Constraint;
 use crate::model::problem::{Problem, nearest};
 use crate::model::resources::Bytes;
 use crate::model::time::Millis;
@@ -31,6 +32,8 @@ pub(super) struct Report {
     /// Once it is exceeded, the next problem says so, and is the last: others would follow from it.
     pub(super) budget: ExpansionBudget,
     is_closed: bool,
+    /// The constraints with a regular expression, each of which is compiled once.
+    pub(super) patterns: std::collections::BTreeMap<String, Result<Constraint, String>>,
 }
 
 impl Report {

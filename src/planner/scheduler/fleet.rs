@@ -17,11 +17,11 @@ use crate::model::quota::Held;
 use crate::model::resources::ResourceKind;
 use crate::state::{NodeUse, Placement, State};
 
-/// Maximum number of suitable nodes that are scored for a replica within a group.
+/// Maximum number of suitable nodes that are scored for a replica within a group. Internal.
 const CANDIDATES_MAX: usize = 48;
-/// Maximum number of groups with the same score that are examined.
+/// Maximum number of groups with the same score that are examined. Internal.
 const GROUPS_MAX: usize = 64;
-/// Maximum number of kinds of jobs with which a job is compared, to share their nodes.
+/// Maximum number of kinds of jobs with which a job is compared, to share their nodes. Internal.
 const KINDS_MAX: usize = 64;
 
 /// The nodes with their reserved resources, including placements of this pass.

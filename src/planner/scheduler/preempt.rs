@@ -21,7 +21,7 @@ use crate::model::time::Timestamp;
 use crate::state::projects::Hindrance;
 use crate::state::{NodeUse, State};
 
-/// Maximum number of nodes that are compared when borrowed capacity is taken back.
+/// Maximum number of nodes that are compared when borrowed capacity is taken back. Internal.
 const RECLAIM_NODES_MAX: usize = 16;
 
 /// Where a replica will have enough capacity.

@@ -47,7 +47,7 @@ impl From<&Proposal> for AllocMove {
 /// The minimum gain of a move that spreads nothing more evenly, in thousandths. Separating two
 /// replicas gains 6000, all of a job's preferences together 4000.
 const WORTH_MIN: i64 = 3000;
-/// Maximum number of nodes that are examined for emptying.
+/// Maximum number of nodes that are examined for emptying. Internal.
 const EMPTYING_NODES_MAX: usize = 32;
 
 /// The best moves, at most `max_moves`. Only healthy replicas of services are moved, without local

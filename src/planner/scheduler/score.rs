@@ -171,7 +171,7 @@ pub(super) const BETTER_ELSEWHERE: f64 = 4.0;
 /// Subtracted for a node that can't take the job's whole group.
 const TOO_SMALL_FOR_ALL: f64 = 16.0;
 
-/// The maximum result of [`node`].
+/// The maximum result of [`node`]. Internal.
 pub(super) const NODE_MAX: f64 = 1.0;
 
 /// The score of the job's preferences, equal for all nodes of a group.

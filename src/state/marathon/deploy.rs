@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use super::{Declare, Deploy, OUTDATED, Record, Target, Write};
-use crate::limits::MARATHON_DEFINITIONS_MAX;
+use crate::limits::{MARATHON_DEFINITIONS_MAX, MARATHON_WORK_MS};
 use crate::model::job::JobKind;
 use crate::model::name::JobId;
+use crate::model::work::{self, MILLISECOND};
 use crate::state::projects::Origin;
-use crate::state::{Change, JobChange, Rejected, RejectedCode};
+use crate::state::{Change, JobChange, Rejected, RejectedCode, cost};
 
 fn outdated() -> Rejected {
     Rejected::new(RejectedCode::Conflict, OUTDATED)
@@ -20,6 +21,7 @@ impl Change<'_> {
             return Err(outdated());
         }
         let holders = plan.actions().filter_map(|action| self.state.marathon.holder(&action.job));
+        self.work.add(work::of(&deploy.groups));
         for holder in holders.chain(deploy.reverts).collect::<Vec<_>>() {
             self.fail_plan(holder, "another deployment has superseded it");
         }
@@ -46,6 +48,13 @@ impl Change<'_> {
     }
 
     fn write(&mut self, write: &Write) -> Result<(), Rejected> {
+        // The request is atomic, so that it can't be spread over several entries.
+        if self.state.is_bounded() && self.work.used() > MARATHON_WORK_MS * MILLISECOND {
+            return Err(self.beyond_bound(format!(
+                "the request would hold up all others for more than {MARATHON_WORK_MS} ms; change \
+                 fewer apps at once"
+            )));
+        }
         self.expect_version(&write.job, write.if_version)?;
         let Some(Target { spec, declaration, change, leave }) = &write.after else {
             return self.stop_job(&write.job, true).map(drop);
@@ -58,15 +67,15 @@ impl Change<'_> {
         let known = self.state.jobs.get(&write.job).cloned();
         let runs = known.as_ref().filter(|job| job.active()).map(|job| job.replicas());
         let spec = match (change, runs, spec.kind) {
-            (JobChange::Updated, ..) => self.state.accept(spec, Origin::New)?,
+            (JobChange::Updated, ..) => self.accept(spec, Origin::New)?,
             (JobChange::Scaled, Some(now), JobKind::Service { replicas }) => {
-                self.state.check_scale(spec, now, replicas)?;
+                self.check_scale(spec, now, replicas)?;
                 spec.clone()
             }
             (JobChange::Restarted, Some(_), _) => spec.clone(),
             _ => {
-                self.state.check_locked_values(spec)?;
-                self.state.configured(&self.state.accept(spec, Origin::Kept)?)?
+                self.check_locked_values(spec)?;
+                self.accept_again(spec)?
             }
         };
         if known.is_none() {
@@ -84,6 +93,7 @@ impl Change<'_> {
 
     pub(super) fn declare(&mut self, declare: &Declare) -> Result<(), Rejected> {
         self.expect_version(&declare.job, declare.if_version)?;
+        self.work.add(cost::JOB);
         let mut job = self.known_job(&declare.job)?;
         if let Some(current) = job.versions.last_mut() {
             current.marathon = Some(declare.declaration.clone());

@@ -1,20 +1,24 @@
 //! The progress of plans. A step is done when the deployments of its jobs are, and what they have
 //! replaced has ended.
 
+use std::collections::BTreeSet;
+
 use super::Record;
 use crate::model::job::JobKind;
 use crate::model::marathon::{Action, Verb};
 use crate::model::name::JobId;
 use crate::state::event::PlanEvent;
-use crate::state::{Change, DeploymentChange, Event, Rejected, State};
+use crate::state::{Change, DeploymentChange, Event, Rejected, cost};
 
-impl State {
+impl Change<'_> {
     /// Whether a job has all that was last asked of it.
     fn has_settled(&self, id: &JobId) -> bool {
-        let Some(job) = self.jobs.get(id) else { return true };
-        let deploys = self.latest_deployment(job).is_some_and(|latest| latest.active());
+        self.work.add(2 * cost::LOOKUP);
+        let Some(job) = self.state.jobs.get(id) else { return true };
+        let deploys = self.state.latest_deployment(job).is_some_and(|latest| latest.active());
+        let live = self.state.live_of(id).inspect(|_| self.work.add(cost::LOOKUP));
         // The node of a disconnected allocation may never report its end.
-        let mut live = self.live_of(id).filter(|alloc| alloc.disconnected_at.is_none());
+        let mut live = live.filter(|alloc| alloc.disconnected_at.is_none());
         // A deployment may succeed before the replicas that are too many were told to stop.
         let is_service = matches!(job.spec().kind, JobKind::Service { .. });
         let stays = |index| job.active() && (!is_service || index < job.replicas());
@@ -24,9 +28,7 @@ impl State {
     fn is_done(&self, action: &Action) -> bool {
         action.verb == Verb::Start || self.has_settled(&action.job)
     }
-}
 
-impl Change<'_> {
     fn tell_plan(&mut self, plan: u64, change: PlanEvent, step: usize, message: &str) {
         self.emit(Event::PlanChanged { plan, change, step, message: message.to_owned() });
     }
@@ -45,21 +47,27 @@ impl Change<'_> {
         if self.state.marathon.is_idle() {
             return;
         }
+        // Jobs don't change any more, so that each job and each plan is checked once.
+        let (mut checked, mut advanced) = (BTreeSet::new(), BTreeSet::new());
         for place in 0..self.events_so_far() {
             let (job, failure) = match self.event_at(place) {
                 Some(Event::DeploymentChanged { job, change, message, .. }) => {
-                    (job, (change == DeploymentChange::Failed).then_some(message))
+                    (job, (*change == DeploymentChange::Failed).then_some(message))
                 }
                 Some(Event::JobChanged { job, .. } | Event::AllocChanged { job, .. }) => {
                     (job, None)
                 }
                 _ => continue,
             };
-            let Some(plan) = self.state.marathon.holder(&job) else { continue };
-            match failure {
-                Some(why) => self.fail_plan(plan, &format!("{job}: {why}")),
-                None if self.state.has_settled(&job) => self.advance_plan(plan),
-                None => {}
+            let Some(plan) = self.state.marathon.holder(job) else { continue };
+            if let Some(why) = failure {
+                self.fail_plan(plan, &format!("{job}: {why}"));
+            } else if !advanced.contains(&plan)
+                && checked.insert(job.clone())
+                && self.has_settled(job)
+            {
+                advanced.insert(plan);
+                self.advance_plan(plan);
             }
         }
     }
@@ -71,7 +79,7 @@ impl Change<'_> {
         };
         let plan = record.plan.clone();
         while let Some(actions) = plan.steps.get(step) {
-            if !actions.iter().all(|action| self.state.is_done(action)) {
+            if !actions.iter().all(|action| self.is_done(action)) {
                 return self.state.marathon.advance(number, step);
             }
             self.tell_plan(number, PlanEvent::StepDone, step, "");

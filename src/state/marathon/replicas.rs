@@ -4,24 +4,28 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::MarathonChange;
 use crate::model::allocation::{AllocStatus, StopReason};
 use crate::model::name::{AllocId, JobId};
 use crate::state::allocations::note;
-use crate::state::{AllocChange, Change, Rejected};
+use crate::state::backlog::FollowUp;
+use crate::state::{AllocChange, Change, Rejected, cost};
 
 impl Change<'_> {
     pub(super) fn kill(&mut self, allocs: &[AllocId], wipe: bool) {
-        for id in allocs {
-            let Some(alloc) = self.state.allocs.get(id).cloned() else { continue };
-            if self.state.check_writable(&alloc.job.project).is_err() {
-                continue;
+        let rest = |allocs| FollowUp::Rows(Box::new(MarathonChange::Kill { allocs, wipe }.into()));
+        self.each(allocs, rest, |change, id| {
+            let Some(alloc) = change.state.allocs.get(id).cloned() else { return };
+            if change.state.check_writable(&alloc.job.project).is_err() {
+                return;
             }
-            self.ask_to_stop(*id, StopReason::Killed);
-            if wipe && let Ok(mut job) = self.known_job(&alloc.job) {
+            change.ask_to_stop(*id, StopReason::Killed);
+            if wipe && let Ok(mut job) = change.known_job(&alloc.job) {
+                change.work.add(cost::JOB);
                 job.homes.remove(&alloc.index);
-                self.state.put_job(alloc.job.clone(), Arc::new(job));
+                change.state.put_job(alloc.job.clone(), Arc::new(job));
             }
-        }
+        });
     }
 
     pub(super) fn reset_delay(&mut self, id: &JobId) -> Result<(), Rejected> {
@@ -29,6 +33,7 @@ impl Change<'_> {
         let mut job = self.known_job(id)?;
         job.delay_reset_at = Some(self.stamp.at);
         self.state.put_job(id.clone(), Arc::new(job));
+        self.count_allocs_of(id);
         let failed = self.state.newest_of(id).find(|alloc| alloc.status == AllocStatus::Failed);
         if let Some(failed) = failed.map(|alloc| alloc.id) {
             self.emit_alloc(failed, AllocChange::Message, "the delay of its replacement was reset");
@@ -47,6 +52,7 @@ impl Change<'_> {
         if swapped.is_empty() {
             return;
         }
+        self.count_allocs_of(id);
         let now = |index: u32| swapped.get(&index).copied().unwrap_or(index);
         job.homes = job.homes.into_iter().map(|(index, node)| (now(index), node)).collect();
         self.state.put_job(id.clone(), Arc::new(job));

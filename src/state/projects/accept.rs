@@ -4,13 +4,16 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::model::configuration::keys_of;
+use crate::model::configuration::Paths;
 use crate::model::job::{JobKind, JobSpec, TaskRuntime};
 use crate::model::project::{ISOLATED_VOLUME, Settings};
 use crate::model::quota::Measure;
 use crate::model::variable::Layer;
+use crate::model::work::{self, Meter};
+use crate::state::apply::Change;
 use crate::state::format::SECOND;
-use crate::state::{Rejected, RejectedCode, State};
+use crate::state::variables::reads_too_much;
+use crate::state::{Rejected, RejectedCode, State, cost};
 
 /// Where a specification comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,15 +24,57 @@ pub(crate) enum Origin {
     Kept,
 }
 
+impl Change<'_> {
+    /// See [`State::accept`].
+    pub(crate) fn accept(
+        &self,
+        spec: &Arc<JobSpec>,
+        origin: Origin,
+    ) -> Result<Arc<JobSpec>, Rejected> {
+        self.work.add(work::of(spec));
+        let limits = self.state.projects.get(&spec.project).map(|project| &project.settings.max);
+        if limits.is_some_and(|max| max.get(Measure::Jobs).or(max.get(Measure::Volumes)).is_some())
+        {
+            self.work.add_each(self.state.jobs_of(&spec.project).count(), 4 * cost::SCAN);
+        }
+        self.metered(|state, meter| state.accept(spec, origin, meter))
+    }
+
+    /// An earlier version that runs again, with what its templates make now.
+    pub(crate) fn accept_again(&self, spec: &Arc<JobSpec>) -> Result<Arc<JobSpec>, Rejected> {
+        let spec = self.accept(spec, Origin::Kept)?;
+        self.metered(|state, meter| state.configured(&spec, meter))
+    }
+
+    /// Refuses an earlier version that has another value of a locked variable.
+    pub(crate) fn check_locked_values(&self, spec: &JobSpec) -> Result<(), Rejected> {
+        let id = spec.id();
+        self.metered(|state, meter| {
+            let paths = Paths::of_tasks(&spec.tasks);
+            let tree = state.variables.tree(&Layer::Job(id.clone()), &paths, meter);
+            let message = match spec.tasks.iter().find_map(|task| tree.broken_lock(task, meter)) {
+                _ if meter.is_exceeded() => format!("job {id}: {}", reads_too_much()),
+                Some(path) => format!(
+                    "job {id}: that version has another value of variable {path}, which is locked; \
+                     submit its job file again instead"
+                ),
+                None => return Ok(()),
+            };
+            Err(Rejected::new(RejectedCode::Refused, message))
+        })
+    }
+}
+
 impl State {
     /// The job as it is stored.
     ///
     /// # Errors
     /// Why its project refuses it.
-    pub(crate) fn accept(
+    fn accept(
         &self,
         spec: &Arc<JobSpec>,
         origin: Origin,
+        meter: &Meter,
     ) -> Result<Arc<JobSpec>, Rejected> {
         if self.format() < SECOND {
             return Ok(spec.clone());
@@ -45,9 +90,9 @@ impl State {
             let message = format!("job {id}: volume {name} is of an isolated project; rename it");
             return Err(Rejected::new(RejectedCode::Invalid, message));
         }
-        self.check_rules(&spec)?;
+        self.check_rules(&spec, meter)?;
         if origin == Origin::New {
-            spec = self.configured(&spec)?;
+            spec = self.configured(&spec, meter)?;
             spec = self.scanned(&spec, &self.current_images(&spec))?;
         }
         Ok(spec)
@@ -58,22 +103,10 @@ impl State {
     /// # Errors
     /// Why not.
     pub fn check_job(&self, spec: &Arc<JobSpec>) -> Result<(), Rejected> {
-        let spec = self.accept(&self.with_defaults(spec, Origin::New), Origin::Kept)?;
-        self.configured(&spec).map(drop)
-    }
-
-    /// Refuses an earlier version that has another value of a locked variable.
-    pub(crate) fn check_locked_values(&self, spec: &JobSpec) -> Result<(), Rejected> {
-        let id = spec.id();
-        let tree = self.variables.tree(&Layer::Job(id.clone()), keys_of(&spec.tasks).as_ref());
-        let Some(path) = spec.tasks.iter().find_map(|task| tree.broken_lock(task)) else {
-            return Ok(());
-        };
-        let message = format!(
-            "job {id}: that version has another value of variable {path}, which is locked; submit \
-             its job file again instead"
-        );
-        Err(Rejected::new(RejectedCode::Refused, message))
+        let meter = self.check_meter();
+        let spec = self.accept(&self.with_defaults(spec, Origin::New), Origin::Kept, &meter)?;
+        self.check_routes(&spec)?;
+        self.configured(&spec, &meter).map(drop)
     }
 
     /// A job with the number of replicas that it has now, if another system sets that.
@@ -126,13 +159,13 @@ impl State {
     }
 
     /// The job with what its templates make now. Steps get theirs when they are placed.
-    pub(crate) fn configured(&self, spec: &Arc<JobSpec>) -> Result<Arc<JobSpec>, Rejected> {
+    fn configured(&self, spec: &Arc<JobSpec>, meter: &Meter) -> Result<Arc<JobSpec>, Rejected> {
         if spec.kind == JobKind::Workflow || !spec.has_templates() {
             return Ok(spec.clone());
         }
         let id = spec.id();
         let refused = |why| Rejected::new(RejectedCode::Invalid, format!("job {id}: {why}"));
-        self.variables.render(&id, spec).map(Arc::new).map_err(refused)
+        self.variables.render(&id, spec, meter).map(Arc::new).map_err(refused)
     }
 }
 

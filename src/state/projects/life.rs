@@ -3,17 +3,20 @@
 use std::sync::Arc;
 
 use super::ProjectChange;
-use crate::limits::PROJECTS_MAX;
-use crate::model::allocation::StopReason;
+use crate::limits::{APPLIED_PATTERNS_MAX, PROJECTS_MAX, REQUEST_WORK_MAX};
+use crate::model::constraint::Constraint;
 use crate::model::job::{JobKind, TaskRuntime};
 use crate::model::name::{JobId, ProjectName};
 use crate::model::project::{Edit, Project, ProjectState, Settings};
 use crate::model::quota::Measure;
 use crate::model::variable::Layer;
+use crate::model::work;
 use crate::state::access::AccessChange;
 use crate::state::apply::Change;
+use crate::state::backlog::FollowUp;
+use crate::state::bulk::JobAction;
 use crate::state::event::ProjectEvent;
-use crate::state::{Command, Event, Job, Rejected, RejectedCode, Reply, State};
+use crate::state::{Command, Event, Job, Rejected, RejectedCode, Reply, State, cost};
 
 /// Maximum number of things of one kind in a message.
 const NAMED: usize = 5;
@@ -23,14 +26,14 @@ fn conflict<T>(message: String) -> Result<T, Rejected> {
 }
 
 /// `2 jobs (db, web)`; none without names.
-fn listed(kind: (&str, &str), names: impl Iterator<Item = String>) -> Option<String> {
-    let names: Vec<String> = names.collect();
-    let more = if names.len() > NAMED { ", …" } else { "" };
-    let shown = names[..names.len().min(NAMED)].join(", ");
-    match names.len() {
+fn listed(kind: (&str, &str), mut names: impl Iterator<Item = impl ToString>) -> Option<String> {
+    let first: Vec<String> = names.by_ref().take(NAMED).map(|name| name.to_string()).collect();
+    let shown = first.join(", ");
+    match first.len() + names.count() {
         0 => None,
         1 => Some(format!("1 {} ({shown})", kind.0)),
-        count => Some(format!("{count} {} ({shown}{more})", kind.1)),
+        count @ ..=NAMED => Some(format!("{count} {} ({shown})", kind.1)),
+        count => Some(format!("{count} {} ({shown}, …)", kind.1)),
     }
 }
 
@@ -115,11 +118,11 @@ impl State {
     /// What keeps a project from being deleted.
     fn contents(&self, name: &ProjectName) -> Vec<String> {
         let jobs = self.jobs_of(name).filter(|(_, job)| !job.purged);
-        let variables = self.variables.of_project(name).map(|((_, path), _)| path.to_string());
+        let variables = self.variables.of_project(name).map(|((_, path), _)| path);
         let policies = self.rules.of(Some(name)).map(|policy| policy.name.to_string());
         let tokens = self.access.tokens().filter(|token| token.project.as_ref() == Some(name));
         let each = [
-            listed(("job", "jobs"), jobs.map(|(id, _)| id.name.to_string())),
+            listed(("job", "jobs"), jobs.map(|(id, _)| &id.name)),
             listed(("variable", "variables"), variables),
             listed(("secret", "secrets"), self.secrets.of(name).map(|(id, _)| id.name.to_string())),
             listed(("policy", "policies"), policies),
@@ -137,6 +140,8 @@ impl Change<'_> {
     ) -> Result<Reply, Rejected> {
         let known = self.state.projects.get(name).map(|known| (**known).clone());
         let known = known.ok_or_else(|| Rejected::not_found("project", name));
+        self.work.add(work::of(&known.as_ref().ok()));
+        self.work.add_each(self.state.jobs_of(name).count(), cost::SCAN);
         match change {
             ProjectChange::Create { .. } if known.is_ok() => conflict(format!(
                 "project {name} exists already; change it: orch project set {name}"
@@ -160,9 +165,28 @@ impl Change<'_> {
         self.emit(Event::ProjectChanged { project, change, message });
     }
 
+    /// Refuses constraints that apply has to check, if compiling them could take too long.
+    pub(crate) fn check_patterns(&self, field: &str, rules: &[Constraint]) -> Result<(), Rejected> {
+        let count = rules.iter().filter(|rule| rule.has_pattern()).count();
+        self.work.add_each(count, REQUEST_WORK_MAX / APPLIED_PATTERNS_MAX as u64);
+        if self.state.is_bounded() && count > APPLIED_PATTERNS_MAX {
+            return Err(self.beyond_bound(format!(
+                "{field} has {count} regular expressions; the maximum is {APPLIED_PATTERNS_MAX} here: \
+                 join some with |, or use in or =="
+            )));
+        }
+        Ok(())
+    }
+
     fn edited(&self, old: &Settings, edit: &Edit) -> Result<Settings, Rejected> {
         let new = old.edited(edit).map_err(|why| Rejected::new(RejectedCode::Invalid, why))?;
+        if edit.nodes.is_some() {
+            self.check_patterns("nodes", &new.nodes)?;
+        }
         self.state.check_guarantee(old, &new)?;
+        if new.exclusive {
+            self.work.add_each(self.state.nodes.len() * new.nodes.len(), cost::LOOKUP);
+        }
         Ok(new)
     }
 
@@ -207,14 +231,16 @@ impl Change<'_> {
 
     /// Replaces the processes of services and system jobs, since their user has changed.
     pub(super) fn restart_processes(&mut self, name: &ProjectName) {
-        for (id, job) in self.jobs_now(name) {
-            let runs_on = matches!(job.spec().kind, JobKind::Service { .. } | JobKind::System);
-            let has_process =
-                job.spec().tasks.iter().any(|task| task.runtime == TaskRuntime::Process);
-            if job.active() && runs_on && has_process {
-                // Nothing refuses the restart of an active job in a writable project.
-                let _ = self.restart_job(&id);
-            }
+        self.each_job(&self.job_ids(name), &JobAction::RestartProcesses);
+    }
+
+    pub(crate) fn restart_processes_of(&mut self, id: &JobId) {
+        let Some(job) = self.state.jobs.get(id) else { return };
+        let runs_on = matches!(job.spec().kind, JobKind::Service { .. } | JobKind::System);
+        let has_process = job.spec().tasks.iter().any(|task| task.runtime == TaskRuntime::Process);
+        if job.active() && runs_on && has_process {
+            // Nothing refuses the restart of an active job in a writable project.
+            let _ = self.restart_job(id);
         }
     }
 
@@ -232,9 +258,8 @@ impl Change<'_> {
     fn start(&mut self, project: Project) -> Result<(), Rejected> {
         self.state.check_writable(&project.name)?;
         if project.state != ProjectState::Active {
-            for (id, _) in self.jobs_now(&project.name) {
-                self.state.runs.forget_planned(&id);
-            }
+            let changed = self.state.runs.forget_planned(&project.name);
+            self.work.add_each(changed, cost::ROW);
         }
         self.enter(project, ProjectState::Active, ProjectEvent::Started);
         Ok(())
@@ -247,10 +272,8 @@ impl Change<'_> {
             return conflict(format!("project {name} is inactive, and has nothing to pause"));
         }
         self.enter(project, ProjectState::Paused, ProjectEvent::Paused);
-        let jobs = self.state.jobs_of(&name).filter(|_| stop);
-        let live = jobs.flat_map(|(id, _)| self.state.live_of(id)).map(|alloc| alloc.id);
-        for alloc in live.collect::<Vec<_>>() {
-            self.ask_to_stop(alloc, StopReason::ProjectPaused);
+        if stop {
+            self.each_job(&self.job_ids(&name), &JobAction::StopAllocs);
         }
         Ok(())
     }
@@ -272,9 +295,7 @@ impl Change<'_> {
             ProjectState::Completed,
             ProjectEvent::Completed,
         );
-        for (id, _) in self.jobs_now(&name).iter().filter(|(_, job)| job.active()) {
-            self.stop_job(id, false)?;
-        }
+        self.each_job(&self.job_ids(&name), &JobAction::Stop);
         Ok(())
     }
 
@@ -291,10 +312,10 @@ impl Change<'_> {
             ));
         }
         self.enter(project, ProjectState::Deleting, ProjectEvent::Deleting);
-        for (id, _) in self.jobs_now(&name) {
-            self.stop_job(&id, true)?;
-        }
-        self.state.variables.remove_below(&Layer::Project(name.clone()));
+        self.work
+            .add_each(self.state.roles.rows_count() + self.state.access.rows_count(), cost::SCAN);
+        self.work.add_each(self.state.secrets.of(&name).count(), cost::ROW);
+        self.each_job(&self.job_ids(&name), &JobAction::Purge);
         self.state.rules.remove_all(&name);
         self.state.secrets.remove_all(&name);
         self.state.roles.remove_project(&name);
@@ -302,14 +323,35 @@ impl Change<'_> {
         for token in own.cloned().collect::<Vec<_>>() {
             self.change_access(&AccessChange::RevokeToken { name: token.name.clone() })?;
         }
-        self.end_deletion(&name);
+        self.remove_variables(&name);
         Ok(())
     }
 
-    /// Removes a project that is being deleted, once its last job is gone.
+    /// Removes the variables of a project that is being deleted.
+    pub(crate) fn remove_variables(&mut self, name: &ProjectName) {
+        // After a second request to delete it, there may be a new project of the same name.
+        if self.state.projects.get(name).is_none_or(|known| known.state != ProjectState::Deleting) {
+            return;
+        }
+        let known = self.state.variables.clone();
+        for key in known.keys_below(&Layer::Project(name.clone())) {
+            if self.must_pause() {
+                return self.later(FollowUp::RemoveVariables(name.clone()));
+            }
+            self.work.add(cost::ROW);
+            self.state.variables.remove(key);
+        }
+        self.end_deletion(name);
+    }
+
+    /// Removes a project that is being deleted, once its last job and variable are gone.
     pub(crate) fn end_deletion(&mut self, name: &ProjectName) {
         let state = self.state.projects.get(name).map(|project| project.state);
-        if state == Some(ProjectState::Deleting) && self.state.jobs_of(name).next().is_none() {
+        let variables = || self.state.variables.keys_below(&Layer::Project(name.clone()));
+        if state == Some(ProjectState::Deleting)
+            && self.state.jobs_of(name).next().is_none()
+            && (!self.state.is_bounded() || variables().next().is_none())
+        {
             self.state.remove_project(name);
             self.tell(name, ProjectEvent::Deleted, "");
         }

@@ -101,7 +101,7 @@ impl Change<'_> {
                 self.state.put_job(id.clone(), Arc::new(Job { deployments, ..stopped }));
             }
             if job.active() {
-                let spec = self.state.accept(job.spec(), Origin::Kept)?;
+                let spec = self.accept(job.spec(), Origin::Kept)?;
                 self.store_job(&spec, job.current().marathon.clone())?;
             }
         }

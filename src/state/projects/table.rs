@@ -125,6 +125,12 @@ impl Projects {
         };
     }
 
+    /// The constraints that are checked when a node registers.
+    pub(crate) fn exclusive_constraints(&self) -> usize {
+        let exclusive = self.exclusive.iter().filter_map(|name| self.all.get(name));
+        exclusive.map(|project| project.settings.nodes.len()).sum()
+    }
+
     pub(crate) fn rows(&self) -> impl Iterator<Item = ProjectRow> {
         let users = (self.users > 0).then_some(ProjectRow::Users(self.users));
         self.all.values().cloned().map(ProjectRow::Project).chain(users)
@@ -181,7 +187,11 @@ impl State {
         }
         if projects.exclusive.remove(name).is_some() {
             for (node, _) in projects.owners.clone().iter().filter(|(_, all)| all.contains(name)) {
-                projects.note_node(node, self.nodes.get(node).map(|node| &**node));
+                let owners = projects.owners.entry(node.clone()).or_default();
+                owners.remove(name);
+                if owners.is_empty() {
+                    projects.owners.remove(node);
+                }
             }
         }
     }

@@ -4,29 +4,22 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::run::RunScope;
+use super::run::cells_of;
 use super::{Cell, Run, Source, StepState};
-use crate::limits::{MATRIX_CELLS_MAX, RUNS_KEPT_PER_JOB};
+use crate::limits::{
+    CONCURRENCY_GROUP_BYTES_MAX, LARGE_RUN_CELLS, MATRIX_CELLS_MAX, MESSAGE_BYTES_MAX,
+};
 use crate::model::allocation::StopReason;
-use crate::model::expression::{Value, text};
-use crate::model::name::{JobId, ProjectName};
+use crate::model::expression::{Scope, Value, text};
+use crate::model::name::JobId;
 use crate::model::run::{Entry, RunId, RunStatus, StepStatus};
+use crate::model::work;
 use crate::model::workflow::{Action, Axis, Need, Otherwise, Step, Until};
+use crate::state::allocations::cut;
 use crate::state::apply::Change;
+use crate::state::backlog::FollowUp;
+use crate::state::cost;
 use crate::state::event::{Event, RunEvent};
-
-/// Something that follows from a change, once its run is back in the table.
-#[derive(Debug)]
-pub(crate) enum Later {
-    /// A place in a concurrency group is free.
-    Place(ProjectName, String),
-    /// The next run of a job may start.
-    NextRun(JobId),
-    /// Something happened that may start runs.
-    Happened(Source, BTreeMap<String, Value>, u8),
-    /// A job has ended that steps wait for.
-    Ended(JobId),
-}
 
 /// Whether a step can start.
 enum Turn {
@@ -38,14 +31,25 @@ enum Turn {
 impl Change<'_> {
     /// A run to change; [`Self::keep`] puts it back.
     pub(super) fn run(&self, id: &RunId) -> Option<Run> {
-        self.state.runs.all.get(id).map(|run| (**run).clone())
+        let run = self.state.runs.all.get(id)?;
+        self.work.add(cost::ROW + run.steps.len() as u64 * cost::SCAN / 2);
+        Some((**run).clone())
     }
 
     pub(super) fn keep(&mut self, run: Run) {
+        if self.continues.is_some() && self.announced.insert(run.id.job.clone()) {
+            self.emit_run(&run, "", RunEvent::Due, "");
+        }
         self.state.runs.put(run);
     }
 
+    /// A reason as it is stored: it may have a whole value in it.
+    pub(super) fn shortened(&self, why: &str, max: usize) -> String {
+        cut(why, if self.state.is_bounded() { max } else { why.len() })
+    }
+
     pub(super) fn note(&self, run: &mut Run, step: String, what: &str, by: &str, text: &str) {
+        self.work.add(cost::ROW + 6 * text.len() as u64);
         run.note(Entry {
             at: self.stamp.at,
             step,
@@ -73,12 +77,15 @@ impl Change<'_> {
         let workflow = run.workflow.clone();
         loop {
             let mut changed = false;
+            self.work.add_each(workflow.steps.len() / 8, cost::SCAN);
             for (index, step) in (0..).zip(&workflow.steps) {
                 if run.steps[usize::from(index)].status != StepStatus::Pending {
                     continue;
                 }
+                self.work.add_each(step.needs.len() / 8, cost::SCAN);
                 match turn(run, step) {
                     Turn::NotYet => continue,
+                    _ if self.must_pause() => return self.later(FollowUp::Advance(run.id.clone())),
                     Turn::Now => self.open(run, index, step),
                     Turn::Never(status, why) => self.end_step(run, index, status, &why),
                 }
@@ -88,18 +95,39 @@ impl Change<'_> {
                 break;
             }
         }
-        if run.steps.iter().all(|step| step.status.ended()) {
-            self.end_run(run);
+        match run.steps.iter().all(|step| step.status.ended()) {
+            // It may be one that is about to be aborted.
+            true if !self.aborts.is_empty() => self.later(FollowUp::Advance(run.id.clone())),
+            true => self.end_run(run),
+            false => {}
         }
+    }
+
+    /// Starts the cells and steps of a run that had to wait for another log entry.
+    pub(crate) fn resume(&mut self, id: &RunId) {
+        let Some(mut run) = self.run(id).filter(Run::active) else { return };
+        let workflow = run.workflow.clone();
+        for (index, step) in (0..).zip(&workflow.steps) {
+            if run.steps[usize::from(index)].status == StepStatus::Running {
+                self.fill_up(&mut run, index, step);
+            }
+        }
+        self.advance(&mut run);
+        self.keep(run);
     }
 
     /// Starts a step.
     fn open(&mut self, run: &mut Run, index: u16, step: &Step) {
-        let scope = RunScope { run, matrix: BTreeMap::new() };
-        let opened = step.when.as_ref().map_or(Ok(true), |when| {
-            text::holds(when, &scope).map_err(|error| format!("when {error}"))
+        if let Some(why) = self.cells.refusal(step) {
+            self.abort_later(run, index, &why);
+            return self.end_step(run, index, StepStatus::Failed, &why);
+        }
+        let opened = self.in_scope(run, None, |scope| {
+            let holds = step.when.as_ref().map_or(Ok(true), |when| {
+                text::holds(when, scope).map_err(|error| format!("when {error}"))
+            });
+            holds.and_then(|holds| Ok((holds, axes(step, scope)?)))
         });
-        let opened = opened.and_then(|holds| Ok((holds, axes(step, &scope)?)));
         let (axes, total) = match opened {
             Ok((true, found)) => found,
             Ok((false, _)) => {
@@ -112,14 +140,28 @@ impl Change<'_> {
             }
             Err(why) => return self.end_step(run, index, StepStatus::Failed, &why),
         };
+        let cells = cells_of(&axes, total);
+        if let Some(why) = (cells > 0).then(|| self.too_many_cells(run, cells)).flatten() {
+            self.abort_later(run, index, &why);
+            return self.end_step(run, index, StepStatus::Failed, &why);
+        }
+        self.cells.add(step, total, axes.values().map(Vec::len).sum());
+        run.matrix_cells += cells;
         let at = self.stamp.at;
         let state = Arc::make_mut(&mut run.steps[usize::from(index)]);
         state.status = StepStatus::Running;
+        if cells > 0 && total > 0 && self.cells.skips() {
+            return;
+        }
         state.axes = Arc::new(axes);
         state.total = total;
         state.began_at.get_or_insert(at);
         if total == 0 {
             return self.end_step(run, index, StepStatus::Succeeded, "its matrix is empty");
+        }
+        if self.state.is_bounded() && total as usize > LARGE_RUN_CELLS {
+            // Other steps start first: a run that exceeds a bound then fails without many cells.
+            return self.follow_ups.push_front(FollowUp::Advance(run.id.clone()).into());
         }
         self.fill_up(run, index, step);
     }
@@ -145,6 +187,9 @@ impl Change<'_> {
             if run.cancelled || begun >= state.total || begun - state.ended >= most {
                 return;
             }
+            if begun > 0 && self.must_pause() {
+                return self.later(FollowUp::Advance(run.id.clone()));
+            }
             match &step.action {
                 Action::Task(_) => self.queue(run, index, begun, step),
                 Action::Job(job) => self.start_child(run, index, job, step.timeout),
@@ -155,15 +200,26 @@ impl Change<'_> {
 
     /// Puts a cell into the queue for a node.
     fn queue(&mut self, run: &mut Run, index: u16, cell: u32, step: &Step) {
-        let matrix = run.steps[usize::from(index)].values(cell);
-        let scope = RunScope { run, matrix };
-        let group = step.concurrency.as_ref().map(|group| text::fill_text(&group.group, &scope));
+        self.work.add(cost::ROW);
+        let group = step.concurrency.as_ref().map(|group| {
+            self.work.add(2 * cost::ROW);
+            let name = |scope: &dyn Scope| text::fill_text(&group.group, scope);
+            match self.in_scope(run, Some((index, cell)), name) {
+                Ok(name) if self.state.is_bounded() && name.len() > CONCURRENCY_GROUP_BYTES_MAX => {
+                    self.exceeded.set(true);
+                    let got = name.len();
+                    Err(format!("has {got} bytes; the maximum is {CONCURRENCY_GROUP_BYTES_MAX}"))
+                }
+                // Each cell keeps its own copy.
+                name => name.map_err(|error| self.shortened(&error.0, CONCURRENCY_GROUP_BYTES_MAX)),
+            }
+        });
         let mut state =
             Cell { status: StepStatus::Queued, since: self.stamp.at, ..Cell::default() };
         match group.transpose() {
             Ok(None) => {}
             Ok(Some(name)) => {
-                self.later.push(Later::Place(run.id.job.project.clone(), name.clone()));
+                self.later(FollowUp::FillGroup(run.id.job.project.clone(), name.clone()));
                 state.group = Some((name, self.stamp.index));
             }
             Err(error) => {
@@ -184,6 +240,7 @@ impl Change<'_> {
         change: impl FnOnce(&mut Cell),
     ) {
         let mut state = run.cell(index, cell).map(|cell| (**cell).clone()).unwrap_or_default();
+        self.work.add(2 * cost::ROW + work::of(&state.outputs));
         let before = state.status;
         change(&mut state);
         if state.status != before {
@@ -201,14 +258,15 @@ impl Change<'_> {
         status: StepStatus,
         why: &str,
     ) {
+        let why = &self.shortened(why, MESSAGE_BYTES_MAX);
         let group = run.cell(index, cell).and_then(|cell| cell.group.clone());
         self.change_cell(run, index, cell, |state| {
             state.status = status;
-            why.clone_into(&mut state.reason);
+            state.reason.clone_from(why);
             (state.due, state.child, state.group, state.has_place) = (None, None, None, false);
         });
         if let Some((name, _)) = group {
-            self.later.push(Later::Place(run.id.job.project.clone(), name));
+            self.later(FollowUp::FillGroup(run.id.job.project.clone(), name));
         }
         let workflow = run.workflow.clone();
         let step = &workflow.steps[usize::from(index)];
@@ -220,7 +278,7 @@ impl Change<'_> {
         state.ended += 1;
         state.failed += u32::from(status == StepStatus::Failed);
         let (total, failed) = (state.total, state.failed);
-        let is_open = state.cells.len() as u32 > state.ended;
+        let is_open = state.has_open_cells();
         if state.ended < total && !run.cancelled {
             return self.fill_up(run, index, step);
         }
@@ -237,10 +295,11 @@ impl Change<'_> {
     }
 
     /// Ends a step.
-    fn end_step(&mut self, run: &mut Run, index: u16, status: StepStatus, why: &str) {
+    pub(super) fn end_step(&mut self, run: &mut Run, index: u16, status: StepStatus, why: &str) {
+        let why = &self.shortened(why, MESSAGE_BYTES_MAX);
         let state = Arc::make_mut(&mut run.steps[usize::from(index)]);
         state.status = status;
-        why.clone_into(&mut state.reason);
+        state.reason.clone_from(why);
         state.ended_at = Some(self.stamp.at);
         let name = run.workflow.steps[usize::from(index)].name.clone();
         self.note(run, name.clone(), status.word(), "", why);
@@ -252,6 +311,10 @@ impl Change<'_> {
         let failed = run.steps.iter().zip(&run.workflow.steps);
         let mut failed = failed.filter(|(state, _)| state.status == StepStatus::Failed);
         let (status, reason) = match failed.next() {
+            _ if std::mem::take(&mut run.aborted) => {
+                run.cancelled = false;
+                (RunStatus::Failed, run.reason.clone())
+            }
             _ if run.cancelled => (RunStatus::Cancelled, run.reason.clone()),
             Some((state, step)) => {
                 (RunStatus::Failed, format!("{} failed: {}", step.name, state.reason))
@@ -265,26 +328,34 @@ impl Change<'_> {
         let reason = run.reason.clone();
         self.note(run, String::new(), status.word(), "", &reason);
         self.emit_run(run, "", RunEvent::Ended, &story(status.word(), &reason));
-        self.later.push(Later::NextRun(run.id.job.clone()));
-        self.later.push(Later::Ended(run.id.job.clone()));
-        if let Some((source, told)) = Source::of_run(run) {
-            self.later.push(Later::Happened(source, told, run.depth + 1));
+        self.later(FollowUp::NextRun(run.id.job.clone()));
+        let number = Some(run.id.number).filter(|_| self.state.is_bounded());
+        self.later(FollowUp::Ended(run.id.job.clone(), number));
+        if let Some((source, details)) = Source::of_run(run) {
+            self.happened(source, details, run.depth + 1);
         }
     }
 
-    /// Forgets the oldest runs of a job beyond the limit.
+    /// Forgets the oldest runs beyond the limits, after the end of a run of this job.
     pub(super) fn forget_old_runs(&mut self, job: &JobId) {
-        let Some(ended) = self.state.runs.ended.get(job) else { return };
-        let surplus = ended.len().saturating_sub(RUNS_KEPT_PER_JOB);
-        let oldest: Vec<u32> = ended.iter().take(surplus).copied().collect();
-        for number in oldest {
-            self.forget_run(&RunId { job: job.clone(), number });
+        let is_bounded = self.state.is_bounded();
+        while let Some(id) = self.state.runs.expired(job, is_bounded) {
+            // The step that has started it has yet to see its end.
+            if is_bounded && !self.state.runs.parents_of(&id.job, Some(id.number)).is_empty() {
+                return;
+            }
+            if self.must_pause() {
+                return self.later(FollowUp::NextRun(job.clone()));
+            }
+            self.forget_run(&id);
         }
     }
 
     /// Removes a run with its allocations.
     pub(super) fn forget_run(&mut self, id: &RunId) {
         let Some(run) = self.state.runs.all.get(id).cloned() else { return };
+        self.work.add(2 * cost::ROW);
+        self.work.add_each(run.size() + run.ledger.len(), cost::LOOKUP);
         let cells = run.steps.iter().flat_map(|step| step.cells.values());
         let allocs: Vec<_> = cells.flat_map(|cell| cell.allocs.iter().copied()).collect();
         for alloc in allocs {
@@ -299,9 +370,9 @@ impl Change<'_> {
     /// Runs a step again, with all that was known of it forgotten.
     pub(super) fn reset_step(&mut self, run: &mut Run, index: u16) {
         let before = run.steps[usize::from(index)].clone();
-        for cell in before.cells.keys() {
-            self.state.runs.forget_cell(run, index, *cell);
-        }
+        self.work.add_each(1 + before.total as usize, cost::LOOKUP);
+        self.state.runs.forget_cells(run, index);
+        run.matrix_cells = run.matrix_cells.saturating_sub(cells_of(&before.axes, before.total));
         run.steps[usize::from(index)] = Arc::new(StepState {
             rounds: before.rounds + 1,
             began_at: before.began_at,
@@ -349,7 +420,7 @@ fn turn(run: &Run, step: &Step) -> Turn {
 }
 
 /// The values of a matrix, and the number of its cells.
-fn axes(step: &Step, scope: &RunScope<'_>) -> Result<(BTreeMap<String, Vec<Value>>, u32), String> {
+fn axes(step: &Step, scope: &dyn Scope) -> Result<(BTreeMap<String, Vec<Value>>, u32), String> {
     let mut total: usize = 1;
     let mut axes = BTreeMap::new();
     for (name, axis) in &step.matrix {
@@ -370,6 +441,13 @@ fn axes(step: &Step, scope: &RunScope<'_>) -> Result<(BTreeMap<String, Vec<Value
                 }
             }
         };
+        if scope
+            .meter()
+            .inspect(|meter| meter.add(work::of(&values)))
+            .is_some_and(work::Meter::is_exceeded)
+        {
+            return Err(format!("matrix.{name} has too many values; use fewer dimensions"));
+        }
         total = total.saturating_mul(values.len());
         axes.insert(name.clone(), values);
     }

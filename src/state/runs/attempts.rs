@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::run::RunScope;
 use super::{Cell, Run};
 use crate::limits::{LOST_ATTEMPTS_MAX, RUN_VALUES_BYTES_MAX, STEP_ALLOCATIONS_KEPT};
 use crate::model::allocation::{
@@ -15,9 +14,10 @@ use crate::model::name::{AllocId, JobId};
 use crate::model::rules::{Check, images};
 use crate::model::run::{Attempt, Files, RunId, StepStatus};
 use crate::model::time::Millis;
+use crate::model::work;
 use crate::model::workflow::{Action, Failure, Step, TaskStep, Workflow};
 use crate::state::apply::Change;
-use crate::state::{AllocChange, Placement, Rejected, RejectedCode, State};
+use crate::state::{AllocChange, Placement, Rejected, RejectedCode, State, cost};
 
 /// Earlier attempts that may have left a checkpoint.
 const ATTEMPTS_REMEMBERED: usize = 10;
@@ -61,10 +61,12 @@ impl Change<'_> {
         if !node.takes_work() {
             return None;
         }
+        self.count_placement(&row.job, &task.spec, &row.node);
         let (reserved, reserved_ports, ports) = self.state.fits_on(&node, &task.spec, &row)?;
         let mut run = self.run(&id)?;
-        let scope = RunScope { run: &run, matrix: run.steps[usize::from(step)].values(cell) };
-        let filled = task.filled(&scope).map_err(|why| Rejected::new(RejectedCode::Invalid, why));
+        self.work.add(2 * work::of(&task.spec) + work::of(&task.artifacts));
+        let filled = self.in_scope(&run, Some((step, cell)), |scope| task.filled(scope));
+        let filled = filled.map_err(|why| Rejected::new(RejectedCode::Invalid, why));
         let spec = match filled.and_then(|filled| self.accept_step(&id.job, task, filled)) {
             Ok(spec) => spec,
             Err(Rejected { code, message }) => {
@@ -77,7 +79,10 @@ impl Change<'_> {
                 return None;
             }
         };
-        let attempt = attempt(&run, &workflow, (step, cell), task);
+        // The cells of a step often run the same.
+        let last = self.state.newest_of(&row.job).next().and_then(|alloc| alloc.own_spec.as_ref());
+        let spec = last.filter(|last| **last == spec).cloned().unwrap_or(spec);
+        let attempt = attempt(&run, &workflow, (step, cell), task, &self.work);
         let (number, label) = (attempt.number, attempt.label());
         let at = self.stamp.at;
         self.state.next_alloc += 1;
@@ -141,7 +146,7 @@ impl Change<'_> {
         mut spec: Arc<JobSpec>,
     ) -> Result<Arc<JobSpec>, Rejected> {
         if spec.has_templates() {
-            let rendered = self.state.variables.render(job, &spec);
+            let rendered = self.metered(|state, meter| state.variables.render(job, &spec, meter));
             spec = rendered.map_err(|why| Rejected::new(RejectedCode::Invalid, why))?.into();
         }
         // Those without expressions were checked with the workflow.
@@ -149,7 +154,8 @@ impl Change<'_> {
         if images(&spec).is_subset(&known) {
             return Ok(spec);
         }
-        self.state.check_by(&spec, |check| matches!(check, Check::Images(_) | Check::Digest))?;
+        let of_images = |check: &Check| matches!(check, Check::Images(_) | Check::Digest);
+        self.metered(|state, meter| state.check_by(&spec, of_images, meter))?;
         self.ask_scanners(&spec, &known);
         self.state.scanned(&spec, &known)
     }
@@ -173,9 +179,9 @@ impl Change<'_> {
         });
     }
 
-    /// Follows a report on an attempt; whether the allocation is one.
-    pub(crate) fn follow_step(&mut self, alloc: &Allocation) -> bool {
-        let Some((id, step, cell)) = cell_of(alloc) else { return false };
+    /// Follows a report on an attempt.
+    pub(crate) fn follow_step(&mut self, alloc: &Allocation) {
+        let Some((id, step, cell)) = cell_of(alloc) else { return };
         let is_last = |run: &Arc<Run>| {
             let state = run.cell(step, cell);
             state.is_some_and(|cell| {
@@ -183,20 +189,21 @@ impl Change<'_> {
             })
         };
         let known = self.state.runs.all.get(&id).filter(|run| is_last(run)).cloned();
-        let Some(known) = known else { return true };
+        let Some(known) = known else { return };
         let of_step = &known.workflow.steps[usize::from(step)];
         if !alloc.ended() {
             // Its time counts from the start of its tasks.
             if let (Some(timeout), Some(began)) = (of_step.timeout, alloc.began_at)
                 && known.cell(step, cell).is_some_and(|cell| cell.due.is_none())
             {
-                let mut run = (*known).clone();
+                let Some(mut run) = self.run(&id) else { return };
                 self.change_cell(&mut run, step, cell, |cell| cell.due = Some(began + timeout));
                 self.keep(run);
             }
-            return true;
+            return;
         }
-        let mut run = (*known).clone();
+        let Some(mut run) = self.run(&id) else { return };
+        self.work.add(work::of(&alloc.tasks));
         match outcome(alloc, of_step) {
             Ok(outputs) => {
                 self.change_cell(&mut run, step, cell, |cell| cell.outputs = outputs);
@@ -207,7 +214,6 @@ impl Change<'_> {
         self.advance(&mut run);
         self.keep(run);
         self.forget_old_attempts(&alloc.job);
-        true
     }
 
     /// Tries a failed cell again, or ends it.
@@ -274,7 +280,13 @@ impl Change<'_> {
         if self.state.ended_count(job) <= STEP_ALLOCATIONS_KEPT {
             return;
         }
-        let oldest = self.state.allocs_of(job).find(|alloc| alloc.ended()).map(|alloc| alloc.id);
+        let counted = |_: &&Arc<Allocation>| self.work.add(cost::LOOKUP);
+        let oldest = self
+            .state
+            .allocs_of(job)
+            .inspect(counted)
+            .find(|alloc| alloc.ended())
+            .map(|alloc| alloc.id);
         if let Some(oldest) = oldest {
             self.forget_alloc(oldest);
         }
@@ -282,7 +294,13 @@ impl Change<'_> {
 }
 
 /// What the agent needs to know of the next attempt at a cell.
-fn attempt(run: &Run, workflow: &Workflow, (step, cell): (u16, u32), task: &TaskStep) -> Attempt {
+fn attempt(
+    run: &Run,
+    workflow: &Workflow,
+    (step, cell): (u16, u32),
+    task: &TaskStep,
+    meter: &work::Meter,
+) -> Attempt {
     let of_step = &workflow.steps[usize::from(step)];
     let state = run.cell(step, cell).cloned().unwrap_or_default();
     let mut files = Vec::new();
@@ -290,6 +308,7 @@ fn attempt(run: &Run, workflow: &Workflow, (step, cell): (u16, u32), task: &Task
     let mut look: Vec<u16> = of_step.needs.iter().map(|need| need.step).collect();
     let mut seen = vec![false; workflow.steps.len()];
     while let Some(index) = look.pop() {
+        meter.add(cost::SCAN);
         if std::mem::replace(&mut seen[usize::from(index)], true) {
             continue;
         }
@@ -298,6 +317,7 @@ fn attempt(run: &Run, workflow: &Workflow, (step, cell): (u16, u32), task: &Task
             Action::Gate(_) => look.extend(needed.needs.iter().map(|need| need.step)),
             Action::Task(task) if !task.artifacts.is_empty() => {
                 let cells = run.steps[usize::from(index)].cells.iter();
+                meter.add_each(cells.len(), cost::LOOKUP);
                 let done = cells.filter(|(_, cell)| cell.status == StepStatus::Succeeded);
                 files.extend(done.filter_map(|(cell, state): (&u32, &Arc<Cell>)| {
                     let into = match needed.matrix.is_empty() {

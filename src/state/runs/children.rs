@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::Run;
-use super::run::RunScope;
 use super::start::Order;
+use super::{Parent, Run};
 use crate::limits::REPLICAS_MAX;
 use crate::model::deployment::DeploymentStatus;
 use crate::model::expression::{Scope, Value, text};
@@ -17,7 +16,8 @@ use crate::model::run::{RunId, RunStatus, StepStatus};
 use crate::model::time::Millis;
 use crate::model::workflow::JobStep;
 use crate::state::apply::Change;
-use crate::state::{Job, JobOutcome, Rejected, RejectedCode, Reply, State};
+use crate::state::backlog::FollowUp;
+use crate::state::{Job, JobOutcome, Rejected, RejectedCode, Reply, State, cost};
 
 /// How a job that a step has started is doing; none while it is at work.
 type Outcome = Option<Result<(), String>>;
@@ -96,7 +96,8 @@ impl Change<'_> {
         if let Some(why) = self.state.at_rest(&child.project).filter(|_| is_workflow) {
             return self.try_later(run, (index, 0), PAUSED, why.to_string());
         }
-        let started = set(step, &RunScope { run, matrix: BTreeMap::new() })
+        let started = self
+            .in_scope(run, None, |scope| set(step, scope))
             .map_err(invalid)
             .and_then(|set| self.start_job(run, &child, set));
         let number = match started {
@@ -104,7 +105,10 @@ impl Change<'_> {
             Err(Rejected { code: RejectedCode::Unchecked, message }) => {
                 return self.wait_for_scanner(run, index, 0, message);
             }
-            Err(Rejected { message, .. }) => {
+            Err(Rejected { code, message }) => {
+                if is_workflow && code == RejectedCode::TooLarge && self.state.is_bounded() {
+                    self.abort_later(run, index, &message);
+                }
                 self.change_cell(run, index, 0, |_| {});
                 return self.end_cell(run, index, 0, StepStatus::Failed, &message);
             }
@@ -144,20 +148,22 @@ impl Change<'_> {
         }
     }
 
-    /// Tells the steps that have started a job how it has ended.
-    pub(super) fn tell_parents(&mut self, child: &JobId) {
-        let parents: Vec<_> =
-            self.state.runs.parents.get(child).into_iter().flatten().cloned().collect();
-        for (id, index, _) in parents {
-            let Some(mut run) = self.run(&id) else { continue };
-            let number = run.cell(index, 0).and_then(|cell| cell.child.as_ref()).map(|(_, n)| *n);
-            let outcome = number.and_then(|number| self.state.child_outcome(child, number));
-            if let Some(outcome) = outcome {
-                self.child_ended(&mut run, index, outcome);
-                self.advance(&mut run);
-                self.keep(run);
+    /// Ends those of these steps whose job has ended.
+    pub(crate) fn notify_parents(&mut self, child: &JobId, parents: &[Parent]) {
+        let rest = |parents| FollowUp::Parents(child.clone(), parents);
+        self.each(parents, rest, |change, (id, index)| {
+            change.work.add(2 * cost::LOOKUP);
+            let cell = change.state.runs.get(id).and_then(|run| run.cell(*index, 0));
+            let number = cell.and_then(|cell| cell.child.as_ref()).map(|(_, number)| *number);
+            if let Some(outcome) =
+                number.and_then(|number| change.state.child_outcome(child, number))
+                && let Some(mut run) = change.run(id)
+            {
+                change.child_ended(&mut run, *index, outcome);
+                change.advance(&mut run);
+                change.keep(run);
             }
-        }
+        });
     }
 
     /// Starts a job; returns the version or run that has to succeed.

@@ -11,8 +11,10 @@ use crate::model::run::{RunId, RunStatus, StepStatus};
 use crate::model::time::Timestamp;
 use crate::model::workflow::Action;
 use crate::state::apply::Change;
+use crate::state::backlog::FollowUp;
+use crate::state::bulk::JobAction;
 use crate::state::event::RunEvent;
-use crate::state::{Rejected, RejectedCode, Reply};
+use crate::state::{Rejected, RejectedCode, Reply, cost};
 
 /// Which runs: one, those of a job, or those of a project.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,6 +39,45 @@ pub enum Verb {
     Cancel,
 }
 
+/// What is done to a run.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum RunAction {
+    /// Pauses or resumes it.
+    Pause { paused: bool, by: String },
+    /// Cancels it.
+    Cancel { by: String, why: String },
+}
+
+impl RunAction {
+    fn of(verb: Verb, by: &str) -> Self {
+        match verb {
+            Verb::Cancel => Self::Cancel { by: by.to_owned(), why: format!("cancelled by {by}") },
+            _ => Self::Pause { paused: verb == Verb::Pause, by: by.to_owned() },
+        }
+    }
+
+    /// Whether it would change a run.
+    fn changes(&self, run: &Run) -> bool {
+        match self {
+            Self::Pause { paused, .. } => run.paused != *paused,
+            Self::Cancel { .. } => run.active() && !run.cancelled,
+        }
+    }
+}
+
+impl FollowUp {
+    /// Whether it pauses or resumes runs of a project.
+    fn pauses_in(&self, project: &ProjectName) -> bool {
+        match self {
+            Self::Runs(job, _, RunAction::Pause { .. }) => job.project == *project,
+            Self::Jobs(jobs, JobAction::Control { verb: Verb::Pause | Verb::Resume, .. }) => {
+                jobs.first().is_some_and(|job| job.project == *project)
+            }
+            _ => false,
+        }
+    }
+}
+
 impl Change<'_> {
     pub(super) fn known_run(&self, id: &RunId) -> Result<Run, Rejected> {
         self.run(id).ok_or_else(|| Rejected::not_found("run", id))
@@ -50,6 +91,15 @@ impl Change<'_> {
         by: &str,
     ) -> Result<Reply, Rejected> {
         let job = |name: &JobName| JobId { project: of.project.clone(), name: name.clone() };
+        let action = RunAction::of(verb, by);
+        // Otherwise the rest of the earlier request could undo this one.
+        if verb != Verb::Cancel && self.is_pending(|follow_up| follow_up.pauses_in(&of.project)) {
+            let why = format!(
+                "runs of project {} are still being paused or resumed; try again in a moment",
+                of.project
+            );
+            return Err(Rejected::new(RejectedCode::Conflict, why));
+        }
         if let (Some(name), Some(number)) = (&of.job, of.run) {
             let id = RunId { job: job(name), number };
             let run = self.known_run(&id)?;
@@ -57,79 +107,82 @@ impl Change<'_> {
                 let why = format!("run {id} has ended: {}", run.status.word());
                 return Err(Rejected::new(RejectedCode::Conflict, why));
             }
-            return Ok(Reply::Runs { changed: u32::from(self.control_one(&id, verb, by)) });
+            return Ok(Reply::Runs { changed: u32::from(self.change_run(&id, &action)) });
         }
-        let jobs: Vec<JobId> = match &of.job {
-            Some(name) => vec![job(name)],
-            None => {
-                let all = self.state.jobs.iter().filter(|(id, job)| {
-                    id.project == of.project && job.spec().kind == JobKind::Workflow
-                });
-                all.map(|(id, _)| id.clone()).collect()
+        let jobs = match of.job.as_ref().map(job) {
+            None => self.job_ids(&of.project),
+            Some(id) if self.is_workflow(&id) => vec![id],
+            Some(id) if self.state.jobs.contains_key(&id) => {
+                let why = format!("job {id} is no workflow, and has no runs");
+                return Err(Rejected::new(RejectedCode::Invalid, why));
             }
+            Some(id) => return Err(Rejected::not_found("job", &id)),
         };
-        let mut changed = 0;
-        for id in jobs {
-            match self.state.jobs.get(&id) {
-                None => return Err(Rejected::not_found("job", &id)),
-                Some(job) if job.spec().kind != JobKind::Workflow => {
-                    let why = format!("job {id} is no workflow, and has no runs");
-                    return Err(Rejected::new(RejectedCode::Invalid, why));
-                }
-                Some(_) => {}
-            }
-            if verb != Verb::Cancel {
-                self.state.runs.change_job(&id, |of_job| {
-                    of_job.paused = verb == Verb::Pause;
-                    if verb == Verb::Resume {
-                        // What was due in between was not wanted.
-                        of_job.planned.clear();
-                    }
-                });
-                let version = self.state.jobs.get(&id).map_or(0, |job| job.current().version);
-                let change = if verb == Verb::Pause { RunEvent::Paused } else { RunEvent::Resumed };
-                // Planners look at its schedules again.
-                self.emit(crate::state::Event::RunChanged {
-                    job: id.clone(),
-                    run: 0,
-                    step: String::new(),
-                    change,
-                    message: format!("version {version}: all runs and schedules, by {by}"),
-                });
-            }
-            for number in self.state.runs.active_of(&id) {
-                let run = RunId { job: id.clone(), number };
-                changed += u32::from(self.control_one(&run, verb, by));
-            }
+        let mut changed = self.each_job(&jobs, &JobAction::Control { verb, by: by.to_owned() });
+        if self.must_pause() {
+            // Those that later entries change.
+            let all = jobs.iter().flat_map(|job| self.state.runs.of(job));
+            changed += all.filter(|run| run.active() && action.changes(run)).count() as u32;
         }
         Ok(Reply::Runs { changed })
     }
 
-    fn control_one(&mut self, id: &RunId, verb: Verb, by: &str) -> bool {
-        match verb {
-            Verb::Pause => self.pause(id, true, by),
-            Verb::Resume => self.pause(id, false, by),
-            Verb::Cancel => self.cancel(id, by, &format!("cancelled by {by}")),
+    /// Changes the runs and schedules of a job, if it is a workflow; returns the number of runs.
+    pub(crate) fn control_job(&mut self, id: &JobId, verb: Verb, by: &str) -> u32 {
+        if !self.is_workflow(id) {
+            return 0;
+        }
+        if verb != Verb::Cancel {
+            self.work.add(cost::ROW);
+            self.state.runs.change_job(id, |of_job| {
+                of_job.paused = verb == Verb::Pause;
+                if verb == Verb::Resume {
+                    // What was due in between was not wanted.
+                    of_job.planned.clear();
+                }
+            });
+            let version = self.state.jobs.get(id).map_or(0, |job| job.current().version);
+            let change = if verb == Verb::Pause { RunEvent::Paused } else { RunEvent::Resumed };
+            // Planners look at its schedules again.
+            self.emit(crate::state::Event::RunChanged {
+                job: id.clone(),
+                run: 0,
+                step: String::new(),
+                change,
+                message: format!("version {version}: all runs and schedules, by {by}"),
+            });
+        }
+        self.all_runs(id, &RunAction::of(verb, by))
+    }
+
+    /// Changes the runs of a job that have not ended; returns the number of those changed so far.
+    pub(super) fn all_runs(&mut self, job: &JobId, action: &RunAction) -> u32 {
+        let numbers: Vec<u32> = self.state.runs.active_of(job).iter().copied().collect();
+        self.each_run(job, &numbers, action)
+    }
+
+    /// Changes some runs of a job; returns the number of those changed so far.
+    pub(crate) fn each_run(&mut self, job: &JobId, numbers: &[u32], action: &RunAction) -> u32 {
+        let mut changed = 0;
+        let rest = |numbers| FollowUp::Runs(job.clone(), numbers, action.clone());
+        self.each(numbers, rest, |change, number| {
+            changed +=
+                u32::from(change.change_run(&RunId { job: job.clone(), number: *number }, action));
+        });
+        changed
+    }
+
+    fn change_run(&mut self, id: &RunId, action: &RunAction) -> bool {
+        match action {
+            _ if !self.state.runs.get(id).is_some_and(|run| action.changes(run)) => false,
+            RunAction::Pause { paused, by } => self.pause(id, *paused, by),
+            RunAction::Cancel { by, why } => self.cancel(id, by, why),
         }
     }
 
     fn pause(&mut self, id: &RunId, paused: bool, by: &str) -> bool {
-        let Some(mut run) = self.run(id).filter(|run| run.paused != paused) else { return false };
-        // Whether cells are ready depends on it.
-        let cells: Vec<_> = run.steps.iter().zip(0..).collect();
-        let cells: Vec<(u16, u32)> = cells
-            .into_iter()
-            .flat_map(|(step, index)| step.cells.keys().map(move |c| (index, *c)))
-            .collect();
-        for (step, cell) in &cells {
-            self.state.runs.forget_cell(&run, *step, *cell);
-        }
+        let Some(mut run) = self.run(id) else { return false };
         run.paused = paused;
-        for (step, cell) in &cells {
-            if let Some(state) = run.cell(*step, *cell).cloned() {
-                self.state.runs.index(&run, *step, *cell, &state, true);
-            }
-        }
         let (what, change) = match paused {
             true => ("paused", RunEvent::Paused),
             false => ("resumed", RunEvent::Resumed),
@@ -151,34 +204,54 @@ impl Change<'_> {
         why.clone_into(&mut run.reason);
         self.note(&mut run, String::new(), "cancelling", by, why);
         self.emit_run(&run, "", RunEvent::Cancelling, why);
-        let workflow = run.workflow.clone();
-        for (index, step) in (0..).zip(&workflow.steps) {
-            let cells: Vec<_> = run.steps[usize::from(index)]
-                .cells
-                .iter()
-                .map(|(at, cell)| (*at, cell.clone()))
-                .collect();
-            for (at, cell) in cells.into_iter().filter(|(_, cell)| !cell.status.ended()) {
+        // One that has not begun has nothing to stop.
+        run.status = RunStatus::Running;
+        self.cancel_cells(&mut run, by, (0, 0));
+        self.keep(run);
+        true
+    }
+
+    /// Continues to cancel a run, unless it has ended and was started again.
+    pub(crate) fn resume_cancel(&mut self, id: &RunId, by: &str, from: (u16, u32)) {
+        if let Some(mut run) = self.run(id).filter(|run| run.active() && run.cancelled) {
+            self.cancel_cells(&mut run, by, from);
+            self.keep(run);
+        }
+    }
+
+    /// Ends the cells of a cancelled run from a step and cell on, and then its other steps.
+    fn cancel_cells(&mut self, run: &mut Run, by: &str, from: (u16, u32)) {
+        let (workflow, why) = (run.workflow.clone(), run.reason.clone());
+        for (index, step) in (0..).zip(&workflow.steps).skip(usize::from(from.0)) {
+            let state = run.steps[usize::from(index)].clone();
+            if state.status == StepStatus::Running && !state.has_open_cells() {
+                // Its next cells were left to a later entry.
+                self.end_step(run, index, StepStatus::Cancelled, "");
+            }
+            let cells = state.cells.range(if index == from.0 { from.1 } else { 0 }..);
+            for (at, cell) in cells.take_while(|_| state.has_open_cells()) {
+                if self.must_pause() {
+                    let (run, by) = (run.id.clone(), by.to_owned());
+                    return self.later(FollowUp::CancelCells { run, by, from: (index, *at) });
+                }
+                self.work.add(cost::SCAN);
                 let alloc = cell.allocs.first().filter(|_| cell.status == StepStatus::Running);
                 match (&step.action, alloc, &cell.child) {
+                    _ if cell.status.ended() => {}
                     // It has ended when its tasks have.
                     (Action::Task(_), Some(alloc), _) => {
                         self.ask_to_stop(*alloc, StopReason::JobStopped)
                     }
                     (_, _, Some((child, number))) if self.is_workflow(child) => {
-                        self.end_cell(&mut run, index, at, StepStatus::Cancelled, "");
+                        self.end_cell(run, index, *at, StepStatus::Cancelled, "");
                         let number = u32::try_from(*number).unwrap_or_default();
-                        self.cancel(&RunId { job: child.clone(), number }, by, why);
+                        self.cancel(&RunId { job: child.clone(), number }, by, &why);
                     }
-                    _ => self.end_cell(&mut run, index, at, StepStatus::Cancelled, ""),
+                    _ => self.end_cell(run, index, *at, StepStatus::Cancelled, ""),
                 }
             }
         }
-        // One that has not begun has nothing to stop.
-        run.status = RunStatus::Running;
-        self.advance(&mut run);
-        self.keep(run);
-        true
+        self.advance(run);
     }
 
     fn is_workflow(&self, id: &JobId) -> bool {
@@ -223,17 +296,11 @@ impl Change<'_> {
             let why = format!("no step of {id} has failed; name one with --from STEP");
             return refused(RejectedCode::Conflict, why);
         }
-        let again: Vec<u16> = (0..)
-            .take(workflow.steps.len())
-            .filter(|index| {
-                let before = workflow.before(*index);
-                first.contains(index) || first.iter().any(|one| before[usize::from(*one)])
-            })
-            .collect();
-        let runs = |index: &&u16| {
-            let step = &run.steps[usize::from(**index)];
-            step.cells.values().any(|cell| !cell.status.ended())
-        };
+        let again = (0..).zip(workflow.with_dependents(&first));
+        let again: Vec<u16> = again.filter_map(|(index, is)| is.then_some(index)).collect();
+        self.work
+            .add_each(workflow.steps.iter().map(|step| 1 + step.needs.len()).sum(), cost::SCAN);
+        let runs = |index: &&u16| run.steps[usize::from(**index)].has_open_cells();
         if let Some(index) = again.iter().find(runs) {
             let name = &workflow.steps[usize::from(*index)].name;
             let why = format!("{name} of {id} has not ended; wait for it, or cancel the run first");
@@ -242,6 +309,10 @@ impl Change<'_> {
         for index in &again {
             self.reset_step(&mut run, *index);
             std::sync::Arc::make_mut(&mut run.steps[usize::from(*index)]).began_at = None;
+        }
+        let more = if run.active() { 0 } else { run.size() };
+        if let Some(why) = self.project_is_full(&id.job.project, more).filter(|_| more > 0) {
+            return Err(self.beyond_bound(format!("{id} can't start again: {why}")));
         }
         (run.status, run.cancelled, run.untold) = (RunStatus::Running, false, false);
         run.paused = false;
@@ -261,7 +332,8 @@ impl Change<'_> {
         let up_to = up_to.min(self.stamp.at);
         for _ in 0..TIMERS_PER_COMMAND_MAX {
             let first = self.state.runs.timers.get_min().filter(|(at, ..)| *at <= up_to).cloned();
-            let Some((_, id, step, cell)) = first else { break };
+            // The planner asks again for the others.
+            let Some((_, id, step, cell)) = first.filter(|_| !self.must_pause()) else { break };
             if step == WHOLE {
                 let timeout =
                     self.run(&id).and_then(|run| run.workflow.timeout).unwrap_or_default();
@@ -299,19 +371,21 @@ impl Change<'_> {
         Ok(Reply::Done)
     }
 
-    /// Ends what a job has when it is stopped, and forgets it when it is removed.
+    /// Cancels the runs of a job that is stopped.
     pub(crate) fn stop_runs(&mut self, job: &JobId) {
-        for number in self.state.runs.active_of(job) {
-            self.cancel(&RunId { job: job.clone(), number }, "", "the job was stopped");
-        }
+        let why = "the job was stopped".to_owned();
+        self.all_runs(job, &RunAction::Cancel { by: String::new(), why });
     }
 
-    /// Removes all that is known of a workflow.
-    pub(crate) fn forget_runs(&mut self, job: &JobId) {
-        let all: Vec<RunId> = self.state.runs.of(job).map(|run| run.id.clone()).collect();
-        all.iter().for_each(|run| self.forget_run(run));
-        self.state.runs.jobs.remove(job);
-        self.state.runs.ended.remove(job);
-        self.state.runs.active.remove(job);
+    /// Removes the runs of a workflow; returns whether this entry could remove all.
+    pub(crate) fn forget_runs(&mut self, job: &JobId) -> bool {
+        loop {
+            let first = self.state.runs.of(job).next().map(|run| run.id.clone());
+            match first {
+                None => return true,
+                Some(_) if self.must_pause() => return false,
+                Some(first) => self.forget_run(&first),
+            }
+        }
     }
 }

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use super::advance::of_otherwise;
-use super::run::RunScope;
 use super::{Cell, Run};
 use crate::model::expression::{Value, text};
 use crate::model::run::{RunId, StepStatus};
@@ -11,7 +10,7 @@ use crate::model::time::{Millis, Timestamp};
 use crate::model::workflow::{Action, Awaits, Gate};
 use crate::state::apply::Change;
 use crate::state::event::RunEvent;
-use crate::state::{Rejected, RejectedCode, Reply};
+use crate::state::{Rejected, RejectedCode, Reply, cost};
 
 /// The shortest pause between two rounds of a check.
 const EVERY_LEAST: Millis = Millis(100);
@@ -31,7 +30,7 @@ impl Change<'_> {
             self.note(run, label.clone(), "waiting", "", gate.awaits.word());
             return self.emit_run(run, &label, RunEvent::Waiting, gate.awaits.word());
         };
-        match text::holds(until, &RunScope { run, matrix: BTreeMap::new() }) {
+        match self.in_scope(run, None, |scope| text::holds(until, scope)) {
             Ok(true) => self.end_cell(run, index, 0, StepStatus::Succeeded, ""),
             Err(error) => {
                 self.end_cell(run, index, 0, StepStatus::Failed, &format!("until {error}"));
@@ -74,9 +73,11 @@ impl Change<'_> {
     /// Runs a step again, with all between it and the gate.
     fn redo(&mut self, run: &mut Run, from: u16, gate: u16) {
         let workflow = run.workflow.clone();
-        let before_gate = workflow.before(gate);
+        let (before_gate, after) = (workflow.before(gate), workflow.with_dependents(&[from]));
+        self.work
+            .add_each(workflow.steps.iter().map(|step| 1 + step.needs.len()).sum(), cost::SCAN);
         for index in (0..).take(workflow.steps.len()) {
-            let is_after = workflow.before(index).get(usize::from(from)) == Some(&true);
+            let is_after = after[usize::from(index)];
             let is_before = before_gate.get(usize::from(index)) == Some(&true);
             if index == from || index == gate || (is_after && is_before) {
                 self.reset_step(run, index);

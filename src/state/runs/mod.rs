@@ -6,10 +6,13 @@
 
 mod advance;
 mod attempts;
+mod bounds;
 mod children;
 mod control;
 mod gates;
 mod run;
+mod scope;
+mod shared;
 mod start;
 mod table;
 mod triggers;
@@ -21,13 +24,15 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-pub(super) use self::advance::Later;
+pub(super) use self::bounds::CellCount;
+pub(super) use self::control::RunAction;
 pub use self::control::{Selection, Verb};
 pub use self::run::{Cell, Run, StepState, chained};
-pub(super) use self::table::RunRow;
+pub(super) use self::shared::SharedWorkflows;
 use self::table::WHOLE;
 pub use self::table::{OfJob, Runs};
-use self::triggers::Source;
+pub(super) use self::table::{Parent, RunRow};
+pub(super) use self::triggers::Source;
 pub use self::triggers::{Hook, Planned};
 use super::State;
 use crate::model::expression::Value;

@@ -7,14 +7,18 @@ use imbl::{OrdMap, Vector};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-use crate::limits::LEDGER_ENTRIES_MAX;
+use crate::limits::{CELL_BYTES, LEDGER_ENTRIES_MAX};
 use crate::model::access::Digest;
-use crate::model::expression::{Scope, Value};
+use crate::model::expression::Value;
 use crate::model::name::{AllocId, JobId};
 use crate::model::run::{Entry, RunId, RunStatus, StepStatus};
 use crate::model::time::Timestamp;
-use crate::model::workflow::{Overlap, Step, Workflow};
+use crate::model::work;
+use crate::model::workflow::{Overlap, Workflow};
 use crate::state::codec;
+
+/// The values that every run may have for free, in cells.
+const SMALL_VALUE_CELLS: u64 = 8;
 
 /// A run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,10 +31,10 @@ pub struct Run {
     pub workflow: Arc<Workflow>,
     /// Its inputs.
     #[serde(default)]
-    pub inputs: BTreeMap<String, Value>,
+    pub inputs: Arc<BTreeMap<String, Value>>,
     /// What started it: `kind` and details, which expressions read as `trigger`.
     #[serde(default)]
-    pub trigger: BTreeMap<String, Value>,
+    pub trigger: Arc<BTreeMap<String, Value>>,
     /// Runs that led to this one, through triggers and steps.
     #[serde(default)]
     pub depth: u8,
@@ -45,6 +49,9 @@ pub struct Run {
     /// It was cancelled, and its last tasks are being stopped.
     #[serde(default)]
     pub cancelled: bool,
+    /// It was cancelled because it exceeded a bound, and ends as failed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub aborted: bool,
     /// Why it is in its state; may be empty.
     #[serde(default)]
     pub reason: String,
@@ -67,6 +74,12 @@ pub struct Run {
     /// What has happened, oldest first.
     #[serde(skip)]
     pub ledger: Vector<Arc<Entry>>,
+    /// What its inputs and the details of its trigger count as, in cells.
+    #[serde(skip)]
+    pub(super) value_cells: usize,
+    /// What the matrices of its steps count as.
+    #[serde(skip)]
+    pub(super) matrix_cells: usize,
 }
 
 /// A step of a run.
@@ -144,6 +157,11 @@ pub struct Cell {
 }
 
 impl StepState {
+    /// Whether some of its cells have started and not ended.
+    pub(super) fn has_open_cells(&self) -> bool {
+        self.cells.len() as u32 > self.ended
+    }
+
     /// The values of a cell's matrix.
     pub fn values(&self, cell: u32) -> BTreeMap<String, Value> {
         let mut rest = cell as usize;
@@ -155,55 +173,27 @@ impl StepState {
         });
         axes.collect()
     }
-
-    /// What expressions read of it.
-    fn value(&self, step: &Step) -> Value {
-        let of_cell = |cell: &Cell| {
-            let mut map = cell.outputs.clone();
-            map.insert("status".to_owned(), cell.status.word().into());
-            Value::Map(map)
-        };
-        match step.matrix.is_empty() {
-            false => Value::List(self.cells.values().map(|cell| of_cell(cell)).collect()),
-            true => match self.cells.get(&0) {
-                Some(cell) => of_cell(cell),
-                None => Value::Map([("status".to_owned(), self.status.word().into())].into()),
-            },
-        }
-    }
 }
 
-/// What expressions of a run can read.
-pub(super) struct RunScope<'r> {
-    pub(super) run: &'r Run,
-    pub(super) matrix: BTreeMap<String, Value>,
-}
-
-impl Scope for RunScope<'_> {
-    fn value(&self, name: &str, field: Option<&str>) -> Option<Value> {
-        let run = self.run;
-        match name {
-            "inputs" => Some(Value::Map(run.inputs.clone())),
-            "trigger" => Some(Value::Map(run.trigger.clone())),
-            "matrix" => Some(Value::Map(self.matrix.clone())),
-            "run" => Some(Value::Map(BTreeMap::from([
-                ("id".to_owned(), Value::Text(run.id.to_string())),
-                ("number".to_owned(), run.id.number.into()),
-                ("job".to_owned(), run.id.job.name.as_str().into()),
-                ("project".to_owned(), run.id.job.project.as_str().into()),
-            ]))),
-            "steps" => {
-                let steps = run.workflow.steps.iter().zip(&run.steps);
-                let wanted = steps.filter(|(step, _)| field.is_none_or(|field| step.name == field));
-                let values = wanted.map(|(step, state)| (step.name.clone(), state.value(step)));
-                Some(Value::Map(values.collect()))
-            }
-            _ => None,
-        }
-    }
+/// What a matrix with these values counts as: its cells, or more if the values are large.
+pub(super) fn cells_of(axes: &BTreeMap<String, Vec<Value>>, total: u32) -> usize {
+    if axes.is_empty() { 0 } else { (total as usize).max((work::of(axes) / CELL_BYTES) as usize) }
 }
 
 impl Run {
+    /// What it counts as for the bounds of its project: its steps and cells.
+    pub fn size(&self) -> usize {
+        self.steps.len() + self.value_cells + self.matrix_cells
+    }
+
+    /// Computes its size, which a snapshot does not have.
+    pub(super) fn measure(&mut self) {
+        // The ledger has the inputs too.
+        let values = 2 * work::of(&self.inputs) + work::of(&self.trigger);
+        self.value_cells = (values / CELL_BYTES).saturating_sub(SMALL_VALUE_CELLS) as usize;
+        self.matrix_cells = self.steps.iter().map(|step| cells_of(&step.axes, step.total)).sum();
+    }
+
     /// Whether it can still change by itself.
     pub fn active(&self) -> bool {
         !self.status.ended()

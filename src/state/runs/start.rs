@@ -3,19 +3,21 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::advance::Later;
-use super::{Run, StepState};
+use super::{Run, RunAction, StepState};
 use crate::limits::{
-    RUN_DEPTH_MAX, RUN_VALUES_BYTES_MAX, RUNS_ACTIVE_MAX, RUNS_STARTED_AT_ONCE_MAX,
+    CHAINED_RUNS_MAX, RUN_DEPTH_MAX, RUN_VALUES_BYTES_MAX, RUNS_ACTIVE_MAX,
+    RUNS_STARTED_AT_ONCE_MAX,
 };
 use crate::model::expression::Value;
 use crate::model::job::JobKind;
 use crate::model::name::JobId;
 use crate::model::run::{RunId, RunStatus};
+use crate::model::work;
 use crate::model::workflow::Overlap;
 use crate::state::apply::Change;
+use crate::state::backlog::FollowUp;
 use crate::state::event::RunEvent;
-use crate::state::{Rejected, RejectedCode, Reply};
+use crate::state::{Rejected, RejectedCode, Reply, cost};
 
 /// What a run starts with.
 #[derive(Debug, Clone)]
@@ -54,14 +56,19 @@ impl Change<'_> {
             let why = format!("{id} was started by a chain of more than {RUN_DEPTH_MAX} runs");
             return refused(RejectedCode::Invalid, why);
         }
-        if self.started >= RUNS_STARTED_AT_ONCE_MAX {
+        // Runs that the request starts itself are no more than there are triggers.
+        let max = match self.state.is_bounded() {
+            true => Some(CHAINED_RUNS_MAX).filter(|_| order.depth > 0),
+            false => Some(RUNS_STARTED_AT_ONCE_MAX),
+        };
+        if let Some(max) = max.filter(|max| self.started >= *max) {
             let why = format!(
-                "one event would start more than {RUNS_STARTED_AT_ONCE_MAX} runs; do workflows start each \
-                 other?"
+                "one event would start more than {max} runs; do workflows start each other?"
             );
             return refused(RejectedCode::TooLarge, why);
         }
-        self.started += 1;
+        self.started += u32::from(max.is_some());
+        self.work.add(4 * cost::ROW + work::of(&workflow.inputs) + work::of(&order.trigger));
         let inputs = workflow.fill_inputs(order.inputs);
         let inputs = inputs.map_err(|why| Rejected::new(RejectedCode::Invalid, why))?;
         let bytes: usize = inputs.iter().map(|(name, value)| name.len() + value.bytes()).sum();
@@ -77,41 +84,49 @@ impl Change<'_> {
             return refused(RejectedCode::TooLarge, why);
         }
         let overlap = order.overlap.unwrap_or(Overlap::Allow);
-        match overlap {
-            Overlap::Skip if !earlier.is_empty() => return Ok(Reply::Run { number: None }),
-            Overlap::Cancel => {
-                for number in &earlier {
-                    let run = RunId { job: id.clone(), number: *number };
-                    self.cancel(&run, &order.by, "a newer run takes its place");
-                }
-            }
-            Overlap::Skip | Overlap::Queue | Overlap::Allow => {}
+        if overlap == Overlap::Skip && !earlier.is_empty() {
+            return Ok(Reply::Run { number: None });
         }
-        let waits = matches!(overlap, Overlap::Queue | Overlap::Cancel)
-            && !self.state.runs.active_of(id).is_empty();
-        self.state.runs.change_job(id, |of_job| of_job.last += 1);
         let of_job = self.state.runs.of_job(id).cloned().unwrap_or_default();
-        let steps = workflow.steps.iter().map(|_| Arc::new(StepState::default())).collect();
         let mut run = Run {
-            id: RunId { job: id.clone(), number: of_job.last },
+            id: RunId { job: id.clone(), number: of_job.last + 1 },
             version: job.current().version,
+            steps: std::iter::repeat_n(Arc::<StepState>::default(), workflow.steps.len()).collect(),
             workflow,
-            inputs,
-            trigger: order.trigger,
+            inputs: Arc::new(inputs),
+            trigger: Arc::new(order.trigger),
             depth: order.depth,
             overlap,
             status: RunStatus::Queued,
             paused: of_job.paused,
             cancelled: false,
+            aborted: false,
             reason: String::new(),
-            steps,
             created_at: self.stamp.at,
             started_at: None,
             ended_at: None,
             untold: false,
             head: Default::default(),
             ledger: Default::default(),
+            value_cells: 0,
+            matrix_cells: 0,
         };
+        run.measure();
+        self.work.add_each(run.steps.len(), cost::SCAN);
+        // A run that takes the place of others must not be refused because of them.
+        let replaces = overlap == Overlap::Cancel && !earlier.is_empty();
+        if let Some(why) = self.project_is_full(&id.project, run.size()).filter(|_| !replaces) {
+            return Err(self.beyond_bound(format!("{id} can't start: {why}")));
+        }
+        if replaces {
+            let why = "a newer run takes its place".to_owned();
+            self.all_runs(id, &RunAction::Cancel { by: order.by.clone(), why });
+        }
+        let waits = matches!(overlap, Overlap::Queue | Overlap::Cancel)
+            && !self.state.runs.active_of(id).is_empty();
+        self.state
+            .runs
+            .change_job(id, |of_job| (of_job.last, of_job.refused) = (run.id.number, None));
         let told: Vec<_> =
             run.inputs.iter().map(|(name, value)| format!("{name}={value}")).collect();
         self.note(&mut run, String::new(), "created", &order.by, &told.join(" "));
@@ -135,17 +150,18 @@ impl Change<'_> {
     }
 
     /// Begins the oldest run that waits for its turn.
-    pub(super) fn next_run(&mut self, job: &JobId) {
+    pub(crate) fn next_run(&mut self, job: &JobId) {
         self.forget_old_runs(job);
         let active = self.state.runs.active_of(job);
         // Those before it have ended.
         let next = active.get_min().map(|number| RunId { job: job.clone(), number: *number });
-        let next = next.and_then(|id| self.run(&id));
-        if let Some(mut run) = next.filter(|run| run.status == RunStatus::Queued) {
+        let is_queued =
+            |id: &RunId| self.state.runs.get(id).is_some_and(|run| run.status == RunStatus::Queued);
+        if let Some(mut run) = next.filter(is_queued).and_then(|id| self.run(&id)) {
             self.begin(&mut run);
             self.keep(run);
             // It may have ended at once.
-            self.later.push(Later::NextRun(job.clone()));
+            self.later(FollowUp::NextRun(job.clone()));
         }
     }
 }

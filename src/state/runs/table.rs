@@ -6,8 +6,9 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
-use super::run::{Cell, Run};
+use super::run::{Cell, Run, StepState};
 use super::triggers::{Hook, Listeners, Planned, Source};
+use crate::limits::{LARGE_RUN_CELLS, PROJECT_CELLS_KEPT, RUNS_KEPT_PER_JOB};
 use crate::model::name::{JobId, ProjectName};
 use crate::model::run::{Entry, RunId, StepStatus};
 use crate::model::time::Timestamp;
@@ -18,6 +19,9 @@ pub(super) type Place = (u64, RunId, u16, u32);
 
 /// Cells that wait for a node, as run and cell: by the version and the step.
 pub(super) type Alike = OrdMap<(u64, u16), OrdSet<(u32, u32)>>;
+
+/// A step of a run that has started a job.
+pub(crate) type Parent = (RunId, u16);
 
 /// A concurrency group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -40,6 +44,9 @@ pub struct OfJob {
     pub planned: BTreeMap<u16, Planned>,
     /// The secret with which programs start runs.
     pub hook: Option<Hook>,
+    /// Why a trigger could not start a run, if none has started since.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub refused: Option<String>,
 }
 
 /// All runs.
@@ -50,13 +57,18 @@ pub struct Runs {
     // Indexes, derived from the above and from jobs.
     pub(super) active: OrdMap<JobId, OrdSet<u32>>,
     pub(super) ended: OrdMap<JobId, OrdSet<u32>>,
-    /// Cells that wait for a node, by the run's version and the step, older runs first.
+    /// Cells that wait for a node, by the run's version and the step, older runs first; also those
+    /// of paused runs.
     pub(super) ready: OrdMap<JobId, Alike>,
     /// When something is due; a step beyond the last one stands for the whole run.
     pub(super) timers: OrdSet<(Timestamp, RunId, u16, u32)>,
     pub(super) groups: OrdMap<(ProjectName, String), Group>,
-    /// Cells that wait for a job that they have started.
-    pub(super) parents: OrdMap<JobId, OrdSet<(RunId, u16, u32)>>,
+    /// Steps that wait for a job that they have started, by its run or version.
+    pub(super) parents: OrdMap<JobId, OrdMap<u64, OrdSet<Parent>>>,
+    /// The sizes of the runs that have not ended, by project.
+    pub(super) sizes: OrdMap<ProjectName, usize>,
+    /// The large runs that have ended, with their sizes, by project and oldest first.
+    pub(super) large: OrdMap<ProjectName, OrdMap<(Option<Timestamp>, RunId), usize>>,
     pub(super) listeners: Listeners,
     pub(super) untold: OrdSet<RunId>,
 }
@@ -122,13 +134,65 @@ impl Runs {
         self.timers.get_min().map(|(at, ..)| *at)
     }
 
-    /// The cells of a job that wait for a node: those of one version and step are alike.
-    pub fn ready(
-        &self,
+    /// The cells of a job that wait for a node, as run and cell: those of one version and step are
+    /// alike.
+    pub fn ready<'s>(
+        &'s self,
         job: &JobId,
-    ) -> impl Iterator<Item = (u64, u16, &OrdSet<(u32, u32)>)> + use<'_> {
-        let groups = self.ready.get(job).into_iter().flatten();
-        groups.map(|((version, step), cells)| (*version, *step, cells))
+    ) -> impl Iterator<Item = (u64, u16, impl Iterator<Item = (u32, u32)> + use<'s>)> + use<'s>
+    {
+        let groups = self.ready.get_key_value(job).into_iter();
+        groups.flat_map(move |(job, alike)| {
+            alike
+                .iter()
+                .map(move |((version, step), cells)| (*version, *step, self.may_run(job, cells)))
+        })
+    }
+
+    /// Leaves out the cells of runs that are paused or cancelled.
+    fn may_run<'s>(
+        &'s self,
+        job: &'s JobId,
+        cells: &'s OrdSet<(u32, u32)>,
+    ) -> impl Iterator<Item = (u32, u32)> + 's {
+        let first_from = |run: u32| cells.range((run, 0)..).next().map(|(run, _)| *run);
+        let runs = std::iter::successors(first_from(0), move |run| first_from(run.checked_add(1)?));
+        let goes_on = move |number: &u32| {
+            let run = self.all.get(&RunId { job: job.clone(), number: *number });
+            run.is_some_and(|run| !run.paused && !run.cancelled)
+        };
+        runs.filter(goes_on).flat_map(|run| cells.range((run, 0)..=(run, u32::MAX)).copied())
+    }
+
+    /// Whether nothing but a request to start a run can start a step.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.sizes.is_empty() && self.listeners.is_empty()
+    }
+
+    /// The steps and cells of a project's runs that have not ended.
+    pub fn active_size(&self, project: &ProjectName) -> usize {
+        self.sizes.get(project).copied().unwrap_or(0)
+    }
+
+    /// The steps that wait for a job, or for one of its runs, by run and step.
+    pub(crate) fn parents_of(&self, job: &JobId, run: Option<u32>) -> Vec<Parent> {
+        let numbers = run.map_or(0..=u64::MAX, |run| run.into()..=run.into());
+        let all = self.parents.get(job).into_iter().flat_map(|all| all.range(numbers.clone()));
+        let mut parents: Vec<Parent> = all.flat_map(|(_, parents)| parents).cloned().collect();
+        parents.sort_unstable();
+        parents
+    }
+
+    /// The next run that is not kept after the end of a run of `job`: its oldest one beyond their
+    /// number, or with `by_size` the project's oldest large one beyond their size.
+    pub(super) fn expired(&self, job: &JobId, by_size: bool) -> Option<RunId> {
+        let ended = self.ended.get(job).filter(|ended| ended.len() > RUNS_KEPT_PER_JOB);
+        let oldest = ended.and_then(OrdSet::get_min);
+        oldest.map(|number| RunId { job: job.clone(), number: *number }).or_else(|| {
+            let large = self.large.get(&job.project).filter(|large| by_size && large.len() > 1)?;
+            let oldest = large.keys().next().map(|(_, id)| id.clone());
+            oldest.filter(|_| large.values().sum::<usize>() > PROJECT_CELLS_KEPT)
+        })
     }
 
     /// Runs whose failure has to be told.
@@ -161,12 +225,19 @@ impl Runs {
     pub(crate) fn put_row(&mut self, row: RunRow) {
         match row {
             RunRow::Job(id, job) => drop(self.jobs.insert(id, job)),
-            RunRow::Run(run) => self.put((*run).clone()),
+            RunRow::Run(run) => {
+                let mut run = Arc::unwrap_or_clone(run);
+                run.measure();
+                let pending = Arc::new(StepState::default());
+                for step in run.steps.iter_mut().filter(|step| **step == pending) {
+                    *step = pending.clone();
+                }
+                self.put(run);
+            }
             RunRow::Cell(id, step, cell, state) => {
-                let Some(run) = self.all.get(&id) else { return };
-                let mut run = (**run).clone();
-                self.put_cell(&mut run, step, cell, state);
-                self.all.insert(id, Arc::new(run));
+                let Some(mut run) = self.all.remove(&id) else { return };
+                self.put_cell(Arc::make_mut(&mut run), step, cell, state);
+                self.all.insert(id, run);
             }
             RunRow::Entry(id, entry) => {
                 if let Some(run) = self.all.get_mut(&id) {
@@ -195,7 +266,37 @@ impl Runs {
             true => self.untold.insert(id.clone()),
             false => self.untold.remove(&id),
         };
-        self.all.insert(id, Arc::new(run));
+        let run = Arc::new(run);
+        let counted = |run: &Run| (run.size(), run.active(), run.ended_at);
+        match self.all.insert(id, run.clone()) {
+            Some(before) if counted(&before) == counted(&run) => return,
+            Some(before) => self.count(&before, false),
+            None => {}
+        }
+        self.count(&run, true);
+    }
+
+    /// Adds a run to the sizes of its project, or removes it from them.
+    fn count(&mut self, run: &Run, is_there: bool) {
+        let (project, size) = (&run.id.job.project, run.size());
+        if run.active() {
+            let sum = self.sizes.entry(project.clone()).or_default();
+            *sum = if is_there { *sum + size } else { sum.saturating_sub(size) };
+            if *sum == 0 {
+                self.sizes.remove(project);
+            }
+        } else if size > LARGE_RUN_CELLS {
+            let (large, key) =
+                (self.large.entry(project.clone()).or_default(), (run.ended_at, run.id.clone()));
+            if is_there {
+                large.insert(key, size)
+            } else {
+                large.remove(&key)
+            };
+            if large.is_empty() {
+                self.large.remove(project);
+            }
+        }
     }
 
     /// Changes a cell of a run that is being changed.
@@ -208,14 +309,22 @@ impl Runs {
     }
 
     /// Removes a cell from the indexes.
-    pub(super) fn forget_cell(&mut self, run: &Run, step: u16, cell: u32) {
+    fn forget_cell(&mut self, run: &Run, step: u16, cell: u32) {
         if let Some(before) = run.cell(step, cell).cloned() {
             self.index(run, step, cell, &before, false);
         }
     }
 
+    /// Removes the cells of a step from the indexes, which have none that have ended.
+    pub(super) fn forget_cells(&mut self, run: &Run, step: u16) {
+        let state = run.steps.get(usize::from(step)).filter(|state| state.has_open_cells());
+        for (number, cell) in state.into_iter().flat_map(|state| &state.cells) {
+            self.index(run, step, *number, cell, false);
+        }
+    }
+
     /// Adds a cell to the indexes, or removes it from them.
-    pub(super) fn index(&mut self, run: &Run, step: u16, cell: u32, state: &Cell, is_there: bool) {
+    fn index(&mut self, run: &Run, step: u16, cell: u32, state: &Cell, is_there: bool) {
         fn put<T: Ord + Clone>(set: &mut OrdSet<T>, value: T, is_there: bool) {
             match is_there {
                 true => set.insert(value),
@@ -231,7 +340,7 @@ impl Runs {
             Some(Action::Task(_))
         );
         let may_run = state.group.is_none() || state.has_place;
-        if is_task && state.status == StepStatus::Queued && may_run && !run.paused {
+        if is_task && state.status == StepStatus::Queued && may_run {
             let key = (run.version, step);
             let of_job = self.ready.entry(id.job.clone()).or_default();
             put(of_job.entry(key).or_default(), (id.number, cell), is_there);
@@ -252,9 +361,12 @@ impl Runs {
                 self.groups.remove(&key);
             }
         }
-        if let Some((child, _)) = &state.child {
+        if let Some((child, number)) = &state.child {
             let parents = self.parents.entry(child.clone()).or_default();
-            put(parents, (id.clone(), step, cell), is_there);
+            put(parents.entry(*number).or_default(), (id.clone(), step), is_there);
+            if parents.get(number).is_some_and(OrdSet::is_empty) {
+                parents.remove(number);
+            }
             if parents.is_empty() {
                 self.parents.remove(child);
             }
@@ -264,11 +376,8 @@ impl Runs {
     /// Removes a run.
     pub(super) fn remove(&mut self, id: &RunId) {
         let Some(run) = self.all.remove(id) else { return };
-        for (step, index) in run.steps.iter().zip(0..) {
-            for (cell, state) in &step.cells {
-                self.index(&run, index, *cell, state, false);
-            }
-        }
+        (0..).take(run.steps.len()).for_each(|step| self.forget_cells(&run, step));
+        self.count(&run, false);
         self.untold.remove(id);
         for numbers in [&mut self.active, &mut self.ended] {
             if let Some(numbers) = numbers.get_mut(&id.job) {
@@ -283,11 +392,22 @@ impl Runs {
         change(Arc::make_mut(self.jobs.entry(job.clone()).or_default()));
     }
 
-    /// Forgets when a workflow's schedules are due: what was due until now has no run.
-    pub(crate) fn forget_planned(&mut self, job: &JobId) {
-        if self.jobs.contains_key(job) {
-            self.change_job(job, |of_job| of_job.planned.clear());
-        }
+    /// Removes what is known of a workflow that has no runs.
+    pub(crate) fn remove_job(&mut self, job: &JobId) {
+        self.jobs.remove(job);
+        self.ended.remove(job);
+        self.active.remove(job);
+    }
+
+    /// Forgets when the schedules of a project are due: what was due until now has no run. Returns
+    /// the number of its workflows that have one.
+    pub(crate) fn forget_planned(&mut self, project: &ProjectName) -> usize {
+        let all = self.jobs.range(JobId::first_of(project)..);
+        let all = all.take_while(|(id, _)| id.project == *project);
+        let planned = all.filter(|(_, of_job)| !of_job.planned.is_empty());
+        let planned: Vec<JobId> = planned.map(|(id, _)| id.clone()).collect();
+        planned.iter().for_each(|job| self.change_job(job, |of_job| of_job.planned.clear()));
+        planned.len()
     }
 
     /// Those that are started by an event.

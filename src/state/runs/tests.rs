@@ -87,12 +87,12 @@ impl Played {
                     placements.push(Placement {
                         job: job.clone(),
                         version,
-                        index: *run,
+                        index: run,
                         node: "n1".parse().unwrap(),
                         ports: Vec::new(),
                         gpus: Vec::new(),
                         previous: None,
-                        step: Some((step, *cell)),
+                        step: Some((step, cell)),
                     });
                 }
             }
@@ -146,9 +146,9 @@ impl Played {
 
 /// Everything that is derived.
 fn indexes(runs: &Runs) -> String {
-    let Runs { active, ready, timers, groups, parents, untold, .. } = runs;
+    let Runs { active, ready, timers, groups, parents, untold, sizes, large, .. } = runs;
     let active: Vec<_> = active.iter().filter(|(_, numbers)| !numbers.is_empty()).collect();
-    format!("{active:?} {ready:?} {timers:?} {groups:?} {parents:?} {untold:?}")
+    format!("{active:?} {ready:?} {timers:?} {groups:?} {parents:?} {untold:?} {sizes:?} {large:?}")
 }
 
 const RELEASE: &str = r#"

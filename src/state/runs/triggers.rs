@@ -5,22 +5,23 @@ use std::collections::BTreeMap;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
-use super::advance::Later;
 use super::children::filled;
 use super::start::Order;
 use super::{Run, RunChange};
-use crate::limits::FOLLOW_UPS_MAX;
+use crate::limits::MESSAGE_BYTES_MAX;
 use crate::model::access::Digest;
-use crate::model::expression::Value;
+use crate::model::expression::{Metered, Value};
 use crate::model::job::JobKind;
-use crate::model::name::JobId;
+use crate::model::name::{JobId, ProjectName};
 use crate::model::run::RunStatus;
 use crate::model::time::Timestamp;
 use crate::model::variable::{Layer, VariableKey};
+use crate::model::work;
 use crate::model::workflow::{JobEvent, On, Trigger};
 use crate::state::apply::Change;
+use crate::state::backlog::FollowUp;
 use crate::state::event::{DeploymentChange, Event, JobChange, RunEvent};
-use crate::state::{Job, Rejected, RejectedCode, Reply, State};
+use crate::state::{Job, Rejected, RejectedCode, Reply, State, cost};
 
 /// When a schedule is due.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
@@ -44,9 +45,9 @@ pub struct Hook {
 }
 
 /// Something that triggers wait for.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Source {
-    Job(JobId, &'static str),
+    Job(JobId, JobEvent),
     Variable(VariableKey),
 }
 
@@ -70,7 +71,7 @@ impl Source {
         };
         let more =
             [("job", run.id.job.name.as_str().into()), ("run", Value::Text(run.id.to_string()))];
-        Some((Self::Job(run.id.job.clone(), event.word()), told(event.word(), more)))
+        Some((Self::Job(run.id.job.clone(), event), told(event.word(), more)))
     }
 
     /// What an event means for triggers.
@@ -97,7 +98,7 @@ impl Source {
         };
         let version = Value::Int(i64::try_from(*version).unwrap_or(i64::MAX));
         let more = [("job", job.name.as_str().into()), ("version", version)];
-        Some((Self::Job(job.clone(), event.word()), told(event.word(), more)))
+        Some((Self::Job(job.clone(), event), told(event.word(), more)))
     }
 }
 
@@ -108,7 +109,7 @@ fn sources(id: &JobId, job: &Job) -> Vec<(Source, u16)> {
         let source = match &trigger.on {
             On::Job { job, event } => {
                 let job = JobId { project: id.project.clone(), name: job.clone() };
-                Source::Job(job, event.word())
+                Source::Job(job, *event)
             }
             On::Variable(path) => {
                 Source::Variable((Layer::Project(id.project.clone()), path.clone()))
@@ -212,28 +213,41 @@ impl Change<'_> {
             // Those of triggers that the job does not have any more.
             of_job.planned.retain(|_, planned| planned.version == version);
         });
-        let workflow = job.spec().workflow.clone();
-        let trigger =
-            workflow.as_ref().and_then(|workflow| workflow.triggers.get(usize::from(index)));
-        let Some(trigger) = trigger else { return Ok(Reply::Done) };
-        for at in times {
-            let at = Value::Int(i64::try_from(at.0).unwrap_or(i64::MAX));
-            self.triggered(id, trigger, told("schedule", [("at_ms", at)]), 0);
-        }
+        self.start_scheduled(id, version, index, times);
         Ok(Reply::Done)
     }
 
-    /// Starts a run for a trigger. If it can't be, an event says why.
+    /// Starts a run for each of these times of a schedule.
+    pub(crate) fn start_scheduled(
+        &mut self,
+        id: &JobId,
+        version: u64,
+        index: u16,
+        times: &[Timestamp],
+    ) {
+        let workflow =
+            self.state.jobs.get(id).and_then(|job| job.spec_of(version).workflow.clone());
+        let trigger =
+            workflow.as_ref().and_then(|workflow| workflow.triggers.get(usize::from(index)));
+        let Some(trigger) = trigger else { return };
+        let rest = |times| FollowUp::Scheduled { job: id.clone(), version, trigger: index, times };
+        self.each(times, rest, |change, at| {
+            let at = Value::Int(i64::try_from(at.0).unwrap_or(i64::MAX));
+            change.triggered(id, trigger, told("schedule", [("at_ms", at)]), 0);
+        });
+    }
+
+    /// Starts a run for a trigger. If it can't be, an event and the job's status say why.
     fn triggered(&mut self, id: &JobId, trigger: &Trigger, told: Told, depth: u8) {
         let scope = BTreeMap::from([("trigger".to_owned(), Value::Map(told.clone()))]);
-        let inputs: Result<BTreeMap<_, _>, String> = trigger
-            .inputs
-            .iter()
-            .map(|(name, value)| {
-                let value = filled(value, &scope).map_err(|why| format!("input {name} {why}"))?;
-                Ok((name.clone(), value))
-            })
-            .collect();
+        self.work.add(cost::ROW + work::of(&trigger.inputs));
+        let inputs: Result<BTreeMap<_, _>, String> = self.metered(|_, meter| {
+            let input = |(name, value): (&String, &Value)| {
+                let value = filled(value, &Metered(&scope, meter));
+                Ok((name.clone(), value.map_err(|why| format!("input {name} {why}"))?))
+            };
+            trigger.inputs.iter().map(input).collect()
+        });
         let by = told.get("kind").map(ToString::to_string).unwrap_or_default();
         let started =
             inputs.map_err(|why| Rejected::new(RejectedCode::Invalid, why)).and_then(|inputs| {
@@ -242,6 +256,11 @@ impl Change<'_> {
             });
         let why = match started {
             Ok(Reply::Run { number: None }) => "left out: an earlier run has not ended".to_owned(),
+            Err(rejected) if self.state.is_bounded() => {
+                let why = self.shortened(&rejected.message, MESSAGE_BYTES_MAX);
+                self.state.runs.change_job(id, |of_job| of_job.refused = Some(why.clone()));
+                why
+            }
             Err(rejected) => rejected.message,
             Ok(_) => return,
         };
@@ -254,56 +273,68 @@ impl Change<'_> {
         });
     }
 
-    /// Does what follows from a command: triggers fire, the next runs begin, and steps learn that the
-    /// job that they have started has ended.
-    pub(crate) fn follow_up(&mut self) {
-        let mut seen = 0;
-        for _ in 0..FOLLOW_UPS_MAX {
-            if seen < self.events_so_far() {
-                let event = self.event_at(seen);
-                seen += 1;
-                let Some(event) = event else { continue };
-                if let Event::JobChanged { job, .. } | Event::DeploymentChanged { job, .. } = &event
-                    && self.state.runs.parents.contains_key(job)
-                {
-                    self.later.push(Later::Ended(job.clone()));
-                }
-                if let Some((source, told)) = Source::of(&event) {
-                    self.later.push(Later::Happened(source, told, 0));
-                }
-                continue;
-            }
-            let Some(next) = self.later.pop() else { return };
-            match next {
-                Later::Place(project, group) => self.fill_group(&(project, group)),
-                Later::NextRun(job) => self.next_run(&job),
-                Later::Ended(job) => self.tell_parents(&job),
-                Later::Happened(source, told, depth) => {
-                    for (id, index) in self.state.runs.listeners(&source) {
-                        let job = self.state.jobs.get(&id).cloned();
-                        let workflow = job.and_then(|job| job.spec().workflow.clone());
-                        let trigger =
-                            workflow.as_ref().and_then(|w| w.triggers.get(usize::from(index)));
-                        if let Some(trigger) = trigger {
-                            self.triggered(&id, trigger, told.clone(), depth);
-                        }
-                    }
-                }
-            }
+    /// Notes what follows from an event: triggers fire, and steps learn that the job that they have
+    /// started has ended.
+    pub(crate) fn follow_event(&mut self, event: &Event) {
+        if let Event::JobChanged { job, .. } | Event::DeploymentChanged { job, .. } = event
+            && self.state.runs.parents.contains_key(job)
+        {
+            self.later(FollowUp::Ended(job.clone(), None));
+        }
+        if let Some((source, details)) = Source::of(event) {
+            self.happened(source, details, 0);
         }
     }
 
+    /// Has the triggers fire that wait for something.
+    pub(super) fn happened(&mut self, source: Source, details: Told, depth: u8) {
+        if !self.state.is_bounded() || self.state.runs.listeners.contains_key(&source) {
+            self.later(FollowUp::Happened { source, details, depth, triggers: None });
+        }
+    }
+
+    /// Starts the runs of triggers that wait for something: of all, or of those that are left.
+    pub(crate) fn fire(
+        &mut self,
+        source: &Source,
+        details: &Told,
+        depth: u8,
+        left: Option<&[(JobId, u16)]>,
+    ) {
+        let all = if left.is_none() { self.state.runs.listeners(source) } else { Vec::new() };
+        let rest = |left| {
+            let (source, details) = (source.clone(), details.clone());
+            FollowUp::Happened { source, details, depth, triggers: Some(left) }
+        };
+        self.each(left.unwrap_or(&all), rest, |change, listener @ (id, index)| {
+            // Its job may have changed since an earlier entry.
+            let waits =
+                change.state.runs.listeners.get(source).is_some_and(|all| all.contains(listener));
+            let job = change.state.jobs.get(id).filter(|_| waits);
+            let workflow = job.and_then(|job| job.spec().workflow.clone());
+            if let Some(trigger) =
+                workflow.as_ref().and_then(|w| w.triggers.get(usize::from(*index)))
+            {
+                change.triggered(id, trigger, details.clone(), depth);
+            }
+        });
+    }
+
     /// Gives free places of a concurrency group to those that wait.
-    fn fill_group(&mut self, key: &(crate::model::name::ProjectName, String)) {
-        while let Some(group) = self.state.runs.groups.get(key) {
+    pub(crate) fn fill_group(&mut self, project: &ProjectName, name: &str) {
+        let key = (project.clone(), name.to_owned());
+        while let Some(group) = self.state.runs.groups.get(&key) {
             let Some((_, id, step, cell)) = group.waiting.get_min().cloned() else { return };
-            let inside = group.inside.len();
-            let Some(mut run) = self.run(&id) else { return };
+            let Some(run) = self.state.runs.get(&id) else { return };
             let max =
                 run.workflow.steps[usize::from(step)].concurrency.as_ref().map_or(1, |c| c.max);
-            if inside >= max as usize {
+            if group.inside.len() >= max as usize {
                 return;
             }
+            if self.must_pause() {
+                return self.later(FollowUp::FillGroup(key.0, key.1));
+            }
+            let Some(mut run) = self.run(&id) else { return };
             self.change_cell(&mut run, step, cell, |cell| cell.has_place = true);
             self.emit_run(&run, "", RunEvent::Due, "");
             self.keep(run);

@@ -27,6 +27,7 @@ use crate::model::role::{Binding, CustomRole};
 use crate::model::rules::{Check, Policy, Rule, Scanner, Verdict};
 use crate::model::secret::{SecretId, SecretVersion};
 use crate::model::variable::Layer;
+use crate::model::work::Meter;
 use crate::state::access::AccessChange;
 use crate::state::certificates::CertificateChange;
 use crate::state::marathon::{Declare, Deploy, MarathonChange, Target, Write};
@@ -52,8 +53,12 @@ const SCENARIOS: [(&str, Scenario); 8] = [
 ];
 
 /// One example of each variant that a later format has added.
-fn later_commands() -> Vec<Command> {
-    Vec::new()
+pub(super) fn later_commands() -> Vec<Command> {
+    vec![
+        Command::Continue,
+        Command::ReserveLayer { id: 1, layer: Layer::Cluster },
+        Command::ReleaseLayer { id: 1 },
+    ]
 }
 
 #[test]
@@ -196,7 +201,7 @@ fn entries(name: &str) -> Vec<(Timestamp, Request)> {
 fn replay(name: &str, between: fn(State) -> State) -> (String, State) {
     let (mut state, mut transcript) = (empty(), String::new());
     for ((at, request), index) in entries(name).into_iter().zip(1..) {
-        let Applied { reply, events } = state.apply(Stamp { index, at }, &request);
+        let Applied { reply, events, .. } = state.apply(Stamp { index, at }, &request);
         let outcome = match &reply {
             Ok(_) => "ok".to_owned(),
             Err(rejected) => format!("refused {:?}", rejected.message),
@@ -318,9 +323,10 @@ impl Log {
     /// A change of a variable that schemas, if there are any, have allowed just now.
     fn checked(&self, layer: Layer, path: &str, edit: VariableEdit) -> VariableChange {
         let key = (layer, path.to_owned().try_into().unwrap());
-        let mut change = VariableChange { key, edit, if_index: None, checked: None };
+        let mut change = VariableChange::new(key, edit, None);
         if self.state.needs_check(&change) {
-            change.checked = Some(self.state.layers().fingerprint(&change.key.0));
+            change.checked =
+                Some(self.state.layers().fingerprint(&change.key.0, &Meter::unlimited()));
         }
         change
     }
@@ -357,7 +363,7 @@ impl Log {
             };
             for (version, step, cells) in self.state.runs().ready(id) {
                 for (run, cell) in cells {
-                    placements.push(row(version, *run, Some((step, *cell))));
+                    placements.push(row(version, run, Some((step, cell))));
                 }
             }
             if job.active() && job.spec().kind != JobKind::Workflow {

@@ -50,7 +50,7 @@ fn put(layer: Layer, path: &str, value: &str, lock: Option<bool>) -> Command {
 
 fn edit_variable(layer: Layer, path: &str, edit: VariableEdit) -> Command {
     let key = (layer, path.to_owned().try_into().unwrap());
-    VariableChange { key, edit, if_index: None, checked: None }.into()
+    VariableChange::new(key, edit, None).into()
 }
 
 fn policy(check: Option<Check>, scanned: bool) -> Command {
@@ -251,7 +251,9 @@ fn a_value_that_schemas_have_not_seen_is_refused() {
     let mut state = cluster();
     let checked = |state: &State, command| {
         let Command::ChangeVariable(mut change) = command else { unreachable!() };
-        change.checked = Some(state.layers().fingerprint(&change.key.0));
+        change.checked = Some(
+            state.layers().fingerprint(&change.key.0, &crate::model::work::Meter::unlimited()),
+        );
         Command::ChangeVariable(change)
     };
     let schema = checked(&state, put(Layer::Cluster, "orch/schema", "{}", None));

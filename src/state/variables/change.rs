@@ -2,15 +2,14 @@
 
 use std::sync::Arc;
 
-use super::{VariableChange, VariableEdit, Variables};
+use super::{Previous, VariableChange, VariableEdit, Variables};
 use crate::limits::{VARIABLE_REVISIONS_KEPT, VARIABLE_VALUE_BYTES_MAX};
-use crate::model::configuration::{concerns, keys_of};
-use crate::model::job::JobSpec;
-use crate::model::name::JobId;
+use crate::model::configuration::concerns;
 use crate::model::variable::{Layer, Variable, VariableKey, VariablePath, read_json};
 use crate::state::apply::Change;
+use crate::state::backlog::FollowUp;
 use crate::state::format::SECOND;
-use crate::state::{Event, JobChange, Rejected, RejectedCode, Reply, State};
+use crate::state::{Event, Rejected, RejectedCode, Reply, State, cost};
 
 impl State {
     /// The variables of all layers.
@@ -28,6 +27,17 @@ impl State {
             }
             false => self.variables.has_schema(layer),
         }
+    }
+
+    /// The variables after a change, for checks outside of apply; none if apply refuses it whatever
+    /// they find.
+    pub fn variables_after(&self, change: &VariableChange) -> Option<Variables> {
+        let new = self.edited(&change.key, &change.edit).ok()?;
+        self.expect_variable(&change.key, change.if_index).ok()?;
+        Change::new(&mut self.clone(), self.last).check_locks(&change.key, &new).ok()?;
+        let mut after = self.variables.clone();
+        after.put(change.key.clone(), Arc::new(Variable { modified_index: u64::MAX, ..new }));
+        Some(after)
     }
 
     fn expect_variable(&self, key: &VariableKey, if_index: Option<u64>) -> Result<(), Rejected> {
@@ -90,15 +100,18 @@ impl State {
             }
         }
     }
+}
 
+impl Change<'_> {
     /// Refuses a value that touches what a higher layer has locked.
     fn check_locks(&self, (layer, path): &VariableKey, new: &Variable) -> Result<(), Rejected> {
+        let mut content = None;
         for above in layer.chain().iter().filter(|above| *above != layer && !new.deleted) {
-            let mut locked = self.variables.of_layer(above, path.parts().next());
-            let touched = |(key, one): &(&VariablePath, &Variable)| {
-                one.locked && concerns(path, &new.content(), key).is_some()
+            let touched = |key: &VariablePath| {
+                self.work.add(cost::LOOKUP);
+                concerns(path, content.get_or_insert_with(|| new.content()), key).is_some()
             };
-            if let Some((key, _)) = locked.find(touched) {
+            if let Some(key) = self.state.variables.locks_around(above, path).find(touched) {
                 let message = format!(
                     "variable {key} is locked by {above}; change it there, or leave it out here"
                 );
@@ -108,70 +121,53 @@ impl State {
         Ok(())
     }
 
-    /// The jobs of which `after` makes something else than the variables do now.
-    fn reconfigured(
-        &self,
-        (layer, path): &VariableKey,
-        after: impl Fn() -> Variables,
-    ) -> Result<Vec<JobSpec>, Rejected> {
-        let within = |id: &&JobId| match layer {
-            Layer::Cluster => true,
-            Layer::Project(project) => id.project == *project,
-            Layer::Job(job) => *id == job,
-        };
-        let first = self.configured.get_min().cloned();
-        let first = layer.project().map(JobId::first_of).or(first);
-        let ids = first.into_iter().flat_map(|first| self.configured.range(first..));
-        let ids = ids.take_while(|id| layer.project().is_none_or(|project| id.project == *project));
-        let (mut changed, mut then) = (Vec::new(), None);
-        for (id, job) in ids.filter(within).filter_map(|id| Some((id, self.jobs.get(id)?))) {
-            let spec = job.spec();
-            let top = path.parts().next().unwrap_or_default();
-            if keys_of(&spec.tasks).is_some_and(|keys| !keys.contains(top)) {
-                continue;
-            }
-            // A job that was rolled back keeps its old values until its own change.
-            let now = self.variables.render(id, spec);
-            match then.get_or_insert_with(&after).render(id, spec) {
-                Ok(new) if now.as_ref() != Ok(&new) && new != **spec => changed.push(new),
-                Err(why) if now.is_ok() => {
-                    let message = format!(
-                        "job {id} needs variable {path} as it is ({why}); change or stop the job first"
-                    );
-                    return Err(Rejected::new(RejectedCode::Refused, message));
-                }
-                Ok(_) | Err(_) => {}
-            }
-        }
-        Ok(changed)
-    }
-}
-
-impl Change<'_> {
     pub(crate) fn change_variable(&mut self, change: &VariableChange) -> Result<Reply, Rejected> {
         let key @ (layer, path) = &change.key;
         let state = &*self.state;
         layer.project().map_or(Ok(()), |project| state.check_writable(project))?;
         let new = state.edited(key, &change.edit)?;
+        self.work.add(cost::ROW + new.content_work());
         state.expect_variable(key, change.if_index)?;
-        state.check_locks(key, &new)?;
-        if state.needs_check(change) && change.checked != Some(state.variables.fingerprint(layer)) {
+        self.check_locks(key, &new)?;
+        let is_checked = || {
+            change
+                .checked
+                .is_some_and(|seen| seen == state.variables.fingerprint(layer, &self.work))
+        };
+        let unchecked = || {
             let message = format!("variables have changed while {path} was checked; try again");
-            return Err(Rejected::new(RejectedCode::Unchecked, message));
+            Err(Rejected::new(RejectedCode::Unchecked, message))
+        };
+        let needs_check = state.needs_check(change);
+        if state.variables.is_reserved(layer, change.reservation, self.stamp.at)
+            || (needs_check && !is_checked())
+        {
+            return unchecked();
         }
         let new = self.revision(key, new);
-        let changed = state.reconfigured(key, || {
+        let (changed, mut rest) = self.all_reconfigured(key, || {
             let mut after = state.variables.clone();
             after.put(key.clone(), new.clone());
             after
         })?;
+        if rest.is_some() && !needs_check && !is_checked() {
+            return unchecked();
+        }
+        let previous =
+            (rest.is_some() || !changed.is_empty()).then(|| Previous::of(&state.variables, key));
         let (index, deleted) = (new.modified_index, new.deleted);
         self.write_variable(key, new);
         for spec in changed {
-            let id = spec.id();
-            let mut job = self.known_job(&id)?;
-            self.push_version(&id, &mut job, Arc::new(spec), JobChange::Configured, None);
+            if self.must_pause() {
+                rest = Some(spec.id());
+                break;
+            }
+            self.push_configured(spec);
         }
+        if let Some((previous, from)) = previous.zip(rest) {
+            self.later(FollowUp::Reconfigure(previous, from));
+        }
+        change.reservation.map(|id| self.release_layer(id)).transpose()?;
         Ok(if deleted { Reply::Done } else { Reply::Variable { index } })
     }
 

@@ -1,15 +1,20 @@
 //! Variables: small configuration values in layers, with compare-and-set, revisions and locks. A change
 //! makes a new version of each job whose templates make something else of it.
 //!
-//! Schemas are checked outside of apply, where a slow one stops nothing; apply makes sure that they were
-//! checked against the variables as they are.
+//! Schemas, and more jobs than one log entry can check, are checked outside of apply, where that stops
+//! nothing; apply makes sure that they were checked against the variables as they are.
 
 mod change;
+mod readers;
+mod reservations;
 mod table;
 
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::readers::Previous;
+pub(crate) use self::reservations::Reservation;
 pub use self::table::Variables;
+pub(crate) use self::table::reads_too_much;
 use super::Command;
 use crate::model::name::ProjectName;
 use crate::model::variable::{Layer, VariableKey, VariablePath};
@@ -25,6 +30,9 @@ pub struct VariableChange {
     pub if_index: Option<u64>,
     /// The fingerprint of the variables with which schemas have allowed it.
     pub checked: Option<u64>,
+    /// The reservation of its layer, which ends with it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reservation: Option<u64>,
 }
 
 /// What happens to a variable.
@@ -50,6 +58,11 @@ pub enum VariableEdit {
 }
 
 impl VariableChange {
+    /// A change that was not checked yet.
+    pub fn new(key: VariableKey, edit: VariableEdit, if_index: Option<u64>) -> Self {
+        Self { key, edit, if_index, checked: None, reservation: None }
+    }
+
     /// A change in a project, as the first release has it.
     pub(super) fn plain(
         (project, path): (&ProjectName, &VariablePath),
@@ -59,15 +72,15 @@ impl VariableChange {
         let put =
             |value: &[u8]| VariableEdit::Put { value: value.to_vec(), json: false, lock: None };
         let key = (Layer::Project(project.clone()), path.clone());
-        Self { key, edit: value.map_or(VariableEdit::Delete, put), if_index, checked: None }
+        Self::new(key, value.map_or(VariableEdit::Delete, put), if_index)
     }
 }
 
 impl From<VariableChange> for Command {
     /// A command of the first release, if that can say it.
     fn from(change: VariableChange) -> Self {
-        let VariableChange { key, edit, if_index, checked } = change;
-        match (key, edit, checked) {
+        let VariableChange { key, edit, if_index, checked, reservation } = change;
+        match (key, edit, checked.or(reservation)) {
             (
                 (Layer::Project(project), path),
                 VariableEdit::Put { value, json: false, lock: None },
@@ -76,9 +89,13 @@ impl From<VariableChange> for Command {
             ((Layer::Project(project), path), VariableEdit::Delete, None) => {
                 Self::DeleteVariable { project, path, if_index }
             }
-            (key, edit, _) => {
-                Self::ChangeVariable(Box::new(VariableChange { key, edit, if_index, checked }))
-            }
+            (key, edit, _) => Self::ChangeVariable(Box::new(VariableChange {
+                key,
+                edit,
+                if_index,
+                checked,
+                reservation,
+            })),
         }
     }
 }

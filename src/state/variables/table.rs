@@ -1,16 +1,19 @@
 //! All variables by layer, and the trees that they make.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use imbl::{OrdMap, OrdSet};
+use imbl::{OrdMap, OrdSet, Vector};
 use xxhash_rust::xxh3::Xxh3;
 
-use crate::limits::{DELETED_VARIABLES_KEPT, RENDERED_BYTES_MAX};
-use crate::model::configuration::{Tree, keys_of, render};
+use super::Reservation;
+use crate::limits::{CHECK_WORK_MS, DELETED_VARIABLES_KEPT, RENDERED_BYTES_MAX};
+use crate::model::configuration::{Paths, Tree, render};
 use crate::model::job::JobSpec;
 use crate::model::name::{JobId, ProjectName};
 use crate::model::variable::{Layer, Variable, VariableKey, VariablePath};
+use crate::model::work::{self, Meter};
+use crate::state::cost;
 
 type Row<'s> = (&'s VariableKey, &'s Arc<Variable>);
 
@@ -20,11 +23,29 @@ pub struct Variables {
     live: OrdMap<VariableKey, Arc<Variable>>,
     /// The last ones that were deleted, for their revisions.
     deleted: OrdMap<VariableKey, Arc<Variable>>,
+    /// Writes that others wait for, the first one first.
+    pub(crate) reservations: Vector<Reservation>,
     // Indexes, derived from the above.
     /// The deleted ones by their index, oldest first.
     deletions: OrdSet<(u64, VariableKey)>,
     /// The layers that have a schema.
     schemas: OrdSet<Layer>,
+    locked: OrdSet<VariableKey>,
+    /// By path: the number of layers in which the variable there may contain a list.
+    lists: OrdMap<VariablePath, usize>,
+}
+
+/// Why the templates of a job are refused that exceed their meter.
+pub(crate) fn reads_too_much() -> String {
+    format!(
+        "its templates read too much: that would take more than {CHECK_WORK_MS} ms; read single \
+         variables instead of all below a path"
+    )
+}
+
+/// Whether one of two layers inherits from the other, or they are the same.
+pub(super) fn overlap(one: &Layer, other: &Layer) -> bool {
+    is_within(one, other) || is_within(other, one)
 }
 
 /// Whether `inner` is `outer`, or inherits from it.
@@ -75,43 +96,109 @@ impl Variables {
         below(&self.live, &Layer::Project(project.clone()))
     }
 
-    /// Those of one layer; with `top`, only those whose path begins with that part.
-    pub fn of_layer<'s>(
-        &'s self,
+    /// Those of one layer.
+    pub fn of_layer(
+        &self,
         layer: &Layer,
-        top: Option<&'s str>,
-    ) -> impl Iterator<Item = (&'s VariablePath, &'s Variable)> + use<'s> {
-        let first = top.and_then(|top| top.parse().ok()).unwrap_or_else(VariablePath::first);
-        let layer = layer.clone();
-        self.live
-            .range((layer.clone(), first)..)
-            .take_while(move |((of, path), _)| {
-                *of == layer && path.as_str().starts_with(top.unwrap_or_default())
-            })
-            .filter(move |((_, path), _)| top.is_none() || path.parts().next() == top)
-            .map(|((_, path), variable)| (path, &**variable))
+    ) -> impl Iterator<Item = (&VariablePath, &Variable)> + use<'_> {
+        self.from(layer, VariablePath::first())
     }
 
-    /// What a layer has, with what it inherits; with `keys`, only those at the top of the tree.
-    pub fn tree(&self, layer: &Layer, keys: Option<&BTreeSet<String>>) -> Tree {
-        let tops: Vec<Option<&str>> = match keys {
-            Some(keys) => keys.iter().map(|key| Some(key.as_str())).collect(),
-            None => vec![None],
-        };
+    fn from(
+        &self,
+        layer: &Layer,
+        first: VariablePath,
+    ) -> impl Iterator<Item = (&VariablePath, &Variable)> + use<'_> {
+        let layer = layer.clone();
+        let rows = self.live.range((layer.clone(), first)..);
+        rows.take_while(move |((of, _), _)| *of == layer).map(|((_, path), one)| (path, &**one))
+    }
+
+    /// Those of one layer that are at a path, above it or below it, by their path.
+    pub fn around<'s, 'p>(
+        &'s self,
+        layer: &'p Layer,
+        path: &'p VariablePath,
+    ) -> impl Iterator<Item = (&'s VariablePath, &'s Variable)> + use<'s, 'p> {
+        let above = path.ancestors().filter_map(|above| above.parse().ok()).chain([path.clone()]);
+        let above = above.filter_map(|path| self.live.get_key_value(&(layer.clone(), path)));
+        let below = path.first_below().into_iter().flat_map(|first| self.from(layer, first));
+        let below = below.take_while(|(other, _)| other.is_below(path));
+        above.map(|((_, path), one)| (path, &**one)).chain(below)
+    }
+
+    /// The locked ones of a layer that are at a path, above it or below it, by their path.
+    pub(super) fn locks_around<'s>(
+        &'s self,
+        layer: &'s Layer,
+        path: &'s VariablePath,
+    ) -> impl Iterator<Item = VariablePath> + 's {
+        let above = path.ancestors().filter_map(|above| above.parse().ok()).chain([path.clone()]);
+        let above = above.filter(|path| self.locked.contains(&(layer.clone(), path.clone())));
+        let below = path.first_below().into_iter();
+        let below = below.flat_map(|first| self.locked.range((layer.clone(), first)..));
+        let below = below.take_while(move |(of, other)| of == layer && other.is_below(path));
+        above.take_while(|_| !self.locked.is_empty()).chain(below.map(|(_, path)| path.clone()))
+    }
+
+    /// The part of the tree in which a change of a variable can change what templates read; see
+    /// [`Tree::list_above`].
+    pub(super) fn affected_by(&self, path: &VariablePath) -> VariablePath {
+        let list = path.ancestors().find_map(|above| self.lists.get_key_value(above));
+        list.map_or(path, |(above, _)| above).clone()
+    }
+
+    /// What a layer has at some paths, with what it inherits. Other values may be missing, and all
+    /// may if that exceeds the meter.
+    pub fn tree(&self, layer: &Layer, paths: &Paths, meter: &Meter) -> Tree {
+        let is_for_jobs = |(path, _): &(&VariablePath, &Variable)| !path.is_own();
         let mut tree = Tree::default();
-        for one in layer.chain() {
-            let rows = tops.iter().flat_map(|top| self.of_layer(&one, *top));
-            tree.add(rows.filter(|(path, _)| !path.is_own()));
+        for one in layer.chain().iter().filter(|one| self.of_layer(one).next().is_some()) {
+            let Some(outermost) = paths.outermost() else {
+                tree.add(self.of_layer(one).filter(is_for_jobs), meter);
+                continue;
+            };
+            let outermost =
+                outermost.inspect(|path| meter.add_each(2 + path.parts().count(), cost::LOOKUP));
+            let rows = outermost.flat_map(|path| self.around(one, path)).filter(is_for_jobs);
+            let rows =
+                rows.inspect(|_| meter.add(cost::LOOKUP)).take_while(|_| !meter.is_exceeded());
+            // Each once, and those with the same first part together.
+            let rows: BTreeMap<_, _> =
+                rows.map(|row| ((row.0.parts().next(), row.0), row)).collect();
+            tree.add(rows.into_values(), meter);
         }
-        tree
+        let lists =
+            paths.outermost().into_iter().flatten().filter_map(|path| tree.list_above(path));
+        let lists: Vec<VariablePath> = lists.collect();
+        if lists.is_empty() || meter.is_exceeded() {
+            return tree;
+        }
+        let wider = paths.outermost().into_iter().flatten().cloned().chain(lists).collect();
+        self.tree(layer, &wider, meter)
     }
 
     /// A job, or a step of it, with what its templates make.
-    pub(crate) fn render(&self, id: &JobId, spec: &JobSpec) -> Result<JobSpec, String> {
-        let tree = self.tree(&Layer::Job(id.clone()), keys_of(&spec.tasks).as_ref());
-        let (mut spec, mut room) = (spec.clone(), RENDERED_BYTES_MAX);
-        spec.tasks.iter_mut().try_for_each(|task| render(task, &tree, &mut room))?;
-        Ok(spec)
+    pub(crate) fn render(
+        &self,
+        id: &JobId,
+        spec: &JobSpec,
+        meter: &Meter,
+    ) -> Result<JobSpec, String> {
+        let (layer, paths) = (Layer::Job(id.clone()), Paths::of_tasks(&spec.tasks));
+        let from = |paths: &Paths| {
+            meter.add(work::of(spec));
+            let tree = self.tree(&layer, paths, meter);
+            let (mut spec, mut room) = (spec.clone(), RENDERED_BYTES_MAX);
+            let made =
+                spec.tasks.iter_mut().try_for_each(|task| render(task, &tree, &mut room, meter));
+            (!meter.is_exceeded()).then(|| made.map(|()| spec))
+        };
+        match from(&paths) {
+            // The message names the keys beside a missing one, unless there are too many to read.
+            Some(Err(why)) => from(&paths.tops()).unwrap_or(Err(why)),
+            made => made.unwrap_or_else(|| Err(reads_too_much())),
+        }
     }
 
     /// The JSON Schema of a layer.
@@ -121,7 +208,17 @@ impl Variables {
 
     /// Whether a change in a layer concerns a schema: its own, an inherited one, or one below it.
     pub fn has_schema(&self, layer: &Layer) -> bool {
-        self.schemas.iter().any(|other| is_within(layer, other) || is_within(other, layer))
+        let first_below = match layer {
+            Layer::Project(project) => Layer::Job(JobId::first_of(project)),
+            Layer::Cluster | Layer::Job(_) => layer.clone(),
+        };
+        !self.schemas.is_empty()
+            && (layer.chain().iter().any(|one| self.schemas.contains(one))
+                || self
+                    .schemas
+                    .range(first_below..)
+                    .next()
+                    .is_some_and(|one| is_within(one, layer)))
     }
 
     /// A layer, and those below it that have variables.
@@ -131,12 +228,13 @@ impl Variables {
     }
 
     /// Changes with every variable that a layer has, inherits or passes on.
-    pub fn fingerprint(&self, layer: &Layer) -> u64 {
+    pub fn fingerprint(&self, layer: &Layer, meter: &Meter) -> u64 {
         let mut chain = layer.chain();
         chain.pop();
-        let above = chain.iter().flat_map(|one| self.of_layer(one, None).map(|(_, one)| one));
+        let above = chain.iter().flat_map(|one| self.of_layer(one).map(|(_, one)| one));
         let mut sum = Xxh3::new();
         for variable in above.chain(below(&self.live, layer).map(|(_, one)| &**one)) {
+            meter.add(cost::SCAN);
             sum.update(&variable.modified_index.to_be_bytes());
         }
         sum.digest()
@@ -145,6 +243,7 @@ impl Variables {
     /// Adds a revision, which may be a deletion.
     pub(crate) fn put(&mut self, key: VariableKey, variable: Arc<Variable>) {
         self.forget_deleted(&key);
+        self.index(&key, Some(&*variable).filter(|variable| !variable.deleted));
         if key.1.is_own() && key.1 == VariablePath::schema() {
             match variable.json && !variable.deleted {
                 true => self.schemas.insert(key.0.clone()),
@@ -165,6 +264,26 @@ impl Variables {
         }
     }
 
+    /// Updates the indexes of locks and lists, before a variable is changed or removed.
+    fn index(&mut self, key: &VariableKey, now: Option<&Variable>) {
+        let marks = |one: &Variable| (one.locked, one.json && one.value.contains(&b'['));
+        let before = self.live.get(key).map(|known| marks(known)).unwrap_or_default();
+        let now = now.map(marks).unwrap_or_default();
+        match (before.0, now.0) {
+            (false, true) => drop(self.locked.insert(key.clone())),
+            (true, false) => drop(self.locked.remove(key)),
+            _ => {}
+        }
+        match (before.1, now.1) {
+            (false, true) => *self.lists.entry(key.1.clone()).or_default() += 1,
+            (true, false) => match self.lists.get_mut(&key.1) {
+                Some(count @ 2..) => *count -= 1,
+                _ => drop(self.lists.remove(&key.1)),
+            },
+            _ => {}
+        }
+    }
+
     fn forget_deleted(&mut self, key: &VariableKey) {
         if let Some(known) = self.deleted.get(key).cloned() {
             self.deleted.remove(key);
@@ -173,7 +292,8 @@ impl Variables {
     }
 
     /// Removes a variable with its revisions.
-    pub(super) fn remove(&mut self, key: &VariableKey) {
+    pub(crate) fn remove(&mut self, key: &VariableKey) {
+        self.index(key, None);
         self.forget_deleted(key);
         self.live.remove(key);
         if key.1 == VariablePath::schema() {
@@ -181,12 +301,9 @@ impl Variables {
         }
     }
 
-    /// Removes those of a layer and of all below it.
-    pub(crate) fn remove_below(&mut self, layer: &Layer) {
-        let known = self.clone();
-        for (key, _) in below(&known.live, layer).chain(below(&known.deleted, layer)) {
-            self.remove(key);
-        }
+    /// The keys of a layer and of all below it, with those of deleted variables.
+    pub(crate) fn keys_below(&self, layer: &Layer) -> impl Iterator<Item = &VariableKey> + use<'_> {
+        below(&self.live, layer).chain(below(&self.deleted, layer)).map(|(key, _)| key)
     }
 
     /// Those of a layer and of all below it.

@@ -17,7 +17,7 @@ const DATA_WITHIN: usize = 512;
 /// Maximum size of most znodes' data.
 const SHORT: usize = 128;
 /// The maximum size of the packed numbers: six of 64 bits, six of 32, and a byte with their length
-/// and whether there is data.
+/// and whether there is data. Internal.
 const NUMBERS_MAX: usize = 6 * 10 + 6 * 5 + 1;
 /// The bit in that byte for existing data.
 const HAS_DATA: u8 = 0x80;

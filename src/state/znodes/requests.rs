@@ -10,8 +10,9 @@ use crate::jute::reply::ConnectReply;
 use crate::jute::{Field, Id, path};
 use crate::limits::{ZK_PASSING_READS_BYTES_MAX, ZK_PASSING_READS_PER_CALLER_MAX};
 use crate::state::apply::Change;
+use crate::state::backlog::FollowUp;
 use crate::state::format::SECOND;
-use crate::state::{Rejected, Reply};
+use crate::state::{Command, Rejected, Reply, cost};
 
 /// Requests of one server's clients, in the order in which they are applied.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
@@ -279,6 +280,7 @@ impl Change<'_> {
 
     /// Ends a session and deletes its ephemeral znodes, as one transaction.
     fn zk_end_session(&mut self, id: i64) {
+        self.work.add_each(self.state.zk.ephemerals_of(id).count(), 2 * cost::ROW);
         let tree = &mut self.state.zk;
         tree.zxid += 1;
         tree.end_session(id, tree.zxid);
@@ -286,12 +288,13 @@ impl Change<'_> {
 
     /// Ends expired sessions, except for those that have reconnected meanwhile.
     pub(crate) fn zk_expire(&mut self, sessions: &[(i64, u64)]) -> Result<Reply, Rejected> {
-        for (id, attachment) in sessions {
-            let known = self.state.zk.sessions.get(id);
+        let rest = |sessions| FollowUp::Rows(Box::new(Command::ExpireZkSessions { sessions }));
+        self.each(sessions, rest, |change, (id, attachment)| {
+            let known = change.state.zk.sessions.get(id);
             if known.is_some_and(|session| session.attachment == *attachment) {
-                self.zk_end_session(*id);
+                change.zk_end_session(*id);
             }
-        }
+        });
         Ok(Reply::Done)
     }
 }

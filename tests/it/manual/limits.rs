@@ -6,38 +6,14 @@ use std::path::Path;
 
 use orch::limits;
 
-const SOURCE: &str = include_str!("../../../src/model/limits.rs");
+const SOURCE: &str = concat!(
+    include_str!("../../../src/model/limits/jobs.rs"),
+    include_str!("../../../src/model/limits/servers.rs"),
+    include_str!("../../../src/model/limits/agents.rs"),
+    include_str!("../../../src/model/limits/migration.rs"),
+);
 /// Ends the doc comment of a limit that users don't meet.
 const INTERNAL: &str = "Internal.";
-
-/// Constants outside `model/limits` that lack the mark. The list only shrinks.
-const UNMARKED: &[(&str, &[&str])] = &[
-    ("api/from_state/project.rs", &["EXPLAINED_MAX"]),
-    ("api/live/overview.rs", &["EXPLAINED_MAX"]),
-    ("api/marathon/call.rs", &["DRAFTS_MAX"]),
-    ("api/marathon/queue.rs", &["EXPLAINED_MAX"]),
-    ("api/page.rs", &["CURSOR_CHARS_MAX"]),
-    ("api/system.rs", &["EXPLAINED_MAX"]),
-    ("api/variables/schema.rs", &["DEPTH_MAX"]),
-    ("consensus/keeper.rs", &["RETRY_MAX", "LEADERLESS_MAX"]),
-    ("consensus/lines.rs", &["IDLE_MAX"]),
-    ("consensus/snapshot_store.rs", &["HEAD_BYTES_MAX"]),
-    ("consensus/start.rs", &["JOIN_PAUSE_MAX"]),
-    ("consensus/transport.rs", &["NO_ROOM_MAX"]),
-    ("model/template.rs", &["DEPTH_MAX"]),
-    ("planner/progress.rs", &["PROVEN_BY_MAX"]),
-    ("planner/replicas.rs", &["NEXT_TRY_MAX"]),
-    ("planner/scheduler/fleet.rs", &["CANDIDATES_MAX", "GROUPS_MAX", "KINDS_MAX"]),
-    ("planner/scheduler/preempt.rs", &["RECLAIM_NODES_MAX"]),
-    ("planner/scheduler/rebalance.rs", &["EMPTYING_NODES_MAX"]),
-    ("planner/scheduler/score.rs", &["NODE_MAX"]),
-    ("planner/successors.rs", &["FETCH_AGAIN_MAX"]),
-    ("planner/workflow.rs", &["TIMES_MAX"]),
-    ("series/column.rs", &["EXACT_MAX"]),
-    ("state/allocations.rs", &["SUCCESSORS_SEEN_MAX"]),
-    ("state/codec.rs", &["ENTRY_AGE_MAX", "DEPTH_MAX"]),
-    ("state/znodes/node.rs", &["NUMBERS_MAX"]),
-];
 
 /// A constant in the source.
 #[derive(Debug)]
@@ -125,9 +101,12 @@ fn row(limit: &Constant<'_>, all: &BTreeMap<&str, &str>) -> [String; 2] {
     };
     let ends = limit.value.split("..=").map(|end| unit(evaluate(end, all)));
     let mut what = limit.doc.trim_end_matches('.').replace(", in milliseconds", "");
-    for (unit, quantity) in
-        [("Bytes of ", "Size of "), ("Bytes ", "Data "), ("Milliseconds ", "Time ")]
-    {
+    for (unit, quantity) in [
+        ("Bytes of memory ", "Memory "),
+        ("Bytes of ", "Size of "),
+        ("Bytes ", "Data "),
+        ("Milliseconds ", "Time "),
+    ] {
         if let Some(rest) = what.strip_prefix(unit) {
             what = format!("{quantity}{rest}");
         }
@@ -192,7 +171,9 @@ fn grouped(number: u64) -> String {
 #[test]
 fn every_limit_is_in_the_manual_or_marked_as_internal() {
     let limits = constants(SOURCE);
-    assert_eq!(limits.len(), SOURCE.matches("\npub const ").count());
+    let files = std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("src/model/limits"));
+    let texts = files.unwrap().map(|file| std::fs::read_to_string(file.unwrap().path()).unwrap());
+    assert_eq!(limits.len(), texts.map(|text| text.matches("\npub const ").count()).sum::<usize>());
     let all = values(&limits);
     let page = super::pages().into_iter().find(|page| page.path.ends_with("limits.md")).unwrap();
     // The page is being written by `tables` then.
@@ -216,7 +197,7 @@ fn a_maximum_outside_the_limits_is_marked_as_internal() {
     let (mut left, mut faults, mut marked) = (vec![root.clone()], Vec::new(), 0);
     while let Some(path) = left.pop() {
         let file = path.strip_prefix(&root).unwrap().to_str().unwrap();
-        let is_skipped = ["tests", "tests.rs", "node_modules", "bench", "model/limits.rs"];
+        let is_skipped = ["tests", "tests.rs", "node_modules", "bench", "model/limits"];
         if is_skipped.iter().any(|end| path.ends_with(end)) {
             continue;
         }
@@ -227,11 +208,10 @@ fn a_maximum_outside_the_limits_is_marked_as_internal() {
             for constant in constants(text.split("\n#[cfg(test)]\nmod tests {").next().unwrap()) {
                 let Constant { name, .. } = constant;
                 let is_maximum = name.split('_').any(|word| word == "MAX" || word == "MOST");
-                let is_listed = UNMARKED.iter().any(|(of, all)| *of == file && all.contains(&name));
                 marked += usize::from(constant.is_internal());
-                if is_maximum && !constant.is_internal() && !is_listed {
+                if is_maximum && !constant.is_internal() {
                     faults.push(format!(
-                        "src/{file}: {name}: move it to model/limits.rs if users can meet it, or end \
+                        "src/{file}: {name}: move it to model/limits if users can meet it, or end \
                          its doc comment with \"{INTERNAL}\""
                     ));
                 }

@@ -86,3 +86,21 @@ shutdown_delay: 500ms
     assert_eq!(job.shutdown_delay, Millis(500));
     assert_eq!(job.replicas_owner.as_deref(), Some("autoscaler"));
 }
+
+#[test]
+fn a_file_has_a_limited_number_of_different_regular_expressions() {
+    let file = |jobs: usize, name: fn(usize) -> usize| {
+        let job = |i| {
+            format!(
+                "job: j{i}\ncommand: x\nplacement: {{ require: ['node.name =~ a{}', 'node.name !~ b{}'] }}\n",
+                name(i),
+                name(i)
+            )
+        };
+        read(&(0..jobs).map(job).collect::<Vec<_>>().join("---\n"), Format::Yaml)
+    };
+    assert!(file(200, |_| 0).is_ok());
+    let problems = file(129, |i| i).unwrap_err();
+    assert_eq!(problems.len(), 2, "{problems:?}");
+    assert!(problems[0].message.starts_with("the file has more than 256 different regular"));
+}

@@ -1,0 +1,71 @@
+//! Requests that are too much work for one log entry; see `state::backlog`.
+//!
+//! The rest of a request is applied by further entries, which the leader proposes. The requests
+//! that were behind it in its entry are proposed again.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::core::Core;
+use super::handle::{Committed, View};
+use crate::limits::BACKLOG_WAIT_MS;
+use crate::state::{Command, Rejected, RejectedCode, Reply};
+
+/// Pause after an entry that could not be written.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// Whether a request has to be proposed again.
+pub(super) fn is_postponed(reply: &Result<Reply, Rejected>) -> bool {
+    reply.as_ref().is_err_and(|rejected| rejected.code == RejectedCode::Postponed)
+}
+
+/// The number of an entry's first requests that were not postponed.
+pub(super) fn applied(replies: &[Result<Reply, Rejected>]) -> usize {
+    replies.iter().position(is_postponed).unwrap_or(replies.len())
+}
+
+/// The size of the next entry after one that had room for so many requests. With all that are left,
+/// each would be written again and again.
+pub(super) fn next_batch(applied: usize) -> usize {
+    2 * applied.max(1)
+}
+
+/// A reply without the mark that its request is not finished.
+pub(super) fn unmarked(reply: Reply) -> Reply {
+    match reply {
+        Reply::Unfinished(reply) => *reply,
+        reply => reply,
+    }
+}
+
+impl Core {
+    /// Waits a while for the rest of a request, so that its caller sees all that follows from it.
+    pub(super) async fn finished(&self, committed: Committed) -> Committed {
+        let Committed { reply: Reply::Unfinished(reply), index } = committed else {
+            return committed;
+        };
+        let mut views = self.views.clone();
+        let is_done = |view: &View| view.applied_index >= index && !view.state.is_unfinished(index);
+        let done = async { views.wait_for(is_done).await.map(|view| view.applied_index) };
+        // The request is in the log, and any leader finishes it.
+        let done = tokio::time::timeout(Duration::from_millis(BACKLOG_WAIT_MS), done).await;
+        Committed { reply: *reply, index: done.ok().and_then(Result::ok).unwrap_or(index) }
+    }
+}
+
+/// On the leader: proposes entries that continue the backlog, one at a time, so that other requests
+/// come in between.
+pub(super) async fn drain(core: Arc<Core>) {
+    let (mut news, mut leadership) = (core.news.clone(), core.leadership.clone());
+    let work = async {
+        while leadership.wait_for(|now| now.ready).await.is_ok()
+            && news.wait_for(|view| view.state.backlog() > 0).await.is_ok()
+        {
+            let leads = leadership.borrow().ready;
+            if leads && core.write_one(Command::Continue).await.is_err() {
+                tokio::time::sleep(RETRY_DELAY).await;
+            }
+        }
+    };
+    core.stopping.run_until_cancelled(work).await;
+}

@@ -1,0 +1,74 @@
+//! What the names in an expression stand for.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use super::Value;
+use crate::model::work::Meter;
+
+/// The values that expressions can read. Only [`Scope::value`] is needed; the other methods return
+/// parts of the same values without copying the rest.
+pub trait Scope {
+    /// A name at the beginning, such as `inputs`; none if there is no such name. With `field`, only
+    /// that field of it is needed.
+    fn value(&self, name: &str, field: Option<&str>) -> Option<Value>;
+
+    /// A field of a name, if it exists.
+    fn field(&self, _name: &str, _field: &str) -> Option<&Value> {
+        None
+    }
+
+    /// A field of a name, if it is a list of maps that are made when they are read.
+    fn list(&self, _name: &str, _field: &str) -> Option<&dyn List> {
+        None
+    }
+
+    /// Whether `list.key[i]` has a value only if all of `list.key` has one, as in format 2.
+    fn reads_whole_lists(&self) -> bool {
+        false
+    }
+
+    /// Counts the work of evaluations, which fail once it is exceeded.
+    fn meter(&self) -> Option<&Meter> {
+        None
+    }
+}
+
+/// A list of maps.
+pub trait List {
+    /// The number of its items.
+    fn count(&self) -> usize;
+
+    /// An item, or with `key` a field of it.
+    fn get(&self, index: usize, key: Option<&str>) -> Option<Cow<'_, Value>>;
+}
+
+impl Scope for BTreeMap<String, Value> {
+    fn value(&self, name: &str, _: Option<&str>) -> Option<Value> {
+        self.get(name).cloned()
+    }
+
+    fn field(&self, name: &str, field: &str) -> Option<&Value> {
+        match self.get(name)? {
+            Value::Map(map) => map.get(field),
+            _ => None,
+        }
+    }
+}
+
+/// A scope whose evaluations are counted.
+pub struct Metered<'s>(pub &'s dyn Scope, pub &'s Meter);
+
+impl Scope for Metered<'_> {
+    fn value(&self, name: &str, field: Option<&str>) -> Option<Value> {
+        self.0.value(name, field)
+    }
+
+    fn field(&self, name: &str, field: &str) -> Option<&Value> {
+        self.0.field(name, field)
+    }
+
+    fn meter(&self) -> Option<&Meter> {
+        Some(self.1)
+    }
+}

@@ -1,0 +1,353 @@
+//! Limits of job files, workflows, projects and access.
+
+use super::API_BODY_BYTES_MAX;
+
+// --- names and job files ---
+
+/// Characters in the name of a project, job, task, node, server or port.
+pub const NAME_CHARS_MAX: usize = 63;
+/// Bytes of one job file with all its documents.
+pub const JOB_FILE_BYTES_MAX: usize = 1 << 20;
+/// Jobs in one job file.
+pub const JOB_FILE_DOCUMENTS_MAX: usize = 256;
+/// Compose files of one application, with those that they include or extend; each counts once.
+pub const COMPOSE_FILES_MAX: usize = 100;
+/// Services in a chain of `extends`, without the first.
+pub const COMPOSE_EXTENDS_MAX: usize = 100;
+/// Nesting levels of `${NAME:-…}` that are replaced; those below stay as they are.
+pub const INTERPOLATION_DEPTH_MAX: usize = 16;
+/// Nesting levels in a job file.
+pub const JOB_FILE_DEPTH_MAX: usize = 32;
+/// Values in a job file; each use of a YAML alias counts.
+pub const JOB_FILE_VALUES_MAX: usize = 200_000;
+/// Bytes of all that one job file or Compose application repeats: variables, YAML aliases,
+/// `env_file`, `include`, `extends`, configs.
+pub const JOB_FILE_REPEATED_BYTES_MAX: usize = 16 << 20;
+/// Bytes of one key in a job file: every message about a value below it contains the key.
+pub const JOB_FILE_KEY_BYTES_MAX: usize = 4096;
+/// Problems that are reported for one job file.
+pub const JOB_FILE_PROBLEMS_MAX: usize = 100;
+/// Tasks of one job.
+pub const TASKS_MAX: usize = 32;
+/// Replicas of one job.
+pub const REPLICAS_MAX: u32 = 100_000;
+/// Ports of one task.
+pub const PORTS_MAX: usize = 64;
+/// Volumes of one task.
+pub const VOLUMES_MAX: usize = 64;
+/// Environment variables of a task, or labels.
+pub const MAP_ENTRIES_MAX: usize = 512;
+/// Bytes of the name of an environment variable or label.
+pub const MAP_KEY_BYTES_MAX: usize = 256;
+/// Bytes of the value of an environment variable or label.
+pub const MAP_VALUE_BYTES_MAX: usize = 32 << 10;
+/// Bytes of a file whose contents come with the job.
+pub const JOB_CONFIG_BYTES_MAX: usize = 512 << 10;
+/// Devices, groups, name servers, hosts and similar options of a task, of each kind.
+pub const TASK_OPTION_ITEMS_MAX: usize = 64;
+/// Health checks, and readiness checks, of one task.
+pub const CHECKS_MAX: usize = 16;
+/// Files of environment variables of one task.
+pub const ENV_FILES_MAX: usize = 16;
+/// Arguments of a command.
+pub const COMMAND_WORDS_MAX: usize = 1024;
+/// Jobs that one job depends on.
+pub const DEPENDENCIES_MAX: usize = 256;
+/// Bytes of a path in a job file.
+pub const JOB_PATH_BYTES_MAX: usize = 4096;
+/// Bytes of the name of an image.
+pub const IMAGE_BYTES_MAX: usize = 512;
+/// The priority of a job.
+pub const PRIORITY_MAX: u8 = 100;
+/// Attempts of `restart`, `reschedule` and `retry`, and `retries`.
+pub const ATTEMPTS_MAX: u32 = 10_000;
+/// The `factor` by which the delay of `reschedule` grows.
+pub const DELAY_FACTOR_MAX: u32 = 100;
+/// The longest timeout, period or time window in a job file, in milliseconds.
+pub const JOB_TIME_MS_MAX: u64 = 365 * 24 * 60 * 60 * 1000;
+/// The longest delay in a job file, `stop_grace_period`, each time of a check, and `timeout` under
+/// `expose`, in milliseconds.
+pub const JOB_DELAY_MS_MAX: u64 = 24 * 60 * 60 * 1000;
+/// Consecutive failures or successes that a check can require.
+pub const CHECK_RETRIES_MAX: u32 = 1000;
+/// Cores of one task.
+pub const TASK_CORES_MAX: u32 = 1024;
+/// Bytes of memory that a task has at least.
+pub const TASK_MEMORY_BYTES_MIN: u64 = 6 << 20;
+/// CPUs that `cpuset` can name.
+pub const CPUSET_CPUS_MAX: u32 = 8192;
+/// The values of `cpu_shares`.
+pub const CPU_SHARES: std::ops::RangeInclusive<u64> = 2..=262_144;
+/// The `pids_limit` of a task.
+pub const TASK_PIDS_MAX: u64 = 1 << 22;
+/// `priority` and `max_requests` under `expose`.
+pub const EXPOSED_NUMBER_MAX: u32 = 1_000_000;
+/// Host names, paths and groups of one exposed port, of each kind.
+pub const EXPOSED_NAMES_MAX: usize = 64;
+/// Combinations of a host name and a path under `expose`, of all ports of one job.
+pub const EXPOSED_ROUTES_MAX: usize = 4096;
+/// Bytes of a path under `expose`.
+pub const EXPOSED_PATH_BYTES_MAX: usize = 1024;
+/// Bytes of a host name.
+pub const HOST_NAME_BYTES_MAX: usize = 253;
+/// Service ports that are chosen.
+pub const SERVICE_PORTS: std::ops::RangeInclusive<u16> = 10_000..=19_999;
+
+// --- expressions and workflows ---
+
+/// Bytes of one expression.
+pub const EXPRESSION_BYTES_MAX: usize = 4096;
+/// Nesting levels of an expression, and operators in a row.
+pub const EXPRESSION_DEPTH_MAX: usize = 32;
+/// Bytes of the value of an expression.
+pub const EXPRESSION_VALUE_BYTES_MAX: usize = 256 << 10;
+/// Steps of one workflow.
+pub const STEPS_MAX: usize = 500;
+/// Inputs of a workflow, outputs of a step, and answers of a gate, of each kind.
+pub const RUN_VALUES_MAX: usize = 100;
+/// Bytes of all inputs of a run, or of all outputs of a step.
+pub const RUN_VALUES_BYTES_MAX: usize = 64 << 10;
+/// Triggers of one workflow.
+pub const TRIGGERS_MAX: usize = 32;
+/// Bytes of the body of a call to a workflow's webhook.
+pub const WEBHOOK_BODY_BYTES_MAX: usize = API_BODY_BYTES_MAX;
+/// The shortest period of a trigger's `every`, in milliseconds.
+pub const PERIOD_MS_MIN: u64 = 1000;
+/// The longest `splay` of a trigger, in milliseconds.
+pub const SPLAY_MS_MAX: u64 = 24 * 60 * 60 * 1000;
+/// Steps of one concurrency group that may run at the same time.
+pub const CONCURRENCY_MAX: u32 = 100_000;
+/// Cells of one matrix.
+pub const MATRIX_CELLS_MAX: usize = 10_000;
+/// Cells of all matrices of one run.
+pub const RUN_CELLS_MAX: usize = 100_000;
+/// Steps and cells of all runs of one project that have not ended.
+pub const PROJECT_CELLS_MAX: usize = 1_000_000;
+/// Steps and cells of all large runs that are kept of one project after their end.
+pub const PROJECT_CELLS_KEPT: usize = 1_000_000;
+/// Steps and cells above which a run counts as large.
+pub const LARGE_RUN_CELLS: usize = 1000;
+/// Bytes of a run's inputs or matrix values in memory that counts as one cell.
+pub const CELL_BYTES: u64 = 400;
+/// Cells that one request creates in a cluster of format 2, from which on its runs fail.
+pub const FORMAT_2_CELLS_MAX: usize = 10_000_000;
+/// Bytes of the name of a concurrency group.
+pub const CONCURRENCY_GROUP_BYTES_MAX: usize = 256;
+/// Runs of one workflow that have not ended.
+pub const RUNS_ACTIVE_MAX: usize = 100_000;
+/// Ended runs that are kept of each workflow.
+pub const RUNS_KEPT_PER_JOB: usize = 100;
+/// Entries that are kept of the ledger of a run.
+pub const LEDGER_ENTRIES_MAX: usize = 100_000;
+/// Runs that follow from one request in a cluster of format 2.
+pub const RUNS_STARTED_AT_ONCE_MAX: u32 = 1000;
+/// Runs that other runs start, through steps and triggers, as a result of one request.
+pub const CHAINED_RUNS_MAX: u32 = 100_000;
+/// Runs that start each other, one after the other.
+pub const RUN_DEPTH_MAX: u8 = 16;
+/// Ended attempts at steps whose allocations are kept of each workflow.
+pub const STEP_ALLOCATIONS_KEPT: usize = 1000;
+/// Attempts at one step that may be lost with their nodes.
+pub const LOST_ATTEMPTS_MAX: u32 = 50;
+/// Bytes of the files that one step keeps.
+pub const KEPT_FILE_BYTES_MAX: u64 = 16 << 30;
+/// Bytes in one message with a part of such files. Internal.
+pub const FILE_PIECE_BYTES: usize = 256 << 10;
+/// Timers in one command. Internal.
+pub const TIMERS_PER_COMMAND_MAX: usize = 1000;
+/// Runs that one schedule starts at once for times that were missed.
+pub const MISSED_RUNS_MAX: usize = 100;
+/// What can follow from one command before format 3: runs that begin, places that are free. Internal.
+pub const FOLLOW_UPS_MAX: usize = 100_000;
+
+// --- placement ---
+
+/// Constraints under one key of `placement`.
+pub const PLACEMENT_RULES_MAX: usize = 64;
+/// Different constraints with a regular expression in one job file.
+pub const JOB_FILE_PATTERNS_MAX: usize = 256;
+/// Constraints with a regular expression in a project's `nodes`, or of a job that adopts containers.
+pub const APPLIED_PATTERNS_MAX: usize = 4;
+/// Attributes of one node.
+pub const NODE_ATTRIBUTES_MAX: usize = 256;
+/// GPUs of one node.
+pub const NODE_GPUS_MAX: u32 = 64;
+
+// --- settings ---
+
+/// Bytes of a settings file.
+pub const CONFIG_FILE_BYTES_MAX: usize = 256 << 10;
+
+// --- versions, events and retries ---
+
+/// Versions kept of each job, for `orch history` and `orch rollback`.
+pub const JOB_VERSIONS_KEPT: usize = 20;
+/// Deployments kept of each job.
+pub const DEPLOYMENTS_KEPT_PER_JOB: usize = 10;
+/// Events kept, from which a stream can resume.
+pub const EVENTS_KEPT: usize = 20_000;
+/// Notes kept with each allocation.
+pub const ALLOCATION_NOTES_KEPT: usize = 12;
+/// Replies kept for requests with an `Idempotency-Key`.
+pub const IDEMPOTENCY_KEPT: usize = 10_000;
+/// How long the reply to an `Idempotency-Key` is kept, in milliseconds.
+pub const IDEMPOTENCY_KEPT_MS: u64 = 24 * 60 * 60 * 1000;
+/// Characters of an `Idempotency-Key`.
+pub const IDEMPOTENCY_KEY_CHARS_MAX: usize = 128;
+
+// --- variables ---
+
+/// Bytes of a variable's path.
+pub const VARIABLE_PATH_BYTES_MAX: usize = 512;
+/// Bytes of a variable's value.
+pub const VARIABLE_VALUE_BYTES_MAX: usize = 64 << 10;
+/// Nesting levels of a variable's JSON value.
+pub const VARIABLE_DEPTH_MAX: usize = 32;
+/// Earlier revisions that are kept of a variable.
+pub const VARIABLE_REVISIONS_KEPT: usize = 10;
+/// Deleted variables whose revisions are kept.
+pub const DELETED_VARIABLES_KEPT: usize = 1000;
+/// Values of a JSON Schema, with what its references stand for.
+pub const SCHEMA_VALUES_MAX: usize = 100_000;
+/// Nesting levels of a JSON Schema, with what its references stand for.
+pub const SCHEMA_DEPTH_MAX: usize = 128;
+/// Bytes that the templates of one job make together.
+pub const RENDERED_BYTES_MAX: usize = 1 << 20;
+/// Writes of variables that wait in a queue because others changed variables while they were checked.
+pub const LAYER_RESERVATIONS_MAX: usize = 1024;
+/// How long a write in that queue can make later ones wait, in milliseconds.
+pub const LAYER_RESERVATION_MS: u64 = 10_000;
+/// How long a write of a variable is checked again while others change variables, in milliseconds.
+pub const VARIABLE_RETRY_MS: u64 = 20_000;
+
+// --- projects and policies ---
+
+/// Projects that can be created.
+pub const PROJECTS_MAX: usize = 100_000;
+/// Bytes of a project's description, of a label's value, and of each text in a policy.
+pub const PROJECT_TEXT_BYTES_MAX: usize = 1024;
+/// The weight of a project.
+pub const PROJECT_WEIGHT_MAX: u32 = 10_000;
+/// Milliseconds without a placement after which a waiting job gets ahead of others.
+pub const OVERDUE_MS: u64 = 10 * 60 * 1000;
+/// Policies of one project, and those of all.
+pub const POLICIES_MAX: usize = 32;
+/// Rules of a policy, and items of each list in a rule.
+pub const POLICY_ITEMS_MAX: usize = 256;
+/// The longest timeout of a scanner, in milliseconds.
+pub const SCAN_MS_MAX: u64 = 20_000;
+/// Images that wait for a scanner.
+pub const SCANS_MAX: usize = 1024;
+/// Bytes of a scanner's answer.
+pub const SCAN_ANSWER_BYTES_MAX: usize = 64 << 10;
+/// Milliseconds for which a scanner's verdict counts.
+pub const VERDICT_MS: u64 = 5 * 60 * 1000;
+
+// --- access, secrets and certificates of members ---
+
+/// API tokens of a cluster.
+pub const API_TOKENS_MAX: usize = 10_000;
+/// Join tokens of a cluster.
+pub const JOIN_TOKENS_MAX: usize = 1000;
+/// How long an API token can be valid that has an end, in milliseconds.
+pub const API_TOKEN_MS_MAX: u64 = 100 * 365 * 24 * 60 * 60 * 1000;
+/// How long a join token is valid by default, in milliseconds.
+pub const JOIN_TOKEN_MS: u64 = 24 * 60 * 60 * 1000;
+/// How long a join token can be valid, in milliseconds.
+pub const JOIN_TOKEN_MS_MAX: u64 = 365 * 24 * 60 * 60 * 1000;
+/// How long a certificate authority is trusted beside its successor by default, in milliseconds.
+pub const AUTHORITY_KEPT_MS: u64 = 24 * 60 * 60 * 1000;
+/// How long a certificate authority is trusted beside its successor at least, in milliseconds.
+pub const AUTHORITY_KEPT_MS_MIN: u64 = 60 * 1000;
+/// How long a certificate authority can be trusted beside its successor, in milliseconds.
+pub const AUTHORITY_KEPT_MS_MAX: u64 = 365 * 24 * 60 * 60 * 1000;
+/// How long an expired join token is kept, so that a host that uses it is told why it is refused, in
+/// milliseconds. Internal.
+pub const JOIN_TOKEN_KEPT_MS: u64 = 7 * 24 * 60 * 60 * 1000;
+/// Keys of a keyring.
+pub const KEYRING_KEYS_MAX: usize = 512;
+/// Bytes of a secret.
+pub const SECRET_BYTES_MAX: usize = 512 << 10;
+/// Characters of the name of a secret.
+pub const SECRET_NAME_CHARS_MAX: usize = 128;
+/// Versions of a secret that are kept.
+pub const SECRET_VERSIONS_KEPT: usize = 10;
+/// Secrets of a project.
+pub const PROJECT_SECRETS_MAX: usize = 5000;
+/// Secrets that a task takes.
+pub const TASK_SECRETS_MAX: usize = 100;
+/// Custom roles of a cluster.
+pub const ROLES_MAX: usize = 1000;
+/// Rules of a custom role.
+pub const ROLE_RULES_MAX: usize = 100;
+/// Bindings of roles in a cluster.
+pub const BINDINGS_MAX: usize = 20_000;
+/// Issuers of a cluster.
+pub const ISSUERS_MAX: usize = 32;
+/// Logins of a user; a further one ends the oldest.
+pub const USER_LOGINS_MAX: usize = 16;
+/// Groups of a user.
+pub const USER_GROUPS_MAX: usize = 500;
+/// Bytes of the name of a user or group, of a pattern, and of a setting of an issuer.
+pub const CLAIM_BYTES_MAX: usize = 512;
+/// Bytes of a JWT.
+pub const JWT_BYTES_MAX: usize = 64 << 10;
+/// Bytes of an answer of an issuer, and of its certificates.
+pub const ISSUER_ANSWER_BYTES_MAX: usize = 256 << 10;
+/// Milliseconds that a login may last.
+pub const LOGIN_MS_MAX: u64 = 30 * 24 * 3_600_000;
+/// Milliseconds that the token of a job's identity is valid.
+pub const JOB_TOKEN_MS: u64 = 15 * 60_000;
+/// How long a certificate authority is valid, in milliseconds.
+pub const AUTHORITY_MS: u64 = 20 * 365 * 24 * 60 * 60 * 1000;
+/// How long the certificate of a member is valid, in milliseconds: as long can an agent be cut off
+/// without a new join token.
+pub const CERTIFICATE_MS: u64 = 30 * 24 * 60 * 60 * 1000;
+/// Interval at which members renew their certificates, in milliseconds. Internal.
+pub const CERTIFICATE_RENEW_MS: u64 = 60 * 60 * 1000;
+/// Bytes of a member's public key. Internal.
+pub const PUBLIC_KEY_BYTES_MAX: usize = 1024;
+/// TLS handshakes that one server answers at the same time.
+pub const HANDSHAKES_MAX: usize = 256;
+/// How long a TLS handshake may take, in milliseconds.
+pub const HANDSHAKE_WAIT_MS: u64 = 10 * 1000;
+/// Certificate authorities that are trusted at the same time.
+pub const AUTHORITIES_MAX: usize = 8;
+
+// --- allocations and nodes ---
+
+/// Ended allocations kept of each replica.
+pub const ENDED_ALLOCATIONS_KEPT_PER_REPLICA: usize = 3;
+/// How long the ended allocations of a removed replica are kept, in milliseconds.
+pub const ENDED_ALLOCATION_KEPT_MS: u64 = 60 * 60 * 1000;
+/// Ended allocations that are kept longer for a job that no longer runs, since they show why.
+pub const ENDED_ALLOCATIONS_KEPT_PER_JOB: usize = 20;
+/// How long ended batch jobs, and lost nodes for which no replica waits, are kept, in milliseconds:
+/// what happened on Friday can be seen on Monday.
+pub const GONE_KEPT_MS: u64 = 4 * 24 * 60 * 60 * 1000;
+/// Bytes of last output kept with a failed task.
+pub const OUTPUT_TAIL_BYTES_MAX: usize = 2048;
+/// Bytes of one message about an allocation.
+pub const MESSAGE_BYTES_MAX: usize = 2048;
+/// Allocations that one command stops or expires. Internal.
+pub const STOPS_PER_COMMAND_MAX: usize = 2048;
+/// Placements in one command. Internal.
+pub const PLACEMENTS_PER_COMMAND_MAX: usize = 2048;
+/// Replicas for which one planner pass preempts others. Internal.
+pub const PREEMPTIONS_PER_PASS_MAX: usize = 256;
+/// Combinations of victims that are tried on one node before the first good one is taken. Internal.
+pub const PREEMPTION_STEPS_MAX: usize = 20_000;
+/// Replicas that one `orch rebalance` moves.
+pub const REBALANCE_MOVES_MAX: u32 = 100;
+/// Replicas that each automatic rebalancing moves.
+pub const REBALANCE_MOVES_EACH_TIME: u32 = 3;
+/// Losses of a node that are recorded. Internal.
+pub const NODE_LOSSES_KEPT: usize = 16;
+/// Recent losses that put a returning node on probation.
+pub const PROBATION_LOSSES: usize = 3;
+/// Time window in which losses of a node are counted, in milliseconds.
+pub const PROBATION_WITHIN_MS: u64 = 10 * 60 * 1000;
+/// The first probation, in milliseconds; it doubles with each further loss.
+pub const PROBATION_MS: u64 = 60 * 1000;
+/// The longest probation, in milliseconds.
+pub const PROBATION_MS_MAX: u64 = 30 * 60 * 1000;

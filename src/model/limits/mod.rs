@@ -1,0 +1,18 @@
+//! Every limit of the program, named with its unit.
+//!
+//! A number that limits what outside input can make the program store, send or wait for belongs
+//! here and nowhere else.
+//!
+//! The manual's `limits.md` has a table for each section and a row for each constant, in the words
+//! of its doc comment. That of a limit which users don't meet ends with the sentence "Internal."
+//! A value is a whole number or a range of them; `BYTES` or `MS` in its name is the unit.
+
+mod agents;
+mod jobs;
+mod migration;
+mod servers;
+
+pub use self::agents::*;
+pub use self::jobs::*;
+pub use self::migration::*;
+pub use self::servers::*;

@@ -1,0 +1,192 @@
+//! Bounds the work of a log entry. From format 3 on, a request that exceeds its share leaves the
+//! rest to the backlog, and the leader proposes [`Command::Continue`] until that is empty.
+//!
+//! A request first makes the change that was asked for, for example that a job is stopped. What is
+//! left only follows from that change, so that it is never refused. Other requests come in between.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use imbl::Vector;
+use serde::{Deserialize, Serialize};
+
+use super::bulk::{AllocAction, JobAction};
+use super::runs::{Parent, RunAction, Source};
+use super::variables::Previous;
+use super::{Change, Command, Event, Rejected, Reply, State, cost};
+use crate::limits::FOLLOW_UPS_MAX;
+use crate::model::allocation::Allocation;
+use crate::model::expression::Value;
+use crate::model::name::{AllocId, JobId, ProjectName};
+use crate::model::run::RunId;
+use crate::model::time::Timestamp;
+
+/// Something that follows from a request, and is done after it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum FollowUp {
+    /// A place in a concurrency group is free.
+    FillGroup(ProjectName, String),
+    /// The next run of a job may start.
+    NextRun(JobId),
+    /// Something happened that may start runs.
+    Happened {
+        source: Source,
+        details: BTreeMap<String, Value>,
+        depth: u8,
+        /// The triggers that are left; none: all that wait for it.
+        triggers: Option<Vec<(JobId, u16)>>,
+    },
+    /// Times of a schedule that have no run yet.
+    Scheduled { job: JobId, version: u64, trigger: u16, times: Vec<Timestamp> },
+    /// A job, or one of its runs, has ended, and steps may wait for that.
+    Ended(JobId, Option<u32>),
+    /// These steps may wait for a job that has ended.
+    Parents(JobId, Vec<Parent>),
+    /// A run has steps or cells that can start.
+    Advance(RunId),
+    /// A cancelled run has cells that have not ended, from this step and cell on.
+    CancelCells { run: RunId, by: String, from: (u16, u32) },
+    /// An attempt at a step has changed.
+    Attempt(Arc<Allocation>),
+    /// The same is done to these runs of a job.
+    Runs(JobId, Vec<u32>, RunAction),
+    /// The same is done to these jobs.
+    Jobs(Vec<JobId>, JobAction),
+    /// The same is done to these allocations.
+    Allocs(Vec<AllocId>, AllocAction),
+    /// A variable has changed that jobs may read, from this one on.
+    Reconfigure(Previous, JobId),
+    /// A project that is being deleted still has variables.
+    RemoveVariables(ProjectName),
+    /// The remaining rows of a command whose rows are independent.
+    Rows(Box<Command>),
+}
+
+/// The rest of a request.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Remainder {
+    /// The log entry of the request.
+    index: u64,
+    /// The runs that count for its limit so far.
+    started: u32,
+    /// The last one is next.
+    follow_ups: Vector<Arc<FollowUp>>,
+}
+
+impl State {
+    /// The number of requests that are not finished.
+    pub fn backlog(&self) -> usize {
+        self.backlog.len()
+    }
+
+    /// Whether the last request of a log entry is not finished.
+    pub fn is_unfinished(&self, index: u64) -> bool {
+        self.backlog.iter().any(|remainder| remainder.index == index)
+    }
+}
+
+impl Change<'_> {
+    /// Whether further work has to wait for [`Change::follow_up`].
+    pub(crate) fn must_pause(&self) -> bool {
+        self.work.is_exceeded() || !self.aborts.is_empty()
+    }
+
+    /// Has something done after the current step.
+    pub(crate) fn later(&mut self, follow_up: FollowUp) {
+        let may_merge = matches!(
+            follow_up,
+            FollowUp::FillGroup(..) | FollowUp::Ended(..) | FollowUp::Advance(_)
+        );
+        // The number of follow-ups is part of format 2.
+        let last = self.follow_ups.back().filter(|_| may_merge && self.state.is_bounded());
+        if last.is_none_or(|last| **last != follow_up) {
+            self.follow_ups.push_back(Arc::new(follow_up));
+        }
+    }
+
+    /// Does the same to all items, or to the first ones; `rest` names the others.
+    pub(crate) fn each<T: Clone>(
+        &mut self,
+        items: &[T],
+        rest: impl FnOnce(Vec<T>) -> FollowUp,
+        mut work: impl FnMut(&mut Self, &T),
+    ) {
+        for (done, item) in items.iter().enumerate() {
+            if self.must_pause() {
+                self.work.add_each(items.len() - done, cost::SCAN);
+                return self.later(rest(items[done..].to_vec()));
+            }
+            self.work.add(cost::LOOKUP);
+            work(self, item);
+        }
+    }
+
+    /// Whether an earlier request has left such a follow-up.
+    pub(crate) fn is_pending(&self, wanted: impl Fn(&FollowUp) -> bool) -> bool {
+        let all = self.state.backlog.iter().flat_map(|remainder| &remainder.follow_ups);
+        all.inspect(|_| self.work.add(cost::SCAN)).any(|follow_up| wanted(follow_up))
+    }
+
+    /// Takes up the request that has waited longest.
+    pub(super) fn continue_backlog(&mut self) -> Result<Reply, Rejected> {
+        if let Some(Remainder { index, started, follow_ups }) = self.state.backlog.pop_front() {
+            (self.continues, self.started, self.follow_ups) = (Some(index), started, follow_ups);
+        }
+        Ok(Reply::Done)
+    }
+
+    /// Does what follows from a command, or moves it to the backlog.
+    pub(super) fn follow_up(&mut self) {
+        let rounds = if self.state.is_bounded() { usize::MAX } else { FOLLOW_UPS_MAX };
+        let mut seen = 0;
+        for _ in 0..rounds {
+            if seen < self.events_so_far() {
+                let concerns_runs = |event: &&Event| !matches!(event, Event::AllocChanged { .. });
+                if let Some(event) = self.event_at(seen).filter(concerns_runs).cloned() {
+                    self.follow_event(&event);
+                }
+                seen += 1;
+            } else if let Some((run, why)) = self.aborts.pop() {
+                self.abort(&run, &why);
+            } else if self.work.is_exceeded() && !self.follow_ups.is_empty() {
+                let index = self.continues.unwrap_or(self.stamp.index);
+                let (started, follow_ups) = (self.started, self.follow_ups.clone());
+                return self.state.backlog.push_back(Remainder { index, started, follow_ups });
+            } else if let Some(next) = self.follow_ups.pop_back() {
+                self.work.add(cost::LOOKUP);
+                self.carry_out_follow_up(&next);
+            } else {
+                break;
+            }
+        }
+        self.follow_ups.clear();
+    }
+
+    fn carry_out_follow_up(&mut self, follow_up: &FollowUp) {
+        match follow_up {
+            FollowUp::FillGroup(project, group) => self.fill_group(project, group),
+            FollowUp::NextRun(job) => self.next_run(job),
+            FollowUp::Happened { source, details, depth, triggers } => {
+                self.fire(source, details, *depth, triggers.as_deref());
+            }
+            FollowUp::Scheduled { job, version, trigger, times } => {
+                self.start_scheduled(job, *version, *trigger, times);
+            }
+            FollowUp::Ended(job, run) => {
+                let parents = self.state.runs.parents_of(job, *run);
+                self.notify_parents(job, &parents);
+            }
+            FollowUp::Parents(job, parents) => self.notify_parents(job, parents),
+            FollowUp::Advance(run) => self.resume(run),
+            FollowUp::CancelCells { run, by, from } => self.resume_cancel(run, by, *from),
+            FollowUp::Attempt(alloc) => self.follow_step(alloc),
+            FollowUp::Runs(job, numbers, action) => drop(self.each_run(job, numbers, action)),
+            FollowUp::Jobs(jobs, action) => drop(self.each_job(jobs, action)),
+            FollowUp::Allocs(allocs, action) => self.each_alloc(allocs, action),
+            FollowUp::Reconfigure(previous, from) => self.reconfigure(previous, from),
+            FollowUp::RemoveVariables(project) => self.remove_variables(project),
+            // Each row is checked again, and skipped if it is outdated.
+            FollowUp::Rows(command) => drop(self.carry_out(command)),
+        }
+    }
+}

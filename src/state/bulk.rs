@@ -1,0 +1,134 @@
+//! The same change of many jobs or allocations, which may take several log entries; see `backlog`.
+
+use serde::{Deserialize, Serialize};
+
+use super::backlog::FollowUp;
+use super::runs::Verb;
+use super::{AllocChange, Change, cost};
+use crate::model::allocation::{AllocStatus, StopReason};
+use crate::model::name::{AllocId, JobId, NodeName, ProjectName};
+use crate::model::project::ProjectState;
+use crate::model::secret::SecretId;
+
+/// What is done to a job.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum JobAction {
+    /// Stops it, if it is active.
+    Stop,
+    /// Stops it, and has it removed.
+    Purge,
+    /// Stops its allocations, while its project is paused.
+    StopAllocs,
+    /// Replaces its processes.
+    RestartProcesses,
+    /// Does what it says for a change of this secret.
+    SecretChanged(SecretId),
+    /// Pauses, resumes or cancels its runs.
+    Control { verb: Verb, by: String },
+    /// Completes it, if enough runs have succeeded.
+    EndIfComplete,
+    /// Removes it, if it has ended.
+    Forget,
+}
+
+/// What is done to an allocation.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum AllocAction {
+    /// Stops it.
+    Stop(StopReason),
+    /// Sends its agent a new order; without `all`, only if it runs the current version.
+    Renew { why: String, all: bool },
+    /// Marks it as lost.
+    Lose(String),
+    /// Its node is lost.
+    Disconnect(String),
+    /// Its node is back.
+    Reconnect,
+    /// Its node was removed.
+    Abandon,
+    /// Removes it, if it has ended.
+    Forget,
+}
+
+impl Change<'_> {
+    /// The jobs of a project.
+    pub(crate) fn job_ids(&self, project: &ProjectName) -> Vec<JobId> {
+        let ids = self.state.jobs_of(project).map(|(id, _)| id.clone());
+        ids.inspect(|_| self.work.add(cost::SCAN)).collect()
+    }
+
+    /// The allocations of a job that have not ended, by replica number.
+    pub(crate) fn live_ids(&self, job: &JobId) -> Vec<AllocId> {
+        let ids = self.state.live_of_job.get(job).into_iter().flatten().map(|(_, id, _)| *id);
+        ids.inspect(|_| self.work.add(cost::SCAN)).collect()
+    }
+
+    /// All allocations of a node, oldest first.
+    pub(crate) fn ids_on(&self, node: &NodeName) -> Vec<AllocId> {
+        let ids = self.state.allocs_on_node.get(node).into_iter().flatten().copied();
+        ids.inspect(|_| self.work.add(cost::SCAN)).collect()
+    }
+
+    /// Changes jobs; returns the number of runs that were changed so far.
+    pub(crate) fn each_job(&mut self, jobs: &[JobId], action: &JobAction) -> u32 {
+        let mut runs = 0;
+        let rest = |jobs| FollowUp::Jobs(jobs, action.clone());
+        self.each(jobs, rest, |change, id| runs += change.change_job(id, action));
+        runs
+    }
+
+    fn change_job(&mut self, id: &JobId, action: &JobAction) -> u32 {
+        let Some(job) = self.state.jobs.get(id) else { return 0 };
+        let project = self.state.projects.get(&id.project).map(|project| project.state);
+        // Nothing refuses to stop a job that exists.
+        match action {
+            JobAction::Stop if job.active() => drop(self.stop_job(id, false)),
+            JobAction::Purge => drop(self.stop_job(id, true)),
+            JobAction::StopAllocs if project == Some(ProjectState::Paused) => {
+                self.each_alloc(&self.live_ids(id), &AllocAction::Stop(StopReason::ProjectPaused));
+            }
+            JobAction::Stop | JobAction::StopAllocs => {}
+            JobAction::RestartProcesses => self.restart_processes_of(id),
+            JobAction::SecretChanged(secret) => self.follow_secret(id, secret),
+            JobAction::Control { verb, by } => return self.control_job(id, *verb, by),
+            JobAction::EndIfComplete => self.end_if_complete(id),
+            JobAction::Forget => self.forget_job(id),
+        }
+        0
+    }
+
+    /// Changes allocations.
+    pub(crate) fn each_alloc(&mut self, allocs: &[AllocId], action: &AllocAction) {
+        let rest = |allocs| FollowUp::Allocs(allocs, action.clone());
+        self.each(allocs, rest, |change, id| change.change_alloc(*id, action));
+    }
+
+    fn change_alloc(&mut self, id: AllocId, action: &AllocAction) {
+        let Some(known) = self.state.allocs.get(&id).cloned() else { return };
+        let job = self.state.jobs.get(&known.job);
+        match action {
+            AllocAction::Stop(reason) => self.ask_to_stop(id, *reason),
+            AllocAction::Renew { why, all } => {
+                if known.wanted() && job.is_some_and(|job| *all || job.runs_current(known.version))
+                {
+                    let mut alloc = (*known).clone();
+                    alloc.grant.generation = self.stamp.index;
+                    self.state.put_alloc(alloc);
+                    self.emit_alloc(id, AllocChange::Message, why);
+                }
+            }
+            AllocAction::Lose(_) | AllocAction::Disconnect(_) if known.ended() => {}
+            AllocAction::Lose(reason) => self.set_alloc_status(id, AllocStatus::Lost, reason),
+            AllocAction::Disconnect(reason) => self.disconnect_alloc(&known, reason),
+            AllocAction::Reconnect => self.reconnect_alloc(&known),
+            AllocAction::Forget if known.ended() => self.forget_alloc(id),
+            AllocAction::Forget => {}
+            // Successful runs still count, so that they are not repeated.
+            AllocAction::Abandon => {
+                if known.status != AllocStatus::Complete || !job.is_some_and(|job| job.active()) {
+                    self.forget_alloc(id);
+                }
+            }
+        }
+    }
+}

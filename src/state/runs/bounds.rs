@@ -1,0 +1,118 @@
+//! Bounds the cells of a run and of a project, and fails runs that would exceed them.
+//!
+//! Format 2 has no such bounds. There, only a request that would create so many cells that no server
+//! could apply it fails its runs; see [`CellCount`].
+
+use super::Run;
+use crate::limits::{FORMAT_2_CELLS_MAX, PROJECT_CELLS_MAX, RUN_CELLS_MAX};
+use crate::model::name::ProjectName;
+use crate::model::run::RunId;
+use crate::model::workflow::{Action, Step};
+use crate::state::apply::Change;
+use crate::state::cost;
+
+/// The values of a matrix that take as much memory as a cell.
+const VALUES_PER_CELL: usize = 10;
+
+/// What a request of format 2 does about its cells. It is applied again, to the same state, until
+/// [`CellCount::again`] returns none.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum CellCount {
+    /// It counts them, and creates only the first ones.
+    Trial(usize),
+    /// It creates all.
+    All,
+    /// It fails every run that would start a matrix or another job.
+    TooMany,
+}
+
+impl CellCount {
+    /// Whether cells are counted instead of created.
+    pub(super) fn skips(self) -> bool {
+        matches!(self, Self::Trial(count) if count > RUN_CELLS_MAX)
+    }
+
+    /// How the request has to be applied again; none if it was applied as it should.
+    pub(crate) fn again(self) -> Option<Self> {
+        match self {
+            Self::Trial(FORMAT_2_CELLS_MAX..) => Some(Self::TooMany),
+            _ => self.skips().then_some(Self::All),
+        }
+    }
+
+    /// Counts a step with `total` cells and so many values in its matrix.
+    pub(super) fn add(&mut self, step: &Step, total: u32, values: usize) {
+        if let Self::Trial(count) = self {
+            let begun = total.min(step.max_parallel.unwrap_or(u32::MAX)) as usize;
+            *count += begun.max(values / VALUES_PER_CELL);
+        }
+    }
+
+    /// Why a step must not start.
+    pub(super) fn refusal(self, step: &Step) -> Option<String> {
+        let multiplies = !step.matrix.is_empty() || matches!(step.action, Action::Job(_));
+        (multiplies && [Some(self), self.again()].contains(&Some(Self::TooMany))).then(|| {
+            format!(
+                "one request would create {FORMAT_2_CELLS_MAX} cells or more; use smaller matrices, \
+                 or start fewer workflows at once"
+            )
+        })
+    }
+}
+
+impl Change<'_> {
+    /// Why a run can't have a matrix of so many cells in addition.
+    pub(super) fn too_many_cells(&self, run: &Run, cells: usize) -> Option<String> {
+        let all = run.matrix_cells + cells;
+        if self.state.is_bounded() && all > RUN_CELLS_MAX {
+            return Some(format!(
+                "the matrices of the run would have {all} cells; the maximum is {RUN_CELLS_MAX}: use \
+                 smaller matrices, or let each cell do more"
+            ));
+        }
+        let stored = self.state.runs.get(&run.id).filter(|stored| stored.active());
+        let more = (run.size() + cells).saturating_sub(stored.map_or(0, |stored| stored.size()));
+        self.project_is_full(&run.id.job.project, more)
+    }
+
+    /// Why the runs of a project can't have so many steps and cells in addition.
+    pub(super) fn project_is_full(&self, project: &ProjectName, more: usize) -> Option<String> {
+        let all = self.state.runs.active_size(project) + more;
+        (self.state.is_bounded() && all > PROJECT_CELLS_MAX).then(|| {
+            format!(
+                "the runs of project {project} that have not ended would have {all} steps and cells; \
+                 the maximum is {PROJECT_CELLS_MAX}: wait for some, or cancel them"
+            )
+        })
+    }
+
+    /// Has a run fail that exceeds a bound at this step, before anything else starts.
+    pub(super) fn abort_later(&mut self, run: &Run, step: u16, why: &str) {
+        let name = &run.workflow.steps[usize::from(step)].name;
+        self.exceeded.set(true);
+        self.aborts.push((run.id.clone(), format!("{name} failed: {why}")));
+    }
+
+    /// Fails a run and those that have started it, and stops their other steps: they can't succeed,
+    /// and would keep what other runs need.
+    pub(crate) fn abort(&mut self, id: &RunId, why: &str) {
+        let mut chain = vec![(id.clone(), why.to_owned())];
+        while let Some((last, _)) = chain.last()
+            && let Some((parent, _)) =
+                self.state.runs.parents_of(&last.job, Some(last.number)).pop()
+            && chain.iter().all(|(known, _)| *known != parent)
+        {
+            chain.push((parent, format!("run {id} has failed: {why}")));
+        }
+        for (id, _) in &chain {
+            self.work.add(cost::ROW);
+            if let Some(mut run) = self.run(id).filter(|run| run.active() && !run.cancelled) {
+                run.aborted = true;
+                self.keep(run);
+            }
+        }
+        for (id, why) in &chain {
+            self.cancel(id, "", why);
+        }
+    }
+}
