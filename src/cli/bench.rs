@@ -1,18 +1,21 @@
-//! `orch bench`: flags and tables of the benchmarks, which are in the package `bench`.
+//! `orch bench`: flags of the benchmarks, which are in the package `bench`.
 
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
 
+use super::bench_tables::{
+    FIGURES, GAPS, SERVICES, entries, figure_row, figures, gap_row, of_workflow, passes,
+    services_row, spread, zk_text,
+};
 use super::context::Context;
 use super::failure::{Exit, Failure, Outcome};
-use super::output::{Cell, Output, note};
+use super::output::{Cell, note};
 use crate::limits::MATRIX_CELLS_MAX;
 use crate::model::time::Millis;
 use crate::zookeeper::client::Ensemble;
-use orch_bench::figures::Row;
 use orch_bench::{
-    Spread, console, marathon, migrate, names, nodes, projects, proxy, schedule, series, services,
+    console, limits, marathon, migrate, names, nodes, projects, proxy, schedule, series, services,
     start, store, tree, workflow, writes, zk,
 };
 
@@ -22,6 +25,7 @@ use orch_bench::{
   orch bench store --servers 3                      write rate and latency of the replicated log
   orch bench schedule --nodes 5000                  time to place replicas
   orch bench projects                               passes of the planners with 3,000 projects
+  orch bench limits                                 the longest log entry that each command can cause
   orch bench nodes --nodes 5000                     time to detect lost nodes
   orch bench workflow                               steps of workflows per second, and their overhead
   orch bench proxy                                  requests through orch's proxy and HAProxy
@@ -87,6 +91,18 @@ enum BenchVerb {
         replicas: u32,
         /// Number of runs
         #[arg(long, default_value_t = 5)]
+        runs: u32,
+    },
+    /// Measure the log entries of the worst input that each command accepts; works without a server
+    Limits {
+        /// Only the cases whose input contains this text
+        #[arg(long, value_name = "TEXT")]
+        only: Option<String>,
+        /// Divide the sizes of the inputs and of the cluster by this number
+        #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
+        divide: u16,
+        /// Number of runs
+        #[arg(long, default_value_t = 3)]
         runs: u32,
     },
     /// Connect simulated agents to a server in this process, and stop the heartbeats of some
@@ -430,6 +446,12 @@ pub(super) fn run(args: BenchArgs, context: &Context) -> Outcome {
             let options = projects::Options { projects, replicas, runs };
             passes(projects::run(options, &context.clock), context)?;
         }
+        BenchVerb::Limits { only, divide, runs } => {
+            let options =
+                limits::Options { only: only.unwrap_or_default(), divisor: divide.into(), runs };
+            let rows = limits::run(&options).map_err(Failure::failed)?;
+            entries(&rows, context)?;
+        }
         BenchVerb::Nodes { nodes, silent, calm, heartbeat, node_timeout, dir } => {
             if 2 * silent > nodes || silent == 0 {
                 return Err(Failure::usage(
@@ -612,73 +634,6 @@ pub(super) fn run(args: BenchArgs, context: &Context) -> Outcome {
     Ok(Exit::DONE)
 }
 
-const FIGURES: [&str; 5] = ["WHAT", "VALUE", "UNIT", "P99", "MAX"];
-
-fn of_workflow(report: &workflow::Report, output: &Output) -> String {
-    let rates = report.rates.iter().map(|row| {
-        vec![
-            Cell::number(row.workers),
-            Cell::number(row.steps),
-            format!("{:.1}", row.ahead).into(),
-            format!("{:.1}", row.in_turn).into(),
-            format!("{:.0}", row.most).into(),
-            row.windmill.map_or_else(|| "-".to_owned(), |rate| format!("{rate:.1}")).into(),
-        ]
-    });
-    let headers = ["WORKERS", "STEPS", "STEPS/s", "WITHOUT QUEUE", "AT MOST", "WINDMILL"];
-    let mut text = output.table(&headers, rates);
-    let overheads = report.overheads.iter().map(|row| {
-        vec![
-            Cell::number(row.servers),
-            format!("{:.2}", row.p50_ms).into(),
-            format!("{:.2}", row.p99_ms).into(),
-            format!("{:.2}", row.fdatasync_ms).into(),
-        ]
-    });
-    let headers = ["SERVERS", "BETWEEN STEPS P50 ms", "P99 ms", "FDATASYNC ms"];
-    text.push_str(&format!("\n\n{}", output.table(&headers, overheads)));
-    if !report.waiting.is_empty() {
-        let rows = report.waiting.iter().map(figure_row);
-        text.push_str(&format!("\n\n{}", output.table(&FIGURES, rows)));
-    }
-    text
-}
-
-fn passes(
-    rows: Result<Vec<schedule::Row>, impl ToString>,
-    context: &Context,
-) -> Result<(), Failure> {
-    let rows = rows.map_err(|error| Failure::failed(error.to_string()))?;
-    let headers = ["WHAT", "PLACEMENTS", "DECIDE ms", "APPLY ms"];
-    context.output.rows(&rows, &headers, "no measurements", |row| {
-        vec![
-            row.what.into(),
-            Cell::number(row.placements),
-            spread(&row.decide_ms).into(),
-            spread(&row.apply_ms).into(),
-        ]
-    })
-}
-
-fn figures(rows: &[Row], context: &Context) -> Result<(), Failure> {
-    context.output.rows(rows, &FIGURES, "no measurements", figure_row)
-}
-
-fn figure_row(row: &Row) -> Vec<Cell> {
-    let number = |value: f64| match value.fract() == 0.0 {
-        true => format!("{value:.0}"),
-        false => format!("{value:.2}"),
-    };
-    let more = |value: Option<f64>| value.map_or_else(|| "-".to_owned(), number);
-    vec![
-        row.what.into(),
-        number(row.value).into(),
-        row.unit.into(),
-        more(row.p99).into(),
-        more(row.max).into(),
-    ]
-}
-
 /// The targets with their labels; the default label is the address.
 fn labelled(targets: Vec<Ensemble>, labels: Vec<String>) -> Result<Vec<zk::Target>, Failure> {
     if labels.len() > targets.len() {
@@ -694,91 +649,6 @@ fn labelled(targets: Vec<Ensemble>, labels: Vec<String>) -> Result<Vec<zk::Targe
         zk::Target { label, ensemble }
     });
     Ok(targets.collect())
-}
-
-const ZK: [&str; 7] = [
-    "WORKLOAD",
-    "TARGET",
-    "OUTSTANDING",
-    "PER SECOND",
-    "P50 us",
-    "P99 us",
-    "RATIO (PER SECOND, P50, P99)",
-];
-
-fn zk_text(report: &zk::Report, context: &Context) -> String {
-    let first = report.rows.first().map(|row| row.target.as_str());
-    let rows = report.rows.iter().map(|row| {
-        let ratio = report.ratios.iter().find(|ratio| ratio.workload == row.workload);
-        let ratio = ratio.filter(|_| first == Some(row.target.as_str()));
-        vec![
-            row.workload.to_string().into(),
-            row.target.clone().into(),
-            format!("{} x {}", row.connections, row.outstanding).into(),
-            spread(&row.per_second).into(),
-            spread(&row.p50_us).into(),
-            spread(&row.p99_us).into(),
-            ratio
-                .map_or_else(
-                    || "-".to_owned(),
-                    |ratio| format!("{:.2}, {:.2}, {:.2}", ratio.per_second, ratio.p50, ratio.p99),
-                )
-                .into(),
-        ]
-    });
-    let table = context.output.table(&ZK, rows);
-    let servers = report.servers.iter().map(|server| {
-        let version = server.version.as_deref().unwrap_or("version unknown");
-        format!("{}: {}, {version}, {}\n", server.label, server.addr, server.modes.join(" "))
-    });
-    format!("{}\n{}{table}", report.facts.line(), servers.collect::<String>())
-}
-
-const GAPS: [&str; 8] = [
-    "TARGET",
-    "WRITERS",
-    "WRITES",
-    "FAILED",
-    "RECONNECTS",
-    "EXPIRED",
-    "LONGEST PAUSE ms",
-    "LONGEST PER WRITER ms",
-];
-
-fn gap_row(row: &zk::GapRow) -> Vec<Cell> {
-    vec![
-        row.target.clone().into(),
-        Cell::number(row.writers),
-        Cell::number(row.writes),
-        Cell::number(row.failed),
-        Cell::number(row.reconnects),
-        Cell::number(row.expired),
-        format!("{:.0}", row.gap_ms).into(),
-        format!("{:.0}", row.writer_gap_ms).into(),
-    ]
-}
-
-const SERVICES: [&str; 6] = ["WHAT", "SWARM ms", "ORCH ms", "RATIO", "MIN HEALTHY", "NOTE"];
-
-fn services_row(row: &services::Row) -> Vec<Cell> {
-    let dash = || "-".to_owned();
-    let least = |least: Option<u32>| least.map_or_else(dash, |least| least.to_string());
-    let fewest = match (row.swarm_least, row.orch_least) {
-        (None, None) => dash(),
-        (swarm, orch) => format!("{}, {}", least(swarm), least(orch)),
-    };
-    vec![
-        row.what.clone().into(),
-        row.swarm_ms.as_ref().map_or_else(dash, spread).into(),
-        row.orch_ms.as_ref().map_or_else(dash, spread).into(),
-        row.ratio.map_or_else(dash, |ratio| format!("{ratio:.2}")).into(),
-        fewest.into(),
-        row.note.clone().into(),
-    ]
-}
-
-fn spread(spread: &Spread) -> String {
-    format!("{:.1} ({:.1} to {:.1})", spread.median, spread.min, spread.max)
 }
 
 fn runtime() -> Result<tokio::runtime::Runtime, Failure> {

@@ -21,6 +21,7 @@ use orch_zookeeper as zookeeper;
 mod audit;
 mod authority;
 mod bench;
+mod bench_tables;
 mod certificate;
 mod client;
 mod compose;

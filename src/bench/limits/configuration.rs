@@ -1,0 +1,164 @@
+//! The cases of variables, secrets, policies and projects.
+
+use std::sync::Arc;
+
+use super::cluster::{Cluster, PROJECT, joined, named, parsed, project, spec, submit};
+use super::{Case, case};
+use crate::model::configuration::Source;
+use crate::model::constraint::Constraint;
+use crate::model::limits::{
+    APPLIED_PATTERNS_MAX, LAYER_RESERVATIONS_MAX, POLICIES_MAX, POLICY_ITEMS_MAX, STEPS_MAX,
+    VARIABLE_VALUE_BYTES_MAX,
+};
+use crate::model::project::Edit;
+use crate::model::rules::{Check, Policy, Rule};
+use crate::model::secret::{SecretId, SecretVersion};
+use crate::model::time::Timestamp;
+use crate::model::variable::Layer;
+use crate::state::Command;
+use crate::state::projects::ProjectChange;
+use crate::state::rules::RuleChange;
+use crate::state::secrets::SecretChange;
+use crate::state::variables::VariableEdit;
+
+pub(super) const CASES: &[Case] = &[
+    case("a variable that none of 10,000 jobs reads, beside 100,000", |cluster| {
+        readers(cluster);
+        let (project, path) = (parsed(PROJECT), parsed("app/other"));
+        vec![Command::PutVariable { project, path, value: Vec::new(), if_index: None }]
+    }),
+    case("a variable that 10,000 jobs read", |cluster| {
+        readers(cluster);
+        vec![cluster.edit(Layer::Cluster, "app/all", json("2"))]
+    }),
+    case("a full entry of JSON of 64 KiB", |cluster| {
+        let value = format!("[{}]", joined(VARIABLE_VALUE_BYTES_MAX / 8, ",", |_| r#"{"":0}"#.to_owned()));
+        vec![cluster.edit(Layer::Cluster, "large", json(&value)); cluster.size(64)]
+    }),
+    case("1,000 jobs that each read one of 100,000 variables", |cluster| {
+        readers(cluster);
+        (0..cluster.size(1000)).map(|number| reader(&format!("new{number}"), number)).collect()
+    }),
+    case("a job that reads all of 30,000 variables", |cluster| {
+        (0..30_000).for_each(|number| cluster.put(&format!("app/k{number}"), "1"));
+        vec![submit(spec("{ job: a, image: a, replicas: 1, environment: { A: { template: '${{ size(var.app) }}' } } }"))]
+    })
+    .refused(),
+    case("a full entry", |cluster| {
+        let (project, path) = (|| parsed(PROJECT), |number| parsed(&format!("k{number}")));
+        let put = |number| Command::PutVariable { project: project(), path: path(number), value: vec![0; 512], if_index: None };
+        cluster.apply(cluster.full_entry(put));
+        cluster.full_entry(|number| Command::DeleteVariable { project: project(), path: path(number), if_index: None })
+    }),
+    case("a full queue", |cluster| (0..cluster.size(LAYER_RESERVATIONS_MAX)).map(reserve).collect()),
+    case("a full queue", |cluster| {
+        let ids = 0..cluster.size(LAYER_RESERVATIONS_MAX);
+        cluster.apply(ids.clone().map(reserve));
+        ids.map(|id| Command::ReleaseLayer { id: id as u64 }).collect()
+    }),
+    case("a secret that 10,000 jobs take", |cluster| {
+        readers(cluster);
+        vec![put_secret(2)]
+    }),
+    case("32 policies with 256 rules", |_| vec![policies(8)]),
+    case("500 images against 32 policies with 256 rules", |cluster| {
+        cluster.apply([policies(8)]);
+        let steps = joined(STEPS_MAX, ", ", |step| format!("s{step}: {{ image: 'p7/i{step}' }}"));
+        vec![submit(spec(&format!("{{ job: web, steps: {{ {steps} }} }}")))]
+    })
+    .refused(),
+    case("delete 10,000 jobs and 100,000 variables", |cluster| {
+        readers(cluster);
+        vec![project(ProjectChange::Delete { cascade: true })]
+    }),
+    case("isolate 10,000 jobs", |cluster| {
+        readers(cluster);
+        vec![project(ProjectChange::Set(Box::new(Edit { isolate: Some(true), ..Edit::default() })))]
+    }),
+    case("pause and stop 100,000 replicas", |cluster| {
+        cluster.fleet();
+        vec![project(ProjectChange::Pause { stop: true })]
+    }),
+    case("reserve 5,000 nodes by 64 constraints", |cluster| {
+        cluster.add_nodes();
+        let plain = (APPLIED_PATTERNS_MAX..64).map(|number| format!("node.name != x{number}"));
+        let rules = (0..APPLIED_PATTERNS_MAX).map(heavy_pattern).chain(plain);
+        let nodes = Some(rules.map(unchecked).collect());
+        let edit = Edit { nodes, exclusive: Some(true), ..Edit::default() };
+        vec![project(ProjectChange::Set(Box::new(edit)))]
+    }),
+    case("500 steps with 64 regular expressions each", |cluster| {
+        let steps = joined(cluster.size(STEPS_MAX), ", ", |step| format!("s{step}: {{ command: x }}"));
+        let mut job = spec(&format!("{{ job: web, steps: {{ {steps} }} }}"));
+        let rules: Vec<_> = (10..74).map(heavy_pattern).map(unchecked).collect();
+        job.each_part(|part| part.placement.require.clone_from(&rules));
+        vec![submit(job)]
+    }),
+];
+
+/// A constraint whose compiled regular expression is nearly as large as one can be.
+fn heavy_pattern(number: usize) -> String {
+    format!(r"node.name !~ x{number}\w{{1,18}}")
+}
+
+/// A constraint that this thread has not compiled yet.
+fn unchecked(text: String) -> Constraint {
+    text.try_into().expect("a valid constraint")
+}
+
+fn json(value: &str) -> VariableEdit {
+    VariableEdit::Put { value: value.into(), json: true, lock: None }
+}
+
+fn reserve(id: usize) -> Command {
+    Command::ReserveLayer { id: id as u64, layer: Layer::Cluster }
+}
+
+fn put_secret(version: u64) -> Command {
+    let id = SecretId { project: parsed(PROJECT), name: parsed("password") };
+    let (key, data) = (vec![1; 9], vec![0; 64]);
+    let version = SecretVersion { version, at: Timestamp(0), by: String::new(), key, data };
+    SecretChange::Put { id, version }.into()
+}
+
+/// A service that reads a variable of its own, one of all, and a secret.
+fn reader(name: &str, number: usize) -> Command {
+    thread_local! {
+        static FIRST: crate::model::job::JobSpec = spec(
+            "{ job: a, command: x, replicas: 1, environment: \
+             { A: { var: app/k0 }, B: { var: app/all }, C: { secret: password } } }",
+        );
+    }
+    let mut job = FIRST.with(|first| named(first, name));
+    let own = job.tasks[0].options.templates.environment.get_mut("A").expect("its template");
+    own.source = Source::Var(parsed(&format!("app/k{number}")));
+    submit(job)
+}
+
+/// 10,000 such services, and 100,000 variables of their project.
+fn readers(cluster: &mut Cluster) {
+    cluster.begin_with("readers", |cluster| {
+        cluster.put("app/all", "1");
+        cluster.apply([
+            SecretChange::Keys { ids: vec![[1; 8]], after: Vec::new() }.into(),
+            put_secret(1),
+        ]);
+        cluster.apply((0..cluster.size(100_000)).map(|number| {
+            let (project, path) = (parsed(PROJECT), parsed(&format!("app/k{number}")));
+            Command::PutVariable { project, path, value: b"1".to_vec(), if_index: None }
+        }));
+        cluster
+            .apply((0..cluster.size(10_000)).map(|number| reader(&format!("j{number}"), number)));
+    });
+}
+
+/// As many policies and rules as there can be, each with so many patterns.
+fn policies(patterns: usize) -> Command {
+    let check = Check::Images((0..patterns).map(|number| format!("p{number}/*")).collect());
+    let rules = vec![Rule { check, message: String::new() }; POLICY_ITEMS_MAX];
+    let policy = |number| {
+        let name = parsed(&format!("p{number}"));
+        Arc::new(Policy { name, project: None, rules: rules.clone(), scanner: None })
+    };
+    Command::ChangeRules(Box::new(RuleChange::Put((0..POLICIES_MAX).map(policy).collect())))
+}

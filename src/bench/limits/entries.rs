@@ -1,0 +1,68 @@
+//! Makes log entries of commands and applies them, as servers do.
+
+use std::collections::VecDeque;
+
+use super::{Case, Outcome};
+use crate::model::limits::{REQUEST_BYTES_MAX, REQUEST_PART_BYTES};
+use crate::state::codec::{self, BatchWriter};
+use crate::state::{Command, Rejected, RejectedCode, Reply, Stamp, State};
+
+/// Applies commands as a server does, until the backlog is empty; `each` runs each log entry.
+pub(super) fn apply(
+    case: &Case,
+    state: &State,
+    commands: &[Command],
+    mut each: impl FnMut(&mut dyn FnMut()),
+) -> Result<State, String> {
+    let (mut state, mut refusal, mut max) = (state.clone(), None, usize::MAX);
+    let mut waiting: VecDeque<Vec<u8>> = commands.iter().flat_map(encoded).collect();
+    while !waiting.is_empty() || state.backlog() > 0 {
+        if waiting.is_empty() {
+            waiting.extend(encoded(&Command::Continue));
+        }
+        let mut writer = BatchWriter::new(state.stamp().at);
+        for request in waiting.iter().take(max) {
+            if !writer.has_room(request.len()) {
+                break;
+            }
+            writer.push(request);
+        }
+        let (count, entry) = (writer.len(), writer.finish());
+        let mut replies: Vec<Result<Reply, Rejected>> = Vec::new();
+        each(&mut || {
+            // Readers keep the state before the entry, so that it copies what it changes.
+            let _view = state.clone();
+            let (at, requests) = codec::decode_batch(&entry).unwrap_or_default();
+            replies = state.apply_entry(Stamp { index: state.stamp().index + 1, at }, &requests);
+        });
+        replies.retain(|reply| {
+            reply.as_ref().err().is_none_or(|one| one.code != RejectedCode::Postponed)
+        });
+        if replies.is_empty() {
+            return Err(format!("{}: its log entry can't be read", case.input));
+        }
+        max = if replies.len() < count { 2 * replies.len() } else { max };
+        waiting.drain(..replies.len());
+        refusal = refusal.or(replies.into_iter().find_map(Result::err));
+    }
+    match (refusal, case.outcome == Outcome::Refused) {
+        (Some(refusal), false) => Err(format!("{}: {refusal}", case.input)),
+        (None, true) => Err(format!("{}: it was not refused", case.input)),
+        _ => Ok(state),
+    }
+}
+
+/// A command as one request, or in parts.
+fn encoded(command: &Command) -> Vec<Vec<u8>> {
+    let encode = |command: Command| codec::encode_any_request(&command.into()).unwrap_or_default();
+    let whole = encode(command.clone());
+    if whole.len() <= REQUEST_BYTES_MAX {
+        return vec![whole];
+    }
+    let parts = whole.chunks(REQUEST_PART_BYTES).zip(0..);
+    let last =
+        Command::WholeRequest { id: 1, parts: whole.len().div_ceil(REQUEST_PART_BYTES) as u32 };
+    let parts =
+        parts.map(|(bytes, number)| Command::RequestPart { id: 1, number, bytes: bytes.to_vec() });
+    parts.chain([last]).map(encode).collect()
+}

@@ -1,0 +1,258 @@
+//! The cases of jobs, deployments, allocations and nodes.
+
+use std::sync::Arc;
+
+use super::cluster::{
+    Cluster, PROJECT, job, joined, named, node, parsed, place, project, report, spec, submit,
+};
+use super::{Case, case};
+use crate::model::allocation::{AllocStatus, StopReason};
+use crate::model::dependency::{Condition, Dependency};
+use crate::model::job::{JobKind, JobSpec, Promotion, UpdateStrategy};
+use crate::model::limits::{
+    ADOPT_TASKS_MAX, DEPENDENCIES_MAX, JOB_VERSIONS_KEPT, REBALANCE_MOVES_MAX,
+    REPORTS_PER_PROPOSAL_MAX, STOPS_PER_COMMAND_MAX,
+};
+use crate::model::name::AllocId;
+use crate::model::node::NodeState;
+use crate::model::project::Edit;
+use crate::model::quota::Measure;
+use crate::model::time::Timestamp;
+use crate::state::projects::ProjectChange;
+use crate::state::{Adoption, AllocMove, Command};
+
+pub(super) const CASES: &[Case] = &[
+    case("two jobs of 1 MiB in 32 tasks, with 20 versions", |cluster| {
+        cluster.begin_with("large", large_versions);
+        ["a", "b"].map(|last| submit(large(cluster, last))).into()
+    }),
+    case("other policies for 100,000 replicas", |cluster| {
+        cluster.fleet();
+        vec![submit(JobSpec { shutdown_delay: Default::default(), ..web(cluster) })]
+    }),
+    case("4,096 routes in place of as many others", |cluster| {
+        cluster.apply([submit(exposed("a", 1))]);
+        vec![submit(exposed("b", 1))]
+    }),
+    case("64 ports with 4,096 routes each", |_| vec![submit(exposed("a", 64))]).refused(),
+    case("a job that needs, through others, 1,000 with 256 dependencies each", |cluster| {
+        let small = spec("{ job: a, image: a, replicas: 1 }");
+        let needing = |name: &str, numbers: std::ops::Range<usize>| {
+            let one = |number| Dependency {
+                job: job(&format!("j{number}")),
+                until: Condition::Healthy,
+                optional: false,
+            };
+            submit(JobSpec { depends_on: numbers.map(one).collect(), ..named(&small, name) })
+        };
+        let before = |number: usize| number.saturating_sub(DEPENDENCIES_MAX)..number;
+        cluster.apply((0..1000).map(|number| needing(&format!("j{number}"), before(number))));
+        cluster.apply([needing("top", 1000..1001)]);
+        vec![needing("j1000", before(1000))]
+    })
+    .refused(),
+    case("a full entry, in a project with a quota on 10,000 jobs", |cluster| {
+        let small = spec("{ job: a, image: a, replicas: 1, volumes: ['data:/data'] }");
+        let numbered = |number| submit(named(&small, &format!("j{number}")));
+        cluster.apply((0..cluster.size(10_000)).map(numbered));
+        let max = [Measure::Jobs, Measure::Volumes].map(|measure| (measure, Some(100_000))).into();
+        cluster.apply([project(ProjectChange::Set(Box::new(Edit { max, ..Edit::default() })))]);
+        (0..cluster.size(256)).map(|number| numbered(100_000 + number)).collect()
+    }),
+    case("4,096 containers on one node", |cluster| {
+        let count = cluster.size(ADOPT_TASKS_MAX) as u32;
+        let adoption = |index| Adoption {
+            index,
+            node: parsed("n0"),
+            ports: Vec::new(),
+            containers: [(parsed("web"), format!("{index:064}"))].into(),
+            origin: String::new(),
+        };
+        let spec = Arc::new(spec(&format!("{{ job: web, image: a, replicas: {count} }}")));
+        vec![Command::AdoptJob { spec, adoptions: (0..count).map(adoption).collect() }]
+    }),
+    case("100,000 replicas", |cluster| {
+        cluster.fleet();
+        vec![Command::StopJob { job: job("web"), purge: true }]
+    }),
+    case("100 times a job of 1 MiB", |cluster| {
+        cluster.begin_with("large", large_versions);
+        let scale = |replicas| Command::ScaleJob { job: job("large"), replicas };
+        (1..=cluster.size(100) as u32).map(scale).collect()
+    }),
+    case("a job of 1 MiB with 20 versions", |cluster| {
+        cluster.begin_with("large", large_versions);
+        vec![Command::RollbackJob { job: job("large"), to: Some(1) }]
+    }),
+    case("100 times a job with 100,000 replicas", |cluster| {
+        cluster.fleet();
+        vec![Command::RestartJob { job: job("web") }; 100]
+    }),
+    case("100,000 replicas", |cluster| {
+        cluster.fleet();
+        let mut next = web(cluster);
+        next.update.strategy = UpdateStrategy::Canary { count: 1, promote: Promotion::Manual };
+        cluster.apply([submit(next)]);
+        vec![Command::PromoteDeployment { deployment: cluster.deployment("web") }]
+    }),
+    case("a full entry", |cluster| {
+        cluster.begin_with("large", large_versions);
+        let deployment = cluster.deployment("large");
+        cluster
+            .full_entry(|number| Command::PauseDeployment { deployment, paused: number % 2 == 0 })
+    }),
+    case("a job of 1 MiB", |cluster| {
+        cluster.begin_with("large", large_versions);
+        vec![Command::CompleteDeployment { deployment: cluster.deployment("large") }]
+    }),
+    case("the revert of 100,000 replicas", |cluster| {
+        cluster.fleet();
+        let mut next = web(cluster);
+        next.tasks[0].command = vec!["other".to_owned()];
+        cluster.apply([submit(next)]);
+        let (deployment, reason) = (cluster.deployment("web"), String::new());
+        vec![Command::FailDeployment { deployment, reason, revert: true }]
+    }),
+    case("100,000 replicas on 5,000 nodes", |cluster| {
+        cluster.add_nodes();
+        let (replicas, nodes) = (cluster.size(100_000), cluster.size(5000));
+        cluster.apply([submit(spec(&format!("{{ job: web, image: a, replicas: {replicas} }}")))]);
+        place("web", (0..replicas).map(|index| (index as u32, index % nodes, None)))
+    }),
+    case("a full command, of 100,000 replicas with a minimum", |cluster| {
+        let stops = some(cluster).into_iter().map(|id| (id, StopReason::Updated)).collect();
+        vec![Command::StopAllocs { stops }]
+    }),
+    case("full commands, with the last of 100,000 runs of a batch job", |cluster| {
+        let runs = cluster.size(100_000);
+        let keys = format!("completions: {runs}, parallelism: {runs}");
+        cluster.apply([submit(spec(&format!("{{ job: web, image: a, {keys} }}")))]);
+        cluster.apply(place("web", (0..runs as u32).map(|index| (index, 0, None))));
+        let complete = |allocs: &[AllocId]| report(parsed("n0"), allocs, AllocStatus::Complete);
+        cluster.live("web").chunks(REPORTS_PER_PROPOSAL_MAX).map(complete).collect()
+    }),
+    case("a purged job with 100,000 allocations", |cluster| {
+        cluster.fleet();
+        cluster.apply([Command::StopJob { job: job("web"), purge: true }]);
+        cluster.report_all(AllocStatus::Stopped);
+        let (allocs, replies_before) = (Vec::new(), Timestamp(0));
+        vec![Command::CollectGarbage { allocs, jobs: vec![job("web")], replies_before }]
+    }),
+    case("a full command", |cluster| {
+        let one = |alloc| AllocMove { alloc, reason: StopReason::Rebalanced, to: None };
+        let moves = some(cluster).into_iter().take(REBALANCE_MOVES_MAX as usize).map(one).collect();
+        vec![Command::MoveAllocs { moves }]
+    }),
+    case("a full command, of 100,000 replicas in a project with a guarantee", |cluster| {
+        let victims = some(cluster);
+        for (name, cores) in [("owner", 1000), (PROJECT, 1_000_000)] {
+            let guaranteed = [(Measure::Cpu, Some(cluster.size(cores) as u64))].into();
+            let edit = Box::new(Edit { guaranteed, ..Edit::default() });
+            let change = match name {
+                PROJECT => ProjectChange::Set(edit),
+                _ => ProjectChange::Create { edit, inactive: false, by: String::new() },
+            };
+            cluster.apply([Command::ChangeProject { project: parsed(name), change }]);
+        }
+        cluster.apply([submit(spec("{ job: web, project: owner, image: a, replicas: 1 }"))]);
+        vec![Command::PreemptAllocs { victims, by: parsed("owner/web") }]
+    }),
+    case("a full command", |cluster| {
+        lost_node(cluster);
+        let allocs = cluster.state.allocs_on(&parsed("n0")).map(|alloc| alloc.id);
+        vec![Command::LoseAllocs { allocs: allocs.take(STOPS_PER_COMMAND_MAX).collect() }]
+    }),
+    case("a full command", |cluster| {
+        cluster.fleet();
+        let allocs = cluster.state.allocs_on(&parsed("n0")).map(|alloc| alloc.id);
+        let allocs: Vec<_> = allocs.take(STOPS_PER_COMMAND_MAX).collect();
+        cluster.apply([report(parsed("n0"), &allocs, AllocStatus::Failed)]);
+        vec![Command::GiveUpAllocs {
+            allocs: allocs.into_iter().map(|id| (id, "x".repeat(512))).collect(),
+        }]
+    }),
+    case("a node with 20,000 replicas is lost", |cluster| {
+        cluster.fleet();
+        vec![set_state(NodeState::Lost)]
+    }),
+    case("it returns after they were lost", |cluster| {
+        cluster.fleet();
+        cluster.apply([set_state(NodeState::Left)]);
+        vec![Command::RegisterNode { spec: node(0) }]
+    }),
+    case("a node with 20,000 replicas and their data", |cluster| {
+        lost_node(cluster);
+        vec![Command::RemoveNode { node: parsed("n0") }]
+    }),
+    case("a full entry", |cluster| {
+        cluster.full_entry(|number| Command::SetEligibility {
+            node: parsed("n0"),
+            eligible: number % 2 == 1,
+        })
+    }),
+    case("a full entry", |cluster| {
+        cluster.full_entry(|_| Command::DrainNode { node: parsed("n0"), deadline: None })
+    }),
+    case("a full entry", |cluster| {
+        cluster.full_entry(|_| Command::EndProbation { node: parsed("n0") })
+    }),
+];
+
+/// The current version of the fleet's service.
+fn web(cluster: &Cluster) -> JobSpec {
+    (**cluster.state.job(&job("web")).expect("the fleet").spec()).clone()
+}
+
+/// As many allocations of the fleet as one command has.
+fn some(cluster: &mut Cluster) -> Vec<AllocId> {
+    cluster.fleet();
+    cluster.live("web").into_iter().rev().take(STOPS_PER_COMMAND_MAX).collect()
+}
+
+fn set_state(state: NodeState) -> Command {
+    Command::SetNodeState { node: parsed("n0"), agent_id: 1, state, reason: String::new() }
+}
+
+fn lost_node(cluster: &mut Cluster) {
+    cluster.fleet();
+    cluster.begin_with("lost node", |cluster| cluster.apply([set_state(NodeState::Lost)]));
+}
+
+/// A job of many small values with templates, whose versions differ in the last of them.
+fn large(cluster: &Cluster, last: &str) -> JobSpec {
+    let mut job = spec("{ job: large, image: a, replicas: 1, environment: { A: { var: a } } }");
+    let mut task = job.tasks.remove(0);
+    task.environment =
+        (0..cluster.size(511)).map(|number| (format!("K{number}"), "v".repeat(20))).collect();
+    task.labels = task.environment.clone();
+    task.command = vec!["word".to_owned(); cluster.size(1024)];
+    for number in 0..32 {
+        task.name = parsed(&format!("t{number}"));
+        task.working_dir = Some(format!("/{}", if number == 31 { last } else { "" }));
+        job.tasks.push(task.clone());
+    }
+    JobSpec { kind: JobKind::Service { replicas: 0 }, ..job }
+}
+
+fn large_versions(cluster: &mut Cluster) {
+    cluster.put("a", "1");
+    for version in 0..JOB_VERSIONS_KEPT {
+        cluster.apply([submit(large(cluster, &version.to_string()))]);
+    }
+}
+
+/// A job whose ports have as many host names and paths as one can.
+fn exposed(domain: &str, ports: usize) -> JobSpec {
+    let paths = joined(64, ", ", |number| format!("/p{number}"));
+    let of_port = |port| {
+        let hosts = joined(64, ", ", |number| format!("h{number}.p{port}.{domain}.example"));
+        format!("p{port}: {{ host: [{hosts}], path: [{paths}] }}")
+    };
+    let (expose, ports) = (
+        joined(ports, ", ", of_port),
+        joined(ports, ", ", |port| format!("p{port}: {}", 1000 + port)),
+    );
+    spec(&format!(
+        "{{ job: web, image: a, replicas: 1, ports: {{ {ports} }}, expose: {{ {expose} }} }}"
+    ))
+}

@@ -1,0 +1,210 @@
+//! The cases of access, Marathon's API, ZooKeeper's protocol, restores and the log itself.
+
+use std::sync::Arc;
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::cluster::{Cluster, PROJECT, job, named, parsed, spec};
+use super::{Case, case};
+use crate::jute::request::CreateRequest;
+use crate::jute::{Acl, Field as _, Op};
+use crate::model::access::{ApiToken, Digest, MemberId, MemberRole};
+use crate::model::certificate::{Bytes, Certificate, Origin};
+use crate::model::dependency::{Condition, Dependency};
+use crate::model::job::JobSpec;
+use crate::model::limits::{
+    API_TOKENS_MAX, BINDINGS_MAX, CERTIFICATE_BYTES_MAX, MARATHON_EDITS_MAX, REQUEST_PART_BYTES,
+    RESTORE_CHUNK_BYTES, ZK_BATCH_REQUESTS_MAX, ZK_EXPIRED_PER_COMMAND_MAX,
+};
+use crate::model::marathon::{Action, Declaration, Kind, Plan, Verb};
+use crate::model::role::Binding;
+use crate::model::time::Timestamp;
+use crate::state::access::AccessChange;
+use crate::state::certificates::CertificateChange;
+use crate::state::format::FORMAT;
+use crate::state::marathon::{Deploy, MarathonChange, Target, Write};
+use crate::state::roles::RoleChange;
+use crate::state::znodes::{ZkBatch, ZkCaller, ZkImportStep, ZkRequest};
+use crate::state::{Command, JobChange, codec, snapshot};
+
+pub(super) const CASES: &[Case] = &[
+    case("revoke a server that has made 10,000 tokens", |cluster| {
+        let member = MemberId { role: MemberRole::Server, name: "s1".to_owned() };
+        let create = |number: usize| {
+            let mut digest = Digest::default();
+            digest.0[..8].copy_from_slice(&(number as u64).to_be_bytes());
+            let token = ApiToken {
+                name: parsed(&format!("t{number}")),
+                digest,
+                role: None,
+                project: None,
+                allow: Default::default(),
+                created_at: Timestamp(0),
+                created_by: member.to_string(),
+                expires_at: None,
+                holder: None,
+            };
+            Command::ChangeAccess(Box::new(AccessChange::CreateToken { token, replace: false }))
+        };
+        cluster.apply((0..cluster.size(API_TOKENS_MAX)).map(create));
+        vec![Command::ChangeAccess(Box::new(AccessChange::Revoke { member }))]
+    }),
+    case("100 bindings, the last of 20,000", |cluster| {
+        let bind = |number: usize| {
+            let subject = parsed(&format!("token:t{}", number / 10));
+            let project = Some(parsed(&format!("p{}", number % 10)));
+            RoleChange::Bind(Binding { role: parsed("viewer"), subject, project }).into()
+        };
+        let (all, last) = (cluster.size(BINDINGS_MAX), cluster.size(100));
+        cluster.apply((0..all - last).map(bind));
+        (all - last..all).map(bind).collect()
+    }),
+    case("a full entry of certificates of 64 KiB", |cluster| {
+        let put = |number| {
+            let certificate = Certificate {
+                hosts: vec![parsed(&format!("h{number}.example"))],
+                chain: vec![Bytes(vec![1; CERTIFICATE_BYTES_MAX])],
+                sealed_key: Bytes(Vec::new()),
+                origin: Origin::Given,
+                valid_from: Timestamp(0),
+                valid_until: Timestamp(0),
+            };
+            Command::ChangeCertificates(Box::new(CertificateChange::Put(certificate)))
+        };
+        (0..cluster.size(64)).map(put).collect()
+    }),
+    case("kill 100,000 tasks and wipe their data", |cluster| {
+        cluster.fleet();
+        vec![MarathonChange::Kill { allocs: cluster.live("web"), wipe: true }.into()]
+    }),
+    case("create 10,000 apps that each need the ten before them", |cluster| vec![apps(cluster, 0)])
+        .atomic(),
+    case("change them all", |cluster| {
+        cluster.apply([apps(cluster, 0)]);
+        vec![apps(cluster, 1)]
+    })
+    .atomic(),
+    case("full commands that create znodes", |cluster| {
+        let count = cluster.size(ZK_BATCH_REQUESTS_MAX);
+        let operator = ZkCaller { superuser: true, ..ZkCaller::default() };
+        (0..16).map(|batch| create_znodes(operator.clone(), &batch.to_string(), count)).collect()
+    }),
+    case("256 sessions with 400 ephemeral znodes each", |cluster| {
+        let open = ZkRequest::Open { timeout: 4000, password: None, attachment: 1 };
+        let requests = vec![open; cluster.size(ZK_EXPIRED_PER_COMMAND_MAX)];
+        cluster.apply([Command::Zk(Box::new(ZkBatch { requests, ..ZkBatch::default() }))]);
+        let sessions: Vec<_> = cluster.state.zk().sessions().map(|(id, _)| (id, 1)).collect();
+        for (session, attachment) in sessions.iter().copied() {
+            let caller = ZkCaller { session, attachment, ..ZkCaller::default() };
+            cluster.apply([create_znodes(caller, &session.to_string(), 400)]);
+        }
+        vec![Command::ExpireZkSessions { sessions }]
+    }),
+    case("the start of an import", |_| {
+        let step =
+            ZkImportStep::Start { source: "zk://old:2181".into(), live: false, again: false };
+        vec![Command::ImportZk { name: "old".to_owned(), step: Box::new(step) }]
+    })
+    .atomic(),
+    case("a snapshot of 100,000 replicas", |cluster| upload(cluster).0),
+    case("a snapshot of 100,000 replicas", |cluster| {
+        let (chunks, commit) = upload(cluster);
+        cluster.apply(chunks);
+        vec![commit]
+    })
+    .atomic(),
+    case("a full entry", |_| (0..4).map(part).collect()),
+    case("500 parts of 1 MiB", |cluster| {
+        cluster.apply((0..cluster.size(500) as u32).map(part));
+        vec![Command::DropParts { ids: vec![1] }]
+    }),
+    case("the same request of 10,000 apps, in parts", |cluster| {
+        let whole = codec::encode_any_request(&apps(cluster, 0).into()).expect("a valid request");
+        let parts = whole.chunks(REQUEST_PART_BYTES).zip(0..);
+        cluster.apply(parts.map(|(bytes, number)| Command::RequestPart {
+            id: 1,
+            number,
+            bytes: bytes.to_vec(),
+        }));
+        vec![Command::WholeRequest {
+            id: 1,
+            parts: whole.len().div_ceil(REQUEST_PART_BYTES) as u32,
+        }]
+    })
+    .atomic(),
+    case("a full entry", |cluster| cluster.full_entry(|_| Command::FoundCluster { cluster_id: 1 })),
+    case("a full entry", |cluster| {
+        cluster.full_entry(|id| Command::RetireServer { id: id as u64, name: parsed("s1") })
+    }),
+    case("a full entry", |cluster| cluster.full_entry(|_| Command::RaiseFormat { format: FORMAT })),
+    case("a full entry, with an empty backlog", |cluster| {
+        cluster.full_entry(|_| Command::Continue)
+    }),
+];
+
+fn part(number: u32) -> Command {
+    Command::RequestPart { id: 1, number, bytes: vec![0; REQUEST_PART_BYTES - 256] }
+}
+
+/// The chunks of the fleet's snapshot, and the command that restores it.
+fn upload(cluster: &mut Cluster) -> (Vec<Command>, Command) {
+    cluster.fleet();
+    let mut bytes = Vec::new();
+    snapshot::write(&cluster.state, &mut bytes).expect("memory takes all bytes");
+    let chunks = bytes.chunks(RESTORE_CHUNK_BYTES).zip((0..).step_by(RESTORE_CHUNK_BYTES));
+    let chunks =
+        chunks.map(|(bytes, offset)| Command::RestoreChunk { offset, bytes: bytes.to_vec() });
+    (
+        chunks.collect(),
+        Command::RestoreCommit { length: bytes.len() as u64, checksum: xxh3_64(&bytes) },
+    )
+}
+
+/// Creates znodes, which are ephemeral if the caller has a session.
+fn create_znodes(caller: ZkCaller, prefix: &str, count: usize) -> Command {
+    let create = |number| {
+        let (path, flags) = (&format!("/{prefix}-{number}"), i32::from(caller.session != 0));
+        let body =
+            CreateRequest { path, data: Some(&[0; 256]), acl: vec![Acl::open()], flags }.to_bytes();
+        ZkRequest::Op { caller: 0, op: Op::Create.number(), body }
+    };
+    let requests = (0..count).map(create).collect();
+    Command::Zk(Box::new(ZkBatch { callers: vec![caller], requests, enforce_quota: false }))
+}
+
+/// The next plan, which writes as many apps as one can; `version` is the one that they have.
+fn apps(cluster: &Cluster, version: u64) -> Command {
+    let app = spec(&format!("{{ job: a, image: 'a:{version}', replicas: 1 }}"));
+    let (number, at) = (version + 1, Timestamp(version));
+    let (kind, json, unmet) = (Kind::App, "{}".into(), Vec::new());
+    let declaration =
+        Declaration { kind, json, version: at, configured_at: at, unmet, plan: Some(number) };
+    let write = |app_number: usize| {
+        let need = |other| Dependency {
+            job: job(&format!("a{other}")),
+            until: Condition::Healthy,
+            optional: true,
+        };
+        let depends_on = (app_number.saturating_sub(10)..app_number).map(need).collect();
+        let spec = JobSpec { depends_on, ..named(&app, &format!("a{app_number}")) };
+        let (id, job, declaration) =
+            (format!("/{}", spec.name), spec.id(), Arc::new(declaration.clone()));
+        let after = Target {
+            spec: Arc::new(spec),
+            declaration,
+            change: JobChange::Updated,
+            leave: Vec::new(),
+        };
+        Write { id, job, if_version: version, before: None, after: Some(after) }
+    };
+    let writes: Vec<Write> = (0..cluster.size(MARATHON_EDITS_MAX)).map(write).collect();
+    let step = |write: &Write| {
+        vec![Action { verb: Verb::Scale, kind, id: write.id.clone(), job: write.job.clone() }]
+    };
+    let (group, uri, client) = Default::default();
+    let steps = writes.iter().map(step).collect();
+    let plan =
+        Arc::new(Plan { number, version: at, project: parsed(PROJECT), group, uri, client, steps });
+    let (declares, groups) = Default::default();
+    MarathonChange::Deploy(Deploy { plan, writes, declares, groups, reverts: None }).into()
+}
