@@ -8,12 +8,15 @@ use orch::ground::Ground;
 use orch::model::name::ProjectName;
 use orch::model::variable::VariablePath;
 use orch::observe::metrics::Metrics;
-use orch::state::{Command, Request};
+use orch::state::runs::RunChange;
+use orch::state::{Command, Reply, Request};
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
+
+use crate::limits::{MATRIX, inner_and_outer, workflow};
 
 /// For whatever a test waits for; far longer than it takes.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -388,4 +391,64 @@ fn is_replaced_at_once() -> bool {
     assert_eq!(runtimes[0].block_on(servers[0].get("before")).as_deref(), Some("v"));
     assert_eq!(runtimes[0].block_on(servers[0].get("after")).as_deref(), Some("v"));
     true
+}
+
+async fn submit(server: &TestServer, file: &str) {
+    for spec in orch::model::job_file::read(file, orch::model::job_file::Format::Yaml).unwrap() {
+        let command = Command::SubmitJob { spec: spec.into(), if_version: None };
+        within(server.consensus.propose(command.into())).await.unwrap();
+    }
+}
+
+fn start_run(job: &str) -> Request {
+    let (inputs, trigger, by) = Default::default();
+    let start = RunChange::Start { job: job.parse().unwrap(), inputs, trigger, by };
+    Command::ChangeRuns(Box::new(start)).into()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_server_starts_on_a_log_of_format_2_with_a_fatal_entry() {
+    let dir = TempDir::new().unwrap();
+    let server = open(dir.path(), "s1", &[], Tuning { format: 2, ..fast() }).await;
+    submit(&server, &inner_and_outer()).await;
+    // Past the API, which refuses it.
+    within(server.consensus.propose(start_run("outer"))).await.unwrap();
+    server.kill().await;
+    let again = open(dir.path(), "s1", &[], fast()).await;
+    again.put("a", "b").await.unwrap();
+    let state = again.consensus.views().borrow().state.clone();
+    let run = state.runs().get(&"outer.1".parse().unwrap()).unwrap();
+    assert_eq!(run.status.word(), "failed");
+    assert!(run.reason.contains("one request would create"), "{}", run.reason);
+    again.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn large_requests_are_finished_by_later_entries_also_under_another_leader() {
+    let (_dirs, mut servers) = three(&fast()).await;
+    submit(&servers[0], &workflow("large", 2, MATRIX)).await;
+    let cells = |server: &TestServer| -> usize {
+        let state = server.consensus.views().borrow().state.clone();
+        state.runs().all().flat_map(|run| &run.steps).map(|step| step.cells.len()).sum()
+    };
+    // One batch of a follower: those behind each large request are proposed again.
+    let requests = (0..2).flat_map(|i| [start_run("large"), put(&format!("k{i}"), "x")]);
+    let done = within(servers[1].consensus.propose_many(requests.collect())).await;
+    let done: Vec<_> = done.into_iter().map(|done| done.unwrap().reply).collect();
+    assert_eq!(
+        [&done[0], &done[2]],
+        [&Reply::Run { number: Some(1) }, &Reply::Run { number: Some(2) }]
+    );
+    assert_eq!(servers[1].get("k1").await.as_deref(), Some("x"));
+    eventually("all cells are there", async || cells(&servers[1]) == 40_000).await;
+    // The leader fails after the first entry of another one.
+    let leader = servers.remove(servers.iter().position(TestServer::leads).unwrap());
+    let term = leader.consensus.leadership().borrow().term;
+    within(leader.consensus.propose_one_in_term(term, start_run("large"))).await.unwrap();
+    leader.kill().await;
+    eventually("the next leader has finished it", async || cells(&servers[0]) == 60_000).await;
+    same_state(&[&servers[0], &servers[1]]).await;
+    for server in servers {
+        server.kill().await;
+    }
 }

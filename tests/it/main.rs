@@ -30,6 +30,7 @@ mod history;
 mod inside;
 mod job_options;
 mod jobs;
+mod limits;
 mod manual;
 mod marathon;
 mod membership;
