@@ -307,7 +307,7 @@ build_static() {
   [ "$profile$(uname -m)" != distx86_64 ] ||
     smaller=('-Clink-arg=-Wl,--icf=all' '-Clink-arg=-Wl,-z,pack-relative-relocs')
   # Incremental builds and debug information would only make this build slower.
-  CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=0 cargo rustc --profile "$profile" --locked --bin orch "$@" -- \
+  CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0} CARGO_PROFILE_DEV_DEBUG=0 cargo rustc --profile "$profile" --locked --bin orch "$@" -- \
     -C target-feature=+crt-static -C debug-assertions=off -C strip=symbols "${smaller[@]}"
   ORCH_BINARY=${CARGO_TARGET_DIR:-$PROJECT_DIR/target}/${profile/#dev/debug}/orch
 }

@@ -44,6 +44,7 @@ mod registries;
 mod release;
 mod renamed;
 mod rest;
+mod retry;
 mod rollouts;
 mod room;
 mod secrets;
