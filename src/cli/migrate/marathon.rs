@@ -126,14 +126,19 @@ pub(super) async fn run(args: MarathonArgs, context: &Context) -> Outcome {
     }
     let mut adoptions = BTreeMap::new();
     if args.adopt {
+        let mut instances: BTreeMap<&str, Vec<&Instance>> = BTreeMap::new();
+        for instance in &storage.instances {
+            instances.entry(&instance.id).or_default().push(instance);
+        }
+        let tasks_of = |job: &Job| instances.get(job.id.as_str()).cloned().unwrap_or_default();
         translation.jobs.retain(|job| {
-            let blocked = keeps_data_in_mesos(job, &storage);
+            let blocked = keeps_data_in_mesos(job, &tasks_of(job));
             let comes = blocked.is_none();
             translation.findings.extend(blocked);
             comes
         });
         for job in &translation.jobs {
-            let adoption = running(job, &storage, &mut translation.findings);
+            let adoption = running(job, tasks_of(job), &storage, &mut translation.findings);
             adoptions.insert(job.id.clone(), adoption);
         }
         // A dry run on the nodes: finds the containers and changes nothing.
@@ -205,9 +210,8 @@ fn unknown_names(storage: &Storage, options: &Options) -> Result<(), Failure> {
 
 /// The finding for a running job with data in the Mesos sandbox. An adopted container would keep
 /// writing there, and its replacement would start without the data.
-fn keeps_data_in_mesos(job: &Job, storage: &Storage) -> Option<Finding> {
-    let runs = storage.instances.iter().any(|instance| instance.id == job.id);
-    (job.has_mesos_data && runs).then(|| Finding {
+fn keeps_data_in_mesos(job: &Job, tasks: &[&Instance]) -> Option<Finding> {
+    (job.has_mesos_data && !tasks.is_empty()).then(|| Finding {
         id: job.id.clone(),
         field: "container.volumes".to_owned(),
         said: String::new(),
@@ -219,7 +223,12 @@ fn keeps_data_in_mesos(job: &Job, storage: &Storage) -> Option<Finding> {
 }
 
 /// The tasks of a job that may be adopted; the others become findings.
-fn running(job: &Job, storage: &Storage, findings: &mut Vec<Finding>) -> Adoption {
+fn running(
+    job: &Job,
+    tasks: Vec<&Instance>,
+    storage: &Storage,
+    findings: &mut Vec<Finding>,
+) -> Adoption {
     let mut adoption = Adoption::default();
     let mut told = |field: String, said: &str, why: &str, remedy: &str| {
         findings.push(Finding {
@@ -254,8 +263,6 @@ fn running(job: &Job, storage: &Storage, findings: &mut Vec<Finding>) -> Adoptio
         );
     }
     let process = job.spec.tasks.iter().any(|task| task.runtime == TaskRuntime::Process);
-    let tasks: Vec<&Instance> =
-        storage.instances.iter().filter(|instance| instance.id == job.id).collect();
     for instance in tasks {
         let field = format!("tasks.{}", instance.task_id);
         if process || job.kind == Kind::Pod {
@@ -402,7 +409,8 @@ async fn submit(report: &mut Report, definitions: &Definitions, context: &Contex
 /// Tells the servers what the job was, so that Marathon's API shows the same. Without that, it shows
 /// what the job says.
 async fn declare(job: &Job, definitions: &Definitions, context: &Context) {
-    let Some(found) = definitions.list.iter().find(|one| one.id == job.id) else { return };
+    let Ok(place) = definitions.list.binary_search_by(|one| one.id.cmp(&job.id)) else { return };
+    let found = &definitions.list[place];
     let mut definition = found.json.clone();
     definition.retain(|key, _| key != "tasks");
     definition.insert("id".to_owned(), job.id.clone().into());

@@ -7,6 +7,7 @@ use super::load::texts;
 use super::merge::as_map;
 use super::plain;
 use super::service::{Service, Writer, is_empty};
+use crate::limits::TASK_OPTION_ITEMS_MAX;
 use crate::model::job_file::keys as job_keys;
 use crate::model::job_file::reader::{Fields, Item, Report};
 use crate::model::job_file::tree::{Entry, Node, Value};
@@ -119,6 +120,13 @@ pub(super) fn write(
         return job.copy("networks", Some(item));
     }
     let Some(service) = whole.service(name) else { return };
+    let joined = networks_of(service);
+    // Before each is searched among all that are declared.
+    if joined.len() > TASK_OPTION_ITEMS_MAX {
+        let count = joined.len();
+        let message = format!("{count} networks exceed the maximum of {TASK_OPTION_ITEMS_MAX}");
+        return report.add(service.at, &format!("services.{name}.networks"), message);
+    }
     let mut also: BTreeSet<String> = whole.linked.get(*name).cloned().unwrap_or_default();
     also.extend(service.get("container_name").map(texts).unwrap_or_default());
     if whole.name_of(name) != *name {
@@ -126,7 +134,7 @@ pub(super) fn write(
     }
     let mut networks = Writer::at(service.at);
     let repeated = also.iter().map(|alias| Node::text(service.at, alias).cost()).sum();
-    for Entry { key, at, value } in networks_of(service) {
+    for Entry { key, at, value } in joined {
         if report.spend(at, &format!("services.{name}.networks"), repeated).is_none() {
             return;
         }

@@ -42,8 +42,8 @@ fn every_kind_of_expansion_is_refused_beyond_the_budget() {
     let (env, large) = (|| file(".env", growing(5)), "x".repeat(500_000));
     let base = format!("services: {{ base: {{ image: b, x-a: {large} }} }}");
     let options = format!("{{ driver_opts: {{ o: {large} }} }}");
-    let links = format!("links: [{}]", each(2000, |i| format!("'s0:n{i}', ")));
-    let networks = each(2000, |i| format!("n{i}: {{}}, "));
+    let links = format!("links: [{}]", each(10_000, |i| format!("'s0:n{i}', ")));
+    let networks = each(60, |i| format!("n{i}: {{}}, "));
     let scoped = |i| format!("- {{ path: i.yaml, project_directory: d{i} }}\n");
     let cases = [
         (".env", SERVICE.to_owned(), file(".env", growing(11))),
@@ -182,4 +182,11 @@ fn a_chain_is_no_cycle() {
     let text = "services: { x: { extends: a }, a: { extends: { file: o.yaml, service: b } } }";
     let other = file("o.yaml", "services: { b: { extends: a }, a: { image: b } }");
     assert_eq!(read_with(text, &other).unwrap().jobs.len(), 2);
+}
+
+#[test]
+fn too_many_networks_are_refused_before_each_is_searched() {
+    let networks = format!("networks: [{}]", each(65, |i| format!("n{i}, ")));
+    let problems = read_with(&services(1, &networks), &[]).unwrap_err();
+    assert!(problems.len() == 1 && problems[0].contains("65 networks exceed"), "{problems:?}");
 }
