@@ -119,3 +119,15 @@ impl Change<'_> {
         Ok(Reply::Done)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_format_tells_the_two_releases_apart_that_report_the_same_version() {
+        let reports = [("0.1.0", FIRST), ("0.1.0", SECOND), ("0.3.0", SECOND)];
+        let releases = reports.map(|(version, format)| release(version.to_owned(), format));
+        assert_eq!(releases, ["0.1.0", "0.2.0", "0.3.0"]);
+    }
+}
