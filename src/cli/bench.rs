@@ -98,8 +98,8 @@ enum BenchVerb {
         /// Only the cases whose input contains this text
         #[arg(long, value_name = "TEXT")]
         only: Option<String>,
-        /// Divide the sizes of the inputs and of the cluster by this number
-        #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
+        /// Divide the sizes of the inputs and of the cluster by this number, at most 20
+        #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=20))]
         divide: u16,
         /// Number of runs
         #[arg(long, default_value_t = 3)]
@@ -450,6 +450,12 @@ pub(super) fn run(args: BenchArgs, context: &Context) -> Outcome {
             let options =
                 limits::Options { only: only.unwrap_or_default(), divisor: divide.into(), runs };
             let rows = limits::run(&options).map_err(Failure::failed)?;
+            if rows.is_empty() {
+                return Err(Failure::usage(format!(
+                    "--only: no input contains {:?}; run without it to see them all",
+                    options.only
+                )));
+            }
             entries(&rows, context)?;
         }
         BenchVerb::Nodes { nodes, silent, calm, heartbeat, node_timeout, dir } => {

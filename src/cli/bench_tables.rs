@@ -75,7 +75,7 @@ pub(super) fn figure_row(row: &Row) -> Vec<Cell> {
 
 pub(super) fn entries(rows: &[limits::Row], context: &Context) -> Result<(), Failure> {
     let headers = ["COMMAND", "INPUT", "OUTCOME", "ENTRIES", "LONGEST ms", "MEMORY MB", "ALL ms"];
-    context.output.rows(rows, &headers, "no case matches --only", |row| {
+    context.output.rows(rows, &headers, "no measurements", |row| {
         let mut cells = vec![row.command.into(), row.input.into(), row.outcome.as_str().into()];
         let figures = [row.entries as f64, row.longest_ms, row.memory_mb, row.total_ms];
         cells.extend(figures.map(|figure| Cell::number(figure.ceil() as u64)));

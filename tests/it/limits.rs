@@ -88,6 +88,12 @@ fn a_trigger_that_starts_no_run_shows_in_the_status() {
 }
 
 #[test]
+fn the_benchmark_refuses_flags_with_which_it_would_measure_nothing() {
+    orch(&["bench", "limits", "--only", "nonsense"]).code(2).says(&["no input contains"]);
+    orch(&["bench", "limits", "--divide", "21"]).code(2).says(&["--divide", "1..=20"]);
+}
+
+#[test]
 fn the_benchmark_prints_time_and_memory() {
     let only = ["--only", "start 10 steps", "--divide", "4", "--runs", "1"];
     let rows = orch(&[&["bench", "limits", "-o", "json"], &only[..]].concat()).ok().json();
