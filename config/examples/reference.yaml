@@ -279,4 +279,6 @@ steps:                         # a step has every key of a task, and these
     set: { image: "shop:${{ inputs.tag }}" } # or command, environment, replicas; inputs of a workflow
 
 on_failure:
-  webhook: https://chat.example.org/hook # gets a POST request with the run as JSON
+  # Gets a POST request with the run as JSON. The address can also be written here.
+  webhook: { secret: chat-webhook }
+  local: false # true: it may lead to the loopback address of a server

@@ -10,7 +10,9 @@ use super::secrets::SecretsOrder;
 use crate::model::allocation::Assignment;
 use crate::model::job::{LegacyEnvironment, Protocol, TaskRuntime, TaskSpec};
 use crate::model::marathon::{LABEL_ID, instance_id, task_id};
+use crate::model::name::ProjectName;
 use crate::model::name::{AllocId, JobId, NodeName, PortName, TaskName};
+use crate::model::ownership::ClusterName;
 
 /// The owner of tasks: an agent only touches its own.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -122,6 +124,8 @@ pub struct TaskOrder {
     pub step: Option<StepOrder>,
     /// Where its secrets are.
     pub secrets: SecretsOrder,
+    /// The volumes and networks that must have been made for their owner.
+    pub owners: Vec<(ClusterName, ProjectName)>,
 }
 
 /// What a step of a run has beside other tasks.
@@ -188,6 +192,7 @@ impl TaskOrder {
             resolver: None,
             step: None,
             secrets: SecretsOrder::default(),
+            owners: assignment.owners.clone(),
         };
         order.environment = environment(&order, assignment, address);
         Some(order)
@@ -322,6 +327,7 @@ mod tests {
                 index: 0,
                 grant: Grant { ports, ..Grant::default() },
                 spec: spec.into(),
+                owners: Vec::new(),
             };
             let owner = Owner { cluster_id: 1, node: "n1".parse().unwrap() };
             let (task, address) = ("web".parse().unwrap(), "10.0.0.1");

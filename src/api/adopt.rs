@@ -6,11 +6,11 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State as Extracted;
 
+use super::admission::{allow_existing, check_jobs};
 use super::context::{Context, project};
 use super::error::Problem;
 use super::extract::{NoIdempotencyKey, Params, Segment, SizedJsonBody};
 use super::guard::Caller;
-use super::permissions::check_jobs;
 use super::view::adopt::{AdoptReply, AdoptRequest, AdoptTask, AdoptedTask, RefusedTask};
 use super::view::problem::ProblemDetails;
 use super::view::query::ProjectWrite;
@@ -45,9 +45,10 @@ pub(super) async fn adopt_job(
     let id = JobId { project: project(query.project.as_deref())?, name };
     let job = id.clone();
     let parsed = context.work.parse(bytes, move || spec(&ask, &job).map(|spec| (spec, ask)));
-    let (spec, AdoptRequest { tasks, dry_run, .. }) = parsed.await??;
+    let (mut spec, AdoptRequest { tasks, dry_run, .. }) = parsed.await??;
     let view = context.newest().await?;
     check_jobs(&caller, &view.state, Verb::Write, std::slice::from_ref(&spec))?;
+    allow_existing(&caller, &view.state, &mut spec);
     view.state.secrets().check(&spec)?;
     let spec = format::stored(spec, view.state.format());
     let state = view.state.clone();

@@ -3,6 +3,7 @@
 use axum::Json;
 use axum::extract::State;
 
+use super::admission::{check_identity, check_return};
 use super::context::{Context, Indexed, blocking, project};
 use super::error::Problem;
 use super::extract::{IdempotencyKey, NoParams, OptionalJsonBody, Params, Segment};
@@ -10,7 +11,6 @@ use super::from_state::deployment;
 use super::guard::Caller;
 use super::jobs::changed;
 use super::page;
-use super::permissions::check_identity;
 use super::view::Page;
 use super::view::deployment::{AbortRequest, DeploymentRow, RollbackRequest};
 use super::view::job::JobChanged;
@@ -159,11 +159,18 @@ pub(super) async fn resume_deployment(
 )]
 pub(super) async fn abort_deployment(
     State(context): State<Context>,
+    caller: Caller,
     Segment(deployment): Segment<DeploymentId>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
     OptionalJsonBody(ask): OptionalJsonBody<AbortRequest>,
 ) -> Result<Indexed<DeploymentRow>, Problem> {
+    if ask.revert && !caller.may_all() {
+        let state = context.newest().await?.state;
+        let active = state.deployment(deployment).filter(|known| known.active());
+        let to = active.and_then(|known| state.job(&known.job)?.version(known.from?));
+        to.map_or(Ok(()), |to| check_return(&caller, &state, &to.spec))?;
+    }
     let reason = ABORTED.to_owned();
     let command = Command::FailDeployment { deployment, reason, revert: ask.revert };
     write(&context, key, deployment, command).await
@@ -187,8 +194,12 @@ pub(super) async fn rollback_job(
 ) -> Result<Json<JobChanged>, Problem> {
     let job = JobId { project: project(query.project.as_deref())?, name };
     if caller.token()?.is_some() {
+        let state = context.newest().await?.state;
         // An earlier version may be the caller's own, from before the roles were bound.
-        check_identity(&caller, &context.newest().await?.state, &job)?;
+        check_identity(&caller, &state, &job)?;
+        if let Some(to) = state.job(&job).and_then(|known| known.rollback_target(ask.version)) {
+            check_return(&caller, &state, &to.spec)?;
+        }
     }
     let command = Command::RollbackJob { job: job.clone(), to: ask.version };
     changed(job, context.propose(key, command).await?.reply)

@@ -29,6 +29,7 @@ use orch_view as view;
 use orch_zookeeper as zookeeper;
 
 mod access;
+mod admission;
 mod adopt;
 mod agents;
 mod allocations;

@@ -1,24 +1,16 @@
-//! The permission that each route needs, in one table, and those that a job needs.
+//! The permission that each route needs, in one table. `admission` has those that a job needs.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use axum::http::Method;
 
-use super::error::Problem;
-use super::guard::Caller;
 use crate::model::access::Kind::{
     self, Audit, Job, Metrics, Node, Policy, Proxy, Role, Secret, Server, Snapshot, Token,
     Variable, Znode,
 };
 use crate::model::access::Permission;
-use crate::model::access::Verb::{self, Control, Exec, Logs, Read, Reveal, Use, Write};
-use crate::model::job::JobSpec;
-use crate::model::name::JobId;
-use crate::model::powers::powers;
-use crate::model::role::Subject;
-use crate::model::workflow::{Action, JobStep};
-use crate::state::State;
+use crate::model::access::Verb::{self, Control, Exec, Logs, Read, Reveal, Write};
 
 /// What a request needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -163,6 +155,8 @@ const TABLE: &[Row] = &[
     row("POST", "/v1/projects/{name}/pause", Write, Kind::Project, Cluster),
     row("POST", "/v1/projects/{name}/complete", Write, Kind::Project, Cluster),
     row("GET", "/v1/projects/{name}/usage", Read, Kind::Project, Named),
+    row("POST", "/v1/projects/{name}/names", Write, Kind::Project, Cluster),
+    row("GET", "/v1/exceptions", Read, Kind::Project, Body),
     row("GET", "/v1/policies", Read, Policy, List),
     row("POST", "/v1/policies", Write, Policy, Cluster),
     row("DELETE", "/v1/policies/{name}", Write, Policy, Cluster),
@@ -243,72 +237,11 @@ pub(super) fn needs(method: &Method, route: Option<&str>) -> Needs {
     BY_ROUTE.get(&(route, method)).copied().unwrap_or(Needs::Token)
 }
 
-/// Refuses jobs that the caller may not submit: in another project, with power over their hosts, or
-/// with secrets or an identity that the caller lacks.
-pub(super) fn check_jobs(
-    caller: &Caller,
-    state: &State,
-    verb: Verb,
-    jobs: &[JobSpec],
-) -> Result<(), Problem> {
-    for job in jobs {
-        let named = |mut problem: Problem, what: &str| {
-            problem.detail = format!("job {}{what}: {}", job.id(), problem.detail);
-            problem
-        };
-        let project = Some(&job.project);
-        let needs = |permission| caller.needs_on(permission, project, Some(job.name.as_str()));
-        needs(Permission::new(verb, Job)).map_err(|problem| named(problem, ""))?;
-        if job.has_templates() {
-            let checked = caller.needs(Permission::new(Read, Variable), project);
-            checked.map_err(|problem| named(problem, " takes variables"))?;
-        }
-        check_taken(caller, state, job)?;
-        for step in job.workflow.iter().flat_map(|workflow| &workflow.steps) {
-            let Action::Job(JobStep { job: name, set }) = &step.action else { continue };
-            let what = format!(" starts job {name}");
-            let checked = caller.needs_on(Permission::new(verb, Job), project, Some(name.as_str()));
-            checked.map_err(|problem| named(problem, &what))?;
-            let other = state.job(&JobId { project: job.project.clone(), name: name.clone() });
-            let changed = other.filter(|_| set.keys().any(|key| key != "replicas"));
-            let checked = changed.map_or(Ok(()), |other| check_taken(caller, state, other.spec()));
-            checked.map_err(|problem| named(problem, &what))?;
-        }
-        for (verb, what) in powers(job) {
-            let checked = needs(Permission::new(verb, Job));
-            checked.map_err(|problem| named(problem, &format!(" {what}")))?;
-        }
-    }
-    Ok(())
-}
-
-/// Refuses who would get at secrets or an identity by changing a job.
-fn check_taken(caller: &Caller, state: &State, job: &JobSpec) -> Result<(), Problem> {
-    for name in job.secrets() {
-        let checked =
-            caller.needs_on(Permission::new(Use, Secret), Some(&job.project), Some(name.as_str()));
-        checked.map_err(|problem| {
-            let detail = format!("job {} takes secret {name}: {}", job.id(), problem.detail);
-            Problem { detail, ..problem }
-        })?;
-    }
-    if job.has_identity() { check_identity(caller, state, &job.id()) } else { Ok(()) }
-}
-
-/// Refuses who lacks something of the roles that are bound to a job.
-pub(super) fn check_identity(caller: &Caller, state: &State, job: &JobId) -> Result<(), Problem> {
-    let what = format!("job {job}: its identity has");
-    let bound = state.roles().of_subject(&Subject::Job(job.clone()));
-    bound.iter().try_for_each(|granted| caller.needs_granted(granted, &what))
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::model::access::Verb::{Capabilities, HostNetwork, HostPath, Privileged};
-    use crate::model::job_file::{self, Format};
 
     #[test]
     fn the_table_has_every_route_once_and_no_other() {
@@ -334,25 +267,5 @@ mod tests {
         assert_eq!(needs(&Method::HEAD, Some("/healthz")), Needs::Nothing);
         let write = Needs::Permission(Permission::new(Write, Variable), Project);
         assert_eq!(needs(&Method::PUT, Some("/v1/variables/{*path}")), write);
-    }
-
-    #[test]
-    fn power_over_a_host_is_found_in_each_task() {
-        let powers = |text: &str| {
-            let jobs = job_file::read(text, Format::Yaml).unwrap();
-            powers(&jobs[0]).into_iter().map(|(verb, _)| verb).collect::<Vec<_>>()
-        };
-        let container = "job: a\nimage: x:1\n";
-        assert_eq!(powers(&format!("{container}volumes: [ 'data:/data' ]\n")), []);
-        assert_eq!(powers(&format!("{container}volumes: [ '/srv:/srv' ]\n")), [HostPath]);
-        assert_eq!(powers(&format!("{container}network_mode: host\n")), [HostNetwork]);
-        assert_eq!(powers(&format!("{container}network_mode: none\n")), []);
-        assert_eq!(powers(&format!("{container}privileged: true\n")), [Privileged]);
-        assert_eq!(powers(&format!("{container}devices: [ /dev/fuse ]\n")), [Privileged]);
-        assert_eq!(powers(&format!("{container}cap_add: [ NET_ADMIN ]\n")), [Capabilities]);
-        assert_eq!(powers("job: a\ncommand: ls\n"), [Privileged]);
-        let tasks =
-            "job: a\ntasks:\n  one: { image: 'x:1' }\n  two: { image: 'x:1', privileged: true }\n";
-        assert_eq!(powers(tasks), [Privileged]);
     }
 }

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 
+use super::admission::check_jobs;
 use super::context::{Context, Indexed, project};
 use super::error::Problem;
 use super::extract::Params;
 use super::from_state::job::{changes, unplaced, warnings};
 use super::guard::Caller;
-use super::permissions::check_jobs;
 use super::projects::change::check_exists;
 use super::submit::JobFile;
 use super::view::job_file;

@@ -58,6 +58,7 @@
 //! | `GET /v1/projects/{name}`, `PATCH /v1/projects/{name}`, `DELETE /v1/projects/{name}` | `consistency`; none; `cascade` | none; `ProjectRequest`; none | `ProjectStatus`; `ProjectRow`; 204 |
 //! | `POST /v1/projects/{name}/start`, `POST /v1/projects/{name}/pause`, `POST /v1/projects/{name}/complete` | none; `stop`; none | | `ProjectRow` |
 //! | `GET /v1/projects/{name}/usage` | `since until csv` | | `ProjectUsage`; `text/csv` with `csv=true` |
+//! | `POST /v1/projects/{name}/names`, `GET /v1/exceptions` | none; `limit cursor consistency` | `NameRequest`; none | `NameRow`; `Page<ExceptionRow>` |
 //! | `GET /v1/policies`, `DELETE /v1/policies/{name}` | `project consistency`; `project` | | `Page<PolicyRow>`; 204 |
 //! | `POST /v1/policies`, `POST /v1/policy-tests` | `project` | a policy file, in the formats of a job file | `Page<PolicyRow>`; `PolicyTest` |
 //! | `GET /v1/config/history/{path}`, `GET /v1/config/explain/{path}` | `project job cluster consistency` | | `Page<Revision>`, newest first; `Explanation` |
@@ -231,6 +232,8 @@ fn routes() -> OpenApiRouter<Context> {
         .routes(routes!(projects::change::pause_project))
         .routes(routes!(projects::change::complete_project))
         .routes(routes!(projects::usage::read_project_usage))
+        .routes(routes!(projects::names::change_name))
+        .routes(routes!(projects::names::list_exceptions))
         .routes(routes!(rules::list_policies, rules::put_policies))
         .routes(routes!(rules::remove_policy))
         .routes(routes!(rules::test_policies))

@@ -162,7 +162,7 @@ fn test(
             .flat_map(|known| rules.iter().filter(concerns).map(move |policy| (known, policy)))
         {
             cancellation.check()?;
-            for message in policy.refusals(&known.spec) {
+            for message in state.refusals(policy, &known.spec) {
                 let next = places.len();
                 let place = *places.entry(xxh3_128(message.as_bytes())).or_insert(next);
                 match found.get_mut(place) {

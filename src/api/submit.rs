@@ -6,12 +6,12 @@ use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{FromRequest, Request, State};
 
+use super::admission::{allow_existing, check_jobs};
 use super::context::{Context, project};
 use super::error::Problem;
 use super::extract::{IdempotencyKey, Params, WholeBody, media_type, unsupported};
 use super::from_state::job::warnings;
 use super::guard::Caller;
-use super::permissions::check_jobs;
 use super::projects::change::check_exists;
 use super::view::job::{SubmitReply, SubmittedJob};
 use super::view::problem::ProblemDetails;
@@ -122,13 +122,16 @@ pub(super) async fn submit_jobs(
     file: JobFile,
 ) -> Result<Json<SubmitReply>, Problem> {
     let bytes = file.body.len();
-    let jobs = file.jobs(&context, project(query.project.as_deref())?).await?;
-    // Both may have been written just now, at another server.
-    let state = match jobs.iter().any(|job| job.has_identity() || job.secrets().next().is_some()) {
+    let mut jobs = file.jobs(&context, project(query.project.as_deref())?).await?;
+    // What they are checked against may have been written just now, at another server.
+    let is_limited = !caller.may_all();
+    let takes = |job: &JobSpec| job.has_identity() || job.secrets().next().is_some();
+    let state = match is_limited || jobs.iter().any(takes) {
         true => context.newest().await?.state,
         false => context.consensus.views().borrow().state.clone(),
     };
     check_jobs(&caller, &state, Verb::Write, &jobs)?;
+    jobs.iter_mut().for_each(|job| allow_existing(&caller, &state, job));
     jobs.iter().try_for_each(|job| state.secrets().check(job))?;
     if query.if_version.is_some() && jobs.len() > 1 {
         return Err(Problem::bad_request(

@@ -1,5 +1,6 @@
 //! `orch project`: creates projects, sets their quotas, and shows who waits and what they have used.
 
+pub(super) mod names;
 mod settings;
 mod show;
 
@@ -9,6 +10,7 @@ use clap::{Args, Subcommand};
 use reqwest::Method;
 use serde_json::json;
 
+use self::names::{OwnedName, With};
 use self::settings::SettingsFlags;
 use super::client::Call;
 use super::context::Context;
@@ -33,8 +35,9 @@ const HINT: &str = "orch project ls";
   orch project create shop --description \"The web shop\" --member ci=developer
   orch project set shop --guaranteed cpu=4,memory=8Gi --max cpu=16
   orch project set ml --nodes \"node.class == gpu\" --exclusive
-  orch project status shop             its quota, and who waits and why
+  orch project status shop             its quota and names, and who waits and why
   orch project pause shop --stop       continue with: orch project start shop
+  orch project share shop --host shop.example.org --with blog
   orch project usage shop --since 30d --csv
 More: orch help projects")]
 pub(super) struct ProjectArgs {
@@ -63,7 +66,7 @@ enum ProjectVerb {
     },
     /// List projects with what they reserve
     Ls,
-    /// Show a project's settings and quota, and which jobs wait and why
+    /// Show a project's settings, quota and names, and which jobs wait and why
     Status(Named),
     /// Change a project's settings; what is not named stays
     Set {
@@ -98,6 +101,24 @@ enum ProjectVerb {
         /// Don't wait until its replicas have stopped
         #[arg(long, short)]
         detach: bool,
+    },
+    /// Give a project a host name, path, volume or network, also one that exists on nodes already
+    Claim(OwnedName),
+    /// Take a host name, path, volume or network from a project; data in a volume stays
+    Release(OwnedName),
+    /// Let another project use a host name, path, volume or network
+    Share {
+        #[command(flatten)]
+        name: OwnedName,
+        #[command(flatten)]
+        with: With,
+    },
+    /// End the sharing of a host name, path, volume or network
+    Unshare {
+        #[command(flatten)]
+        name: OwnedName,
+        #[command(flatten)]
+        with: With,
     },
     /// Show core hours and memory hours by job, reserved and used, with their price
     Usage {
@@ -168,6 +189,14 @@ pub(super) async fn run(args: ProjectArgs, context: &Context) -> Outcome {
         }
         ProjectVerb::Delete { named, cascade, detach } => {
             delete(&named.name, cascade, detach, context).await?
+        }
+        ProjectVerb::Claim(name) => names::change("claim", name, None, context).await?,
+        ProjectVerb::Release(name) => names::change("release", name, None, context).await?,
+        ProjectVerb::Share { name, with } => {
+            names::change("share", name, Some(with), context).await?
+        }
+        ProjectVerb::Unshare { name, with } => {
+            names::change("unshare", name, Some(with), context).await?
         }
         ProjectVerb::Usage { named, since, until, csv } => {
             let time =

@@ -11,13 +11,14 @@ use super::inspect::limits;
 use super::output::{Cell, Output};
 use super::target::{JobRef, ProjectFlag};
 use super::words::{age, copy_name, count, first_line, job_name, or_dash, printable, until};
-use super::{ps, runs};
+use super::{project, ps, runs};
 use crate::model::name::JobId;
 use crate::view::allocation::{AllocationRow, CheckRow};
 use crate::view::job::{Failure as CopyFailure, JobRow, JobStatus, Unplaced};
 use crate::view::marathon::MarathonStatus;
 use crate::view::next_step::{NextStep, next_steps, told};
-use crate::view::query::{ListJobs, ProjectRead};
+use crate::view::project::ExceptionRow;
+use crate::view::query::{List, ListJobs, ProjectRead};
 
 /// Flags of `orch status`.
 #[derive(Debug, Args)]
@@ -71,7 +72,7 @@ async fn list(args: &StatusArgs, context: &Context) -> Result<(), Failure> {
     if output.for_people() {
         // Servers of older releases don't have the route.
         let status = context.client.json(Call::get(["marathon"])).await.unwrap_or_default();
-        let text = of_marathon(&status, output);
+        let text = of_marathon(&status, output) + &exceptions(args, context).await;
         if !text.is_empty() {
             output.text(&text)?;
         }
@@ -81,6 +82,25 @@ async fn list(args: &StatusArgs, context: &Context) -> Result<(), Failure> {
 
 /// Maximum number of jobs and of callers that are named below the list. Internal.
 const NAMED_MAX: usize = 5;
+/// Exceptions that are listed below the jobs.
+const EXCEPTIONS_SHOWN: usize = 20;
+
+/// What jobs keep from before projects were separated, of the projects that the caller may see.
+async fn exceptions(args: &StatusArgs, context: &Context) -> String {
+    let query = List { consistency: context.consistency, ..List::default() };
+    // Servers of older releases don't have the route.
+    let rows = context.client.list(Call::get(["exceptions"]).query(&query)).await;
+    let mut rows: Vec<ExceptionRow> = rows.unwrap_or_default();
+    rows.retain(|row| args.project.name().is_none_or(|project| project == row.project));
+    let more = rows.split_off(rows.len().min(EXCEPTIONS_SHOWN));
+    let text = project::names::exceptions(&rows);
+    match more.first() {
+        Some(next) => {
+            format!("{text}  and {} more; see: orch project status {}\n", more.len(), next.project)
+        }
+        None => text,
+    }
+}
 
 /// What needs attention at Marathon's API.
 fn of_marathon(status: &MarathonStatus, output: &Output) -> String {

@@ -144,6 +144,11 @@ words! {
         HostNetwork = "host-network",
         /// Adds capabilities of the kernel.
         Capabilities = "capabilities",
+        /// Has the engine do what affects the node: log drivers, runtimes, subnets, and volumes and
+        /// networks that no project owns.
+        Engine = "engine",
+        /// Uses more than is reserved, in a project with a maximum.
+        Overcommit = "overcommit",
         /// Gives a secret to a job.
         Use = "use",
         /// Reads the value of a secret.
@@ -212,6 +217,11 @@ impl Permission {
     pub fn is_in_project(self) -> bool {
         matches!(self.kind, Kind::Job | Kind::Variable | Kind::Secret | Kind::Role)
             || (self.kind.is_bound() && self.verb == Verb::Read)
+    }
+
+    /// Whether `privileged:job` includes it. Servers know those from format 3 on.
+    pub fn is_part_of_privileged(self) -> bool {
+        matches!(self.verb, Verb::Engine | Verb::Overcommit)
     }
 
     /// Every permission that there is.

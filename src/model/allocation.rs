@@ -6,7 +6,9 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::job::{JobSpec, Protocol};
+use super::name::ProjectName;
 use super::name::{AllocId, JobId, NodeName, PortName, TaskName};
+use super::ownership::ClusterName;
 use super::resources::Resources;
 use super::run::Attempt;
 use super::time::{Millis, Timestamp};
@@ -405,6 +407,9 @@ pub struct Assignment {
     pub grant: Grant,
     /// The specification of the job.
     pub spec: Arc<JobSpec>,
+    /// The volumes and networks that must have been made for their owner.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub owners: Vec<(ClusterName, ProjectName)>,
 }
 
 /// An agent's report on an allocation. Always complete, so that repeated or missing reports do no

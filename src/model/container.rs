@@ -113,7 +113,7 @@ impl std::fmt::Debug for ConfigFile {
 }
 
 /// Where the engine writes a container's output.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Logging {
     /// The engine's driver, for example `journald`.
     pub driver: String,

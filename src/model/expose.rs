@@ -48,6 +48,10 @@ pub struct Exposed {
     /// Requests or connections at a time that each proxy passes on; it refuses more.
     #[serde(default = "Exposed::max_requests_default")]
     pub max_requests: u32,
+    /// Set for proxies, never stored: without `hosts`, it does not answer for a host name that only
+    /// other projects have routes on.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub confined: bool,
 }
 
 fn is_zero(number: &u32) -> bool {
@@ -79,6 +83,7 @@ impl Exposed {
             groups: Vec::new(),
             timeout: Self::timeout_default(),
             max_requests: Self::max_requests_default(),
+            confined: false,
         }
     }
 

@@ -23,7 +23,7 @@ pub use super::policy::{
 use super::resources::{ResourceRequest, Resources};
 use super::secret::SecretName;
 use super::time::Millis;
-use super::workflow::{Action, Workflow};
+use super::workflow::{Action, Notice, Workflow};
 
 /// The specification of a job, in one version.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -74,6 +74,9 @@ pub struct JobSpec {
     /// The steps of a workflow, which has no tasks of its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub workflow: Option<Arc<Workflow>>,
+    /// In a submission, never stored: its sender may use volumes and networks that exist already.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub adopts_existing: bool,
 }
 
 impl JobSpec {
@@ -96,6 +99,7 @@ impl JobSpec {
             depends_on: Vec::new(),
             expose: BTreeMap::new(),
             workflow: None,
+            adopts_existing: false,
         }
     }
 
@@ -152,6 +156,17 @@ impl JobSpec {
             || self.reschedule.factor.is_some()
             || self.restart.until_success
             || self.tasks.iter().any(TaskSpec::is_newer)
+    }
+
+    /// Whether a server of release 0.2.0 would drop a part of it.
+    pub fn needs_format_3(&self) -> bool {
+        self.adopts_existing
+            || self.on_failure().is_some_and(|notice| notice.secret.is_some() || notice.local)
+    }
+
+    /// What is notified of a failed run.
+    pub fn on_failure(&self) -> Option<&Notice> {
+        self.workflow.as_ref()?.on_failure.as_ref()
     }
 
     /// The jobs without which it can't start: those that it depends on, and those that it runs
@@ -237,9 +252,10 @@ impl JobSpec {
         self.all_tasks().any(|task| !task.options.templates.is_empty())
     }
 
-    /// The secrets that its tasks take; one that is used twice is named twice.
+    /// The secrets that its tasks and its webhook take; one that is used twice is named twice.
     pub fn secrets(&self) -> impl Iterator<Item = &SecretName> {
-        self.all_tasks().flat_map(|task| task.options.secrets.names())
+        let webhook = self.on_failure().and_then(|notice| notice.secret.as_ref());
+        self.all_tasks().flat_map(|task| task.options.secrets.names()).chain(webhook)
     }
 
     /// The most that happens to its running replicas when a secret changes.

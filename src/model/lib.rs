@@ -30,6 +30,7 @@ pub mod node;
 pub mod options;
 pub mod pattern;
 pub mod policy;
+pub mod ownership;
 pub mod powers;
 pub mod problem;
 pub mod project;

@@ -13,6 +13,13 @@ use super::time::Timestamp;
 
 /// The label with the id of a job's app or pod.
 pub const LABEL_ID: &str = "marathon.id";
+
+/// The name of an app in Mesos-DNS: `web.shop` for `/shop/web`.
+pub fn dns_name(id: &str) -> String {
+    let parts = id.split('/').filter(|part| !part.is_empty()).rev();
+    parts.collect::<Vec<_>>().join(".").to_ascii_lowercase()
+}
+
 /// The label with its service ports, in order.
 pub const LABEL_SERVICE_PORTS: &str = "marathon.service-ports";
 

@@ -58,6 +58,11 @@ impl NodeSpec {
         }
     }
 
+    /// Whether its agent labels volumes and networks with their owner.
+    pub fn labels_owners(&self) -> bool {
+        !["0.1.", "0.2."].iter().any(|release| self.version.starts_with(release))
+    }
+
     /// The first option of a task that the node can't fulfill, and what it lacks.
     pub fn lacks(&self, task: &TaskSpec) -> Option<(&'static str, &'static str)> {
         let has_own = task.volumes.iter().any(|volume| volume.source == VolumeSource::Own);

@@ -249,7 +249,7 @@ impl Settings {
                 if own.cpu_milli.is_none() && own.cpu_reserved.is_none() {
                     own.cpu_reserved = self.defaults.get(Measure::Cpu);
                 }
-                if own.memory.is_none() && own.memory_reserved.is_none() {
+                if own.names_no_memory() {
                     own.memory = self.defaults.get(Measure::Memory);
                 }
                 own.disk = own.disk.or(self.defaults.get(Measure::Disk));

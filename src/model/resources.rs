@@ -137,6 +137,11 @@ impl ResourceRequest {
         Self { memory: limit, memory_reserved: reserved.filter(|_| reserved != limit), ..self }
     }
 
+    /// Whether it neither reserves nor limits memory.
+    pub fn names_no_memory(&self) -> bool {
+        self.memory.is_none() && self.memory_reserved.is_none()
+    }
+
     /// The resources that the scheduler reserves.
     pub fn reserved(&self) -> Resources {
         let cpu = self.cpu_reserved.or(self.cpu_milli);

@@ -6,9 +6,11 @@ use std::path::{Component, Path};
 
 use serde::{Deserialize, Serialize};
 
+use super::access::Verb;
 use super::expression::text::has_expression;
 use super::job::{JobKind, JobSpec, NetworkMode, TaskRuntime, TaskSpec, VolumeSource};
 use super::name::{PolicyName, ProjectName};
+use super::powers::{Bounds, beyond_project, over_host};
 use super::quota::{Measure, Quota};
 use super::time::{Millis, Timestamp};
 
@@ -61,6 +63,8 @@ pub enum Check {
     Largest(Quota),
     /// A service has at least so many replicas.
     MinReplicas(u32),
+    /// The job has nothing that needs one of these permissions.
+    Forbid(Vec<Verb>),
 }
 
 /// A service that judges images.
@@ -95,18 +99,25 @@ impl Policy {
 
     /// Why it refuses a job, each in a sentence. Images with expressions are left to the time when
     /// those are filled in.
-    pub fn refusals(&self, spec: &JobSpec) -> Vec<String> {
+    pub fn refusals(&self, spec: &JobSpec, bounds: Bounds<'_>) -> Vec<String> {
         let mut said = Vec::new();
         for rule in &self.rules {
-            said.extend(rule.check.findings(spec).iter().map(|found| self.says(rule, found)));
+            said.extend(
+                rule.check.findings(spec, bounds).iter().map(|found| self.says(rule, found)),
+            );
         }
         said
     }
 
     /// Like [`Self::refusals`], only of the rules that `wanted` chooses.
-    pub fn refusal_by(&self, spec: &JobSpec, wanted: impl Fn(&Check) -> bool) -> Option<String> {
+    pub fn refusal_by(
+        &self,
+        spec: &JobSpec,
+        bounds: Bounds<'_>,
+        wanted: impl Fn(&Check) -> bool,
+    ) -> Option<String> {
         let mut rules = self.rules.iter().filter(|rule| wanted(&rule.check));
-        rules.find_map(|rule| Some(self.says(rule, rule.check.findings(spec).first()?)))
+        rules.find_map(|rule| Some(self.says(rule, rule.check.findings(spec, bounds).first()?)))
     }
 
     fn says(&self, rule: &Rule, finding: &str) -> String {
@@ -133,6 +144,8 @@ pub struct CheckSize {
     items: u64,
     /// Capabilities and volumes.
     compared: u64,
+    /// Environment variables, networks and volumes.
+    options: u64,
     images: u64,
     image_bytes: u64,
 }
@@ -146,6 +159,7 @@ impl CheckSize {
         Self {
             items: compared + sum(|task| 1 + task.options.devices.len()),
             compared,
+            options: compared + sum(|task| task.environment.len() + task.options.networks.len()),
             images: images.len() as u64,
             image_bytes: images.iter().map(|image| image.len() as u64).sum(),
         }
@@ -162,13 +176,14 @@ impl Check {
             }
             Self::Labels(keys) => 4 * bytes(keys),
             Self::Capabilities(list) | Self::HostPaths(list) => job.compared * bytes(list),
+            Self::Forbid(_) => 300 * job.options,
             _ => 0,
         };
         own + 150 * (job.items + job.images) + job.image_bytes
     }
 
     /// What is wrong with a job.
-    fn findings(&self, spec: &JobSpec) -> BTreeSet<String> {
+    fn findings(&self, spec: &JobSpec, bounds: Bounds<'_>) -> BTreeSet<String> {
         let images = || images(spec).into_iter();
         let each =
             |find: &dyn Fn(&TaskSpec) -> Vec<String>| spec.all_tasks().flat_map(find).collect();
@@ -217,6 +232,13 @@ impl Check {
                     .chain(binds.then_some(any))
                     .collect()
             }),
+            Self::Forbid(verbs) => {
+                let powers = over_host(spec).into_iter().chain(beyond_project(spec, bounds));
+                let found = powers.filter(|power| verbs.contains(&power.verb()));
+                found
+                    .map(|power| format!("{}:job is forbidden: the job {power}", power.verb()))
+                    .collect()
+            }
             Self::Largest(most) => spec.parts().flat_map(|part| too_large(part, most)).collect(),
             Self::MinReplicas(least) => match spec.kind {
                 JobKind::Service { replicas } if replicas < *least => {
@@ -284,6 +306,10 @@ mod tests {
     use super::*;
     use crate::model::job_file::{self, Format};
 
+    fn refusals(policy: &Policy, spec: &JobSpec) -> Vec<String> {
+        policy.refusals(spec, Bounds { max: &Quota::default(), has_owner: &|_| false })
+    }
+
     #[test]
     fn patterns_allow_names_tags_and_digests() {
         for (pattern, image, allowed) in [
@@ -325,12 +351,17 @@ mod tests {
                 "host path /srv2 is not allowed",
             ),
             ("largest: { cpu: 1 }", "resources: { cpu: 2 }", "cpu=2 in all is more than 1"),
+            (
+                "forbid: [engine, 'host-path:job']",
+                "runtime: kata\ncap_add: [CHOWN]",
+                "engine:job is forbidden: the job uses the engine's runtime kata",
+            ),
             ("min_replicas: 2", "", "replicas: 1 is less than 2"),
         ] {
             let policy = format!("policy: base\nrules:\n  - {{ {rule}, message: Ask ops. }}\n");
             let policy = job_file::read_policies(&policy, Format::Yaml, None).unwrap().remove(0);
             let spec = job_file::read(&format!("{job}{more}"), Format::Yaml).unwrap().remove(0);
-            assert_eq!(policy.refusals(&spec), [format!("{said} (policy base: Ask ops.)")]);
+            assert_eq!(refusals(&policy, &spec), [format!("{said} (policy base: Ask ops.)")]);
         }
     }
 
@@ -340,6 +371,6 @@ mod tests {
         let policy = job_file::read_policies(policy, Format::Yaml, None).unwrap().remove(0);
         let job = "job: a\nsteps:\n  one: { run: ls }\n  two: { image: 'x:1', run: ls }\n";
         let spec = job_file::read(job, Format::Yaml).unwrap().remove(0);
-        assert_eq!(policy.refusals(&spec).len(), 2);
+        assert_eq!(refusals(&policy, &spec).len(), 2);
     }
 }

@@ -2,6 +2,7 @@
 //! way. `run` has one execution.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -11,6 +12,7 @@ use super::job::{JobSpec, TaskRuntime, TaskSpec};
 use super::job_file::image_problem;
 use super::name::{JobId, JobName, TokenName};
 use super::schedule::Schedule;
+use super::secret::SecretName;
 use super::time::Millis;
 use super::variable::VariablePath;
 
@@ -201,10 +203,51 @@ impl Overlap {
 }
 
 /// A message to a program outside.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Notice {
-    /// The address that gets a POST request.
+    /// The address that gets a POST request; never shown again. Empty with `secret`.
     pub webhook: String,
+    /// The secret that has the address.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub secret: Option<SecretName>,
+    /// Whether the address may lead to the loopback interface of a server.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub local: bool,
+}
+
+impl Notice {
+    /// What stands for the address wherever a job is shown.
+    pub const HIDDEN: &str = "(hidden)";
+
+    /// Whether a text can be the address of a webhook.
+    pub fn is_address(text: &str) -> bool {
+        let rest = text.strip_prefix("https://").or_else(|| text.strip_prefix("http://"));
+        rest.is_some_and(|rest| !rest.is_empty() && !rest.starts_with('/'))
+            && text.len() <= 2048
+            && text.chars().all(|c| c.is_ascii_graphic())
+    }
+
+    /// Whether it asks for a server's loopback interface, by `local` or by its address. Other ways
+    /// to write such an address are refused when it is called.
+    pub fn is_local(&self) -> bool {
+        let authority = self.webhook.split(['/', '?', '#']).nth(2).unwrap_or_default();
+        let host = authority.rsplit('@').next().unwrap_or_default();
+        let host = match host.strip_prefix('[') {
+            Some(address) => address.split(']').next(),
+            None => host.split(':').next(),
+        };
+        let is_loopback = |host: &str| {
+            host.eq_ignore_ascii_case("localhost")
+                || host.parse::<IpAddr>().is_ok_and(|address| address.to_canonical().is_loopback())
+        };
+        self.local || host.is_some_and(is_loopback)
+    }
+}
+
+impl std::fmt::Debug for Notice {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Notice").field("secret", &self.secret).finish_non_exhaustive()
+    }
 }
 
 /// A step.

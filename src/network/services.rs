@@ -171,9 +171,7 @@ impl From<&v1::Service> for Service {
             true => BTreeMap::new(),
             false => rpc::unpack(&from.exposed).unwrap_or_default(),
         };
-        // Mesos-DNS names the task of `/shop/web` web.shop.
-        let parts = from.marathon_id.split('/').filter(|part| !part.is_empty()).rev();
-        let legacy_name = parts.collect::<Vec<_>>().join(".").to_ascii_lowercase();
+        let legacy_name = crate::model::marathon::dns_name(&from.marathon_id);
         Self {
             ports: from.ports.iter().map(port).collect(),
             replicas: from.replicas.iter().map(replica).collect(),

@@ -356,6 +356,7 @@ impl Server {
             metrics.clone(),
             planners.clone(),
         );
+        handle.call_webhooks(vault.clone());
         if let Some(config) = &part.zookeeper {
             let host = consensus.me().api_addr;
             consensus.tell_zk_addrs(config.reached_at(&host));

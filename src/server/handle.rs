@@ -13,6 +13,7 @@ use super::planners::Planners;
 use super::rebalance;
 use super::sessions::{Session, SessionError};
 use super::usage::Usage;
+use super::vault::Vault;
 use super::{leader_log, majority, notices, outside, scans};
 use crate::clock::SharedClock;
 use crate::consensus::{Consensus, Leadership};
@@ -120,13 +121,7 @@ pub fn start(
     let calling = consensus.clone();
     tasks.spawn(outside::as_leader(leadership.clone(), stop.clone(), move || {
         let consensus = calling.clone();
-        async move {
-            tokio::select! {
-                biased;
-                () = notices::tell(&consensus) => {}
-                () = scans::ask_all(&consensus) => {}
-            }
-        }
+        async move { scans::ask_all(&consensus).await }
     }));
     if config.rebalance_every > Millis(0) {
         let (every, leadership) = (config.rebalance_every, leadership.clone());
@@ -153,6 +148,15 @@ pub fn start(
 }
 
 impl ServerHandle {
+    /// Starts calling the webhooks of failed runs, while this server is the leader.
+    pub fn call_webhooks(&self, vault: Vault) {
+        let Inner { leadership, stop, tasks, .. } = &*self.inner;
+        tasks.spawn(outside::as_leader(leadership.clone(), stop.clone(), move || {
+            let vault = vault.clone();
+            async move { notices::tell(&vault).await }
+        }));
+    }
+
     /// The current leadership and its changes; without a leader while it has no majority.
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.inner.leadership.clone()

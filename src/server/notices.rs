@@ -1,15 +1,17 @@
 //! Tells programs outside when a run of a workflow has failed. The leader does it; what came of it enters
 //! the run's ledger, so that no other tells it again.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::json;
 use tokio::task::JoinSet;
 
-use super::outside::{self, FORBIDDEN, is_forbidden, root_cause};
-use crate::consensus::Consensus;
+use super::outside::{self, FORBIDDEN, Loopback, is_forbidden, root_cause};
+use super::vault::Vault;
+use crate::model::secret::SecretId;
+use crate::model::workflow::Notice;
 use crate::state::runs::{Run, RunChange};
 use crate::state::{Command, Request};
 
@@ -23,14 +25,16 @@ const ATTEMPTS: u32 = 5;
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Tells of failures until the future is dropped.
-pub(super) async fn tell(consensus: &Consensus) {
+pub(super) async fn tell(vault: &Vault) {
+    let consensus = vault.consensus();
     let mut news = consensus.news();
-    // Made when it is needed: most clusters never do.
-    let mut client = None;
+    // Made when they are needed: most clusters never do.
+    let mut clients = BTreeMap::new();
     let (mut calls, mut calling) = (JoinSet::new(), BTreeSet::new());
     loop {
         news.mark_unchanged();
         let free = AT_ONCE.saturating_sub(calls.len());
+        let is_separated = consensus.views().borrow().state.ownership().is_active();
         let next: Vec<Arc<Run>> = {
             let views = consensus.views();
             let view = views.borrow();
@@ -39,12 +43,21 @@ pub(super) async fn tell(consensus: &Consensus) {
         };
         for run in next {
             calling.insert(run.id.clone());
-            let client = client.get_or_insert_with(outside::client).as_ref();
+            let is_local = run.workflow.on_failure.as_ref().is_some_and(Notice::is_local);
+            let loopback =
+                if is_separated && !is_local { Loopback::Refused } else { Loopback::Allowed };
+            let client =
+                clients.entry(loopback).or_insert_with(|| outside::client(loopback)).as_ref();
+            let vault = vault.clone();
             let client = client.cloned().map_err(ToString::to_string);
             calls.spawn(async move {
-                let text = match client {
-                    Ok(client) => deliver(&client, &run).await,
-                    Err(error) => format!("no program can be told: {error}"),
+                let text = match (client, address(&vault, &run).await) {
+                    (Err(error), _) => format!("no program can be told: {error}"),
+                    (_, Err(why)) => format!("not told: {why}"),
+                    (_, Ok(url)) if is_forbidden(&url, loopback) => {
+                        format!("not told: {FORBIDDEN}")
+                    }
+                    (Ok(client), Ok(url)) => deliver(&client, &url, &run).await,
                 };
                 (run.id.clone(), text)
             });
@@ -65,9 +78,21 @@ pub(super) async fn tell(consensus: &Consensus) {
     }
 }
 
+/// The address of a run's webhook. It is a credential: no text that leaves this module has it.
+async fn address(vault: &Vault, run: &Run) -> Result<String, String> {
+    let notice = run.workflow.on_failure.as_ref().ok_or("the workflow has no webhook")?;
+    let Some(name) = &notice.secret else { return Ok(notice.webhook.clone()) };
+    let id = SecretId { project: run.id.job.project.clone(), name: name.clone() };
+    let version = vault.consensus().views().borrow().state.secrets().newest(&id).cloned();
+    let version = version.map_err(|why| why.message)?;
+    let value = vault.open(&id, &version).await.map_err(|why| format!("secret {id}: {why}"))?;
+    let text = str::from_utf8(&value).ok().map(str::trim).filter(|text| Notice::is_address(text));
+    let invalid = || format!("secret {id} is not a valid address; start it with https://");
+    text.map(str::to_owned).ok_or_else(invalid)
+}
+
 /// Calls the program of a run; returns what came of it.
-async fn deliver(client: &reqwest::Client, run: &Run) -> String {
-    let Some(notice) = &run.workflow.on_failure else { return String::new() };
+async fn deliver(client: &reqwest::Client, url: &str, run: &Run) -> String {
     let id = &run.id;
     let text = format!("{id} failed: {}", run.reason);
     let body = json!({
@@ -76,20 +101,17 @@ async fn deliver(client: &reqwest::Client, run: &Run) -> String {
         // What chat programs show.
         "text": text,
     });
-    if is_forbidden(&notice.webhook) {
-        return format!("not told: {FORBIDDEN}");
-    }
     let mut last = String::new();
     for attempt in 0..ATTEMPTS {
-        let request = client.post(&notice.webhook).header("content-type", "application/json");
+        let request = client.post(url).header("content-type", "application/json");
         match request.timeout(LIMIT).body(body.to_string()).send().await {
-            Ok(answer) if answer.status().is_success() => {
-                return format!("{} answered {}", notice.webhook, answer.status().as_u16());
-            }
             Ok(answer) => {
-                last = format!("{} answered {}", notice.webhook, answer.status().as_u16())
+                last = format!("the webhook answered {}", answer.status().as_u16());
+                if answer.status().is_success() {
+                    return last;
+                }
             }
-            Err(error) => last = root_cause(&error),
+            Err(error) => last = root_cause(&error.without_url()),
         }
         tokio::time::sleep(PAUSE * 2_u32.pow(attempt)).await;
     }

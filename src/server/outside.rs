@@ -34,24 +34,37 @@ pub(super) async fn as_leader<F: Future<Output = ()>>(
     }
 }
 
+/// Whether the loopback interface of this host may be called.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Loopback {
+    Allowed,
+    Refused,
+}
+
+impl Loopback {
+    fn may_reach(self, address: IpAddr) -> bool {
+        may_reach(address) && (self == Self::Allowed || !address.to_canonical().is_loopback())
+    }
+}
+
 /// A client that reaches no address at which hosts give out credentials by name; see
 /// [`is_forbidden`] for addresses.
-pub(super) fn client() -> reqwest::Result<reqwest::Client> {
+pub(super) fn client(loopback: Loopback) -> reqwest::Result<reqwest::Client> {
     reqwest::Client::builder()
         // It could lead to an address that jobs must not reach.
         .redirect(Policy::none())
         .no_proxy()
-        .dns_resolver(Arc::new(Outside))
+        .dns_resolver(Arc::new(Outside(loopback)))
         .build()
 }
 
 /// Whether a URL has an address that jobs must not reach.
-pub(super) fn is_forbidden(url: &str) -> bool {
+pub(super) fn is_forbidden(url: &str, loopback: Loopback) -> bool {
     let literal = reqwest::Url::parse(url).ok().and_then(|url| {
         let host = url.host_str()?.trim_matches(['[', ']']).to_owned();
         host.parse::<IpAddr>().ok()
     });
-    literal.is_some_and(|address| !may_reach(address))
+    literal.is_some_and(|address| !loopback.may_reach(address))
 }
 
 /// The text of the innermost source of an error.
@@ -85,14 +98,15 @@ fn may_reach(address: IpAddr) -> bool {
 
 /// Looks up names, without addresses that jobs must not reach.
 #[derive(Debug)]
-struct Outside;
+struct Outside(Loopback);
 
 impl Resolve for Outside {
     fn resolve(&self, name: Name) -> Resolving {
+        let loopback = self.0;
         Box::pin(async move {
             let found = tokio::net::lookup_host((name.as_str(), 0)).await?;
             let allowed: Vec<SocketAddr> =
-                found.filter(|address| may_reach(address.ip())).collect();
+                found.filter(|address| loopback.may_reach(address.ip())).collect();
             if allowed.is_empty() {
                 return Err(FORBIDDEN.into());
             }

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde_json::json;
 use tokio::task::JoinSet;
 
-use super::outside::{self, FORBIDDEN, is_forbidden, root_cause};
+use super::outside::{self, FORBIDDEN, Loopback, is_forbidden, root_cause};
 use crate::consensus::Consensus;
 use crate::limits::SCAN_ANSWER_BYTES_MAX;
 use crate::model::job_file::image_problem;
@@ -43,7 +43,7 @@ pub(super) async fn ask_all(consensus: &Consensus) {
                 continue;
             };
             calling.insert(scan.clone());
-            let client = client.get_or_insert_with(outside::client).as_ref();
+            let client = client.get_or_insert_with(|| outside::client(Loopback::Allowed)).as_ref();
             let client = client.cloned().map_err(ToString::to_string);
             let consensus = consensus.clone();
             calls.spawn(async move {
@@ -74,7 +74,7 @@ pub(super) async fn ask_all(consensus: &Consensus) {
 }
 
 async fn ask(client: &reqwest::Client, scanner: &Scanner, scan: &Scan) -> Result<Answer, String> {
-    if is_forbidden(&scanner.url) {
+    if is_forbidden(&scanner.url, Loopback::Allowed) {
         return Err(FORBIDDEN.to_owned());
     }
     let ((project, policy), image) = scan;

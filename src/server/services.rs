@@ -1,11 +1,11 @@
 //! Converts jobs to services: their ports, and where the replicas are reached that receive traffic.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::limits::SERVICES_BYTES;
 use crate::model::deployment::DeploymentStatus;
+use crate::model::expose::Exposed;
 use crate::model::job::{Protocol, UpdateStrategy};
-use crate::model::marathon::LABEL_ID;
 use crate::model::name::{AllocId, JobId, PortName};
 use crate::rpc;
 use crate::rpc::v1;
@@ -88,7 +88,7 @@ pub(super) fn service(state: &State, id: &JobId) -> v1::Service {
     for port in job.spec().ports() {
         ports.index(&port.name, port.protocol);
     }
-    let marathon_id = job.spec().labels.get(LABEL_ID).cloned().unwrap_or_default();
+    let marathon_id = state.app_id(id, job).cloned().unwrap_or_default();
     let canaries = canaries(state, job);
     if let Some((version, _)) = canaries {
         let runs = |alloc: u64| {
@@ -101,7 +101,7 @@ pub(super) fn service(state: &State, id: &JobId) -> v1::Service {
     let exposed = match job.spec().expose.is_empty() {
         true => Vec::new(),
         // Plain data can always be packed.
-        false => rpc::pack(&job.spec().expose).unwrap_or_default(),
+        false => rpc::pack(&expose(state, id, job)).unwrap_or_default(),
     };
     let exposed = exposed.into();
     v1::Service {
@@ -113,6 +113,15 @@ pub(super) fn service(state: &State, id: &JobId) -> v1::Service {
         canary_share,
         ..gone
     }
+}
+
+/// How proxies reach a job.
+fn expose(state: &State, id: &JobId, job: &Job) -> BTreeMap<PortName, Exposed> {
+    let mut all = job.spec().expose.clone();
+    for exposed in all.values_mut().filter(|exposed| exposed.hosts.is_empty()) {
+        exposed.confined = state.confines_routes(id);
+    }
+    all
 }
 
 /// The version that runs as canaries, and what they get of the requests, in thousandths: until they are

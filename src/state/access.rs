@@ -280,6 +280,7 @@ impl Change<'_> {
                 self.state.access.authorities.push_front(Arc::new(authority.clone()));
                 self.state.access.members.insert(founder.clone(), Admission::default());
                 self.note_access(AccessEvent::AuthorityCreated, "");
+                self.begin_separation();
                 Ok(Reply::Done)
             }
             AccessChange::RotateAuthority { authority, after, until } => {

@@ -22,7 +22,9 @@ impl State {
     /// The job that has to end before a stopped one may: it depends on it, and is stopping too.
     pub fn ends_after(&self, id: &JobId) -> Option<&JobId> {
         let depends = |job: &Job| job.spec().depends_on.iter().any(|needed| needed.job == *id);
-        self.needed_by(id).find(|other| {
+        // Another project could delay the stop by its grace period.
+        let may_hold = |other: &&JobId| other.project == id.project || !self.ownership.is_active();
+        self.needed_by(id).filter(may_hold).find(|other| {
             let job = self.jobs.get(*other).filter(|job| job.stopped && depends(job));
             // Nobody knows when a lost node comes back.
             job.is_some() && self.live_of(other).any(|alloc| alloc.disconnected_at.is_none())
@@ -79,6 +81,7 @@ impl State {
         let before = self.jobs.get(&id).map(|job| job.spec().clone());
         if before.as_ref().is_none_or(|before| !Arc::ptr_eq(before, job.spec())) {
             self.unlink(&id, before.as_deref());
+            self.ownership.note_app(&id, before.as_deref(), Some(job.spec()));
             for needed in job.spec().needs() {
                 self.needed_by.entry(needed.clone()).or_default().insert(id.clone());
             }
@@ -93,6 +96,7 @@ impl State {
         self.configured.remove(id);
         if let Some(job) = self.jobs.remove(id) {
             self.unlink(id, Some(job.spec()));
+            self.ownership.note_app(id, Some(job.spec()), None);
         }
     }
 

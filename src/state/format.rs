@@ -7,9 +7,14 @@
 //! Once all members support it, the leader raises the state's format, for good. A server whose
 //! release does not support the cluster's format can't be a member any more, and reports that.
 
+use super::access::AccessChange;
 use super::apply::Change;
+use super::projects::ProjectChange;
+use super::roles::RoleChange;
+use super::rules::RuleChange;
 use super::{Command, Rejected, Reply, State};
 use crate::model::job::JobSpec;
+use crate::model::rules::Check;
 
 /// The format of release 0.1.0.
 const FIRST: u32 = 1;
@@ -21,7 +26,8 @@ const FIRST: u32 = 1;
 /// API; secrets, custom roles and issuers.
 pub const SECOND: u32 = 2;
 /// Bounds on the work of a log entry, with a backlog for the rest; bounds on the cells of runs;
-/// reservations of layers; snapshots with each version of a workflow once.
+/// reservations of layers; snapshots with each version of a workflow once; owners of names, the
+/// permissions `engine:job` and `overcommit:job`, the rule `forbid`, and webhooks from secrets.
 pub const THIRD: u32 = 3;
 /// The newest format that this release supports.
 pub const FORMAT: u32 = THIRD;
@@ -56,6 +62,7 @@ impl Command {
         match self {
             Self::Continue | Self::ReserveLayer { .. } | Self::ReleaseLayer { .. } => THIRD,
             Self::ChangeVariable(change) if change.reservation.is_some() => THIRD,
+            _ if self.separates_projects() => THIRD,
             Self::SubmitJob { spec, .. } | Self::AdoptJob { spec, .. } if spec.is_newer() => SECOND,
             Self::ImportZk { step, .. } if step.corrects() => SECOND,
             Self::Place(placements) if !placements.step.is_empty() => SECOND,
@@ -107,6 +114,28 @@ impl Command {
             | Self::ChangeRoles(_) => SECOND,
         }
     }
+
+    /// Whether it has a part of what separates projects.
+    fn separates_projects(&self) -> bool {
+        match self {
+            Self::SubmitJob { spec, .. } | Self::AdoptJob { spec, .. } => spec.needs_format_3(),
+            Self::ChangeProject { change, .. } => matches!(change, ProjectChange::Name { .. }),
+            Self::ChangeRules(change) => {
+                let RuleChange::Put(policies) = &**change else { return false };
+                let mut rules = policies.iter().flat_map(|policy| &policy.rules);
+                rules.any(|rule| matches!(rule.check, Check::Forbid(_)))
+            }
+            Self::ChangeAccess(change) => {
+                let AccessChange::CreateToken { token, .. } = &**change else { return false };
+                token.allow.iter().any(|permission| permission.is_part_of_privileged())
+            }
+            Self::ChangeRoles(change) => {
+                let RoleChange::Put(role) = &**change else { return false };
+                role.rules.iter().any(|rule| rule.permission.is_part_of_privileged())
+            }
+            _ => false,
+        }
+    }
 }
 
 impl Change<'_> {
@@ -116,6 +145,7 @@ impl Change<'_> {
         if !has_projects {
             self.state.name_projects();
         }
+        self.begin_separation();
         Ok(Reply::Done)
     }
 }

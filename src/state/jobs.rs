@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::backlog::FollowUp;
 use super::bulk::{AllocAction, JobAction};
 use super::exposed::routes;
+use super::ownership::Exceptions;
 use super::projects::Origin;
 use super::{Change, Event, JobChange, Rejected, RejectedCode, Reply, State, cost};
 use crate::limits::{CHECK_WORK_MS, JOB_VERSIONS_KEPT, REPLICAS_MAX};
@@ -52,6 +53,9 @@ pub struct Job {
     /// When it got its label `marathon.id`, if that was later than its submission.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub labelled_at: Option<Timestamp>,
+    /// What it keeps from before projects were separated.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub exceptions: Option<Arc<Exceptions>>,
     /// When it was first submitted.
     pub created_at: Timestamp,
     /// The last change by a user.
@@ -112,6 +116,13 @@ impl Job {
     /// A version, if it is still kept.
     pub fn version(&self, version: u64) -> Option<&JobVersion> {
         self.versions.iter().find(|known| known.version == version)
+    }
+
+    /// The version to which a rollback goes: `to`, or the last healthy one that runs something else.
+    pub fn rollback_target(&self, to: Option<u64>) -> Option<&JobVersion> {
+        let is_target =
+            |known: &&JobVersion| known.was_healthy && !self.runs_current(known.version);
+        to.map_or_else(|| self.versions.iter().rev().find(is_target), |to| self.version(to))
     }
 
     /// Whether allocations of both versions are identical.
@@ -260,7 +271,8 @@ impl Change<'_> {
     ) -> Result<Reply, Rejected> {
         let (id, at) = (spec.id(), self.stamp.at);
         self.check_needs(spec)?;
-        let spec = &self.check_exposed(spec)?;
+        let spec = self.check_exposed(spec)?;
+        let spec = &self.claim_names(spec);
         let Some(known) = self.state.jobs.get(&id).cloned() else {
             self.work.add(cost::JOB + work::of(&marathon));
             self.state.name_project(&id.project, at);
@@ -284,6 +296,7 @@ impl Change<'_> {
                 outcome: None,
                 delay_reset_at: None,
                 labelled_at: None,
+                exceptions: None,
                 created_at: at,
                 changed_at: at,
             };
@@ -334,6 +347,12 @@ impl Change<'_> {
         back: Option<Back>,
     ) {
         let version = job.current().version + 1;
+        // These may bring back a version whose names were released.
+        let is_earlier = back.is_some() || !job.active();
+        let spec = if is_earlier { self.claim_names(spec) } else { spec };
+        if job.purged {
+            job.exceptions = None;
+        }
         // It is copied, and compared with each version; a very large one only with the newest.
         let size = work::of(&spec);
         let compared = match self.state.is_bounded() {
@@ -416,14 +435,7 @@ impl Change<'_> {
     pub(super) fn rollback_job(&mut self, id: &JobId, to: Option<u64>) -> Result<Reply, Rejected> {
         let mut job = self.known_job(id)?;
         let refused = |code, message: String| Err(Rejected::new(code, message));
-        let target = match to {
-            Some(to) => job.version(to),
-            None => job
-                .versions
-                .iter()
-                .rev()
-                .find(|known| known.was_healthy && !job.runs_current(known.version)),
-        };
+        let target = job.rollback_target(to);
         let Some(target) = target else {
             return match to {
                 Some(to) => refused(

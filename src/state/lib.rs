@@ -28,6 +28,7 @@ mod jobs;
 pub mod marathon;
 mod moves;
 mod nodes;
+pub mod ownership;
 mod parts;
 pub mod projects;
 mod promises;
@@ -62,6 +63,7 @@ pub use self::event::{
 use self::exposed::Taken;
 pub use self::jobs::{Job, JobOutcome, JobVersion};
 use self::marathon::Marathon;
+use self::ownership::Ownership;
 use self::parts::Parts;
 use self::projects::Projects;
 pub use self::query::NodeUse;
@@ -112,6 +114,7 @@ pub struct State {
     certificates: Certificates,
     runs: Runs,
     projects: Projects,
+    ownership: Ownership,
     rules: Rules,
     marathon: Marathon,
     /// What is left of requests; the first one is continued next.

@@ -248,15 +248,17 @@ impl State {
             Some(own) => own,
             None => self.jobs.get(&alloc.job)?.policies_of(alloc.version),
         };
+        let spec = match alloc.grant.isolated_as {
+            Some(user) => Arc::new(isolated((**spec).clone(), user)),
+            None => spec.clone(),
+        };
         Some(Assignment {
             id: alloc.id,
             version: alloc.version,
             index: alloc.index,
             grant: alloc.grant.clone(),
-            spec: match alloc.grant.isolated_as {
-                Some(user) => Arc::new(isolated((**spec).clone(), user)),
-                None => spec.clone(),
-            },
+            owners: self.labelled_names(&spec),
+            spec,
         })
     }
 

@@ -141,6 +141,7 @@ impl Change<'_> {
         restored.zk.follow(&now.zk);
         restored.marathon.follow(&now.marathon);
         restored.projects.users = restored.projects.users.max(now.projects.users);
+        restored.ownership.keep_from(&now.ownership);
         restored.name_projects();
         for (id, _) in restored.secrets.clone().all() {
             restored.name_project(&id.project, self.stamp.at);
@@ -155,6 +156,7 @@ impl Change<'_> {
         }
         restored.renew_orders(self.stamp.index);
         *self.state = restored;
+        self.begin_separation();
         self.emit(Event::Restored);
         Ok(Reply::Done)
     }

@@ -166,10 +166,15 @@ impl State {
         Ok(())
     }
 
+    /// Why a policy refuses a job, each in a sentence.
+    pub fn refusals(&self, policy: &Policy, spec: &JobSpec) -> Vec<String> {
+        self.within_bounds(&spec.project, |bounds| policy.refusals(spec, bounds))
+    }
+
     /// Refuses a job that breaks a rule.
     pub(super) fn check_rules(&self, spec: &JobSpec, meter: &Meter) -> Result<(), Rejected> {
         self.count_rules(spec, |_| true, meter)?;
-        let all = self.rules.over(&spec.project).flat_map(|policy| policy.refusals(spec));
+        let all = self.rules.over(&spec.project).flat_map(|policy| self.refusals(policy, spec));
         let said: Vec<String> = all.take(NAMED).collect();
         if said.is_empty() { Ok(()) } else { Err(refused(spec, &said.join("; "))) }
     }
@@ -183,7 +188,9 @@ impl State {
     ) -> Result<(), Rejected> {
         self.count_rules(spec, &wanted, meter)?;
         let mut policies = self.rules.over(&spec.project);
-        let why = policies.find_map(|policy| policy.refusal_by(spec, &wanted));
+        let why = self.within_bounds(&spec.project, |bounds| {
+            policies.find_map(|policy| policy.refusal_by(spec, bounds, &wanted))
+        });
         why.map_or(Ok(()), |why| Err(refused(spec, &why)))
     }
 

@@ -15,6 +15,7 @@ use super::certificates::CertificateRow;
 use super::codec::{self, CodecError};
 use super::format::FORMAT;
 use super::marathon::MarathonRow;
+use super::ownership::OwnershipRow;
 use super::projects::ProjectRow;
 use super::roles::RoleRow;
 use super::rules::RuleRow;
@@ -106,6 +107,7 @@ enum RowRef<'s> {
     SameAttempt(&'s Allocation),
     Remainder(&'s Remainder),
     Reservation(&'s Reservation),
+    Ownership(OwnershipRow),
 }
 
 #[derive(Deserialize)]
@@ -154,6 +156,7 @@ enum Row {
     SameAttempt(Allocation),
     Remainder(Remainder),
     Reservation(Reservation),
+    Ownership(OwnershipRow),
 }
 
 /// What earlier rows have, and later ones leave out from format 3 on.
@@ -291,6 +294,9 @@ fn write_rows(state: &State, with_nodes: bool, out: &mut impl Write) -> Result<(
     for row in state.roles.rows() {
         put(RowRef::Role(row))?;
     }
+    for row in state.ownership.rows() {
+        put(RowRef::Ownership(row))?;
+    }
     for remainder in &state.backlog {
         put(RowRef::Remainder(remainder))?;
     }
@@ -410,6 +416,7 @@ fn put_row(state: &mut State, row: Row, shared: &mut Shared) -> Result<(), Snaps
         }
         Row::Layered(key, variable) => state.variables.put(key, Arc::new(variable)),
         Row::Project(row) => state.put_project_row(row),
+        Row::Ownership(row) => state.ownership.put_row(row),
         Row::Rule(row) => state.rules.put_row(row),
         Row::Marathon(row) => state.marathon.put_row(row),
         Row::Reply(key, reply) => {

@@ -6,6 +6,7 @@ mod exposed;
 mod format_2;
 mod golden;
 mod marathon;
+mod ownership;
 mod projects;
 mod secrets;
 

@@ -20,6 +20,7 @@ use crate::model::name::{JobId, NetworkName};
 use crate::model::resources::ResourceRequest;
 use crate::model::secret::{SecretFile, SecretUse, TaskSecrets};
 use crate::model::time::Millis;
+use crate::model::workflow::Notice;
 
 /// Keys with secret values, which are never returned.
 pub const HIDDEN_FIELDS: [&str; 2] = ["password", "secret"];
@@ -98,8 +99,8 @@ pub fn shown(spec: &JobSpec) -> Value {
     file
 }
 
-/// Only removes passwords under `registry` and secrets under `config`: environment variables with
-/// such a name are kept.
+/// Only removes passwords under `registry`, secrets under `config`, and the address of a webhook:
+/// environment variables with such a name are kept.
 fn hide(value: &mut Value) {
     let Value::Object(map) = value else { return };
     for (key, value) in map.iter_mut() {
@@ -111,6 +112,11 @@ fn hide(value: &mut Value) {
             ("config", Value::Object(files)) => {
                 for file in files.values_mut().filter_map(Value::as_object_mut) {
                     file.retain(|key, _| !HIDDEN_FIELDS.contains(&key.as_str()));
+                }
+            }
+            ("on_failure", Value::Object(notice)) => {
+                if let Some(Value::String(address)) = notice.get_mut("webhook") {
+                    Notice::HIDDEN.clone_into(address);
                 }
             }
             ("tasks" | "steps", Value::Object(tasks)) => tasks.values_mut().for_each(hide),

@@ -7,6 +7,9 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::time::Time;
 
+/// Stands for all projects where a name is shared.
+pub const ALL_PROJECTS: &str = "*";
+
 /// A project.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ProjectRow {
@@ -79,6 +82,56 @@ pub struct ProjectStatus {
     pub waiting_jobs: Vec<WaitingJob>,
     /// The policies that its jobs have to keep.
     pub policies: Vec<String>,
+    /// The names that are shared by it or with it, then the first of the others that it owns.
+    #[serde(default)]
+    pub names: Vec<NameRow>,
+    /// The number of further names that it owns.
+    #[serde(default)]
+    pub more_names: u64,
+    /// What its jobs keep from before projects were separated.
+    #[serde(default)]
+    pub exceptions: Vec<ExceptionRow>,
+}
+
+/// A host name, path, volume or network with its owner.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct NameRow {
+    /// `host`, `path`, `volume` or `network`.
+    pub kind: String,
+    /// The name.
+    pub name: String,
+    /// The project that owns it; empty after a release.
+    pub owner: String,
+    /// The other projects that may use it; `*` for all. Empty for a project that is not the owner.
+    pub shared_with: Vec<String>,
+}
+
+/// A change of a name that a project owns.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NameRequest {
+    /// `claim`, `release`, `share` or `unshare`.
+    pub action: String,
+    /// `host`, `path`, `volume` or `network`.
+    pub kind: String,
+    /// The name.
+    pub name: String,
+    /// To share and unshare: the other project, or `*` for all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub with: Option<String>,
+}
+
+/// Something that a job keeps from before projects were separated.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ExceptionRow {
+    /// The job's project.
+    pub project: String,
+    /// The job.
+    pub job: String,
+    /// What it keeps, as the rest of a sentence that begins with the job.
+    pub keeps: String,
+    /// The permission that another job would need for it; empty for a name.
+    pub permission: String,
 }
 
 /// A job with replicas that are not placed.

@@ -50,6 +50,7 @@ fn rule(rule: &Rule) -> Map<String, Value> {
         Check::NoProcesses => ("processes", json!(false)),
         Check::NoHostNetwork => ("host_network", json!(false)),
         Check::HostPaths(roots) => ("host_paths", json!(roots)),
+        Check::Forbid(verbs) => ("forbid", json!(verbs)),
         Check::Largest(most) => {
             let each = most.each().map(|(measure, amount)| match measure {
                 Measure::Cpu => (measure.to_string(), json!(measure.number(amount))),

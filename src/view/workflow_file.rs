@@ -25,7 +25,11 @@ pub(super) fn add(file: &mut Map<String, Value>, spec: &JobSpec, workflow: &Work
     }
     put_unless_empty(file, "timeout", workflow.timeout.map_or(Value::Null, duration));
     if let Some(notice) = &workflow.on_failure {
-        put(file, "on_failure", json!({ "webhook": notice.webhook }));
+        let secret = notice.secret.as_ref().map(|name| json!({ "secret": name }));
+        let mut keys = Map::new();
+        put(&mut keys, "webhook", secret.unwrap_or_else(|| json!(notice.webhook)));
+        put_unless_empty(&mut keys, "local", json!(notice.local));
+        put(file, "on_failure", Value::Object(keys));
     }
     match workflow.steps.as_slice() {
         [only] if workflow.plain => plain(file, spec, only),

@@ -339,7 +339,14 @@ fn messages() {
 
     let spec = read(&example_files()[0], Format::Yaml).unwrap().remove(0);
     let grant = Grant { ports: [("http".parse().unwrap(), 20_000)].into(), ..Grant::default() };
-    let assignment = Assignment { id: AllocId(1), version: 1, index: 0, grant, spec: spec.into() };
+    let assignment = Assignment {
+        id: AllocId(1),
+        version: 1,
+        index: 0,
+        grant,
+        spec: spec.into(),
+        owners: Vec::new(),
+    };
     let report = AllocReport {
         id: AllocId(1),
         generation: 1,

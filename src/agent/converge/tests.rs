@@ -43,6 +43,7 @@ fn assignment(id: u64, generation: u64, kind: JobKind, tasks: &[&str]) -> Assign
         index: 0,
         grant: Grant { generation, ..Grant::default() },
         spec: Arc::new(spec),
+        owners: Vec::new(),
     }
 }
 

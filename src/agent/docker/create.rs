@@ -23,6 +23,7 @@ use super::engine::{
 use super::files;
 use super::networks::{self, Networks};
 use super::options::{self, Allowed};
+use super::owners;
 use crate::agent::host_ports;
 use crate::agent::order::{StepOrder, TaskOrder, check_addresses};
 use crate::agent::runtime::RuntimeError;
@@ -58,7 +59,7 @@ pub(super) async fn start(
         return Err(held);
     }
     let mut body = checked_body(engine, order, allowed).await?;
-    need_volumes(engine, order).await?;
+    owners::prepare_volumes(engine, order).await?;
     let kept = config.write(order).await?;
     let (joined, turn) = networks.prepare(engine, order).await?;
     let mut joined = joined.into_iter();
@@ -115,29 +116,6 @@ pub(super) async fn start(
             })
         }
     }
-}
-
-/// Checks that volumes exist that the engine must not make: it would begin with an empty one.
-async fn need_volumes(engine: &Engine, order: &TaskOrder) -> Result<(), RuntimeError> {
-    for volume in &order.spec.volumes {
-        let how = order.spec.options.mounts.get(&volume.target);
-        let VolumeSource::Named(name) = &volume.source else { continue };
-        if !how.is_some_and(|how| how.external) {
-            continue;
-        }
-        match engine.get::<serde::de::IgnoredAny>(&format!("/volumes/{name}")).await {
-            Ok(_) => {}
-            Err(RuntimeError::NotFound(_)) => {
-                return Err(RuntimeError::Failed(format!(
-                    "volume {name} does not exist on {}; create it there with docker volume create \
-                     {name}, or remove external",
-                    order.owner.node
-                )));
-            }
-            Err(error) => return Err(error),
-        }
-    }
-    Ok(())
 }
 
 /// Whether a stopped container mounts the same host paths as the task needs now. The engine

@@ -15,6 +15,7 @@ mod files;
 mod logs;
 mod networks;
 mod options;
+mod owners;
 mod usage;
 
 pub(super) use credentials::credentials_in;

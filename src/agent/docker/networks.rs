@@ -13,11 +13,13 @@ use tokio::sync::{Mutex, MutexGuard};
 
 use super::client::Client as Engine;
 use super::engine::{LABEL_CLUSTER, LABEL_NODE, error};
+use super::owners;
 use crate::agent::order::{Owner, TaskOrder};
 use crate::agent::runtime::RuntimeError;
 use crate::ground::net::own_addresses;
 use crate::model::address::AddressRange;
 use crate::model::job::SharedNetwork;
+use crate::model::ownership::ClusterName;
 use crate::network::dns::Bridge;
 
 /// The network that containers have by default; Podman has another name for it.
@@ -53,10 +55,12 @@ impl Networks {
         self.any.store(true, Ordering::Relaxed);
         let mut joined = Vec::new();
         for (network, shared) in &order.spec.options.networks {
-            // Names have no `_`: no other pair makes the same one.
-            let own = || order.owner.engine_name(&format!("orch-{}_{network}", order.job.project));
-            let name = shared.external.clone().or(shared.name.clone()).unwrap_or_else(own);
-            create(engine, &order.owner, &name, shared).await?;
+            let owned = ClusterName::network(&order.job.project, network, shared);
+            let name = match shared.external.as_ref().or(shared.name.as_ref()) {
+                Some(given) => given.clone(),
+                None => order.owner.engine_name(&owned.text),
+            };
+            let name = create(engine, order, (name, &owned), shared).await?;
             let mut names = vec![order.job.name.to_string(), order.key.task.to_string()];
             names.extend(shared.aliases.iter().cloned());
             names.sort();
@@ -103,18 +107,26 @@ impl Networks {
     }
 }
 
+/// Creates a network, unless it exists. Returns its name in the engine.
 async fn create(
     engine: &Engine,
-    owner: &Owner,
-    name: &str,
+    order: &TaskOrder,
+    (name, owned): (String, &ClusterName),
     shared: &SharedNetwork,
-) -> Result<(), RuntimeError> {
+) -> Result<String, RuntimeError> {
     use bollard::errors::Error::DockerResponseServerError;
-    let labels = [(LABEL_CLUSTER, owner.cluster_label()), (LABEL_NODE, owner.node.to_string())];
+    let owner = &order.owner;
     let known = all(engine).await?;
-    if known.iter().any(|network| network.get("Name").and_then(Value::as_str) == Some(name)) {
-        return Ok(());
+    // A job file can't know the suffix of another project's network on each node.
+    let on_node = owned.named_after().map(|_| owner.engine_name(&owned.text));
+    for name in [Some(&name), on_node.as_ref()].into_iter().flatten() {
+        let has_name = |network: &&Value| network.get("Name").and_then(Value::as_str) == Some(name);
+        if let Some(found) = known.iter().find(has_name) {
+            return owners::check(order, owned, found).map(|()| name.clone());
+        }
     }
+    let labels = [(LABEL_CLUSTER, owner.cluster_label()), (LABEL_NODE, owner.node.to_string())];
+    let labels = labels.into_iter().map(|(key, value)| (key.to_owned(), value));
     if shared.external.is_some() {
         return Err(RuntimeError::Failed(format!(
             "network {name} does not exist on {}; create it there with docker network create {name}, \
@@ -136,15 +148,15 @@ async fn create(
         options: (!shared.driver_opts.is_empty())
             .then(|| shared.driver_opts.clone().into_iter().collect()),
         ipam,
-        name: name.to_owned(),
+        name: name.clone(),
         driver: Some("bridge".to_owned()),
-        labels: Some(labels.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()),
+        labels: Some(labels.chain(owners::label(order, owned)).collect()),
         ..NetworkCreateRequest::default()
     };
     match engine.create_network(request).await {
         // Somebody else was faster.
-        Err(DockerResponseServerError { status_code: 409, .. }) => Ok(()),
-        created => created.map(drop).map_err(|failure| not_created(name, error(failure))),
+        Err(DockerResponseServerError { status_code: 409, .. }) | Ok(_) => Ok(name),
+        Err(failure) => Err(not_created(&name, error(failure))),
     }
 }
 

@@ -40,7 +40,11 @@ fn compare(
                 || ["registry.secret", "registry.password.secret"]
                     .iter()
                     .any(|end| field.ends_with(end) && !field.contains("config."));
-            let hidden = HIDDEN_FIELDS.contains(&name) && !is_name;
+            // An address, unless it is the name of a secret.
+            let hidden = match field.starts_with("on_failure.webhook") {
+                true => name == "webhook" && value.is_string(),
+                false => HIDDEN_FIELDS.contains(&name) && !is_name,
+            };
             if hidden { Value::from(HIDDEN) } else { value.clone() }
         };
         changes.push(FieldChange {

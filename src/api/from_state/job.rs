@@ -6,6 +6,7 @@ use super::allocation::{self, Entry, Rows};
 use super::deployment;
 use super::run;
 use super::sentence::Subject;
+use super::unplaced::port_owner;
 use crate::limits::{API_FAILURES_SHOWN_MAX, API_PAGE_ROWS_MAX};
 use crate::model::allocation::{AllocStatus, Allocation, Health, TaskState};
 use crate::model::job::{JobKind, JobSpec};
@@ -426,7 +427,12 @@ fn of_explanation(state: &State, explanation: &Explanation, replicas: u32) -> Un
         message: match nodes {
             0 => format!("{what} not placed: the cluster has no nodes"),
             _ if whole => format!("{what} not placed: {refusals}"),
-            _ => format!("{what} not placed: no node can take another replica{never} ({refusals})"),
+            _ => {
+                let owner = port_owner(state, refusals);
+                format!(
+                    "{what} not placed: no node can take another replica{never} ({refusals}){owner}"
+                )
+            }
         },
     }
 }

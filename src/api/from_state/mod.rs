@@ -9,6 +9,7 @@ pub(super) mod event;
 pub(super) mod graph;
 pub(super) mod job;
 pub(super) mod node;
+pub(super) mod ownership;
 pub(super) mod project;
 pub(super) mod run;
 mod sentence;

@@ -2,7 +2,8 @@
 
 use std::cmp::Reverse;
 
-use super::{job, unplaced};
+use super::{job, ownership, unplaced};
+use crate::limits::API_PAGE_ROWS_MAX;
 use crate::model::job::JobKind;
 use crate::model::name::{JobId, ProjectName};
 use crate::model::project::Project;
@@ -91,8 +92,13 @@ pub(crate) fn status(state: &State, now: Timestamp, name: &ProjectName) -> Optio
             _ => unplaced::why_waiting(state, now, known),
         },
     };
+    let (names, more_names) = ownership::names(state, name);
+    let exceptions = state.jobs_of(name).flat_map(|(id, _)| ownership::exceptions(state, id));
     Some(ProjectStatus {
         row,
+        names,
+        more_names,
+        exceptions: exceptions.take(API_PAGE_ROWS_MAX).collect(),
         waiting_jobs: jobs.into_iter().take(EXPLAINED_MAX).map(one).collect(),
         policies: state.rules().over(name).map(|policy| policy.name.to_string()).collect(),
     })

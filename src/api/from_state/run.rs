@@ -221,6 +221,12 @@ fn step_row(
 /// The ledger of a run, with the hash after each entry.
 pub(crate) fn ledger(run: &Run, server: String) -> Ledger {
     let mut hash = Digest::default();
+    // Release 0.2.0 wrote the address of the webhook.
+    let address = run.workflow.on_failure.as_ref().map(|notice| notice.webhook.as_str());
+    let shown = |text: &str| match address.filter(|address| !address.is_empty()) {
+        Some(address) => text.replace(address, "the webhook"),
+        None => text.to_owned(),
+    };
     let entries = run.ledger.iter().map(|entry| {
         hash = chained(&hash, entry);
         LedgerRow {
@@ -228,7 +234,7 @@ pub(crate) fn ledger(run: &Run, server: String) -> Ledger {
             step: entry.step.clone(),
             what: entry.what.clone(),
             by: entry.by.clone(),
-            text: entry.text.clone(),
+            text: shown(&entry.text),
             hash: hash.to_string(),
         }
     });

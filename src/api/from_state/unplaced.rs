@@ -9,7 +9,7 @@ use crate::model::resources::{Bytes, ResourceKind, Resources};
 use crate::model::time::{Millis, Timestamp};
 use crate::planner::dependencies::waits_for;
 use crate::planner::kept;
-use crate::planner::scheduler::{Refusal, explain};
+use crate::planner::scheduler::{Refusal, Refusals, explain};
 use crate::state::{Job, State};
 
 /// Maximum number of nodes or values in a message.
@@ -66,7 +66,19 @@ pub(super) fn because(state: &State, spec: &JobSpec) -> String {
             count => format!("{count} nodes: {refusal}"),
         })
         .collect();
-    format!("no node can take it ({})", each.join(", "))
+    format!("no node can take it ({}){}", each.join(", "), port_owner(state, &refusals))
+}
+
+/// A job that has a fixed host port for which nodes were refused, as the end of a sentence.
+pub(super) fn port_owner(state: &State, refusals: &Refusals) -> String {
+    let owner = refusals.counts().into_iter().find_map(|(refusal, _)| {
+        let Refusal::PortTaken { port } = refusal else { return None };
+        let mut allocs = state.nodes().flat_map(|node| state.allocs_on(&node.name));
+        let has_port = |ports: &[(u16, _)]| ports.iter().any(|(taken, _)| *taken == *port);
+        let alloc = allocs.find(|alloc| !alloc.ended() && has_port(&alloc.reserved_ports))?;
+        Some(format!("; job {} has port {port} on {}", alloc.job, alloc.node))
+    });
+    owner.unwrap_or_default()
 }
 
 fn in_detail(state: &State, spec: &JobSpec, refusal: &Refusal) -> Option<String> {

@@ -10,7 +10,7 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 
 use crate::api::error::Problem;
-use crate::model::access::{ApiToken, EVERYBODY, Permission, Role};
+use crate::model::access::{ApiToken, EVERYBODY, Kind, Permission, Role, Verb};
 use crate::model::name::ProjectName;
 use crate::model::role::Rule;
 use crate::state::State;
@@ -21,6 +21,8 @@ use crate::view::time::Time;
 /// The address of a request that has not come over a connection.
 pub(super) const NOWHERE: SocketAddr =
     SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
+
+const PRIVILEGED: Permission = Permission::new(Verb::Privileged, Kind::Job);
 
 /// Who sends a request.
 #[derive(Debug, Clone)]
@@ -113,7 +115,12 @@ impl Caller {
         self.may_on(permission, project, None)
     }
 
-    /// The same for one name.
+    /// Whether it may do everything.
+    pub(crate) fn may_all(&self) -> bool {
+        Permission::every().all(|permission| self.may(permission, None))
+    }
+
+    /// Whether it may do something with one name.
     fn may_on(
         &self,
         permission: Permission,
@@ -128,6 +135,8 @@ impl Caller {
                     || role
                         .is_some_and(|role| permission.is_in_project() && role.allows(permission))
                     || self.granted.iter().any(|one| one.allows(permission, project, name))
+                    || (permission.is_part_of_privileged()
+                        && self.may_on(PRIVILEGED, project, name))
             }
             Identity::Unknown(_) => false,
         }

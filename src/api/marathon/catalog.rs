@@ -13,7 +13,7 @@ use crate::model::access::{self, Permission, Verb};
 use crate::model::allocation::Allocation;
 use crate::model::deployment::DeploymentStatus;
 use crate::model::job::JobKind;
-use crate::model::marathon::{Declaration, Former, Kind, LABEL_ID};
+use crate::model::marathon::{Declaration, Former, Kind};
 use crate::model::name::{JobId, ProjectName};
 use crate::model::time::Timestamp;
 use crate::state::{Job, JobVersion, State};
@@ -55,7 +55,7 @@ impl<'s> Catalog<'s> {
         all.sort_by_key(|(_, job)| job.labelled_at.unwrap_or(job.created_at));
         let (mut jobs, mut ids) = (BTreeMap::new(), BTreeMap::new());
         let labelled = all.iter().filter_map(|(job_id, job)| {
-            let label = job.spec().labels.get(LABEL_ID).filter(|label| id::check(label).is_ok())?;
+            let label = state.app_id(job_id, job).filter(|label| id::check(label).is_ok())?;
             Some((*job_id, Some(label.clone())))
         });
         for (job, label) in labelled.chain(all.iter().map(|(job, _)| (*job, None))) {

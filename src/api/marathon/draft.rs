@@ -11,7 +11,7 @@ use super::call::Call;
 use super::catalog::{Catalog, Entry, instances_of, to};
 use super::reply::Failure;
 use super::{plans, tasks};
-use crate::api::permissions::check_jobs;
+use crate::api::admission::{check_identity, check_jobs, check_return};
 use crate::limits::{MARATHON_EDITS_MAX, REPLICAS_MAX, SERVICE_PORTS};
 use crate::model::access::Verb;
 use crate::model::expose::Place;
@@ -349,7 +349,10 @@ impl<'d, 'c> Work<'d, 'c> {
             }
         };
         if let Some(target) = &after {
-            if target.change == JobChange::Updated || before.is_none() {
+            if target.change == JobChange::RolledBack && before.is_some() {
+                check_identity(catalog.caller, catalog.state, &job)?;
+                check_return(catalog.caller, catalog.state, &target.spec)?;
+            } else if target.change == JobChange::Updated || before.is_none() {
                 check_jobs(
                     catalog.caller,
                     catalog.state,

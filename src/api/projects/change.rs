@@ -25,7 +25,7 @@ use crate::view::problem::ProblemDetails;
 use crate::view::project::{Amount, DeleteProject, PauseProject, ProjectRequest, ProjectRow};
 use crate::view::query::WriteHeaders;
 
-fn parsed<T: FromStr<Err: Display>>(field: &str, text: &str) -> Result<T, Problem> {
+pub(super) fn parsed<T: FromStr<Err: Display>>(field: &str, text: &str) -> Result<T, Problem> {
     text.parse().map_err(|error| Problem::invalid(format!("{field}: {error}")))
 }
 

@@ -1,5 +1,6 @@
 //! `/v1/projects`: projects, their quotas, and what they have used.
 
 pub(super) mod change;
+pub(super) mod names;
 pub(super) mod read;
 pub(super) mod usage;

@@ -17,6 +17,7 @@ use super::error::Problem;
 use super::guard::Caller;
 use super::projects::change::check_exists;
 use super::projects::usage::read_prices;
+use crate::api::admission::check_readers;
 use crate::consensus::Committed;
 use crate::limits::VARIABLE_RETRY_MS;
 use crate::model::access::{Kind, Permission, Verb};
@@ -50,6 +51,7 @@ async fn change(
         // Locks would mean nothing if all who write variables could change them.
         None => caller.needs(Permission::new(Verb::Write, Kind::Project), None)?,
     }
+    check_readers(context, caller, &change.key).await?;
     if let VariableEdit::Put { value, .. } = &change.edit
         && change.key == (Layer::Cluster, VariablePath::prices())
     {

@@ -4,18 +4,23 @@ use std::sync::Arc;
 
 use super::cluster::{Cluster, PROJECT, joined, named, parsed, project, spec, submit};
 use super::{Case, case};
+use crate::model::access::{Authority, MemberId, MemberRole};
 use crate::model::configuration::Source;
 use crate::model::constraint::Constraint;
+use crate::model::expose::{Exposed, Mode};
 use crate::model::limits::{
     APPLIED_PATTERNS_MAX, LAYER_RESERVATIONS_MAX, POLICIES_MAX, POLICY_ITEMS_MAX, STEPS_MAX,
     VARIABLE_VALUE_BYTES_MAX,
 };
+use crate::model::ownership::{ClusterName, NameKind};
 use crate::model::project::Edit;
 use crate::model::rules::{Check, Policy, Rule};
 use crate::model::secret::{SecretId, SecretVersion};
 use crate::model::time::Timestamp;
 use crate::model::variable::Layer;
 use crate::state::Command;
+use crate::state::access::AccessChange;
+use crate::state::ownership::NameAction;
 use crate::state::projects::ProjectChange;
 use crate::state::rules::RuleChange;
 use crate::state::secrets::SecretChange;
@@ -75,6 +80,29 @@ pub(super) const CASES: &[Case] = &[
         readers(cluster);
         vec![project(ProjectChange::Set(Box::new(Edit { isolate: Some(true), ..Edit::default() })))]
     }),
+    case("separate the projects of 10,000 jobs with 3 names each", |cluster| {
+        with_names(cluster);
+        vec![found_authority()]
+    })
+    .atomic(),
+    case("release a name beside them", |cluster| {
+        with_names(cluster);
+        let name = ClusterName::new(NameKind::Volume, "unused");
+        let change = |action| project(ProjectChange::Name { name: name.clone(), action });
+        cluster.apply([found_authority(), change(NameAction::Claim)]);
+        vec![change(NameAction::Release)]
+    }),
+    case("4,096 paths of 1 KiB without a host name", |cluster| {
+        cluster.apply([found_authority()]);
+        let mut job = spec("{ job: web, image: a, replicas: 1 }");
+        for port in 0..64 {
+            let path = |number| parsed(&format!("/{port}/{number}/{}", "x".repeat(1000)));
+            let exposed = Exposed { paths: (0..64).map(path).collect(), ..Exposed::new(Mode::Http) };
+            job.expose.insert(parsed(&format!("p{port}")), exposed);
+        }
+        vec![submit(job)]
+    })
+    .refused(),
     case("pause and stop 100,000 replicas", |cluster| {
         cluster.fleet();
         vec![project(ProjectChange::Pause { stop: true })]
@@ -95,6 +123,26 @@ pub(super) const CASES: &[Case] = &[
         vec![submit(job)]
     }),
 ];
+
+fn found_authority() -> Command {
+    let (certificate, crossed, sealed_key, created_at, trusted_until) = Default::default();
+    let authority = Authority { certificate, crossed, sealed_key, created_at, trusted_until };
+    let founder = MemberId { role: MemberRole::Server, name: "s1".to_owned() };
+    Command::ChangeAccess(Box::new(AccessChange::FoundAuthority { authority, founder }))
+}
+
+/// Jobs with a host name, a volume and a network each.
+fn with_names(cluster: &mut Cluster) {
+    cluster.begin_with("names", |cluster| {
+        let job = |n: usize| {
+            submit(spec(&format!(
+                "{{ job: j{n}, image: a, replicas: 0, ports: {{ http: 80 }}, volumes: ['v{n}:/v'], \
+                 networks: [n{n}], expose: {{ http: {{ host: h{n}.example }} }} }}"
+            )))
+        };
+        cluster.apply((0..cluster.size(10_000)).map(job));
+    });
+}
 
 /// A constraint whose compiled regular expression is nearly as large as one can be.
 fn heavy_pattern(number: usize) -> String {

@@ -110,7 +110,7 @@ pub(super) fn status(status: &ProjectStatus, output: &Output) -> String {
         let headers = ["WAITING", "REPLICAS", "PRIORITY", "AGE", "REASON"];
         let _ = writeln!(text, "\n{}", output.table(&headers, lines));
     }
-    text
+    text + &super::names::of_status(status, output)
 }
 
 pub(super) fn usage(usage: &ProjectUsage, output: &Output) -> String {

@@ -165,8 +165,13 @@ pub(super) const CONCURRENCY: &[Key] = &[
 ];
 
 /// Keys of `on_failure`.
-pub(super) const ON_FAILURE: &[Key] =
-    &[key("webhook", "an address that gets a POST request with the run as JSON")];
+pub(super) const ON_FAILURE: &[Key] = &[
+    key("webhook", "an address that gets a POST request with the run as JSON, or { secret: NAME }"),
+    key("local", "true: a name or a secret may lead to the loopback address of a server"),
+];
+
+/// Keys of `webhook` under `on_failure`.
+pub(super) const WEBHOOK: &[Key] = &[key("secret", "the secret that has the address")];
 
 /// Keys of a task. In a job with one task they can also be set at the top level, except `labels`,
 /// which are the job's there.
@@ -674,4 +679,5 @@ pub const KNOWN: &[(&str, &[Key])] = &[
     ("trigger", TRIGGER),
     ("inputs", INPUT),
     ("on_failure", ON_FAILURE),
+    ("on_failure.webhook", WEBHOOK),
 ];

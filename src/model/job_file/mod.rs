@@ -8,6 +8,7 @@
 
 pub mod compose;
 mod advice;
+mod classes;
 mod container;
 mod dependencies;
 mod documents;
@@ -44,6 +45,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 
+pub use classes::{CLASSES, Class};
 pub use format::Format;
 pub use keys::{KNOWN as KNOWN_KEYS, Key};
 pub use machine::Machine;
@@ -51,6 +53,7 @@ pub use rules::read_policies;
 pub use text::decode;
 pub use variables::warnings;
 pub use words::image_problem;
+pub(crate) use words::is_volume_name;
 
 use self::documents::{documents, items};
 use self::reader::Report;

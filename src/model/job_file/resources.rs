@@ -46,9 +46,13 @@ pub(super) fn read(fields: &Fields<'_>, report: &mut Report) -> (ResourceRequest
     }
     let request = ResourceRequest::default().with_cpu(reserved, most);
 
-    let reserved = memory.as_ref().and_then(|item| bytes(item, report));
+    let mut reserved = memory.as_ref().and_then(|item| bytes(item, report));
     let most = match &memory_limit {
-        Some(item) if is_unlimited(item) => None,
+        Some(item) if is_unlimited(item) => {
+            // A task that names no memory at all gets a limit from its project.
+            reserved.get_or_insert(ResourceRequest::MEMORY_DEFAULT);
+            None
+        }
         Some(item) => bytes(item, report),
         None => reserved,
     };

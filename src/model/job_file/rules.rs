@@ -9,7 +9,9 @@ use super::words::{CAPABILITIES, path_problem};
 use crate::limits::{
     JOB_FILE_DOCUMENTS_MAX, POLICY_ITEMS_MAX, PROJECT_TEXT_BYTES_MAX, REPLICAS_MAX, SCAN_MS_MAX,
 };
+use crate::model::access::Verb;
 use crate::model::name::ProjectName;
+use crate::model::powers;
 use crate::model::problem::Problem;
 use crate::model::quota::{Measure, Quota};
 use crate::model::rules::{Check, Policy, Rule, Scanner};
@@ -31,6 +33,7 @@ const RULE: &[Key] = &[
     key("processes", "false: no task is a process on the host"),
     key("host_network", "false: no container uses the host's network"),
     key("host_paths", "the only directories below which paths of the host are mounted"),
+    key("forbid", "permissions that no job may need, for example [ engine, overcommit ]"),
     key("largest", "the most that a job reserves in all"),
     key("min_replicas", "the fewest replicas of a service"),
     key("message", "said with each refusal"),
@@ -128,10 +131,19 @@ fn check(key: &str, item: &Item<'_>, report: &mut Report) -> Option<Check> {
             let path = |text: &str| path_problem(text).map_or_else(|| Ok(text.to_owned()), Err);
             texts(item, report, path).map(Check::HostPaths)
         }
+        "forbid" => texts(item, report, forbidden).map(Check::Forbid),
         "largest" => largest(item, report).map(Check::Largest),
         "min_replicas" => item.number_u32(report, 1..=REPLICAS_MAX).map(Check::MinReplicas),
         _ => None,
     }
+}
+
+fn forbidden(text: &str) -> Result<Verb, String> {
+    let word = text.strip_suffix(":job").unwrap_or(text);
+    powers::VERBS.into_iter().find(|verb| verb.word() == word).ok_or_else(|| {
+        let known = powers::VERBS.map(Verb::word).join(", ");
+        format!("{text:?} is not a permission that a job can need; use {known}")
+    })
 }
 
 fn capability(text: &str) -> Result<String, String> {
@@ -151,11 +163,11 @@ fn short_text(item: &Item<'_>, report: &mut Report) -> Option<String> {
     Some(text)
 }
 
-fn texts(
+fn texts<T>(
     item: &Item<'_>,
     report: &mut Report,
-    read: impl Fn(&str) -> Result<String, String>,
-) -> Option<Vec<String>> {
+    read: impl Fn(&str) -> Result<T, String>,
+) -> Option<Vec<T>> {
     let items = item.list_or_one(report, POLICY_ITEMS_MAX, "a list; [] allows none")?;
     let one = |item: &Item<'_>| {
         let text = short_text(item, report)?;

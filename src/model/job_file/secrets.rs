@@ -155,7 +155,7 @@ fn used(fields: &Fields<'_>, key: &str, report: &mut Report) -> Option<SecretUse
     Some(SecretUse { name, on_change: on_change.unwrap_or_default() })
 }
 
-fn required(fields: &Fields<'_>, key: &str, report: &mut Report) -> Option<SecretName> {
+pub(super) fn required(fields: &Fields<'_>, key: &str, report: &mut Report) -> Option<SecretName> {
     let Some(item) = fields.get(key) else {
         fields.missing(report, key, "set the name of a secret");
         return None;

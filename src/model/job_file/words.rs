@@ -119,7 +119,7 @@ pub(super) fn path_problem(path: &str) -> Option<String> {
 }
 
 /// Whether Docker accepts it as a volume name.
-pub(super) fn is_volume_name(text: &str) -> bool {
+pub(crate) fn is_volume_name(text: &str) -> bool {
     text.len() <= 255
         && text.starts_with(|c: char| c.is_ascii_alphanumeric())
         && text.bytes().all(|b| b.is_ascii_alphanumeric() || b"_.-".contains(&b))

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use super::job::LONG;
 use super::keys;
 use super::reader::{Fields, Item, Report, word};
-use super::steps;
 use super::tree::{Node, Value as Tree};
+use super::{secrets, steps};
 use crate::limits::{PERIOD_MS_MIN, RUN_VALUES_MAX, SPLAY_MS_MAX, TRIGGERS_MAX};
 use crate::model::expression::{Value, text};
 use crate::model::job::{JobKind, JobSpec};
@@ -362,13 +362,20 @@ fn notice(item: &Item<'_>, report: &mut Report) -> Option<Notice> {
         fields.missing(report, "webhook", "set the address that gets a POST request");
         return None;
     };
-    let webhook = item.text(report, "an address, for example https://chat.example.org/hook")?;
-    let rest = webhook.strip_prefix("https://").or_else(|| webhook.strip_prefix("http://"));
-    let is_good = rest.is_some_and(|rest| !rest.is_empty() && !rest.starts_with('/'))
-        && webhook.len() <= 2048
-        && webhook.chars().all(|c| c.is_ascii_graphic());
-    if !is_good {
-        item.wrong(report, format!("{webhook:?} is not a valid address; start it with https://"));
+    let local = fields.get("local").and_then(|item| item.truth(report)).unwrap_or(false);
+    let wanted = "an address, for example https://chat.example.org/hook, or { secret: NAME }";
+    if matches!(item.node.value, Tree::Map(_)) {
+        let source = item.fields(report, wanted)?;
+        source.check_keys(report, keys::WEBHOOK, &[]);
+        let secret = Some(secrets::required(&source, "secret", report)?);
+        return Some(Notice { webhook: String::new(), secret, local });
     }
-    Some(Notice { webhook })
+    let webhook = item.text(report, wanted)?;
+    // A problem does not repeat the text, which is a credential.
+    if webhook == Notice::HIDDEN {
+        item.wrong_as_written(report, "is never shown; set the address again, or { secret: NAME }");
+    } else if !Notice::is_address(&webhook) {
+        item.wrong_as_written(report, "is not a valid address; start it with https://");
+    }
+    Some(Notice { webhook, secret: None, local })
 }

@@ -226,6 +226,10 @@ pub const VARIABLE_RETRY_MS: u64 = 20_000;
 pub const PROJECTS_MAX: usize = 100_000;
 /// Bytes of a project's description, of a label's value, and of each text in a policy.
 pub const PROJECT_TEXT_BYTES_MAX: usize = 1024;
+/// Host names, paths, volumes and networks that one project owns.
+pub const PROJECT_NAMES_MAX: usize = 50_000;
+/// Projects with which one name is shared, unless it is shared with all.
+pub const NAME_SHARES_MAX: usize = 512;
 /// The weight of a project.
 pub const PROJECT_WEIGHT_MAX: u32 = 10_000;
 /// Milliseconds without a placement after which a waiting job gets ahead of others.

@@ -82,10 +82,15 @@ impl Table {
     /// The service for a host name, as it was sent, and a path.
     pub(super) fn find(&self, host: &str, path: &str) -> Option<&Arc<Backend>> {
         let host = plain(host);
-        let fits = |routes: &'_ Vec<Route>| routes.iter().position(|route| route.path.fits(path));
         let domain = host.split_once('.').and_then(|(_, domain)| self.domains.get(domain));
-        let lists = [self.hosts.get(&*host), domain, Some(&self.any)];
-        let found = lists.into_iter().flatten().find_map(|routes| routes.get(fits(routes)?));
+        let named = || [self.hosts.get(&*host), domain].into_iter().flatten().flatten();
+        let may_answer = |Route { backend, .. }: &Route| {
+            !backend.exposed.confined
+                || named().next().is_none()
+                || named().any(|route| route.backend.project == backend.project)
+        };
+        let any = || self.any.iter().find(|route| route.path.fits(path) && may_answer(route));
+        let found = named().find(|route| route.path.fits(path)).or_else(any);
         found.map(|route| &route.backend)
     }
 }
@@ -147,6 +152,24 @@ mod tests {
         }
         assert!(table.has_host("anna.example") && !table.has_host("other"));
         assert!(Table::new(&all[1..]).find("other", "/").is_none());
+    }
+
+    #[test]
+    fn a_confined_route_does_not_answer_for_the_hosts_of_other_projects() {
+        let any = |project| {
+            let exposed = Exposed { confined: true, ..Exposed::new(Mode::Http) };
+            Arc::new(Backend::new((project, "any", "http"), exposed, Arc::default()))
+        };
+        let named = backend("bank", &["bank.example", "*.bank.example"], &["/app"], 0);
+        for (project, host, found) in [
+            ("shop", "bank.example", false),
+            ("shop", "www.bank.example", false),
+            ("shop", "other.example", true),
+            ("default", "bank.example", true),
+        ] {
+            let table = Table::new([&named, &any(project)]);
+            assert_eq!(table.find(host, "/login").is_some(), found, "{project} {host}");
+        }
     }
 
     #[test]

@@ -83,6 +83,7 @@ impl Change<'_> {
         }
         self.check_needs(&spec)?;
         let spec = self.check_exposed(&spec)?;
+        let spec = self.claim_names(spec);
         if let JobKind::Service { replicas } = spec.kind {
             self.make_last(&write.job, leave, replicas);
         }

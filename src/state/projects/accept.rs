@@ -1,5 +1,5 @@
 //! What a project makes of a job that is to run: it fills in defaults and configuration, and checks its
-//! ceiling, its policies and its quota of jobs and volumes.
+//! ceiling, its names, its policies and its quota of jobs and volumes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -90,6 +90,7 @@ impl State {
             let message = format!("job {id}: volume {name} is of an isolated project; rename it");
             return Err(Rejected::new(RejectedCode::Invalid, message));
         }
+        self.check_names(&spec, meter)?;
         self.check_rules(&spec, meter)?;
         if origin == Origin::New {
             spec = self.configured(&spec, meter)?;
@@ -125,10 +126,12 @@ impl State {
     /// A new job with the defaults of its project.
     pub(crate) fn with_defaults(&self, spec: &Arc<JobSpec>, origin: Origin) -> Arc<JobSpec> {
         let mut spec = self.with_owned_replicas(spec);
-        if let Some(project) = self.projects.get(&spec.project).filter(|_| origin == Origin::New)
-            && (project.settings.max_priority.is_some() || !project.settings.defaults.is_empty())
-        {
-            project.settings.fill(Arc::make_mut(&mut spec));
+        if let Some(project) = self.projects.get(&spec.project).filter(|_| origin == Origin::New) {
+            let settings = &project.settings;
+            if settings.max_priority.is_some() || !settings.defaults.is_empty() {
+                settings.fill(Arc::make_mut(&mut spec));
+            }
+            self.limit_memory(&mut spec, &settings.max);
         }
         spec
     }

@@ -156,11 +156,13 @@ impl Change<'_> {
                 let saved = self.uploaded(*length, *checksum)?;
                 self.restore_project(name, &saved)
             }
+            // Volumes outlive their project.
+            ProjectChange::Name { name: owned, action } => self.change_name(name, owned, action),
         }?;
         Ok(Reply::Done)
     }
 
-    pub(super) fn tell(&mut self, project: &ProjectName, change: ProjectEvent, message: &str) {
+    pub(crate) fn tell(&mut self, project: &ProjectName, change: ProjectEvent, message: &str) {
         let (project, message) = (project.clone(), message.to_owned());
         self.emit(Event::ProjectChanged { project, change, message });
     }
@@ -353,6 +355,7 @@ impl Change<'_> {
             && (!self.state.is_bounded() || variables().next().is_none())
         {
             self.state.remove_project(name);
+            self.release_names(name);
             self.tell(name, ProjectEvent::Deleted, "");
         }
     }

@@ -15,6 +15,8 @@ pub(crate) use self::accept::Origin;
 pub use self::shares::{Cover, Hindrance};
 pub(crate) use self::table::ProjectRow;
 pub use self::table::{Barred, Memberships, Projects};
+use super::ownership::NameAction;
+use crate::model::ownership::ClusterName;
 use crate::model::project::Edit;
 
 /// A change of a project.
@@ -51,5 +53,12 @@ pub enum ProjectChange {
         length: u64,
         /// The `xxh3` checksum.
         checksum: u64,
+    },
+    /// Claims, releases or shares one of its names.
+    Name {
+        /// The name.
+        name: ClusterName,
+        /// What is done.
+        action: NameAction,
     },
 }

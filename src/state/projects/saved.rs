@@ -94,6 +94,7 @@ impl Change<'_> {
         let settings = Settings { max: Default::default(), ..bounds.settings.clone() };
         self.state.put_project(Project { settings, ..bounds.clone() });
         for (id, job) in &part.jobs {
+            self.claim_restored(id, job);
             if self.state.jobs.get(id).is_none_or(|known| known.purged && !job.active()) {
                 let stopped = Job { stopped: job.stopped || job.active(), ..(**job).clone() };
                 let deployments = self.state.jobs.get(id).map(|known| known.deployments.clone());

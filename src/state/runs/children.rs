@@ -10,10 +10,11 @@ use crate::model::deployment::DeploymentStatus;
 use crate::model::expression::{Scope, Value, text};
 use crate::model::job::{JobKind, JobSpec, TaskRuntime};
 use crate::model::name::JobId;
-use crate::model::powers::powers;
+use crate::model::powers::over_host;
 use crate::model::rules::images;
 use crate::model::run::{RunId, RunStatus, StepStatus};
 use crate::model::time::Millis;
+use crate::model::work;
 use crate::model::workflow::JobStep;
 use crate::state::apply::Change;
 use crate::state::backlog::FollowUp;
@@ -197,16 +198,20 @@ impl Change<'_> {
         // Who submits a workflow need not be allowed to change that job.
         let identity = job.spec().has_identity().then(|| "has an identity".to_owned());
         let is_harmless = |key: &String| key == "replicas";
-        if self.state.access.signer().is_some()
-            && let Some(key) = set.keys().find(|key| !is_harmless(key))
-            && let Some(what) =
-                powers(job.spec()).into_iter().map(|(_, what)| what).chain(identity).next()
-        {
-            return Err(invalid(format!(
-                "set.{key}: job {id} {what}; only orch run can change it"
-            )));
-        }
+        let key = set.keys().find(|key| !is_harmless(key)).cloned();
+        let key = key.filter(|_| self.state.access.signer().is_some());
+        let check = |what: Option<String>| match key.as_ref().zip(what) {
+            Some((key, what)) => {
+                Err(invalid(format!("set.{key}: job {id} {what}; only orch run can change it")))
+            }
+            None => Ok(()),
+        };
+        check(over_host(job.spec()).first().map(ToString::to_string).or(identity))?;
         let spec = Arc::new(changed(job.spec(), set).map_err(invalid)?);
+        if self.state.ownership().is_active() {
+            self.work.add(work::of(&spec));
+            check(self.state.powers_of_new(&spec).first().map(ToString::to_string))?;
+        }
         match self.submit_job(&spec, None) {
             Ok(Reply::Job { version, .. }) => Ok(version),
             Ok(_) => Err(invalid(format!("{id} was not changed"))),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::Variables;
+use crate::model::configuration::Paths;
 use crate::model::job::JobSpec;
 use crate::model::name::JobId;
 use crate::model::variable::{Layer, Variable, VariableKey};
@@ -55,6 +56,19 @@ impl State {
             Layer::Job(job) => *id == job,
         };
         jobs.take_while(inherits).map(move |(id, paths)| (id, paths.meets(&path)))
+    }
+
+    /// Whether a version of a job takes something from a variable, now or when it starts.
+    pub fn reads_variable(&self, spec: &JobSpec, (layer, path): &VariableKey) -> bool {
+        let inherits = match layer {
+            Layer::Cluster => true,
+            Layer::Project(project) => spec.project == *project,
+            Layer::Job(job) => spec.id() == *job,
+        };
+        inherits && spec.has_templates() && {
+            let path = self.variables.affected_by(path);
+            spec.parts().any(|part| Paths::of_tasks(&part.tasks).meets(&path))
+        }
     }
 
     /// Refuses a change after which the templates of a job have no value, however many jobs read the

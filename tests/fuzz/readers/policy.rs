@@ -2,7 +2,7 @@
 
 use orch::model::job_file::{self, Format};
 use orch::model::quota::pairs;
-use orch::state::codec;
+use orch::state::{State, codec};
 
 const JOB: &str = "{ job: a, image: 'r.example/a/b:1', volumes: ['/srv/a:/a'], cap_add: [CHOWN] }";
 
@@ -21,7 +21,12 @@ pub fn feed(data: &[u8]) {
         Ok(policies) => {
             let job = job_file::read(JOB, Format::Yaml).expect("a job").remove(0);
             for policy in policies {
-                assert!(policy.refusals(&job).iter().all(|said| said.contains("(policy ")));
+                assert!(
+                    State::default()
+                        .refusals(&policy, &job)
+                        .iter()
+                        .all(|said| said.contains("(policy "))
+                );
                 let bytes = codec::to_bytes(&policy).expect("a policy encodes");
                 assert_eq!(codec::from_bytes(&bytes).as_ref(), Ok(&policy));
             }

@@ -134,6 +134,7 @@ pub fn service(id: u64, tasks: Vec<TaskSpec>) -> Assignment {
         index: 0,
         grant: Grant { generation: 1, ..Grant::default() },
         spec: Arc::new(spec),
+        owners: Vec::new(),
     }
 }
 

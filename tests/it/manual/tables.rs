@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 
 use clap::Command;
 use orch::model::access::{Kind, Permission, Role, Verb};
-use orch::model::job_file::compose;
+use orch::model::job_file::{CLASSES, Class, compose};
 use orch::observe::metrics::Metrics;
 use orch::series::names::{MEASURED, kind};
 
@@ -27,6 +27,7 @@ fn make(name: &str) -> String {
         "server" | "agent" | "dev" => settings(root.find_subcommand(name).unwrap()),
         "metrics" => metrics(),
         "roles" => roles(),
+        "keys" => keys(),
         "limits" => super::limits::tables(),
         "compose" => compose(compose::keys::SERVICE),
         "compose-deploy" => compose(compose::keys::DEPLOY),
@@ -113,6 +114,32 @@ fn settings(command: &Command) -> String {
         [format!("`--{long}{}`", value.unwrap_or_default()), default, help]
     });
     table(["flag", "default", "meaning"], &rows.collect::<Vec<_>>())
+}
+
+/// The keys of a job file that are not harmless.
+fn keys() -> String {
+    let mut rows = Vec::new();
+    for (section, keys, class) in CLASSES {
+        let (permission, text) = match class {
+            Class::Harmless => continue,
+            Class::Bounded(by) => (String::new(), by),
+            Class::Needs(verb, when) => (format!("`{verb}:job`"), when),
+        };
+        let above =
+            if ["job", "task"].contains(section) { String::new() } else { format!("{section}.") };
+        let keys: Vec<_> = keys.split_whitespace().map(|key| format!("`{above}{key}`")).collect();
+        rows.push([keys.join(", "), permission, (*text).to_owned()]);
+    }
+    // One row for the keys with the same class.
+    rows.sort_by(|one, other| one[1..].cmp(&other[1..]));
+    rows.dedup_by(|row, kept| {
+        let is_same = row[1..] == kept[1..];
+        if is_same {
+            kept[0] = format!("{}, {}", kept[0], row[0]);
+        }
+        is_same
+    });
+    table(["keys", "permission", "bound, or when it is needed"], &rows)
 }
 
 /// Which roles have a permission; `admin` has all.
@@ -205,6 +232,7 @@ fn tables_are_those_of_the_code() {
             "compose-top",
             "dev",
             "errors",
+            "keys",
             "limits",
             "measured",
             "metrics",

@@ -73,6 +73,18 @@ fn a_token_comes_as_bearer_or_basic_and_has_its_role_and_project() {
     developer.ended(developer.post("/v2/apps", &app("/more")));
     developer.deploy("/v2/groups", &json!({ "apps": [] }));
     assert_eq!(each(&viewer.get("/v2/apps")["apps"], "id"), ["/later", "/shop/own", "/theirs"]);
+
+    // The end of a deployment that waits for a node does not bring back a path of the host.
+    let mount = json!([{ "hostPath": "/srv", "containerPath": "/srv", "mode": "RO" }]);
+    let container =
+        |volumes| json!({ "docker": { "image": "a", "network": "BRIDGE" }, "volumes": volumes });
+    let trusted = token("t", &["--role", "developer", "--project", "shop", "--allow", "host-path"]);
+    let path = sleeper("/path", json!({ "instances": 0, "container": container(mount) }));
+    trusted.ended(trusted.post("/v2/apps", &path));
+    let without = json!({ "instances": 1, "container": container(json!([])) });
+    let plan = trusted.put("/v2/apps/path", &without).ok().value()["deploymentId"].clone();
+    let back = developer.delete(&format!("/v2/deployments/{}", plan.as_str().unwrap()));
+    assert!(back.status == 403 && back.text().contains("host-path:job"), "{}", back.text());
 }
 
 #[test]

@@ -9,6 +9,10 @@ fn a_running_cluster_becomes_secure_server_by_server_then_agent_by_agent() {
     let mut cluster = Cluster::start(3);
     cluster.agent("n1", &["--runtime", "process"]);
     cluster.submit("job: web\ncommand: sleep 600\nreplicas: 1\n");
+    for project in ["bank", "shop"] {
+        let keys = "image: a\nreplicas: 0\nvolumes: ['data:/d']\nlogging: { driver: syslog }";
+        cluster.submit(&format!("job: db\nproject: {project}\n{keys}\n"));
+    }
     let started = wait_until("web to run", LONG, || {
         let rows = cluster.ps("web");
         match rows.iter().find(|row| row["state"] == "running") {
@@ -64,4 +68,12 @@ fn a_running_cluster_becomes_secure_server_by_server_then_agent_by_agent() {
     let rows = cluster.ps("web");
     let kept = rows.iter().any(|row| row["id"] == started && row["state"] == "running");
     assert!(kept, "the replica was replaced: {rows:?}");
+    let exceptions = [
+        "bank/db uses the log driver syslog (logging), without engine:job",
+        "shop/db uses volume data of project bank",
+    ];
+    cluster.orch(&["status"]).ok().says(&exceptions);
+    cluster.orch(&["project", "share", "bank", "--volume", "data", "--with", "shop"]).ok();
+    let status = cluster.orch(&["project", "status", "shop"]).ok().says(&["shop/db uses the log"]);
+    assert!(!status.stdout.contains(exceptions[1]), "{status}");
 }

@@ -4,6 +4,7 @@
 mod audit;
 mod becoming;
 mod commands;
+mod isolation;
 mod limits;
 mod members;
 mod origins;

@@ -1,0 +1,89 @@
+//! Labels volumes and networks with the project that owns them, and refuses those that exist without
+//! that label: the cluster knows who owns a name, but not what else is in the engine.
+
+use bollard::models::VolumeCreateRequest;
+use serde_json::Value;
+
+use super::client::Client as Engine;
+use super::engine::error;
+use crate::agent::order::TaskOrder;
+use crate::agent::runtime::RuntimeError;
+use crate::model::job::{MountOptions, VolumeSource};
+use crate::model::name::ProjectName;
+use crate::model::ownership::{ClusterName, NameKind};
+
+const LABEL_PROJECT: &str = "orch.project";
+
+fn owner<'o>(order: &'o TaskOrder, name: &ClusterName) -> Option<&'o ProjectName> {
+    order.owners.iter().find(|(owned, _)| owned == name).map(|(_, owner)| owner)
+}
+
+/// The label for a new volume or network, if it needs one.
+pub(super) fn label(order: &TaskOrder, name: &ClusterName) -> Option<(String, String)> {
+    owner(order, name).map(|owner| (LABEL_PROJECT.to_owned(), owner.to_string()))
+}
+
+/// Checks the engine's description of a volume or network.
+///
+/// # Errors
+/// It needs the label of its owner, and lacks it.
+pub(super) fn check(
+    order: &TaskOrder,
+    name: &ClusterName,
+    found: &Value,
+) -> Result<(), RuntimeError> {
+    let label = found.get("Labels").and_then(|labels| labels.get(LABEL_PROJECT)?.as_str());
+    match owner(order, name).filter(|owner| label != Some(owner.as_str())) {
+        None => Ok(()),
+        Some(owner) => Err(RuntimeError::Failed(format!(
+            "{name} exists on {} and was not made for project {owner}; use another name, or ask an \
+             administrator for: orch project claim {owner} {}",
+            order.owner.node,
+            name.flag()
+        ))),
+    }
+}
+
+/// Checks the named volumes of a task, and makes those that need a label. The engine makes the
+/// others with the container.
+pub(super) async fn prepare_volumes(
+    engine: &Engine,
+    order: &TaskOrder,
+) -> Result<(), RuntimeError> {
+    let usual = MountOptions::default();
+    for volume in &order.spec.volumes {
+        let VolumeSource::Named(text) = &volume.source else { continue };
+        let how = order.spec.options.mounts.get(&volume.target).unwrap_or(&usual);
+        let name = ClusterName::new(NameKind::Volume, text);
+        let label = label(order, &name);
+        if label.is_none() && !how.external {
+            continue;
+        }
+        let path = format!("/volumes/{text}");
+        let found = match engine.get::<Value>(&path).await {
+            // The engine would begin with an empty one.
+            Err(RuntimeError::NotFound(_)) if how.external => {
+                return Err(RuntimeError::Failed(format!(
+                    "volume {text} does not exist on {}; create it there with docker volume create \
+                     {text}, or remove external",
+                    order.owner.node
+                )));
+            }
+            Err(RuntimeError::NotFound(_)) => {
+                let request = VolumeCreateRequest {
+                    name: Some(text.clone()),
+                    driver: how.driver.clone(),
+                    driver_opts: Some(how.driver_opts.clone().into_iter().collect()),
+                    labels: Some(label.into_iter().collect()),
+                    ..VolumeCreateRequest::default()
+                };
+                // Another task may have been faster.
+                let created = engine.create_volume(request).await.map_err(error);
+                engine.get(&path).await.map_err(|missing| created.err().unwrap_or(missing))?
+            }
+            found => found?,
+        };
+        check(order, &name, &found)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,147 @@
+//! The permissions that a change of a job needs because of what the job has: powers, secrets and an
+//! identity. Every request that changes what a job runs asks here.
+
+use std::collections::BTreeSet;
+
+use super::context::{Context, blocking};
+use super::error::Problem;
+use super::guard::Caller;
+use crate::model::access::Kind::{Job, Secret, Variable};
+use crate::model::access::Permission;
+use crate::model::access::Verb::{self, Engine, Read, Use};
+use crate::model::job::JobSpec;
+use crate::model::name::JobId;
+use crate::model::ownership::names;
+use crate::model::powers::Power;
+use crate::model::role::Subject;
+use crate::model::secret::SecretName;
+use crate::model::variable::VariableKey;
+use crate::model::workflow::{Action, JobStep};
+use crate::state::State;
+
+/// Puts the cause before the detail of a refusal.
+fn because(cause: impl FnOnce() -> String) -> impl FnOnce(Problem) -> Problem {
+    |problem| Problem { detail: format!("{}: {}", cause(), problem.detail), ..problem }
+}
+
+fn needs(caller: &Caller, verb: Verb, job: &JobSpec) -> Result<(), Problem> {
+    caller.needs_on(Permission::new(verb, Job), Some(&job.project), Some(job.name.as_str()))
+}
+
+/// Refuses jobs that the caller may not submit: in another project, or with powers, secrets or an
+/// identity that the caller lacks.
+pub(super) fn check_jobs(
+    caller: &Caller,
+    state: &State,
+    verb: Verb,
+    jobs: &[JobSpec],
+) -> Result<(), Problem> {
+    if caller.token()?.is_none() {
+        return Ok(());
+    }
+    for job in jobs {
+        let (id, project) = (job.id(), Some(&job.project));
+        needs(caller, verb, job).map_err(because(|| format!("job {id}")))?;
+        if job.has_templates() {
+            let checked = caller.needs(Permission::new(Read, Variable), project);
+            checked.map_err(because(|| format!("job {id} takes variables")))?;
+        }
+        check_taken(caller, state, job)?;
+        for step in job.workflow.iter().flat_map(|workflow| &workflow.steps) {
+            let Action::Job(JobStep { job: name, set }) = &step.action else { continue };
+            let starts = || format!("job {id} starts job {name}");
+            let checked = caller.needs_on(Permission::new(verb, Job), project, Some(name.as_str()));
+            checked.map_err(because(starts))?;
+            let other = state.job(&JobId { project: job.project.clone(), name: name.clone() });
+            let changed = other.filter(|_| set.keys().any(|key| key != "replicas"));
+            let checked = changed.map_or(Ok(()), |other| check_taken(caller, state, other.spec()));
+            checked.map_err(because(starts))?;
+        }
+        check_powers(caller, job, state.powers_of_new(job))?;
+    }
+    Ok(())
+}
+
+/// Lets a job that is submitted use volumes and networks that exist already, if the caller may.
+pub(super) fn allow_existing(caller: &Caller, state: &State, job: &mut JobSpec) {
+    job.adopts_existing = state.ownership().is_active()
+        && needs(caller, Engine, job).is_ok()
+        && names(job, false).keys().any(|name| name.kind.is_in_engine());
+}
+
+/// Refuses the return to an earlier version that has more than the current one, unless the caller
+/// could give a job that.
+pub(super) fn check_return(caller: &Caller, state: &State, to: &JobSpec) -> Result<(), Problem> {
+    let now = state.job(&to.id()).filter(|job| !job.purged).map(|job| job.spec());
+    let has: BTreeSet<_> = now.map(|now| state.powers(now)).into_iter().flatten().collect();
+    let takes: BTreeSet<_> = now.into_iter().flat_map(|now| now.secrets()).collect();
+    let more = state.powers(to).into_iter().filter(|power| !power.is_among(&has));
+    check_powers(caller, to, more)
+        .and_then(|()| check_secrets(caller, to, to.secrets().filter(|name| !takes.contains(name))))
+        .map_err(because(|| "the earlier version has more than the current one".to_owned()))
+}
+
+/// Refuses the change of a variable that a job reads, unless the caller has that job's powers,
+/// secrets and identity: templates make environment variables and files, and so can make programs.
+pub(super) async fn check_readers(
+    context: &Context,
+    caller: &Caller,
+    key: &VariableKey,
+) -> Result<(), Problem> {
+    if caller.may_all() {
+        return Ok(());
+    }
+    let (caller, key) = (caller.clone(), key.clone());
+    let state = context.newest().await?.state;
+    let check = move || {
+        let jobs: Vec<_> = match key.0.project() {
+            Some(project) => state.jobs_of(project).collect(),
+            None => state.jobs().collect(),
+        };
+        let specs = jobs.into_iter().filter(|(_, job)| !job.purged).map(|(_, job)| job.spec());
+        for job in specs.filter(|job| state.reads_variable(job, &key)) {
+            // Whoever writes a variable gives the job no resources.
+            let powers = state.powers(job).into_iter().filter(|power| !power.is_amount());
+            check_powers(&caller, job, powers)
+                .and_then(|()| check_taken(&caller, &state, job))
+                .map_err(because(|| format!("variable {} changes what a job runs", key.1)))?;
+        }
+        Ok(())
+    };
+    blocking(context, check).await?
+}
+
+fn check_powers(
+    caller: &Caller,
+    job: &JobSpec,
+    powers: impl IntoIterator<Item = Power>,
+) -> Result<(), Problem> {
+    powers.into_iter().try_for_each(|power| {
+        needs(caller, power.verb(), job).map_err(because(|| format!("job {} {power}", job.id())))
+    })
+}
+
+/// Refuses who would get at secrets or an identity by changing a job.
+fn check_taken(caller: &Caller, state: &State, job: &JobSpec) -> Result<(), Problem> {
+    check_secrets(caller, job, job.secrets())?;
+    if job.has_identity() { check_identity(caller, state, &job.id()) } else { Ok(()) }
+}
+
+fn check_secrets<'n>(
+    caller: &Caller,
+    job: &JobSpec,
+    mut names: impl Iterator<Item = &'n SecretName>,
+) -> Result<(), Problem> {
+    names.try_for_each(|name| {
+        let checked =
+            caller.needs_on(Permission::new(Use, Secret), Some(&job.project), Some(name.as_str()));
+        checked.map_err(because(|| format!("job {} takes secret {name}", job.id())))
+    })
+}
+
+/// Refuses who lacks something of the roles that are bound to a job.
+pub(super) fn check_identity(caller: &Caller, state: &State, job: &JobId) -> Result<(), Problem> {
+    let what = format!("job {job}: its identity has");
+    let bound = state.roles().of_subject(&Subject::Job(job.clone()));
+    bound.iter().try_for_each(|granted| caller.needs_granted(granted, &what))
+}

@@ -1,0 +1,55 @@
+//! Converts the owners of names, and the exceptions of jobs, to the API's JSON types.
+
+use crate::limits::API_PAGE_ROWS_MAX;
+use crate::model::name::{JobId, ProjectName};
+use crate::model::ownership::{Claim, ClusterName};
+use crate::model::work::Meter;
+use crate::state::State;
+use crate::view::project::{ALL_PROJECTS, ExceptionRow, NameRow};
+
+/// A name as `project` sees it: only the owner learns who else may use it.
+pub(crate) fn row(name: &ClusterName, claim: Option<&Claim>, project: &ProjectName) -> NameRow {
+    let shared_with = claim.filter(|claim| claim.owner == *project).map(|claim| {
+        let all = claim.shared_with_all.then(|| ALL_PROJECTS.to_owned());
+        all.into_iter().chain(claim.shared_with.iter().map(ToString::to_string)).collect()
+    });
+    NameRow {
+        kind: name.kind.to_string(),
+        name: name.text.clone(),
+        owner: claim.map(|claim| claim.owner.to_string()).unwrap_or_default(),
+        shared_with: shared_with.unwrap_or_default(),
+    }
+}
+
+/// The first names that a project shares, is given or owns, and the number of the others.
+pub(super) fn names(state: &State, project: &ProjectName) -> (Vec<NameRow>, u64) {
+    let table = state.ownership();
+    let shared = table.shared().filter(|(_, claim)| claim.allows(project));
+    let mut all = shared.chain(table.owned_by(project).filter(|(_, claim)| !claim.is_shared()));
+    let rows = all.by_ref().take(API_PAGE_ROWS_MAX);
+    (rows.map(|(name, claim)| row(name, Some(claim), project)).collect(), all.count() as u64)
+}
+
+/// What a job keeps, without names that were shared with it since.
+pub(crate) fn exceptions(state: &State, id: &JobId) -> Vec<ExceptionRow> {
+    let Some(kept) = state.exceptions(id) else { return Vec::new() };
+    let (table, meter, project) = (state.ownership(), Meter::unlimited(), &id.project);
+    let powers = kept.powers.iter().map(|one| (one.to_string(), format!("{}:job", one.verb())));
+    let names = kept.names.iter().filter_map(|name| {
+        let overlap = || table.overlap(name, &meter, |claim| !claim.allows(project));
+        let (other, owner) = table.conflict(name, project, &meter).or_else(overlap)?;
+        Some(match other == *name {
+            true => format!("uses {name} of project {owner}"),
+            false => format!("uses {name}, which overlaps with {other} of project {owner}"),
+        })
+    });
+    let any_host = "has routes without a host name that answer for other projects' hosts too";
+    let names = names.chain(kept.any_host.then(|| any_host.to_owned()));
+    let row = |(keeps, permission)| ExceptionRow {
+        project: project.to_string(),
+        job: id.name.to_string(),
+        keeps,
+        permission,
+    };
+    powers.chain(names.map(|keeps| (keeps, String::new()))).map(row).collect()
+}

@@ -1,0 +1,97 @@
+//! The host names, paths, volumes and networks of a project, and the exceptions that jobs keep.
+
+use axum::Json;
+use axum::extract::State;
+
+use super::change::parsed;
+use crate::api::context::{Context, Indexed, blocking};
+use crate::api::error::Problem;
+use crate::api::extract::{IdempotencyKey, JsonBody, NoParams, Params, Segment};
+use crate::api::from_state::ownership;
+use crate::api::guard::Caller;
+use crate::api::page;
+use crate::model::access::{Kind, Permission, Verb};
+use crate::model::name::{JobId, ProjectName};
+use crate::model::ownership::{ClusterName, NameKind};
+use crate::state::Command;
+use crate::state::ownership::{NameAction, Sharing};
+use crate::state::projects::ProjectChange;
+use crate::view::Page;
+use crate::view::problem::ProblemDetails;
+use crate::view::project::{ALL_PROJECTS, ExceptionRow, NameRequest, NameRow};
+use crate::view::query::{List, WriteHeaders};
+
+fn action(ask: &NameRequest) -> Result<NameAction, Problem> {
+    let with = ask.with.as_deref().map(|with| match with {
+        ALL_PROJECTS => Ok(Sharing::All),
+        project => parsed("with", project).map(Sharing::Project),
+    });
+    match (ask.action.as_str(), with.transpose()?) {
+        ("claim", None) => Ok(NameAction::Claim),
+        ("release", None) => Ok(NameAction::Release),
+        ("share", Some(with)) => Ok(NameAction::Share(with)),
+        ("unshare", Some(with)) => Ok(NameAction::Unshare(with)),
+        ("claim" | "release", Some(_)) => {
+            Err(Problem::invalid("with: applies to share and unshare only; remove it"))
+        }
+        ("share" | "unshare", None) => Err(Problem::invalid("with: missing; name a project, or *")),
+        (other, _) => Err(Problem::invalid(format!(
+            "action: {other:?} is not valid; use claim, release, share or unshare"
+        ))),
+    }
+}
+
+/// Claims, releases or shares a host name, path, volume or network of a project.
+#[utoipa::path(
+    post, path = "/v1/projects/{name}/names", tag = "projects", request_body = NameRequest,
+    params(("name" = String, Path, description = "The project that owns the name"), WriteHeaders),
+    responses((status = 200, body = NameRow), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+)]
+pub(crate) async fn change_name(
+    State(context): State<Context>,
+    Segment(project): Segment<ProjectName>,
+    Params(NoParams {}): Params<NoParams>,
+    IdempotencyKey(key): IdempotencyKey,
+    JsonBody(ask): JsonBody<NameRequest>,
+) -> Result<Json<NameRow>, Problem> {
+    let (action, kind) = (action(&ask)?, parsed("kind", &ask.kind)?);
+    let given = ClusterName::parse(kind, &ask.name);
+    let given = given.map_err(|why| Problem::invalid(format!("name: {why}")))?;
+    // A network can be named by its key in the project's job files.
+    let known = context.newest().await?.state;
+    let own = ClusterName::default_network(&project, &given.text);
+    let is_key = kind == NameKind::Network
+        && known.ownership().get(&own).is_some()
+        && known.ownership().get(&given).is_none_or(|claim| claim.owner != project);
+    let name = if is_key { own } else { given };
+    let change = ProjectChange::Name { name: name.clone(), action };
+    context.propose(key, Command::ChangeProject { project: project.clone(), change }).await?;
+    let state = context.newest().await?.state;
+    Ok(Json(ownership::row(&name, state.ownership().get(&name).map(|claim| &**claim), &project)))
+}
+
+/// What jobs keep from before projects were separated: powers without their permission, and names
+/// of other projects. Lists the projects that the caller may see.
+#[utoipa::path(
+    get, path = "/v1/exceptions", tag = "projects", params(List),
+    responses((status = 200, body = Page<ExceptionRow>), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+)]
+pub(crate) async fn list_exceptions(
+    State(context): State<Context>,
+    caller: Caller,
+    Params(query): Params<List>,
+) -> Result<Indexed<Page<ExceptionRow>>, Problem> {
+    let ask: page::Ask<(JobId, usize)> = page::ask(query.limit, query.cursor.as_deref())?;
+    let view = context.view(query.consistency).await?;
+    blocking(&context, move || {
+        let (state, read) = (&*view.state, Permission::new(Verb::Read, Kind::Project));
+        let jobs = state.jobs().filter(|(_, job)| job.exceptions.is_some()).map(|(id, _)| id);
+        let rows = jobs.filter(|id| caller.may(read, Some(&id.project))).flat_map(|id| {
+            let rows = ownership::exceptions(state, id).into_iter().enumerate();
+            rows.map(|(number, row)| ((id.clone(), number), row))
+        });
+        let rows = rows.filter(|(key, _)| ask.after.as_ref().is_none_or(|after| key > after));
+        Indexed(view.applied_index, page::page(ask.limit, rows))
+    })
+    .await
+}

@@ -1,0 +1,219 @@
+//! Names that all projects of a cluster have in common, and that one of them owns: host names, paths
+//! of any host, and the volumes and networks of the engines.
+
+use std::cmp::Ordering;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::access::{WordError, words};
+use super::expose::{HostPattern, PathPrefix};
+use super::job::{JobSpec, SharedNetwork, VolumeSource};
+use super::job_file::is_volume_name;
+use super::name::{NetworkName, ProjectName};
+
+/// How the networks begin that are named after their project.
+const NETWORK_PREFIX: &str = "orch-";
+/// The networks that engines have by themselves.
+const BUILT_IN_NETWORKS: [&str; 5] = ["bridge", "default", "host", "none", "podman"];
+
+words! {
+    /// What a name stands for.
+    NameKind, "kind of name" {
+        /// A host name under `expose`, or `*.` and a domain.
+        Host = "host",
+        /// A path under `expose` without a host name.
+        Path = "path",
+        /// A named volume.
+        Volume = "volume",
+        /// A network of the engine.
+        Network = "network",
+    }
+}
+
+impl NameKind {
+    /// Whether engines keep something under such a name.
+    pub fn is_in_engine(self) -> bool {
+        matches!(self, Self::Volume | Self::Network)
+    }
+}
+
+/// A name that one project owns. The host names of a domain sort next to each other.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClusterName {
+    /// What it stands for.
+    pub kind: NameKind,
+    /// The name.
+    pub text: String,
+}
+
+impl ClusterName {
+    /// A name that is known to be valid.
+    pub fn new(kind: NameKind, text: impl Into<String>) -> Self {
+        Self { kind, text: text.into() }
+    }
+
+    /// Reads a name.
+    ///
+    /// # Errors
+    /// It is not valid for its kind.
+    pub fn parse(kind: NameKind, text: &str) -> Result<Self, String> {
+        let text = match kind {
+            NameKind::Host => text.parse::<HostPattern>().map_err(|why| why.to_string())?.into(),
+            NameKind::Path => text.parse::<PathPrefix>().map_err(|why| why.to_string())?.into(),
+            _ if !is_volume_name(text) => {
+                return Err(format!(
+                    "{text:?} is not a valid name of a {kind}; use letters, digits, _, . and -"
+                ));
+            }
+            NameKind::Volume => text.to_owned(),
+            NameKind::Network => without_node(text).to_owned(),
+        };
+        let name = Self { kind, text };
+        match name.is_of_engine() {
+            true => Err(format!("{name} is the engine's own; use another name")),
+            false => Ok(name),
+        }
+    }
+
+    /// The network that a task of `project` joins under a key of `networks`.
+    pub fn network(project: &ProjectName, key: &NetworkName, network: &SharedNetwork) -> Self {
+        match network.external.as_ref().or(network.name.as_ref()) {
+            Some(given) => Self::new(NameKind::Network, without_node(given)),
+            None => Self::default_network(project, key.as_str()),
+        }
+    }
+
+    /// A network without `name` and `external`. Project names have no `_`, so that no other pair
+    /// makes the same one.
+    pub fn default_network(project: &ProjectName, key: &str) -> Self {
+        Self::new(NameKind::Network, format!("{NETWORK_PREFIX}{project}_{key}"))
+    }
+
+    /// The project after which a network is named: no other can own it.
+    pub fn named_after(&self) -> Option<ProjectName> {
+        let rest =
+            self.text.strip_prefix(NETWORK_PREFIX).filter(|_| self.kind == NameKind::Network);
+        rest?.split_once('_')?.0.parse().ok()
+    }
+
+    /// Whether it is a built-in network, or could be the ID of any. No project can own it.
+    pub fn is_of_engine(&self) -> bool {
+        self.kind == NameKind::Network
+            && (BUILT_IN_NETWORKS.contains(&self.text.as_str()) || is_hex(&self.text, 64))
+    }
+
+    /// The first label of a host name, and its domain.
+    pub fn label_and_domain(&self) -> Option<(&str, &str)> {
+        self.text.split_once('.').filter(|_| self.kind == NameKind::Host)
+    }
+
+    fn sort_key(&self) -> (NameKind, Option<&str>, &str) {
+        (self.kind, self.label_and_domain().map(|(_, domain)| domain), &self.text)
+    }
+
+    /// The flag of `orch project share` with this name.
+    pub fn flag(&self) -> String {
+        let quote = if self.text.contains('*') { "'" } else { "" };
+        format!("--{} {quote}{}{quote}", self.kind, self.text)
+    }
+}
+
+fn is_hex(text: &str, digits: usize) -> bool {
+    text.len() == digits && text.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
+/// The name of a network without the suffix that an agent adds for its node.
+fn without_node(network: &str) -> &str {
+    let is_default = |name: &str| name.starts_with(NETWORK_PREFIX) && name.contains('_');
+    let parts = network.rsplit_once('-');
+    parts
+        .filter(|(name, node)| is_default(name) && is_hex(node, 8))
+        .map_or(network, |(name, _)| name)
+}
+
+impl Ord for ClusterName {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.sort_key().cmp(&other.sort_key())
+    }
+}
+
+impl PartialOrd for ClusterName {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl fmt::Display for ClusterName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.kind {
+            NameKind::Path => write!(f, "path {} of any host", self.text),
+            kind => write!(f, "{kind} {}", self.text),
+        }
+    }
+}
+
+/// The owner of a name.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Claim {
+    /// The project.
+    pub owner: ProjectName,
+    /// The other projects that may use it.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub shared_with: BTreeSet<ProjectName>,
+    /// Whether all projects may use it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub shared_with_all: bool,
+    /// Whether it includes a volume or network that was not made for the owner. Otherwise agents
+    /// refuse one without the owner's label.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub includes_existing: bool,
+}
+
+impl Claim {
+    /// One that is not shared.
+    pub fn new(owner: ProjectName, includes_existing: bool) -> Self {
+        Self { owner, shared_with: BTreeSet::new(), shared_with_all: false, includes_existing }
+    }
+
+    /// Whether the jobs of a project may use the name.
+    pub fn allows(&self, project: &ProjectName) -> bool {
+        self.owner == *project || self.shared_with_all || self.shared_with.contains(project)
+    }
+
+    /// Whether another project may use it.
+    pub fn is_shared(&self) -> bool {
+        self.shared_with_all || !self.shared_with.is_empty()
+    }
+}
+
+/// The names that a job uses, each with whether it is `external`. The other volumes of an isolated
+/// project have names of their own, and are left out.
+pub fn names(spec: &JobSpec, isolated: bool) -> BTreeMap<ClusterName, bool> {
+    let mut names = BTreeMap::new();
+    let mut add = |name, external| *names.entry(name).or_default() |= external;
+    for exposed in spec.expose.values().filter(|exposed| exposed.is_named()) {
+        for host in &exposed.hosts {
+            add(ClusterName::new(NameKind::Host, host.as_str()), false);
+        }
+        if exposed.hosts.is_empty() {
+            let whole = exposed.paths.is_empty().then(PathPrefix::default);
+            for path in exposed.paths.iter().chain(&whole) {
+                add(ClusterName::new(NameKind::Path, path.as_str()), false);
+            }
+        }
+    }
+    for task in spec.all_tasks() {
+        for mount in &task.volumes {
+            let external = task.options.mounts.get(&mount.target).is_some_and(|how| how.external);
+            if let (VolumeSource::Named(name), true) = (&mount.source, external || !isolated) {
+                add(ClusterName::new(NameKind::Volume, name), external);
+            }
+        }
+        for (key, network) in &task.options.networks {
+            add(ClusterName::network(&spec.project, key, network), network.external.is_some());
+        }
+    }
+    names
+}

@@ -1,0 +1,214 @@
+//! What administrators do with names: claim, release and share them.
+
+use serde::{Deserialize, Serialize};
+
+use super::jobs::taken;
+use crate::limits::NAME_SHARES_MAX;
+use crate::model::name::{JobId, ProjectName};
+use crate::model::ownership::{Claim, ClusterName, NameKind};
+use crate::model::work::Meter;
+use crate::state::apply::Change;
+use crate::state::{ProjectEvent, Rejected, RejectedCode, cost};
+
+/// A change of the claim on a name.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum NameAction {
+    /// Gives it to the project, with what the engines have under that name.
+    Claim,
+    /// Takes it from the project.
+    Release,
+    /// Lets others use it; claims it first, if it has no owner.
+    Share(Sharing),
+    /// Ends that.
+    Unshare(Sharing),
+}
+
+/// With whom a name is shared.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Sharing {
+    /// One project.
+    Project(ProjectName),
+    /// All, also later ones.
+    All,
+}
+
+impl std::fmt::Display for Sharing {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Project(name) => write!(f, "project {name}"),
+            Self::All => f.write_str("all projects"),
+        }
+    }
+}
+
+fn conflict<T>(message: String) -> Result<T, Rejected> {
+    Err(Rejected::new(RejectedCode::Conflict, message))
+}
+
+impl Change<'_> {
+    pub(crate) fn change_name(
+        &mut self,
+        project: &ProjectName,
+        name: &ClusterName,
+        action: &NameAction,
+    ) -> Result<(), Rejected> {
+        if !self.state.ownership.active {
+            return conflict(
+                "names have no owners in a cluster without tokens; see: orch help security".into(),
+            );
+        }
+        let known = self.state.ownership.get(name).cloned();
+        if let Some(known) = known.as_ref().filter(|known| known.owner != *project) {
+            let (owner, flag) = (&known.owner, name.flag());
+            return conflict(format!(
+                "{name} belongs to project {owner}; name that project, or free it first: orch project \
+                 release {owner} {flag}"
+            ));
+        }
+        let known = known.map(|known| (*known).clone());
+        let unknown = || {
+            let message =
+                format!("project {project} has no {name}; see: orch project status {project}");
+            Rejected::new(RejectedCode::NotFound, message)
+        };
+        let (claim, done) = match (action, known.clone()) {
+            (NameAction::Claim, known) => {
+                let claim = known.map_or_else(|| self.new_claim(project, name), Ok)?;
+                (Some(Claim { includes_existing: true, ..claim }), "claimed".to_owned())
+            }
+            (NameAction::Share(with), known) => {
+                let claim = known.map_or_else(|| self.new_claim(project, name), Ok)?;
+                (Some(self.shared(claim, with)?), format!("shared with {with}"))
+            }
+            (NameAction::Release | NameAction::Unshare(_), None) => return Err(unknown()),
+            (NameAction::Release, Some(known)) => {
+                self.check_unused(name, |user| known.allows(user))?;
+                (None, "released".to_owned())
+            }
+            (NameAction::Unshare(with), Some(known)) => {
+                (Some(self.unshared(name, &known, with)?), format!("no longer shared with {with}"))
+            }
+        };
+        if claim != known {
+            self.work.add(2 * cost::ROW);
+            self.state.ownership.put(name, claim);
+            self.tell(project, ProjectEvent::Changed, &format!("{name} {done}"));
+        }
+        Ok(())
+    }
+
+    fn new_claim(&self, project: &ProjectName, name: &ClusterName) -> Result<Claim, Rejected> {
+        self.state.projects.get(project).ok_or_else(|| Rejected::not_found("project", project))?;
+        self.state.check_writable(project)?;
+        self.state.check_name_count(project, 1)?;
+        let meter = Meter::unlimited();
+        let found = self.state.ownership.conflict(name, project, &meter);
+        self.work.add(meter.used());
+        found.map_or_else(
+            || Ok(Claim::new(project.clone(), true)),
+            |found| conflict(taken(name, project, &found)),
+        )
+    }
+
+    fn shared(&self, mut claim: Claim, with: &Sharing) -> Result<Claim, Rejected> {
+        match with {
+            Sharing::All => claim.shared_with_all = true,
+            Sharing::Project(other) if *other == claim.owner => {
+                let message = format!("project {other} is the owner; name another project");
+                return Err(Rejected::new(RejectedCode::Invalid, message));
+            }
+            Sharing::Project(other) => {
+                self.state
+                    .projects
+                    .get(other)
+                    .ok_or_else(|| Rejected::not_found("project", other))?;
+                claim.shared_with.insert(other.clone());
+            }
+        }
+        if claim.shared_with.len() > NAME_SHARES_MAX {
+            let message = format!(
+                "a name is shared with at most {NAME_SHARES_MAX} projects; share it with all instead"
+            );
+            return Err(Rejected::new(RejectedCode::TooLarge, message));
+        }
+        Ok(claim)
+    }
+
+    fn unshared(
+        &self,
+        name: &ClusterName,
+        known: &Claim,
+        with: &Sharing,
+    ) -> Result<Claim, Rejected> {
+        let mut claim = known.clone();
+        let was_shared = match with {
+            Sharing::All => std::mem::take(&mut claim.shared_with_all),
+            Sharing::Project(_) if claim.shared_with_all => {
+                return conflict(format!("{name} is shared with all projects; end that first"));
+            }
+            Sharing::Project(other) => claim.shared_with.remove(other),
+        };
+        if !was_shared {
+            let (owner, code) = (&claim.owner, RejectedCode::NotFound);
+            let message =
+                format!("{name} is not shared with {with}; see: orch project status {owner}");
+            return Err(Rejected::new(code, message));
+        }
+        let loses = |project: &ProjectName| known.allows(project) && !claim.allows(project);
+        self.check_unused(name, loses)?;
+        let meter = Meter::unlimited();
+        let overlap = self.state.ownership.overlap(name, &meter, |other| loses(&other.owner));
+        self.work.add(meter.used());
+        match overlap {
+            Some((other, owner)) => conflict(format!(
+                "project {owner} owns {other}, which overlaps with {name}; free it first: orch project \
+                 release {owner} {}",
+                other.flag()
+            )),
+            None => Ok(claim),
+        }
+    }
+
+    /// Refuses to take a name from projects whose jobs would continue to use it.
+    fn check_unused(
+        &self,
+        name: &ClusterName,
+        loses: impl Fn(&ProjectName) -> bool,
+    ) -> Result<(), Rejected> {
+        self.work.add_each(self.state.jobs.len(), cost::SCAN);
+        let runs = |id: &JobId, active: bool| active || self.state.live_of(id).next().is_some();
+        let mut jobs =
+            self.state.jobs.iter().filter(|(id, job)| loses(&id.project) && runs(id, job.active()));
+        let user = jobs.find(|(_, job)| {
+            job.specs_in_use().any(|spec| {
+                let names = self.state.names_of(spec);
+                self.work.add(cost::ROW + names.len() as u64 * cost::LOOKUP);
+                names.contains_key(name)
+            })
+        });
+        user.map_or(Ok(()), |(id, _)| {
+            conflict(format!("job {id} uses {name}; change or stop the job first"))
+        })
+    }
+
+    /// Frees the names of a project that is deleted. Its volumes keep their data, and so their owner;
+    /// so does what it has shared.
+    pub(crate) fn release_names(&mut self, project: &ProjectName) {
+        let known = self.state.ownership.clone();
+        for (name, claim) in known.owned_by(project) {
+            self.work.add(cost::SCAN);
+            if name.kind != NameKind::Volume && !claim.is_shared() {
+                self.work.add(cost::ROW);
+                self.state.ownership.put(name, None);
+            }
+        }
+        for (name, claim) in known.shared() {
+            self.work.add(cost::LOOKUP);
+            if claim.shared_with.contains(project) {
+                let mut claim = (**claim).clone();
+                claim.shared_with.remove(project);
+                self.state.ownership.put(name, Some(claim));
+            }
+        }
+    }
+}

@@ -1,0 +1,298 @@
+//! What the separation of projects means for a job: its names, its powers, and its exceptions.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::{Exceptions, Ownership};
+use crate::limits::{CHECK_WORK_MS, PROJECT_NAMES_MAX};
+use crate::model::job::{JobSpec, TaskRuntime};
+use crate::model::marathon::LABEL_ID;
+use crate::model::name::{JobId, ProjectName};
+use crate::model::ownership::{Claim, ClusterName, NameKind, names};
+use crate::model::powers::{Bounds, Power, UNLIMITED, beyond_project, over_host};
+use crate::model::quota::{Measure, Quota};
+use crate::model::resources::ResourceRequest;
+use crate::model::work::{self, Meter};
+use crate::state::apply::Change;
+use crate::state::format::THIRD;
+use crate::state::projects::Origin;
+use crate::state::{Job, Rejected, RejectedCode, State, cost};
+
+impl Job {
+    /// The current version, and the one to which a failed deployment would revert.
+    pub(super) fn specs_in_use(&self) -> impl Iterator<Item = &Arc<JobSpec>> {
+        let stable = self.stable.filter(|stable| *stable != self.current().version);
+        let stable = stable.and_then(|stable| self.version(stable)).map(|known| &known.spec);
+        std::iter::once(self.spec()).chain(stable)
+    }
+}
+
+/// The refusal of a name that overlaps with `other`, which `owner` has.
+pub(super) fn taken(
+    name: &ClusterName,
+    project: &ProjectName,
+    (other, owner): &(ClusterName, ProjectName),
+) -> String {
+    let overlap =
+        if other == name { String::new() } else { format!(" overlaps with {other}, which") };
+    format!(
+        "{name}{overlap} belongs to project {owner}; use another, or ask an administrator for: orch \
+         project share {owner} {} --with {project}",
+        other.flag()
+    )
+}
+
+impl State {
+    /// The owners of names.
+    pub fn ownership(&self) -> &Ownership {
+        &self.ownership
+    }
+
+    /// The exceptions of a job. One that is purged has none left for a new job of its name.
+    pub fn exceptions(&self, id: &JobId) -> Option<&Arc<Exceptions>> {
+        self.jobs.get(id).filter(|job| !job.purged)?.exceptions.as_ref()
+    }
+
+    /// Calls `check` with the bounds of a project.
+    pub fn within_bounds<T>(
+        &self,
+        project: &ProjectName,
+        check: impl FnOnce(Bounds<'_>) -> T,
+    ) -> T {
+        let none = Quota::default();
+        let max = self.projects.get(project).map_or(&none, |project| &project.settings.max);
+        let has_owner =
+            |name: &ClusterName| self.ownership.get(name).is_some() || name.named_after().is_some();
+        check(Bounds { max, has_owner: &has_owner })
+    }
+
+    /// The powers of a stored version that need a permission.
+    pub fn powers(&self, spec: &JobSpec) -> Vec<Power> {
+        let mut powers = over_host(spec);
+        if self.ownership.active {
+            let kept = self.exceptions(&spec.id()).map(|exceptions| &exceptions.powers);
+            let further = self.within_bounds(&spec.project, |bounds| beyond_project(spec, bounds));
+            let is_kept = |power: &Power| kept.is_some_and(|kept| power.is_among(kept));
+            powers.extend(further.into_iter().filter(|power| !is_kept(power)));
+        }
+        powers
+    }
+
+    /// The same for a job that is submitted, and gets the defaults of its project.
+    pub fn powers_of_new(&self, spec: &JobSpec) -> Vec<Power> {
+        match self.projects.has_quota(&spec.project) {
+            true => self.powers(&self.with_defaults(&Arc::new(spec.clone()), Origin::New)),
+            false => self.powers(spec),
+        }
+    }
+
+    /// Limits the containers that name no memory to the maximum of their project.
+    pub(crate) fn limit_memory(&self, spec: &mut Arc<JobSpec>, max: &Quota) {
+        let Some(max) = max.get(Measure::Memory).filter(|_| self.ownership.active) else { return };
+        let unlimited = Power::MemoryLimit(UNLIMITED);
+        if self.exceptions(&spec.id()).is_some_and(|kept| kept.powers.contains(&unlimited)) {
+            return;
+        }
+        let reserved = ResourceRequest::MEMORY_DEFAULT;
+        Arc::make_mut(spec).each_part(|part| {
+            for task in &mut part.tasks {
+                if task.runtime != TaskRuntime::Process && task.resources.names_no_memory() {
+                    let request = std::mem::take(&mut task.resources);
+                    task.resources = request.with_memory(Some(reserved), Some(max.max(reserved)));
+                }
+            }
+        });
+    }
+
+    /// The names of a job that can have an owner, each with whether it is `external`.
+    pub fn names_of(&self, spec: &JobSpec) -> BTreeMap<ClusterName, bool> {
+        let isolated = self.projects.get(&spec.project).is_some_and(|one| one.settings.isolate);
+        let mut names = names(spec, isolated);
+        names.retain(|name, _| !name.is_of_engine());
+        names
+    }
+
+    /// Refuses a job with a name of another project.
+    pub(crate) fn check_names(&self, spec: &JobSpec, meter: &Meter) -> Result<(), Rejected> {
+        if !self.ownership.active {
+            return Ok(());
+        }
+        let (id, project) = (spec.id(), &spec.project);
+        let refused = |code, why: String| Err(Rejected::new(code, format!("job {id}: {why}")));
+        let kept = self.exceptions(&id);
+        let mut new = 0;
+        for name in self.names_of(spec).keys() {
+            let is_kept = kept.is_some_and(|kept| kept.names.contains(name));
+            let conflict = self.ownership.conflict(name, project, meter);
+            if meter.is_exceeded() {
+                let why = format!(
+                    "checking the owners of its names would take more than {CHECK_WORK_MS} ms; use \
+                     fewer paths without a host name, or fewer wildcards"
+                );
+                return refused(RejectedCode::TooLarge, why);
+            }
+            if let Some(conflict) = conflict.filter(|_| !is_kept) {
+                return refused(RejectedCode::Conflict, taken(name, project, &conflict));
+            }
+            new += usize::from(self.ownership.get(name).is_none());
+        }
+        self.check_name_count(project, new)
+    }
+
+    pub(super) fn check_name_count(
+        &self,
+        project: &ProjectName,
+        new: usize,
+    ) -> Result<(), Rejected> {
+        if new == 0 || self.ownership.count_of(project) + new <= PROJECT_NAMES_MAX {
+            return Ok(());
+        }
+        let message = format!(
+            "project {project} would own more than {PROJECT_NAMES_MAX} host names, paths, volumes and \
+             networks; an administrator can free those that are unused: orch project release {project}"
+        );
+        Err(Rejected::new(RejectedCode::TooLarge, message))
+    }
+
+    /// The `marathon.id` of a job, unless a job of another project had it first: as its label, or as
+    /// the id that follows from its name.
+    pub fn app_id<'j>(&self, id: &JobId, job: &'j Job) -> Option<&'j String> {
+        let app = job.spec().labels.get(LABEL_ID)?;
+        if !self.ownership.active {
+            return Some(app);
+        }
+        let since = |job: &Job| job.labelled_at.unwrap_or(job.created_at);
+        let earlier = |other: &JobId| {
+            let known = self.jobs.get(other).filter(|_| other.project != id.project);
+            known.filter(|known| !known.purged && (since(known), other) < (since(job), id))
+        };
+        let named = app.strip_prefix('/').filter(|path| path.contains('/'));
+        let named = named.and_then(|path| earlier(&path.parse().ok()?));
+        let is_taken = self.ownership.apps(app).any(|other| earlier(other).is_some())
+            || named.is_some_and(|known| !known.spec().labels.contains_key(LABEL_ID));
+        (!is_taken).then_some(app)
+    }
+
+    /// The volumes and networks of a job that agents only use with the label of their owner.
+    pub(crate) fn labelled_names(&self, spec: &JobSpec) -> Vec<(ClusterName, ProjectName)> {
+        if !self.ownership.active {
+            return Vec::new();
+        }
+        let has_label =
+            |name: &ClusterName| name.kind.is_in_engine() && name.named_after().is_none();
+        let names = names(spec, false).into_keys().filter(has_label);
+        let labelled = names.filter_map(|name| {
+            let claim = self.ownership.get(&name).filter(|claim| !claim.includes_existing)?;
+            Some((name, claim.owner.clone()))
+        });
+        labelled.collect()
+    }
+
+    /// Whether the routes of a job without a host name stay away from the hosts of other projects.
+    pub fn confines_routes(&self, id: &JobId) -> bool {
+        self.ownership.active && !self.exceptions(id).is_some_and(|kept| kept.any_host)
+    }
+}
+
+impl Change<'_> {
+    /// Gives the project of a job that is accepted its names; returns the job as it is stored.
+    pub(crate) fn claim_names(&mut self, mut spec: Arc<JobSpec>) -> Arc<JobSpec> {
+        let adopts = spec.adopts_existing;
+        if adopts {
+            Arc::make_mut(&mut spec).adopts_existing = false;
+        }
+        if !self.state.ownership.active {
+            return spec;
+        }
+        let mut unlabelled = None;
+        for (name, external) in self.state.names_of(&spec) {
+            self.work.add(cost::LOOKUP);
+            let claim = match self.state.ownership.get(&name) {
+                Some(known)
+                    if adopts && known.owner == spec.project && !known.includes_existing =>
+                {
+                    Claim { includes_existing: true, ..(**known).clone() }
+                }
+                Some(_) => continue,
+                None => {
+                    // Older agents make volumes without a label.
+                    let unlabelled = *unlabelled.get_or_insert_with(|| {
+                        self.work.add_each(self.state.nodes.len(), cost::SCAN);
+                        self.state.nodes.values().any(|node| !node.labels_owners())
+                    });
+                    let owner = name.named_after().unwrap_or_else(|| spec.project.clone());
+                    Claim::new(owner, adopts || external || unlabelled)
+                }
+            };
+            self.work.add(2 * cost::ROW);
+            self.state.ownership.put(&name, Some(claim));
+        }
+        spec
+    }
+
+    /// Begins to separate projects, if the cluster can by now. The oldest job with a name decides on
+    /// its owner.
+    pub(crate) fn begin_separation(&mut self) {
+        let state = &mut *self.state;
+        let is_possible = state.format() >= THIRD && state.access.signer().is_some();
+        if std::mem::replace(&mut state.ownership.active, is_possible) || !is_possible {
+            return;
+        }
+        let mut jobs: Vec<_> =
+            state.jobs.iter().map(|(id, job)| (id.clone(), job.clone())).collect();
+        jobs.sort_by_key(|(_, job)| (!job.active(), job.created_at));
+        let (mut exceptions, mut with_hosts) = (Vec::new(), BTreeSet::new());
+        for (id, job) in &jobs {
+            let mut kept = Exceptions::default();
+            for spec in job.specs_in_use() {
+                self.work.add(work::of(spec));
+                for name in self.state.names_of(spec).into_keys() {
+                    kept.any_host |= name.kind == NameKind::Path;
+                    with_hosts.extend((name.kind == NameKind::Host).then_some(&id.project));
+                    if !self.claim_existing(&name, &id.project) {
+                        kept.names.insert(name);
+                    }
+                }
+                let powers = |bounds: Bounds<'_>| beyond_project(spec, bounds);
+                kept.powers.extend(self.state.within_bounds(&id.project, powers));
+            }
+            exceptions.push(kept);
+        }
+        for ((id, job), mut kept) in jobs.iter().zip(exceptions) {
+            // Volumes of earlier versions still have their data.
+            for version in &job.versions {
+                self.work.add(cost::ROW);
+                let names = self.state.names_of(&version.spec).into_keys();
+                for name in names.filter(|name| name.kind == NameKind::Volume) {
+                    self.claim_existing(&name, &id.project);
+                }
+            }
+            kept.any_host &= with_hosts.iter().any(|project| **project != id.project);
+            if kept != Exceptions::default() {
+                let job = Job { exceptions: Some(Arc::new(kept)), ..(**job).clone() };
+                self.state.put_job(id.clone(), Arc::new(job));
+            }
+        }
+    }
+
+    /// Gives the project of a restored job its volumes and networks, which may be older than labels.
+    pub(crate) fn claim_restored(&mut self, id: &JobId, job: &Job) {
+        let names = self.state.names_of(job.spec()).into_keys();
+        let is_active = self.state.ownership.active;
+        for name in names.filter(|name| is_active && name.kind.is_in_engine()) {
+            self.claim_existing(&name, &id.project);
+        }
+    }
+
+    /// Gives a name to a project, unless it has an owner. Returns whether the project may use it.
+    fn claim_existing(&mut self, name: &ClusterName, project: &ProjectName) -> bool {
+        let meter = Meter::unlimited();
+        let conflict = self.state.ownership.conflict(name, project, &meter);
+        if self.state.ownership.get(name).is_none() {
+            let owner = name.named_after().unwrap_or_else(|| project.clone());
+            self.state.ownership.put(name, Some(Claim::new(owner, true)));
+        }
+        self.work.add(meter.used() + 2 * cost::ROW);
+        conflict.is_none()
+    }
+}
