@@ -649,6 +649,17 @@ export interface components {
              */
             version?: number | null;
         };
+        /** @description Something that a job keeps from before projects were separated. */
+        ExceptionRow: {
+            /** @description The job. */
+            job: string;
+            /** @description What it keeps, as the rest of a sentence that begins with the job. */
+            keeps: string;
+            /** @description The permission that another job would need for it; empty for a name. */
+            permission: string;
+            /** @description The job's project. */
+            project: string;
+        };
         /** @description A message on the control channel of an exec connection. */
         ExecControl: {
             resize?: components["schemas"]["TerminalSize"] | null;
@@ -1388,6 +1399,28 @@ export interface components {
             /** @description The reason. */
             why: string;
         };
+        /** @description A change of a name that a project owns. */
+        NameRequest: {
+            /** @description `claim`, `release`, `share` or `unshare`. */
+            action: string;
+            /** @description `host`, `path`, `volume` or `network`. */
+            kind: string;
+            /** @description The name. */
+            name: string;
+            /** @description To share and unshare: the other project, or `*` for all. */
+            with?: string | null;
+        };
+        /** @description A host name, path, volume or network with its owner. */
+        NameRow: {
+            /** @description `host`, `path`, `volume` or `network`. */
+            kind: string;
+            /** @description The name. */
+            name: string;
+            /** @description The project that owns it; empty after a release. */
+            owner: string;
+            /** @description The other projects that may use it; `*` for all. Empty for a project that is not the owner. */
+            shared_with: string[];
+        };
         /** @description A command that helps. */
         NextStep: {
             /** @description As typed in a shell. */
@@ -1685,6 +1718,22 @@ export interface components {
                  */
                 version: number;
                 waits?: components["schemas"]["DeploymentWait"] | null;
+            }[];
+            /** @description The `?cursor=` of the next page; absent on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description One page of a list. */
+        Page_ExceptionRow: {
+            /** @description The rows, in the list's order. */
+            items: {
+                /** @description The job. */
+                job: string;
+                /** @description What it keeps, as the rest of a sentence that begins with the job. */
+                keeps: string;
+                /** @description The permission that another job would need for it; empty for a name. */
+                permission: string;
+                /** @description The job's project. */
+                project: string;
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
             next_cursor?: string | null;
@@ -2652,6 +2701,15 @@ export interface components {
         };
         /** @description A project, with its jobs that wait. */
         ProjectStatus: components["schemas"]["ProjectRow"] & {
+            /** @description What its jobs keep from before projects were separated. */
+            exceptions?: components["schemas"]["ExceptionRow"][];
+            /**
+             * Format: int64
+             * @description The number of further names that it owns.
+             */
+            more_names?: number;
+            /** @description The names that are shared by it or with it, then the first of the others that it owns. */
+            names?: components["schemas"]["NameRow"][];
             /** @description The policies that its jobs have to keep. */
             policies: string[];
             /** @description Jobs with replicas that are not placed, by priority and age. */

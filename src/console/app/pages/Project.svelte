@@ -1,5 +1,6 @@
 <script lang="ts">
   import { pauseProject, startProject } from '../lib/actions';
+  import type { Schemas } from '../lib/api';
   import { talk } from '../lib/ask.svelte';
   import { look } from '../lib/live.svelte';
   import { now } from '../lib/now.svelte';
@@ -147,6 +148,44 @@
         <p class="quiet">and {count(status.waiting - listed, 'replica')} of other jobs</p>
       {/if}
     </section>
+
+    {#if status.names?.length}
+      <section class="stack tight">
+        <h2>Names</h2>
+        <Table
+          label="Names"
+          rows={status.names}
+          id={(one: Schemas['NameRow']) => `${one.kind} ${one.name}`}
+          empty=""
+          columns={[
+            { title: 'Kind' },
+            { title: 'Name' },
+            { title: 'Owner' },
+            { title: 'Shared with' },
+          ]}
+        >
+          {#snippet cells(one: Schemas['NameRow'])}
+            <td>{one.kind}</td>
+            <td>{one.name}</td>
+            <td>{one.owner}</td>
+            <td>{one.owner === name ? one.shared_with.join(', ') : name}</td>
+          {/snippet}
+        </Table>
+        {#if status.more_names}<p class="quiet">and {count(status.more_names, 'more name')}</p>{/if}
+      </section>
+    {/if}
+
+    {#if status.exceptions?.length}
+      <section class="card stack tight" aria-labelledby="exceptions">
+        <h2 id="exceptions">Kept from before projects were separated</h2>
+        {#each status.exceptions as one, number (number)}
+          <p class="waits">
+            <a href={jobPath(one)}>{one.job}</a>
+            {one.keeps}{one.permission && `, without ${one.permission}`}
+          </p>
+        {/each}
+      </section>
+    {/if}
 
     <Hours project={name} />
   {/if}
