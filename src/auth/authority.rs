@@ -10,6 +10,8 @@ use rcgen::{
 };
 use ring::rand::{SecureRandom as _, SystemRandom};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
+use x509_parser::oid_registry::OID_X509_EXT_AUTHORITY_KEY_IDENTIFIER;
+use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use super::identity::Identity;
 use super::keyring::{Keyring, KeyringError};
@@ -23,6 +25,8 @@ use crate::model::time::Timestamp;
 const PURPOSE: &str = "certificate authority";
 /// Certificates are valid from a while before they were signed, since clocks differ.
 const BEFORE_MS: u64 = 60 * 60 * 1000;
+/// The longest common name (RFC 5280, A.1). Clients read host names from the alternative names.
+const COMMON_NAME_BYTES: usize = 64;
 
 /// A certificate that could not be made.
 #[derive(Debug, thiserror::Error)]
@@ -89,8 +93,19 @@ impl Authority {
         let key = KeyPair::generate()?;
         let params = ca_params(&key, now)?;
         let certificate = params.self_signed(&key)?.der().clone();
-        let crossed = params.signed_by(&key, &self.issuer()?)?.der().clone();
+        let crossed = self.cross(params, &key)?;
         Ok(Self { key, certificate, crossed: Some(crossed), created_at: now })
+    }
+
+    /// Signs the certificate of its successor.
+    fn cross(
+        &self,
+        mut params: CertificateParams,
+        key: &KeyPair,
+    ) -> Result<CertificateDer<'static>, AuthorityError> {
+        // RFC 5280, 4.2.1.1 requires it of all that are not self-signed.
+        params.use_authority_key_identifier_extension = true;
+        Ok(params.signed_by(key, &self.issuer()?)?.der().clone())
     }
 
     /// The authority as the state keeps it, with its key sealed.
@@ -156,8 +171,11 @@ impl Authority {
     ) -> Result<CertificateParams, AuthorityError> {
         let mut params = CertificateParams::new(names)?;
         params.distinguished_name = DistinguishedName::new();
+        let name = &name[..name.floor_char_boundary(COMMON_NAME_BYTES)];
         params.distinguished_name.push(DnType::CommonName, name);
         params.serial_number = Some(serial()?);
+        // Also adds the subject key identifier.
+        params.is_ca = IsCa::ExplicitNoCa;
         params.not_before = date(now.0.saturating_sub(BEFORE_MS)).into();
         params.not_after = date(now.0.saturating_add(certificate_ms())).into();
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
@@ -193,6 +211,37 @@ impl Authority {
         }
         Ok(params.signed_by(&public_key, &self.issuer()?)?.der().clone())
     }
+}
+
+/// The trusted authorities, newest first, with crossed certificates that strict clients accept: those
+/// of release 0.2.0 have no authority key identifier, and are signed again.
+pub fn with_strict_crossings(
+    mut trusted: Vec<access::Authority>,
+    keyring: &Keyring,
+) -> Vec<access::Authority> {
+    for at in 1..trusted.len() {
+        // Without the predecessor's key, the stored one still serves all other clients.
+        if let Some(crossed) = crossed_again(&trusted[at - 1], &trusted[at], keyring) {
+            trusted[at - 1].crossed = crossed.to_vec();
+        }
+    }
+    trusted
+}
+
+fn crossed_again(
+    new: &access::Authority,
+    old: &access::Authority,
+    keyring: &Keyring,
+) -> Option<CertificateDer<'static>> {
+    let (_, stored) = X509Certificate::from_der(&new.crossed).ok()?;
+    let (_, predecessor) = X509Certificate::from_der(&old.certificate).ok()?;
+    let identifier = stored.get_extension_unique(&OID_X509_EXT_AUTHORITY_KEY_IDENTIFIER).ok()?;
+    (identifier.is_none() && stored.issuer() == predecessor.subject()).then_some(())?;
+    let (new, old) = (Authority::open(new, keyring).ok()?, Authority::open(old, keyring).ok()?);
+    let mut params = ca_params(&new.key, new.created_at).ok()?;
+    params.not_before = stored.validity().not_before.to_datetime();
+    params.not_after = stored.validity().not_after.to_datetime();
+    old.cross(params, &new.key).ok()
 }
 
 fn ca_params(key: &KeyPair, now: Timestamp) -> Result<CertificateParams, AuthorityError> {

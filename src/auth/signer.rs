@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use rustls::pki_types::CertificateDer;
 use zeroize::Zeroizing;
 
-use super::authority::{Authority, MemberKey, chain};
+use super::authority::{Authority, MemberKey, chain, with_strict_crossings};
 use super::config::Config;
 use super::credentials::Credentials;
 use super::identity::Identity;
@@ -133,7 +133,7 @@ impl Signer {
     }
 
     fn authority(&self) -> Result<(Authority, Vec<access::Authority>), JoinError> {
-        let authorities = self.authorities();
+        let authorities = with_strict_crossings(self.authorities(), &self.keyring());
         let first = authorities.first().ok_or_else(|| JoinError::Damaged {
             path: "the list of authorities".to_owned(),
             why: "it is empty".to_owned(),

@@ -55,7 +55,7 @@ fn wait_for(runtime: &tokio::runtime::Runtime, client: &Client, url: &str, text:
 }
 
 /// A service whose replicas say which version they are.
-fn web(version: u32, replicas: u32, more: &str) -> String {
+pub fn web(version: u32, replicas: u32, more: &str) -> String {
     format!(
         "job: web\nreplicas: {replicas}\ncommand: [sh, -c, \"mkdir -p www && echo version {version} of \
          $ORCH_INDEX >www/index.html && exec busybox httpd -f -p $ORCH_HOST:$PORT_HTTP -h www\"]\n\

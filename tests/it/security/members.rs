@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 
-use crate::support::{Cluster, LONG, SHORT, orch, wait_until};
+use crate::support::{Cluster, LONG, SHORT, orch, strict, wait_until};
 
 /// Starts an agent with a join token, which has to be refused, and returns what it says.
 #[track_caller]
@@ -323,6 +323,22 @@ fn the_authority_is_replaced_without_a_failed_request() {
     }
     cluster.wait_for_voters(3);
     cluster.wait_for_node("n1", "ready");
+    // Strict clients accept every member, whichever of the authorities they know.
+    let proxy = cluster.proxy("p1", &[]);
+    cluster.run(&crate::proxy::web(1, 1, "expose: { http: { host: web.example } }"));
+    wait_until("the proxy's certificate", LONG, || {
+        let issuer = crate::proxy::certificates::issuer(proxy, "web.example");
+        if issuer.contains("orch authority") { Ok(()) } else { Err(issuer) }
+    });
+    let rows = cluster.http("s1").get("/v1/authorities").ok().value();
+    let rows = rows["items"].as_array().unwrap();
+    assert_eq!(rows.len(), 3);
+    for authority in rows.iter().map(|row| row["certificate"].as_str().unwrap()) {
+        strict::connect(cluster.api_address("s2").parse().unwrap(), None, authority);
+        strict::connect(proxy.port(443), Some("web.example"), authority);
+        strict::verify_client(&cluster.member("p1").data_dir.join("member.pem"), authority);
+    }
+    strict::verify_client(&cluster.member("n1").data_dir.join("member.pem"), &before);
 }
 
 #[test]

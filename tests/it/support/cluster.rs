@@ -84,7 +84,8 @@ impl Cluster {
         self.clock = Some((ahead, built.unwrap_or_else(|| Preload::build(self.path()))));
     }
 
-    fn clock_environment(&self) -> Vec<(&'static str, String)> {
+    /// The variables that give a program the clock of this cluster.
+    pub fn clock_environment(&self) -> Vec<(&'static str, String)> {
         self.clock.iter().flat_map(|(ahead, preload)| preload.clock(*ahead)).collect()
     }
 

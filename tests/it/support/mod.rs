@@ -15,6 +15,7 @@ mod namespace;
 mod process;
 pub mod provider;
 mod small_disk;
+pub mod strict;
 mod wait;
 pub mod writer;
 pub mod zookeeper;

@@ -23,7 +23,7 @@ use serde_json::Value;
 use super::seen::{assert_found, everything, tables};
 use crate::proxy::certificates::issuer;
 use crate::support::zookeeper_client::Client;
-use crate::support::{Cluster, Http, LONG, LoopbackAddress, SHORT, orch, wait_until};
+use crate::support::{Cluster, Http, LONG, LoopbackAddress, SHORT, orch, strict, wait_until};
 
 /// Nobody is heard, and nobody is to be missed.
 pub const FLAGS: [&str; 4] = ["--node-timeout", "24h", "--zk-tick", "60s"];
@@ -196,6 +196,31 @@ fn the_data_directory_of_every_release_is_opened() {
         assert!(client.get(&manifest.ephemeral).is_err());
         client.close();
         cluster.stop(&name);
+    }
+}
+
+/// Each has replaced its authority just before it was made.
+#[test]
+fn strict_clients_accept_the_authorities_of_every_release() {
+    for (path, manifest) in releases().into_iter().filter(|(_, one)| one.secure.is_some()) {
+        let ((mut cluster, _), name) = (server_at(&manifest), &manifest.server);
+        unpack(&path.join("data.tar.gz"), &cluster.member(name).data_dir);
+        cluster.start_member(name);
+        for count in [2, 3] {
+            let rows = cluster.http(name).get("/v1/authorities").ok().value();
+            let rows = rows["items"].as_array().unwrap();
+            assert_eq!(rows.len(), count, "{rows:?}");
+            let certificate = |row: &Value| row["certificate"].as_str().unwrap().to_owned();
+            wait_until("the server to use the newest authority", LONG, || {
+                let issuer = std::fs::read_to_string(cluster.login(name).unwrap().0).unwrap();
+                if issuer.starts_with(&certificate(&rows[0])) { Ok(()) } else { Err(issuer) }
+            });
+            let (clock, address) = (cluster.clock_environment(), cluster.api_address(name));
+            for row in rows {
+                strict::connect_with(&clock, address.parse().unwrap(), None, &certificate(row));
+            }
+            cluster.orch(&["ca", "rotate"]).ok();
+        }
     }
 }
 
