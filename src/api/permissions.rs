@@ -72,6 +72,8 @@ const TABLE: &[Row] = &[
     Row("GET", "/v1/login", Needs::Tls),
     Row("POST", "/v1/login", Needs::Tls),
     Row("POST", "/v1/login/finish", Needs::Tls),
+    Row("POST", "/v1/login/device", Needs::Tls),
+    Row("POST", "/v1/login/device/finish", Needs::Tls),
     Row("DELETE", "/v1/login", Needs::Token),
     // It checks a secret of its own.
     Row("POST", "/v1/hooks/{name}", Needs::Tls),

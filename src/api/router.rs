@@ -44,7 +44,9 @@
 //! | `DELETE /v1/tokens/{name}`, `DELETE /v1/servers/{name}`, `DELETE /v1/certificates/{host}` | | | 204 |
 //! | `POST /v1/session`, `DELETE /v1/session` | | | a cookie and `SessionOpened`; 204 |
 //! | `GET /v1/login`, `POST /v1/login`, `DELETE /v1/login` | | none; `LoginRequest`; none | `LoginChoices`; `LoginBegun`; 204 |
-//! | `POST /v1/login/finish` | | `LoginAnswer` | 201, `TokenCreated` |
+//! | `POST /v1/login/finish` | | `LoginAnswer` | 201, `LoginFinished` |
+//! | `POST /v1/login/device` | | `DeviceRequest` | `DeviceBegun` |
+//! | `POST /v1/login/device/finish` | | `DevicePoll` | 202, `DevicePending`; 201, `LoginFinished` |
 //! | `GET /v1/issuers`, `PUT /v1/issuers/{name}`, `DELETE /v1/issuers/{name}` | | none; `IssuerSettings`; none | `Page<IssuerRow>`; `IssuerRow`; 204 |
 //! | `GET /v1/roles`, `PUT /v1/roles/{name}`, `DELETE /v1/roles/{name}` | | none; `RoleRequest`; none | `Page<RoleRow>`; 204; 204 |
 //! | `POST /v1/roles/{name}/bind`, `POST /v1/roles/{name}/unbind` | | `BindingRow` | `BindingRow` |
@@ -215,6 +217,8 @@ fn routes() -> OpenApiRouter<Context> {
         .routes(routes!(access::put_issuer, access::remove_issuer))
         .routes(routes!(access::list_logins, access::begin_login, access::end_login))
         .routes(routes!(access::finish_login))
+        .routes(routes!(access::begin_device_login))
+        .routes(routes!(access::finish_device_login))
         .routes(routes!(secrets::list_secrets))
         .routes(routes!(secrets::read_secret, secrets::write_secret, secrets::remove_secret))
         .routes(routes!(secrets::list_secret_versions))

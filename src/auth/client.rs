@@ -3,13 +3,16 @@
 use std::sync::{Arc, OnceLock};
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::verify_server_name;
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::ParsedCertificate;
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error as TlsError, SignatureScheme,
 };
 use rustls_platform_verifier::Verifier as HostVerifier;
+use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use super::authority::to_pem;
 use super::credentials::{CredentialsError, provider, verifier};
@@ -62,7 +65,7 @@ impl Authorities {
 /// The certificates can't be used.
 pub fn config(authorities: Option<&Authorities>) -> Result<ClientConfig, CredentialsError> {
     let judge = match authorities {
-        Some(authorities) => Judge::Cluster(verifier(&authorities.0)?),
+        Some(authorities) => Judge::Cluster(verifier(&authorities.0)?, authorities.clone()),
         None => Judge::Host(OnceLock::new()),
     };
     let provider = provider();
@@ -79,7 +82,7 @@ pub fn config(authorities: Option<&Authorities>) -> Result<ClientConfig, Credent
 
 #[derive(Debug)]
 enum Judge {
-    Cluster(Arc<dyn ServerCertVerifier>),
+    Cluster(Arc<dyn ServerCertVerifier>, Authorities),
     Host(OnceLock<Result<HostVerifier, TlsError>>),
 }
 
@@ -87,6 +90,31 @@ enum Judge {
 struct Verifier {
     judge: Judge,
     algorithms: WebPkiSupportedAlgorithms,
+}
+
+/// Checks a server's certificate that is itself among the trusted ones. `openssl req -x509` marks it
+/// as an authority, which webpki refuses of a server, and by default gives it only a common name.
+fn verify_trusted(
+    certificate: &CertificateDer<'_>,
+    name: &ServerName<'_>,
+    now: UnixTime,
+) -> Result<ServerCertVerified, TlsError> {
+    let (_, parsed) =
+        X509Certificate::from_der(certificate).map_err(|_| CertificateError::BadEncoding)?;
+    let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
+    if now < parsed.validity().not_before.timestamp() {
+        return Err(CertificateError::NotValidYet.into());
+    }
+    if now > parsed.validity().not_after.timestamp() {
+        return Err(CertificateError::Expired.into());
+    }
+    let mut common = parsed.subject().iter_common_name().filter_map(|one| one.as_str().ok());
+    let is_named = matches!(parsed.subject_alternative_name(), Ok(None))
+        && common.any(|one| one.eq_ignore_ascii_case(&name.to_str()));
+    if !is_named {
+        verify_server_name(&ParsedCertificate::try_from(certificate)?, name)?;
+    }
+    Ok(ServerCertVerified::assertion())
 }
 
 impl ServerCertVerifier for Verifier {
@@ -99,7 +127,10 @@ impl ServerCertVerifier for Verifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, TlsError> {
         let cluster = match &self.judge {
-            Judge::Cluster(cluster) => cluster,
+            Judge::Cluster(_, trusted) if trusted.0.iter().any(|one| one == end_entity) => {
+                return verify_trusted(end_entity, name, now);
+            }
+            Judge::Cluster(cluster, _) => cluster,
             Judge::Host(host) => {
                 let host = host.get_or_init(|| HostVerifier::new(provider()));
                 let host = host.as_ref().map_err(Clone::clone)?;

@@ -1,26 +1,39 @@
-//! JWTs of issuers (RFC 7519): their signatures by public keys, and their claims.
+//! JWTs of issuers (RFC 7519): their signatures by public keys, and for whom and when they are valid.
 //!
 //! The key decides which algorithms are possible, never the token alone; there are no shared keys.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::signature::{self as ring_signature, RsaPublicKeyComponents, UnparsedPublicKey};
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value};
 
-use crate::limits::{JWT_BYTES_MAX, USER_GROUPS_MAX};
-use crate::model::issuer::{Provider, User};
-use crate::model::name::IssuerName;
-use crate::model::role::{is_plain, matches};
+use super::claims::{Claims, listed, quoted};
+use crate::limits::{ISSUER_CLAIMS_BYTES_MAX, JWT_BYTES_MAX};
+use crate::model::issuer::Provider;
 use crate::model::time::Timestamp;
 
 /// How far the clocks of issuer and server may differ, in milliseconds.
 const LEEWAY: u64 = 60_000;
 
+/// The algorithms of signatures that can be checked.
+const ALGORITHMS: [&str; 10] =
+    ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "EdDSA", "Ed25519"];
+
 /// The public keys of an issuer (RFC 7517).
 #[derive(Debug, Clone, Default, Deserialize)]
 pub struct KeySet {
+    #[serde(deserialize_with = "understood")]
     keys: Vec<Key>,
+}
+
+/// Skips the entries that are not understood (RFC 7517, 5).
+fn understood<'d, D: Deserializer<'d>>(from: D) -> Result<Vec<Key>, D::Error> {
+    let key = |mut entry: Value| {
+        entry.as_object_mut()?.retain(|_, field| !field.is_null());
+        serde_json::from_value(entry).ok()
+    };
+    Ok(Vec::<Value>::deserialize(from)?.into_iter().filter_map(key).collect())
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -68,8 +81,10 @@ impl Key {
         let (algorithm, message) = (jwt.header.alg.as_str(), jwt.signed.as_bytes());
         let is_for = self.alg.as_ref().is_none_or(|own| own == algorithm)
             && self.r#use.as_ref().is_none_or(|purpose| purpose == "sig")
-            && (jwt.header.kid.is_none() || self.kid == jwt.header.kid);
+            && (jwt.header.kid.is_none() || self.kid.is_none() || self.kid == jwt.header.kid);
         is_for.then_some(())?;
+        // Some issuers write keys in the other alphabet of Base64.
+        let bytes = |text: &str| bytes(&text.replace('+', "-").replace('/', "_"));
         let rsa = |parameters| {
             let (n, e) = (bytes(&self.n)?, bytes(&self.e)?);
             // Some issuers write the modulus with a sign.
@@ -105,7 +120,13 @@ impl KeySet {
 impl<'t> Jwt<'t> {
     /// Reads a token; none if the text is no signed JWT.
     pub fn parse(text: &'t str) -> Option<Self> {
-        let (signed, signature) = text.rsplit_once('.').filter(|_| text.len() <= JWT_BYTES_MAX)?;
+        (text.len() <= JWT_BYTES_MAX).then_some(text).and_then(Self::of_issuer)
+    }
+
+    /// The same for one in an issuer's answer, which may be larger.
+    pub fn of_issuer(text: &'t str) -> Option<Self> {
+        let (signed, signature) =
+            text.rsplit_once('.').filter(|_| text.len() <= ISSUER_CLAIMS_BYTES_MAX)?;
         let (header, claims) = signed.split_once('.')?;
         let header: Header = serde_json::from_slice(&bytes(header)?).ok()?;
         let claims = serde_json::from_slice(&bytes(claims)?).ok()?;
@@ -114,28 +135,28 @@ impl<'t> Jwt<'t> {
         Some(Self { header, claims, signed, signature: bytes(signature)? })
     }
 
-    /// A claim by its name, or by its path with dots, for example `realm_access.roles`.
-    fn claim(&self, name: &str) -> Option<&Value> {
-        self.claims.get(name).or_else(|| {
-            let mut path = name.split('.');
-            let top = self.claims.get(path.next()?)?;
-            path.try_fold(top, |value, key| value.get(key))
-        })
-    }
-
     /// A claim that is one text.
     pub fn text(&self, name: &str) -> Option<&str> {
-        self.claim(name)?.as_str()
+        self.claims.get(name)?.as_str()
     }
 
-    /// The values of a claim that is one value, or a list.
-    fn texts(&self, name: &str) -> Vec<String> {
+    /// Its claims.
+    pub fn claims(&self) -> Claims {
+        self.claims.clone().into()
+    }
+
+    /// The algorithm of its signature, if that can't be checked.
+    pub fn unsupported_algorithm(&self) -> Option<&str> {
+        Some(self.header.alg.as_str()).filter(|name| !ALGORITHMS.contains(name))
+    }
+
+    /// The claim `aud`, which is one value or a list.
+    pub fn audiences(&self) -> Vec<String> {
         let text = |value: &Value| match value {
             Value::String(text) => Some(text.clone()),
-            Value::Bool(_) | Value::Number(_) => Some(value.to_string()),
-            _ => None,
+            other => other.as_u64().map(|number| number.to_string()),
         };
-        match self.claim(name) {
+        match self.claims.get("aud") {
             Some(Value::Array(values)) => values.iter().filter_map(text).collect(),
             value => value.and_then(text).into_iter().collect(),
         }
@@ -143,54 +164,43 @@ impl<'t> Jwt<'t> {
 
     /// Whether it is meant for this audience.
     pub fn is_for(&self, audience: &str) -> bool {
-        self.texts("aud").iter().any(|one| one == audience)
+        self.audiences().iter().any(|one| one == audience)
     }
 
     fn time(&self, name: &str) -> Option<u64> {
-        Some((self.claims.get(name)?.as_f64()? * 1000.0) as u64)
+        let value = self.claims.get(name)?;
+        let seconds = value.as_f64().or_else(|| Some(value.as_str()?.parse::<u32>().ok()?.into()));
+        Some((seconds? * 1000.0) as u64)
     }
 
-    /// Checks the claims, not the signature. Returns the user, and until when the token is accepted.
+    /// Checks issuer, audience and times, not the signature. Returns until when the token is accepted.
     ///
     /// # Errors
     /// What is wrong, as the end of a sentence about the token.
-    pub fn user(
+    pub fn valid_until(
         &self,
-        (issuer, provider): (&IssuerName, &Provider),
+        provider: &Provider,
         audience: &str,
         now: Timestamp,
-    ) -> Result<(User, Timestamp), String> {
-        if self.text("iss") != Some(&provider.url) {
-            return Err(format!("is not of {}", provider.url));
+    ) -> Result<Timestamp, String> {
+        let issuer = self.text("iss").unwrap_or_default();
+        if issuer != provider.url {
+            return Err(format!("is not of {}: claim iss is {}", provider.url, quoted(issuer)));
         }
         if !self.is_for(audience) {
-            return Err(format!("is not for the audience {audience}"));
+            let came = listed(self.audiences().iter().map(|one| quoted(one)));
+            return Err(format!("is not for the audience {audience}: claim aud has {came}"));
         }
-        let end = self.time("exp").ok_or("has no claim exp")?.saturating_add(LEEWAY);
-        if end <= now.0 {
-            return Err("has expired".to_owned());
+        let end = self.time("exp").ok_or("has no claim exp")?;
+        if end.saturating_add(LEEWAY) <= now.0 {
+            let seconds = (now.0 - end) / 1000;
+            return Err(format!("has expired, {seconds}s ago by this server's clock"));
         }
-        if self.time("nbf").is_some_and(|begin| begin > now.0 + LEEWAY) {
-            return Err("is not valid yet".to_owned());
+        if let Some(begin) = self.time("nbf").filter(|begin| *begin > now.0 + LEEWAY) {
+            let seconds = (begin - now.0) / 1000;
+            return Err(format!("is not valid yet, for {seconds}s by this server's clock"));
         }
-        for (claim, pattern) in &provider.require {
-            if !self.texts(claim).iter().any(|value| matches(pattern, value)) {
-                return Err(format!("lacks the value of claim {claim} that is required"));
-            }
-        }
-        let claim = &provider.user_claim;
-        let name = self.text(claim).filter(|name| is_plain(name));
-        let name = name.ok_or_else(|| format!("has no name in claim {claim}"))?.to_owned();
-        if claim == "email" && self.texts("email_verified") == ["false"] {
-            return Err("has an email address that is not verified".to_owned());
-        }
-        let mut groups = self.texts(&provider.groups_claim);
-        groups.retain(|group| is_plain(group));
-        if groups.len() > USER_GROUPS_MAX {
-            return Err(format!("has more than {USER_GROUPS_MAX} groups"));
-        }
-        let user = User { issuer: issuer.clone(), name, groups: groups.into_iter().collect() };
-        Ok((user, Timestamp(end)))
+        Ok(Timestamp(end.saturating_add(LEEWAY)))
     }
 }
 
@@ -239,6 +249,7 @@ mod tests {
             audience: None,
             user_claim: "email".into(),
             groups_claim: "realm.roles".into(),
+            groups_separator: None,
             require: [("ref".into(), "refs/heads/*".into())].into(),
             ttl: Millis(1),
         };
@@ -250,7 +261,9 @@ mod tests {
             claims[key] = value;
             let (text, _) = token(&json!({ "alg": "EdDSA" }), &claims, 1);
             let issuer = "sso".parse().unwrap();
-            Jwt::parse(&text).unwrap().user((&issuer, &provider), "orch", Timestamp(900_000))
+            let jwt = Jwt::parse(&text).unwrap();
+            let end = jwt.valid_until(&provider, "orch", Timestamp(900_000))?;
+            jwt.claims().user(&issuer, &provider).map(|user| (user, end))
         };
         let (good, end) = user("nbf", json!(950)).unwrap();
         assert_eq!((good.name.as_str(), good.groups.len(), end.0), ("a@b", 2, 1_060_000));

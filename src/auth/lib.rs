@@ -10,6 +10,7 @@ use orch_rpc as rpc;
 
 pub mod agent;
 pub mod authority;
+pub mod claims;
 pub mod client;
 pub mod config;
 pub mod credentials;
@@ -22,6 +23,7 @@ pub mod jwt;
 pub mod keyring;
 pub mod keys;
 pub mod members;
+pub mod oauth;
 mod passphrase;
 pub mod people;
 pub mod sealed;

@@ -14,7 +14,6 @@ use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use super::credentials::provider;
-use crate::limits::USER_GROUPS_MAX;
 use crate::model::issuer::{Issuer, Proof, User};
 use crate::model::role::is_plain;
 use crate::model::time::Timestamp;
@@ -55,8 +54,7 @@ pub fn user<'i>(
         let name = subject.iter_common_name().next().and_then(|name| name.as_str().ok());
         let name = name.filter(|name| is_plain(name)).ok_or("has no common name")?.to_owned();
         let groups = subject.iter_organization().filter_map(|group| group.as_str().ok());
-        let groups = groups.filter(|group| is_plain(group)).take(USER_GROUPS_MAX);
-        let groups = groups.map(str::to_owned).collect();
+        let groups = groups.filter(|group| is_plain(group)).map(str::to_owned).collect();
         let end = u64::try_from(parsed.validity().not_after.timestamp()).unwrap_or_default();
         let user = User { issuer: issuer.name.clone(), name, groups };
         return Ok(Some((user, Timestamp(end.saturating_mul(1000)))));

@@ -23,7 +23,8 @@ use crate::view::role::{IssuerRow, IssuerSettings};
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   orch issuer put sso --url https://id.example --client-id orch --user-claim email
-  orch issuer put ci --url https://git.example --audience orch --require ref=main
+  orch issuer put ci --url https://git.example --audience orch \\
+      --require ref=main --require ref_type=branch --require ref_protected=true
   orch issuer put corp --client-ca corp-ca.pem
 The first is for orch login and the console, the second for JWTs of programs, the third for client
 certificates. Their users can do nothing until a role is bound to them; see orch help access.")]
@@ -72,9 +73,13 @@ struct PutArgs {
     /// Claim with the user's name [default: sub]
     #[arg(long, value_name = "CLAIM")]
     user_claim: Option<String>,
-    /// Claim with the user's groups, for example realm_access.roles [default: groups]
+    /// Claim with the user's groups: a name, a path such as realm_access.roles, or a JSON pointer
+    /// [default: groups]
     #[arg(long, value_name = "CLAIM")]
     groups_claim: Option<String>,
+    /// What separates groups that come as one text, for example a comma [default: a text is one group]
+    #[arg(long, value_name = "TEXT")]
+    groups_separator: Option<String>,
     /// A claim that each token must have; * is any text; repeat for more
     #[arg(long, value_name = "CLAIM=PATTERN", value_parser = pair)]
     require: Vec<(String, String)>,
@@ -123,6 +128,7 @@ async fn put(args: PutArgs, context: &Context) -> Result<(), Failure> {
         audience: args.audience,
         user_claim: args.user_claim,
         groups_claim: args.groups_claim,
+        groups_separator: args.groups_separator,
         require: args.require.into_iter().collect(),
         ttl: args.ttl.map(|ttl| ttl.to_string()),
         client_ca: text("client-ca", args.client_ca)?,

@@ -51,6 +51,7 @@ mod lines;
 mod log_text;
 mod logging;
 mod login;
+mod login_device;
 mod logs;
 mod markdown;
 mod migrate;

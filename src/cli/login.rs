@@ -21,12 +21,14 @@ use super::context::Context;
 use super::context_file::{ContextFile, Saved};
 use super::contexts::{cluster, file_path};
 use super::failure::{Exit, Failure, Outcome};
+use super::login_device;
 use super::output::note;
 use super::permission::sentence;
+use super::words::printable;
 use crate::limits::JWT_BYTES_MAX;
 use crate::model::name::{IssuerName, ProjectName};
-use crate::view::access::{TokenCreated, Whoami};
-use crate::view::role::{LoginAnswer, LoginBegun, LoginChoices, LoginRequest};
+use crate::view::access::Whoami;
+use crate::view::role::{LoginAnswer, LoginBegun, LoginChoices, LoginFinished, LoginRequest};
 
 /// How long a person may take.
 const PATIENCE: Duration = Duration::from_secs(600);
@@ -40,7 +42,8 @@ const CONNECTIONS: usize = 16;
 #[command(after_help = "Examples:
   orch login --context prod --addr https://s1:7400 --cacert ca.pem    the first time
   orch login                                                          again, to the selected context
-With a browser on another machine, its last page fails to load; paste that page's address here.")]
+  orch login --device                                                 with a browser on another machine
+If the issuer has no device flow, the last page fails to load there; paste its address here.")]
 pub(super) struct LoginArgs {
     /// Where to log in [default: the cluster's only issuer]
     #[arg(long, value_name = "ISSUER")]
@@ -55,6 +58,9 @@ pub(super) struct LoginArgs {
     /// Only print the address, and start no browser
     #[arg(long)]
     no_browser: bool,
+    /// Show a code to confirm with a browser on any machine (the device flow)
+    #[arg(long, conflicts_with = "port")]
+    device: bool,
 }
 
 /// The name of the context that is meant.
@@ -86,7 +92,8 @@ pub(super) async fn login(args: LoginArgs, globals: &Globals) -> Outcome {
         }
     };
     let saved = Saved { token: None, ..saved };
-    let created = token(&args, &Context::with(Login::saved(saved.clone())?, globals)?).await?;
+    let LoginFinished { created, warning } =
+        token(&args, &Context::with(Login::saved(saved.clone())?, globals)?).await?;
     let saved = Saved { token: created.secret, ..saved };
     store(&path, &name, saved.clone())?;
     let context = Context::with(Login::saved(saved)?, globals)?;
@@ -94,6 +101,9 @@ pub(super) async fn login(args: LoginArgs, globals: &Globals) -> Outcome {
     context.output.value(&json!({ "context": name, "whoami": who }), || {
         format!("logged in to {name}\nyou are {}", sentence(&who, context.output.now))
     })?;
+    if let Some(warning) = warning {
+        note(&format!("warning: {}", printable(&warning)));
+    }
     if std::env::var("ORCH_TOKEN").is_ok_and(|token| !token.trim().is_empty()) {
         note("warning: ORCH_TOKEN is set, and takes precedence; unset it");
     }
@@ -108,8 +118,8 @@ fn store(path: &Path, name: &str, saved: Saved) -> Result<(), Failure> {
     file.write(path)
 }
 
-async fn token(args: &LoginArgs, context: &Context) -> Result<TokenCreated, Failure> {
-    let LoginChoices { issuers } = context.client.json(Call::get(["login"])).await?;
+async fn token(args: &LoginArgs, context: &Context) -> Result<LoginFinished, Failure> {
+    let LoginChoices { issuers, device_flow } = context.client.json(Call::get(["login"])).await?;
     let issuer = match (&args.issuer, issuers.as_slice()) {
         (_, []) => {
             return Err(Failure::new(Exit::REFUSED, "this cluster has no issuer for logins")
@@ -122,6 +132,16 @@ async fn token(args: &LoginArgs, context: &Context) -> Result<TokenCreated, Fail
             return Err(Failure::usage(what).hint("--issuer NAME"));
         }
     };
+    let hint = format!("--issuer with one of {}", issuers.join(", "));
+    if args.device && !device_flow {
+        return Err(Failure::new(
+            Exit::REFUSED,
+            "--device: the server's release has no device flow",
+        )
+        .hint("orch login --no-browser"));
+    } else if args.device {
+        return login_device::token(issuer, hint, context).await;
+    }
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, args.port)).await;
     let listener = listener.and_then(|listener| Ok((listener.local_addr()?, listener)));
     let (address, listener) = listener.map_err(|error| {
@@ -130,7 +150,6 @@ async fn token(args: &LoginArgs, context: &Context) -> Result<TokenCreated, Fail
     })?;
     let request = LoginRequest { issuer, redirect_uri: format!("http://{address}{PATH}") };
     let call = Call::new(Method::POST, ["login"]).json(&request)?.without_key();
-    let hint = format!("--issuer with one of {}", issuers.join(", "));
     let LoginBegun { url, ticket } = context.client.json(call.hint(hint)).await?;
     note(&format!("Log in with a browser at\n\n  {url}\n"));
     if !args.no_browser && url.starts_with("http") {

@@ -50,10 +50,21 @@ pub struct Provider {
     pub user_claim: String,
     /// The claim with the user's groups.
     pub groups_claim: String,
+    /// What separates groups in one text; none: a text is one group.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub groups_separator: Option<String>,
     /// Claims that each token must have, each with a pattern.
     pub require: BTreeMap<String, String>,
     /// How long a login is valid.
     pub ttl: Millis,
+}
+
+impl Provider {
+    /// Whether the names of its users are email addresses, in which case makes no difference.
+    pub fn names_by_email(&self) -> bool {
+        let key = self.user_claim.rsplit(['/', '.']).next().unwrap_or_default();
+        ["email", "emails", "emailaddress", "mail", "upn"].contains(&key)
+    }
 }
 
 impl Issuer {

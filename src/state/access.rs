@@ -7,6 +7,7 @@ use imbl::{OrdMap, Vector};
 use serde::{Deserialize, Serialize};
 
 use super::event::{AccessEvent, Event};
+use super::format::THIRD;
 use super::{Change, Rejected, RejectedCode, Reply};
 use crate::limits::{
     API_TOKENS_MAX, AUTHORITIES_MAX, JOIN_TOKEN_KEPT_MS, JOIN_TOKENS_MAX, USER_LOGINS_MAX,
@@ -247,12 +248,14 @@ impl Access {
     }
 
     /// After a snapshot was restored: access stays as it was before, so that nothing that was
-    /// revoked since comes back. Only a backup of another cluster adds its tokens, without logins.
-    pub(super) fn after_restore(&self, restored: &Self, other_cluster: bool) -> Self {
+    /// revoked since comes back. Only a backup of another cluster adds its tokens, without logins
+    /// and those of its servers.
+    pub(super) fn after_restore(&self, restored: &Self, other_cluster: bool, format: u32) -> Self {
         let mut access = self.clone();
         if other_cluster {
             for token in restored.tokens.values() {
-                if token.holder.is_none() && !access.tokens.contains_key(&token.name) {
+                let is_left = token.holder.is_some() || (format >= THIRD && token.is_of_a_server());
+                if !is_left && !access.tokens.contains_key(&token.name) {
                     access.put_token(token.clone());
                 }
             }
@@ -354,6 +357,18 @@ impl Change<'_> {
                 }
                 self.note_access(AccessEvent::TokenRevoked, name.as_str());
                 Ok(Reply::Done)
+            }
+        }
+    }
+
+    /// Revokes the tokens of servers that are no members, which a restore in format 2 has added.
+    pub(super) fn revoke_tokens_of_other_servers(&mut self) {
+        let access = self.state.access.clone();
+        for token in access.tokens() {
+            let Some(name) = token.created_by.strip_prefix("server ") else { continue };
+            if !access.has_admitted(&MemberId { role: MemberRole::Server, name: name.to_owned() }) {
+                self.state.access.drop_token(&token.name);
+                self.note_access(AccessEvent::TokenRevoked, token.name.as_str());
             }
         }
     }

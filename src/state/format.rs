@@ -21,7 +21,8 @@ const FIRST: u32 = 1;
 /// API; secrets, custom roles and issuers.
 pub const SECOND: u32 = 2;
 /// Bounds on the work of a log entry, with a backlog for the rest; bounds on the cells of runs;
-/// reservations of layers; snapshots with each version of a workflow once.
+/// reservations of layers; snapshots with each version of a workflow once; issuers with
+/// `groups_separator`; restores without the tokens of another cluster's servers.
 pub const THIRD: u32 = 3;
 /// The newest format that this release supports.
 pub const FORMAT: u32 = THIRD;
@@ -56,6 +57,7 @@ impl Command {
         match self {
             Self::Continue | Self::ReserveLayer { .. } | Self::ReleaseLayer { .. } => THIRD,
             Self::ChangeVariable(change) if change.reservation.is_some() => THIRD,
+            Self::ChangeRoles(change) if change.separates_groups() => THIRD,
             Self::SubmitJob { spec, .. } | Self::AdoptJob { spec, .. } if spec.is_newer() => SECOND,
             Self::ImportZk { step, .. } if step.corrects() => SECOND,
             Self::Place(placements) if !placements.step.is_empty() => SECOND,
@@ -111,10 +113,14 @@ impl Command {
 
 impl Change<'_> {
     pub(super) fn raise_format(&mut self, format: u32) -> Result<Reply, Rejected> {
+        let reaches_third = self.state.format() < THIRD && format >= THIRD;
         let has_projects = self.state.format() >= SECOND && format >= THIRD;
         self.state.format = self.state.format().max(format);
         if !has_projects {
             self.state.name_projects();
+        }
+        if reaches_third {
+            self.revoke_tokens_of_other_servers();
         }
         Ok(Reply::Done)
     }

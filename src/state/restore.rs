@@ -118,7 +118,7 @@ impl Change<'_> {
         // Counters and time never go back, so that IDs stay unique and streams can resume.
         let now: &State = self.state;
         let other = restored.cluster_id != now.cluster_id;
-        restored.access = now.access.after_restore(&restored.access, other);
+        restored.access = now.access.after_restore(&restored.access, other, now.format());
         let opens = |id: &KeyId| now.access.signer().is_none() || now.has_key(id);
         restored.certificates = now.certificates.after_restore(&restored.certificates, opens);
         let roles = std::mem::replace(&mut restored.roles, now.roles.clone());

@@ -1,5 +1,6 @@
 //! Custom roles, their bindings, and the issuers that vouch for those who are bound.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
@@ -10,7 +11,7 @@ use super::event::AccessEvent;
 use super::{Change, Command, Rejected, RejectedCode, Reply, State};
 use crate::limits::{BINDINGS_MAX, ISSUERS_MAX, ROLES_MAX};
 use crate::model::access::{ApiToken, Permission, Role};
-use crate::model::issuer::{Holder, Issuer};
+use crate::model::issuer::{Holder, Issuer, Provider};
 use crate::model::name::{IssuerName, ProjectName, RoleName};
 use crate::model::role::{Binding, CustomRole, Rule, Subject, matches};
 
@@ -31,6 +32,14 @@ pub enum RoleChange {
     RemoveIssuer(IssuerName),
 }
 
+impl RoleChange {
+    /// Whether it writes an issuer with `groups_separator`.
+    pub(super) fn separates_groups(&self) -> bool {
+        matches!(self, Self::PutIssuer(issuer)
+            if issuer.provider().is_some_and(|provider| provider.groups_separator.is_some()))
+    }
+}
+
 impl From<RoleChange> for Command {
     fn from(change: RoleChange) -> Self {
         Self::ChangeRoles(Box::new(change))
@@ -45,6 +54,16 @@ pub struct Roles {
     issuers: OrdMap<IssuerName, Arc<Issuer>>,
     /// The users in `bindings` that are patterns.
     patterns: OrdSet<Subject>,
+    /// The users in `bindings` with upper case in their names, by those names in lower case.
+    mixed_case: OrdMap<Subject, OrdSet<Subject>>,
+}
+
+/// A user with the name in lower case, if that is another name. Only ASCII is folded: other letters
+/// would give different addresses one name.
+fn lower_case(subject: &Subject) -> Option<Subject> {
+    let Subject::User(issuer, name) = subject else { return None };
+    let has_upper_case = name.bytes().any(|byte| byte.is_ascii_uppercase());
+    has_upper_case.then(|| Subject::User(issuer.clone(), name.to_ascii_lowercase()))
 }
 
 /// A row of a snapshot.
@@ -166,13 +185,24 @@ impl Roles {
         let Some(holder) = &token.holder else {
             return self.of_subject(&Subject::Token(token.name.clone()));
         };
-        let mut subjects = vec![holder.subject()];
+        let mut subjects = BTreeSet::from([holder.subject()]);
         if let Holder::User(user) = holder {
-            let is_meant = |subject: &&Subject| {
-                matches!(subject, Subject::User(issuer, pattern)
-                    if *issuer == user.issuer && matches(pattern, &user.name))
+            let provider = self.issuer(&user.issuer).and_then(|issuer| issuer.provider());
+            let ignores_case = provider.is_some_and(Provider::names_by_email);
+            let lower = user.name.to_ascii_lowercase();
+            let is_meant = |subject: &&Subject| match subject {
+                Subject::User(issuer, pattern) if *issuer == user.issuer => match ignores_case {
+                    true => matches(&pattern.to_ascii_lowercase(), &lower),
+                    false => matches(pattern, &user.name),
+                },
+                _ => false,
             };
             subjects.extend(self.patterns.iter().filter(is_meant).cloned());
+            if ignores_case {
+                let lower = Subject::User(user.issuer.clone(), lower);
+                subjects.extend(self.mixed_case.get(&lower).into_iter().flatten().cloned());
+                subjects.insert(lower);
+            }
             let groups = user.groups.iter().cloned();
             subjects.extend(groups.map(|group| Subject::Group(user.issuer.clone(), group)));
         }
@@ -220,6 +250,13 @@ impl Roles {
         if bound.is_empty() {
             self.bindings.remove(&binding.subject);
             self.patterns.remove(&binding.subject);
+            if let Some(lower) = lower_case(&binding.subject) {
+                let others = self.mixed_case.remove(&lower).unwrap_or_default();
+                let others = others.without(&binding.subject);
+                if !others.is_empty() {
+                    self.mixed_case.insert(lower, others);
+                }
+            }
         }
         had
     }
@@ -242,6 +279,9 @@ impl Roles {
             RoleRow::Binding(binding) => {
                 if matches!(&binding.subject, Subject::User(_, name) if name.contains('*')) {
                     self.patterns.insert(binding.subject.clone());
+                }
+                if let Some(lower) = lower_case(&binding.subject) {
+                    self.mixed_case.entry(lower).or_default().insert(binding.subject.clone());
                 }
                 self.bindings.entry(binding.subject.clone()).or_default().insert(binding);
             }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::access::TokenCreated;
 use super::time::Time;
 
 /// A role.
@@ -67,6 +68,9 @@ pub struct IssuerSettings {
     /// The claim with the user's groups [default: groups].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub groups_claim: Option<String>,
+    /// What separates groups in one text [default: a text is one group].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub groups_separator: Option<String>,
     /// Claims that each token must have, each with a pattern.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub require: BTreeMap<String, String>,
@@ -96,6 +100,9 @@ pub struct IssuerRow {
 pub struct LoginChoices {
     /// The names of the issuers.
     pub issuers: Vec<String>,
+    /// Whether this server has `/v1/login/device`.
+    #[serde(default)]
+    pub device_flow: bool,
 }
 
 /// Begins a login.
@@ -131,6 +138,63 @@ pub struct LoginAnswer {
     pub answer: String,
 }
 
+/// A login that has succeeded.
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
+pub struct LoginFinished {
+    /// Its token.
+    #[serde(flatten)]
+    pub created: TokenCreated,
+    /// Why it may lack groups that the user has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
+}
+
+/// Begins a login by the device flow (RFC 8628).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DeviceRequest {
+    /// The issuer.
+    pub issuer: String,
+}
+
+/// A login that the user has to confirm with a browser on any machine.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct DeviceBegun {
+    /// The issuer's page.
+    pub url: String,
+    /// What the user enters there.
+    pub user_code: String,
+    /// The same page with the code filled in, if the issuer has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub url_with_code: Option<String>,
+    /// A secret with which the client polls.
+    pub ticket: String,
+    /// Seconds to wait before each poll.
+    pub interval: u64,
+    /// Seconds until the code expires.
+    pub expires_in: u64,
+}
+
+/// Asks whether a login by the device flow is confirmed.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DevicePoll {
+    /// As at its beginning.
+    pub issuer: String,
+    /// Of its beginning.
+    pub ticket: String,
+}
+
+/// A login by the device flow that is not confirmed yet.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct DevicePending {
+    /// Whether the client has to add 5 seconds to its interval.
+    pub slow_down: bool,
+    /// The least interval in seconds from now on, if the issuer names one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub interval: Option<u64>,
+}
+
 macro_rules! without_fields {
     ($($name:ident),*) => {$(
         impl std::fmt::Debug for $name {
@@ -141,4 +205,4 @@ macro_rules! without_fields {
         }
     )*};
 }
-without_fields!(IssuerSettings, LoginBegun, LoginAnswer);
+without_fields!(IssuerSettings, LoginBegun, LoginAnswer, LoginFinished, DeviceBegun, DevicePoll);

@@ -241,6 +241,10 @@ fn identities() {
             "{jwt}\n{{\"keys\":[{{\"kty\":\"EC\",\"crv\":\"P-256\",\"x\":\"AQ\",\"y\":\"Ag\"}}]}}"
         ),
         format!("orchjob.{}\norch keyring 1\n{}=", "A".repeat(75), "A".repeat(43)),
+        "a.b.c\n{\"a.b\":[{\"c\":{\"ops\":1}}],\"_claim_names\":{\"groups\":\"s\"}}".to_owned(),
+        "Bearer error=\"a\", error_description=\"b\"\n{\"error\":\"slow_down\",\"interval\":\"7\"}"
+            .to_owned(),
+        "\n{\"device_code\":\"a\",\"user_code\":\"b\",\"verification_url\":\"c\"}".to_owned(),
         "write:job:web-*-db".to_owned(),
         "user:ci/repo:a/*".to_owned(),
     ];

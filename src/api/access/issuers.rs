@@ -38,6 +38,7 @@ fn row(issuer: &Issuer) -> IssuerRow {
             audience: provider.audience,
             user_claim: Some(provider.user_claim),
             groups_claim: Some(provider.groups_claim),
+            groups_separator: provider.groups_separator,
             require: provider.require,
             ttl: Some(provider.ttl.to_string()),
             ..Default::default()
@@ -83,7 +84,8 @@ pub(crate) async fn put_issuer(
     caller.needs_all("an issuer can name anybody, which includes")?;
     let mut proof = proof(&ask)?;
     if let Proof::Oidc(provider) = &mut proof {
-        Issuers::check(provider).await.map_err(|why| Problem::invalid(format!("url: {why}")))?;
+        let url = Issuers::check(provider).await;
+        provider.url = url.map_err(|why| Problem::invalid(format!("url: {why}")))?;
         if let Some(secret) = &ask.client_secret {
             let sealed = context.vault.current().await?.seal_client(&name, secret);
             provider.client_secret = sealed.map_err(VaultError::from)?;
@@ -149,6 +151,7 @@ fn proof(ask: &IssuerSettings) -> Result<Proof, Problem> {
         ("audience", &ask.audience),
         ("user_claim", &ask.user_claim),
         ("groups_claim", &ask.groups_claim),
+        ("groups_separator", &ask.groups_separator),
     ];
     let mut texts: Vec<_> =
         single.iter().filter_map(|(key, text)| Some((*key, text.as_ref()?))).collect();
@@ -175,6 +178,7 @@ fn proof(ask: &IssuerSettings) -> Result<Proof, Problem> {
         audience: ask.audience.clone(),
         user_claim: ask.user_claim.clone().unwrap_or_else(|| "sub".to_owned()),
         groups_claim: ask.groups_claim.clone().unwrap_or_else(|| "groups".to_owned()),
+        groups_separator: ask.groups_separator.clone(),
         require: ask.require.clone(),
         ttl: ttl(ask.ttl.as_deref(), LOGIN_MS_MAX)?.unwrap_or(TTL),
     })))

@@ -1,12 +1,15 @@
 //! `/v1/login`: people log in at an issuer, by OpenID Connect's code flow, and get a token. Command
 //! line and console do the same: they only carry a browser there and back.
 
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
+use zeroize::Zeroizing;
 
 use super::tokens::{NO_STORE, row};
 use crate::api::audit;
@@ -16,20 +19,27 @@ use crate::api::extract::{JsonBody, NoIdempotencyKey, NoParams, Params, pairs_of
 use crate::api::guard::{Caller, checked, https_required, issuer_away, slowed, unauthenticated};
 use crate::api::view::access::TokenCreated;
 use crate::api::view::problem::ProblemDetails;
-use crate::api::view::role::{LoginAnswer, LoginBegun, LoginChoices, LoginRequest};
+use crate::api::view::role::{LoginAnswer, LoginBegun, LoginChoices, LoginFinished, LoginRequest};
+use crate::auth::claims::{Claims, quoted};
 use crate::auth::jwt::Jwt;
+use crate::auth::oauth::OauthError;
 use crate::auth::secret::{api_secret, digest, random};
-use crate::limits::{CLAIM_BYTES_MAX, JWT_BYTES_MAX};
+use crate::limits::{CLAIM_BYTES_MAX, ISSUER_REQUESTS_MAX, JWT_BYTES_MAX, USER_GROUPS_MAX};
 use crate::model::access::{ApiToken, Digest};
 use crate::model::issuer::{Holder, Issuer, Provider, User};
-use crate::server::issuers::{Login, private_url};
+use crate::model::role::Subject;
+use crate::server::issuers::{Client, LoginError, Ticket, Tokens, private_url};
 use crate::state::access::AccessChange;
+use crate::state::roles::Roles;
+
+/// orch's secret at an issuer, if it has one.
+type ClientSecret = Option<Zeroizing<Vec<u8>>>;
 
 fn offers_logins(issuer: &Issuer) -> Option<&Provider> {
     issuer.provider().filter(|provider| provider.client_id.is_some())
 }
 
-fn internal(error: impl ToString) -> Problem {
+pub(super) fn internal(error: impl ToString) -> Problem {
     Problem::internal(error.to_string())
 }
 
@@ -45,27 +55,13 @@ pub(crate) async fn list_logins(
     let state = context.consensus.views().borrow().state.clone();
     let issuers = state.roles().issuers().filter(|issuer| offers_logins(issuer).is_some());
     let issuers = issuers.filter(|_| context.security.is_some());
-    Json(LoginChoices { issuers: issuers.map(|issuer| issuer.name.to_string()).collect() })
+    let issuers = issuers.map(|issuer| issuer.name.to_string()).collect();
+    Json(LoginChoices { issuers, device_flow: true })
 }
 
-/// The issuer of a login, with its provider.
-fn issuer(
-    context: &Context,
-    caller: &Caller,
-    name: &str,
-    redirect_uri: &str,
-) -> Result<(Arc<Issuer>, Provider), Problem> {
-    if context.security.is_some() && matches!(caller.token(), Ok(None)) {
-        return Err(https_required("route"));
-    }
-    let state = context.consensus.views().borrow().state.clone();
-    let issuer = name.parse().ok().and_then(|name| state.roles().issuer(&name));
-    let found = issuer.filter(|_| context.security.is_some());
-    let found = found.and_then(|issuer| Some((issuer.clone(), offers_logins(issuer)?.clone())));
-    let found =
-        found.ok_or_else(|| Problem::not_found("issuer", &name[..name.floor_char_boundary(64)]))?;
+fn check_redirect(redirect_uri: &str) -> Result<(), Problem> {
     match private_url(redirect_uri) {
-        Ok(_) if redirect_uri.len() <= CLAIM_BYTES_MAX => Ok(found),
+        Ok(_) if redirect_uri.len() <= CLAIM_BYTES_MAX => Ok(()),
         Ok(_) => Err(Problem::invalid(format!("redirect_uri: at most {CLAIM_BYTES_MAX} bytes"))),
         Err(why) => Err(Problem::invalid(format!("redirect_uri: {why}"))),
     }
@@ -83,10 +79,10 @@ pub(crate) async fn begin_login(
     NoIdempotencyKey: NoIdempotencyKey,
     JsonBody(ask): JsonBody<LoginRequest>,
 ) -> Result<Response, Problem> {
-    let (issuer, provider) = issuer(&context, &caller, &ask.issuer, &ask.redirect_uri)?;
+    let Attempt { issuer, provider, .. } = Attempt::at(&context, &caller, &ask.issuer).await?;
+    check_redirect(&ask.redirect_uri)?;
     let ticket = random().map_err(internal)?;
-    let login = Login { ticket: &ticket, redirect_uri: &ask.redirect_uri };
-    let url = context.issuers.page(&provider, login).await;
+    let url = context.issuers.page(&provider, Ticket(&ticket), &ask.redirect_uri).await;
     let url = url.map_err(|why| issuer_away(&issuer, &why))?.into();
     Ok((NO_STORE, Json(LoginBegun { url, ticket })).into_response())
 }
@@ -94,7 +90,7 @@ pub(crate) async fn begin_login(
 /// Finishes a login with the issuer's answer. Only the reply has the secret of the new token.
 #[utoipa::path(
     post, path = "/v1/login/finish", tag = "access", request_body = LoginAnswer,
-    responses((status = 201, body = TokenCreated), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 201, body = LoginFinished), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
 )]
 pub(crate) async fn finish_login(
     State(context): State<Context>,
@@ -103,74 +99,232 @@ pub(crate) async fn finish_login(
     NoIdempotencyKey: NoIdempotencyKey,
     JsonBody(ask): JsonBody<LoginAnswer>,
 ) -> Result<Response, Problem> {
-    let (issuer, provider) = issuer(&context, &caller, &ask.issuer, &ask.redirect_uri)?;
-    let user = match user(&context, &issuer, &provider, &ask).await {
-        Ok(user) => user,
-        Err(problem) => return Err(slowed(&context, caller.from).await.err().unwrap_or(problem)),
+    let attempt = Attempt::at(&context, &caller, &ask.issuer).await?;
+    check_redirect(&ask.redirect_uri)?;
+    let ticket = Ticket(&ask.ticket);
+    let answer = async {
+        let code = code_in(&ask.answer, ticket, &attempt.provider);
+        let code = code.map_err(|why| attempt.failed(&why))?;
+        let secret = attempt.secret().await?;
+        let client = attempt.client(&secret)?;
+        let tokens = client.redeem(ticket, &ask.redirect_uri, &code).await;
+        let tokens = tokens.map_err(|error| match error {
+            // The code may be used up, so that the request can't be repeated.
+            LoginError::Unreachable(why) => attempt.failed(&why),
+            other => attempt.problem(other),
+        })?;
+        attempt.finish(client, &tokens, Some(&ticket.nonce())).await
     };
-    let (secret, now) = (api_secret().map_err(internal)?, context.consensus.state_time());
-    let name = format!("login-{:012x}", context.clock.random() >> 16).parse().map_err(internal)?;
-    let token = ApiToken {
-        digest: digest(secret.as_bytes()),
-        created_at: now,
-        created_by: format!("issuer {}", issuer.name),
-        expires_at: Some(now + provider.ttl),
-        holder: Some(Holder::User(user)),
-        ..ApiToken::named(name)
-    };
-    audit::made_by(token.who());
-    // An issuer may have a million users; only those who can do something get a token.
-    if context.newest().await?.state.roles().of(&token).is_empty() {
-        let who = token.who();
-        let detail = format!(
-            "{who} has no role; an administrator can give one with: orch role bind ROLE {who}"
-        );
-        return Err(Problem::new(StatusCode::FORBIDDEN, "forbidden", detail));
-    }
-    let reply = TokenCreated { token: row(&token, now), secret: Some(secret) };
-    context.change_access(None, AccessChange::CreateToken { token, replace: false }).await?;
-    Ok((StatusCode::CREATED, NO_STORE, Json(reply)).into_response())
+    attempt.counted(answer.await).await
 }
 
-/// The user that an issuer's answer proves.
-async fn user(
-    context: &Context,
-    issuer: &Issuer,
-    provider: &Provider,
-    ask: &LoginAnswer,
-) -> Result<User, Problem> {
-    let failed = |why: &str| unauthenticated(format!("login at {} failed: {why}", issuer.name));
-    let login = Login { ticket: &ask.ticket, redirect_uri: &ask.redirect_uri };
-    let uri = format!("/?{}", ask.answer).parse::<Uri>().ok();
-    let pairs =
-        uri.filter(|_| ask.answer.len() <= JWT_BYTES_MAX).and_then(|uri| pairs_of(&uri).ok());
+/// The code in the query with which a browser came back.
+fn code_in(answer: &str, ticket: Ticket<'_>, provider: &Provider) -> Result<String, String> {
+    let uri = format!("/?{answer}").parse::<Uri>().ok();
+    let pairs = uri.filter(|_| answer.len() <= JWT_BYTES_MAX).and_then(|uri| pairs_of(&uri).ok());
     let pairs = pairs.unwrap_or_default();
-    let said =
-        |name: &str| pairs.iter().find(|(key, _)| key == name).map(|(_, text)| text.as_str());
-    if said("state") != Some(&login.state()) || said("iss").is_some_and(|iss| iss != provider.url) {
-        return Err(failed("the answer belongs to another login; begin again"));
+    let said = |name: &str| pairs.iter().find(|(key, _)| key == name).map(|(_, text)| text.clone());
+    let error = said("error").filter(|_| said("code").is_none()).map(|code| {
+        let description = said("error_description").unwrap_or_default();
+        OauthError { code, description, interval: None }
+    });
+    // Some providers leave the state out of an error.
+    let is_own = said("state").map_or(error.is_some(), |state| state == ticket.state());
+    if !is_own || said("iss").is_some_and(|iss| iss != provider.url) {
+        return Err("the answer belongs to another login; begin again".to_owned());
     }
-    let Some(code) = said("code") else {
-        let error = said("error").unwrap_or("no code");
-        return Err(failed(&format!("it answered {:?}", &error[..error.floor_char_boundary(80)])));
-    };
-    let secret = match provider.client_secret.first_chunk() {
-        Some(key) => {
-            let keyring = context.vault.with(&[*key]).await?;
-            Some(keyring.open_client(&issuer.name, &provider.client_secret).map_err(internal)?)
+    match error {
+        Some(error) => Err(format!("the provider answered {error}")),
+        None => said("code").ok_or_else(|| "the provider's answer has no code".to_owned()),
+    }
+}
+
+/// One request of a login at an issuer.
+pub(super) struct Attempt<'c> {
+    context: &'c Context,
+    from: SocketAddr,
+    issuer: Arc<Issuer>,
+    provider: Provider,
+}
+
+impl<'c> Attempt<'c> {
+    /// Reads the newest state: another server may have written the issuer, and without a leader a
+    /// code would be used up for nothing.
+    pub(super) async fn at(
+        context: &'c Context,
+        caller: &Caller,
+        name: &str,
+    ) -> Result<Self, Problem> {
+        if context.security.is_some() && matches!(caller.token(), Ok(None)) {
+            return Err(https_required("route"));
         }
-        None => None,
-    };
-    let secret = secret.as_ref().and_then(|secret| std::str::from_utf8(secret).ok());
-    let text = context.issuers.redeem(provider, login, code, secret).await;
-    let text = text.map_err(|why| failed(&why))?;
-    let jwt = Jwt::parse(&text).ok_or_else(|| failed("its ID token is no signed JWT"))?;
-    let client = provider.client_id.as_deref().unwrap_or_default();
-    let (user, _) = checked(context, (issuer, provider), client, &jwt).await?;
-    match jwt.text("nonce") == Some(&login.nonce()) && jwt.text("azp").is_none_or(|to| to == client)
-    {
-        true => Ok(user),
-        false => Err(failed("its ID token belongs to another login")),
+        let state = context.newest().await?.state;
+        let issuer = name.parse().ok().and_then(|name| state.roles().issuer(&name));
+        let found = issuer.filter(|_| context.security.is_some());
+        let found = found.and_then(|issuer| Some((issuer.clone(), offers_logins(issuer)?.clone())));
+        let (issuer, provider) = found
+            .ok_or_else(|| Problem::not_found("issuer", &name[..name.floor_char_boundary(64)]))?;
+        Ok(Self { context, from: caller.from, issuer, provider })
+    }
+
+    fn failed(&self, why: &str) -> Problem {
+        unauthenticated(format!("login at {} failed: {why}", self.issuer.name))
+    }
+
+    pub(super) fn problem(&self, error: LoginError) -> Problem {
+        let name = &self.issuer.name;
+        match error {
+            LoginError::Busy => Problem::unavailable(
+                "throttled",
+                format!("issuer {name} has {ISSUER_REQUESTS_MAX} requests in flight; retry"),
+            ),
+            LoginError::NoDeviceFlow => Problem::new(
+                StatusCode::CONFLICT,
+                "conflict",
+                format!(
+                    "issuer {name} has no device flow: its discovery document has no \
+                     device_authorization_endpoint; enable it at the provider, or use: orch login \
+                     --no-browser"
+                ),
+            ),
+            LoginError::Unreachable(why) => issuer_away(&self.issuer, &why),
+            LoginError::Refused(why) => self.failed(&why),
+        }
+    }
+
+    /// Counts a refusal as a failed login.
+    pub(super) async fn counted(
+        &self,
+        answer: Result<Response, Problem>,
+    ) -> Result<Response, Problem> {
+        if answer.as_ref().is_err_and(|problem| problem.status == StatusCode::UNAUTHORIZED) {
+            slowed(self.context, self.from).await?;
+        }
+        answer
+    }
+
+    pub(super) async fn secret(&self) -> Result<ClientSecret, Problem> {
+        let sealed = &self.provider.client_secret;
+        let Some(key) = sealed.first_chunk() else { return Ok(None) };
+        let keyring = self.context.vault.with(&[*key]).await?;
+        Ok(Some(keyring.open_client(&self.issuer.name, sealed).map_err(internal)?))
+    }
+
+    pub(super) fn client<'s>(&'s self, secret: &'s ClientSecret) -> Result<Client<'s>, Problem> {
+        let secret = secret.as_ref().and_then(|secret| std::str::from_utf8(secret).ok());
+        self.context.issuers.client(&self.provider, secret).map_err(|error| self.problem(error))
+    }
+
+    /// The claims that an issuer's tokens prove, and why those of UserInfo are not among them.
+    async fn claims(
+        &self,
+        client: Client<'_>,
+        tokens: &Tokens,
+        nonce: Option<&str>,
+    ) -> Result<(Claims, Option<String>), Problem> {
+        let jwt = Jwt::of_issuer(&tokens.id);
+        let jwt = jwt.ok_or_else(|| self.failed("its ID token is no signed JWT"))?;
+        let id = self.provider.client_id.as_deref().unwrap_or_default();
+        checked(self.context, (&self.issuer, &self.provider), id, &jwt).await?;
+        if (nonce.is_some() && jwt.text("nonce") != nonce)
+            || jwt.text("azp").is_some_and(|to| to != id)
+        {
+            return Err(self.failed("its ID token belongs to another login"));
+        }
+        let mut claims = jwt.claims();
+        if !claims.lacks_any(&self.provider) {
+            return Ok((claims, None));
+        }
+        // The ID token may be enough, and some providers refuse their own tokens there.
+        let added = client.user_info(tokens).await;
+        let added = added.and_then(|info| info.map_or(Ok(()), |info| claims.add(info)));
+        Ok((claims, added.err().map(|why| format!("UserInfo was not used: {why}"))))
+    }
+
+    /// Creates the token of the user that an issuer's tokens prove. The device flow has no nonce.
+    pub(super) async fn finish(
+        &self,
+        client: Client<'_>,
+        tokens: &Tokens,
+        nonce: Option<&str>,
+    ) -> Result<Response, Problem> {
+        let Self { context, issuer, provider, .. } = self;
+        let (claims, unused) = self.claims(client, tokens, nonce).await?;
+        let remark = unused.as_ref().map(|unused| format!("{unused}; ")).unwrap_or_default();
+        let user = claims.user(&issuer.name, provider);
+        let mut user = user.map_err(|why| self.failed(&format!("{remark}its ID token {why}")))?;
+        let who = Holder::User(user.clone()).subject().to_string();
+        audit::made_by(who.clone());
+        let forbidden = |detail| Problem::new(StatusCode::FORBIDDEN, "forbidden", detail);
+        let state = context.newest().await?.state;
+        let (roles, all) = (state.roles(), user.clone());
+        if user.groups.len() > USER_GROUPS_MAX {
+            let subject = |group: &String| Subject::Group(issuer.name.clone(), group.clone());
+            user.groups.retain(|group| !roles.of_subject(&subject(group)).is_empty());
+        }
+        if user.groups.len() > USER_GROUPS_MAX {
+            return Err(forbidden(format!(
+                "{who} is in more than {USER_GROUPS_MAX} groups that are bound; an administrator \
+                 can unbind some: orch role ls"
+            )));
+        }
+        let (secret, now) = (api_secret().map_err(internal)?, context.consensus.state_time());
+        let name = format!("login-{:012x}", context.clock.random() >> 16);
+        let token = ApiToken {
+            digest: digest(secret.as_bytes()),
+            created_at: now,
+            created_by: format!("issuer {}", issuer.name),
+            expires_at: Some(now + provider.ttl),
+            holder: Some(Holder::User(user)),
+            ..ApiToken::named(name.parse().map_err(internal)?)
+        };
+        let groups = claims.describe(&provider.groups_claim);
+        let is_left_out = claims.is_left_out(&provider.groups_claim);
+        // An issuer may have a million users; only those who can do something get a token.
+        if roles.of(&token).is_empty() {
+            let (names, remedy) = (claims.names(), remedy(&all, roles, is_left_out));
+            return Err(forbidden(format!(
+                "{who} has no role: {groups}; {remark}{names}; {remedy}"
+            )));
+        }
+        let warning = (all.groups.is_empty() && (is_left_out || unused.is_some()))
+            .then(|| format!("the login has no groups: {remark}{groups}"));
+        let created = TokenCreated { token: row(&token, now), secret: Some(secret) };
+        context.change_access(None, AccessChange::CreateToken { token, replace: false }).await?;
+        Ok((StatusCode::CREATED, NO_STORE, Json(LoginFinished { created, warning }))
+            .into_response())
+    }
+}
+
+/// What helps a user without a role.
+fn remedy(user: &User, roles: &Roles, is_left_out: bool) -> String {
+    let (issuer, who) = (&user.issuer, Holder::User(user.clone()).subject());
+    let lower: BTreeSet<_> = user.groups.iter().map(|group| group.to_lowercase()).collect();
+    let similar = roles.bindings().find_map(|binding| match &binding.subject {
+        Subject::Group(of, name) if of == issuer && lower.contains(&name.to_lowercase()) => {
+            Some(name)
+        }
+        Subject::User(of, name) if of == issuer && name.eq_ignore_ascii_case(&user.name) => {
+            Some(name)
+        }
+        _ => None,
+    });
+    let bind = "orch role bind ROLE";
+    match similar {
+        Some(name) => format!(
+            "the binding for {} differs in case; an administrator can bind the name as it came",
+            quoted(name)
+        ),
+        None if is_left_out => "an administrator can have the provider send only the groups that \
+                                are assigned to this client"
+            .to_owned(),
+        None if user.groups.is_empty() => format!(
+            "an administrator can change --groups-claim or --scopes of the issuer, or give a role \
+             with: {bind} {who}"
+        ),
+        None => {
+            format!("an administrator can give one with: {bind} group:{issuer}/GROUP, or {who}")
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 //! sign certificates.
 
 mod authorities;
+mod device;
 mod issuers;
 mod join_tokens;
 mod login;
@@ -11,6 +12,7 @@ mod tokens;
 mod whoami;
 
 pub(super) use self::authorities::*;
+pub(super) use self::device::*;
 pub(super) use self::issuers::*;
 pub(super) use self::join_tokens::*;
 pub(super) use self::login::*;

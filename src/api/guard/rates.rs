@@ -7,7 +7,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
 
 use crate::api::error::Problem;
-use crate::limits::{API_ADDRESS_CONNECTIONS_MAX, API_CALLER_STREAMS_MAX, API_RATES_COUNTED_MAX};
+use crate::limits::{
+    API_ADDRESS_CONNECTIONS_MAX, API_CALLER_STREAMS_MAX, API_RATES_COUNTED_MAX, DEVICE_LOGINS_MAX,
+    DEVICE_POLLS_MAX,
+};
 use crate::model::server::RateLimits;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -38,6 +41,8 @@ enum Key {
     Caller(String),
     Address(IpAddr),
     Failures(IpAddr),
+    DeviceLogins(IpAddr),
+    DevicePolls(IpAddr),
     /// All for which the table has no place, by the length of their period.
     Others(Duration),
 }
@@ -130,6 +135,31 @@ impl Rates {
         })
     }
 
+    /// Counts a login by the device flow that an address begins.
+    pub(crate) fn device_login(&self, from: IpAddr, now: Duration) -> Result<(), Problem> {
+        self.of_devices(Key::DeviceLogins, DEVICE_LOGINS_MAX, "begins", from, now)
+    }
+
+    /// Counts a poll for one.
+    pub(crate) fn device_poll(&self, from: IpAddr, now: Duration) -> Result<(), Problem> {
+        self.of_devices(Key::DevicePolls, DEVICE_POLLS_MAX, "polls for", from, now)
+    }
+
+    fn of_devices(
+        &self,
+        key: fn(IpAddr) -> Key,
+        most: u32,
+        does: &str,
+        from: IpAddr,
+        now: Duration,
+    ) -> Result<(), Problem> {
+        let (most, from) = (if self.limits().address == 0 { 0 } else { most }, host(from));
+        self.take(key(from), most, MINUTE, now).map_err(|wait| {
+            let what = format!("{from} {does} a device login more than {most} times a minute");
+            Problem::limited(&what, wait, "--address-rate-limit")
+        })
+    }
+
     fn hold(&self, key: Key, most: usize) -> Option<Held> {
         let mut counts = self.counts();
         let open = counts.open.entry(key.clone()).or_default();
@@ -190,6 +220,15 @@ mod tests {
         let refused = (0..4).find_map(|_| rates.failure(from, ms(0)).err()).unwrap();
         assert_eq!((refused.status.as_u16(), refused.retry_after), (429, Some(20)));
         assert!(rates.of_address(from, ms(0)).is_ok());
+    }
+
+    #[test]
+    fn polls_of_the_device_flow_are_bounded_unless_addresses_have_no_limit() {
+        let (rates, from) = (rates(), IpAddr::from([192, 0, 2, 1]));
+        let passed = || (0..999).filter(|_| rates.device_poll(from, MINUTE).is_ok()).count();
+        assert_eq!(passed(), DEVICE_POLLS_MAX as usize);
+        rates.set(RateLimits { address: 0, ..rates.limits() });
+        assert_eq!(passed(), 999);
     }
 
     #[test]

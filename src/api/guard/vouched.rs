@@ -8,10 +8,11 @@ use axum::http::StatusCode;
 use super::caller::unauthenticated;
 use crate::api::context::Context;
 use crate::api::error::Problem;
+use crate::auth::claims::quoted;
 use crate::auth::jwt::Jwt;
 use crate::auth::people::{self, Chain};
 use crate::model::access::ApiToken;
-use crate::model::issuer::{Holder, Issuer, Provider, User};
+use crate::model::issuer::{Holder, Issuer, Provider};
 use crate::model::time::Timestamp;
 use crate::state::State;
 
@@ -48,22 +49,32 @@ pub(super) fn job(context: &Context, state: &State, text: &[u8]) -> Result<Arc<A
     token(Holder::Job(alloc.ok_or_else(ended)?.job.clone(), pass.alloc), now, pass.expires_at)
 }
 
-/// The user of a JWT that an issuer has signed for this audience, and when the JWT ends.
+/// Checks that an issuer has signed a JWT for this audience; returns when the JWT ends.
 pub(crate) async fn checked(
     context: &Context,
     (issuer, provider): (&Issuer, &Provider),
     audience: &str,
     jwt: &Jwt<'_>,
-) -> Result<(User, Timestamp), Problem> {
+) -> Result<Timestamp, Problem> {
     let name = &issuer.name;
+    if let Some(algorithm) = jwt.unsupported_algorithm() {
+        return Err(unauthenticated(format!(
+            "JWT not valid: its algorithm {} is not supported; have issuer {name} sign with RS256 \
+             or ES256",
+            quoted(algorithm)
+        )));
+    }
     let signed = context.issuers.has_signed(provider, jwt).await;
     if !signed.map_err(|why| issuer_away(issuer, &why))? {
         return Err(unauthenticated(format!(
             "JWT not valid: no key of issuer {name} has signed it"
         )));
     }
-    let user = jwt.user((name, provider), audience, context.clock.now());
-    user.map_err(|why| unauthenticated(format!("JWT of issuer {name} {why}")))
+    jwt.valid_until(provider, audience, context.clock.now()).map_err(|why| refused(issuer, &why))
+}
+
+fn refused(issuer: &Issuer, why: &str) -> Problem {
+    unauthenticated(format!("JWT of issuer {} {why}", issuer.name))
 }
 
 /// An issuer can't be asked.
@@ -85,16 +96,20 @@ pub(super) async fn program(
         let Some((provider, Some(audience))) = provider.map(|one| (one, &one.audience)) else {
             continue;
         };
-        match checked(context, (issuer, provider), audience, jwt).await {
+        let user =
+            || jwt.claims().user(&issuer.name, provider).map_err(|why| refused(issuer, &why));
+        let end = checked(context, (issuer, provider), audience, jwt).await;
+        match end.and_then(|end| Ok((user()?, end))) {
             Ok((user, end)) => return token(Holder::User(user), issuer.changed_at, end),
             Err(problem) => refusal = Some(problem),
         }
     }
     Err(refusal.unwrap_or_else(|| {
-        unauthenticated(
-            "JWT not valid: its claim iss is no issuer with an audience; an administrator can add \
-             it with: orch issuer put NAME --url URL --audience AUDIENCE",
-        )
+        unauthenticated(format!(
+            "JWT not valid: its claim iss, {}, is no issuer with an audience; an administrator can \
+             add it with: orch issuer put NAME --url URL --audience AUDIENCE",
+            quoted(jwt.text("iss").unwrap_or_default())
+        ))
     }))
 }
 

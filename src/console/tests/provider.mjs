@@ -1,6 +1,7 @@
 // A provider of OpenID Connect for the tests in tests/it: node provider.mjs ADDRESS ALGORITHM REDIRECT_URI…
 // It has a new key at each start, and lets in whoever names themselves. Its clients are orch, for
-// logins, and ci, whose tokens are JWTs; both have the secret in CLIENT_SECRET.
+// logins, and ci, whose tokens are JWTs; both have the secret in CLIENT_SECRET. Email addresses and
+// groups are only in UserInfo.
 import { generateKeyPairSync, randomUUID } from 'node:crypto';
 import { createServer } from 'node:http';
 import Provider from 'oidc-provider';
@@ -18,7 +19,13 @@ const provider = new Provider(issuer.origin, {
   jwks: { keys: [{ ...privateKey.export({ format: 'jwk' }), kid: randomUUID() }] },
   cookies: { keys: [randomUUID()] },
   clients: [
-    { ...client, client_id: 'orch', redirect_uris: redirects, application_type: 'native' },
+    {
+      ...client,
+      client_id: 'orch',
+      redirect_uris: redirects,
+      application_type: 'native',
+      grant_types: ['authorization_code', 'urn:ietf:params:oauth:grant-type:device_code'],
+    },
     {
       ...client,
       client_id: 'ci',
@@ -29,7 +36,6 @@ const provider = new Provider(issuer.origin, {
   ],
   pkce: { required: () => true },
   claims: { email: ['email'], profile: ['groups'] },
-  conformIdTokenClaims: false,
   findAccount: (_, sub) => ({
     accountId: sub,
     claims: () => ({ sub, email: `${sub}@example.org`, groups: GROUPS[sub] ?? [] }),
@@ -37,6 +43,7 @@ const provider = new Provider(issuer.origin, {
   extraTokenClaims: (context) => ({ ref: context.oidc.body.ref }),
   features: {
     devInteractions: { enabled: false },
+    deviceFlow: { enabled: true },
     clientCredentials: { enabled: true },
     resourceIndicators: {
       getResourceServerInfo: (_, resource) => ({

@@ -330,6 +330,7 @@ async function issuer(page) {
   };
   await as('bob');
   await page.getByRole('alert').getByText('user:sso/bob has no role').waitFor();
+  await page.getByRole('alert').getByText('claim groups has "guests"').waitFor();
   await accessible(page);
   await as('ann');
   await heading(page, 'Jobs').waitFor();

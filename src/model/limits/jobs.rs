@@ -286,7 +286,7 @@ pub const BINDINGS_MAX: usize = 20_000;
 pub const ISSUERS_MAX: usize = 32;
 /// Logins of a user; a further one ends the oldest.
 pub const USER_LOGINS_MAX: usize = 16;
-/// Groups of a user.
+/// Groups that a login keeps. Of more, it keeps those that are bound.
 pub const USER_GROUPS_MAX: usize = 500;
 /// Bytes of the name of a user or group, of a pattern, and of a setting of an issuer.
 pub const CLAIM_BYTES_MAX: usize = 512;
@@ -294,6 +294,18 @@ pub const CLAIM_BYTES_MAX: usize = 512;
 pub const JWT_BYTES_MAX: usize = 64 << 10;
 /// Bytes of an answer of an issuer, and of its certificates.
 pub const ISSUER_ANSWER_BYTES_MAX: usize = 256 << 10;
+/// Bytes of an issuer's answer with an ID token or with UserInfo.
+pub const ISSUER_CLAIMS_BYTES_MAX: usize = 1 << 20;
+/// Redirects that a request to an issuer follows.
+pub const ISSUER_REDIRECTS_MAX: usize = 5;
+/// Requests for logins that a server has in flight to one issuer.
+pub const ISSUER_REQUESTS_MAX: usize = 32;
+/// Logins with `--device` that one address begins in a minute.
+pub const DEVICE_LOGINS_MAX: u32 = 30;
+/// Requests in a minute with which one address polls for logins with `--device`.
+pub const DEVICE_POLLS_MAX: u32 = 600;
+/// Seconds that a login with `--device` waits for its confirmation.
+pub const DEVICE_WAIT_SECS_MAX: u64 = 1800;
 /// Milliseconds that a login may last.
 pub const LOGIN_MS_MAX: u64 = 30 * 24 * 3_600_000;
 /// Milliseconds that the token of a job's identity is valid.

@@ -284,6 +284,36 @@ fn a_restored_snapshot_leaves_access_alone() {
 }
 
 #[test]
+fn tokens_of_servers_that_are_no_members_end_with_format_3() {
+    let of_server = |name: &str, secret| {
+        let created_by = format!("server {name}");
+        let token = ApiToken { created_by, ..token(&format!("admin-{name}"), secret) };
+        change(AccessChange::CreateToken { token, replace: false })
+    };
+    let cluster = |cluster_id, format| {
+        let mut state = State::default();
+        let start = [Command::RaiseFormat { format }, Command::FoundCluster { cluster_id }];
+        run(&mut state, start.into_iter().chain([found(1), of_server("s1", cluster_id as u8)]));
+        state
+    };
+    let mut old = cluster(7, 2);
+    let program = change(AccessChange::CreateToken { token: token("ci", 2), replace: false });
+    run(&mut old, [of_server("s3", 3), program]);
+    let names = |state: &State| -> Vec<_> {
+        state.access().tokens().map(|token| token.name.to_string()).collect()
+    };
+    for (format, restored) in [(2, &["admin-s1", "admin-s3", "ci"][..]), (3, &["admin-s1", "ci"])] {
+        let (mut new, bytes) = (cluster(8, format), bytes_of(&old));
+        let (length, checksum) = (bytes.len() as u64, xxhash_rust::xxh3::xxh3_64(&bytes));
+        let commit = Command::RestoreCommit { length, checksum };
+        run(&mut new, [Command::RestoreChunk { offset: 0, bytes }, commit]);
+        assert_eq!(names(&new), restored);
+        run(&mut new, [Command::RaiseFormat { format: 3 }]);
+        assert_eq!(names(&new), ["admin-s1", "ci"]);
+    }
+}
+
+#[test]
 fn a_snapshot_sealed_by_another_keyring_asks_for_it() {
     let sealed = |key: u8| Authority { sealed_key: vec![key; 9], ..authority(1) };
     let found = |key| {

@@ -129,6 +129,29 @@ fn a_user_has_few_logins_and_the_roles_of_patterns_and_groups() {
 }
 
 #[test]
+fn an_issuer_with_a_separator_of_groups_needs_format_3() {
+    let format = |groups_separator| {
+        let provider = crate::model::issuer::Provider {
+            url: "https://id.example".into(),
+            authorities: None,
+            client_id: None,
+            client_secret: Vec::new(),
+            scopes: Vec::new(),
+            audience: None,
+            user_claim: "sub".into(),
+            groups_claim: "groups".into(),
+            groups_separator,
+            require: Default::default(),
+            ttl: crate::model::time::Millis(1),
+        };
+        let (name, proof) = ("sso".parse().unwrap(), Proof::Oidc(Box::new(provider)));
+        let issuer = Issuer { name, proof, changed_at: Timestamp(1), changed_by: String::new() };
+        Command::from(RoleChange::PutIssuer(issuer)).format()
+    };
+    assert_eq!([format(None), format(Some(",".into()))], [2, 3]);
+}
+
+#[test]
 fn the_bytes_of_secrets_and_roles_are_pinned() {
     let mut state = State::default();
     let mut writer = codec::BatchWriter::new(Timestamp(1_700_000_000_000));

@@ -1,18 +1,30 @@
-//! What says who somebody is, and what they may do: JWTs, their keys, tokens of jobs, keyrings, rules
-//! and subjects.
+//! What says who somebody is, and what they may do: JWTs, their keys, answers of providers, tokens
+//! of jobs, keyrings, rules and subjects.
 
+use orch::auth::claims::Claims;
 use orch::auth::jwt::{Jwt, KeySet};
 use orch::auth::keys;
+use orch::auth::oauth::{DeviceCodes, OauthError};
 use orch::model::role::{Rule, Subject};
 
-/// A text, and in further lines a key set or a keyring. Nothing that a fuzzer makes is signed, and a
-/// rule or subject reads the same as it is shown.
+/// A text, and in further lines a key set, a keyring or a provider's answer. Nothing that a fuzzer makes
+/// is signed, nothing of an answer is shown with control characters, and a rule or subject reads the same
+/// as it is shown.
 pub fn feed(data: &[u8]) {
     let Ok(text) = std::str::from_utf8(data) else { return };
     let (first, rest) = text.split_once('\n').unwrap_or((text, ""));
     if let (Some(jwt), Ok(keys)) = (Jwt::parse(first), serde_json::from_str::<KeySet>(rest)) {
         assert!(!keys.has_signed(&jwt) || !jwt.is_for("orch"));
     }
+    let mut shown = Vec::from_iter(OauthError::of_challenge(first).map(|error| error.to_string()));
+    if let Ok(answer) = serde_json::from_str::<serde_json::Value>(rest) {
+        shown.extend(OauthError::read(&answer).map(|error| error.to_string()));
+        shown.extend(DeviceCodes::read(&answer).map(|codes| codes.user_code + &codes.url));
+        if let Some(claims) = answer.as_object().cloned().map(Claims::from) {
+            shown.extend([claims.names(), claims.describe(&first.replace(char::is_control, ""))]);
+        }
+    }
+    assert!(!shown.concat().contains(char::is_control), "{shown:?}");
     if let Ok(keyring) = keys::parse(rest, None) {
         assert_eq!(keyring.job_pass(1, first.as_bytes(), &keyring.ids()), None);
     }

@@ -21,6 +21,7 @@ fn a_new_key_reaches_a_server_that_was_down_and_the_old_one_opens_nothing_new() 
     let [old, before, after] =
         ["old.keyring", "before.snap", "after.snap"].map(|name| text(cluster.path().join(name)));
     std::fs::copy(cluster.member("s1").data_dir.join("keyring"), &old).unwrap();
+    let program = cluster.orch(&["token", "create", "ci", "--role", "viewer"]).ok().stdout;
     cluster.orch(&["snapshot", "save", &before]).ok();
     cluster.stop("s3");
     cluster.orch(&["secret", "rekey"]).ok().says(&["has sealed 1 version"]);
@@ -37,6 +38,14 @@ fn a_new_key_reaches_a_server_that_was_down_and_the_old_one_opens_nothing_new() 
     cluster.orch(&["secret", "rm", "pw"]).ok();
     cluster.orch(&["snapshot", "restore", &before, "--yes"]).ok();
     opens(&cluster, "s2", "hush-1");
+
+    // The lost majority of the manual: the tokens of the old servers stay behind.
+    let new = Cluster::secure(1);
+    let keyring = text(cluster.member("s3").data_dir.join("keyring"));
+    new.orch(&["snapshot", "restore", &after, "--yes", "--keyring", &keyring]).ok();
+    let status = |token: &str| new.http("s1").with_token(Some(token)).get("/v1/whoami").status;
+    let [s1, s2, s3] = ["s1", "s2", "s3"].map(|server| cluster.login(server).unwrap().1);
+    assert_eq!([&s1, &s2, &s3, program.trim()].map(status), [401, 401, 401, 200]);
 
     let other = Cluster::start(1);
     let restore =

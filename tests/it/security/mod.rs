@@ -9,6 +9,7 @@ mod members;
 mod origins;
 mod people;
 mod projects;
+mod providers;
 mod roles;
 mod routes;
 mod secrets;

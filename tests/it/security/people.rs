@@ -59,6 +59,21 @@ fn log_in(
     Output { stderr, ..Output::of(&arguments, child.wait_with_output().unwrap()) }
 }
 
+/// `orch login --device`, confirmed with a browser elsewhere.
+fn log_in_with_device(settings: &[(&str, &str)], provider: &Provider, name: &str) -> Output {
+    let arguments = ["login", "--device"];
+    let mut child = command(settings, &arguments);
+    child.env("ORCH_TEST_DEVICE_SECOND_MS", "50").stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = child.spawn().unwrap();
+    let mut lines = BufReader::new(child.stderr.take().unwrap()).lines().map(Result::unwrap);
+    let page =
+        lines.find(|line| line.trim().starts_with("http") || line.contains("error")).unwrap();
+    let code = lines.find_map(|line| Some(line.split_once("enter the code ")?.1.to_owned()));
+    provider.confirm(page.trim(), &code.expect(&page), name);
+    let stderr = lines.collect::<Vec<_>>().join("\n");
+    Output { stderr, ..Output::of(&arguments, child.wait_with_output().unwrap()) }
+}
+
 #[test]
 fn a_person_logs_in_and_has_the_roles_of_their_groups() {
     let (cluster, mut provider) = with_logins(1);
@@ -68,7 +83,7 @@ fn a_person_logs_in_and_has_the_roles_of_their_groups() {
     let (address, authorities) = (cluster.api_address("s1"), cluster.login("s1").unwrap().0);
     let first = ["--addr", &address, "--cacert", authorities.to_str().unwrap()];
     let refused = log_in(&settings, &first, &provider, "bob", false).code(4);
-    refused.says(&["user:sso/bob@example.org has no role"]);
+    refused.says(&["user:sso/bob@example.org has no role: claim groups has \"guests\""]);
     let done = log_in(&settings, &first, &provider, "ann", false).ok();
     done.says(&[
         "you are user:sso/ann@example.org: developer to group:sso/web in project shop, ends in",
@@ -88,6 +103,9 @@ fn a_person_logs_in_and_has_the_roles_of_their_groups() {
     orch(&["logout"]).ok();
     assert_eq!(logins(), 1);
     orch(&["whoami"]).code(4).says(&["orch login"]);
+    log_in_with_device(&settings, &provider, "ann")
+        .ok()
+        .says(&["you are user:sso/ann@example.org"]);
     cluster.orch(&["issuer", "rm", "sso"]).ok();
     assert_eq!(logins(), 0);
     assert!(!cluster.orch(&["role", "ls"]).ok().stdout.contains("sso"));
@@ -150,14 +168,14 @@ fn a_program_sends_the_jwt_of_its_issuer() {
     let says = |jwt: &str, part: &str| assert!(ask(jwt).contains(part), "{}", ask(jwt));
     let jwt = provider.jwt("orch", "main");
     says(&jwt, "is no issuer with an audience");
-    put(&format!("{url}/")).code(4).says(&["use exactly that URL"]);
+    put(&format!("{url}/jwks/..")).code(4).says(&["use exactly that URL"]);
     put("http://id.example").code(4).says(&["has no TLS"]);
-    put(&url).ok();
+    put(&format!("{url}/")).ok();
     says(&jwt, "user:ci/ci lacks read:job");
     cluster.orch(&["role", "bind", "viewer", "user:ci/c*", "-p", "shop"]).ok();
     says(&jwt, "200 {");
     says(&provider.jwt("other", "main"), "is not for the audience orch");
-    says(&provider.jwt("orch", "pull"), "lacks the value of claim ref");
+    says(&provider.jwt("orch", "pull"), r#"of claim ref that is required: claim ref has \"pull\""#);
     let other = provider.jwt("orch", "main2");
     let (signed, _) = other.rsplit_once('.').unwrap();
     says(

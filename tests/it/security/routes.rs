@@ -23,6 +23,8 @@ const EXPECTED: &[(&str, &[&str])] = &[
             "GET /ui/{path}",
             "GET /v1/login",
             "POST /v1/login",
+            "POST /v1/login/device",
+            "POST /v1/login/device/finish",
             "POST /v1/login/finish",
         ],
     ),

@@ -10,6 +10,7 @@ mod command_line;
 pub mod docker;
 mod http;
 pub mod leaks;
+pub mod mock_provider;
 mod name_server;
 mod namespace;
 mod process;

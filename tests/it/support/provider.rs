@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use reqwest::Url;
-use reqwest::header::{COOKIE, LOCATION, SET_COOKIE};
+use reqwest::header::{CONTENT_TYPE, COOKIE, LOCATION, SET_COOKIE};
 
 use super::{Http, LONG, LoopbackAddress, Process, wait_until};
 
@@ -80,9 +80,31 @@ impl Provider {
 
     /// Does what a browser and its user do at this page; returns the address that it is sent back to.
     pub fn log_in(&self, page: &str, name: &str) -> Url {
+        self.browse(&mut BTreeMap::new(), page, None, name).0
+    }
+
+    /// Enters the code of a device flow at this page, and confirms it.
+    pub fn confirm(&self, page: &str, code: &str, name: &str) {
+        let mut cookies = BTreeMap::new();
+        let (_, form) = self.browse(&mut cookies, page, None, name);
+        let xsrf = form.split_once(r#"name="xsrf" value=""#).unwrap().1.split('"').next().unwrap();
+        let form = format!("xsrf={xsrf}&user_code={code}&confirm=yes");
+        let (_, last) = self.browse(&mut cookies, page, Some(form), name);
+        assert!(last.contains("Success"), "{last}");
+    }
+
+    /// Gets a page or posts a form, and follows redirects. Returns the last address, with its text if
+    /// it is the provider's.
+    fn browse(
+        &self,
+        cookies: &mut BTreeMap<String, String>,
+        page: &str,
+        mut form: Option<String>,
+        name: &str,
+    ) -> (Url, String) {
         let client =
             reqwest::Client::builder().no_proxy().redirect(reqwest::redirect::Policy::none());
-        let (client, mut cookies) = (client.build().unwrap(), BTreeMap::new());
+        let client = client.build().unwrap();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let mut url = Url::parse(page).unwrap();
         while url.as_str().starts_with(&self.url()) {
@@ -91,15 +113,25 @@ impl Provider {
             }
             let sent: Vec<_> =
                 cookies.iter().map(|(name, value)| format!("{name}={value}")).collect();
-            let request = client.get(url.clone()).header(COOKIE, sent.join("; "));
+            let request = match form.take() {
+                Some(form) => client
+                    .post(url.clone())
+                    .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
+                    .body(form),
+                None => client.get(url.clone()),
+            };
+            let request = request.header(COOKIE, sent.join("; "));
             let reply = runtime.block_on(async { request.send().await }).unwrap();
             for cookie in reply.headers().get_all(SET_COOKIE) {
                 let pair = cookie.to_str().unwrap().split(';').next().unwrap().split_once('=');
                 cookies.extend(pair.map(|(name, value)| (name.to_owned(), value.to_owned())));
             }
-            let next = reply.headers().get(LOCATION).unwrap_or_else(|| panic!("{url}: {reply:?}"));
+            let Some(next) = reply.headers().get(LOCATION) else {
+                assert!(reply.status().is_success(), "{url}: {reply:?}");
+                return (url, runtime.block_on(reply.text()).unwrap());
+            };
             url = url.join(next.to_str().unwrap()).unwrap();
         }
-        url
+        (url, String::new())
     }
 }

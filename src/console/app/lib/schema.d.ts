@@ -503,6 +503,49 @@ export interface components {
             /** @description A phrase that fits after "waiting for": `web.3 to become ready`. */
             what: string;
         };
+        /** @description A login that the user has to confirm with a browser on any machine. */
+        DeviceBegun: {
+            /**
+             * Format: int64
+             * @description Seconds until the code expires.
+             */
+            expires_in: number;
+            /**
+             * Format: int64
+             * @description Seconds to wait before each poll.
+             */
+            interval: number;
+            /** @description A secret with which the client polls. */
+            ticket: string;
+            /** @description The issuer's page. */
+            url: string;
+            /** @description The same page with the code filled in, if the issuer has one. */
+            url_with_code?: string | null;
+            /** @description What the user enters there. */
+            user_code: string;
+        };
+        /** @description A login by the device flow that is not confirmed yet. */
+        DevicePending: {
+            /**
+             * Format: int64
+             * @description The least interval in seconds from now on, if the issuer names one.
+             */
+            interval?: number | null;
+            /** @description Whether the client has to add 5 seconds to its interval. */
+            slow_down: boolean;
+        };
+        /** @description Asks whether a login by the device flow is confirmed. */
+        DevicePoll: {
+            /** @description As at its beginning. */
+            issuer: string;
+            /** @description Of its beginning. */
+            ticket: string;
+        };
+        /** @description Begins a login by the device flow (RFC 8628). */
+        DeviceRequest: {
+            /** @description The issuer. */
+            issuer: string;
+        };
         /** @description An allocation that is left on a draining node. */
         DrainLeft: {
             /** @description The allocation. */
@@ -899,6 +942,11 @@ export interface components {
              */
             groups_claim: string | null;
             /**
+             * @description What separates groups in one text [default: a text is one group].
+             * @default null
+             */
+            groups_separator: string | null;
+            /**
              * @description Claims that each token must have, each with a pattern.
              * @default {}
              */
@@ -1227,8 +1275,15 @@ export interface components {
         };
         /** @description Where people can log in. */
         LoginChoices: {
+            /** @description Whether this server has `/v1/login/device`. */
+            device_flow?: boolean;
             /** @description The names of the issuers. */
             issuers: string[];
+        };
+        /** @description A login that has succeeded. */
+        LoginFinished: components["schemas"]["TokenCreated"] & {
+            /** @description Why it may lack groups that the user has. */
+            warning?: string | null;
         };
         /** @description Begins a login. */
         LoginRequest: {

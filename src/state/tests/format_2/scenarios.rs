@@ -560,6 +560,7 @@ pub(super) fn secrets_and_roles(log: &mut Log) {
         audience: Some("orch".into()),
         user_claim: "email".into(),
         groups_claim: "groups".into(),
+        groups_separator: None,
         require: [("hd".into(), "example".into())].into(),
         ttl: Millis::from_secs(3600),
     };
