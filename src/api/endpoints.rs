@@ -167,6 +167,7 @@ fn concerns(event: &Event, id: &JobId) -> bool {
         Event::VariableChanged { .. }
         | Event::SecretChanged { .. }
         | Event::AccessChanged { .. }
+        | Event::TimeSet { .. }
         | Event::RunChanged { .. }
         | Event::ProjectChanged { .. }
         | Event::PolicyChanged { .. }

@@ -71,6 +71,7 @@ mod socket;
 mod sse;
 mod submit;
 mod system;
+mod time;
 mod usage;
 mod variables;
 mod work;

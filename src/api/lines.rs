@@ -63,10 +63,14 @@ impl Lines {
 
     /// Ends connections all the time, until cancelled.
     pub(super) async fn watch(self, consensus: Consensus) {
+        let mut back = consensus.views().borrow().state.time_set().back;
         loop {
             tokio::time::sleep(CHECK).await;
             let state = consensus.views().borrow().state.clone();
-            self.check(&state, consensus.state_time());
+            // Connections know the ends of their tokens as they were before.
+            let was_set_back = std::mem::replace(&mut back, state.time_set().back) != back;
+            let now = if was_set_back { Timestamp(u64::MAX) } else { consensus.state_time() };
+            self.check(&state, now);
         }
     }
 

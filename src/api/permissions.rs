@@ -82,6 +82,7 @@ const TABLE: &[Row] = &[
     Row("GET", "/v1/can", Needs::Token),
     // It has only what its caller may read.
     Row("GET", "/v1/marathon", Needs::Token),
+    Row("GET", "/v1/time", Needs::Token),
     row("GET", "/metrics", Read, Metrics, Cluster),
     row("GET", "/prometheus/api/v1/query", Read, Metrics, Cluster),
     row("POST", "/prometheus/api/v1/query", Read, Metrics, Cluster),
@@ -180,6 +181,7 @@ const TABLE: &[Row] = &[
     row("GET", "/v1/audit", Read, Audit, Cluster),
     row("DELETE", "/v1/servers/{name}", Write, Server, Cluster),
     row("POST", "/v1/servers/transfer", Write, Server, Cluster),
+    row("POST", "/v1/time/set", Write, Server, Cluster),
     row("GET", "/v1/servers/self/checksum", Read, Server, Cluster),
     row("GET", "/v1/servers/self/program", Read, Server, Cluster),
     row("PUT", "/v1/servers/self/program", Write, Server, Cluster),

@@ -127,7 +127,7 @@ pub(super) async fn add_certificate(
     }
     let certificate = signer.host_certificate(&body, Origin::Given);
     let certificate = certificate.map_err(|error| Problem::invalid(error.to_string()))?;
-    if certificate.valid_until <= context.consensus.state_time() {
+    if certificate.valid_until <= context.clock.now() {
         let until: super::view::time::Time = certificate.valid_until.into();
         return Err(Problem::invalid(format!(
             "the certificate has expired: it was valid until {until}"

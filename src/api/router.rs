@@ -35,6 +35,7 @@
 //! | `GET /prometheus/api/v1/query`, `POST /prometheus/api/v1/query`, `GET /prometheus/api/v1/query_range`, `POST /prometheus/api/v1/query_range`, `GET /prometheus/api/v1/series`, `POST /prometheus/api/v1/series`, `GET /prometheus/api/v1/labels`, `POST /prometheus/api/v1/labels`, `GET /prometheus/api/v1/label/{name}/values`, `GET /prometheus/api/v1/metadata`, `GET /prometheus/api/v1/status/buildinfo` | as in Prometheus | as in Prometheus | as in Prometheus |
 //! | `GET /v1/servers`, `GET /v1/proxies`, `GET /v1/marathon` | | | `Page<ServerRow>`; `Page<ProxyRow>`; `MarathonStatus` |
 //! | `POST /v1/servers/transfer`, `GET /v1/servers/self/checksum` | | `TransferRequest`; none | `TransferReply`; `ChecksumReply` |
+//! | `GET /v1/time`, `POST /v1/time/set` | | | `TimeStatus`; `SetTimeReply` |
 //! | `GET /v1/servers/self/program`, `PUT /v1/servers/self/program` | | none; the program's bytes | `ProgramReply`; `ProgramReceived` |
 //! | `POST /v1/servers/self/program/start` | | `StartProgram` | 202 |
 //! | `POST /v1/certificates` | | PEM: certificate, chain and key | `CertificateRow` |
@@ -200,6 +201,8 @@ fn routes() -> OpenApiRouter<Context> {
         .routes(routes!(servers::remove_server))
         .routes(routes!(servers::transfer_leadership))
         .routes(routes!(servers::read_checksum))
+        .routes(routes!(super::time::read_time))
+        .routes(routes!(super::time::set_time))
         .routes(routes!(program::read_program, program::receive_program))
         .routes(routes!(program::start_program))
         .routes(routes!(access::list_authorities))

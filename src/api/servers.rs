@@ -43,6 +43,7 @@ pub(super) async fn rows(context: &Context) -> Vec<ServerRow> {
         format: status.format,
         zk_addr: status.zk.plain,
         zk_tls_addr: status.zk.tls,
+        clock_ahead_ms: status.clock_ahead,
     };
     context.consensus.servers().await.into_iter().map(row).collect()
 }

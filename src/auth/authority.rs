@@ -8,11 +8,10 @@ use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose, PublicKeyData, SanType, SerialNumber, SubjectPublicKeyInfo,
 };
-use ring::rand::{SecureRandom as _, SystemRandom};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
 use super::identity::Identity;
-use super::keyring::{Keyring, KeyringError};
+use super::keyring::{Keyring, KeyringError, random};
 use super::secret::digest;
 use crate::fault;
 use crate::limits::{AUTHORITY_MS, CERTIFICATE_MS};
@@ -60,11 +59,21 @@ fn date(ms: u64) -> SystemTime {
 }
 
 fn serial() -> Result<SerialNumber, KeyringError> {
-    let mut bytes = [0; 16];
-    SystemRandom::new().fill(&mut bytes).map_err(|_| KeyringError::Random)?;
+    let mut bytes = random::<16>()?;
     // Positive, and without a leading zero.
     bytes[0] = bytes[0] & 0x3f | 0x40;
     Ok(SerialNumber::from_slice(&bytes))
+}
+
+/// A new key, on the curve P-256. A simulation gets one of Ed25519 from its seed: signatures of ECDSA
+/// are random, and so is their length.
+fn new_key() -> Result<KeyPair, AuthorityError> {
+    /// What PKCS #8 has before such a key (RFC 8410).
+    const HEAD: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
+    Ok(match crate::clock::is_seeded() {
+        true => KeyPair::try_from([HEAD, &random::<32>()?].concat())?,
+        false => KeyPair::generate()?,
+    })
 }
 
 impl Authority {
@@ -73,7 +82,7 @@ impl Authority {
     /// # Errors
     /// See [`AuthorityError`].
     pub fn found(now: Timestamp) -> Result<Self, AuthorityError> {
-        let key = KeyPair::generate()?;
+        let key = new_key()?;
         let certificate = ca_params(&key, now)?.self_signed(&key)?.der().clone();
         Ok(Self { key, certificate, crossed: None, created_at: now })
     }
@@ -84,9 +93,9 @@ impl Authority {
     /// # Errors
     /// See [`AuthorityError`].
     pub fn succeed(&self, now: Timestamp) -> Result<Self, AuthorityError> {
-        // Their creation tells authorities apart.
-        let now = now.max(Timestamp(self.created_at.0 + 1));
-        let key = KeyPair::generate()?;
+        // Their creation tells authorities apart. This one may be dated by a clock that was ahead.
+        let now = Timestamp(now.0 + u64::from(now == self.created_at));
+        let key = new_key()?;
         let params = ca_params(&key, now)?;
         let certificate = params.self_signed(&key)?.der().clone();
         let crossed = params.signed_by(&key, &self.issuer()?)?.der().clone();
@@ -225,7 +234,7 @@ impl MemberKey {
     /// # Errors
     /// The operating system has no random numbers.
     pub fn generate() -> Result<Self, AuthorityError> {
-        Ok(Self(KeyPair::generate()?))
+        Ok(Self(new_key()?))
     }
 
     /// Reads a key from its PKCS #8 encoding.

@@ -66,6 +66,18 @@ pub(super) fn is_root(certificate: &CertificateDer<'_>) -> bool {
         .is_ok_and(|(_, certificate)| certificate.subject() == certificate.issuer())
 }
 
+/// A warning if the certificate of an authority is not valid at the time of a clock. orch's own
+/// connections don't look at the dates of an authority, but most other clients do.
+pub fn authority_warning(certificate: &[u8], now: Timestamp) -> Option<String> {
+    let (begins, ends) = validity(&certificate.into())?;
+    let what = match (now < begins, now >= ends) {
+        (true, _) => format!("is not valid before {}", written(begins)),
+        (_, true) => format!("has expired at {}", written(ends)),
+        _ => return None,
+    };
+    Some(format!("the certificate authority {what}, so that clients such as curl refuse it"))
+}
+
 /// From when to when a certificate is valid; none if it can't be read.
 pub fn validity(certificate: &CertificateDer<'_>) -> Option<(Timestamp, Timestamp)> {
     let (_, certificate) = X509Certificate::from_der(certificate).ok()?;

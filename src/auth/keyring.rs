@@ -64,8 +64,11 @@ pub fn key_name(id: &KeyId) -> String {
     id.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Random bytes of the operating system.
+/// Random bytes of the operating system; in a simulation, those of its seed.
 pub(super) fn random<const N: usize>() -> Result<[u8; N], KeyringError> {
+    if crate::clock::is_seeded() {
+        return Ok(std::array::from_fn(|_| crate::clock::random() as u8));
+    }
     let mut bytes = [0; N];
     SystemRandom::new().fill(&mut bytes).map_err(|_| KeyringError::Random)?;
     Ok(bytes)

@@ -24,7 +24,7 @@ fn purpose(id: &SecretId, version: u64) -> String {
 pub struct JobPass {
     /// The replica that got it.
     pub alloc: AllocId,
-    /// When it ends.
+    /// When it ends, in log time: it must not come back when cluster time is set back.
     pub expires_at: Timestamp,
 }
 

@@ -5,7 +5,6 @@ use std::str::FromStr;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use ring::rand::{SecureRandom as _, SystemRandom};
 
 use super::keyring::KeyringError;
 use crate::model::access::Digest;
@@ -28,9 +27,7 @@ pub fn digest(bytes: &[u8]) -> Digest {
 /// # Errors
 /// The operating system has no random numbers.
 pub fn random() -> Result<String, KeyringError> {
-    let mut bytes = [0; 32];
-    SystemRandom::new().fill(&mut bytes).map_err(|_| KeyringError::Random)?;
-    Ok(URL_SAFE_NO_PAD.encode(bytes))
+    Ok(URL_SAFE_NO_PAD.encode(super::keyring::random::<32>()?))
 }
 
 /// A new secret of an API token.

@@ -1,4 +1,4 @@
-//! `orch server ls|remove|transfer|upgrade`: manages the cluster's servers. `start` implements `orch server`
+//! `orch server ls|remove|transfer|set-time|upgrade`: manages the cluster's servers. `start` implements `orch server`
 //! without a verb, which starts one.
 
 use clap::{Args, Subcommand};
@@ -8,12 +8,13 @@ use serde_json::json;
 use super::client::Call;
 use super::context::Context;
 use super::failure::{Exit, Outcome};
-use super::output::{Cell, note};
+use super::output::{Cell, note, warn};
 use super::start::ServerFlags;
 use super::upgrade::{self, UpgradeArgs};
 use super::words::or_dash;
 use crate::model::name::ServerName;
-use crate::view::server::{ServerRow, TransferReply, TransferRequest};
+use crate::model::time::ahead_or_behind;
+use crate::view::server::{ServerRow, SetTimeReply, TimeStatus, TransferReply, TransferRequest};
 
 /// Verbs and flags of `orch server`.
 #[derive(Debug, Args)]
@@ -51,6 +52,8 @@ pub(super) enum ServerVerb {
         #[arg(long, value_name = "SERVER", conflicts_with = "server")]
         to: Option<ServerName>,
     },
+    /// Set cluster time to the clocks of the servers, after a wrong clock was corrected
+    SetTime,
     /// Give all servers another program, and restart one after the other
     Upgrade(UpgradeArgs),
 }
@@ -100,6 +103,18 @@ pub(super) async fn run(verb: ServerVerb, context: &Context) -> Outcome {
             if let Some(warning) = no_majority(&rows) {
                 note(&warning);
             }
+            warn_of_clocks(context).await;
+        }
+        ServerVerb::SetTime => {
+            let call = Call::new(Method::POST, ["time", "set"]).without_key().hint(HINT);
+            let reply: SetTimeReply = context.client.json(call).await?;
+            let now = reply.cluster_time;
+            output.value(&reply, || match reply.moved_ms {
+                0 => format!("cluster time is {now}, close to the clocks; nothing was changed"),
+                by => {
+                    format!("set cluster time to {now}; it was {} the clocks", ahead_or_behind(-by))
+                }
+            })?;
         }
         ServerVerb::Upgrade(args) => return upgrade::run(args, context).await,
         ServerVerb::Remove { server } => {
@@ -121,6 +136,18 @@ pub(super) async fn run(verb: ServerVerb, context: &Context) -> Outcome {
         }
     }
     Ok(Exit::DONE)
+}
+
+/// Prints what wrong clocks have caused, for people.
+pub(super) async fn warn_of_clocks(context: &Context) {
+    if !context.output.for_people() {
+        return;
+    }
+    // Servers of older releases don't have the route.
+    let status = context.client.json::<TimeStatus>(Call::get(["time"])).await;
+    for one in status.into_iter().flat_map(|status| status.warnings) {
+        warn(&format!("{}; {}: {}", one.sentence, one.next_step.why, one.next_step.command));
+    }
 }
 
 /// A warning if no majority of the voters is reachable.

@@ -42,6 +42,7 @@ pub(super) async fn run(args: StatusArgs, context: &Context) -> Outcome {
         }
         None => list(&args, context).await?,
     }
+    super::server::warn_of_clocks(context).await;
     Ok(Exit::DONE)
 }
 

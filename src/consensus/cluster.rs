@@ -51,6 +51,7 @@ impl Core {
         });
         let (checksum_index, checksum) =
             self.checksums.borrow().back().copied().unwrap_or_default();
+        let clock_offset = self.clock_offset();
         PeerStatus {
             server: self.me.clone(),
             cluster_id: self.identity().cluster_id,
@@ -63,6 +64,7 @@ impl Core {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             format: self.tuning().format,
             zk: self.zk_addrs.get().cloned().unwrap_or_default(),
+            clock_offset,
         }
     }
 
@@ -71,7 +73,7 @@ impl Core {
             let message = format!("invalid batch of {} requests", requests.len());
             return Err(CallError::Refused(message));
         }
-        let mut writer = BatchWriter::new(self.state_time());
+        let mut writer = BatchWriter::new(self.log_time());
         for request in requests {
             let fits = request.len() <= REQUEST_BYTES_MAX && writer.can_hold(request.len());
             // An entry that can't be decoded would stop every server that applies it.

@@ -26,7 +26,7 @@ use super::state_time::StateTime;
 use super::types::{StoredMembership, TypeConfig};
 use crate::ground::Ground;
 use crate::model::server::Server;
-use crate::model::time::Timestamp;
+use crate::model::time::{Millis, Timestamp};
 use crate::observe::metrics::Metrics;
 
 /// A leader without a heartbeat for this long is not one any more, since heartbeats are far more
@@ -125,9 +125,34 @@ impl Core {
         leader.filter(|leader| leader.id != self.me.id)
     }
 
+    /// The time with which log entries are stamped.
+    pub(super) fn log_time(&self) -> Timestamp {
+        self.times().0
+    }
+
     /// The cluster time.
     pub(super) fn state_time(&self) -> Timestamp {
-        self.time.now_behind(self.views.borrow().state.stamp().at)
+        let (log_time, back) = self.times();
+        log_time - back
+    }
+
+    /// Log time, and by how much cluster time is behind it.
+    fn times(&self) -> (Timestamp, Millis) {
+        let view = self.views.borrow();
+        let back = view.state.time_set().back;
+        self.time.was_set_back(back);
+        (self.time.now_behind(view.state.log_time()), back)
+    }
+
+    /// By how many milliseconds this server's clock is ahead of log time, once a leader has sent
+    /// that.
+    pub(super) fn clock_offset(&self) -> Option<i64> {
+        self.time.told().map(|_| self.ground.clock.now().ahead_of(self.log_time()))
+    }
+
+    /// The same of cluster time, for a clock with this offset.
+    pub(super) fn clock_ahead(&self, offset: i64) -> i64 {
+        offset.saturating_add_unsigned(self.views.borrow().state.time_set().back.0)
     }
 
     pub(super) async fn ask(

@@ -188,6 +188,7 @@ impl From<PeerStatus> for StatusReply {
             format: status.format,
             zk_addr: status.zk.plain.unwrap_or_default(),
             zk_tls_addr: status.zk.tls.unwrap_or_default(),
+            clock_offset_ms: status.clock_offset,
         }
     }
 }
@@ -208,6 +209,7 @@ impl TryFrom<StatusReply> for PeerStatus {
             checksum_index: reply.checksum_index,
             version: crate::state::format::release(reply.version, reply.format),
             format: reply.format,
+            clock_offset: reply.clock_offset_ms,
             zk: ZkAddrs {
                 plain: Some(reply.zk_addr).filter(|addr| !addr.is_empty()),
                 tls: Some(reply.zk_tls_addr).filter(|addr| !addr.is_empty()),

@@ -112,6 +112,8 @@ pub struct ServerStatus {
     pub format: Option<u32>,
     /// The addresses of its ZooKeeper endpoint, if it responded.
     pub zk: ZkAddrs,
+    /// By how many milliseconds its clock is ahead of cluster time, if it has reported that.
+    pub clock_ahead: Option<i64>,
 }
 
 /// The handle to consensus for other modules. Clones share it.
@@ -344,6 +346,9 @@ impl Consensus {
             reachable: status.is_some(),
             version: status.as_ref().map(|status| status.version.clone()),
             format: status.as_ref().map(|status| status.format),
+            clock_ahead: status
+                .as_ref()
+                .and_then(|status| Some(self.core.clock_ahead(status.clock_offset?))),
             zk: status.map(|status| status.zk).unwrap_or_default(),
         });
         let mut servers: Vec<_> = statuses.collect();
@@ -422,7 +427,13 @@ impl Consensus {
         Ok((index, self.core.ground.offload.run(move || state.checksum()).await?))
     }
 
-    /// The cluster time: the time of day, unless a leader's clock was ahead.
+    /// Cluster time plus as much as it was ever set back: for log entries, and for what has to end
+    /// on time although the state does not have it.
+    pub fn log_time(&self) -> Timestamp {
+        self.core.log_time()
+    }
+
+    /// The cluster time: the time of day, unless a leader's clock was wrong.
     pub fn state_time(&self) -> Timestamp {
         self.core.state_time()
     }

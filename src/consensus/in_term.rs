@@ -81,7 +81,7 @@ impl Consensus {
         let mut max = usize::MAX;
         while decided.replies.len() < requests.len() {
             let mut rest = &requests[decided.replies.len()..];
-            let mut writer = BatchWriter::new(core.state_time());
+            let mut writer = BatchWriter::new(core.log_time());
             while let Some((first, others)) = rest.split_first()
                 && writer.len() < max
                 && writer.has_room(first.len())

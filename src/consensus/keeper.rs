@@ -91,7 +91,9 @@ pub(super) async fn follow_raft(core: Arc<Core>, leadership: watch::Sender<Leade
                 return false;
             }
             if now.ready && !known.ready {
-                core.time.not_before(core.view().state.stamp().at);
+                let state = core.view().state;
+                core.time.was_set_back(state.time_set().back);
+                core.time.not_before(state.log_time());
             }
             let id = |leader: &Option<Server>| leader.as_ref().map(|leader| leader.id);
             if now.leader.is_some() && id(&known.leader) != id(&now.leader) {

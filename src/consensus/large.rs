@@ -132,7 +132,7 @@ impl Consensus {
         let mut tries = 0;
         loop {
             let (request, behind_room) = part(&bytes, id, number);
-            let now = self.state_time();
+            let now = self.log_time();
             let (entry, begin) = codec::encode_around(now, &request, behind_room, ROOM_BEFORE_PART)
                 .map_err(|error| ProposeError::TooLarge(error.to_string()))?;
             tries += 1;

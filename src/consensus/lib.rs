@@ -11,6 +11,7 @@ use orch_state as state;
 
 mod backlog;
 mod channels;
+mod clock_watch;
 mod cluster;
 pub mod config;
 mod core;

@@ -353,7 +353,7 @@ impl Core {
     pub(super) async fn write_one(&self, command: Command) -> Result<(), CallError> {
         let request = codec::encode_request(&command.into())
             .map_err(|error| CallError::Refused(error.to_string()))?;
-        let mut writer = BatchWriter::new(self.state_time());
+        let mut writer = BatchWriter::new(self.log_time());
         writer.push(&request);
         let deadline = Instant::now() + self.tuning().propose_deadline;
         let (_, replies) = self.write(writer.finish().into(), deadline).await?;

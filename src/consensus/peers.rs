@@ -99,6 +99,8 @@ pub struct PeerStatus {
     pub format: u32,
     /// The addresses of its ZooKeeper endpoint.
     pub zk: ZkAddrs,
+    /// By how many milliseconds its clock is ahead of log time, if it knows that.
+    pub clock_offset: Option<i64>,
 }
 
 /// The addresses of a ZooKeeper endpoint, as `host:port`.

@@ -61,7 +61,7 @@ pub(super) async fn run(core: Arc<Core>, mut queue: mpsc::Receiver<Pending>) {
             biased;
             Some(()) = in_flight.next(), if !in_flight.is_empty() => {}
             Ok(turn) = core.turns.clone().acquire_owned(), if first.is_some() => {
-                let mut writer = BatchWriter::new(core.state_time());
+                let mut writer = BatchWriter::new(core.log_time());
                 let mut batch = Vec::new();
                 while let Some(next) = first.take().or_else(|| queue.try_recv().ok()) {
                     if next.entry.is_some() || !writer.has_room(next.request.len()) {
@@ -110,7 +110,7 @@ async fn carry_out(
             return;
         }
         count = backlog::next_batch(applied).min(batch.len());
-        let mut writer = BatchWriter::new(core.state_time());
+        let mut writer = BatchWriter::new(core.log_time());
         batch[..count].iter().for_each(|pending| writer.push(&pending.request));
         entry = writer.finish().into();
     }
@@ -182,7 +182,7 @@ impl Core {
         let attempt = match leader {
             Some(leader) => self.pass_on(&leader, vec![request.clone()], deadline).await,
             None => {
-                let mut writer = BatchWriter::new(self.state_time());
+                let mut writer = BatchWriter::new(self.log_time());
                 writer.push(request);
                 self.write(writer.finish().into(), deadline).await
             }
@@ -221,7 +221,7 @@ impl Core {
         deadline: Instant,
     ) -> Attempt {
         let started = Instant::now();
-        let entry = stamped(entry, self.state_time());
+        let entry = stamped(entry, self.log_time());
         let (responder, answer) = ProgressResponder::complete_only();
         let write = self.raft.write(Batch(entry)).responder(responder);
         let sent = match term {

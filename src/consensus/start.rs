@@ -204,6 +204,7 @@ impl Consensus {
         core.tasks.spawn(keeper::compact(core.clone()));
         core.tasks.spawn(keeper::checksum(core.clone(), checkpoints_made, publish_checksum));
         core.tasks.spawn(keeper::compare_checksums(core.clone()));
+        core.tasks.spawn(super::clock_watch::run(core.clone()));
         core.tasks.spawn(formats::raise(core.clone()));
         core.tasks.spawn(super::backlog::drain(core.clone()));
         core.tasks.spawn(large::clean(core.clone()));

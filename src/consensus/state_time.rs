@@ -6,12 +6,16 @@
 //! from the time of day, it is corrected by one hundredth of the time that passes. A server that
 //! has just started learns it from the servers whose votes it requests. Only a cluster that was
 //! down as a whole starts from a clock again, and never behind its state.
+//!
+//! Strictly, this is log time. It is ahead of cluster time by as much as an administrator has set
+//! that back ([`TimeSet`](crate::state::TimeSet)).
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use crate::clock::SharedClock;
-use crate::model::time::Timestamp;
+use crate::model::time::{Millis, Timestamp};
 
 /// The inverse of the maximum rate at which cluster time is corrected.
 const SLEW: u64 = 100;
@@ -20,6 +24,8 @@ const SLEW: u64 = 100;
 #[derive(Debug)]
 pub(super) struct StateTime {
     clock: SharedClock,
+    /// By how many milliseconds it is meant to be ahead of the clock.
+    set_back: AtomicU64,
     known: Mutex<Option<Known>>,
 }
 
@@ -50,7 +56,17 @@ impl Known {
 
 impl StateTime {
     pub(super) fn new(clock: SharedClock) -> Self {
-        Self { clock, known: Mutex::new(None) }
+        Self { clock, set_back: AtomicU64::new(0), known: Mutex::new(None) }
+    }
+
+    /// Notes by how much cluster time was set back in all. That only grows.
+    pub(super) fn was_set_back(&self, by: Millis) {
+        self.set_back.fetch_max(by.0, Ordering::Relaxed);
+    }
+
+    /// The log time at which cluster time would be that of the clock.
+    fn day(&self) -> Timestamp {
+        self.clock.now() + Millis(self.set_back.load(Ordering::Relaxed))
     }
 
     /// The current cluster time.
@@ -58,10 +74,10 @@ impl StateTime {
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         match known.as_mut() {
             Some(known) => {
-                *known = known.at(self.clock.uptime(), self.clock.now());
+                *known = known.at(self.clock.uptime(), self.day());
                 Timestamp(known.micros / 1000)
             }
-            None => self.clock.now(),
+            None => self.day(),
         }
     }
 
@@ -101,7 +117,9 @@ impl StateTime {
 
     /// Called when this server becomes the leader of a state that was last changed at `stamp`.
     pub(super) fn not_before(&self, stamp: Timestamp) {
-        self.hear(self.now().max(stamp));
+        // Without a leader before it, what it has is from its log, and lacks the time that it was down.
+        let now = self.told().unwrap_or_else(|| self.now().max(self.day()));
+        self.hear(now.max(stamp));
     }
 }
 
@@ -162,6 +180,17 @@ mod tests {
         assert_eq!(time.now(), Timestamp(9 * HOUR));
         hands.pass(1000);
         assert_eq!(time.now(), Timestamp(9 * HOUR + 990), "it goes on, a little slower");
+    }
+
+    #[test]
+    fn a_time_that_was_set_back_stays_with_the_clock_after_a_restart() {
+        let (hands, time) = at(10 * HOUR);
+        // The log is applied: first what was written five hours ahead, then the correction.
+        time.now_behind(Timestamp(14 * HOUR));
+        time.was_set_back(Millis(5 * HOUR));
+        time.not_before(Timestamp(14 * HOUR));
+        hands.pass(1000);
+        assert_eq!(time.now() - Millis(5 * HOUR), hands.now());
     }
 
     #[test]

@@ -79,6 +79,11 @@ pub fn random() -> u64 {
     }
 }
 
+/// Whether this thread runs a simulation, in which [`random`] depends only on a seed.
+pub fn is_seeded() -> bool {
+    SEED.get().is_some()
+}
+
 /// Makes [`random`] depend only on `seed` on this thread, for simulations.
 pub fn seed_thread(seed: u64) {
     SEED.set(Some(seed));

@@ -26,6 +26,11 @@ impl Timestamp {
         Millis(self.0.saturating_sub(earlier.0))
     }
 
+    /// The milliseconds by which it is later than `other`; negative if it is earlier.
+    pub fn ahead_of(self, other: Timestamp) -> i64 {
+        self.0.cast_signed().saturating_sub(other.0.cast_signed())
+    }
+
     /// Shifts the timestamp after the clock was changed by this number of milliseconds. 0 means
     /// "none", and stays.
     pub fn moved(self, by: i64) -> Timestamp {
@@ -66,6 +71,13 @@ impl Millis {
     pub const fn as_duration(self) -> std::time::Duration {
         std::time::Duration::from_millis(self.0)
     }
+}
+
+/// A difference between two clocks, for example `40d ahead of` or `1h5m behind`. Rounded to minutes,
+/// so that it does not change with every look.
+pub fn ahead_or_behind(millis: i64) -> String {
+    let rounded = Millis(millis.unsigned_abs().saturating_add(30_000) / 60_000 * 60_000);
+    format!("{rounded} {}", if millis < 0 { "behind" } else { "ahead of" })
 }
 
 /// A text that is not a duration.

@@ -83,6 +83,10 @@ fn schedules(pass: &mut Pass<'_>, id: &JobId, job: &Job) {
                 let before = planned.and_then(|planned| planned.next).map(|next| next - Millis(1));
                 (None, Vec::new(), schedule.next(before.map_or(now, |before| before.min(now))))
             }
+            // It was planned before cluster time was set back.
+            Some(planned) if skips_a_time(schedule, planned.next, now) => {
+                (planned.next, Vec::new(), schedule.next(now))
+            }
             Some(planned) => {
                 let Some(next) = planned.next else { continue };
                 if next + delay > now {
@@ -100,6 +104,11 @@ fn schedules(pass: &mut Pass<'_>, id: &JobId, job: &Job) {
         let due = RunChange::Due { job, version, trigger, expected, times, next };
         pass.plan.commands.push(Command::ChangeRuns(Box::new(due)));
     }
+}
+
+/// Whether a schedule has a time between `now` and the one that is planned.
+fn skips_a_time(schedule: &Schedule, planned: Option<Timestamp>, now: Timestamp) -> bool {
+    schedule.next(now).is_some_and(|first| planned.is_none_or(|planned| first < planned))
 }
 
 /// By how much a job starts later, so that not all start at the same time.

@@ -112,7 +112,7 @@ enum Due {
 }
 
 /// The first host name that needs a certificate, or has one in vain.
-fn due(state: &State, now: Timestamp) -> Due {
+fn due(state: &State, now: Timestamp, cluster_time: Timestamp) -> Due {
     let certificates = state.certificates();
     let is_good = |one: &&Arc<certificate::Certificate>| {
         // It is renewed when two thirds of its time are over.
@@ -122,7 +122,8 @@ fn due(state: &State, now: Timestamp) -> Due {
     };
     let covered: Covered<'_> = certificates.all().filter(is_good).collect();
     let needs = |host: &HostPattern| {
-        let waits = certificates.failure(host).is_some_and(|failure| now < failure.again_at);
+        let waits =
+            certificates.failure(host).is_some_and(|failure| cluster_time < failure.again_at);
         // A pattern has no address that an authority could ask.
         !covered.has(host) && !waits && host.domain().is_none() && host.as_str().contains('.')
     };
@@ -144,7 +145,8 @@ impl Customer {
         let mut views = self.consensus.news();
         loop {
             let view = views.borrow_and_update().clone();
-            let host = match due(&view.state, self.consensus.state_time()) {
+            let now = self.consensus.ground().clock.now();
+            let host = match due(&view.state, now, self.consensus.state_time()) {
                 Due::Host(host) => host,
                 Due::Old(host) => {
                     if self.change(CertificateChange::Remove(host)).await.is_err() {

@@ -192,7 +192,7 @@ impl Reader {
             self.seen = state.last_event();
             let certificates = state.certificates();
             if all || news == News::All {
-                let now = self.source.consensus.state_time();
+                let now = self.source.consensus.ground().clock.now();
                 self.parts = self.source.lists(certificates, now);
                 let ends = certificates.all().map(|one| one.valid_until).filter(|end| now < *end);
                 let next = ends.min().map_or(LOOK_AGAIN, |end| {

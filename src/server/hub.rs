@@ -250,6 +250,7 @@ impl Hub {
                         | Event::PolicyChanged { .. }
                         | Event::PlanChanged { .. }
                         | Event::LayerChanged { .. }
+                        | Event::TimeSet { .. }
                         | Event::AccessChanged { .. } => {}
                     }
                 }

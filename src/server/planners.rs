@@ -91,6 +91,7 @@ impl Planners {
         let (mut views, mut news) = (self.consensus.views(), self.consensus.news());
         let mut agenda = Agenda::new(&views.borrow().state, Instant::now());
         let mut successors = Successors::default();
+        let mut time_set = views.borrow().state.time_set();
         let mut floor = 0;
         let mut backoff = BACKOFF_FIRST;
         let mut not_before = Instant::now();
@@ -103,6 +104,10 @@ impl Planners {
                 Err(_) => return,
             };
             agenda.follow(&view.state);
+            if std::mem::replace(&mut time_set, view.state.time_set()) != time_set {
+                // They have times of their own.
+                successors = Successors::default();
+            }
             liveness.since = liveness.since.max(awake.since());
             let now = Instant::now();
             let wait_until = if now < not_before {
@@ -166,6 +171,11 @@ impl Planners {
         let successors_known = Some(successors.clone());
         let inputs =
             Inputs { successors: successors_known, ..self.inputs(liveness, &view.state, now) };
+        if self.consensus.views().borrow().state.time_set() != view.state.time_set() {
+            // The view has the times of before, and all its deadlines might seem to have passed.
+            agenda.put_back(scope);
+            return Outcome { floor: view.applied_index + 1, whole: true };
+        }
         let planned = plan(self.consensus.ground().offload, view, inputs, scope.clone()).await;
         self.metrics.planner_pass_seconds.observe(now.elapsed().as_secs_f64());
         let Some(plan) = planned else {

@@ -72,6 +72,7 @@ impl Agenda {
             Event::NodeChanged { .. } | Event::ProjectChanged { .. } | Event::Restored => {
                 self.scope.all = true
             }
+            Event::TimeSet { .. } => self.scope.all = true,
             // Its jobs no longer wait for each other.
             Event::PlanChanged { change: PlanEvent::Failed, .. } => self.scope.all = true,
             Event::VariableChanged { .. }

@@ -113,7 +113,8 @@ impl v1::secrets_server::Secrets for Secrets {
         let secure = self.secure && is_member;
         let (mut token, mut authorities) = (String::new(), String::new());
         if secure {
-            let pass = JobPass { alloc: alloc.id, expires_at: now + Millis(valid) };
+            let expires_at = consensus.log_time() + Millis(valid);
+            let pass = JobPass { alloc: alloc.id, expires_at };
             let keyring = self.vault.current().await.map_err(status)?;
             token = keyring.job_token(view.state.cluster_id(), pass).unwrap_or_default();
             authorities

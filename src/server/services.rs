@@ -32,6 +32,7 @@ pub(super) fn touched(state: &State, event: &Event, jobs: &mut BTreeSet<JobId>) 
         Event::VariableChanged { .. }
         | Event::SecretChanged { .. }
         | Event::AccessChanged { .. }
+        | Event::TimeSet { .. }
         | Event::RunChanged { .. }
         | Event::ProjectChanged { .. }
         | Event::PolicyChanged { .. }

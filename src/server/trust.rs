@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 use super::vault::Vault;
 use crate::auth::agent::renew_every;
 use crate::auth::credentials::Credentials;
+use crate::auth::identity::authority_warning;
 use crate::auth::join::JoinError;
 use crate::auth::members::Connections;
 use crate::auth::signer::Signer;
@@ -85,12 +86,19 @@ impl Trust {
         let mut seen = 0;
         let mut tick = tokio::time::interval(renew_every().min(LOOK_AGAIN));
         let mut renewed = Instant::now();
+        let mut warned = None;
         loop {
             let renews = tokio::select! {
                 _ = tick.tick() => {
                     // The clock may have been set since.
                     let (begins, ends) = self.credentials.validity();
                     let now = consensus.ground().clock.now();
+                    let signer = self.signer.authorities().into_iter().next();
+                    let warning = signer.and_then(|one| authority_warning(&one.certificate, now));
+                    if let Some(new) = warning.as_ref().filter(|_| warning != warned) {
+                        tracing::warn!("{new}; if this server's clock is right, run: orch ca rotate");
+                    }
+                    warned = warning;
                     renewed.elapsed() >= renew_every() || now < begins || now >= ends
                 }
                 changed = news.changed() => match changed {

@@ -7,6 +7,7 @@ use imbl::{OrdMap, Vector};
 use serde::{Deserialize, Serialize};
 
 use super::event::{AccessEvent, Event};
+use super::time::{change_each, move_all};
 use super::{Change, Rejected, RejectedCode, Reply};
 use crate::limits::{
     API_TOKENS_MAX, AUTHORITIES_MAX, JOIN_TOKEN_KEPT_MS, JOIN_TOKENS_MAX, USER_LOGINS_MAX,
@@ -246,6 +247,23 @@ impl Access {
         true
     }
 
+    /// Moves the ends of tokens, and of the trust in former authorities.
+    pub(super) fn move_times(&mut self, by: i64) {
+        for authority in self.authorities.iter_mut() {
+            move_all(&mut Arc::make_mut(authority).trusted_until, by);
+        }
+        change_each(&mut self.join_tokens, |token| {
+            move_all([&mut token.created_at, &mut token.expires_at], by);
+        });
+        // The others stay equal, so that their open connections continue.
+        change_each(&mut self.tokens, |token| {
+            if token.expires_at.is_some() {
+                let token = Arc::make_mut(token);
+                move_all(token.expires_at.iter_mut().chain([&mut token.created_at]), by);
+            }
+        });
+    }
+
     /// After a snapshot was restored: access stays as it was before, so that nothing that was
     /// revoked since comes back. Only a backup of another cluster adds its tokens, without logins.
     pub(super) fn after_restore(&self, restored: &Self, other_cluster: bool) -> Self {
@@ -268,6 +286,17 @@ fn refused(code: RejectedCode, message: impl Into<String>) -> Result<Reply, Reje
 impl Change<'_> {
     pub(super) fn change_access(&mut self, change: &AccessChange) -> Result<Reply, Rejected> {
         let now = self.stamp.at;
+        let created_at = match change {
+            AccessChange::CreateToken { token, .. } => token.created_at,
+            AccessChange::CreateJoinToken { token, .. } => token.created_at,
+            _ => now,
+        };
+        if self.is_from_before_set_time(created_at) {
+            return refused(
+                RejectedCode::Conflict,
+                "cluster time was set back meanwhile; try again",
+            );
+        }
         match change {
             AccessChange::FoundAuthority { authority, founder } => {
                 if self.state.access.signer().is_some() {

@@ -612,7 +612,10 @@ impl Change<'_> {
     ) -> Result<Reply, Rejected> {
         self.each_alloc(allocs, &AllocAction::Forget);
         self.each_job(jobs, &JobAction::Forget);
-        self.state.forget_replies_before(replies_before);
+        // Not if it was planned before cluster time was set back.
+        if !self.is_from_before_set_time(replies_before) {
+            self.state.forget_replies_before(replies_before);
+        }
         Ok(Reply::Done)
     }
 

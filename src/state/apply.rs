@@ -52,7 +52,7 @@ impl Applied {
 
 impl State {
     /// Applies the requests of a log entry. Once they have taken enough work, the others are
-    /// [postponed](RejectedCode::Postponed).
+    /// [postponed](RejectedCode::Postponed). The entry is stamped with [log time](super::TimeSet).
     pub fn apply_entry(
         &mut self,
         stamp: Stamp,
@@ -63,7 +63,7 @@ impl State {
             if work >= ENTRY_WORK_MAX {
                 return Err(Rejected::new(RejectedCode::Postponed, "its log entry is full"));
             }
-            let applied = self.apply(stamp, request);
+            let applied = self.apply(Stamp { at: stamp.at - self.time_set.back, ..stamp }, request);
             if self.is_bounded() {
                 work += applied.work;
             }
@@ -128,7 +128,7 @@ impl State {
             let (work, exceeded) = (cost::REQUEST + change.work.used(), change.exceeded.get());
             let events = change.events;
             debug_assert!(reply.is_ok() || events.is_empty(), "a refused command changes nothing");
-            self.remember_reply(stamp, request, &reply);
+            self.remember_reply(self.last, request, &reply);
             return (Applied { reply, events, work, unfinished }, exceeded);
         }
     }
@@ -359,6 +359,7 @@ impl Change<'_> {
             Command::Continue => self.continue_backlog(),
             Command::ReserveLayer { id, layer } => self.reserve_layer(*id, layer),
             Command::ReleaseLayer { id } => self.release_layer(*id),
+            Command::SetTime { from, to } => self.set_time(*from, *to),
             Command::RetireServer { id, name } => {
                 self.state.retired_servers.insert(*id, name.clone());
                 Ok(Reply::Done)

@@ -103,6 +103,11 @@ impl Certificates {
         self.failures.get(host)
     }
 
+    /// Moves the pauses after failures. Certificates are dated by their authorities.
+    pub(super) fn move_times(&mut self, by: i64) {
+        super::time::change_each(&mut self.failures, |one| one.again_at = one.again_at.moved(by));
+    }
+
     /// After a snapshot was restored: what the cluster has now is newer; what it lacks comes back,
     /// if a key that it has `opens` it.
     pub(super) fn after_restore(&self, restored: &Self, opens: impl Fn(&KeyId) -> bool) -> Self {

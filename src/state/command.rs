@@ -354,6 +354,13 @@ pub enum Command {
         /// The ID of the reservation.
         id: u64,
     },
+    /// Sets cluster time, and moves all deadlines with it.
+    SetTime {
+        /// The cluster time at which the clocks were read.
+        from: Timestamp,
+        /// What they showed.
+        to: Timestamp,
+    },
 }
 
 impl From<MarathonChange> for Command {
@@ -415,6 +422,7 @@ impl Command {
             Self::Continue => "continue",
             Self::ReserveLayer { .. } => "reserve_layer",
             Self::ReleaseLayer { .. } => "release_layer",
+            Self::SetTime { .. } => "set_time",
         }
     }
 

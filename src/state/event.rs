@@ -154,6 +154,11 @@ pub enum Event {
         /// Its new version; none: it was removed.
         version: Option<u64>,
     },
+    /// Cluster time was set.
+    TimeSet {
+        /// By so many milliseconds; negative: back.
+        by: i64,
+    },
 }
 
 /// A change of a plan.

@@ -22,6 +22,7 @@ const FIRST: u32 = 1;
 pub const SECOND: u32 = 2;
 /// Bounds on the work of a log entry, with a backlog for the rest; bounds on the cells of runs;
 /// reservations of layers; snapshots with each version of a workflow once.
+/// Cluster time that can be set.
 pub const THIRD: u32 = 3;
 /// The newest format that this release supports.
 pub const FORMAT: u32 = THIRD;
@@ -55,6 +56,7 @@ impl Command {
     pub fn format(&self) -> u32 {
         match self {
             Self::Continue | Self::ReserveLayer { .. } | Self::ReleaseLayer { .. } => THIRD,
+            Self::SetTime { .. } => THIRD,
             Self::ChangeVariable(change) if change.reservation.is_some() => THIRD,
             Self::SubmitJob { spec, .. } | Self::AdoptJob { spec, .. } if spec.is_newer() => SECOND,
             Self::ImportZk { step, .. } if step.corrects() => SECOND,

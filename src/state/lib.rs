@@ -40,6 +40,7 @@ pub mod rules;
 pub mod runs;
 pub mod secrets;
 pub mod snapshot;
+mod time;
 mod together;
 pub mod variables;
 pub mod znodes;
@@ -73,6 +74,7 @@ use self::roles::Roles;
 use self::rules::Rules;
 use self::runs::Runs;
 use self::secrets::Secrets;
+pub use self::time::TimeSet;
 use self::together::Groups;
 use self::variables::Variables;
 use self::znodes::{Tree, ZkImport};
@@ -89,6 +91,7 @@ pub struct State {
     /// 0 if none was written yet, which means the first format.
     format: u32,
     last: Stamp,
+    time_set: TimeSet,
     next_alloc: u64,
     next_event: u64,
     next_deployment: u64,

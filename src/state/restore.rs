@@ -112,6 +112,10 @@ impl Change<'_> {
 
     /// Replaces the state, or the only project of the snapshot.
     pub(super) fn restore(&mut self, mut restored: State) -> Result<Reply, Rejected> {
+        // It was saved while cluster time was ahead, and its deadlines would not pass until then.
+        if self.state.is_bounded() && restored.last.at > self.stamp.at {
+            restored.move_times(self.stamp.at.ahead_of(restored.last.at));
+        }
         if let Some(project) = &restored.only {
             return self.restore_project(project, &restored).map(|()| Reply::Done);
         }
@@ -131,6 +135,7 @@ impl Change<'_> {
         restored.staging = Staging::default();
         restored.parts = now.parts.clone();
         restored.last = now.last;
+        restored.time_set = now.time_set;
         restored.next_alloc = restored.next_alloc.max(now.next_alloc);
         restored.next_event = restored.next_event.max(now.next_event);
         restored.next_deployment = restored.next_deployment.max(now.next_deployment);

@@ -53,6 +53,11 @@ pub(super) enum RuleRow {
 }
 
 impl Rules {
+    /// Moves the ends of verdicts.
+    pub(super) fn move_times(&mut self, by: i64) {
+        super::time::change_each(&mut self.verdicts, |one| one.at = one.at.moved(by));
+    }
+
     /// A policy.
     pub fn get(&self, id: &PolicyId) -> Option<&Arc<Policy>> {
         self.policies.get(id)

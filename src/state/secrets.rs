@@ -107,6 +107,11 @@ impl Secrets {
         }
     }
 
+    /// Moves the end of the older keys' tokens.
+    pub(super) fn move_times(&mut self, by: i64) {
+        self.since = self.since.moved(by);
+    }
+
     /// The versions of a secret.
     pub fn get(&self, id: &SecretId) -> Option<&Versions> {
         self.all.get(id)

@@ -22,7 +22,7 @@ use super::runs::{RunRow, SharedWorkflows};
 use super::secrets::SecretRow;
 use super::variables::Reservation;
 use super::znodes::{self, RowReader, ZkRow};
-use super::{EventRecord, Job, Remembered, Staging, Stamp, State};
+use super::{EventRecord, Job, Remembered, Staging, Stamp, State, TimeSet};
 use crate::limits::SNAPSHOT_ROW_BYTES_MAX;
 use crate::model::allocation::Allocation;
 use crate::model::deployment::Deployment;
@@ -106,6 +106,7 @@ enum RowRef<'s> {
     SameAttempt(&'s Allocation),
     Remainder(&'s Remainder),
     Reservation(&'s Reservation),
+    TimeSet(TimeSet),
 }
 
 #[derive(Deserialize)]
@@ -154,6 +155,7 @@ enum Row {
     SameAttempt(Allocation),
     Remainder(Remainder),
     Reservation(Reservation),
+    TimeSet(TimeSet),
 }
 
 /// What earlier rows have, and later ones leave out from format 3 on.
@@ -297,6 +299,9 @@ fn write_rows(state: &State, with_nodes: bool, out: &mut impl Write) -> Result<(
     for reservation in &state.variables.reservations {
         put(RowRef::Reservation(reservation))?;
     }
+    if state.time_set != TimeSet::default() {
+        put(RowRef::TimeSet(state.time_set))?;
+    }
     znodes::write_all(state, with_nodes, |row| put(RowRef::Zk(row)))?;
     let before_end = rows;
     let bytes = codec::to_bytes(&RowRef::End { rows: before_end })?;
@@ -403,6 +408,7 @@ fn put_row(state: &mut State, row: Row, shared: &mut Shared) -> Result<(), Snaps
             let spec = spec.ok_or(SnapshotError::Damaged("an attempt has no specification"))?;
             state.put_alloc(Allocation { own_spec: Some(spec), ..alloc });
         }
+        Row::TimeSet(set) => state.time_set = set,
         Row::Remainder(remainder) => state.backlog.push_back(remainder),
         Row::Reservation(reservation) => state.variables.reservations.push_back(reservation),
         Row::Variable((project, path), variable) => {

@@ -8,6 +8,7 @@ mod golden;
 mod marathon;
 mod projects;
 mod secrets;
+mod time;
 
 use std::collections::BTreeMap;
 

@@ -13,7 +13,7 @@ pub struct EventRow {
     /// When it was applied.
     pub at: Time,
     /// `job`, `deployment`, `allocation`, `run`, `node`, `variable`, `secret`, `project`, `policy`,
-    /// `access` or `restored`.
+    /// `access`, `time` or `restored`.
     pub kind: String,
     /// Jobs: `created`, `updated`, `scaled`, `stopped`, `completed`, `failed`, `purged`,
     /// `reverted`, `rolled back`, `restarted`, `configured`. Deployments: `started`, `promoted`, `paused`,
@@ -25,7 +25,7 @@ pub struct EventRow {
     /// `deleted`, `restored`. Policies: `written`, `removed`, `scanning`, `allowed`, `refused`. Access: `authority created`, `authority rotated`, `join token created`, `member
     /// admitted`, `member revoked`, `token created`, `token revoked`, `keys
     /// added`. After a restored snapshot:
-    /// `restored`.
+    /// `restored`. Cluster time: `set`.
     pub change: String,
     /// The project of a job, deployment, allocation or variable.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -3,6 +3,9 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::next_step::NextStep;
+use super::time::Time;
+
 /// The header in which `PUT /v1/snapshot` takes the keyring's file of another cluster, in base64.
 pub const KEYRING_HEADER: &str = "orch-keyring";
 
@@ -37,6 +40,39 @@ pub struct ServerRow {
     /// The same for TLS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zk_tls_addr: Option<String>,
+    /// By how many milliseconds its clock is ahead of cluster time; negative: behind. Absent if it
+    /// is unreachable, or of an older release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clock_ahead_ms: Option<i64>,
+}
+
+/// Cluster time, and what is wrong with it or with the clocks.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct TimeStatus {
+    /// The time by which schedules, deadlines and tokens are measured.
+    pub cluster_time: Time,
+    /// Clocks that differ from it, and an authority that is not valid by the clock.
+    pub warnings: Vec<TimeWarning>,
+}
+
+/// Something that a wrong clock has caused.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct TimeWarning {
+    /// `cluster time`, `clocks` or `authority`.
+    pub subject: String,
+    /// What is wrong.
+    pub sentence: String,
+    /// The remedy.
+    pub next_step: NextStep,
+}
+
+/// The result of setting cluster time.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SetTimeReply {
+    /// Cluster time now.
+    pub cluster_time: Time,
+    /// By how many milliseconds it was set; negative: back. 0: it was close to the clocks.
+    pub moved_ms: i64,
 }
 
 /// Transfers leadership to another server.

@@ -2,6 +2,7 @@
 
 use super::job::change_word;
 use crate::model::name::{JobId, NodeName, ProjectName};
+use crate::model::time::ahead_or_behind;
 use crate::model::variable::Layer;
 use crate::state::{
     AccessEvent, AllocChange, DeploymentChange, Event, EventRecord, NodeChange, PlanEvent,
@@ -39,7 +40,9 @@ impl Filter {
                 (Some(job), Some(&job.project), None)
             }
             Event::LayerChanged { layer, .. } => (None, layer.project(), None),
-            Event::AccessChanged { .. } | Event::PlanChanged { .. } => (None, None, None),
+            Event::AccessChanged { .. } | Event::PlanChanged { .. } | Event::TimeSet { .. } => {
+                (None, None, None)
+            }
         };
         self.job.as_ref().is_none_or(|wanted| job == Some(wanted))
             && self.project.as_ref().is_none_or(|wanted| project == Some(wanted))
@@ -174,6 +177,12 @@ pub(crate) fn row(record: &EventRecord) -> EventRow {
             kind: "access".to_owned(),
             change: access_word(*change).to_owned(),
             message: name.clone(),
+            ..bare
+        },
+        Event::TimeSet { by } => EventRow {
+            kind: "time".to_owned(),
+            change: "set".to_owned(),
+            message: format!("cluster time was {} the clocks", ahead_or_behind(-by)),
             ..bare
         },
         Event::Restored => {

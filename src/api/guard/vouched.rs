@@ -40,12 +40,13 @@ pub(super) fn job(context: &Context, state: &State, text: &[u8]) -> Result<Arc<A
     let pass = context.vault.keyring().job_pass(state.cluster_id(), text, keys);
     let again = "read $ORCH_TOKEN_FILE again for each request";
     let pass = pass.ok_or_else(|| unauthenticated(format!("token of a job not valid; {again}")))?;
-    if pass.expires_at <= now {
+    let left = pass.expires_at.since(context.consensus.log_time());
+    if left.0 == 0 {
         return Err(unauthenticated(format!("token of a job expired; {again}")));
     }
     let alloc = state.alloc(pass.alloc).filter(|alloc| !alloc.ended());
     let ended = || unauthenticated(format!("token of a job not valid: {} has ended", pass.alloc));
-    token(Holder::Job(alloc.ok_or_else(ended)?.job.clone(), pass.alloc), now, pass.expires_at)
+    token(Holder::Job(alloc.ok_or_else(ended)?.job.clone(), pass.alloc), now, now + left)
 }
 
 /// The user of a JWT that an issuer has signed for this audience, and when the JWT ends.

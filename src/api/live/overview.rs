@@ -13,12 +13,13 @@ use crate::model::name::ProjectName;
 use crate::model::node::NodeState;
 use crate::model::time::{Millis, Timestamp};
 use crate::state::State;
+use crate::time;
 use crate::view::Resources;
 use crate::view::job::JobStatus;
 use crate::view::live::{Attention, Capacity, Overview, Used};
 use crate::view::next_step::{NextStep, next_steps};
 use crate::view::node::NodeRow;
-use crate::view::server::ServerRow;
+use crate::view::server::{ServerRow, TimeWarning};
 
 /// Jobs whose state is explained: with more, the cause is elsewhere. Internal.
 const EXPLAINED_MAX: usize = 50;
@@ -46,6 +47,11 @@ pub(super) fn overview(
         let sentence = format!("server {} does not respond", server.name);
         let why = "list the servers; the cluster needs a majority of them";
         note(&mut attention, "server", &server.name, "failing", sentence, ("orch server ls", why));
+    }
+    let warnings = time::warnings(context, state, &sources.servers);
+    for TimeWarning { subject, sentence, next_step } in warnings {
+        let step = (next_step.command.as_str(), next_step.why.as_str());
+        note(&mut attention, "server", &subject, "failing", sentence, step);
     }
     let active =
         state.deployments().filter(|known| key.shows(&known.job) && is_active(known.status));
@@ -76,9 +82,9 @@ fn is_active(status: DeploymentStatus) -> bool {
     matches!(status, DeploymentStatus::Running | DeploymentStatus::Paused)
 }
 
-/// A server without its place in the log, which always changes.
+/// A server without its place in the log and its clock, which always change.
 fn without_position(row: &ServerRow) -> ServerRow {
-    ServerRow { last_log_index: None, applied_index: None, ..row.clone() }
+    ServerRow { last_log_index: None, applied_index: None, clock_ahead_ms: None, ..row.clone() }
 }
 
 /// The number of jobs in each state.

@@ -132,6 +132,12 @@ pub(super) const CASES: &[Case] = &[
         }]
     })
     .atomic(),
+    case("the times of the whole fleet", |cluster| {
+        cluster.fleet();
+        let from = cluster.state.stamp().at;
+        vec![Command::SetTime { from, to: from.moved(-3_600_000) }]
+    })
+    .atomic(),
     case("a full entry", |cluster| cluster.full_entry(|_| Command::FoundCluster { cluster_id: 1 })),
     case("a full entry", |cluster| {
         cluster.full_entry(|id| Command::RetireServer { id: id as u64, name: parsed("s1") })

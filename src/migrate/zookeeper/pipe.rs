@@ -56,7 +56,7 @@ impl Pipe {
         let (generation, chunk) = (self.generation, self.next);
         let step = Box::new(ZkImportStep::Rows { generation, chunk, bytes: Vec::new() });
         let request = Request::from(Command::ImportZk { name: self.name.clone(), step });
-        let now = self.consensus.state_time();
+        let now = self.consensus.log_time();
         let (entry, begin) = codec::encode_around(now, &request, lot.bytes, lot.begin)
             .map_err(|error| ProposeError::TooLarge(error.to_string()))?;
         let entry = Bytes::from(entry).slice(begin..);

@@ -313,6 +313,8 @@ pub const HANDSHAKES_MAX: usize = 256;
 pub const HANDSHAKE_WAIT_MS: u64 = 10 * 1000;
 /// Certificate authorities that are trusted at the same time.
 pub const AUTHORITIES_MAX: usize = 8;
+/// How far a server's clock may differ from cluster time without a warning, in milliseconds.
+pub const CLOCK_DIFFERENCE_MS: u64 = 60_000;
 
 // --- allocations and nodes ---
 

@@ -13,6 +13,7 @@ use crate::model::name::{JobId, ProjectName};
 use crate::model::run::{Entry, RunId, StepStatus};
 use crate::model::time::Timestamp;
 use crate::model::workflow::Action;
+use crate::state::time::{change_each, move_all};
 
 /// A place in a concurrency group: when it was asked for, and by whom.
 pub(super) type Place = (u64, RunId, u16, u32);
@@ -245,6 +246,31 @@ impl Runs {
                 }
             }
         }
+    }
+
+    /// Moves the timers and times of all runs. Their ledgers stay as they are, and the planner
+    /// corrects schedules.
+    pub(crate) fn move_times(&mut self, by: i64) {
+        change_each(&mut self.all, |run| {
+            let Run { created_at, started_at, ended_at, steps, .. } = Arc::make_mut(run);
+            move_all(started_at.iter_mut().chain(ended_at).chain([created_at]), by);
+            // Steps that have not begun are shared.
+            for step in steps.iter_mut().filter(|step| ***step != StepState::default()) {
+                let StepState { began_at, ended_at, cells, .. } = Arc::make_mut(step);
+                move_all(began_at.iter_mut().chain(ended_at), by);
+                change_each(cells, |cell| {
+                    let Cell { due, since, .. } = Arc::make_mut(cell);
+                    move_all(due.iter_mut().chain([since]), by);
+                });
+            }
+        });
+        let timers = self.timers.iter().cloned();
+        self.timers = timers.map(|(at, run, step, cell)| (at.moved(by), run, step, cell)).collect();
+        change_each(&mut self.large, |large| {
+            let all = std::mem::take(large).into_iter();
+            *large =
+                all.map(|((at, run), size)| ((at.map(|at| at.moved(by)), run), size)).collect();
+        });
     }
 
     /// Adds or changes a run, whose cells are up to date in the indexes.

@@ -318,6 +318,22 @@ fn gates_never_wait_for_ever() {
 }
 
 #[test]
+fn timers_keep_their_time_when_cluster_time_is_set_back() {
+    let steps = "steps: { nap: { gate: sleep, for: 5s }, long: { gate: sleep, for: 1h } }";
+    let mut played = Played::new(&format!("job: a\ntimeout: 1m\n{steps}\n"));
+    played.start("a", &[]).unwrap();
+    let (from, to) = (played.now, Timestamp(1000));
+    assert_eq!(played.apply(Command::SetTime { from, to }).reply, Ok(Reply::Done));
+    played.now = to;
+    played.wait(Millis(4999));
+    assert_eq!(played.steps("a.1"), "nap running, long running");
+    played.wait(Millis(1));
+    assert_eq!(played.steps("a.1"), "nap succeeded, long running");
+    played.wait(Millis::from_secs(55));
+    assert!(!played.run("a.1").active());
+}
+
+#[test]
 fn runs_overlap_as_their_trigger_says() {
     for (overlap, ended, running) in
         [("queue", 0, 1), ("skip", 0, 1), ("cancel", 1, 0), ("allow", 0, 2)]

@@ -63,6 +63,7 @@ pub(super) fn later_commands() -> Vec<Command> {
         Command::Continue,
         Command::ReserveLayer { id: 1, layer: Layer::Cluster },
         Command::ReleaseLayer { id: 1 },
+        Command::SetTime { from: Timestamp(2), to: Timestamp(1) },
     ]
 }
 

@@ -24,6 +24,11 @@ pub(crate) struct Reservation {
 }
 
 impl Variables {
+    /// Moves the ends of reservations.
+    pub(crate) fn move_times(&mut self, by: i64) {
+        self.reservations.iter_mut().for_each(|one| one.until = one.until.moved(by));
+    }
+
     /// Whether a reservation is in the queue.
     pub fn has_reservation(&self, id: u64) -> bool {
         self.reservations.iter().any(|one| one.id == id)

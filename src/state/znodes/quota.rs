@@ -43,6 +43,12 @@ impl Recounts {
         *self == Self::default()
     }
 
+    pub(super) fn move_time(&mut self, by: i64) {
+        if self.debt > 0 {
+            self.at = self.at.saturating_add(by);
+        }
+    }
+
     fn debt_at(&self, now: i64) -> u64 {
         let passed = u64::try_from(now.saturating_sub(self.at)).unwrap_or(0);
         self.debt.saturating_sub(passed.saturating_mul(ZK_RECOUNTED_NODES_PER_SECOND) / 1000)

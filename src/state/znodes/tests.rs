@@ -109,3 +109,17 @@ fn create_ttl(path: &str, ttl: i64) -> Vec<u8> {
     let acl = vec![Acl::open()];
     CreateTtlRequest { path, data: None, acl, flags: 5, ttl }.to_bytes()
 }
+
+#[test]
+fn a_ttl_keeps_its_time_when_cluster_time_is_set_back() {
+    let mut world = World::new();
+    world.now = 9_000_000;
+    world.ask(Op::CreateTtl, create_ttl("/brief", 500)).unwrap();
+    world.run(Command::SetTime { from: Timestamp(9_000_000), to: Timestamp(2000) });
+    let reap = crate::jute::request::PathRequest { path: "/brief" }.to_bytes();
+    for (now, is_there) in [(2499, true), (2500, false)] {
+        world.now = now;
+        let _ = world.ask(Op::DeleteContainer, reap.clone());
+        assert_eq!(world.tree().get("/brief").is_some(), is_there);
+    }
+}

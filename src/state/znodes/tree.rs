@@ -462,6 +462,19 @@ impl Tree {
         Some(node)
     }
 
+    /// Moves the times of znodes with a TTL, which counts from their last change.
+    pub(crate) fn move_times(&mut self, by: i64) {
+        for path in &self.mortals.clone() {
+            if self.get(path).is_some_and(|node| matches!(node.owner(), Owner::Ttl(_))) {
+                self.change_stat(path, |stat| {
+                    stat.ctime = stat.ctime.saturating_add(by);
+                    stat.mtime = stat.mtime.saturating_add(by);
+                });
+            }
+        }
+        self.recounts.move_time(by);
+    }
+
     /// Changes a znode's stat.
     pub(super) fn change_stat(&mut self, path: &str, change: impl FnOnce(&mut StatPersisted)) {
         self.change(path, |numbers| change(&mut numbers.stat));

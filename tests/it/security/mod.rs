@@ -3,6 +3,7 @@
 
 mod audit;
 mod becoming;
+mod clocks;
 mod commands;
 mod limits;
 mod members;

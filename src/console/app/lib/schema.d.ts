@@ -607,7 +607,7 @@ export interface components {
              *     `deleted`, `restored`. Policies: `written`, `removed`, `scanning`, `allowed`, `refused`. Access: `authority created`, `authority rotated`, `join token created`, `member
              *     admitted`, `member revoked`, `token created`, `token revoked`, `keys
              *     added`. After a restored snapshot:
-             *     `restored`.
+             *     `restored`. Cluster time: `set`.
              */
             change: string;
             /** @description The deployment ID. */
@@ -623,7 +623,7 @@ export interface components {
             job?: string | null;
             /**
              * @description `job`, `deployment`, `allocation`, `run`, `node`, `variable`, `secret`, `project`, `policy`,
-             *     `access` or `restored`.
+             *     `access`, `time` or `restored`.
              */
             kind: string;
             /** @description Details; may be empty. */
@@ -2109,6 +2109,12 @@ export interface components {
                  */
                 applied_index?: number | null;
                 /**
+                 * Format: int64
+                 * @description By how many milliseconds its clock is ahead of cluster time; negative: behind. Absent if it
+                 *     is unreachable, or of an older release.
+                 */
+                clock_ahead_ms?: number | null;
+                /**
                  * Format: int32
                  * @description The newest log format that it supports; absent if it is unreachable. The cluster uses the
                  *     newest format that all servers support.
@@ -3067,6 +3073,12 @@ export interface components {
              */
             applied_index?: number | null;
             /**
+             * Format: int64
+             * @description By how many milliseconds its clock is ahead of cluster time; negative: behind. Absent if it
+             *     is unreachable, or of an older release.
+             */
+            clock_ahead_ms?: number | null;
+            /**
              * Format: int32
              * @description The newest log format that it supports; absent if it is unreachable. The cluster uses the
              *     newest format that all servers support.
@@ -3148,6 +3160,16 @@ export interface components {
              *     neither is of use alone.
              */
             session: string;
+        };
+        /** @description The result of setting cluster time. */
+        SetTimeReply: {
+            /** @description Cluster time now. */
+            cluster_time: components["schemas"]["Time"];
+            /**
+             * Format: int64
+             * @description By how many milliseconds it was set; negative: back. 0: it was close to the clocks.
+             */
+            moved_ms: number;
         };
         /** @description A variable that says something of a key. */
         Source: {
@@ -3289,6 +3311,22 @@ export interface components {
          * @description A timestamp, for example `2026-11-20T08:51:00.123Z`.
          */
         Time: string;
+        /** @description Cluster time, and what is wrong with it or with the clocks. */
+        TimeStatus: {
+            /** @description The time by which schedules, deadlines and tokens are measured. */
+            cluster_time: components["schemas"]["Time"];
+            /** @description Clocks that differ from it, and an authority that is not valid by the clock. */
+            warnings: components["schemas"]["TimeWarning"][];
+        };
+        /** @description Something that a wrong clock has caused. */
+        TimeWarning: {
+            /** @description The remedy. */
+            next_step: components["schemas"]["NextStep"];
+            /** @description What is wrong. */
+            sentence: string;
+            /** @description `cluster time`, `clocks` or `authority`. */
+            subject: string;
+        };
         /** @description A new API token. */
         TokenCreated: {
             /** @description Its secret, for `Authorization: Bearer`. Only this reply has it; absent for `everybody`. */
