@@ -26,4 +26,4 @@ mod proxy;
 mod security;
 
 pub use self::parts::Parts;
-pub use self::process::{Doors, NodeError, Server};
+pub use self::process::{Doors, NodeError, Server, join_agent};

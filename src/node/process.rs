@@ -19,8 +19,8 @@ use crate::auth::gate::{Gate, Refusal};
 use crate::auth::keys::Keys;
 use crate::config::{Process, ServerPart, Stop};
 use crate::consensus::{Consensus, Storage};
-use crate::ground::Ground;
 use crate::ground::program::Programs;
+use crate::ground::{Ground, Offload};
 use crate::limits::{RPC_CONNECTION_WINDOW_BYTES, RPC_STREAM_WINDOW_BYTES};
 use crate::model::access::{MemberId, MemberRole};
 use crate::net::Listener;
@@ -219,7 +219,11 @@ async fn settle(programs: Programs, consensus: Consensus) {
     }
 }
 
-async fn join_agent(
+/// Makes an agent a member. Returns its ground, and the task that renews its certificate.
+///
+/// # Errors
+/// See [`NodeError`].
+pub async fn join_agent(
     joins: &auth::config::Config,
     config: &agent::Config,
     ground: Ground,
@@ -241,13 +245,7 @@ async fn wait_agent(agent: &mut Option<JoinHandle<Result<(), agent::AgentError>>
 
 async fn wait_server(server: Option<&Server>) -> NodeError {
     let Some(server) = server else { return std::future::pending().await };
-    let mut trust_ended = server.trust_ended.clone();
-    tokio::select! {
-        message = server.consensus.fatal() => NodeError::Fatal(message),
-        Ok(message) = trust_ended.wait_for(Option::is_some) => {
-            NodeError::Fatal(message.clone().unwrap_or_default())
-        }
-    }
+    server.fatal().await
 }
 
 /// A running server.
@@ -281,17 +279,8 @@ impl Server {
         let doors = Doors::open(&part, &ground).await?;
         let (dir, new_id) = (&part.consensus.data_dir, ground.clock.random());
         let storage = Storage::open(dir, new_id, metrics.clone()).await?;
-        let keys = Arc::new(Keys::open(&part.keys, dir)?);
-        let security = match part.security.clone() {
-            Some(config) => tokio::select! {
-                opened = Security::open(config, keys.clone(), &part, hosted, &ground) => Some(opened?),
-                () = stop.orderly.cancelled() => return Err(NodeError::StoppedAtOnce),
-            },
-            None => None,
-        };
         let programs = Programs::below(dir);
-        let server =
-            Self::start_with(storage, doors, part, (keys, security), ground, metrics, stop).await?;
+        let server = Self::start_with(storage, doors, part, hosted, ground, metrics, stop).await?;
         if programs.dir().exists() {
             let settled = settle(programs, server.consensus.clone());
             tokio::spawn(server.planners.clone().run_until_cancelled_owned(settled));
@@ -312,20 +301,27 @@ impl Server {
         metrics: Metrics,
         stop: &CancellationToken,
     ) -> Result<Self, NodeError> {
-        let keys = Arc::new(Keys::open(&part.keys, &part.consensus.data_dir)?);
         let stop = Stop { orderly: stop.clone(), ..Stop::default() };
-        Self::start_with(storage, doors, part, (keys, None), ground, metrics, &stop).await
+        Self::start_with(storage, doors, part, Vec::new(), ground, metrics, &stop).await
     }
 
     async fn start_with(
         storage: Storage,
         Doors { rpc, api, marathon }: Doors,
         part: ServerPart,
-        (keys, security): (Arc<Keys>, Option<Security>),
+        hosted: Vec<MemberId>,
         ground: Ground,
         metrics: Metrics,
         stop: &Stop,
     ) -> Result<Self, NodeError> {
+        let keys = Arc::new(Keys::open(&part.keys, &part.consensus.data_dir)?);
+        let security = match part.security.clone() {
+            Some(config) => tokio::select! {
+                opened = Security::open(config, keys.clone(), &part, hosted, &ground) => Some(opened?),
+                () = stop.orderly.cancelled() => return Err(NodeError::StoppedAtOnce),
+            },
+            None => None,
+        };
         let ground = match &security {
             Some(security) => security.ground(ground),
             None => ground,
@@ -333,7 +329,8 @@ impl Server {
         let clock = ground.clock.clone();
         let on_loopback = part.api_addr.ip().is_loopback();
         let data_dir = part.consensus.data_dir.clone();
-        let audit = match &security {
+        // The audit log is written by a thread, which a simulation can't have.
+        let audit = match security.as_ref().filter(|_| ground.offload == Offload::Threads) {
             Some(_) => {
                 let dir = part.consensus.data_dir.join(audit_log::FILES);
                 let name = part.consensus.name.to_string();
@@ -492,6 +489,17 @@ impl Server {
     /// Access to the cluster's state.
     pub fn consensus(&self) -> &Consensus {
         &self.consensus
+    }
+
+    /// Waits for an error after which this server can't continue.
+    pub async fn fatal(&self) -> NodeError {
+        let mut trust_ended = self.trust_ended.clone();
+        tokio::select! {
+            message = self.consensus.fatal() => NodeError::Fatal(message),
+            Ok(message) = trust_ended.wait_for(Option::is_some) => {
+                NodeError::Fatal(message.clone().unwrap_or_default())
+            }
+        }
     }
 
     /// Stops the server. A graceful stop transfers leadership first.

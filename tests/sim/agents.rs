@@ -4,17 +4,27 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use orch::agent::{self, Config, ResourceOverrides, Runtimes};
+use orch::auth::config::Config as Security;
+use orch::ground::Ground;
+use orch::model::access::MemberRole;
 use orch::model::allocation::AllocStatus;
 use orch::model::name::NodeName;
 use orch::model::run::RunStatus;
+use orch::node::join_agent;
 use orch::state::State;
+use serde_json::Value;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 
+use super::access::Access;
+use super::administrator::once;
 use super::chance::{below, between};
-use super::cluster::{Cluster, RPC, server_addr, server_ip};
+use super::cluster::{Cluster, RPC, directory, server_addr, server_ip};
 use super::kernel::HostId;
 use super::machine::Machine;
 use super::rollouts::{Missing, converged};
@@ -30,8 +40,11 @@ const ASK: Duration = Duration::from_millis(500);
 /// Until it must be.
 const CALM: Duration = Duration::from_secs(300);
 
+/// The file with an agent's certificate.
+const CERTIFICATE: &str = "member.pem";
+
 /// What must have happened at least once in any larger number of seeds.
-pub const EXPECTED: [&str; 17] = [
+pub const EXPECTED: [&str; 18] = [
     "agent cut off",
     "agent killed",
     "agent paused",
@@ -39,6 +52,7 @@ pub const EXPECTED: [&str; 17] = [
     "leaders lost in a deployment",
     "looks at replicas side by side",
     "machine lost",
+    "node revoked",
     "runs of workflows",
     "steps lost and run again",
     "stops: drained",
@@ -67,6 +81,7 @@ enum Later {
     Start(usize),
     Resume(usize),
     Join(usize),
+    Readmit(usize),
 }
 
 /// All nodes, and their user.
@@ -80,13 +95,25 @@ pub struct Fleet {
     done: BTreeMap<&'static str, u64>,
     /// Who led when that was last looked at.
     leader: Option<usize>,
+    /// Nodes whose certificates are being revoked, and whether that is done.
+    revoking: Vec<(usize, Arc<AtomicBool>)>,
     /// Agents keep their files there.
     _dir: tempfile::TempDir,
 }
 
-fn directory() -> tempfile::TempDir {
-    // In memory: agents make every file durable, and a simulation has many.
-    tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap()
+/// Joins with the newest token until the cluster admits the agent, unless it has a certificate.
+async fn join(access: Access, config: &Config, ground: Ground) -> (Ground, AbortOnDropHandle<()>) {
+    loop {
+        let is_member = config.data_dir.join(CERTIFICATE).exists();
+        let token = (!is_member).then(|| access.join_token(MemberRole::Agent));
+        let joins = Security { token, servers: config.servers.clone(), ..Security::default() };
+        match join_agent(&joins, config, ground.clone()).await {
+            Ok(joined) => return joined,
+            // The token was rotated meanwhile, or the node's former machine is not lost yet.
+            Err(error) => tracing::info!("not admitted: {error}"),
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
 }
 
 impl Fleet {
@@ -110,14 +137,15 @@ impl Fleet {
             later: Vec::new(),
             done: BTreeMap::new(),
             leader: None,
+            revoking: Vec::new(),
             _dir: dir,
         };
         for number in 0..fleet.nodes.len() {
             fleet.begin(cluster, number);
         }
-        let net = cluster.kernel.ground(user).net;
-        let tenants = tenants(net.clone(), cluster.servers.len(), fleet.desk.clone());
-        let user = user::user(net, cluster.servers.len(), fleet.desk.clone());
+        let api = cluster.client(user);
+        let tenants = tenants(api.clone(), cluster.servers.len(), fleet.desk.clone());
+        let user = user::user(api, cluster.servers.len(), fleet.desk.clone());
         let user = async { tokio::join!(biased; user, tenants).0 };
         cluster.kernel.start(fleet.user, user);
         fleet
@@ -147,9 +175,16 @@ impl Fleet {
         let runtimes = Runtimes::elsewhere(vec![node.machine.runtime(ground.clock.clone())]);
         cluster.trace.say(format_args!("n{} starts", number + 1));
         let stop = CancellationToken::new();
+        let access = cluster.access.clone();
         cluster.kernel.start(node.host, async move {
+            let joined = match access {
+                Some(access) => Some(join(access, &config, ground.clone()).await),
+                None => None,
+            };
+            let ground = joined.as_ref().map_or(ground, |(ground, _)| ground.clone());
             let ended = agent::run_with(config, ground, stop, runtimes).await;
-            panic!("an agent ended by itself: {ended:?}");
+            let is_revoked = ended.as_ref().is_err_and(|why| why.to_string().contains("revoked"));
+            assert!(is_revoked, "an agent ended by itself: {ended:?}");
         });
     }
 
@@ -162,12 +197,33 @@ impl Fleet {
         for (_, what) in due {
             self.undo(cluster, what);
         }
+        for number in self.take_revoked() {
+            self.later.push((now + between(0, 4000), Later::Readmit(number)));
+        }
         if now >= self.next {
             self.next = now + between(1000, 8000);
             self.strike(cluster);
         }
         self.watch_leader(cluster);
         self.look(cluster);
+    }
+
+    /// Revokes the certificate of a node. Its agent goes on with it for a while.
+    fn revoke(&mut self, cluster: &Cluster, number: usize) {
+        let (api, servers) = (cluster.client(self.user), cluster.servers.len());
+        let path = format!("/v1/nodes/{}/revoke", host_name(number as u64));
+        let done = Arc::<AtomicBool>::default();
+        self.revoking.push((number, done.clone()));
+        cluster.kernel.run_on(self.user, async move {
+            once(&api, servers, ("POST", &path), &Value::Null).await;
+            done.store(true, Ordering::Relaxed);
+        });
+    }
+
+    /// The nodes whose certificates were revoked since the last call.
+    fn take_revoked(&mut self) -> Vec<usize> {
+        let done = self.revoking.extract_if(.., |(_, done)| done.load(Ordering::Relaxed));
+        done.map(|(number, _)| number).collect()
     }
 
     /// No replica runs twice.
@@ -210,7 +266,11 @@ impl Fleet {
         let host = self.nodes[victim].host;
         let now = cluster.kernel.now;
         let is_up = cluster.kernel.is_up(host) && !cluster.kernel.is_paused(host);
-        match below(10) {
+        match below(if cluster.access.is_some() { 11 } else { 10 }) {
+            10 => {
+                self.did(cluster, "node revoked", victim);
+                self.revoke(cluster, victim);
+            }
             0..4 if is_up => {
                 self.did(cluster, "agent killed", victim);
                 cluster.kernel.end(host, false);
@@ -275,6 +335,13 @@ impl Fleet {
                 }
             }
             Later::Join(number) => self.cut(cluster, number, false),
+            Later::Readmit(number) => {
+                let node = &self.nodes[number];
+                cluster.kernel.end(node.host, false);
+                // It has none if its machine was lost meanwhile.
+                let _ = std::fs::remove_file(node.dir.join(CERTIFICATE));
+                self.begin(cluster, number);
+            }
         }
     }
 
@@ -282,6 +349,12 @@ impl Fleet {
     pub fn rest(&mut self, cluster: &mut Cluster) {
         for (_, what) in std::mem::take(&mut self.later) {
             self.undo(cluster, what);
+        }
+        cluster.until("revocations", CALM, |_| {
+            self.revoking.iter().all(|(_, done)| done.load(Ordering::Relaxed))
+        });
+        for number in self.take_revoked() {
+            self.undo(cluster, Later::Readmit(number));
         }
         self.desk.calm_down();
         self.nodes.iter().for_each(|node| node.machine.calm_down());
@@ -339,8 +412,8 @@ impl Fleet {
     }
 
     fn ask(&self, cluster: &Cluster, wish: Wish) {
-        let net = cluster.kernel.ground(self.user).net;
-        let task = user::ask(net, cluster.servers.len(), wish, self.desk.clone());
+        let task =
+            user::ask(cluster.client(self.user), cluster.servers.len(), wish, self.desk.clone());
         cluster.kernel.run_on(self.user, task);
     }
 

@@ -7,9 +7,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
+use orch::auth::config::Config as Security;
+use orch::auth::secret::JoinSecret;
 use orch::config::ServerPart;
 use orch::consensus::{self, Consensus, Storage, Tuning, Witness};
 use orch::jute::op::Owner;
+use orch::model::access::MemberRole;
 use orch::model::time::Millis;
 use orch::node::{Doors, NodeError, Server};
 use orch::observe::metrics::Metrics;
@@ -20,7 +23,10 @@ use orch::state::znodes::{Tree, ZkImportPhase};
 use orch::zookeeper;
 use tokio_util::sync::CancellationToken;
 
+use super::access::Access;
+use super::administrator::first_tokens;
 use super::disk::Disk;
+use super::http::Client;
 use super::invariants::Invariants;
 use super::kernel::{HostId, Kernel};
 use super::trace::Trace;
@@ -49,6 +55,8 @@ pub struct ServerHost {
     format: u32,
     /// Stopped by itself, it is started again then, as a system's supervisor would.
     again: Option<Duration>,
+    /// The join token in its settings.
+    token: Option<JoinSecret>,
 }
 
 /// What is seen of a server's life from outside.
@@ -74,6 +82,15 @@ pub struct Cluster {
     /// What servers know that are started now.
     format: u32,
     invariants: Arc<Mutex<Invariants>>,
+    /// That of clients, once a cluster with certificates is founded.
+    pub access: Option<Access>,
+    /// With certificates: where servers keep them, and their keyrings.
+    dir: Option<tempfile::TempDir>,
+}
+
+/// For the files of hosts. In memory: they make every file durable, and a simulation has many.
+pub fn directory() -> tempfile::TempDir {
+    tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap()
 }
 
 /// Which life of its each server is in; clones are the same.
@@ -162,13 +179,12 @@ async fn serve(
     let stop = CancellationToken::new();
     let server = Server::start_on(storage, doors, part, ground, metrics, &stop).await?;
     let _ = life.consensus.set(server.consensus().clone());
-    let why = server.consensus().fatal().await;
-    Err(NodeError::Fatal(why))
+    Err(server.fatal().await)
 }
 
 impl Cluster {
     /// So many servers, none of them running.
-    pub fn new(servers: usize, trace: Trace) -> Self {
+    pub fn new(servers: usize, is_secure: bool, trace: Trace) -> Self {
         let mut kernel = Kernel::default();
         let hosts = (0..servers).map(|number| ServerHost {
             host: {
@@ -181,11 +197,33 @@ impl Cluster {
             absent: false,
             format: FORMAT,
             again: None,
+            token: None,
         });
         let all: Vec<ServerHost> = hosts.collect();
         let lives = Lives::new(servers);
         let (damaged, invariants) = (None, Arc::default());
-        Self { kernel, servers: all, trace, lives, damaged, format: FORMAT, invariants }
+        let (access, dir) = (None, is_secure.then(directory));
+        Self {
+            kernel,
+            servers: all,
+            trace,
+            lives,
+            damaged,
+            format: FORMAT,
+            invariants,
+            access,
+            dir,
+        }
+    }
+
+    /// A client of the API on a host.
+    pub fn client(&self, host: HostId) -> Client {
+        Client::new(self.kernel.ground(host).net, self.access.clone())
+    }
+
+    /// Where a server keeps its certificates, if it has any.
+    fn data_dir(&self, number: usize) -> Option<PathBuf> {
+        Some(self.dir.as_ref()?.path().join(format!("s{}", number + 1)))
     }
 
     /// What must hold.
@@ -200,6 +238,13 @@ impl Cluster {
             self.until("the servers to be one cluster", Duration::from_secs(60), |cluster| {
                 cluster.servers[number].life.consensus.get().is_some()
             });
+            if let Some(dir) = self.data_dir(number).filter(|_| number == 0) {
+                self.until("admin.token to be valid", Duration::from_secs(60), |cluster| {
+                    cluster.read(|state| state.access().tokens().next().is_some())
+                });
+                let host = self.kernel.host("founder", [10, 0, 9, 1]);
+                self.access = Some(first_tokens(self, host, Access::on_server(&dir)));
+            }
         }
         let count = self.servers.len();
         self.until("all servers to be voters", Duration::from_secs(60), |cluster| {
@@ -217,7 +262,16 @@ impl Cluster {
         let joins = number > 0 || self.lives.of(number) > 0;
         self.lives.0[number].fetch_add(1, Ordering::Relaxed);
         let join = others.filter(|_| joins).map(|other| server_addr(other, RPC).to_string());
-        let part = part(number, join.collect(), self.format);
+        let mut part = part(number, join.collect(), self.format);
+        if let Some(dir) = self.data_dir(number) {
+            let token = &mut self.servers[number].token;
+            if !dir.join("signer").exists() {
+                *token = self.access.as_ref().map(|access| access.join_token(MemberRole::Server));
+            }
+            let (token, servers) = (token.clone(), part.consensus.join.clone());
+            part.security = Some(Security { token, servers, ..Security::default() });
+            part.consensus.data_dir = dir;
+        }
         let server = &mut self.servers[number];
         server.life = Arc::default();
         server.format = self.format;
@@ -254,6 +308,9 @@ impl Cluster {
         }
         self.servers[number].disk = Disk::default();
         self.servers[number].absent = true;
+        if let Some(dir) = self.data_dir(number).filter(|dir| dir.exists()) {
+            std::fs::remove_dir_all(dir).unwrap();
+        }
     }
 
     /// A server whose disk is gone begins anew.

@@ -1,12 +1,55 @@
-//! One request over HTTP/1.1, on a connection of its own.
+//! Requests to the API: each on a connection of its own, or with a token over TLS. Those connections
+//! are kept, since a handshake takes as long as dozens of requests.
 
+use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use orch::net::SharedNet;
+use futures::FutureExt as _;
+use orch::net::{Connection, SharedNet};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+
+use super::access::Access;
+
+/// A host's client of the API; clones share their connections.
+#[derive(Clone)]
+pub struct Client {
+    net: SharedNet,
+    access: Option<Access>,
+    idle: Arc<Mutex<BTreeMap<SocketAddr, Connection>>>,
+}
+
+impl Client {
+    /// Without `access`, for a cluster without certificates.
+    pub fn new(net: SharedNet, access: Option<Access>) -> Self {
+        Self { net, access, idle: Arc::default() }
+    }
+
+    /// A new connection.
+    pub async fn connect(&self, addr: SocketAddr, limit: Duration) -> io::Result<Connection> {
+        let stream = self.net.connect(addr.to_string(), limit).await?;
+        let Some(access) = &self.access else { return Ok(stream) };
+        let handshake = TlsConnector::from(access.tls.clone()).connect(addr.ip().into(), stream);
+        Ok(Box::new(timeout(limit, handshake).await??))
+    }
+
+    /// The line of the head with its token, or with another secret.
+    pub fn authorization(&self, secret: Option<&str>) -> String {
+        let secret = secret.or(self.access.as_ref().map(|access| access.token.as_str()));
+        let secret = secret.filter(|secret| !secret.is_empty());
+        secret.map(|secret| format!("authorization: Bearer {secret}\r\n")).unwrap_or_default()
+    }
+
+    /// A connection that is still open, as far as can be seen.
+    fn take_idle(&self, addr: SocketAddr) -> Option<Connection> {
+        let mut stream = self.idle.lock().unwrap().remove(&addr)?;
+        stream.read_u8().now_or_never().is_none().then_some(stream)
+    }
+}
 
 /// A server's answer.
 #[derive(Debug)]
@@ -34,7 +77,8 @@ fn invalid() -> io::Error {
     ErrorKind::InvalidData.into()
 }
 
-fn parse(bytes: &[u8]) -> io::Result<Answer> {
+/// The answer, and whether its head says that it is whole.
+fn parse(bytes: &[u8]) -> io::Result<(Answer, bool)> {
     let end = bytes.windows(4).position(|four| four == b"\r\n\r\n").ok_or_else(invalid)?;
     let head = std::str::from_utf8(&bytes[..end]).map_err(|_| invalid())?;
     let status = head.split(' ').nth(1).and_then(|word| word.parse().ok()).ok_or_else(invalid)?;
@@ -48,45 +92,75 @@ fn parse(bytes: &[u8]) -> io::Result<Answer> {
     let body = bytes[end + 4..].to_vec();
     match length {
         Some(length) if (body.len() as u64) < length => Err(ErrorKind::UnexpectedEof.into()),
-        _ => Ok(Answer { status, etag, index, body }),
+        _ => Ok((Answer { status, etag, index, body }, length.is_some() || status == 204)),
     }
 }
 
 /// Asks `addr`, and waits for the whole answer, at most for `limit`.
 pub async fn ask(
-    net: &SharedNet,
+    client: &Client,
     addr: SocketAddr,
     request: (&str, &str),
     body: &[u8],
     limit: Duration,
 ) -> Result<Answer, Failed> {
-    ask_under(None, net, addr, request, body, limit).await
+    ask_under(None, client, addr, request, body, limit).await
 }
 
 /// As [`ask`], under a key: however often it is asked, it is carried out once.
 pub async fn ask_under(
     key: Option<&str>,
-    net: &SharedNet,
+    client: &Client,
+    addr: SocketAddr,
+    request: (&str, &str),
+    body: &[u8],
+    limit: Duration,
+) -> Result<Answer, Failed> {
+    let key = key.map(|key| format!("idempotency-key: {key}\r\n")).unwrap_or_default();
+    match exchange(None, &key, client, addr, request, body, limit).await? {
+        // A server that has just joined, and has no leader to ask, does not know the token yet.
+        answer if answer.status == 401 => Err(Failed::NotSent),
+        answer => Ok(answer),
+    }
+}
+
+/// As [`ask`], with further lines of the head, and perhaps another secret than the client's.
+pub async fn exchange(
+    secret: Option<&str>,
+    headers: &str,
+    client: &Client,
     addr: SocketAddr,
     (method, path): (&str, &str),
     body: &[u8],
     limit: Duration,
 ) -> Result<Answer, Failed> {
-    let stream = net.connect(addr.to_string(), limit).await;
-    let mut stream = stream.map_err(|_| Failed::NotSent)?;
-    let length = body.len();
-    let key = key.map(|key| format!("idempotency-key: {key}\r\n")).unwrap_or_default();
+    let mut stream = match client.take_idle(addr) {
+        Some(stream) => stream,
+        None => client.connect(addr, limit).await.map_err(|_| Failed::NotSent)?,
+    };
+    let keeps = client.access.is_some();
+    // In HTTP/1.0 a body has a length, or ends with its connection.
+    let (version, connection) = if keeps { ("1.0", "keep-alive") } else { ("1.1", "close") };
+    let (length, token) = (body.len(), client.authorization(secret));
     let mut message = format!(
-        "{method} {path} HTTP/1.1\r\nhost: {addr}\r\nconnection: close\r\n{key}\
-         content-type: application/json\r\ncontent-length: {length}\r\n\r\n"
+        "{method} {path} HTTP/{version}\r\nhost: {addr}\r\nconnection: {connection}\r\n{headers}\
+         {token}content-type: application/json\r\ncontent-length: {length}\r\n\r\n"
     )
     .into_bytes();
     message.extend_from_slice(body);
     let talk = async {
         stream.write_all(&message).await?;
-        let mut answer = Vec::new();
-        stream.read_to_end(&mut answer).await?;
-        parse(&answer)
+        stream.flush().await?;
+        let mut bytes = Vec::with_capacity(4096);
+        while stream.read_buf(&mut bytes).await? > 0 {
+            if let Ok((answer, true)) = parse(&bytes)
+                && keeps
+            {
+                client.idle.lock().unwrap().insert(addr, stream);
+                return Ok(answer);
+            }
+        }
+        parse(&bytes).map(|(answer, _)| answer)
     };
     match timeout(limit, talk).await {
         Ok(Ok(answer)) => Ok(answer),

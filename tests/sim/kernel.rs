@@ -12,6 +12,7 @@ use orch::clock::{self, Clock};
 use orch::ground::{Ground, Offload};
 use orch::model::time::Timestamp;
 use tokio::runtime::{Builder, Runtime};
+use tokio::task::LocalSet;
 
 use super::watch;
 use super::wires::Wires;
@@ -26,6 +27,20 @@ fn runtime() -> Runtime {
     builder.build().unwrap()
 }
 
+/// What runs on a host.
+struct Process {
+    /// Its first task, which as in the program need not be `Send`.
+    main: LocalSet,
+    runtime: Runtime,
+}
+
+impl Process {
+    /// Runs all tasks until `work` is done.
+    fn run_until(&self, work: impl Future<Output = ()>) {
+        self.main.block_on(&self.runtime, work);
+    }
+}
+
 /// What passes at a time.
 pub const TICK: Duration = Duration::from_millis(1);
 /// What servers are given at a time in a storm, in nanoseconds.
@@ -35,7 +50,7 @@ const EVEN: i64 = 4_000_000;
 /// What all others are given at a time: there are many, and the faults are the servers'.
 const COARSE: i64 = 8_000_000;
 /// Where virtual time begins in the calendar, in milliseconds.
-const EPOCH: u64 = 1_700_000_000_000;
+pub const EPOCH: u64 = 1_700_000_000_000;
 
 thread_local! {
     static SCENE: RefCell<Scene> = RefCell::default();
@@ -89,7 +104,7 @@ struct Host {
     name: String,
     ip: IpAddr,
     clock: Arc<HostClock>,
-    runtime: Option<Runtime>,
+    process: Option<Process>,
     paused: Duration,
     is_paused: bool,
     /// Millionths by which its clock is too fast.
@@ -116,7 +131,7 @@ impl Kernel {
             name: name.to_owned(),
             ip: Ipv4Addr::from(ip).into(),
             clock: Arc::default(),
-            runtime: None,
+            process: None,
             paused: Duration::ZERO,
             is_paused: false,
             drift: 0,
@@ -148,7 +163,7 @@ impl Kernel {
 
     /// Whether something runs on it.
     pub fn is_up(&self, id: HostId) -> bool {
-        self.hosts[id.0].runtime.is_some()
+        self.hosts[id.0].process.is_some()
     }
 
     /// What a process on it stands on.
@@ -160,20 +175,20 @@ impl Kernel {
     }
 
     /// Starts a process on a host that is down.
-    pub fn start(&mut self, id: HostId, main: impl Future<Output = ()> + Send + 'static) {
+    pub fn start(&mut self, id: HostId, main: impl Future<Output = ()> + 'static) {
         let host = &mut self.hosts[id.0];
-        assert!(host.runtime.is_none(), "{} runs already", host.name);
+        assert!(host.process.is_none(), "{} runs already", host.name);
         self.wires.darken(host.ip, false);
-        let runtime = runtime();
-        runtime.spawn(main);
+        let process = Process { main: LocalSet::new(), runtime: runtime() };
+        process.main.spawn_local(main);
         (host.owed, host.is_paused, host.paused) = (0, false, Duration::ZERO);
-        host.runtime = Some(runtime);
+        host.process = Some(process);
     }
 
     /// Starts one more task on a host that is up.
     pub fn run_on(&self, id: HostId, task: impl Future<Output = ()> + Send + 'static) {
-        if let Some(runtime) = &self.hosts[id.0].runtime {
-            drop(runtime.spawn(task));
+        if let Some(process) = &self.hosts[id.0].process {
+            drop(process.runtime.spawn(task));
         }
     }
 
@@ -185,7 +200,10 @@ impl Kernel {
             self.wires.darken(host.ip, true);
         }
         scene(|scene| scene.host.clone_from(&host.name));
-        drop(host.runtime.take());
+        if let Some(Process { main, runtime }) = host.process.take() {
+            let _inside = runtime.enter();
+            drop(main);
+        }
         scene(|scene| scene.host.clear());
     }
 
@@ -197,10 +215,10 @@ impl Kernel {
             return;
         }
         let missed = std::mem::take(&mut host.paused);
-        if let Some(runtime) = &host.runtime {
+        if let Some(process) = &host.process {
             host.clock.lived.fetch_add(missed.as_millis() as u64, Ordering::Relaxed);
             scene(|scene| scene.host.clone_from(&host.name));
-            runtime.block_on(async { tokio::time::advance(missed).await });
+            process.run_until(async { tokio::time::advance(missed).await });
             scene(|scene| scene.host.clear());
         }
     }
@@ -231,7 +249,7 @@ impl Kernel {
         let first = clock::random() as usize % count.max(1);
         for turn in 0..count {
             let host = &mut self.hosts[(first + turn) % count];
-            let Some(runtime) = &host.runtime else {
+            let Some(process) = &host.process else {
                 // A host's time of day goes on without it.
                 host.clock.lived.fetch_add(TICK.as_millis() as u64, Ordering::Relaxed);
                 continue;
@@ -250,7 +268,7 @@ impl Kernel {
             host.clock.lived.fetch_add(millis as u64, Ordering::Relaxed);
             scene(|scene| scene.host.clone_from(&host.name));
             let length = Duration::from_millis(millis as u64);
-            runtime.block_on(async { tokio::time::sleep(length).await });
+            process.run_until(async { tokio::time::sleep(length).await });
         }
         scene(|scene| scene.host.clear());
         if let Some(panicked) = scene(|scene| scene.panicked.take()) {

@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use orch::net::SharedNet;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::time::{sleep, timeout};
 
 use super::chance::{below, between};
 use super::cluster::{API, server_addr};
+use super::http::Client;
 
 /// Events that are heard once more at most.
 const BACK: u64 = 40;
@@ -54,14 +54,14 @@ impl Heard {
 }
 
 /// A client that never rests.
-pub async fn client(client: u64, servers: usize, net: SharedNet, heard: Heard) {
+pub async fn client(client: u64, servers: usize, api: Client, heard: Heard) {
     let mut last = 0;
     loop {
         let server = below(servers as u64) as usize;
         // Now and then one that is well is left, too.
         let stays = between(500, 20_000);
         let mut at = if below(3) == 0 { last - below(BACK).min(last) } else { last };
-        let _ = timeout(stays, listen(client, server, &net, &heard, &mut at)).await;
+        let _ = timeout(stays, listen(client, server, &api, &heard, &mut at)).await;
         last = at.max(last);
         heard.0.lock().unwrap().resumed += u64::from(last > 0);
         sleep(between(20, 400)).await;
@@ -71,15 +71,16 @@ pub async fn client(client: u64, servers: usize, net: SharedNet, heard: Heard) {
 async fn listen(
     client: u64,
     server: usize,
-    net: &SharedNet,
+    api: &Client,
     heard: &Heard,
     at: &mut u64,
 ) -> std::io::Result<()> {
     let addr = server_addr(server, API);
-    let stream = net.connect(addr.to_string(), SILENT).await?;
+    let stream = api.connect(addr, SILENT).await?;
     let (from, mut to) = tokio::io::split(stream);
     // HTTP/1.0, so that the body comes as it is.
-    let request = format!("GET /v1/events?since={at} HTTP/1.0\r\nhost: {addr}\r\n\r\n");
+    let token = api.authorization(None);
+    let request = format!("GET /v1/events?since={at} HTTP/1.0\r\nhost: {addr}\r\n{token}\r\n");
     to.write_all(request.as_bytes()).await?;
     let mut lines = BufReader::new(from).lines();
     let mut index = None;

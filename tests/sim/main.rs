@@ -7,6 +7,8 @@
 #![allow(unreachable_pub, reason = "pub here says: for all files of the simulation")]
 #![allow(clippy::print_stdout, reason = "the trace, when it is asked for")]
 
+mod access;
+mod administrator;
 mod agents;
 mod chance;
 mod cluster;
@@ -230,7 +232,11 @@ impl Total {
             return None;
         }
         let rare = run::EXPECTED_RARELY.into_iter().filter(|_| seeds >= 200);
-        let mut expected = run::EXPECTED.into_iter().chain(agents::EXPECTED).chain(rare);
+        let mut expected = run::EXPECTED
+            .into_iter()
+            .chain(agents::EXPECTED)
+            .chain(administrator::EXPECTED)
+            .chain(rare);
         expected.find(|what| self.0.get(*what).is_none_or(|count| *count == 0))
     }
 }

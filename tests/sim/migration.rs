@@ -9,7 +9,6 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use orch::jute::txn::epoch_start;
-use orch::net::SharedNet;
 use orch::state::znodes::imported_password;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
@@ -17,7 +16,7 @@ use tokio::time::{Instant, sleep};
 use super::chance::{below, between};
 use super::cluster::{API, Cluster, server_addr};
 use super::ensemble::{Ensemble, SERVERS, kept_session, server_ip};
-use super::http;
+use super::http::{self, Client};
 use super::kernel::HostId;
 use super::lesson::{CLIENTS, LEARNERS};
 
@@ -100,9 +99,9 @@ impl Migration {
         let (ensemble, host) = Ensemble::start(cluster);
         cluster.invariants().follows(ensemble.clone());
         let operator = cluster.kernel.host("mover", [10, 0, 8, 1]);
-        let net = cluster.kernel.ground(operator).net;
+        let api = cluster.client(operator);
         let (is_calm, ending) = (Arc::<AtomicBool>::default(), Arc::<OnceLock<Ending>>::default());
-        let mover = Mover { net, servers: cluster.servers.len(), ensemble: ensemble.clone() };
+        let mover = Mover { api, servers: cluster.servers.len(), ensemble: ensemble.clone() };
         cluster.kernel.start(operator, mover.clone().migrate(is_calm.clone(), ending.clone()));
         Self(Some(Going { mover, hosts: [host, operator], is_calm, ending }))
     }
@@ -147,7 +146,7 @@ impl Migration {
 /// Who begins and ends it.
 #[derive(Clone)]
 struct Mover {
-    net: SharedNet,
+    api: Client,
     servers: usize,
     ensemble: Ensemble,
 }
@@ -309,7 +308,7 @@ impl Mover {
     async fn ask(&self, method: &str, path: &str, body: Option<&Value>) -> Option<(u16, Value)> {
         let body = body.map_or_else(Vec::new, |body| serde_json::to_vec(body).unwrap());
         let addr = server_addr(below(self.servers as u64) as usize, API);
-        let answer = http::ask(&self.net, addr, (method, path), &body, LIMIT).await.ok()?;
+        let answer = http::ask(&self.api, addr, (method, path), &body, LIMIT).await.ok()?;
         let is_known = answer.status < 500 && answer.status != 429;
         let value = serde_json::from_slice(&answer.body).unwrap_or_default();
         is_known.then_some((answer.status, value))

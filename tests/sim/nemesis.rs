@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use orch::limits::CLOCK_DIFFERENCE_MS;
+
 use super::chance::{below, between};
 use super::cluster::{Cluster, server_ip};
 use super::ensemble;
@@ -103,7 +105,7 @@ impl Nemesis {
         let host = cluster.servers[victim].host;
         let name = format!("s{}", victim + 1);
         let is_up = cluster.kernel.is_up(host);
-        match below(27) {
+        match below(28) {
             0..4 if is_up => {
                 self.did(cluster, "kill", &name);
                 cluster.crash(victim, false);
@@ -190,6 +192,17 @@ impl Nemesis {
                 cluster.kernel.drift(host, below(200_000) as i64 - 100_000);
                 cluster.kernel.set_wrong(host, below(CLOCK_WRONG * 2) as i64 - CLOCK_WRONG as i64);
                 self.at(cluster, between(2000, 10_000), Later::SetRight(victim));
+            }
+            27 => {
+                self.did(cluster, "clocks of all", "all");
+                // Enough to be corrected; more would only make up for more runs of a schedule.
+                let wrong = (CLOCK_DIFFERENCE_MS * 3 / 2) as i64 * [-1, 1][below(2) as usize];
+                let lasts = between(2000, 10_000);
+                for number in 0..count {
+                    cluster.kernel.set_wrong(cluster.servers[number].host, wrong);
+                    self.at(cluster, lasts, Later::SetRight(number));
+                }
+                self.operator.set_time(cluster);
             }
             21 | 22 => {
                 self.did(cluster, "cut off from the ensemble", &name);

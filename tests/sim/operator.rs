@@ -1,17 +1,16 @@
 //! Who replaces servers: asks the cluster to take one out, and puts another with an empty disk in
-//! its place under the same name.
+//! its place under the same name. Also sets cluster time.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use orch::net::SharedNet;
 use serde_json::Value;
 use tokio::time::sleep;
 
 use super::chance::{below, between};
 use super::cluster::{API, Cluster, server_addr};
-use super::http;
+use super::http::{self, Client};
 use super::kernel::HostId;
 
 /// For one answer; longer than a change of members takes at most.
@@ -57,10 +56,21 @@ impl Operator {
     /// Replaces a server.
     pub fn replace(&mut self, cluster: &Cluster, number: usize) {
         let gone = Arc::<AtomicBool>::default();
-        let net = cluster.kernel.ground(self.host).net;
-        let task = take_out(net, cluster.servers.len(), number, gone.clone());
+        let api = cluster.client(self.host);
+        let task = take_out(api, cluster.servers.len(), number, gone.clone());
         cluster.kernel.run_on(self.host, task);
         self.busy = Some(Work::TakesOut(number, gone));
+    }
+
+    /// Has cluster time set to the clocks of the servers; that is refused if they disagree.
+    pub fn set_time(&self, cluster: &Cluster) {
+        let (api, servers) = (cluster.client(self.host), cluster.servers.len() as u64);
+        cluster.kernel.run_on(self.host, async move {
+            for _ in 0..3 {
+                let addr = server_addr(below(servers) as usize, API);
+                let _ = http::ask(&api, addr, ("POST", "/v1/time/set"), &[], LIMIT).await;
+            }
+        });
     }
 
     /// Goes on with what is to be done.
@@ -78,9 +88,9 @@ impl Operator {
                 cluster.lose_disk(number);
                 cluster.come_back(number);
                 let votes = Arc::<AtomicBool>::default();
-                let net = cluster.kernel.ground(self.host).net;
+                let api = cluster.client(self.host);
                 let id = cluster.servers[number].disk.server_id();
-                cluster.kernel.run_on(self.host, look_in(net, number, id, votes.clone()));
+                cluster.kernel.run_on(self.host, look_in(api, number, id, votes.clone()));
                 Some(Work::TakesIn(number, votes))
             }
             Some(Work::TakesIn(number, votes))
@@ -97,12 +107,12 @@ impl Operator {
 }
 
 /// Asks a new server what it is, until it has been a voter for a while.
-async fn look_in(net: SharedNet, number: usize, id: u64, votes: Arc<AtomicBool>) {
+async fn look_in(api: Client, number: usize, id: u64, votes: Arc<AtomicBool>) {
     let (addr, id) = (server_addr(number, API), format!("{id:016x}"));
     let mut times = 0;
     while times < 3 {
         sleep(LOOK_AGAIN).await;
-        let asked = http::ask(&net, addr, ("GET", "/v1/servers"), &[], LIMIT).await;
+        let asked = http::ask(&api, addr, ("GET", "/v1/servers"), &[], LIMIT).await;
         let Ok(answer) = asked else { continue };
         let page: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
         let rows = page["items"].as_array().cloned().unwrap_or_default();
@@ -112,13 +122,13 @@ async fn look_in(net: SharedNet, number: usize, id: u64, votes: Arc<AtomicBool>)
     votes.store(true, Ordering::Relaxed);
 }
 
-async fn take_out(net: SharedNet, servers: usize, number: usize, gone: Arc<AtomicBool>) {
+async fn take_out(api: Client, servers: usize, number: usize, gone: Arc<AtomicBool>) {
     let path = format!("/v1/servers/s{}", number + 1);
     loop {
         // Another one, whichever answers.
         let server = (number + 1 + below(servers as u64 - 1) as usize) % servers;
         let addr = server_addr(server, API);
-        let asked = http::ask(&net, addr, ("DELETE", &path), &[], LIMIT).await;
+        let asked = http::ask(&api, addr, ("DELETE", &path), &[], LIMIT).await;
         // Not found: an earlier request has done it, whose answer was lost.
         if asked.is_ok_and(|answer| matches!(answer.status, 204 | 404)) {
             break;

@@ -10,12 +10,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use orch::clock;
-use orch::net::SharedNet;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use super::cluster::{API, Lives, server_addr};
-use super::http::{self, Failed};
+use super::http::{self, Client, Failed};
 
 /// Variables that they share.
 const KEYS: u64 = 6;
@@ -138,7 +137,7 @@ fn check_one(key: u64, all: &[Seen], end: Option<(u64, Vec<u8>)>) {
 }
 
 /// A client that never rests.
-pub async fn client(number: u64, lives: Lives, net: SharedNet, history: History) {
+pub async fn client(number: u64, lives: Lives, api: Client, history: History) {
     let servers = lives.servers();
     let mut stale: BTreeMap<(usize, u64), u64> = BTreeMap::new();
     let began = Instant::now();
@@ -153,7 +152,7 @@ pub async fn client(number: u64, lives: Lives, net: SharedNet, history: History)
         if clock::random().is_multiple_of(8) {
             let path = format!("/v1/variables/{}?consistency=stale", name(key));
             let life = (server, lives.of(server));
-            let asked = http::ask(&net, addr, ("GET", &path), &[], LIMIT).await;
+            let asked = http::ask(&api, addr, ("GET", &path), &[], LIMIT).await;
             // It may have ended in between, and begun again further back.
             let Some(index) = asked.ok().and_then(|answer| answer.index) else { continue };
             if lives.of(server) == life.1 {
@@ -164,12 +163,12 @@ pub async fn client(number: u64, lives: Lives, net: SharedNet, history: History)
             continue;
         }
         if clock::random().is_multiple_of(16) {
-            pass(&format!("{number}-{count}"), &net, addr, &history).await;
+            pass(&format!("{number}-{count}"), &api, addr, &history).await;
             continue;
         }
         if clock::random().is_multiple_of(3) {
             let path = format!("/v1/variables/{}", name(key));
-            let asked = http::ask(&net, addr, ("GET", &path), &[], LIMIT).await;
+            let asked = http::ask(&api, addr, ("GET", &path), &[], LIMIT).await;
             let Some(read) = asked.ok().and_then(read) else { continue };
             known.insert(key, read.as_ref().map_or(0, |(index, _)| *index));
             history.push(Seen { key, from, to: millis(), what: What::Read(read) });
@@ -183,10 +182,10 @@ pub async fn client(number: u64, lives: Lives, net: SharedNet, history: History)
         let perhaps = What::Perhaps { value: value.clone() };
         history.push(Seen { key, from, to: u64::MAX, what: perhaps });
         let put = |server: usize| {
-            let (net, path, value) = (&net, path.as_str(), value.as_str());
+            let (api, path, value) = (&api, path.as_str(), value.as_str());
             async move {
                 let addr = server_addr(server, API);
-                http::ask_under(Some(value), net, addr, ("PUT", path), value.as_bytes(), LIMIT)
+                http::ask_under(Some(value), api, addr, ("PUT", path), value.as_bytes(), LIMIT)
                     .await
             }
         };
@@ -228,16 +227,16 @@ pub async fn client(number: u64, lives: Lives, net: SharedNet, history: History)
 
 /// Writes a variable of its own and deletes it. Deleting counts as new with the next release
 /// (`consensus::formats`): it is refused until every server is of that.
-async fn pass(name: &str, net: &SharedNet, addr: SocketAddr, history: &History) {
+async fn pass(name: &str, api: &Client, addr: SocketAddr, history: &History) {
     let path = format!("/v1/variables/passing/{name}");
     for (method, done) in [("PUT", 200), ("DELETE", 204)] {
-        let asked = http::ask(net, addr, (method, &path), &[], LIMIT).await;
+        let asked = http::ask(api, addr, (method, &path), &[], LIMIT).await;
         if !asked.is_ok_and(|answer| answer.status == done) {
             return;
         }
     }
     history.count("variables deleted");
-    if let Ok(answer) = http::ask(net, addr, ("GET", &path), &[], LIMIT).await {
+    if let Ok(answer) = http::ask(api, addr, ("GET", &path), &[], LIMIT).await {
         assert_ne!(answer.status, 200, "{path} is there, and was deleted");
     }
 }

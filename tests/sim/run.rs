@@ -11,9 +11,11 @@ use orch::net::SharedNet;
 use orch::state::znodes::Tree;
 use serde::{Deserialize, Serialize};
 
+use super::administrator::Administrator;
 use super::agents::Fleet;
 use super::chance::below;
 use super::cluster::Cluster;
+use super::http::Client;
 use super::kernel::{HostId, Scene, scene};
 use super::listeners::{self, Heard};
 use super::migration::Migration;
@@ -24,6 +26,8 @@ use super::trace::Trace;
 use super::upgrade::Upgrade;
 use super::watch;
 
+/// One of so many seeds has certificates and tokens, the first one too.
+const SECURE_EVERY: u64 = 3;
 /// Clients of each kind.
 pub const CLIENTS: u64 = 4;
 /// Clients that follow the events.
@@ -38,11 +42,12 @@ const MOVED: Duration = Duration::from_secs(120);
 const CALM: Duration = Duration::from_secs(90);
 
 /// What must have happened at least once in any larger number of seeds.
-pub const EXPECTED: [&str; 32] = [
+pub const EXPECTED: [&str; 33] = [
     "acknowledged writes",
     "client cut off",
     "clock",
     "clusters upgraded",
+    "clusters whose time was set",
     "connections lost",
     "copies that became exact",
     "copies that clients went over to",
@@ -144,8 +149,9 @@ pub fn seed(seed: u64, plan: &Plan) -> Result<Outcome, Failure> {
     let trace = Trace::new(plan.aloud);
     let _watched = watch::begin(seed, trace.clone());
     let subscriber = trace.subscriber(plan.with_raft);
+    let is_secure = seed % SECURE_EVERY == 1;
     let ran = catch_unwind(AssertUnwindSafe(|| {
-        tracing::subscriber::with_default(subscriber, || storm_and_calm(plan, &trace))
+        tracing::subscriber::with_default(subscriber, || storm_and_calm(is_secure, plan, &trace))
     }));
     ran.map_err(|panic| {
         let place = scene(|scene| scene.panicked.take()).unwrap_or_default();
@@ -173,14 +179,15 @@ fn begin<C: Future<Output = ()> + Send + 'static>(
     hosts.collect()
 }
 
-fn storm_and_calm(plan: &Plan, trace: &Trace) -> Outcome {
+fn storm_and_calm(is_secure: bool, plan: &Plan, trace: &Trace) -> Outcome {
     let count = if below(4) == 0 { 5 } else { 3 };
-    let mut cluster = Cluster::new(count, trace.clone());
+    let mut cluster = Cluster::new(count, is_secure, trace.clone());
     cluster.found();
+    let access = cluster.access.clone();
     let history = History::default();
     let (lives, seen) = (cluster.lives.clone(), history.clone());
     let writers = begin(&mut cluster, "rest", 2, CLIENTS, |number, net| {
-        registers::client(number, lives.clone(), net, seen.clone())
+        registers::client(number, lives.clone(), Client::new(net, access.clone()), seen.clone())
     });
     let migration = Migration::begin(&mut cluster);
     let (ledger, servers) = (Ledger::default(), cluster.servers.len());
@@ -193,9 +200,10 @@ fn storm_and_calm(plan: &Plan, trace: &Trace) -> Outcome {
     });
     let heard = Heard::default();
     let listeners = begin(&mut cluster, "ear", 6, LISTENERS, |number, net| {
-        listeners::client(number, servers, net, heard.clone())
+        listeners::client(number, servers, Client::new(net, access.clone()), heard.clone())
     });
     let mut fleet = Fleet::start(&mut cluster);
+    let administrator = Administrator::begin(&mut cluster);
     let mut nemesis = Nemesis::new(&mut cluster);
     let mut upgrade = Upgrade::new(&cluster, plan.storm);
     let end = cluster.kernel.now + plan.storm;
@@ -220,6 +228,7 @@ fn storm_and_calm(plan: &Plan, trace: &Trace) -> Outcome {
         fleet.act(&mut cluster);
         cluster.tick();
     }
+    let administered = administrator.map(|one| one.end(&mut cluster)).unwrap_or_default();
     migration.end(&mut cluster, MOVED);
     let before = ledger.counted("znodes written");
     cluster.until("znodes to be written again", CALM, |_| {
@@ -247,9 +256,12 @@ fn storm_and_calm(plan: &Plan, trace: &Trace) -> Outcome {
     let mut counts = nemesis.done.clone();
     counts.insert("clusters upgraded", upgraded.is_some().into());
     counts.insert("servers upgraded in the calm", upgraded.unwrap_or_default());
+    let was_set = cluster.read(|state| state.time_set().index > 0);
+    counts.insert("clusters whose time was set", was_set.into());
     counts.extend(ledger.counts());
     counts.extend(happened);
     counts.extend(moved);
+    counts.extend(administered);
     counts.insert("streams resumed", heard.resumed());
     counts.extend(history.counts());
     counts.insert("acknowledged writes", history.acknowledged() as u64);

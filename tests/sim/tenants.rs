@@ -4,12 +4,12 @@
 use std::time::Duration;
 
 use orch::model::project::ProjectState;
-use orch::net::SharedNet;
 use orch::state::State;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use super::chance::below;
+use super::http::Client;
 use super::rollouts::Missing;
 use super::user::{Desk, Wish, ask};
 
@@ -52,7 +52,7 @@ fn wish() -> Wish {
 }
 
 /// Acts until it is calm; in half of all seeds there is room for everything instead.
-pub async fn tenants(net: SharedNet, servers: usize, desk: Desk) {
+pub async fn tenants(api: Client, servers: usize, desk: Desk) {
     if below(2) == 0 {
         return;
     }
@@ -60,7 +60,7 @@ pub async fn tenants(net: SharedNet, servers: usize, desk: Desk) {
         let wish = wish();
         tracing::info!(?wish, "a tenant");
         // Its own desk: its jobs are deleted in the end.
-        ask(net.clone(), servers, wish, Desk::default()).await;
+        ask(api.clone(), servers, wish, Desk::default()).await;
         sleep(Duration::from_millis(200 + below(3000))).await;
     }
 }

@@ -7,7 +7,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use orch::model::name::JobId;
-use orch::net::SharedNet;
 use orch::state::State;
 use serde_json::{Value, json};
 use tokio::time::sleep;
@@ -15,7 +14,7 @@ use tokio::time::sleep;
 use super::agents::{HOSTS, host_name};
 use super::chance::below;
 use super::cluster::{API, server_addr};
-use super::http;
+use super::http::{self, Client};
 use super::machine::{FAILS, WORKS};
 
 /// How many jobs.
@@ -266,14 +265,14 @@ fn post(path: String, body: Value) -> Wish {
 }
 
 /// Asks until somebody answers; a repeat does no harm. What can't be done is told, and left.
-pub async fn ask(net: SharedNet, servers: usize, wish: Wish, desk: Desk) {
+pub async fn ask(api: Client, servers: usize, wish: Wish, desk: Desk) {
     let body = match wish.body {
         Value::Null => Vec::new(),
         _ => serde_json::to_vec(&wish.body).unwrap(),
     };
     loop {
         let addr = server_addr(below(servers as u64) as usize, API);
-        let asked = http::ask(&net, addr, (wish.method, &wish.path), &body, LIMIT).await;
+        let asked = http::ask(&api, addr, (wish.method, &wish.path), &body, LIMIT).await;
         match asked {
             Ok(answer) if answer.status < 300 => {
                 desk.note(&wish, &serde_json::from_slice(&answer.body).unwrap_or_default());
@@ -293,21 +292,21 @@ pub async fn ask(net: SharedNet, servers: usize, wish: Wish, desk: Desk) {
 }
 
 /// Acts until it is calm.
-pub async fn user(net: SharedNet, servers: usize, desk: Desk) {
+pub async fn user(api: Client, servers: usize, desk: Desk) {
     for job in 0..JOBS {
-        ask(net.clone(), servers, version(job, true), desk.clone()).await;
+        ask(api.clone(), servers, version(job, true), desk.clone()).await;
     }
-    ask(net.clone(), servers, flow(), desk.clone()).await;
+    ask(api.clone(), servers, flow(), desk.clone()).await;
     while !desk.is_calm() {
         sleep(Duration::from_millis(300 + below(6000))).await;
-        if let Some(wish) = wish(&net, servers).await {
+        if let Some(wish) = wish(&api, servers).await {
             tracing::info!(?wish, "the user");
-            ask(net.clone(), servers, wish, desk.clone()).await;
+            ask(api.clone(), servers, wish, desk.clone()).await;
         }
     }
 }
 
-async fn wish(net: &SharedNet, servers: usize) -> Option<Wish> {
+async fn wish(api: &Client, servers: usize) -> Option<Wish> {
     let number = below(JOBS);
     let job = job_id(number).name;
     let node = host_name(below(HOSTS));
@@ -331,7 +330,7 @@ async fn wish(net: &SharedNet, servers: usize) -> Option<Wish> {
         16 => system(),
         17 => Wish { method: "DELETE", path: format!("/v1/jobs/{job}"), body: Value::Null },
         _ => {
-            let deployment = latest(net, servers, job.as_str()).await?;
+            let deployment = latest(api, servers, job.as_str()).await?;
             let (verb, body) = match below(4) {
                 0 => ("promote", json!({})),
                 1 => ("pause", json!({})),
@@ -343,10 +342,10 @@ async fn wish(net: &SharedNet, servers: usize) -> Option<Wish> {
     })
 }
 
-async fn latest(net: &SharedNet, servers: usize, job: &str) -> Option<String> {
+async fn latest(api: &Client, servers: usize, job: &str) -> Option<String> {
     let addr = server_addr(below(servers as u64) as usize, API);
     let path = format!("/v1/deployments?job={job}&limit=1");
-    let answer = http::ask(net, addr, ("GET", &path), &[], LIMIT).await.ok()?;
+    let answer = http::ask(api, addr, ("GET", &path), &[], LIMIT).await.ok()?;
     let page: Value = serde_json::from_slice(&answer.body).ok()?;
     Some(page["items"][0]["id"].as_str()?.to_owned())
 }

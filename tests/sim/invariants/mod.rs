@@ -92,6 +92,8 @@ impl Invariants {
             "was removed",
             // It was no member yet when the others were upgraded: it is started as a newer one then.
             "runs release",
+            // It was rotated while the server joined, which is then started with the new one.
+            "the join token was ended",
         ];
         let expected = allowed.iter().any(|word| why.contains(word));
         assert!(expected, "a server stopped itself without a fault of its disk: {why}");

@@ -8,14 +8,22 @@ use orch::limits::{MISSED_RUNS_MAX, RUNS_KEPT_PER_JOB};
 use orch::model::expression::Value;
 use orch::model::job::JobKind;
 use orch::model::name::JobId;
-use orch::model::run::StepStatus;
-use orch::state::State;
+use orch::model::run::{RunId, StepStatus};
 use orch::state::runs::Run;
+use orch::state::{State, TimeSet};
 
 use crate::user::EVERY_MS;
 
-/// The last time of a schedule that had its run, by job.
-pub type Fired = BTreeMap<JobId, i64>;
+/// The times of schedules that had their runs since cluster time was last set.
+#[derive(Default)]
+pub struct Fired {
+    /// The last one, by job.
+    last: BTreeMap<JobId, i64>,
+    set: TimeSet,
+    /// When it was set, and the runs of before.
+    since: i64,
+    earlier: BTreeSet<RunId>,
+}
 
 /// Whether what was done stays done.
 pub fn check(index: u64, before: &State, now: &State) {
@@ -59,13 +67,22 @@ pub fn check(index: u64, before: &State, now: &State) {
 
 /// Notes the times that have had their run; each must follow the one before.
 pub fn times(index: u64, state: &State, fired: &mut Fired) {
+    let set = state.time_set();
+    if set != fired.set {
+        let earlier = state.runs().all().map(|run| run.id.clone()).collect();
+        *fired = Fired { last: BTreeMap::new(), set, since: state.stamp().at.0 as i64, earlier };
+    }
     for (id, _) in state.jobs() {
         let at = |run: &Arc<Run>| match run.trigger.get("at_ms") {
+            _ if fired.earlier.contains(&run.id) => None,
+            // What was due before cluster time was set may start after it.
+            Some(Value::Int(at)) if *at < fired.since => None,
+            Some(Value::Int(at)) if set.index > 0 && *at > run.created_at.0 as i64 => None,
             Some(Value::Int(at)) => Some(*at),
             _ => None,
         };
         for at in state.runs().of(id).filter_map(at) {
-            let known = fired.entry(id.clone()).or_insert(at);
+            let known = fired.last.entry(id.clone()).or_insert(at);
             if at > *known {
                 // After a long pause, only the last times are made up for.
                 let ago = state.stamp().at.0 as i64 - (at - EVERY_MS);
