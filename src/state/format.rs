@@ -28,7 +28,8 @@ pub const SECOND: u32 = 2;
 /// Bounds on the work of a log entry, with a backlog for the rest; bounds on the cells of runs;
 /// reservations of layers; snapshots with each version of a workflow once; owners of names, the
 /// permissions `engine:job` and `overcommit:job`, the rule `forbid`, and webhooks from secrets;
-/// issuers with `groups_separator`; restores without the tokens of another cluster's servers.
+/// issuers with `groups_separator`; restores without the tokens of another cluster's servers; cluster
+/// time that can be set.
 pub const THIRD: u32 = 3;
 /// The newest format that this release supports.
 pub const FORMAT: u32 = THIRD;
@@ -62,6 +63,7 @@ impl Command {
     pub fn format(&self) -> u32 {
         match self {
             Self::Continue | Self::ReserveLayer { .. } | Self::ReleaseLayer { .. } => THIRD,
+            Self::SetTime { .. } => THIRD,
             Self::ChangeVariable(change) if change.reservation.is_some() => THIRD,
             _ if self.separates_projects() => THIRD,
             Self::ChangeRoles(change) if change.separates_groups() => THIRD,

@@ -9,6 +9,7 @@ mod marathon;
 mod ownership;
 mod projects;
 mod secrets;
+mod time;
 
 use std::collections::BTreeMap;
 
