@@ -2,21 +2,22 @@
 
 use axum::extract::State;
 
-use super::context::{Context, Indexed, blocking, project};
+use super::context::{Context, Indexed, blocking};
 use super::error::Problem;
 use super::extract::{Params, Segment};
 use super::from_state::allocation::{Entry, Key, Rows, entries, status};
+use super::guard::Listed;
 use super::page;
 use super::view::Page;
 use super::view::allocation::{AllocationRow, AllocationStatus};
 use super::view::problem::ProblemDetails;
 use super::view::query::{ListAllocations, Read};
-use crate::model::name::{AllocId, JobId, JobName, NodeName, ProjectName};
+use crate::model::name::{AllocId, JobId, JobName, NodeName};
 use crate::state::State as ClusterState;
 
 /// The filter of a list of allocations.
 struct Filter {
-    project: Option<ProjectName>,
+    projects: Listed,
     job: Option<JobName>,
     node: Option<NodeName>,
     all: bool,
@@ -30,6 +31,7 @@ struct Filter {
 pub(super) async fn list_allocations(
     State(context): State<Context>,
     Params(query): Params<ListAllocations>,
+    listed: Listed,
 ) -> Result<Indexed<Page<AllocationRow>>, Problem> {
     let ask: page::Ask<Key> = page::ask(query.limit, query.cursor.as_deref())?;
     let parsed =
@@ -37,11 +39,7 @@ pub(super) async fn list_allocations(
     let job = query.job.as_deref().map(str::parse::<JobName>).transpose();
     let node = query.node.as_deref().map(str::parse::<NodeName>).transpose();
     let filter = Filter {
-        // A job name is only unique within its project.
-        project: match (&query.project, &query.job) {
-            (None, None) => None,
-            (text, _) => Some(project(text.as_deref())?),
-        },
+        projects: listed.of_job(query.job.as_ref())?,
         job: job.map_err(|error| parsed("job", &error))?,
         node: node.map_err(|error| parsed("node", &error))?,
         all: query.all,
@@ -49,8 +47,8 @@ pub(super) async fn list_allocations(
     let view = context.view(query.consistency).await?;
     blocking(&context, move || {
         let state = &view.state;
-        if let (Some(project), Some(name)) = (&filter.project, &filter.job) {
-            let id = JobId { project: project.clone(), name: name.clone() };
+        if let Some(name) = &filter.job {
+            let id = JobId { project: filter.projects.single()?, name: name.clone() };
             state.job(&id).ok_or_else(|| Problem::not_found("job", &id))?;
         }
         if let Some(node) = &filter.node {
@@ -68,8 +66,7 @@ pub(super) async fn list_allocations(
 /// At most `most` entries after `after`.
 fn find(state: &ClusterState, filter: &Filter, after: Option<&Key>, most: usize) -> Vec<Entry> {
     let wanted = |id: &JobId| {
-        filter.project.as_ref().is_none_or(|project| id.project == *project)
-            && filter.job.as_ref().is_none_or(|job| id.name == *job)
+        filter.projects.has(&id.project) && filter.job.as_ref().is_none_or(|job| id.name == *job)
     };
     let mut found = Vec::new();
     if let Some(node) = &filter.node {

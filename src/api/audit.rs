@@ -1,9 +1,12 @@
 //! `GET /v1/audit`, and the middleware that records requests: every change, reads of what is sensitive,
 //! and refusals.
 //!
-//! Rows never have anything of a body: handlers only tell which jobs a request has changed, and which
-//! log entry it wrote.
+//! Rows never have a body as it came. `details` says what each proposed command changes; a handler
+//! that changes something without a command, or knows more, calls [`describe`].
 
+mod details;
+
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -12,6 +15,7 @@ use axum::http::{HeaderValue, Method, StatusCode, Uri, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use percent_encoding::percent_decode_str;
+use serde_json::Value;
 
 use super::context::Context;
 use super::error::Problem;
@@ -26,6 +30,7 @@ use crate::ground::work::Cancellation;
 use crate::limits::AUDIT_ROWS_MAX;
 use crate::model::access::EVERYBODY;
 use crate::model::name::JobId;
+use crate::state::marathon::MarathonChange;
 use crate::state::{Command, Reply};
 
 /// Routes whose GET requests are recorded too: they reach into tasks, or return what may be secret, or
@@ -121,6 +126,7 @@ struct Done {
     /// It was allowed.
     allowed: bool,
     jobs: Vec<AuditedJob>,
+    details: BTreeMap<String, Value>,
     /// Who it turned out to be of.
     who: Option<String>,
     /// The last log entry that it wrote.
@@ -144,29 +150,75 @@ pub(super) fn made_by(who: String) {
     let _ = PROGRESS.try_with(|progress| progress.lock().who = Some(who));
 }
 
-/// The job that a command gives a new version.
-pub(super) fn job_of(command: &Command) -> Option<JobId> {
+/// Adds the fields of an object to the details of the current request's row, except for those that are
+/// null or empty. They must not be secret.
+pub(super) fn describe(details: Value) {
+    let Value::Object(fields) = details else { return };
+    let is_set = |(_, value): &(String, Value)| match value {
+        Value::Null => false,
+        Value::Array(items) => !items.is_empty(),
+        Value::Object(fields) => !fields.is_empty(),
+        _ => true,
+    };
+    let fields = fields.into_iter().filter(is_set);
+    let _ = PROGRESS.try_with(|progress| progress.lock().details.extend(fields));
+}
+
+/// The jobs that a command gives new versions.
+#[derive(Debug)]
+pub(super) enum Versions {
+    /// The reply has the version of this one.
+    Replied(JobId),
+    Known(Vec<AuditedJob>),
+}
+
+/// Notes what the current request is about to change: its client may not wait for the outcome.
+pub(super) fn proposed(command: &Command) -> Versions {
+    if PROGRESS.try_with(|_| ()).is_err() {
+        return Versions::Known(Vec::new());
+    }
+    describe(details::of(command));
     match command {
-        Command::SubmitJob { spec, .. } | Command::AdoptJob { spec, .. } => Some(spec.id()),
+        Command::SubmitJob { spec, .. } | Command::AdoptJob { spec, .. } => {
+            Versions::Replied(spec.id())
+        }
         Command::ScaleJob { job, .. }
         | Command::StopJob { job, .. }
         | Command::RollbackJob { job, .. }
-        | Command::RestartJob { job } => Some(job.clone()),
-        _ => None,
+        | Command::RestartJob { job } => Versions::Replied(job.clone()),
+        Command::ChangeMarathon(change) => Versions::Known(match &**change {
+            MarathonChange::Deploy(deploy) => details::versions(deploy),
+            _ => Vec::new(),
+        }),
+        _ => Versions::Known(Vec::new()),
     }
 }
 
+fn audited(id: &JobId, version: u64) -> AuditedJob {
+    AuditedJob { project: id.project.to_string(), job: id.name.to_string(), version }
+}
+
 /// Notes what the current request has changed.
-pub(super) fn changed(job: Option<JobId>, committed: &Committed) {
+pub(super) fn changed(jobs: Versions, committed: &Committed) {
     let _ = PROGRESS.try_with(|progress| {
         let mut done = progress.lock();
         done.index = Some(match &committed.reply {
             Reply::Variable { index } => *index,
             _ => committed.index,
         });
-        if let (Some(id), Reply::Job { version, .. }) = (job, &committed.reply) {
-            let (project, job) = (id.project.to_string(), id.name.to_string());
-            done.jobs.push(AuditedJob { project, job, version: *version });
+        match (jobs, &committed.reply) {
+            (Versions::Known(jobs), _) => done.jobs.extend(jobs),
+            (Versions::Replied(id), Reply::Job { version, .. }) => {
+                done.jobs.push(audited(&id, *version));
+                // A file may have several jobs, and the last would seem to be the only one.
+                if done.jobs.len() > 1 {
+                    done.details.clear();
+                }
+            }
+            (Versions::Replied(_), _) => {}
+        }
+        if let Reply::Run { number: Some(number) } = &committed.reply {
+            done.details.insert("run".to_owned(), (*number).into());
         }
     });
 }
@@ -234,13 +286,14 @@ struct Asked {
 
 impl Asked {
     fn row(&self, row: AuditRow, response: Option<&Response>) -> AuditRow {
-        let Done { jobs, index, who, .. } = std::mem::take(&mut *self.progress.lock());
+        let Done { jobs, details, index, who, .. } = std::mem::take(&mut *self.progress.lock());
         let path = percent_decode_str(self.uri.path()).decode_utf8_lossy();
         let mut row = AuditRow {
             who: who.or_else(|| Some(self.who.clone())),
             from: self.from.map(|from| from.to_string()),
             what: format!("{} {path}{}", self.method, shown_query(&self.uri)),
             jobs,
+            details,
             index,
             ..row
         };

@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 use super::agents::Agents;
 use super::audit;
 use super::error::Problem;
+use super::gauges::GaugeSources;
 use super::guard::{Caller, Held, Rates, https_required};
 use super::live::Hub;
 use super::program::Upgrades;
@@ -83,6 +84,8 @@ pub struct Parts {
     pub proxies: ProxyReports,
     /// Exported at `/metrics`.
     pub metrics: Metrics,
+    /// Set gauges of `metrics` for each scrape.
+    pub gauges: GaugeSources,
     /// The current time, for plans.
     pub clock: SharedClock,
     /// Cancelled when the server stops; ends all streams.
@@ -125,6 +128,7 @@ impl Parts {
             history: None,
             proxies: ProxyReports::default(),
             metrics,
+            gauges: GaugeSources::default(),
             clock,
             stop: CancellationToken::new(),
             on_loopback: false,
@@ -172,10 +176,10 @@ impl Context {
         idempotency_key: Option<String>,
         command: Command,
     ) -> Result<Committed, Problem> {
+        let jobs = audit::proposed(&command);
         if let Command::SubmitJob { spec, .. } | Command::AdoptJob { spec, .. } = &command {
             rules::scan(self, spec).await?;
         }
-        let job = audit::job_of(&command);
         let request = match idempotency_key {
             Some(key) => Request::once(key, command)
                 .map_err(|error| ProposeError::TooLarge(error.to_string()))?,
@@ -191,7 +195,7 @@ impl Context {
         };
         drop(state);
         let committed = self.consensus.propose(request).await?;
-        audit::changed(job, &committed);
+        audit::changed(jobs, &committed);
         Ok(committed)
     }
 

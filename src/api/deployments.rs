@@ -7,7 +7,7 @@ use super::context::{Context, Indexed, blocking, project};
 use super::error::Problem;
 use super::extract::{IdempotencyKey, NoParams, OptionalJsonBody, Params, Segment};
 use super::from_state::deployment;
-use super::guard::Caller;
+use super::guard::{Caller, Listed};
 use super::jobs::changed;
 use super::page;
 use super::permissions::check_identity;
@@ -31,28 +31,25 @@ const ABORTED: &str = "aborted by a user";
 pub(super) async fn list_deployments(
     State(context): State<Context>,
     Params(query): Params<ListDeployments>,
+    listed: Listed,
 ) -> Result<Indexed<Page<DeploymentRow>>, Problem> {
     let ask: page::Ask<DeploymentId> = page::ask(query.limit, query.cursor.as_deref())?;
     let job = query.job.as_deref().map(str::parse::<JobName>).transpose();
     let job = job.map_err(|error| Problem::invalid(format!("?job=: {error}")))?;
-    // A job name is only unique within its project.
-    let only = match (&query.project, &job) {
-        (None, None) => None,
-        (text, _) => Some(project(text.as_deref())?),
-    };
+    let listed = listed.of_job(job.as_ref())?;
     let view = context.view(query.consistency).await?;
     let now = context.clock.now();
     blocking(&context, move || {
         let state = &view.state;
-        if let (Some(project), Some(name)) = (&only, &job) {
-            let id = JobId { project: project.clone(), name: name.clone() };
+        if let Some(name) = &job {
+            let id = JobId { project: listed.single()?, name: name.clone() };
             state.job(&id).ok_or_else(|| Problem::not_found("job", &id))?;
         }
         let rows = state
             .deployments()
             .rev()
             .filter(|known| ask.after.is_none_or(|after| known.id < after))
-            .filter(|known| only.as_ref().is_none_or(|only| known.job.project == *only))
+            .filter(|known| listed.has(&known.job.project))
             .filter(|known| job.as_ref().is_none_or(|job| known.job.name == *job))
             .filter(|known| !query.active || known.active())
             .map(|known| (known.id, deployment::row(state, now, known)));

@@ -16,10 +16,11 @@ use axum::response::{IntoResponse, Response};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::context::{Context, INDEX_HEADER, StreamSlot, only_project};
+use super::context::{Context, INDEX_HEADER, StreamSlot};
 use super::error::Problem;
 use super::extract::Params;
 use super::from_state::event::{Filter, row};
+use super::guard::Listed;
 use super::socket::bounded;
 use super::sse::{KEEP_ALIVE, Resumable, event, json, stream};
 use super::view::event::{EventPage, EventRow};
@@ -51,11 +52,12 @@ const SEND_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) async fn events(
     State(context): State<Context>,
     Params(query): Params<EventsQuery>,
+    listed: Listed,
     headers: HeaderMap,
     upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,
 ) -> Result<Response, Problem> {
     let filter = Filter {
-        project: only_project(query.project.as_deref())?,
+        projects: listed,
         job: query
             .job
             .as_deref()

@@ -4,10 +4,11 @@ use axum::extract::State;
 use axum::http::{HeaderMap, HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 
-use super::context::{Context, Indexed, blocking, only_project, project};
+use super::context::{Context, Indexed, blocking, project};
 use super::error::Problem;
 use super::extract::{IdempotencyKey, JsonBody, Params, Segment};
 use super::from_state::{graph, job};
+use super::guard::Listed;
 use super::page;
 use super::proxies::tell_closed;
 use super::view::Page;
@@ -31,15 +32,15 @@ const YAML: &str = "application/yaml";
 pub(super) async fn list_jobs(
     State(context): State<Context>,
     Params(query): Params<ListJobs>,
+    listed: Listed,
 ) -> Result<Indexed<Page<JobRow>>, Problem> {
-    let only = only_project(query.project.as_deref())?;
     let ask: page::Ask<JobId> = page::ask(query.limit, query.cursor.as_deref())?;
     let view = context.view(query.consistency).await?;
     blocking(&context, move || {
         let rows = view
             .state
             .jobs_after(ask.after.as_ref())
-            .filter(|(id, _)| only.as_ref().is_none_or(|only| id.project == *only))
+            .filter(|(id, _)| listed.has(&id.project))
             .map(|(id, known)| (id.clone(), job::row(&view.state, id, known)));
         Indexed(view.applied_index, page::page(ask.limit, rows))
     })
@@ -54,11 +55,10 @@ pub(super) async fn list_jobs(
 pub(super) async fn read_graph(
     State(context): State<Context>,
     Params(query): Params<ProjectRead>,
+    listed: Listed,
 ) -> Result<Indexed<Vec<GraphRow>>, Problem> {
-    let only = only_project(query.project.as_deref())?;
     let view = context.view(query.consistency).await?;
-    blocking(&context, move || Indexed(view.applied_index, graph::rows(&view.state, only.as_ref())))
-        .await
+    blocking(&context, move || Indexed(view.applied_index, graph::rows(&view.state, &listed))).await
 }
 
 /// The status of a job.

@@ -8,7 +8,7 @@
 //! - Lists are pages `{items, next_cursor}`, requested with `?limit=&cursor=`.
 //! - Errors are problem details ([`view::problem::ProblemDetails`]).
 //! - Requests have an API token, except with `--insecure`; `permissions` has what each route needs.
-//! - `?project=` defaults to `default`, in lists of jobs and allocations to all projects.
+//! - `?project=` defaults to `default`, in lists to all projects that the caller may see.
 
 use crate as api;
 use orch_audit::AuditLog;
@@ -45,6 +45,7 @@ mod extract;
 mod files;
 mod forward;
 mod from_state;
+mod gauges;
 mod guard;
 mod history;
 mod jobs;
@@ -79,6 +80,7 @@ mod zk;
 pub use self::agents::Agents;
 pub use self::context::{Context, Parts, Security};
 pub use self::error::{PROBLEMS, Problem};
+pub use self::gauges::{GaugeSources, export_expiries};
 pub use self::guard::Rates;
 pub use self::marathon::serve_marathon;
 pub use self::program::Upgrades;

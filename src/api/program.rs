@@ -11,10 +11,12 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use futures::StreamExt as _;
+use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::{Mutex, OnceCell};
 use tokio::time::timeout;
 
+use super::audit;
 use super::context::{Context, blocking};
 use super::error::Problem;
 use super::extract::{JsonBody, NoIdempotencyKey, NoParams, Params, media_type, unsupported};
@@ -146,12 +148,14 @@ pub(super) async fn receive_program(
         let accepted = blocking(&context, move || programs.accept().and(sha256)).await?;
         Ok(ProgramReceived { version, sha256: accepted.map_err(|error| unusable(&part, &error))? })
     };
-    let received = received.await;
+    let received: Result<_, Problem> = received.await;
     if received.is_err() {
         // It may not exist.
         let _ = tokio::fs::remove_file(&part).await;
     }
-    received.map(Json)
+    let received = received?;
+    audit::describe(json!({ "version": received.version, "sha256": received.sha256 }));
+    Ok(Json(received))
 }
 
 async fn write(programs: &Programs, body: Body) -> Result<(), Problem> {
@@ -210,6 +214,7 @@ pub(super) async fn start_program(
     JsonBody(ask): JsonBody<StartProgram>,
 ) -> Result<StatusCode, Problem> {
     let upgrades = allowed(&context, &caller)?;
+    audit::describe(json!({ "sha256": ask.sha256 }));
     let busy = upgrades.busy.try_lock().map_err(|_| conflict("another upgrade is under way"))?;
     if sha256(&context, upgrades.programs.next()).await?.ok() != Some(ask.sha256) {
         return Err(conflict("sha256: this server has not received that program; send it first"));

@@ -1,7 +1,9 @@
 //! `POST /v1/rebalance`: moves replicas to improve placement.
 
 use axum::extract::State;
+use serde_json::json;
 
+use super::audit;
 use super::context::{Context, Indexed};
 use super::error::Problem;
 use super::extract::{JsonBody, NoIdempotencyKey, NoParams, Params};
@@ -35,6 +37,7 @@ pub(super) async fn rebalance(
             "max_moves is {most}; must be at most {REBALANCE_MOVES_MAX}"
         )));
     }
+    audit::describe(json!({ "dry_run": ask.dry_run }));
     let view = context.newest().await?;
     let (now, mut index) = (context.clock.now(), view.applied_index);
     let timeout = ("the search for moves", "ask for fewer moves");

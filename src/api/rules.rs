@@ -13,6 +13,7 @@ use super::context::{Context, Indexed, only_project};
 use super::error::Problem;
 use super::extract::{IdempotencyKey, Params, Segment};
 use super::guard::Caller;
+use super::guard::Listed;
 use super::submit::JobFile;
 use super::work;
 use crate::ground::work::{Cancellation, Cancelled};
@@ -57,13 +58,12 @@ pub(super) async fn scan(context: &Context, spec: &Arc<JobSpec>) -> Result<(), P
 pub(super) async fn list_policies(
     State(context): State<Context>,
     Params(query): Params<ProjectRead>,
+    listed: Listed,
 ) -> Result<Indexed<Page<PolicyRow>>, Problem> {
     let view = context.view(query.consistency).await?;
-    let (rules, row) = (view.state.rules(), |policy: &Arc<Policy>| PolicyRow::from(&**policy));
-    let items = match only_project(query.project.as_deref())? {
-        Some(project) => rules.over(&project).map(row).collect(),
-        None => rules.all().map(row).collect(),
-    };
+    let rules = view.state.rules();
+    let is_listed = |policy: &&Arc<Policy>| policy.project.as_ref().is_none_or(|of| listed.has(of));
+    let items = rules.all().filter(is_listed).map(|policy| PolicyRow::from(&**policy)).collect();
     Ok(Indexed(view.applied_index, Page { items, next_cursor: None }))
 }
 

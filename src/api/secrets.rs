@@ -4,12 +4,14 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use serde_json::json;
 
 use super::access::NO_STORE;
-use super::context::{Context, Indexed, only_project, project};
+use super::audit;
+use super::context::{Context, Indexed, project};
 use super::error::Problem;
 use super::extract::{IdempotencyKey, NoIdempotencyKey, Params, Segment, body_within};
-use super::guard::Caller;
+use super::guard::{Caller, Listed};
 use super::page;
 use super::projects::change::check_exists;
 use super::view::Page;
@@ -48,15 +50,15 @@ fn row(state: &ClusterState, id: &SecretId, version: &SecretVersion, is_newest: 
 pub(super) async fn list_secrets(
     State(context): State<Context>,
     Params(query): Params<ListSecrets>,
+    listed: Listed,
 ) -> Result<Indexed<Page<SecretRow>>, Problem> {
-    let only = only_project(query.project.as_deref())?;
     let ask: page::Ask<SecretId> = page::ask(query.limit, query.cursor.as_deref())?;
     let view = context.view(query.consistency).await?;
     let rows = view
         .state
         .secrets()
         .all()
-        .filter(|(id, _)| only.as_ref().is_none_or(|only| id.project == *only))
+        .filter(|(id, _)| listed.has(&id.project))
         .filter(|(id, _)| ask.after.as_ref().is_none_or(|after| *id > after))
         .filter_map(|(id, all)| Some((id.clone(), row(&view.state, id, all.back()?, true))));
     Ok(Indexed(view.applied_index, page::page(ask.limit, rows)))
@@ -128,7 +130,9 @@ pub(super) async fn write_secret(
     let value = body_within(body, SECRET_BYTES_MAX).await?;
     let id = SecretId { project: project(query.project.as_deref())?, name };
     check_exists(&context, &caller, &id.project).await?;
+    audit::describe(json!({ "project": id.project, "secret": id.name.as_str() }));
     let written = context.vault.put(&id, &value, caller.name()).await?;
+    audit::describe(json!({ "version": written.version, "changed": written.changed }));
     let (mut restarted, mut signalled) = (Vec::new(), Vec::new());
     let state = context.consensus.views().borrow().state.clone();
     for (job, spec) in state.users_of(&id).filter(|_| written.changed) {
@@ -172,6 +176,9 @@ pub(super) async fn rekey(
 ) -> Result<Json<Rekeyed>, Problem> {
     let (key, versions) = context.vault.rekey(query.without_keyring).await?;
     let (key, versions) = (key_name(&key), versions as u64);
+    audit::describe(
+        json!({ "key": key, "without_keyring": query.without_keyring.then_some(true) }),
+    );
     Ok(Json(Rekeyed { key, versions, lost: lost(&context) }))
 }
 

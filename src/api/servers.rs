@@ -3,7 +3,9 @@
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
+use serde_json::json;
 
+use super::audit;
 use super::context::{Context, blocking};
 use super::error::Problem;
 use super::extract::{JsonBody, NoIdempotencyKey, NoParams, Params, Segment};
@@ -104,11 +106,13 @@ pub(super) async fn transfer_leadership(
     NoIdempotencyKey: NoIdempotencyKey,
     JsonBody(ask): JsonBody<TransferRequest>,
 ) -> Result<Json<TransferReply>, Problem> {
+    audit::describe(json!({ "to": ask.to }));
     if let Some(to) = &ask.to {
         let to = to.parse().map_err(|error| Problem::invalid(format!("to: {error}")))?;
         known(&context, &to).await?;
     }
     let leader = context.consensus.transfer_leadership(ask.to.as_deref()).await?;
+    audit::describe(json!({ "to": leader }));
     Ok(Json(TransferReply { leader }))
 }
 

@@ -50,8 +50,11 @@ pub(super) async fn read_metrics(
     let shared = context.clone();
     let text = blocking(&shared, move || {
         let state = context.consensus.views().borrow().state.clone();
-        refresh(&context, &state);
-        context.metrics.render()
+        let now = context.consensus.state_time();
+        context.gauges.refreshed(&context.metrics, (&state, now), || {
+            refresh(&context, &state);
+            context.metrics.render()
+        })
     })
     .await?
     .map_err(|error| Problem::internal(format!("can't render the metrics: {error}")))?;

@@ -2,12 +2,12 @@
 
 use axum::extract::State;
 
-use super::context::{Context, Indexed, blocking, project};
+use super::context::{Context, Indexed, blocking};
 use super::error::Problem;
 use super::extract::Params;
 use super::from_state::allocation::word;
 use super::from_state::node;
-use super::guard::Caller;
+use super::guard::{Caller, Listed};
 use super::history;
 use super::view::problem::ProblemDetails;
 use super::view::query::UsageQuery;
@@ -29,16 +29,14 @@ pub(super) async fn read_usage(
     State(context): State<Context>,
     caller: Caller,
     Params(query): Params<UsageQuery>,
+    listed: Listed,
 ) -> Result<Indexed<UsageReply>, Problem> {
     let job = query.job.as_deref().map(str::parse::<JobName>).transpose();
     let job = job.map_err(|error| Problem::invalid(format!("?job=: {error}")))?;
-    let of = match (&query.project, &job) {
-        (None, None) => None,
-        (text, _) => Some(project(text.as_deref())?),
-    };
+    let of = listed.of_job(job.as_ref())?;
     let view = context.view(query.consistency).await?;
-    if let (Some(project), Some(name)) = (&of, &job) {
-        let id = JobId { project: project.clone(), name: name.clone() };
+    if let Some(name) = &job {
+        let id = JobId { project: of.single()?, name: name.clone() };
         view.state.job(&id).ok_or_else(|| Problem::not_found("job", &id))?;
     }
     let sees_nodes = caller.may(Permission::new(Verb::Read, Kind::Node), None);
@@ -54,10 +52,8 @@ pub(super) async fn read_usage(
     })?;
     let now = context.clock.now();
     blocking(&context, move || {
-        let wanted = |id: &JobId| {
-            of.as_ref().is_none_or(|of| id.project == *of)
-                && job.as_ref().is_none_or(|job| id.name == *job)
-        };
+        let wanted =
+            |id: &JobId| of.has(&id.project) && job.as_ref().is_none_or(|job| id.name == *job);
         let mut reply = reply(&view.state, &usage, now, wanted);
         if !sees_nodes {
             reply.nodes.clear();

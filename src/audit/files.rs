@@ -20,7 +20,8 @@ pub(crate) fn path(dir: &Path, number: u64) -> PathBuf {
     dir.join(format!("{number:0DIGITS$}.{EXTENSION}"))
 }
 
-fn number(path: &Path) -> Option<u64> {
+/// The number in the name of a file.
+pub(crate) fn number(path: &Path) -> Option<u64> {
     let stem = path.file_stem()?.to_str()?;
     let known = path.extension() == Some(OsStr::new(EXTENSION))
         && stem.len() >= DIGITS

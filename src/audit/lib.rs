@@ -5,7 +5,7 @@
 //! Start at `log` for how rows get into the files, at `chain` for their format, at `verify` for the
 //! reader that `orch audit verify` and the fuzz target share.
 
-use orch_ground::{clock, disk, fault};
+use orch_ground::{clock, disk, fault, observe};
 use orch_model::limits;
 use orch_view as view;
 

@@ -12,6 +12,7 @@ use super::tidy::tidy;
 use super::writer::Writer;
 use crate::clock::SharedClock;
 use crate::limits::AUDIT_QUEUE_MAX;
+use crate::observe::metrics::Metrics;
 use crate::view::audit::{AuditRow, ReadAudit};
 
 /// Kinds of rows, see [`AuditRow::kind`].
@@ -20,6 +21,7 @@ pub(crate) const CALL: &str = "call";
 pub(crate) const FILE: &str = "file";
 pub(crate) const TORN: &str = "torn";
 pub(crate) const LOST: &str = "lost";
+pub(crate) const ALTERED: &str = "altered";
 
 /// HTTP statuses of refused requests.
 const REFUSED: [u16; 3] = [401, 403, 429];
@@ -60,10 +62,16 @@ impl AuditLog {
     ///
     /// # Errors
     /// The operating system has no more threads.
-    pub fn start(dir: PathBuf, server: String, clock: SharedClock) -> io::Result<Self> {
+    pub fn start(
+        dir: PathBuf,
+        server: String,
+        clock: SharedClock,
+        metrics: Metrics,
+    ) -> io::Result<Self> {
         let (queue, orders) = mpsc::channel(AUDIT_QUEUE_MAX);
         let dropped = Arc::new(AtomicU64::new(0));
-        let writer = Writer::new(dir.clone(), server.clone(), clock.clone(), dropped.clone());
+        let writer =
+            Writer::new(dir.clone(), server.clone(), clock.clone(), dropped.clone(), metrics);
         // Of its own, so that it outlives the tasks of the process.
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
         std::thread::Builder::new()

@@ -66,7 +66,9 @@ fn fits(row: &AuditRow, query: &ReadAudit) -> bool {
     let has = |word: &str| {
         let code = row.code.as_deref().unwrap_or_default();
         let jobs = || row.jobs.iter().map(|job| format!("{}/{}", job.project, job.job));
-        row.what.contains(word) || code.contains(word) || jobs().any(|job| job.contains(word))
+        row.what.contains(word)
+            || code.contains(word)
+            || jobs().chain(row.detail_pairs()).any(|text| text.contains(word))
     };
     since.is_none_or(|since| row.until.unwrap_or(row.at) >= since)
         && who.as_deref().is_none_or(is)

@@ -3,8 +3,10 @@
 
 use std::fs::File;
 use std::io::{self, Read as _, Seek as _, SeekFrom};
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
+use super::chain::{Line, last_row};
 use super::files::list;
 use crate::disk::replace;
 
@@ -27,6 +29,9 @@ impl Tail {
         let text = std::fs::read_to_string(&mark).unwrap_or_default();
         let numbers = text.trim().split_once(' ');
         let at = numbers.and_then(|(file, bytes)| file.parse().ok().zip(bytes.parse().ok()));
+        // The log may have been removed, and begun again.
+        let newest = list(&dir).ok().and_then(|files| Some(files.last()?.0));
+        let at = at.filter(|(file, _)| newest >= Some(*file));
         Self { dir, mark, at: at.unwrap_or_default() }
     }
 
@@ -40,8 +45,7 @@ impl Tail {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             files => files?,
         };
-        // The log may have been removed, and begun again.
-        let from = files.last().filter(|(last, _)| *last >= self.at.0).map_or(0, |_| self.at.0);
+        let from = self.at.0;
         for (number, path) in files.into_iter().filter(|(number, _)| *number >= from) {
             let mut file = File::open(path)?;
             let is_same = number == self.at.0 && self.at.1 <= file.metadata()?.len();
@@ -59,6 +63,26 @@ impl Tail {
             }
         }
         Ok(Vec::new())
+    }
+
+    /// The numbers of the first and the last row that were not read yet; none if there is no new one.
+    ///
+    /// # Errors
+    /// A file can't be read.
+    pub fn unread(&self) -> io::Result<Option<RangeInclusive<u64>>> {
+        let next = self.clone().read()?;
+        let Some(first) = next.iter().find_map(|line| Line::read(line.as_bytes())) else {
+            return Ok(None);
+        };
+        for (_, path) in list(&self.dir)?.into_iter().rev() {
+            let (mut file, mut text) = (File::open(path)?, Vec::new());
+            file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(BATCH_BYTES)))?;
+            file.take(BATCH_BYTES).read_to_end(&mut text)?;
+            if let Some((last, _)) = last_row(&text) {
+                return Ok(Some(first.link.number..=last.number));
+            }
+        }
+        Ok(None)
     }
 
     /// Notes that the receiver has all that was read.

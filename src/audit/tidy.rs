@@ -1,7 +1,9 @@
 //! The last check of a row: no secret and no long text gets into the log, wherever a user has put
 //! one.
 
-use crate::limits::AUDIT_TEXT_CHARS_MAX;
+use serde_json::Value;
+
+use crate::limits::{AUDIT_DETAILS_BYTES_MAX, AUDIT_JOBS_MAX, AUDIT_TEXT_CHARS_MAX};
 use crate::view::audit::AuditRow;
 
 /// What the secrets of tokens begin with.
@@ -11,14 +13,64 @@ const SECRET_CHARS_MIN: usize = 32;
 
 pub(crate) fn tidy(row: &mut AuditRow) {
     let texts = [Some(&mut row.what), row.who.as_mut(), row.message.as_mut(), row.code.as_mut()];
-    for text in texts.into_iter().flatten() {
-        if SECRETS.iter().any(|secret| text.contains(secret)) {
-            *text = without_secrets(text);
+    texts.into_iter().flatten().for_each(tidy_text);
+    let omitted = row.jobs.len().saturating_sub(AUDIT_JOBS_MAX);
+    row.jobs.truncate(AUDIT_JOBS_MAX);
+    let mut budget = Budget { bytes: AUDIT_DETAILS_BYTES_MAX, omitted };
+    // The smallest first, so that a long list does not displace a name or a role.
+    let mut details: Vec<_> = std::mem::take(&mut row.details).into_iter().collect();
+    details.sort_by_cached_key(|(_, value)| value.to_string().len());
+    row.details = details.into_iter().filter_map(|field| budget.field(field)).collect();
+    if budget.omitted > 0 {
+        row.details.insert("omitted".to_owned(), budget.omitted.into());
+    }
+}
+
+fn tidy_text(text: &mut String) {
+    if SECRETS.iter().any(|secret| text.contains(secret)) {
+        *text = without_secrets(text);
+    }
+    if let Some((end, _)) = text.char_indices().nth(AUDIT_TEXT_CHARS_MAX) {
+        text.truncate(end);
+        text.push('…');
+    }
+}
+
+/// What the details of a row may still take, and how many did not fit.
+struct Budget {
+    bytes: usize,
+    omitted: usize,
+}
+
+impl Budget {
+    fn field(&mut self, (mut name, value): (String, Value)) -> Option<(String, Value)> {
+        tidy_text(&mut name);
+        self.take(Value::from(name.as_str()).to_string().len())?;
+        Some((name, self.value(value)?))
+    }
+
+    fn value(&mut self, mut value: Value) -> Option<Value> {
+        if let Value::String(text) = &mut value {
+            tidy_text(text);
         }
-        if let Some((end, _)) = text.char_indices().nth(AUDIT_TEXT_CHARS_MAX) {
-            text.truncate(end);
-            text.push('…');
+        match value {
+            Value::Array(items) => {
+                self.take("[]".len())?;
+                Some(items.into_iter().filter_map(|item| self.value(item)).collect())
+            }
+            Value::Object(fields) => {
+                self.take("{}".len())?;
+                Some(fields.into_iter().filter_map(|field| self.field(field)).collect())
+            }
+            single => self.take(single.to_string().len()).map(|()| single),
         }
+    }
+
+    /// Takes these bytes and one for a separator.
+    fn take(&mut self, bytes: usize) -> Option<()> {
+        let left = self.bytes.checked_sub(bytes + 1);
+        self.omitted += usize::from(left.is_none());
+        left.map(|left| self.bytes = left)
     }
 }
 
@@ -58,5 +110,18 @@ mod tests {
         let long = "ä".repeat(AUDIT_TEXT_CHARS_MAX + 1);
         assert_eq!(text(&long).chars().count(), AUDIT_TEXT_CHARS_MAX + 1);
         assert!(text(&long).ends_with('…'));
+    }
+
+    #[test]
+    fn details_have_no_secret_and_a_bound() {
+        let secret = format!("orch_{}", "x".repeat(40));
+        let details = serde_json::json!({
+            "apps": vec!["a".repeat(97); 1000], "labels": { &secret: &secret }, "role": "admin"
+        });
+        let mut row =
+            AuditRow { details: serde_json::from_value(details).unwrap(), ..AuditRow::default() };
+        tidy(&mut row);
+        assert_eq!(row.detail_pairs()[1..], ["labels.…=…", "omitted=673", "role=admin"]);
+        assert_eq!(row.details["apps"].as_array().unwrap().len(), 1000 - 673);
     }
 }

@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 
 use super::chain::{Line, Link, digest, last_row, of_hex};
-use super::files::{FILES, list, read};
+use super::files::{FILES, list, number, read};
 use super::log::{FILE, TORN};
-use crate::limits::AUDIT_FILE_BYTES;
+use crate::limits::{AUDIT_FILE_BYTES, AUDIT_FILES_MAX};
 use crate::view::time::Time;
 
 /// Bytes of a line, or of what a killed server left of some. Internal.
@@ -32,6 +32,9 @@ pub struct Checked {
     pub file: String,
     /// Rows that are whole, from the beginning of the file on.
     pub rows: u64,
+    /// The number of the first of them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub first_row: Option<u64>,
     /// The time of the first of them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub from: Option<Time>,
@@ -45,10 +48,13 @@ pub struct Checked {
     pub unfinished: bool,
     #[serde(skip)]
     link: Option<Link>,
+    /// How many files its server keeps.
+    #[serde(skip)]
+    keeps: Option<u64>,
 }
 
 /// Checks files that follow one another. A directory stands for the log in it, and can be a server's
-/// data directory.
+/// data directory; of its files, only those may be missing that rotation has deleted.
 ///
 /// # Errors
 /// A path, and why it can't be read.
@@ -60,6 +66,8 @@ pub fn verify(paths: &[PathBuf]) -> Result<Vec<Checked>, (PathBuf, io::Error)> {
             false => files.push(path.clone()),
         }
     }
+    let numbers =
+        files.first().and_then(|path| number(path)).zip(files.last().and_then(|path| number(path)));
     let (mut all, mut before) = (Vec::new(), None);
     for path in files {
         let failed = |error| (path.clone(), error);
@@ -81,7 +89,30 @@ pub fn verify(paths: &[PathBuf]) -> Result<Vec<Checked>, (PathBuf, io::Error)> {
         };
         all.push(checked);
     }
+    if let Some(numbers) = numbers {
+        check_start(&mut all, numbers, paths.first().is_some_and(|path| path.is_dir()));
+    }
+    // The newest of several files has no row for a moment.
+    let older = all.len().saturating_sub(1).max(1);
+    for file in all.iter_mut().take(older).filter(|file| file.rows == 0 && !file.unfinished) {
+        file.fault.get_or_insert_with(|| Fault { line: 1, what: "the file is empty".to_owned() });
+    }
     Ok(all)
+}
+
+/// Finds rows that are missing before the first file. `oldest` and `newest` are the numbers of the
+/// files; with `is_log`, they are all that there are.
+fn check_start(all: &mut [Checked], (oldest, newest): (u64, u64), is_log: bool) {
+    let keeps = all.iter().rev().find_map(|file| file.keeps).unwrap_or(AUDIT_FILES_MAX);
+    let is_rotated = oldest > 1 && (!is_log || (oldest - 1).saturating_add(keeps) <= newest);
+    let Some(first) = all.first_mut().filter(|_| !is_rotated) else { return };
+    if let Some(row @ 2..) = first.first_row {
+        let what = format!(
+            "the start of the log is missing: it begins with row {row}, and rotation has not deleted \
+             all before it"
+        );
+        first.fault = Some(Fault { line: 1, what });
+    }
 }
 
 fn files_in(dir: &Path) -> io::Result<Vec<PathBuf>> {
@@ -142,6 +173,8 @@ fn check_after(mut input: impl BufRead, before: Option<Link>) -> io::Result<Chec
         torn.clear();
         last = Some(row.link);
         checked.rows += 1;
+        checked.first_row.get_or_insert(row.link.number);
+        checked.keeps = checked.keeps.or(row.row.keeps);
         checked.from.get_or_insert(row.row.at);
         checked.to = Some(row.row.at);
     }

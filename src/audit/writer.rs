@@ -1,10 +1,11 @@
 //! The thread that writes the files. What is on disk decides where it goes on, so that it can begin
 //! again after any failure.
 
+use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _};
-use std::path::PathBuf;
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -15,15 +16,20 @@ use tokio::time::MissedTickBehavior;
 
 use super::chain::{Link, hex, last_row};
 use super::files::{list, path};
-use super::log::{Entry, FILE, LOST, Order, TORN, json};
+use super::log::{ALTERED, Entry, FILE, LOST, Order, TORN, json};
 use super::refusals::Refusals;
 use crate::clock::SharedClock;
 use crate::disk::sync_directory;
 use crate::fault;
 use crate::limits::{AUDIT_FILE_BYTES, AUDIT_FILES_MAX, AUDIT_QUEUE_MAX};
+use crate::observe::metrics::Metrics;
 use crate::view::audit::AuditRow;
 use crate::view::time::Time;
 
+mod altered;
+
+/// The label of rows that are lost here, and not on the way to a receiver.
+const DESTINATION: &str = "file";
 /// Interval between two syncs, and between attempts to write after a failure.
 const SYNC: Duration = Duration::from_secs(1);
 
@@ -38,7 +44,14 @@ pub(crate) struct Writer {
     files_max: u64,
     /// The last row that was written.
     link: Link,
+    /// The number of the file that has it.
+    written: u64,
     open: Option<Open>,
+    /// The sizes of the files before that, by number.
+    closed: BTreeMap<u64, u64>,
+    /// What other programs have done to files, for the next rows.
+    altered: Vec<String>,
+    metrics: Metrics,
     refusals: Refusals,
     lost: Option<Lost>,
     /// When to try again after a failure.
@@ -53,6 +66,7 @@ struct Open {
     number: u64,
     file: Arc<File>,
     bytes: u64,
+    lines: u64,
     /// What a killed server left behind the last row.
     torn: Vec<u8>,
 }
@@ -71,7 +85,9 @@ impl Writer {
         server: String,
         clock: SharedClock,
         dropped: Arc<AtomicU64>,
+        metrics: Metrics,
     ) -> Self {
+        metrics.audit_lost.with_label_values(&[DESTINATION]).reset();
         Self {
             dir,
             server,
@@ -80,7 +96,11 @@ impl Writer {
             file_bytes: fault::number("AUDIT_FILE_BYTES", AUDIT_FILE_BYTES),
             files_max: fault::number("AUDIT_FILES_MAX", AUDIT_FILES_MAX).max(1),
             link: Link::default(),
+            written: 0,
             open: None,
+            closed: BTreeMap::new(),
+            altered: Vec::new(),
+            metrics,
             refusals: Refusals::default(),
             lost: None,
             again: None,
@@ -98,6 +118,7 @@ impl Writer {
             let received = tokio::select! {
                 received = orders.recv_many(&mut batch, AUDIT_QUEUE_MAX) => received,
                 _ = tick.tick() => {
+                    self.check_closed();
                     let due = self.refusals.due(Some(self.clock.uptime()));
                     self.write(due.iter().map(json).collect());
                     self.sync();
@@ -147,7 +168,8 @@ impl Writer {
         if dropped > 0 {
             self.lose(dropped, "more requests at a time than could be written");
         }
-        if rows.is_empty() && self.lost.is_none() {
+        self.check_open();
+        if rows.is_empty() && self.lost.is_none() && self.altered.is_empty() {
             return;
         }
         let now = self.clock.uptime();
@@ -182,6 +204,7 @@ impl Writer {
         if count == 0 {
             return;
         }
+        self.metrics.audit_lost.with_label_values(&[DESTINATION]).inc_by(count);
         let now = Time(self.clock.now());
         let new = || Lost { count: 0, from: now, until: now, why: why.to_owned() };
         let lost = self.lost.get_or_insert_with(new);
@@ -205,7 +228,8 @@ impl Writer {
             ..AuditRow::default()
         };
         if open.bytes == 0 {
-            let first = AuditRow { previous: Some(hex(&link.hash)), ..row(FILE) };
+            let (previous, keeps) = (Some(hex(&link.hash)), Some(self.files_max));
+            let first = AuditRow { previous, keeps, ..row(FILE) };
             link.append(b"", &json(&first), &mut text);
         } else if !open.torn.is_empty() {
             text.push(b'\n');
@@ -213,6 +237,10 @@ impl Writer {
             let why = "the server was killed while it wrote the row before this one";
             let closing = AuditRow { message: Some(why.to_owned()), ..row(TORN) };
             link.append(&open.torn, &json(&closing), &mut text);
+        }
+        for what in &self.altered {
+            let altered = AuditRow { message: Some(what.clone()), ..row(ALTERED) };
+            link.append(b"", &json(&altered), &mut text);
         }
         if let Some(lost) = &self.lost {
             let gap = AuditRow {
@@ -233,8 +261,10 @@ impl Writer {
             return Err(error);
         }
         open.bytes += text.len() as u64;
+        open.lines += lines(&text);
         open.torn.clear();
-        self.link = link;
+        self.altered.clear();
+        (self.link, self.written) = (link, open.number);
         if self.unsynced.is_empty() {
             self.unsynced.push(open.file.clone());
         }
@@ -244,7 +274,7 @@ impl Writer {
 
     /// Opens the newest file behind its last row, or the next one.
     fn find(&mut self) -> io::Result<Open> {
-        DirBuilder::new().recursive(true).mode(0o700).create(&self.dir)?;
+        self.create_dir()?;
         let mut next = 1;
         for (number, path) in list(&self.dir)?.into_iter().rev() {
             let text = fs::read(&path)?;
@@ -262,42 +292,43 @@ impl Writer {
                 break;
             }
             self.link = link;
-            if is_newest {
-                let file = Arc::new(File::options().append(true).open(&path)?);
+            // In a file that was altered, the positions of receivers are no longer valid.
+            if is_newest && (number != self.written || self.altered.is_empty()) {
+                let file = Arc::new(File::options().read(true).append(true).open(&path)?);
                 let torn = text.get(end..).unwrap_or_default().to_vec();
-                return Ok(Open { number, file, bytes: text.len() as u64, torn });
+                self.note_closed(number)?;
+                let (bytes, lines) = (text.len() as u64, lines(&text));
+                return Ok(Open { number, file, bytes, lines, torn });
             }
             break;
         }
-        self.create(next)
+        // Receivers keep their position by the number of a file, so that none is used twice.
+        self.create(next.max(self.written + 1))
     }
 
-    /// Begins a file, and removes the oldest ones.
+    fn create_dir(&self) -> io::Result<()> {
+        DirBuilder::new().recursive(true).mode(0o700).create(&self.dir)
+    }
+
+    /// Begins a file, and removes the oldest ones. By their numbers, so that `verify` knows which
+    /// have to be there.
     fn create(&mut self, number: u64) -> io::Result<Open> {
-        let files = list(&self.dir)?;
-        let kept = usize::try_from(self.files_max - 1).unwrap_or(usize::MAX);
-        for (_, old) in files.iter().take(files.len().saturating_sub(kept)) {
-            fs::remove_file(old)?;
+        let created = create_file(&path(&self.dir, number));
+        // Also after a failure: the disk may be full.
+        for (old, path) in list(&self.dir)? {
+            if old.saturating_add(self.files_max) <= number {
+                self.closed.remove(&old);
+                fs::remove_file(path)?;
+            }
         }
-        let path = path(&self.dir, number);
-        let file = File::options().append(true).create_new(true).mode(0o600).open(path)?;
-        let file = Arc::new(file);
+        let file = Arc::new(created?);
+        self.note_closed(number)?;
         self.unsynced.push(file.clone());
-        Ok(Open { number, file, bytes: 0, torn: Vec::new() })
-    }
-
-    /// Leaves a file that was removed, so that further rows get into the next one.
-    fn check_removed(&mut self) {
-        let removed = |open: &Open| open.file.metadata().is_ok_and(|file| file.nlink() == 0);
-        if self.open.as_ref().is_some_and(removed) {
-            tracing::error!("the newest file of the audit log was removed; its rows are lost");
-            self.open = None;
-        }
+        Ok(Open { number, file, bytes: 0, lines: 0, torn: Vec::new() })
     }
 
     /// Syncs in the background, unless that is still going on.
     fn sync(&mut self) {
-        self.check_removed();
         if self.unsynced.is_empty() || self.syncing.as_ref().is_some_and(|last| !last.is_finished())
         {
             return;
@@ -320,6 +351,14 @@ impl Writer {
             self.sync();
         }
     }
+}
+
+fn create_file(path: &Path) -> io::Result<File> {
+    File::options().read(true).append(true).create_new(true).mode(0o600).open(path)
+}
+
+fn lines(text: &[u8]) -> u64 {
+    text.iter().filter(|byte| **byte == b'\n').count() as u64
 }
 
 #[cfg(test)]

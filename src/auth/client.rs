@@ -46,6 +46,11 @@ impl Authorities {
         Ok(Self(certificates))
     }
 
+    /// The certificates.
+    pub fn certificates(&self) -> &[CertificateDer<'static>] {
+        &self.0
+    }
+
     /// The certificates in PEM format, without anything else that was in the text.
     pub fn to_text(&self) -> String {
         self.0.iter().map(|certificate| to_pem(certificate)).collect()

@@ -66,6 +66,15 @@ pub(super) fn is_root(certificate: &CertificateDer<'_>) -> bool {
         .is_ok_and(|(_, certificate)| certificate.subject() == certificate.issuer())
 }
 
+/// The subject of each certificate that can be read, and when it expires.
+pub fn expiries(certificates: &[CertificateDer<'_>]) -> Vec<(String, Timestamp)> {
+    let one = |certificate: &CertificateDer<'_>| {
+        let subject = X509Certificate::from_der(certificate).ok()?.1.subject().to_string();
+        Some((subject, validity(certificate)?.1))
+    };
+    certificates.iter().filter_map(one).collect()
+}
+
 /// From when to when a certificate is valid; none if it can't be read.
 pub fn validity(certificate: &CertificateDer<'_>) -> Option<(Timestamp, Timestamp)> {
     let (_, certificate) = X509Certificate::from_der(certificate).ok()?;

@@ -20,10 +20,11 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tonic::transport::server::Connected;
 
 use super::credentials::{Credentials, Shown};
-use super::identity::Identity;
+use super::identity::{Identity, validity};
 use super::sniff::sniff;
 use crate::limits::{HANDSHAKE_WAIT_MS, HANDSHAKES_MAX};
-use crate::model::access::MemberRole;
+use crate::model::access::{MemberId, MemberRole};
+use crate::model::time::Timestamp;
 use crate::net::{Connection, Listener, Net, SharedNet, silence};
 
 /// Delay after an error of the listener, such as too many open files.
@@ -143,6 +144,8 @@ pub struct Connections(Arc<Mutex<Table>>);
 struct Table {
     last: u64,
     open: BTreeMap<u64, Open>,
+    /// The admission and the end of each member's newest certificate.
+    expiries: BTreeMap<MemberId, (u64, Timestamp)>,
 }
 
 #[derive(Debug)]
@@ -165,7 +168,24 @@ impl Connections {
         }
     }
 
+    /// Notes a certificate that a member has shown, or was given.
+    pub fn note(&self, identity: &Identity, chain: &[CertificateDer<'_>]) {
+        let Some((_, ends)) = chain.first().and_then(validity) else { return };
+        let mut table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let newest = table.expiries.entry(identity.member.clone()).or_default();
+        *newest = (identity.issue, ends).max(*newest);
+    }
+
+    /// When the newest certificate of each member expires, also of those that are not connected any
+    /// more.
+    pub fn expiries(&self) -> Vec<(Identity, Timestamp)> {
+        let table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = table.expiries.clone().into_iter();
+        all.map(|(member, (issue, ends))| (Identity { member, issue }, ends)).collect()
+    }
+
     fn add(&self, identity: Identity, shown: Vec<CertificateDer<'static>>) -> Slot {
+        self.note(&identity, &shown);
         let over = CancellationToken::new();
         let mut table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         table.last += 1;

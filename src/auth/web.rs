@@ -147,6 +147,11 @@ impl WebCertificate {
         self.own().map(|own| own.names.clone()).unwrap_or_default()
     }
 
+    /// The certificates of the files that are in use.
+    pub fn chain(&self) -> Vec<CertificateDer<'static>> {
+        self.own().map(|own| own.pair.cert.clone()).unwrap_or_default()
+    }
+
     /// Reads the files again when they change, until cancelled. If they can't be used, the last
     /// good certificate stays.
     pub async fn follow(self: Arc<Self>, files: WebFiles) {

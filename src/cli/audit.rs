@@ -30,6 +30,7 @@ const SEARCH: Duration = Duration::from_secs(60);
   orch audit                           the newest rows of all servers, oldest first
   orch audit --what web --since 1h     who touched the job web in the last hour
   orch audit --who ci -o json          all fields of what the token ci did
+  orch audit --what role=admin         who made somebody an administrator
   orch audit --what forbidden          refused requests
   orch audit verify                    check this server's files: works without a server"
 )]
@@ -39,7 +40,7 @@ pub(super) struct AuditArgs {
     /// Only requests with this API token, or of this node or server
     #[arg(long, value_name = "NAME")]
     who: Option<String>,
-    /// Only rows with this text in the request, the name of a changed job, or the error code
+    /// Only rows with this text in the request, its details, a changed job, or the error code
     #[arg(long, value_name = "WORD")]
     what: Option<String>,
     /// Only rows since this time: 10m (ago), 14:20, or a date with a time, for example
@@ -77,8 +78,8 @@ pub(super) async fn run(args: AuditArgs, context: &Context) -> Outcome {
     let mut rows = rows_of_all(&context.client, &query).await?;
     rows.sort_by(|a, b| (a.at, &a.server, a.number).cmp(&(b.at, &b.server, b.number)));
     rows.drain(..rows.len().saturating_sub(limit));
-    let all = ["TIME", "WHO", "FROM", "WHAT", "RESULT", "SERVER", "ROW"];
-    let headers = if context.output.is_wide() { &all[..] } else { all.split_at(5).0 };
+    let all = ["TIME", "WHO", "FROM", "WHAT", "RESULT", "DETAILS", "SERVER", "ROW"];
+    let headers = if context.output.is_wide() { &all[..] } else { all.split_at(6).0 };
     context.output.rows(&rows, headers, "no rows", |row| {
         let mut cells: Vec<Cell> = vec![
             row.at.to_string().into(),
@@ -86,6 +87,7 @@ pub(super) async fn run(args: AuditArgs, context: &Context) -> Outcome {
             or_dash(row.from.clone().unwrap_or_default()).into(),
             or_dash(row.what.clone()).into(),
             result(row).into(),
+            or_dash(row.detail_pairs().join(" ")).into(),
         ];
         if context.output.is_wide() {
             cells.extend([row.server.clone().into(), Cell::number(row.number)]);
@@ -145,6 +147,7 @@ fn result(row: &AuditRow) -> String {
     let mut text = match (row.kind.as_str(), &row.code) {
         ("lost", _) => format!("{} not recorded", count(row.count.unwrap_or(1), "row", "rows")),
         ("torn", _) => "incomplete row".to_owned(),
+        ("altered", _) => "file altered".to_owned(),
         (_, Some(code)) => code.clone(),
         (_, None) => match row.jobs.as_slice() {
             [] => match (row.index, row.status) {
@@ -187,10 +190,15 @@ fn check(paths: &[PathBuf], context: &Context) -> Outcome {
         let time = |time: Option<crate::view::time::Time>| {
             or_dash(time.map(|time| time.to_string()).unwrap_or_default())
         };
+        let is_first = files.first().is_some_and(|first| first.file == file.file);
+        let whole = match file.first_row {
+            Some(row @ 2..) if is_first => format!("whole from row {row} on"),
+            _ => "whole".to_owned(),
+        };
         let state = match &file.fault {
             Some(fault) => format!("line {}: {}", fault.line, fault.what),
-            None if file.unfinished => "whole, but for the row being written last".to_owned(),
-            None => "whole".to_owned(),
+            None if file.unfinished => format!("{whole}, but for the row being written last"),
+            None => whole,
         };
         vec![
             file.file.clone().into(),

@@ -13,7 +13,7 @@ use crate::model::access::{EVERYBODY, MemberRole, Permission, Role};
 use crate::model::name::{ProjectName, TokenName};
 use crate::model::time::Millis;
 use crate::view::access::{
-    JoinTokenCreated, JoinTokenRequest, TokenCreated, TokenRequest, TokenRow,
+    JoinTokenCreated, JoinTokenRequest, TokenBinding, TokenCreated, TokenRequest, TokenRow,
 };
 use crate::view::query::List;
 
@@ -103,12 +103,7 @@ pub(super) async fn run(args: TokenArgs, context: &Context) -> Outcome {
     match args.verb {
         TokenVerb::Create(args) => create(args, context).await?,
         TokenVerb::Ls => list(context).await?,
-        TokenVerb::Revoke { token } => {
-            let call = Call::new(Method::DELETE, ["tokens", token.as_str()]).hint(HINT);
-            context.client.send(call).await?;
-            let revoked = json!({ "revoked": token });
-            context.output.value(&revoked, || format!("{token} revoked"))?;
-        }
+        TokenVerb::Revoke { token } => revoke(&token, context).await?,
         TokenVerb::Join(args) => join(args, context).await?,
     }
     Ok(Exit::DONE)
@@ -143,24 +138,82 @@ async fn create(args: CreateArgs, context: &Context) -> Result<(), Failure> {
     Ok(())
 }
 
+async fn revoke(token: &TokenName, context: &Context) -> Result<(), Failure> {
+    // The caller may lack read:token, and a token is revoked all the same.
+    let rows = tokens(context).await;
+    let call = Call::new(Method::DELETE, ["tokens", token.as_str()]).hint(HINT);
+    context.client.send(call).await?;
+    let known =
+        rows.as_ref().ok().and_then(|rows| rows.iter().find(|row| row.name == token.as_str()));
+    let kept = known.filter(|row| row.user.is_none());
+    let mut revoked = json!({ "revoked": token });
+    if let Some(row) = kept.filter(|row| !further_roles(row).is_empty()) {
+        revoked["member_of"] = json!(row.member_of);
+        revoked["bindings"] = json!(row.bindings);
+    }
+    context.output.value(&revoked, || format!("{token} revoked"))?;
+    if context.output.for_people() {
+        match kept.map(commands_to_remove) {
+            Some(commands) if !commands.is_empty() => note(&format!(
+                "The name keeps its roles, and a new token {token} would have them. Remove them with:\n  {}",
+                commands.join("\n  ")
+            )),
+            None if known.is_none() => {
+                note("Bindings and memberships of the name, if any, remain.")
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// What removes the memberships and bindings of a token's name.
+fn commands_to_remove(TokenRow { name, member_of, bindings, .. }: &TokenRow) -> Vec<String> {
+    let members = member_of.keys().map(|of| format!("orch project set {of} --member {name}=none"));
+    let bound = bindings.iter().map(|TokenBinding { role, project }| {
+        let flag = project.as_ref().map(|project| format!(" --project {project}"));
+        format!("orch role unbind {role} token:{name}{}", flag.unwrap_or_default())
+    });
+    members.chain(bound).collect()
+}
+
+fn place(project: Option<&String>) -> String {
+    project.map_or("in the whole cluster".to_owned(), |project| format!("in project {project}"))
+}
+
+/// The roles that a token has beside its own, for example `admin in project blog (member)`.
+fn further_roles(token: &TokenRow) -> Vec<String> {
+    let members = token.member_of.iter();
+    let members =
+        members.map(|(project, role)| format!("{role} {} (member)", place(Some(project))));
+    let bound = token.bindings.iter();
+    let bound = bound.map(|one| format!("{} {} (binding)", one.role, place(one.project.as_ref())));
+    members.chain(bound).collect()
+}
+
 /// What a token allows and where, for example `developer and exec:job in project shop`.
 fn scope(token: &TokenRow) -> String {
     let allows: Vec<&str> = token.role.iter().chain(&token.allow).map(String::as_str).collect();
-    let place = match &token.project {
-        Some(project) => format!("in project {project}"),
-        None => "in the whole cluster".to_owned(),
-    };
-    match allows.is_empty() {
+    let own = (!allows.is_empty())
+        .then(|| format!("{} {}", allows.join(" and "), place(token.project.as_ref())));
+    let all: Vec<_> = own.into_iter().chain(further_roles(token)).collect();
+    match all.is_empty() {
+        // Servers of older releases don't name them.
         true => "the roles that are bound to it".to_owned(),
-        false => format!("{} {place}", allows.join(" and ")),
+        false => all.join(", "),
     }
+}
+
+async fn tokens(context: &Context) -> Result<Vec<TokenRow>, Failure> {
+    let query = List { consistency: context.consistency, ..List::default() };
+    context.client.list(Call::get(["tokens"]).query(&query)).await
 }
 
 async fn list(context: &Context) -> Result<(), Failure> {
     let output = &context.output;
-    let query = List { consistency: context.consistency, ..List::default() };
-    let rows: Vec<TokenRow> = context.client.list(Call::get(["tokens"]).query(&query)).await?;
-    let headers = ["TOKEN", "ROLE", "PROJECT", "ALSO ALLOWS", "ENDS", "CREATED", "BY"];
+    let rows = tokens(context).await?;
+    let headers =
+        ["TOKEN", "ROLE", "PROJECT", "ALSO ALLOWS", "ENDS", "CREATED", "BY", "FURTHER ROLES"];
     output.rows(&rows, &headers, "no API tokens", |row| {
         let ends = match row.expires_at {
             _ if row.expired => "expired".to_owned(),
@@ -175,6 +228,7 @@ async fn list(context: &Context) -> Result<(), Failure> {
             ends.into(),
             age(output.now, row.created_at).into(),
             row.user.as_ref().unwrap_or(&row.created_by).clone().into(),
+            or_dash(further_roles(row).join(", ")).into(),
         ];
         cells
     })

@@ -7,6 +7,8 @@ use reqwest::Url;
 
 use super::SettingsError;
 use crate::auth::client::Authorities;
+use crate::auth::config::WebFiles;
+use crate::auth::web::{PairError, pair};
 use crate::model::server::RateLimits;
 use crate::server::issuers::private_url;
 
@@ -51,6 +53,12 @@ pub struct AuditFlags {
     /// Authorities of both receivers (PEM) [default: those that this host trusts]
     #[arg(long, env = "ORCH_AUDIT_CA", value_name = "FILE")]
     pub audit_ca: Option<PathBuf>,
+    /// Client certificate for both receivers (PEM), read again for each connection
+    #[arg(long, env = "ORCH_AUDIT_CERT", value_name = "FILE")]
+    pub audit_cert: Option<PathBuf>,
+    /// Its private key (PEM)
+    #[arg(long, env = "ORCH_AUDIT_KEY", value_name = "FILE")]
+    pub audit_key: Option<PathBuf>,
 }
 
 fn syslog(text: &str) -> Result<Url, &'static str> {
@@ -74,6 +82,8 @@ pub struct AuditExport {
     pub token: Option<String>,
     /// The authorities of both; none: those that this host trusts.
     pub authorities: Option<Authorities>,
+    /// The client certificate for both.
+    pub certificate: Option<WebFiles>,
 }
 
 impl std::fmt::Debug for AuditExport {
@@ -99,7 +109,35 @@ impl AuditFlags {
         let authorities = read("audit-ca", self.audit_ca.as_ref(), |text| {
             Authorities::parse(text.as_bytes()).map_err(|_| "no valid certificate in PEM format")
         })?;
-        Ok(AuditExport { syslog, webhook, token, authorities })
+        let certificate = self.certificate()?;
+        Ok(AuditExport { syslog, webhook, token, authorities, certificate })
+    }
+
+    fn certificate(&self) -> Result<Option<WebFiles>, SettingsError> {
+        let needs = |flag, needed| Err(SettingsError::Needs { flag, needed });
+        let files = match (self.audit_cert.clone(), self.audit_key.clone()) {
+            (None, None) => return Ok(None),
+            (Some(_), None) => return needs("audit-cert", "audit-key"),
+            (None, Some(_)) => return needs("audit-key", "audit-cert"),
+            (Some(cert), Some(key)) => WebFiles { cert, key },
+        };
+        let mut receivers = self.audit_syslog.iter().chain(&self.audit_webhook);
+        if !receivers.any(|url| matches!(url.scheme(), "tls" | "https")) {
+            return needs(
+                "audit-cert",
+                "audit-syslog with tls:// or --audit-webhook with https://",
+            );
+        }
+        let (flag, path, reason) = match pair(&files) {
+            Ok(_) => return Ok(Some(files)),
+            Err(PairError::File { path, reason }) if path == files.cert.display().to_string() => {
+                ("audit-cert", files.cert, reason)
+            }
+            Err(PairError::File { reason, .. } | PairError::Pair { reason, .. }) => {
+                ("audit-key", files.key, reason)
+            }
+        };
+        Err(SettingsError::File { flag, path, reason })
     }
 }
 

@@ -170,7 +170,7 @@ words! {
         Token = "token",
         /// The audit log.
         Audit = "audit",
-        /// Metrics of servers.
+        /// Metrics of servers, and measurements; in a project only the measurements of that.
         Metrics = "metrics",
         /// Proxies, and the certificates of services.
         Proxy = "proxy",
@@ -210,7 +210,7 @@ impl Permission {
 
     /// Whether it can be given in one project. A project reads its bounds, and can't change them.
     pub fn is_in_project(self) -> bool {
-        matches!(self.kind, Kind::Job | Kind::Variable | Kind::Secret | Kind::Role)
+        matches!(self.kind, Kind::Job | Kind::Variable | Kind::Secret | Kind::Role | Kind::Metrics)
             || (self.kind.is_bound() && self.verb == Verb::Read)
     }
 

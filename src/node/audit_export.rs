@@ -1,6 +1,10 @@
 //! Sends the audit log on to syslog and to a webhook: in order, and each row at least once.
 
+mod certificate;
+mod syslog;
+
 use std::io;
+use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,16 +13,17 @@ use reqwest::Url;
 use reqwest::header::CONTENT_TYPE;
 use reqwest::redirect::Policy;
 use rustls::ClientConfig;
-use rustls::pki_types::ServerName;
-use tokio::io::{AsyncWriteExt as _, copy, sink};
-use tokio::net::{TcpStream, UdpSocket, UnixDatagram, lookup_host};
-use tokio_rustls::TlsConnector;
+use rustls::client::Resumption;
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use self::certificate::ClientCertificate;
+use crate::api::{GaugeSources, export_expiries};
 use crate::audit_log::{FILES, Tail};
 use crate::auth::client;
+use crate::auth::identity::expiries;
 use crate::config::AuditExport;
-use crate::net::Connection;
+use crate::observe::metrics::Metrics;
 use crate::view::audit::AuditRow;
 
 /// Interval at which the files are checked for new rows.
@@ -27,54 +32,110 @@ const LOOK_AGAIN: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// Timeout of an attempt.
 const LIMIT: Duration = Duration::from_secs(30);
-/// How long a receiver of syslog may take to close its end.
-const CLOSE_LIMIT: Duration = Duration::from_secs(2);
-/// Bytes of a datagram.
-const DATAGRAM_BYTES: usize = 60_000;
-/// The facility "log audit" times 8, and the severities of accepted and of refused requests.
-const FACILITY: u8 = 13 * 8;
-const INFO: u8 = 6;
-const WARNING: u8 = 4;
 
-enum Receiver {
-    Syslog(Url, Arc<ClientConfig>),
-    Webhook(Url, reqwest::Client, Option<String>),
+struct Receiver {
+    name: &'static str,
+    url: Url,
+    transport: Transport,
+    certificate: Arc<ClientCertificate>,
+}
+
+enum Transport {
+    Syslog(Arc<ClientConfig>),
+    Webhook(reqwest::Client, Option<String>),
 }
 
 /// Starts to send what the settings ask for, until `stop`.
 pub(super) fn start(
     config: &AuditExport,
     data_dir: &Path,
+    (metrics, gauges): (&Metrics, &GaugeSources),
     stop: &CancellationToken,
 ) -> io::Result<()> {
-    let tls = || client::config(config.authorities.as_ref()).map_err(io::Error::other);
-    let mut receivers = Vec::new();
-    if let Some(url) = &config.syslog {
-        let mut tls = tls()?;
-        tls.alpn_protocols.clear();
-        receivers.push(("syslog", Receiver::Syslog(url.clone(), Arc::new(tls))));
-    }
-    if let Some(url) = &config.webhook {
-        let http = reqwest::Client::builder().redirect(Policy::none()).no_proxy();
-        let http = http.tls_backend_preconfigured(tls()?).build().map_err(io::Error::other)?;
-        receivers.push(("webhook", Receiver::Webhook(url.clone(), http, config.token.clone())));
-    }
-    for (name, receiver) in receivers {
+    for receiver in receivers(config)? {
+        let (name, certificate) = (receiver.name, receiver.certificate.clone());
         let tail = Tail::open(data_dir.join(FILES), data_dir.join(format!("{FILES}.{name}")));
-        tokio::spawn(stop.clone().run_until_cancelled_owned(forward(name, receiver, tail)));
+        let (position, delivered) = watch::channel(tail);
+        let authorities = config.authorities.as_ref().map(|all| expiries(all.certificates()));
+        metrics.audit_lost.with_label_values(&[name]).reset();
+        gauges.add(move |metrics, _| {
+            let tail = delivered.borrow().clone();
+            // `forward` reports files that can't be read.
+            if let Ok(unread) = tail.unread() {
+                let rows = unread.map_or(0, |rows| (rows.end() + 1).saturating_sub(*rows.start()));
+                let gauge = metrics.audit_undelivered.with_label_values(&[name]);
+                gauge.set(i64::try_from(rows).unwrap_or(i64::MAX));
+            }
+            let own = certificate.current().map(|own| expiries(&own.cert));
+            export_expiries(metrics, "audit_cert", own.unwrap_or_default());
+            export_expiries(metrics, "audit_ca", authorities.clone().unwrap_or_default());
+        });
+        let forwarding = forward(receiver, position, metrics.clone());
+        tokio::spawn(stop.clone().run_until_cancelled_owned(forwarding));
     }
     Ok(())
 }
 
-async fn forward(name: &str, receiver: Receiver, mut tail: Tail) {
-    let mut pause = None;
+fn receivers(config: &AuditExport) -> io::Result<Vec<Receiver>> {
+    let tls = || {
+        let certificate = ClientCertificate::new(config.certificate.clone());
+        let mut tls = client::config(config.authorities.as_ref()).map_err(io::Error::other)?;
+        tls.client_auth_cert_resolver = certificate.clone();
+        // A resumed session would not show a renewed certificate.
+        tls.resumption = Resumption::disabled();
+        io::Result::Ok((tls, certificate))
+    };
+    let mut receivers = Vec::new();
+    if let Some(url) = config.syslog.clone() {
+        let (mut tls, certificate) = tls()?;
+        tls.alpn_protocols.clear();
+        let transport = Transport::Syslog(Arc::new(tls));
+        receivers.push(Receiver { name: "syslog", url, transport, certificate });
+    }
+    if let Some(url) = config.webhook.clone() {
+        let (tls, certificate) = tls()?;
+        let mut http = reqwest::Client::builder().redirect(Policy::none());
+        if is_loopback(&url) {
+            // A proxy would reach its own host, and may see the token in clear text.
+            http = http.no_proxy();
+        }
+        let http = http.tls_backend_preconfigured(tls).build().map_err(io::Error::other)?;
+        let transport = Transport::Webhook(http, config.token.clone());
+        receivers.push(Receiver { name: "webhook", url, transport, certificate });
+    }
+    Ok(receivers)
+}
+
+fn is_loopback(url: &Url) -> bool {
+    let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
+    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
+}
+
+async fn forward(receiver: Receiver, position: watch::Sender<Tail>, metrics: Metrics) {
+    let name = receiver.name;
+    let mut pause: Option<(Duration, String)> = None;
+    // The number of the row that the receiver has to get next.
+    let mut next = None;
+    let number = |line: &String| Some(serde_json::from_str::<AuditRow>(line).ok()?.number);
     loop {
-        let mut ahead = tail.clone();
+        let mut ahead = position.borrow().clone();
         let round = async {
             let read = move || ahead.read().map(|rows| (rows, ahead));
             let (rows, ahead) = tokio::task::spawn_blocking(read).await??;
+            if let Some(first) = rows.first().and_then(number) {
+                let lost = first.saturating_sub(next.unwrap_or(first));
+                next = next.max(Some(first));
+                if lost > 0 {
+                    tracing::warn!(
+                        "{lost} rows of the audit log were deleted before its {name} got them"
+                    );
+                    metrics.audit_lost.with_label_values(&[name]).inc_by(lost);
+                }
+            }
             if !rows.is_empty() {
-                tokio::time::timeout(LIMIT, receiver.send(&rows)).await??;
+                let sent = tokio::time::timeout(LIMIT, receiver.send(&rows)).await;
+                receiver.certificate.explained(sent.unwrap_or_else(|late| Err(late.into())))?;
+                next = next.max(rows.last().and_then(number).map(|last| last.saturating_add(1)));
                 let done = ahead.clone();
                 tokio::task::spawn_blocking(move || done.delivered()).await??;
             }
@@ -82,40 +143,32 @@ async fn forward(name: &str, receiver: Receiver, mut tail: Tail) {
         };
         match round.await {
             Ok(ahead) => {
-                tail = ahead;
+                position.send_replace(ahead);
                 if pause.take().is_some() {
                     tracing::info!("the audit log reaches its {name} again");
                 }
             }
             Err(error) => {
-                if pause.is_none() {
-                    tracing::warn!("can't send the audit log to its {name}: {error}; retrying");
+                // Another cause may need another remedy.
+                let cause = error.to_string();
+                if pause.as_ref().is_none_or(|(_, known)| *known != cause) {
+                    tracing::warn!("can't send the audit log to its {name}: {cause}; retrying");
                 }
-                pause = Some(pause.map_or(LOOK_AGAIN, |pause| PAUSE_MAX.min(2 * pause)));
+                pause =
+                    Some((pause.map_or(LOOK_AGAIN, |(time, _)| PAUSE_MAX.min(2 * time)), cause));
             }
         }
-        tokio::time::sleep(pause.unwrap_or(LOOK_AGAIN)).await;
+        tokio::time::sleep(pause.as_ref().map_or(LOOK_AGAIN, |(time, _)| *time)).await;
     }
-}
-
-/// A row as a message of RFC 5424.
-fn message(line: &str) -> String {
-    let row: AuditRow = serde_json::from_str(line).unwrap_or_default();
-    let severity = if row.status.is_some_and(|status| status >= 400) { WARNING } else { INFO };
-    format!("<{}>1 {} {} orch - audit - {line}", FACILITY + severity, row.at, row.server)
-}
-
-fn datagram(message: &str) -> &[u8] {
-    &message.as_bytes()[..message.floor_char_boundary(DATAGRAM_BYTES)]
 }
 
 impl Receiver {
     async fn send(&self, rows: &[String]) -> io::Result<()> {
-        match self {
-            Self::Syslog(url, tls) => syslog(url, tls, rows.iter().map(|row| message(row))).await,
-            Self::Webhook(url, http, token) => {
+        match &self.transport {
+            Transport::Syslog(tls) => syslog::send(&self.url, (tls, &self.certificate), rows).await,
+            Transport::Webhook(http, token) => {
                 let mut request =
-                    http.post(url.clone()).header(CONTENT_TYPE, "application/x-ndjson");
+                    http.post(self.url.clone()).header(CONTENT_TYPE, "application/x-ndjson");
                 if let Some(token) = token {
                     request = request.bearer_auth(token);
                 }
@@ -134,45 +187,4 @@ impl Receiver {
 
 fn cause(error: &dyn std::error::Error) -> String {
     error.source().map_or_else(|| error.to_string(), cause)
-}
-
-async fn syslog(
-    url: &Url,
-    tls: &Arc<ClientConfig>,
-    messages: impl Iterator<Item = String>,
-) -> io::Result<()> {
-    let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
-    let address = (host, url.port().unwrap_or(if url.scheme() == "tls" { 6514 } else { 514 }));
-    let mut stream: Connection = match url.scheme() {
-        "unix" => {
-            let socket = UnixDatagram::unbound()?;
-            for message in messages {
-                socket.send_to(datagram(&message), url.path()).await?;
-            }
-            return Ok(());
-        }
-        "udp" => {
-            let to = lookup_host(address).await?.next().ok_or(io::ErrorKind::NotFound)?;
-            let socket = UdpSocket::bind(if to.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).await?;
-            for message in messages {
-                socket.send_to(datagram(&message), to).await?;
-            }
-            return Ok(());
-        }
-        "tls" => {
-            let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-            let stream = TcpStream::connect(address).await?;
-            Box::new(TlsConnector::from(tls.clone()).connect(name, stream).await?)
-        }
-        _ => Box::new(TcpStream::connect(address).await?),
-    };
-    // Each with its length before it (RFC 6587).
-    let frames: String = messages.map(|message| format!("{} {message}", message.len())).collect();
-    stream.write_all(frames.as_bytes()).await?;
-    // syslog acknowledges nothing; a receiver that closes its end in turn has read everything.
-    stream.shutdown().await?;
-    match tokio::time::timeout(CLOSE_LIMIT, copy(&mut stream, &mut sink())).await {
-        Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionReset => Err(error),
-        _ => Ok(()),
-    }
 }

@@ -19,6 +19,7 @@ use orch_zookeeper as zookeeper;
 
 mod audit;
 mod audit_export;
+mod expiries;
 mod history;
 mod parts;
 mod process;

@@ -13,7 +13,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::audit::Audited;
 use super::proxy::{RunningProxy, member};
 use super::security::{self, Security};
-use super::{audit_export, history};
+use super::{audit_export, expiries, history};
 use crate::audit_log::{self, AuditLog};
 use crate::auth::gate::{Gate, Refusal};
 use crate::auth::keys::Keys;
@@ -337,7 +337,7 @@ impl Server {
             Some(_) => {
                 let dir = part.consensus.data_dir.join(audit_log::FILES);
                 let name = part.consensus.name.to_string();
-                let log = AuditLog::start(dir, name, clock.clone());
+                let log = AuditLog::start(dir, name, clock.clone(), metrics.clone());
                 Some(log.map_err(NodeError::Audit)?)
             }
             None => None,
@@ -348,7 +348,10 @@ impl Server {
         let doors = CancellationToken::new();
         let vault = Vault::new(consensus.clone(), keys);
         tokio::spawn(vault.clone().follow(planners.clone()));
-        audit_export::start(&part.audit, &data_dir, &doors).map_err(NodeError::Audit)?;
+        let gauges = api::GaugeSources::default();
+        audit_export::start(&part.audit, &data_dir, (&metrics, &gauges), &doors)
+            .map_err(NodeError::Audit)?;
+        security.iter().for_each(|security| expiries::of_members(security, &gauges));
         let (handle, agents) = server::start(
             consensus.clone(),
             part.server,
@@ -359,6 +362,7 @@ impl Server {
         if let Some(config) = &part.zookeeper {
             let host = consensus.me().api_addr;
             consensus.tell_zk_addrs(config.reached_at(&host));
+            config.tls.iter().for_each(|(_, files)| expiries::of_zookeeper(files, &gauges));
         }
         // Retries if the port is in use: an ensemble that is being migrated may still have it.
         let zookeeper = zookeeper::endpoint::start(
@@ -398,7 +402,7 @@ impl Server {
                     let _ = ended.send(Some(error.to_string()));
                 }
             });
-            server::Admission::service(consensus.clone(), trust.signer)
+            server::Admission::service(consensus.clone(), trust.signer, trust.connections)
         });
         let rules = security.as_ref().map(|security| {
             let note = |refusal: Refusal| {
@@ -444,6 +448,7 @@ impl Server {
             }
         });
         let mut context = api::Parts::new(vault, Arc::new(handle), metrics, clock);
+        context.gauges = gauges;
         context.history = Some(history);
         context.proxies = proxy_reports;
         let rates = api::Rates::new(part.rates);

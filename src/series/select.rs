@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::budget::{Budget, BudgetError};
 use super::labels::{Labels, NAME};
 use super::pattern::LabelPattern;
+use crate::limits::SERIES_PATTERN_BYTES_MAX;
 
 /// Series and the time of which their numbers are wanted.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -88,6 +89,26 @@ impl Matcher {
         Self { label, how: How::Is, value, pattern: None }
     }
 
+    /// The label has one of these values. Each condition stands for as many as fit into a pattern.
+    ///
+    /// # Errors
+    /// A value is too long for a pattern.
+    pub fn each_of<'a>(
+        label: &str,
+        values: impl IntoIterator<Item = &'a str>,
+    ) -> Result<Vec<Self>, MatcherError> {
+        let mut patterns: Vec<String> = Vec::new();
+        for value in values.into_iter().map(regex::escape) {
+            match patterns.last_mut() {
+                Some(last) if last.len() + value.len() < SERIES_PATTERN_BYTES_MAX => {
+                    last.extend(["|", &value]);
+                }
+                _ => patterns.push(value),
+            }
+        }
+        patterns.into_iter().map(|text| Self::new(label.to_owned(), How::Matches, text)).collect()
+    }
+
     /// The series has this name.
     pub fn named(name: &str) -> Self {
         Self::is(NAME, name)
@@ -128,5 +149,21 @@ impl From<Matcher> for (String, How, String) {
 impl fmt::Display for Matcher {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.how.text(&self.label, &self.value))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn values_beyond_one_pattern_are_each_matched_once() {
+        let values: Vec<_> = (0..200).map(|number| format!("p.{number:060}")).collect();
+        let all = Matcher::each_of("l", values.iter().map(String::as_str)).unwrap();
+        let budget = Budget::new(&crate::QueryMemory::default(), Default::default());
+        let hits =
+            |value: &str| all.iter().filter(|one| one.admits(value, &budget).unwrap()).count();
+        assert!(all.len() > 1 && values.iter().all(|value| hits(value) == 1));
+        assert_eq!(["", "p", &values[0].replace('.', "x")].map(hits), [0; 3]);
     }
 }

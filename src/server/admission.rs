@@ -7,7 +7,7 @@ use tonic::{Request, Response, Status};
 use super::agents::from_propose;
 use crate::auth::identity::Identity;
 use crate::auth::join::JoinError;
-use crate::auth::members::Caller;
+use crate::auth::members::{Caller, Connections};
 use crate::auth::secret::digest;
 use crate::auth::signer::Signer;
 use crate::consensus::{Consensus, Consistency};
@@ -25,12 +25,17 @@ use crate::state::{Command, Reply};
 pub struct Admission {
     consensus: Consensus,
     signer: Arc<Signer>,
+    connections: Connections,
 }
 
 impl Admission {
     /// The service for a server's gRPC listener.
-    pub fn service(consensus: Consensus, signer: Arc<Signer>) -> AdmissionServer<Self> {
-        AdmissionServer::new(Self { consensus, signer })
+    pub fn service(
+        consensus: Consensus,
+        signer: Arc<Signer>,
+        connections: Connections,
+    ) -> AdmissionServer<Self> {
+        AdmissionServer::new(Self { consensus, signer, connections })
     }
 
     /// Signs a member's public key.
@@ -42,6 +47,7 @@ impl Admission {
     ) -> Result<Response<v1::AdmitReply>, Status> {
         let invalid = |error: JoinError| Status::invalid_argument(error.to_string());
         let chain = self.signer.sign(public_key, identity).map_err(invalid)?;
+        self.connections.note(identity, &chain);
         let chain = chain.into_iter().map(|certificate| certificate.to_vec().into()).collect();
         let mut response = Response::new(v1::AdmitReply { chain });
         // For the audit log.

@@ -19,6 +19,12 @@ pub struct TokenRow {
     /// Permissions beside those of the role, for example `exec:job`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub allow: Vec<String>,
+    /// The projects of which its name is a member, with its role there.
+    #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
+    pub member_of: std::collections::BTreeMap<String, String>,
+    /// The roles that it has by bindings.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub bindings: Vec<TokenBinding>,
     /// When it was created.
     pub created_at: Time,
     /// The token that created it.
@@ -31,6 +37,16 @@ pub struct TokenRow {
     /// Of a login: its user, for example `user:sso/ann`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
+}
+
+/// A role that a token has by a binding.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct TokenBinding {
+    /// The role.
+    pub role: String,
+    /// The only project where it counts; absent: the whole cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub project: Option<String>,
 }
 
 /// Creates an API token.

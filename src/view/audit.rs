@@ -1,6 +1,9 @@
 //! Rows of the audit log: who did what from where, and which change it was.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use utoipa::{IntoParams, ToSchema};
 
 use super::time::Time;
@@ -17,7 +20,8 @@ pub struct AuditRow {
     pub server: String,
     /// `request` of the REST API or `call` of a member over gRPC. Of the log itself: `file` at the
     /// beginning of each file, `torn` after a row that was being written when the server was killed,
-    /// `lost` after rows that could not be written.
+    /// `lost` after rows that could not be written or were cut off, `altered` after another program
+    /// has moved, removed or changed a file.
     pub kind: String,
     /// The name of the API token, `everybody`, or the member, for example `agent n1`; absent if no
     /// valid token or certificate was shown.
@@ -42,6 +46,10 @@ pub struct AuditRow {
     /// The jobs that it changed, with their new versions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub jobs: Vec<AuditedJob>,
+    /// What the request changed, or tried to: for example `role`, `subject` and `project` of a
+    /// binding. Never the value of a secret or variable.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub details: BTreeMap<String, Value>,
     /// Which change it was: of a variable the index of this write, of a member that of its admission,
     /// otherwise the index of the last log entry that the request wrote.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -55,9 +63,39 @@ pub struct AuditRow {
     /// At the beginning of a file: the hash of the last row of the file before it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous: Option<String>,
+    /// At the beginning of a file: how many files the server keeps.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keeps: Option<u64>,
     /// The SHA-256 digest of the hash of the row before it and of this row up to here.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub hash: String,
+}
+
+impl AuditRow {
+    /// Its details as `NAME=VALUE`, for example `role=admin`, `rules=read:job,logs:job` or
+    /// `members.ci=developer`.
+    pub fn detail_pairs(&self) -> Vec<String> {
+        let mut pairs = Vec::new();
+        self.details.iter().for_each(|(name, value)| flatten(name, value, &mut pairs));
+        pairs
+    }
+}
+
+fn flatten(name: &str, value: &Value, pairs: &mut Vec<String>) {
+    let text = |value: &Value| match value {
+        Value::Null => "none".to_owned(),
+        Value::String(text) => text.clone(),
+        other => other.to_string(),
+    };
+    match value {
+        Value::Object(fields) => {
+            fields.iter().for_each(|(key, value)| flatten(&format!("{name}.{key}"), value, pairs));
+        }
+        Value::Array(items) => {
+            pairs.push(format!("{name}={}", items.iter().map(text).collect::<Vec<_>>().join(",")));
+        }
+        other => pairs.push(format!("{name}={}", text(other))),
+    }
 }
 
 fn is_zero(number: &u64) -> bool {
@@ -82,7 +120,8 @@ pub struct AuditedJob {
 pub struct ReadAudit {
     /// Only of this token or member, for example `ci` or `n1`.
     pub who: Option<String>,
-    /// Only rows with this text in the request, in the name of a changed job, or in the error code.
+    /// Only rows with this text in the request, in a detail (`role=admin`), in the name of a changed
+    /// job, or in the error code.
     pub what: Option<String>,
     /// Only since this time (RFC 3339).
     pub since: Option<Time>,

@@ -175,7 +175,8 @@ async fn files_of_the_audit_log() {
     let mut inputs = Vec::new();
     for what in ["PUT /v1/jobs/web/scale", "DELETE /v1/jobs/web"] {
         let clock = std::sync::Arc::new(Still);
-        let log = AuditLog::start(dir.path().to_owned(), "s1".to_owned(), clock).unwrap();
+        let metrics = orch::observe::metrics::Metrics::new().unwrap();
+        let log = AuditLog::start(dir.path().to_owned(), "s1".to_owned(), clock, metrics).unwrap();
         for status in [200, 403] {
             let row = log.request();
             let (what, status) = (what.to_owned(), Some(status));

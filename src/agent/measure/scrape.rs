@@ -40,7 +40,7 @@ pub(super) async fn scrape(target: &Target) -> Option<(Group, Result<(), String>
 /// Labels that orch sets keep their meaning, as with Prometheus.
 fn renamed(mut sample: Sample, known: &[String]) -> Sample {
     for (label, _) in &mut sample.labels {
-        if label == "instance" || known.contains(label) {
+        if label == "instance" || label == "__name__" || known.contains(label) {
             *label = format!("exported_{label}");
         }
     }

@@ -27,7 +27,7 @@ use crate::state::roles::RoleChange;
 const TTL: Millis = Millis::from_secs(12 * 3600);
 const OPENID: &str = "openid";
 
-fn row(issuer: &Issuer) -> IssuerRow {
+pub(crate) fn issuer_row(issuer: &Issuer) -> IssuerRow {
     let settings = match issuer.proof.clone() {
         Proof::Certificates(text) => IssuerSettings { client_ca: Some(text), ..Default::default() },
         Proof::Oidc(provider) => IssuerSettings {
@@ -59,7 +59,7 @@ pub(crate) async fn list_issuers(
 ) -> Result<Indexed<Page<IssuerRow>>, Problem> {
     context.secured(&caller)?;
     let view = context.newest().await?;
-    let items = view.state.roles().issuers().map(|issuer| row(issuer)).collect();
+    let items = view.state.roles().issuers().map(|issuer| issuer_row(issuer)).collect();
     Ok(Indexed(view.applied_index, Page { items, next_cursor: None }))
 }
 
@@ -91,7 +91,7 @@ pub(crate) async fn put_issuer(
     }
     let (changed_at, changed_by) = (context.consensus.state_time(), caller.name().to_owned());
     let issuer = Issuer { name, proof, changed_at, changed_by };
-    let row = row(&issuer);
+    let row = issuer_row(&issuer);
     context.propose(None, RoleChange::PutIssuer(issuer).into()).await?;
     Ok(Json(row))
 }

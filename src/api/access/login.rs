@@ -127,7 +127,8 @@ pub(crate) async fn finish_login(
         );
         return Err(Problem::new(StatusCode::FORBIDDEN, "forbidden", detail));
     }
-    let reply = TokenCreated { token: row(&token, now), secret: Some(secret) };
+    let state = context.consensus.views().borrow().state.clone();
+    let reply = TokenCreated { token: row(&token, &state, now), secret: Some(secret) };
     context.change_access(None, AccessChange::CreateToken { token, replace: false }).await?;
     Ok((StatusCode::CREATED, NO_STORE, Json(reply)).into_response())
 }

@@ -4,14 +4,16 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use serde_json::json;
 
+use crate::api::audit;
 use crate::api::context::{Context, Indexed};
 use crate::api::error::Problem;
 use crate::api::extract::{IdempotencyKey, JsonBody, NoParams, Params, Segment};
 use crate::api::guard::Caller;
 use crate::api::page;
 use crate::api::view::Page;
-use crate::api::view::access::{TokenCreated, TokenRequest, TokenRow};
+use crate::api::view::access::{TokenBinding, TokenCreated, TokenRequest, TokenRow};
 use crate::api::view::problem::ProblemDetails;
 use crate::api::view::query::{List, WriteHeaders};
 use crate::auth::secret::{api_secret, digest};
@@ -19,7 +21,9 @@ use crate::limits::API_TOKEN_MS_MAX;
 use crate::model::access::{ApiToken, Digest, EVERYBODY, Permission};
 use crate::model::name::TokenName;
 use crate::model::time::{Millis, Timestamp};
+use crate::state::State as ClusterState;
 use crate::state::access::AccessChange;
+use crate::state::roles::Granted;
 
 /// For replies with a secret.
 pub(crate) const NO_STORE: [(HeaderName, HeaderValue); 1] =
@@ -42,7 +46,7 @@ pub(crate) async fn list_tokens(
     let tokens = view.state.access().tokens();
     let rows = tokens
         .filter(|token| ask.after.as_ref().is_none_or(|after| token.name > *after))
-        .map(|token| (token.name.clone(), row(token, now)));
+        .map(|token| (token.name.clone(), row(token, &view.state, now)));
     Ok(Indexed(view.applied_index, page::page(ask.limit, rows)))
 }
 
@@ -94,7 +98,9 @@ pub(crate) async fn create_token(
         _ => Some(api_secret().map_err(|error| Problem::internal(error.to_string()))?),
     };
     token.digest = secret.as_deref().map(|secret| digest(secret.as_bytes())).unwrap_or_default();
-    let reply = TokenCreated { token: row(&token, now), secret };
+    let reply = TokenCreated { token: row(&token, &state, now), secret };
+    let bindings: Vec<_> = bound.iter().map(|granted| granted.binding.to_string()).collect();
+    audit::describe(json!({ "member_of": reply.token.member_of, "bindings": bindings }));
     context.change_access(key, AccessChange::CreateToken { token, replace: false }).await?;
     Ok((StatusCode::CREATED, NO_STORE, Json(reply)).into_response())
 }
@@ -117,8 +123,16 @@ pub(crate) async fn revoke_token(
     Ok(StatusCode::NO_CONTENT)
 }
 
-pub(super) fn row(token: &ApiToken, now: Timestamp) -> TokenRow {
+pub(super) fn row(token: &ApiToken, state: &ClusterState, now: Timestamp) -> TokenRow {
+    let memberships = state.projects().memberships(&token.name).filter(|_| token.holder.is_none());
+    let memberships = memberships.into_iter().flatten();
+    let binding = |Granted { binding, .. }| TokenBinding {
+        role: binding.role.to_string(),
+        project: binding.project.map(|project| project.to_string()),
+    };
     TokenRow {
+        member_of: memberships.map(|(of, role)| (of.to_string(), role.to_string())).collect(),
+        bindings: state.roles().of(token).into_iter().map(binding).collect(),
         name: token.name.to_string(),
         role: token.role.map(|role| role.to_string()),
         project: token.project.as_ref().map(ToString::to_string),
@@ -195,7 +209,10 @@ mod tests {
         assert_eq!(token.allow.len(), 1);
         assert_eq!((token.created_at, token.expires_at), (Timestamp(7), Some(Timestamp(1007))));
         assert_eq!(
-            (token.created_by.as_str(), row(&token, Timestamp(1007)).expired),
+            (
+                token.created_by.as_str(),
+                row(&token, &ClusterState::default(), Timestamp(1007)).expired
+            ),
             ("admin", true)
         );
         assert_eq!(asked("viewer", "", &[], "").unwrap().expires_at, None);

@@ -1,7 +1,8 @@
 //! Converts events to the API's JSON type, and filters them.
 
 use super::job::change_word;
-use crate::model::name::{JobId, NodeName, ProjectName};
+use crate::api::guard::Listed;
+use crate::model::name::{JobId, NodeName};
 use crate::model::variable::Layer;
 use crate::state::{
     AccessEvent, AllocChange, DeploymentChange, Event, EventRecord, NodeChange, PlanEvent,
@@ -14,8 +15,8 @@ use crate::view::event::EventRow;
 pub(crate) struct Filter {
     /// Only events of this job.
     pub(crate) job: Option<JobId>,
-    /// Only events of this project.
-    pub(crate) project: Option<ProjectName>,
+    /// Only events of these projects.
+    pub(crate) projects: Listed,
     /// Only events of this node.
     pub(crate) node: Option<NodeName>,
 }
@@ -42,7 +43,7 @@ impl Filter {
             Event::AccessChanged { .. } | Event::PlanChanged { .. } => (None, None, None),
         };
         self.job.as_ref().is_none_or(|wanted| job == Some(wanted))
-            && self.project.as_ref().is_none_or(|wanted| project == Some(wanted))
+            && self.projects.has_owner(project)
             && self.node.as_ref().is_none_or(|wanted| node == Some(wanted))
     }
 }

@@ -1,14 +1,15 @@
 //! Converts what jobs need to rows.
 
+use crate::api::guard::Listed;
 use crate::model::job::JobSpec;
-use crate::model::name::{JobId, ProjectName};
+use crate::model::name::JobId;
 use crate::planner::dependencies::unmet;
 use crate::state::State;
 use crate::view::graph::GraphRow;
 
-/// Every job of a project, or of all, with each job that it needs.
-pub(crate) fn rows(state: &State, only: Option<&ProjectName>) -> Vec<GraphRow> {
-    let jobs = state.jobs().filter(|(id, _)| only.is_none_or(|only| id.project == *only));
+/// Every job of these projects with each job that it needs.
+pub(crate) fn rows(state: &State, listed: &Listed) -> Vec<GraphRow> {
+    let jobs = state.jobs().filter(|(id, _)| listed.has(&id.project));
     jobs.flat_map(|(id, job)| of_job(state, id, job.spec())).collect()
 }
 

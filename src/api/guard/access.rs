@@ -3,6 +3,7 @@
 //!
 //! Only callers with roles in projects need the project, and only rules with a pattern the name.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::RequestExt;
@@ -12,6 +13,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
 use super::caller::{Caller, https_required};
+use super::listed::{Listed, project_missing};
 use super::origin::Origins;
 use crate::api::audit;
 use crate::api::context::{Context, only_project};
@@ -19,7 +21,7 @@ use crate::api::error::Problem;
 use crate::api::extract::pairs_of;
 use crate::api::permissions::{Needs, Of, needs};
 use crate::api::serve::Arrival;
-use crate::model::access::Kind;
+use crate::model::access::{Kind, Permission};
 use crate::model::name::{JobId, JobName, ProjectName};
 use crate::state::State as ClusterState;
 
@@ -73,7 +75,7 @@ async fn admit(context: &Context, origins: &Origins, request: &mut Request) -> R
             let own = caller.own_projects(permission);
             let project = match own.is_empty() {
                 true => None,
-                false => project(context, request, of, &own).await?,
+                false => project(context, request, (&caller, permission), of, &own).await?,
             };
             // The handler knows the names in a body.
             if of == Of::Body && caller.may_some(permission, project.as_ref()) {
@@ -91,10 +93,11 @@ async fn admit(context: &Context, origins: &Origins, request: &mut Request) -> R
 }
 
 /// The project that a request concerns, of a caller who may only do it in `own`; none if it
-/// concerns the whole cluster. A list is limited to one project.
+/// concerns the whole cluster.
 async fn project(
     context: &Context,
     request: &mut Request,
+    (caller, permission): (&Caller, Permission),
     of: Of,
     own: &[ProjectName],
 ) -> Result<Option<ProjectName>, Problem> {
@@ -109,22 +112,39 @@ async fn project(
             match named.next() {
                 Some((_, text)) => only_project(Some(text)),
                 None if of == Of::List => {
-                    let [only] = own else {
-                        let names: Vec<_> = own.iter().map(ProjectName::as_str).collect();
-                        return Err(Problem::bad_request(format!(
-                            "project missing: this token is a member of {}; name one with --project, \
-                             or in HTTP ?project=",
-                            names.join(", ")
-                        )));
-                    };
-                    *request.uri_mut() = with_project(request.uri(), only)?;
-                    Ok(Some(only.clone()))
+                    let has_job = pairs.iter().any(|(key, _)| key == "job");
+                    limit_list(request, (caller, permission), own, has_job).map(Some)
                 }
                 None => Ok(Some(ProjectName::default())),
             }
         }
         Of::Allocation | Of::Deployment => Ok(Some(job(context, request, of).await?.project)),
     }
+}
+
+/// Limits a list without the parameter `project` to that of the caller's token, or else to all that
+/// the caller may see, and returns one of them.
+fn limit_list(
+    request: &mut Request,
+    (caller, permission): (&Caller, Permission),
+    own: &[ProjectName],
+    has_job: bool,
+) -> Result<ProjectName, Problem> {
+    let home = caller.home(own);
+    // Not those in which it may only see some names.
+    let whole: BTreeSet<_> =
+        own.iter().filter(|one| caller.may(permission, Some(one))).cloned().collect();
+    let is_single = has_job || home.is_some_and(|home| caller.is_token_of(home));
+    let first = match (whole.first().cloned(), home) {
+        (_, Some(home)) if is_single => home.clone(),
+        (Some(first), _) => {
+            request.extensions_mut().insert(Listed::Only(whole));
+            first
+        }
+        (None, home) => home.cloned().ok_or_else(|| project_missing(own))?,
+    };
+    *request.uri_mut() = with_project(request.uri(), &first)?;
+    Ok(first)
 }
 
 /// Lists that have nothing but one job with the parameter `job`.

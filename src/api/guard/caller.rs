@@ -10,7 +10,7 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 
 use crate::api::error::Problem;
-use crate::model::access::{ApiToken, EVERYBODY, Permission, Role};
+use crate::model::access::{ApiToken, EVERYBODY, Kind, Permission, Role};
 use crate::model::name::ProjectName;
 use crate::model::role::Rule;
 use crate::state::State;
@@ -171,6 +171,23 @@ impl Caller {
         }
     }
 
+    /// Which of `own` a request without a project means: that of its token, or the only one of which
+    /// it is a member, or the only one at all. Bindings come last, since the administrator of any
+    /// project can add one.
+    pub(crate) fn home<'a>(&self, own: &'a [ProjectName]) -> Option<&'a ProjectName> {
+        let is_member =
+            |one: &&ProjectName| self.roles.as_ref().is_some_and(|all| all.contains_key(*one));
+        let mut members = own.iter().filter(is_member);
+        let member = members.next().filter(|_| members.next().is_none());
+        let only = own.first().filter(|_| own.len() == 1);
+        own.iter().find(|one| self.is_token_of(one)).or(member).or(only)
+    }
+
+    /// Whether its token was created for this project.
+    pub(super) fn is_token_of(&self, project: &ProjectName) -> bool {
+        matches!(&self.identity, Identity::Token(token) if token.project.as_ref() == Some(project))
+    }
+
     /// Refuses who would give `whom` a role in a project with more than they have themselves.
     pub(crate) fn needs_role(
         &self,
@@ -246,6 +263,9 @@ impl Caller {
         if self.may_some(permission, project) {
             let name = name.map_or("all names", |name| &name[..name.floor_char_boundary(200)]);
             place = format!(" for {name}{place}");
+        }
+        if permission.kind == Kind::Metrics && project.is_none() && token.project.is_some() {
+            place = " in the whole cluster".to_owned();
         }
         let remedy = match token.holder {
             Some(_) => format!("give it with: orch role bind ROLE {}{flag}", self.name),

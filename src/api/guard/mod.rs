@@ -4,6 +4,7 @@
 mod access;
 mod caller;
 mod identity;
+mod listed;
 mod measure;
 mod origin;
 mod rates;
@@ -12,6 +13,7 @@ mod vouched;
 pub(super) use self::access::check;
 pub(super) use self::caller::{Caller, described, https_required, unauthenticated};
 pub(super) use self::identity::{bearer, identify, identify_old_client, slowed};
+pub(super) use self::listed::Listed;
 pub(super) use self::measure::{after_panic, measure};
 pub(super) use self::origin::Origins;
 pub(super) use self::rates::Held;

@@ -7,11 +7,14 @@ use std::time::Duration;
 
 use crate::api::context::Context;
 use crate::api::error::Problem;
+use crate::api::guard::Listed;
 use crate::api::work::{READ_TIMEOUT, panicked, timed_out};
 use crate::ground::work::WorkQueue;
+use crate::model::name::ProjectName;
 use crate::model::time::Timestamp;
+use crate::series::names::PROJECT;
 use crate::series::promql::{Answer, Data, Query, QueryError, Steps};
-use crate::series::{Budget, BudgetError, Found, Labels, Refused, Selection};
+use crate::series::{Budget, BudgetError, Found, Labels, Matcher, Refused, Selection};
 use crate::server::{History, SeriesReader};
 
 /// Why there is no answer.
@@ -71,8 +74,13 @@ pub(super) async fn within<F>(
 where
     F: Future<Output: Send + 'static> + Send + 'static,
 {
-    let work =
-        |cancellation| work(Reader { series: history.reader(cancellation), gaps: Vec::new() });
+    let work = |cancellation| {
+        work(Reader {
+            series: history.reader(cancellation),
+            projects: Listed::All,
+            gaps: Vec::new(),
+        })
+    };
     tokio::time::timeout(timeout, async { queue.enter().await.run_async(work).await }).await.ok()
 }
 
@@ -94,6 +102,8 @@ where
 #[derive(Debug)]
 pub(crate) struct Reader {
     series: SeriesReader,
+    /// The projects whose series it finds; those of hosts belong to none.
+    pub(super) projects: Listed,
     /// Why something is missing in the answers so far.
     pub(crate) gaps: Vec<String>,
 }
@@ -103,8 +113,25 @@ impl Reader {
         self.series.budget()
     }
 
-    async fn select(&mut self, selection: Selection) -> Result<Found, Refused> {
-        let mut found = self.series.select(selection).await?;
+    /// Every series is read here, so that no query can reach beyond `projects`.
+    async fn select(&mut self, selection: Selection) -> Result<Found, Unanswered> {
+        let mut found = match &self.projects {
+            Listed::All => self.series.select(selection).await?,
+            Listed::Only(projects) => {
+                let each = match projects.first().filter(|_| projects.len() == 1) {
+                    Some(only) => Ok(vec![Matcher::is(PROJECT, only.as_str())]),
+                    None => Matcher::each_of(PROJECT, projects.iter().map(ProjectName::as_str)),
+                };
+                let (mut all, before) = (Found::default(), self.budget().used());
+                for matcher in each.map_err(|error| QueryError::Invalid(error.to_string()))? {
+                    let mut limited = selection.clone();
+                    limited.matchers.insert(0, matcher);
+                    all.add(self.series.select(limited).await?)?;
+                    self.budget().settle(before + all.bytes())?;
+                }
+                all
+            }
+        };
         self.gaps.append(&mut found.gaps);
         self.gaps.sort();
         self.gaps.dedup();

@@ -7,16 +7,15 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 
 use super::ask::{Reader, millis, report};
-use crate::api::context::{Context, only_project};
+use crate::api::context::Context;
 use crate::api::error::Problem;
 use crate::api::extract::Params;
-use crate::api::guard::Caller;
+use crate::api::guard::{Caller, Listed};
 use crate::api::view::map::{MapConnection, MapNode, MapReplica, MapReply};
 use crate::api::view::problem::ProblemDetails;
 use crate::api::view::query::ReadMap;
 use crate::api::view::time::Time;
 use crate::model::access::{Kind, Permission, Verb};
-use crate::model::name::ProjectName;
 use crate::model::time::Timestamp;
 use crate::series::names::{
     ALLOCATION, CONNECTIONS, INSTANCE, JOB, NODE, PROJECT, REPLICA, UNANSWERED,
@@ -33,26 +32,24 @@ pub(crate) async fn read_map(
     State(context): State<Context>,
     caller: Caller,
     Params(query): Params<ReadMap>,
+    listed: Listed,
 ) -> Result<Response, Problem> {
     let now = context.clock.now();
     let moment = past(query.at.as_deref(), now, "at")?.unwrap_or(now);
-    let matchers = matchers(only_project(query.project.as_deref())?.as_ref());
     let sees_nodes = caller.may(Permission::new(Verb::Read, Kind::Node), None);
     report(&context, "the map", |reader| async move {
-        Ok(Json(map(reader, &matchers, millis(moment), sees_nodes).await?).into_response())
+        Ok(Json(map(reader, listed, millis(moment), sees_nodes).await?).into_response())
     })
     .await
 }
 
 async fn map(
     mut reader: Reader,
-    matchers: &str,
+    listed: Listed,
     when: i64,
     sees_nodes: bool,
 ) -> Result<MapReply, Problem> {
     // Each state is a series of its own: the number is the time at which it was last seen.
-    let seen = format!("timestamp({ALLOCATION}{matchers})");
-    let replicas = latest(reader.at(&seen, when).await?, "allocation");
     let nodes = match sees_nodes {
         true => {
             let seen = format!("timestamp({NODE})");
@@ -60,7 +57,10 @@ async fn map(
         }
         false => Vec::new(),
     };
-    let connections = connections(&mut reader, matchers, when).await?;
+    reader.projects = listed;
+    let seen = format!("timestamp({ALLOCATION})");
+    let replicas = latest(reader.at(&seen, when).await?, "allocation");
+    let connections = connections(&mut reader, when).await?;
     let mut replicas: Vec<_> = replicas.iter().filter(|of| !has_ended(of)).map(replica).collect();
     replicas.sort();
     let node = |labels: &Labels| MapNode {
@@ -77,30 +77,23 @@ async fn map(
     })
 }
 
-pub(crate) fn matchers(project: Option<&ProjectName>) -> String {
-    project.map(|project| format!("{{{PROJECT}=\"{project}\"}}")).unwrap_or_default()
-}
-
 /// The latest connections between jobs.
 pub(crate) async fn connections_now(
     context: &Context,
-    project: Option<&ProjectName>,
+    listed: Listed,
 ) -> Result<Vec<MapConnection>, Problem> {
-    let (when, matchers) = (millis(context.clock.now()), matchers(project));
+    let when = millis(context.clock.now());
     report(context, "the map", |mut reader| async move {
-        connections(&mut reader, &matchers, when).await
+        reader.projects = listed;
+        connections(&mut reader, when).await
     })
     .await
 }
 
-async fn connections(
-    reader: &mut Reader,
-    matchers: &str,
-    when: i64,
-) -> Result<Vec<MapConnection>, Problem> {
+async fn connections(reader: &mut Reader, when: i64) -> Result<Vec<MapConnection>, Problem> {
     let mut connections: BTreeMap<(String, String, String), (u64, u64)> = BTreeMap::new();
     for name in [CONNECTIONS, UNANSWERED] {
-        let sum = format!("sum by ({PROJECT}, {JOB}, to) ({name}{matchers})");
+        let sum = format!("sum by ({PROJECT}, {JOB}, to) ({name})");
         for (labels, count) in reader.at(&sum, when).await? {
             let key = [PROJECT, JOB, "to"].map(|label| labels.get(label).to_owned());
             let counts = connections.entry(key.into()).or_default();

@@ -16,23 +16,35 @@ use super::encode::Encoded;
 use crate::api::context::Context;
 use crate::api::error::Problem;
 use crate::api::extract::{WholeBody, pairs_of};
+use crate::api::guard::{Caller, Listed};
 use crate::api::view::query::{PromQuery, PromRange, PromSeries};
 use crate::api::view::time::Time;
 use crate::api::work::{READ_TIMEOUT, panicked};
 use crate::limits::API_SMALL_BODY_BYTES;
+use crate::model::access::{Kind, Permission, Verb};
 use crate::model::time::Millis;
 use crate::series::promql::{Query, QueryError, Steps};
 use crate::series::{Budget, Found, Matcher, Selection, names};
 
 const HOUR_MS: i64 = 60 * 60 * 1000;
 
-/// The parameters of a request, from its URL and from a form.
-pub(crate) struct Asked(Vec<(String, String)>);
+/// The parameters of a request, from its URL and from a form, and the projects that its caller may see.
+pub(crate) struct Asked(Vec<(String, String)>, Listed);
 
 impl FromRequest<Context> for Asked {
     type Rejection = Problem;
     async fn from_request(request: Request, context: &Context) -> Result<Self, Problem> {
         let mut pairs = pairs_of(request.uri())?;
+        let read = Permission::new(Verb::Read, Kind::Metrics);
+        let projects = match request.extensions().get::<Caller>() {
+            Some(caller) if caller.may(read, None) => Listed::All,
+            caller => {
+                let own = caller.into_iter().flat_map(|caller| {
+                    caller.own_projects(read).into_iter().filter(|one| caller.may(read, Some(one)))
+                });
+                Listed::Only(own.collect())
+            }
+        };
         if request.method() == Method::POST {
             let WholeBody(body) = WholeBody::from_request(request, context).await?;
             pairs.extend(match body.len() <= API_SMALL_BODY_BYTES {
@@ -40,7 +52,7 @@ impl FromRequest<Context> for Asked {
                 false => context.work.parse(body.len(), move || form(&body)).await?,
             });
         }
-        Ok(Self(pairs))
+        Ok(Self(pairs, projects))
     }
 }
 
@@ -85,7 +97,10 @@ where
     let outcome = async {
         let timeout = asked.timeout()?;
         let history = history(context).map_err(|problem| bad(problem.detail))?;
-        let work = |reader| work(reader, asked, now);
+        let work = |mut reader: Reader| {
+            reader.projects = asked.1.clone();
+            work(reader, asked, now)
+        };
         let Some(done) = within(history, (&context.work.queries, timeout), work).await else {
             let text = format!(
                 "query timed out after {timeout:?}; ask for fewer series, a shorter time or a larger step"

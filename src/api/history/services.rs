@@ -6,10 +6,11 @@ use axum::Json;
 use axum::extract::State;
 
 use super::ask::{Reader, millis, report};
-use super::map::{matchers, past};
-use crate::api::context::{Context, only_project};
+use super::map::past;
+use crate::api::context::Context;
 use crate::api::error::Problem;
 use crate::api::extract::Params;
+use crate::api::guard::Listed;
 use crate::api::view::problem::ProblemDetails;
 use crate::api::view::query::ReadServices;
 use crate::api::view::usage::{ServiceUse, ServicesReply};
@@ -29,39 +30,36 @@ use crate::series::names::{
 pub(crate) async fn read_services(
     State(context): State<Context>,
     Params(query): Params<ReadServices>,
+    listed: Listed,
 ) -> Result<Json<ServicesReply>, Problem> {
-    let project = only_project(query.project.as_deref())?;
     let now = context.clock.now();
     let moment = past(query.at.as_deref(), now, "at")?;
-    let (m, when) = (matchers(project.as_ref()), millis(moment.unwrap_or(now)));
-    report(&context, "the list of services", |reader| services(reader, m, when, moment))
+    let when = millis(moment.unwrap_or(now));
+    report(&context, "the list of services", |reader| services(reader, listed, when, moment))
         .await
         .map(Json)
 }
 
 async fn services(
     mut reader: Reader,
-    m: String,
+    listed: Listed,
     when: i64,
     moment: Option<Timestamp>,
 ) -> Result<ServicesReply, Problem> {
-    let failed = match m.strip_suffix('}') {
-        Some(m) => format!("{m},code=\"5xx\"}}"),
-        None => "{code=\"5xx\"}".to_owned(),
-    };
+    reader.projects = listed;
     let by = format!("by ({PROJECT}, {JOB}, {PORT})");
     let rate = |name: &str, m: &str| format!("sum {by} (rate({name}{m}[1m]))");
     let quantile = |share: f64| {
         let by = format!("by ({PROJECT}, {JOB}, {PORT}, le)");
-        format!("histogram_quantile({share}, sum {by} (rate({PROXY_SECONDS_BUCKET}{m}[1m])))")
+        format!("histogram_quantile({share}, sum {by} (rate({PROXY_SECONDS_BUCKET}[1m])))")
     };
     type Set = fn(&mut ServiceUse, f64);
     let questions: [(String, Set); 7] = [
-        (rate(PROXY_REQUESTS, &m), |row, value| row.requests += value),
-        (rate(PROXY_CONNECTIONS, &m), |row, value| row.requests += value),
-        (rate(PROXY_REQUESTS, &failed), |row, value| row.errors = value),
-        (rate(PROXY_RETRIES, &m), |row, value| row.retries = value),
-        (format!("sum {by} ({PROXY_ACTIVE}{m})"), |row, value| row.active = value as u64),
+        (rate(PROXY_REQUESTS, ""), |row, value| row.requests += value),
+        (rate(PROXY_CONNECTIONS, ""), |row, value| row.requests += value),
+        (rate(PROXY_REQUESTS, "{code=\"5xx\"}"), |row, value| row.errors = value),
+        (rate(PROXY_RETRIES, ""), |row, value| row.retries = value),
+        (format!("sum {by} ({PROXY_ACTIVE})"), |row, value| row.active = value as u64),
         (quantile(0.5), |row, value| row.median = Some(value).filter(|value| value.is_finite())),
         (quantile(0.99), |row, value| row.slowest = Some(value).filter(|value| value.is_finite())),
     ];

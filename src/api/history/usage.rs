@@ -6,12 +6,13 @@ use super::ask::{self, Unanswered, millis, report};
 use super::map::{has_ended, latest, past};
 use crate::api::context::Context;
 use crate::api::error::Problem;
+use crate::api::guard::Listed;
 use crate::api::view::Resources;
 use crate::api::view::node::NodeUsage;
 use crate::api::view::query::UsageQuery;
 use crate::api::view::usage::{AllocationUse, NodeUse, UsageHistory, UsageReply};
 use crate::limits::USAGE_ROWS_MAX;
-use crate::model::name::{JobName, ProjectName};
+use crate::model::name::JobName;
 use crate::model::time::Timestamp;
 use crate::series::names::{ALLOCATION, INSTANCE, JOB, NAME, NODE, PROJECT, REPLICA};
 use crate::series::promql::{Answer, Steps};
@@ -24,17 +25,16 @@ const IDLE: &str = "mode=~\"idle|iowait\"";
 
 type Numbers = BTreeMap<String, f64>;
 
-/// What is asked for, as matchers of series.
+/// What is asked for.
 struct Wanted {
-    project: Option<ProjectName>,
+    projects: Listed,
     job: Option<JobName>,
 }
 
 impl Wanted {
     fn matchers(&self) -> String {
-        let project = self.project.iter().map(|project| format!("{PROJECT}=\"{project}\""));
         let job = self.job.iter().map(|job| format!("{JOB}=\"{job}\""));
-        format!("{{{}}}", project.chain(job).collect::<Vec<_>>().join(","))
+        format!("{{{}}}", job.collect::<String>())
     }
 }
 
@@ -96,13 +96,13 @@ fn node(labels: &Labels) -> String {
 pub(crate) async fn read(
     context: &Context,
     query: &UsageQuery,
-    (project, job): (Option<ProjectName>, Option<JobName>),
+    (projects, job): (Listed, Option<JobName>),
     sees_nodes: bool,
 ) -> Result<UsageReply, Problem> {
     let now = context.clock.now();
     let moment = past(query.at.as_deref(), now, "at")?.unwrap_or(now);
     let since = past(query.since.as_deref(), moment, "since")?;
-    let wanted = Wanted { project, job };
+    let wanted = Wanted { projects, job };
     report(context, "the usage report", |questions| {
         usage(Reader { questions, at: millis(moment) }, wanted, (since, moment), sees_nodes)
     })
@@ -121,7 +121,10 @@ async fn usage(
         let every = (length / STRETCHES / GRID_MS + 1).max(4) * GRID_MS;
         (reader.at - length / every * every, every)
     });
+    reader.questions.projects = wanted.projects.clone();
     let mut allocations = allocations(&mut reader, &wanted, since).await?;
+    // Nodes belong to no project.
+    reader.questions.projects = Listed::All;
     allocations
         .sort_by(|left, right| right.cpu.total_cmp(&left.cpu).then(right.memory.cmp(&left.memory)));
     let more = allocations.len().saturating_sub(USAGE_ROWS_MAX) as u64;

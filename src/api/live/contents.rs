@@ -9,10 +9,10 @@ use serde_json::{Value, json};
 
 use super::overview::overview;
 use super::runs::{one_run, runs};
-use crate::api::context::{Context, only_project};
+use crate::api::context::Context;
 use crate::api::error::Problem;
 use crate::api::from_state::{allocation, deployment, endpoint, job, node, project};
-use crate::api::guard::Caller;
+use crate::api::guard::{Caller, Listed};
 use crate::api::{history, servers, zk};
 use crate::consensus::View;
 use crate::model::access::{Kind, Permission, Verb};
@@ -39,8 +39,7 @@ const MEMORY_STEP: u64 = 1 << 20;
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Key {
     what: What,
-    /// Only this project.
-    project: Option<ProjectName>,
+    projects: Listed,
     pub(super) sees_nodes: bool,
     sees_servers: bool,
 }
@@ -61,9 +60,12 @@ enum What {
 }
 
 impl Key {
-    pub(super) fn new(caller: &Caller, query: &LiveQuery) -> Result<Self, Problem> {
+    pub(super) fn new(
+        caller: &Caller,
+        query: &LiveQuery,
+        projects: Listed,
+    ) -> Result<Self, Problem> {
         let read = |kind| Permission::new(Verb::Read, kind);
-        let project = only_project(query.project.as_deref())?;
         let name = || {
             let missing = || Problem::bad_request("?name= is missing; this view needs it");
             query.name.as_deref().ok_or_else(missing)
@@ -74,31 +76,34 @@ impl Key {
             ViewName::Jobs => What::Jobs,
             ViewName::Job => {
                 let name = name()?.parse().map_err(|error| wrong(&error))?;
-                What::Job(JobId { project: project.clone().unwrap_or_default(), name })
+                What::Job(JobId { project: projects.single()?, name })
             }
             ViewName::Nodes => What::Nodes,
             ViewName::Node => What::Node(name()?.parse().map_err(|error| wrong(&error))?),
             ViewName::Map => What::Map,
             ViewName::Imports => What::Imports,
             ViewName::Projects => What::Projects,
-            ViewName::Project => What::Project(project.clone().unwrap_or_default()),
+            ViewName::Project => What::Project(projects.single()?),
             ViewName::Runs => What::Runs,
             ViewName::Run => {
                 let mut id: RunId = name()?.parse().map_err(|error| wrong(&error))?;
-                id.job.project = project.clone().unwrap_or_default();
+                id.job.project = projects.single()?;
                 What::Run(id)
             }
         };
         match what {
             What::Nodes | What::Node(_) => caller.needs(read(Kind::Node), None)?,
-            What::Projects | What::Project(_) => {
-                caller.needs(read(Kind::Project), project.as_ref())?
-            }
+            What::Projects | What::Project(_) => match &projects {
+                Listed::All => caller.needs(read(Kind::Project), None)?,
+                Listed::Only(all) => {
+                    all.iter().try_for_each(|one| caller.needs(read(Kind::Project), Some(one)))?;
+                }
+            },
             What::Imports => caller.needs(read(Kind::Znode), None)?,
             _ => {}
         }
         let sees = |kind| caller.may(read(kind), None);
-        Ok(Self { what, project, sees_nodes: sees(Kind::Node), sees_servers: sees(Kind::Server) })
+        Ok(Self { what, projects, sees_nodes: sees(Kind::Node), sees_servers: sees(Kind::Server) })
     }
 
     /// How often what is measured is read again.
@@ -111,7 +116,7 @@ impl Key {
     }
 
     pub(super) fn shows(&self, id: &JobId) -> bool {
-        self.project.as_ref().is_none_or(|only| id.project == *only)
+        self.projects.has(&id.project)
     }
 }
 
@@ -134,7 +139,7 @@ impl Sources {
         }
         if key.what == What::Map {
             // Without history, the map has no lines.
-            let lines = history::map::connections_now(context, key.project.as_ref()).await;
+            let lines = history::map::connections_now(context, key.projects.clone()).await;
             self.connections = lines.unwrap_or_default();
         }
     }
@@ -246,10 +251,7 @@ fn by_project(state: &State, sources: &Sources) -> BTreeMap<String, Used> {
 
 fn projects(state: &State, key: &Key, sources: &Sources) -> ProjectsView {
     let capacity = state.capacity();
-    let shown = state
-        .projects()
-        .all()
-        .filter(|one| key.project.as_ref().is_none_or(|only| one.name == *only));
+    let shown = state.projects().all().filter(|one| key.projects.has(&one.name));
     let projects: BTreeMap<_, _> =
         shown.map(|one| (one.name.to_string(), project::row(state, one, capacity))).collect();
     let mut used = by_project(state, sources);

@@ -16,7 +16,7 @@ use super::hub::Step;
 use crate::api::context::{Context, StreamSlot};
 use crate::api::error::Problem;
 use crate::api::extract::Params;
-use crate::api::guard::Caller;
+use crate::api::guard::{Caller, Listed};
 use crate::api::socket::{Upgrade, bounded, wanted};
 use crate::view::live::{LiveMessage, LiveQuery};
 use crate::view::problem::ProblemDetails;
@@ -36,9 +36,10 @@ pub(crate) async fn live(
     State(context): State<Context>,
     caller: Caller,
     Params(query): Params<LiveQuery>,
+    listed: Listed,
     upgrade: Upgrade,
 ) -> Result<Response, Problem> {
-    let key = Key::new(&caller, &query)?;
+    let key = Key::new(&caller, &query, listed)?;
     let upgrade = wanted(upgrade)?;
     let slot = context.stream_slot()?;
     let steps = context.live.look(&context, key);

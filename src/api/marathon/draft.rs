@@ -109,11 +109,12 @@ impl<'c> Draft<'c> {
         self.groups.get(id).map_or_else(stored, Option::as_deref)
     }
 
-    /// The project of what it creates: the default one, or the caller's own.
+    /// The project of what it creates: the caller's own, or the default one.
     fn project(&self) -> ProjectName {
-        let own = self.catalog.caller.own_projects(to(Verb::Write));
-        let is_default = own.is_empty() || own.contains(&ProjectName::default());
-        own.into_iter().next().filter(|_| !is_default).unwrap_or_default()
+        let caller = &self.catalog.caller;
+        let own = caller.own_projects(to(Verb::Write));
+        let first = own.first().filter(|_| !own.contains(&ProjectName::default()));
+        caller.home(&own).or(first).cloned().unwrap_or_default()
     }
 
     pub(super) fn finish(mut self) -> Result<Drafted, Failure> {

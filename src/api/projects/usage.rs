@@ -11,12 +11,12 @@ use crate::api::context::Context;
 use crate::api::error::Problem;
 use crate::api::extract::{Params, Segment};
 use crate::api::history::ask::{history, millis, report};
-use crate::api::history::map::{matchers, past};
+use crate::api::history::map::past;
 use crate::model::name::ProjectName;
 use crate::model::time::Millis;
 use crate::model::variable::{Layer, VariablePath};
 use crate::series::GRID_MS;
-use crate::series::names::{JOB, RESERVED_CPU, RESERVED_GPUS, RESERVED_MEMORY};
+use crate::series::names::{JOB, PROJECT, RESERVED_CPU, RESERVED_GPUS, RESERVED_MEMORY};
 use crate::state::State as ClusterState;
 use crate::view::problem::ProblemDetails;
 use crate::view::project::{Hours, Prices, ProjectUsage, ProjectUsageQuery};
@@ -72,7 +72,7 @@ pub(crate) async fn read_project_usage(
     let until = past(query.until.as_deref(), now, "until")?.unwrap_or(now);
     let since = past(query.since.as_deref(), until, "since")?.unwrap_or(until - MONTH);
     let state = context.newest().await?.state;
-    let (history, only) = (history(&context)?, matchers(Some(&name)));
+    let (history, only) = (history(&context)?, format!("{{{PROJECT}=\"{name}\"}}"));
     let length = until.since(since).0.max(1);
     let measured = report(&context, "the usage report", |mut reader| async move {
         let (mut jobs, mut total) = (BTreeMap::new(), Hours::default());

@@ -2,10 +2,11 @@
 
 use axum::extract::State;
 
-use crate::api::context::{Context, Indexed, blocking, only_project, project};
+use crate::api::context::{Context, Indexed, blocking, project};
 use crate::api::error::Problem;
 use crate::api::extract::{Params, Segment};
 use crate::api::from_state::run;
+use crate::api::guard::Listed;
 use crate::api::page;
 use crate::api::view::Page;
 use crate::api::view::problem::ProblemDetails;
@@ -17,25 +18,19 @@ use crate::state::runs::Run;
 
 /// Which runs or schedules are listed.
 struct Filter {
-    project: Option<crate::model::name::ProjectName>,
+    projects: Listed,
     job: Option<JobName>,
 }
 
 impl Filter {
-    fn new(query: &ListRuns) -> Result<Self, Problem> {
+    fn new(query: &ListRuns, listed: Listed) -> Result<Self, Problem> {
         let job = query.job.as_deref().map(str::parse::<JobName>).transpose();
         let job = job.map_err(|error| Problem::invalid(format!("?job=: {error}")))?;
-        // A job name is only unique within its project.
-        let project = match (&query.project, &job) {
-            (None, None) => None,
-            (text, _) => Some(project(text.as_deref())?),
-        };
-        Ok(Self { project, job })
+        Ok(Self { projects: listed.of_job(job.as_ref())?, job })
     }
 
     fn wants(&self, id: &JobId) -> bool {
-        self.project.as_ref().is_none_or(|project| id.project == *project)
-            && self.job.as_ref().is_none_or(|job| id.name == *job)
+        self.projects.has(&id.project) && self.job.as_ref().is_none_or(|job| id.name == *job)
     }
 }
 
@@ -47,16 +42,17 @@ impl Filter {
 pub(crate) async fn list_runs(
     State(context): State<Context>,
     Params(query): Params<ListRuns>,
+    listed: Listed,
 ) -> Result<Indexed<Page<RunRow>>, Problem> {
     // The time of the last one, and its ID.
     let ask: page::Ask<(u64, RunId)> = page::ask(query.limit, query.cursor.as_deref())?;
-    let filter = Filter::new(&query)?;
+    let filter = Filter::new(&query, listed)?;
     let view = context.view(query.consistency).await?;
     let now = context.clock.now();
     blocking(&context, move || {
         let state = &view.state;
-        if let (Some(project), Some(name)) = (&filter.project, &filter.job) {
-            let id = JobId { project: project.clone(), name: name.clone() };
+        if let Some(name) = &filter.job {
+            let id = JobId { project: filter.projects.single()?, name: name.clone() };
             state.job(&id).ok_or_else(|| Problem::not_found("job", &id))?;
         }
         let key = |run: &Run| (run.created_at.0, run.id.clone());
@@ -122,10 +118,10 @@ pub(crate) async fn read_ledger(
 pub(crate) async fn list_schedules(
     State(context): State<Context>,
     Params(query): Params<ListRuns>,
+    listed: Listed,
 ) -> Result<Indexed<Page<ScheduleRow>>, Problem> {
     let ask: page::Ask<(JobId, u16)> = page::ask(query.limit, query.cursor.as_deref())?;
-    let filter = Filter::new(&query)?;
-    only_project(query.project.as_deref())?;
+    let filter = Filter::new(&query, listed)?;
     let view = context.view(query.consistency).await?;
     let now = context.clock.now();
     blocking(&context, move || {

@@ -6,10 +6,10 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 
 use super::{change, layer};
-use crate::api::context::{Context, INDEX_HEADER, Indexed, only_project};
+use crate::api::context::{Context, INDEX_HEADER, Indexed};
 use crate::api::error::Problem;
 use crate::api::extract::{IdempotencyKey, Params, Segment, WholeBody};
-use crate::api::guard::Caller;
+use crate::api::guard::{Caller, Listed};
 use crate::api::page;
 use crate::limits::VARIABLE_VALUE_BYTES_MAX;
 use crate::model::name::ProjectName;
@@ -29,10 +29,11 @@ use crate::view::variable::{VariableRow, VariableWritten};
 pub(crate) async fn list_variables(
     State(context): State<Context>,
     Params(query): Params<ListVariables>,
+    listed: Listed,
 ) -> Result<Indexed<Page<VariableRow>>, Problem> {
-    let only = only_project(query.project.as_deref())?;
     let ask: page::Ask<(ProjectName, VariablePath)> =
         page::ask(query.limit, query.cursor.as_deref())?;
+    let listed = listed.of_job(query.job.as_ref())?;
     let one = query.cluster || query.job.is_some();
     let one = one
         .then(|| layer(query.project.as_deref(), query.job.as_deref(), query.cluster))
@@ -44,7 +45,7 @@ pub(crate) async fn list_variables(
         .variables()
         .filter(|((layer, _), _)| match (&one, layer) {
             (Some(one), _) => one == layer,
-            (None, Layer::Project(owner)) => only.as_ref().is_none_or(|only| owner == only),
+            (None, Layer::Project(owner)) => listed.has(owner),
             (None, _) => false,
         })
         .filter(|((_, path), _)| path.as_str().starts_with(&prefix))

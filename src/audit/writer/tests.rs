@@ -1,15 +1,14 @@
 //! Writes files, damages them, and reads what `verify` says.
 
-use std::path::Path;
-
 use super::*;
 use crate::clock::SystemClock;
+use crate::tail::Tail;
 use crate::verify::{Checked, verify};
 use crate::view::audit::ReadAudit;
 
 fn writer(dir: &Path) -> Writer {
     let (server, clock) = ("s1".to_owned(), SystemClock::shared());
-    Writer::new(dir.to_owned(), server, clock, Arc::default())
+    Writer::new(dir.to_owned(), server, clock, Arc::default(), Metrics::new().unwrap())
 }
 
 fn rows(count: usize) -> Vec<Vec<u8>> {
@@ -159,15 +158,94 @@ fn rows_that_cannot_be_written_are_counted_in_the_gap() {
     assert_eq!(faults(&dir), [None]);
 }
 
+fn kinds(dir: &Path) -> Vec<String> {
+    found(dir).into_iter().map(|row| row.kind).filter(|kind| !kind.is_empty()).collect()
+}
+
+fn lost(log: &Writer) -> u64 {
+    log.metrics.audit_lost.with_label_values(&[DESTINATION]).get()
+}
+
 #[test]
-fn a_removed_log_shows_as_a_gap() {
+fn a_file_that_is_taken_away_is_restored_and_receivers_miss_nothing() {
+    let away: [fn(&Path); 5] = [
+        |file| fs::remove_file(file).unwrap(),
+        |file| fs::remove_dir_all(file.parent().unwrap()).unwrap(),
+        |file| fs::rename(file, file.with_extension("jsonl.1")).unwrap(),
+        |file| {
+            fs::rename(file, file.with_extension("jsonl.1")).unwrap();
+            fs::write(file, "").unwrap();
+        },
+        |file| {
+            fs::write(file.with_extension("edited"), "other\n").unwrap();
+            fs::rename(file.with_extension("edited"), file).unwrap();
+        },
+    ];
+    for take in away {
+        let top = tempfile::tempdir().unwrap();
+        let dir = top.path().join("audit");
+        let (mut log, mut tail) = (writer(&dir), Tail::open(dir.clone(), top.path().join("mark")));
+        log.write(rows(2));
+        assert_eq!(tail.read().unwrap().len(), 3);
+        log.write(rows(1));
+        take(&files(&dir)[0]);
+        log.write(rows(2));
+        assert_eq!((faults(&dir), kinds(&dir), lost(&log)), (vec![None], vec![ALTERED.into()], 0));
+        assert_eq!(tail.unread().unwrap(), Some(4..=7));
+        assert_eq!((tail.read().unwrap().len(), tail.unread().unwrap()), (4, None));
+    }
+}
+
+#[test]
+fn a_truncated_file_is_a_gap_and_later_rows_are_kept() {
+    for (left, gap) in [
+        (0, [fault(1, "the file is empty"), None]),
+        (2, [None, fault(1, "rows 3 to 4 are missing")]),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let dir = dir.path();
+        let mut log = writer(dir);
+        log.write(rows(3));
+        let text = fs::read_to_string(path(dir, 1)).unwrap();
+        fs::write(path(dir, 1), text.split_inclusive('\n').take(left).collect::<String>()).unwrap();
+        assert_eq!(faults(dir), gap[..1]);
+        log.write(rows(1));
+        match left {
+            0 => assert_eq!(faults(dir), [start(5)]),
+            _ => assert_eq!(faults(dir), gap),
+        }
+        assert_eq!((kinds(dir), lost(&log)), (vec![ALTERED.into(), LOST.into()], 4 - left as u64));
+        assert_eq!(found(dir).last().unwrap().what, "PUT /v1/jobs/0");
+    }
+}
+
+fn start(row: u64) -> Option<(u64, String)> {
+    let what = format!(
+        "the start of the log is missing: it begins with row {row}, and rotation has not deleted all before it"
+    );
+    fault(1, &what)
+}
+
+#[test]
+fn only_rotation_may_delete_the_oldest_file() {
     let dir = tempfile::tempdir().unwrap();
-    let mut log = Writer { file_bytes: 1, ..writer(dir.path()) };
-    log.write(rows(2));
-    log.write(rows(2));
-    let removed = files(dir.path()).pop().unwrap();
-    fs::remove_file(removed).unwrap();
-    log.check_removed();
-    log.write(rows(2));
-    assert_eq!(faults(dir.path()), [None, fault(1, "rows 4 to 6 are missing")]);
+    let dir = dir.path();
+    let mut log = Writer { file_bytes: 1, files_max: 4, ..writer(dir) };
+    for _ in 0..6 {
+        log.write(rows(1));
+        log.check_closed();
+    }
+    assert_eq!((faults(dir), kinds(dir)), (vec![None; 4], vec![]));
+    for number in [3, 4] {
+        fs::remove_file(path(dir, number)).unwrap();
+    }
+    assert_eq!(faults(dir), [start(9), None]);
+    log.check_closed();
+    log.write(rows(1));
+    assert_eq!((faults(dir), kinds(dir)), (vec![start(9), None, None], vec![ALTERED.into(); 2]));
+    // By now rotation would have deleted both.
+    log.write(rows(1));
+    assert_eq!(faults(dir), vec![None; 4]);
+    fs::rename(path(dir, 5), path(dir, 1)).unwrap();
+    assert!(verify(&[path(dir, 1)]).unwrap()[0].fault.is_some());
 }

@@ -91,6 +91,12 @@ pub struct Values {
     pub series: IntGauge,
     /// Bytes of kept measurements.
     pub series_bytes: IntGauge,
+    /// When certificates expire, by kind and name.
+    pub certificate_expiry: IntGaugeVec,
+    /// Rows of the audit log that are lost, by destination.
+    pub audit_lost: IntCounterVec,
+    /// Rows of the audit log that a receiver has not got yet.
+    pub audit_undelivered: IntGaugeVec,
 }
 
 /// From 50 µs to about 7 s, doubling.
@@ -246,6 +252,23 @@ impl Metrics {
             series_bytes: gauge(
                 "orch_series_bytes",
                 "Bytes of the measurements that this server keeps",
+            )?,
+            certificate_expiry: gauges(
+                "orch_certificate_expiry_timestamp_seconds",
+                "When a certificate expires, in seconds since 1970. Of agents and proxies, the newest \
+                 that this server has seen: use max by (kind, name)",
+                &["kind", "name"],
+            )?,
+            audit_lost: counters(
+                "orch_audit_lost_rows_total",
+                "Rows of the audit log that could not be written or were cut off (file), or were \
+                 deleted before a receiver got them (syslog, webhook)",
+                &["destination"],
+            )?,
+            audit_undelivered: gauges(
+                "orch_audit_undelivered_rows",
+                "Rows of the audit log that a receiver has not got yet",
+                &["receiver"],
             )?,
             registry,
         })))

@@ -209,6 +209,10 @@ pub const AUDIT_FILES_MAX: u64 = 64;
 pub const AUDIT_QUEUE_MAX: usize = 4096;
 /// Characters of each text in a row of the audit log.
 pub const AUDIT_TEXT_CHARS_MAX: usize = 500;
+/// Bytes of the details in a row of the audit log; the row counts further ones as `omitted`.
+pub const AUDIT_DETAILS_BYTES_MAX: usize = 32 << 10;
+/// Jobs that a row of the audit log names; the row counts further ones as `omitted`.
+pub const AUDIT_JOBS_MAX: usize = 1000;
 /// Refused requests of one address for one reason that get a row each in a time window. Further
 /// ones are counted in one row.
 pub const AUDIT_REFUSALS_EACH: u64 = 5;

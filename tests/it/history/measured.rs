@@ -31,7 +31,7 @@ replicas: 1
 command:
   - sh
   - -c
-  - mkdir -p w; printf 'jobs_done_total{kind="a"} 5\nname{instance="x"} 1\n' >w/metrics; exec busybox httpd -f -p $PORT -h w
+  - mkdir -p w; printf 'jobs_done_total{kind="a"} 5\nname{instance="x",orch_project="bank"} 1\n' >w/metrics; exec busybox httpd -f -p $PORT -h w
 ports: { http: auto }
 metrics: http
 "#;
@@ -76,6 +76,7 @@ fn what_was_there_is_seen_later_and_outlives_a_server() {
         "up{orch_job=\"web\"} == 1",
         "jobs_done_total{kind=\"a\",orch_job=\"web\"} == 5",
         "name{exported_instance=\"x\",instance=\"n1\"}",
+        "name{exported_orch_project=\"bank\",orch_project=\"default\"}",
         "orch_connections{orch_job=\"caller\",to=\"default/web\"} == 1",
         "orch_allocation_info{orch_job=\"web\",state=\"running\"}",
         "orch_node_info{instance=\"n1\",state=\"ready\"}",

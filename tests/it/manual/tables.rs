@@ -134,6 +134,9 @@ fn metrics() -> String {
     metrics.commands_applied.with_label_values(&["x"]).inc();
     metrics.api_requests.with_label_values(&["x", "x", "x"]).inc();
     metrics.project_quota.with_label_values(&["x", "x", "x"]).set(1.0);
+    metrics.certificate_expiry.with_label_values(&["x", "x"]).set(1);
+    metrics.audit_lost.with_label_values(&["x"]).inc();
+    metrics.audit_undelivered.with_label_values(&["x"]).set(1);
     metrics.count_caller("x", "x");
     for gauges in [&metrics.scheduler_pending, &metrics.allocations, &metrics.nodes] {
         gauges.with_label_values(&["x"]).set(1);

@@ -9,7 +9,7 @@ use crate::support::{Cluster, Http, LONG, SHORT, SmallDisk, orch, wait_until};
 
 const JOB: &str = "job: web\nreplicas: 1\ncommand: sleep 600\nenvironment:\n  KEY: hush-env\n";
 
-fn files(cluster: &Cluster, server: &str) -> Vec<PathBuf> {
+pub(super) fn files(cluster: &Cluster, server: &str) -> Vec<PathBuf> {
     let dir = cluster.member(server).data_dir.join("audit");
     let Ok(entries) = fs::read_dir(dir) else { return Vec::new() };
     let mut files: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
@@ -18,7 +18,7 @@ fn files(cluster: &Cluster, server: &str) -> Vec<PathBuf> {
 }
 
 /// All whole rows that a server has on disk.
-fn rows(cluster: &Cluster, server: &str) -> Vec<Value> {
+pub(super) fn rows(cluster: &Cluster, server: &str) -> Vec<Value> {
     let texts = files(cluster, server).into_iter().filter_map(|file| fs::read_to_string(file).ok());
     texts
         .flat_map(|text| {
@@ -39,7 +39,7 @@ fn put(http: &Http, path: &str, value: &str) -> Result<Value, String> {
 }
 
 /// `orch audit verify` of a server's data directory.
-fn verify(cluster: &Cluster, server: &str) -> crate::support::Output {
+pub(super) fn verify(cluster: &Cluster, server: &str) -> crate::support::Output {
     orch(&["audit", "verify", &cluster.member(server).data_dir.display().to_string()])
 }
 
@@ -239,7 +239,9 @@ fn verify_finds_a_changed_byte_and_a_removed_line_after_many_rotations() {
     let found = orch(&["audit", "verify", &one, "-o", "json"]).code(1).json();
     assert_eq!((&found[0]["rows"], &found[0]["fault"]["line"]), (&json!(2), &json!(3)));
     fs::write(file, text).unwrap();
-    verify(&cluster, "s1").ok();
+    verify(&cluster, "s1").ok().says(&["whole from row "]);
+    fs::remove_file(&files[0]).unwrap();
+    verify(&cluster, "s1").code(1).says(&[name, "the start of the log is missing"]);
 }
 
 #[test]
@@ -263,6 +265,8 @@ fn a_full_disk_stops_no_request_and_the_gap_shows() {
         all.iter().find(|row| row["kind"] == "lost").cloned().ok_or_else(|| format!("{all:?}"))
     });
     assert!(gap["count"].as_u64() > Some(0) && gap["message"].is_string(), "{gap}");
+    let lost = format!("orch_audit_lost_rows_total{{destination=\"file\"}} {}\n", gap["count"]);
+    assert!(http.get("/metrics").ok().text().contains(&lost), "{lost}");
     assert_eq!(cluster.log("s1").matches(full).count(), 1);
     verify(&cluster, "s1").ok();
     cluster.kill("s1");

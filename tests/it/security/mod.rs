@@ -2,8 +2,10 @@
 //! becomes one.
 
 mod audit;
+mod audit_details;
 mod becoming;
 mod commands;
+mod exports;
 mod limits;
 mod members;
 mod origins;
@@ -12,6 +14,7 @@ mod projects;
 mod roles;
 mod routes;
 mod secrets;
+mod teams;
 mod tokens;
 mod web;
 

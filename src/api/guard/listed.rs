@@ -1,0 +1,73 @@
+//! The projects that a list has.
+
+use std::collections::BTreeSet;
+
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+
+use crate::api::context::only_project;
+use crate::api::error::Problem;
+use crate::api::extract::pairs;
+use crate::model::name::ProjectName;
+
+/// The projects of a list: that of the parameter `project`, or all that the caller may see.
+///
+/// For a caller with several, `access` also sets the parameter to one of them, so that a handler that
+/// only reads the parameter shows too little, and never too much.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Listed {
+    #[default]
+    All,
+    Only(BTreeSet<ProjectName>),
+}
+
+impl Listed {
+    pub(crate) fn has(&self, project: &ProjectName) -> bool {
+        match self {
+            Self::All => true,
+            Self::Only(projects) => projects.contains(project),
+        }
+    }
+
+    /// Whether it has what belongs to this project; what belongs to none is only in a list of all.
+    pub(crate) fn has_owner(&self, project: Option<&ProjectName>) -> bool {
+        project.map_or(*self == Self::All, |project| self.has(project))
+    }
+
+    /// The only project, or the default one, of a request for something whose name is only unique
+    /// within its project.
+    pub(crate) fn single(&self) -> Result<ProjectName, Problem> {
+        match self {
+            Self::All => Ok(ProjectName::default()),
+            Self::Only(projects) => match projects.first() {
+                Some(only) if projects.len() == 1 => Ok(only.clone()),
+                _ => Err(project_missing(projects)),
+            },
+        }
+    }
+
+    /// The same as a list, if the request names a job.
+    pub(crate) fn of_job<T>(self, job: Option<&T>) -> Result<Self, Problem> {
+        Ok(if job.is_some() { Self::Only([self.single()?].into()) } else { self })
+    }
+}
+
+pub(super) fn project_missing<'a>(own: impl IntoIterator<Item = &'a ProjectName>) -> Problem {
+    let names: Vec<_> = own.into_iter().map(ProjectName::as_str).collect();
+    Problem::bad_request(format!(
+        "project missing: this token has roles in {}; name one with --project, or in HTTP ?project=",
+        names.join(", ")
+    ))
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for Listed {
+    type Rejection = Problem;
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
+        if let Some(several) = parts.extensions.remove::<Self>() {
+            return Ok(several);
+        }
+        let named = pairs(parts)?.into_iter().find(|(key, _)| key == "project");
+        let only = only_project(named.as_ref().map(|(_, text)| text.as_str()))?;
+        Ok(only.map_or(Self::All, |only| Self::Only([only].into())))
+    }
+}
