@@ -289,7 +289,7 @@ impl<'c> Attempt<'c> {
         }
         let warning = (all.groups.is_empty() && (is_left_out || unused.is_some()))
             .then(|| format!("the login has no groups: {remark}{groups}"));
-        let created = TokenCreated { token: row(&token, now), secret: Some(secret) };
+        let created = TokenCreated { token: row(&token, &state, now), secret: Some(secret) };
         context.change_access(None, AccessChange::CreateToken { token, replace: false }).await?;
         Ok((StatusCode::CREATED, NO_STORE, Json(LoginFinished { created, warning }))
             .into_response())

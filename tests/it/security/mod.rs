@@ -2,10 +2,12 @@
 //! becomes one.
 
 mod audit;
+mod audit_details;
 mod becoming;
 mod clocks;
 mod commands;
 mod isolation;
+mod exports;
 mod limits;
 mod members;
 mod origins;
@@ -15,6 +17,7 @@ mod providers;
 mod roles;
 mod routes;
 mod secrets;
+mod teams;
 mod tokens;
 mod web;
 
