@@ -241,6 +241,13 @@ export interface components {
              * @description How many refused requests or lost rows this row stands for; absent: one.
              */
             count?: number | null;
+            /**
+             * @description What the request changed, or tried to: for example `role`, `subject` and `project` of a
+             *     binding. Never the value of a secret or variable.
+             */
+            details?: {
+                [key: string]: unknown;
+            };
             /** @description The address that the request came from. */
             from?: string | null;
             /** @description The SHA-256 digest of the hash of the row before it and of this row up to here. */
@@ -254,9 +261,15 @@ export interface components {
             /** @description The jobs that it changed, with their new versions. */
             jobs?: components["schemas"]["AuditedJob"][];
             /**
+             * Format: int64
+             * @description At the beginning of a file: how many files the server keeps.
+             */
+            keeps?: number | null;
+            /**
              * @description `request` of the REST API or `call` of a member over gRPC. Of the log itself: `file` at the
              *     beginning of each file, `torn` after a row that was being written when the server was killed,
-             *     `lost` after rows that could not be written.
+             *     `lost` after rows that could not be written or were cut off, `altered` after another program
+             *     has moved, removed or changed a file.
              */
             kind: string;
             /** @description Why it was refused. */
@@ -2255,6 +2268,8 @@ export interface components {
             items: {
                 /** @description Permissions beside those of the role, for example `exec:job`. */
                 allow?: string[];
+                /** @description The roles that it has by bindings. */
+                bindings?: components["schemas"]["TokenBinding"][];
                 /** @description When it was created. */
                 created_at: components["schemas"]["Time"];
                 /** @description The token that created it. */
@@ -2262,6 +2277,10 @@ export interface components {
                 /** @description Whether it has ended. */
                 expired: boolean;
                 expires_at?: components["schemas"]["Time"] | null;
+                /** @description The projects of which its name is a member, with its role there. */
+                member_of?: {
+                    [key: string]: string;
+                };
                 /** @description Its name. Requests without a token use the one named `everybody`, if there is one. */
                 name: string;
                 /** @description The only project where it is valid; absent: the whole cluster. */
@@ -3440,6 +3459,13 @@ export interface components {
             /** @description `cluster time`, `clocks` or `authority`. */
             subject: string;
         };
+        /** @description A role that a token has by a binding. */
+        TokenBinding: {
+            /** @description The only project where it counts; absent: the whole cluster. */
+            project?: string | null;
+            /** @description The role. */
+            role: string;
+        };
         /** @description A new API token. */
         TokenCreated: {
             /** @description Its secret, for `Authorization: Bearer`. Only this reply has it; absent for `everybody`. */
@@ -3464,6 +3490,8 @@ export interface components {
         TokenRow: {
             /** @description Permissions beside those of the role, for example `exec:job`. */
             allow?: string[];
+            /** @description The roles that it has by bindings. */
+            bindings?: components["schemas"]["TokenBinding"][];
             /** @description When it was created. */
             created_at: components["schemas"]["Time"];
             /** @description The token that created it. */
@@ -3471,6 +3499,10 @@ export interface components {
             /** @description Whether it has ended. */
             expired: boolean;
             expires_at?: components["schemas"]["Time"] | null;
+            /** @description The projects of which its name is a member, with its role there. */
+            member_of?: {
+                [key: string]: string;
+            };
             /** @description Its name. Requests without a token use the one named `everybody`, if there is one. */
             name: string;
             /** @description The only project where it is valid; absent: the whole cluster. */
