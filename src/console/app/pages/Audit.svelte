@@ -10,6 +10,13 @@
   let rows = $state.raw<Row[]>();
   let problem = $state('');
 
+  const details = (row: Row): string =>
+    Object.entries(row.details ?? {})
+      .map(
+        ([name, value]) => `${name}=${typeof value === 'string' ? value : JSON.stringify(value)}`,
+      )
+      .join(' ');
+
   $effect(() => {
     const stop = new AbortController();
     const query = { who, what, limit: 1000 };
@@ -66,6 +73,7 @@
         { title: 'What', value: (row) => row.what ?? row.kind },
         { title: 'Answer', value: (row) => row.status ?? 0, number: true },
         { title: 'From', value: (row) => row.from ?? '', wide: true },
+        { title: 'Details', wide: true },
         { title: 'Message', wide: true },
       ]}
     >
@@ -75,6 +83,7 @@
         <td title={row.what}>{row.what ?? row.kind}</td>
         <td class="number" class:bad={(row.status ?? 0) >= 400}>{row.status ?? ''}</td>
         <td class="wide">{row.from ?? ''}</td>
+        <td class="wide" title={details(row)}>{details(row)}</td>
         <td class="wide quiet" title={row.message}>{row.message ?? ''}</td>
       {/snippet}
     </Table>
