@@ -144,15 +144,15 @@ words! {
         HostNetwork = "host-network",
         /// Adds capabilities of the kernel.
         Capabilities = "capabilities",
+        /// Gives a secret to a job.
+        Use = "use",
+        /// Reads the value of a secret.
+        Reveal = "reveal",
         /// Has the engine do what affects the node: log drivers, runtimes, subnets, and volumes and
         /// networks that no project owns.
         Engine = "engine",
         /// Uses more than is reserved, in a project with a maximum.
         Overcommit = "overcommit",
-        /// Gives a secret to a job.
-        Use = "use",
-        /// Reads the value of a secret.
-        Reveal = "reveal",
     }
 }
 

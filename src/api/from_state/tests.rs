@@ -464,3 +464,19 @@ proptest! {
         prop_assert_eq!(one(&shown, Format::Json), spec);
     }
 }
+
+#[test]
+fn a_ledger_of_release_0_2_0_does_not_show_the_webhook() {
+    use crate::state::runs::RunChange;
+    let (mut cluster, url) = (Cluster::new(0), "https://chat.example/T0KEN");
+    let job = cluster.submit(&format!(
+        "job: a\non_failure: {{ webhook: '{url}' }}\nsteps: {{ a: {{ job: b }} }}"
+    ));
+    let (inputs, trigger, by) = Default::default();
+    cluster.apply(Command::ChangeRuns(Box::new(RunChange::Start { job, inputs, trigger, by })));
+    let run = cluster.state.runs().untold().next().expect("a failed run").id.clone();
+    let told = RunChange::Told { run: run.clone(), text: format!("{url} answered 200") };
+    cluster.apply(Command::ChangeRuns(Box::new(told)));
+    let ledger = super::run::ledger(cluster.state.runs().get(&run).unwrap(), String::new());
+    assert_eq!(ledger.entries.last().unwrap().text, "the webhook answered 200");
+}

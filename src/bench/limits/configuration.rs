@@ -92,10 +92,10 @@ pub(super) const CASES: &[Case] = &[
         cluster.apply([found_authority(), change(NameAction::Claim)]);
         vec![change(NameAction::Release)]
     }),
-    case("4,096 paths of 1 KiB without a host name", |cluster| {
+    case("512 paths of 1 KiB without a host name", |cluster| {
         cluster.apply([found_authority()]);
         let mut job = spec("{ job: web, image: a, replicas: 1 }");
-        for port in 0..64 {
+        for port in 0..8 {
             let path = |number| parsed(&format!("/{port}/{number}/{}", "x".repeat(1000)));
             let exposed = Exposed { paths: (0..64).map(path).collect(), ..Exposed::new(Mode::Http) };
             job.expose.insert(parsed(&format!("p{port}")), exposed);

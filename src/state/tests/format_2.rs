@@ -26,6 +26,7 @@ use crate::model::expression::Value;
 use crate::model::issuer::{Holder, Issuer, Proof, Provider, User};
 use crate::model::job_file::{self, Format};
 use crate::model::marathon::{self as app, Action, Anonymous, Declaration, Former, Group, Plan};
+use crate::model::ownership::{ClusterName, NameKind};
 use crate::model::project::Edit;
 use crate::model::quota::{Measure, Quota};
 use crate::model::role::{Binding, CustomRole};
@@ -36,6 +37,7 @@ use crate::model::work::Meter;
 use crate::state::access::AccessChange;
 use crate::state::certificates::CertificateChange;
 use crate::state::marathon::{Declare, Deploy, MarathonChange, Target, Write};
+use crate::state::ownership::NameAction;
 use crate::state::projects::ProjectChange;
 use crate::state::roles::RoleChange;
 use crate::state::rules::RuleChange;
@@ -59,7 +61,14 @@ const SCENARIOS: [(&str, Scenario); 8] = [
 
 /// One example of each variant that a later format has added.
 pub(super) fn later_commands() -> Vec<Command> {
+    let name = ClusterName::new(NameKind::Volume, "data");
+    let change = ProjectChange::Name { name, action: NameAction::Claim };
+    let check = Check::Forbid(vec![crate::model::access::Verb::Engine]);
+    let rules = vec![Rule { check, message: String::new() }];
+    let policy = Policy { name: "base".parse().unwrap(), project: None, rules, scanner: None };
     vec![
+        Command::ChangeProject { project: "shop".parse().unwrap(), change },
+        Command::ChangeRules(Box::new(RuleChange::Put(vec![policy.into()]))),
         Command::Continue,
         Command::ReserveLayer { id: 1, layer: Layer::Cluster },
         Command::ReleaseLayer { id: 1 },

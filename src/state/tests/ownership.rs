@@ -270,6 +270,24 @@ fn a_marathon_id_counts_for_the_project_that_had_it_first() {
 }
 
 #[test]
+fn a_job_of_another_project_does_not_delay_a_stop() {
+    for (secure, project, delays) in
+        [(true, "shop", false), (true, "bank", true), (false, "shop", true)]
+    {
+        let (mut state, web) = (cluster(THIRD, secure), format!("{project}/web"));
+        let mut spec = job(&web, "depends_on: [bank/db]");
+        spec.tasks[0].ports.clear();
+        let submitted = Command::SubmitJob { spec: spec.into(), if_version: None };
+        run(
+            &mut state,
+            [register("n1"), submit("bank/db", ""), submitted, place(&web, 1, 0, "n1"), stop(&web)],
+        );
+        assert_eq!(state.live_of(&id(&web)).count(), 1);
+        assert_eq!(state.ends_after(&id("bank/db")).is_some(), delays, "{secure} {project}");
+    }
+}
+
+#[test]
 fn jobs_keep_what_they_had_when_projects_were_separated() {
     let shared =
         |path| format!("volumes: ['data:/d'], {}", expose(&format!("host: a.example, {path}")));

@@ -216,7 +216,7 @@ fn the_address_of_a_webhook_is_a_secret_and_not_on_a_server() {
         )
     };
     let told = |name: &str, text| wait_for(&cluster, &format!("runs ledger shop/{name}.1"), text);
-    let literal = job("literal", &format!("webhook: '{url}'"));
+    let literal = job("literal", &format!("webhook: 'http://127.0.0.1:{port}/T0KEN'"));
     refused(developer.submit(&cluster, &literal), &["loopback", "lacks host-network:job"]);
     cluster.put_secret(&["chat", "-p", "shop"], &url).ok();
     developer.submit(&cluster, &job("secret", "webhook: { secret: chat }")).ok();
@@ -244,7 +244,6 @@ fn the_address_of_a_webhook_is_a_secret_and_not_on_a_server() {
     refused(admin(&cluster, "secret rm chat -p shop"), &["takes secret"]);
 
     // Neither is an address in a job file shown.
-    let literal = literal.replace("hush-path", "T0KEN");
     cluster.submit(&literal);
     let changed = cluster.job_file(&literal.replace("T0KEN", "T0KEN2"));
     let shown = admin(&cluster, "inspect shop/literal").ok().says(&["(hidden)"]).stdout;
