@@ -100,9 +100,7 @@ pub(super) async fn check_readers(
         };
         let specs = jobs.into_iter().filter(|(_, job)| !job.purged).map(|(_, job)| job.spec());
         for job in specs.filter(|job| state.reads_variable(job, &key)) {
-            // Whoever writes a variable gives the job no resources.
-            let powers = state.powers(job).into_iter().filter(|power| !power.is_amount());
-            check_powers(&caller, job, powers)
+            check_powers(&caller, job, state.powers_of_new(job))
                 .and_then(|()| check_taken(&caller, &state, job))
                 .map_err(because(|| format!("variable {} changes what a job runs", key.1)))?;
         }

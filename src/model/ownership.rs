@@ -109,6 +109,26 @@ impl ClusterName {
         self.text.split_once('.').filter(|_| self.kind == NameKind::Host)
     }
 
+    /// Whether every request for `other` matches this name too.
+    pub fn includes(&self, other: &Self) -> bool {
+        match (self.label_and_domain(), other.label_and_domain()) {
+            (Some(("*", own)), Some((_, domain))) => own == domain,
+            _ if self.kind == NameKind::Path && other.kind == NameKind::Path => {
+                // `/a*` matches `/a`, and paths that continue with any character; no prefix has `?`.
+                let longer = other.text.strip_suffix('*').map(|start| format!("{start}?"));
+                let paths = [Some(other.stem()), longer.as_deref()];
+                let prefix = self.text.parse::<PathPrefix>();
+                prefix.is_ok_and(|prefix| paths.into_iter().flatten().all(|path| prefix.fits(path)))
+            }
+            _ => self == other,
+        }
+    }
+
+    /// The shortest path that it matches.
+    pub fn stem(&self) -> &str {
+        self.text.strip_suffix('*').unwrap_or(&self.text)
+    }
+
     fn sort_key(&self) -> (NameKind, Option<&str>, &str) {
         (self.kind, self.label_and_domain().map(|(_, domain)| domain), &self.text)
     }

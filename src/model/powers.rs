@@ -3,7 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::mem::discriminant;
 
 use serde::{Deserialize, Serialize};
 
@@ -104,15 +103,11 @@ impl Power {
         }
     }
 
-    /// Whether it is only an amount of a resource.
-    pub fn is_amount(&self) -> bool {
-        matches!(self, Self::MemoryLimit(_) | Self::CpuWeight(_))
-    }
-
     /// Whether some powers include it: the same one, or a larger amount.
     pub fn is_among(&self, others: &BTreeSet<Self>) -> bool {
         others.range(self..).next().is_some_and(|next| match (self, next) {
-            _ if self.is_amount() => discriminant(self) == discriminant(next),
+            (Self::MemoryLimit(_), Self::MemoryLimit(_))
+            | (Self::CpuWeight(_), Self::CpuWeight(_)) => true,
             (Self::HostPath { path, .. }, Self::HostPath { path: other, .. }) => path == other,
             _ => self == next,
         })

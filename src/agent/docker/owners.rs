@@ -37,9 +37,10 @@ pub(super) fn check(
         None => Ok(()),
         Some(owner) => Err(RuntimeError::Failed(format!(
             "{name} exists on {} and was not made for project {owner}; use another name, or ask an \
-             administrator for: orch project claim {owner} {}",
+             administrator for: orch project claim {owner} {} && orch restart {}",
             order.owner.node,
-            name.flag()
+            name.flag(),
+            order.job
         ))),
     }
 }

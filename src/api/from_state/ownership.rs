@@ -36,7 +36,7 @@ pub(crate) fn exceptions(state: &State, id: &JobId) -> Vec<ExceptionRow> {
     let (table, meter, project) = (state.ownership(), Meter::unlimited(), &id.project);
     let powers = kept.powers.iter().map(|one| (one.to_string(), format!("{}:job", one.verb())));
     let names = kept.names.iter().filter_map(|name| {
-        let overlap = || table.overlap(name, &meter, |claim| !claim.allows(project));
+        let overlap = || table.overlap(name, &meter, |_, claim| !claim.allows(project));
         let (other, owner) = table.conflict(name, project, &meter).or_else(overlap)?;
         Some(match other == *name {
             true => format!("uses {name} of project {owner}"),

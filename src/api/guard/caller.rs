@@ -281,7 +281,12 @@ impl Caller {
             None => format!("create one with: orch token create NAME{flag} --allow {permission}"),
         };
         let who = described(token);
-        let detail = format!("{who} lacks {permission}{place}; an administrator can {remedy}");
+        let mut detail = format!("{who} lacks {permission}{place}; an administrator can {remedy}");
+        // That is the project of requests that name none.
+        let is_unnamed = elsewhere.is_some_and(|project| *project == ProjectName::default());
+        if let Some(own) = token.project.as_ref().filter(|_| is_unnamed) {
+            detail.push_str(&format!("; or name the token's own project: --project {own}"));
+        }
         Err(Problem::new(StatusCode::FORBIDDEN, "forbidden", detail))
     }
 }

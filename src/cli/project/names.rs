@@ -62,6 +62,7 @@ pub(super) async fn change(
     let flags = [name.host, name.path, name.volume, name.network];
     let mut given = NameKind::ALL.iter().zip(flags).filter_map(|(kind, name)| Some((kind, name?)));
     let (kind, name) = given.next().ok_or_else(|| Failure::usage("no name is given"))?;
+    let is_in_engine = kind.is_in_engine();
     let with = with.map(|one| one.with.map_or(ALL_PROJECTS.to_owned(), |with| with.to_string()));
     let ask = NameRequest { action: action.to_owned(), kind: kind.to_string(), name, with };
     let call = Call::new(Method::POST, ["projects", project.as_str(), "names"]).json(&ask)?;
@@ -69,6 +70,10 @@ pub(super) async fn change(
     context.output.value(&row, || {
         let NameRow { kind, name, owner, .. } = &row;
         match (owner.as_str(), shared_with(&row).as_str()) {
+            ("", _) if is_in_engine => format!(
+                "released {kind} {name}; another project gets the one that exists with: orch project \
+                 claim NAME --{kind} {name}"
+            ),
             ("", _) => format!("released {kind} {name}; the next project that uses it owns it"),
             (_, "") => format!("{kind} {name} belongs to project {owner}"),
             (_, with) => format!("{kind} {name} belongs to project {owner}, shared with {with}"),

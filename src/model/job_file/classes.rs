@@ -25,7 +25,7 @@ const SECRETS: Class = Bounded("secrets of the project, with `use:secret`");
 const VARIABLES: Class = Bounded("variables of the project, with `read:variable`");
 const JOBS: Class = Bounded("jobs of the project that the caller may change");
 const NODES: Class = Bounded("nodes of the project");
-const MEMORY: Class = Needs(Overcommit, "above the project's maximum, or unlimited");
+const MEMORY: Class = Needs(Overcommit, "above both the reservation and the project's maximum");
 const ALWAYS: &str = "";
 
 /// A section of [`KNOWN_KEYS`](super::KNOWN_KEYS), some of its keys, and their class. A key that

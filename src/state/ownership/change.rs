@@ -17,7 +17,7 @@ pub enum NameAction {
     Claim,
     /// Takes it from the project.
     Release,
-    /// Lets others use it; claims it first, if it has no owner.
+    /// Lets others use it.
     Share(Sharing),
     /// Ends that.
     Unshare(Sharing),
@@ -76,6 +76,15 @@ impl Change<'_> {
                 let claim = known.map_or_else(|| self.new_claim(project, name), Ok)?;
                 (Some(Claim { includes_existing: true, ..claim }), "claimed".to_owned())
             }
+            // It may be mistyped.
+            (NameAction::Share(_), None) if name.named_after().is_none() => {
+                let Rejected { code, message } = unknown();
+                let message = format!(
+                    "{message}, or for a new one: orch project claim {project} {}",
+                    name.flag()
+                );
+                return Err(Rejected::new(code, message));
+            }
             (NameAction::Share(with), known) => {
                 let claim = known.map_or_else(|| self.new_claim(project, name), Ok)?;
                 (Some(self.shared(claim, with)?), format!("shared with {with}"))
@@ -102,7 +111,11 @@ impl Change<'_> {
         self.state.check_writable(project)?;
         self.state.check_name_count(project, 1)?;
         let meter = Meter::unlimited();
-        let found = self.state.ownership.conflict(name, project, &meter);
+        let table = &self.state.ownership;
+        let found = match name.named_after() {
+            Some(_) => table.conflict(name, project, &meter),
+            None => table.overlap(name, &meter, |_, claim| !claim.allows(project)),
+        };
         self.work.add(meter.used());
         found.map_or_else(
             || Ok(Claim::new(project.clone(), true)),
@@ -157,7 +170,7 @@ impl Change<'_> {
         let loses = |project: &ProjectName| known.allows(project) && !claim.allows(project);
         self.check_unused(name, loses)?;
         let meter = Meter::unlimited();
-        let overlap = self.state.ownership.overlap(name, &meter, |other| loses(&other.owner));
+        let overlap = self.state.ownership.overlap(name, &meter, |_, other| loses(&other.owner));
         self.work.add(meter.used());
         match overlap {
             Some((other, owner)) => conflict(format!(
@@ -186,8 +199,9 @@ impl Change<'_> {
                 names.contains_key(name)
             })
         });
-        user.map_or(Ok(()), |(id, _)| {
-            conflict(format!("job {id} uses {name}; change or stop the job first"))
+        user.map_or(Ok(()), |(id, job)| match job.active() {
+            true => conflict(format!("job {id} uses {name}; change or stop the job first")),
+            false => conflict(format!("job {id} uses {name}, and is still stopping; try again")),
         })
     }
 

@@ -33,12 +33,17 @@ pub(super) fn taken(
     project: &ProjectName,
     (other, owner): &(ClusterName, ProjectName),
 ) -> String {
-    let overlap =
-        if other == name { String::new() } else { format!(" overlaps with {other}, which") };
+    let share = format!("orch project share {owner} {} --with {project}", other.flag());
+    let (overlap, commands) = match (other == name, other.includes(name)) {
+        (true, _) => (String::new(), share),
+        (_, true) => (format!(" is part of {other}, which"), share),
+        _ => (
+            format!(" includes {other}, which"),
+            format!("{share} && orch project claim {project} {}", name.flag()),
+        ),
+    };
     format!(
-        "{name}{overlap} belongs to project {owner}; use another, or ask an administrator for: orch \
-         project share {owner} {} --with {project}",
-        other.flag()
+        "{name}{overlap} belongs to project {owner}; use another, or ask an administrator for: {commands}"
     )
 }
 

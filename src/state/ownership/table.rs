@@ -5,7 +5,6 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
-use crate::model::expose::PathPrefix;
 use crate::model::job::JobSpec;
 use crate::model::marathon::{LABEL_ID, dns_name};
 use crate::model::name::{JobId, ProjectName};
@@ -76,7 +75,10 @@ impl Ownership {
         }
         match name.named_after() {
             Some(owner) => (owner != *project).then(|| (name.clone(), owner)),
-            None => self.overlap(name, meter, |claim| !claim.allows(project)),
+            // A share does not reach beyond the name that is shared.
+            None => self.overlap(name, meter, |other, claim| {
+                claim.owner != *project && !(claim.allows(project) && other.includes(name))
+            }),
         }
     }
 
@@ -85,11 +87,13 @@ impl Ownership {
         &self,
         name: &ClusterName,
         meter: &Meter,
-        wanted: impl Fn(&Claim) -> bool,
+        wanted: impl Fn(&ClusterName, &Claim) -> bool,
     ) -> Option<(ClusterName, ProjectName)> {
         let others = self.overlapping(name, meter).filter(|(other, _)| *other != name);
         let mut others = others.take_while(|_| !meter.is_exceeded());
-        others.find(|(_, claim)| wanted(claim)).map(|(name, one)| (name.clone(), one.owner.clone()))
+        others
+            .find(|(other, claim)| wanted(other, claim))
+            .map(|(name, one)| (name.clone(), one.owner.clone()))
     }
 
     fn overlapping<'s>(
@@ -114,7 +118,7 @@ impl Ownership {
             }
             (_, Some((_, domain))) => Box::new(exact(format!("*.{domain}")).into_iter()),
             (NameKind::Path, _) => {
-                let start = stem(&name.text);
+                let start = name.stem();
                 let longer = from(start.to_owned())
                     .take_while(move |(other, _)| other.text.starts_with(start));
                 let shorter = (1..=start.len()).filter_map(|end| start.get(..end));
@@ -122,7 +126,7 @@ impl Ownership {
                 let all = shorter.filter_map(exact).chain(longer);
                 Box::new(all.filter(move |(other, _)| {
                     meter.add(cost::LOOKUP + 4 * other.text.len() as u64);
-                    fits(&name.text, &other.text) || fits(&other.text, &name.text)
+                    name.includes(other) || other.includes(name)
                 }))
             }
             _ => Box::new(std::iter::empty()),
@@ -188,15 +192,6 @@ impl Ownership {
             OwnershipRow::Claim(name, claim) => self.put(&name, Some(Arc::unwrap_or_clone(claim))),
         }
     }
-}
-
-/// The shortest path that a prefix matches.
-fn stem(prefix: &str) -> &str {
-    prefix.strip_suffix('*').unwrap_or(prefix)
-}
-
-fn fits(prefix: &str, other: &str) -> bool {
-    prefix.parse::<PathPrefix>().is_ok_and(|prefix| prefix.fits(stem(other)))
 }
 
 fn remove_from<K: Ord + Clone, V: Ord + Clone>(

@@ -192,6 +192,7 @@ fn a_name_is_shared_on_purpose_and_not_taken_from_a_job() {
     let mut state = cluster(THIRD, true);
     let apps = |action| name("bank", NameKind::Host, "*.apps.example", action);
     let shop = || submit("shop/web", &expose("host: shop.apps.example"));
+    refused(&mut state, apps(NameAction::Share(Sharing::All)), "orch project claim bank --host");
     ok(&mut state, apps(NameAction::Claim));
     refused(&mut state, shop(), "orch project share bank --host '*.apps.example' --with shop");
     refused(&mut state, apps(NameAction::Share(with("nobody"))), "nobody");
@@ -213,6 +214,25 @@ fn a_name_is_shared_on_purpose_and_not_taken_from_a_job() {
     ok(&mut state, submit("blog/web", &expose("host: shop.apps.example, path: /a")));
     refused(&mut state, host("shop", NameAction::Unshare(with("blog"))), "job blog/web uses");
     refused(&mut cluster(THIRD, false), apps(NameAction::Claim), "without tokens");
+}
+
+#[test]
+fn a_share_does_not_reach_beyond_its_name() {
+    for (kind, own, wider) in [
+        (NameKind::Host, "bank.example", "*.example"),
+        (NameKind::Path, "/bank/a", "/bank"),
+        (NameKind::Path, "/bank", "/bank*"),
+    ] {
+        let mut state = cluster(THIRD, true);
+        let shop = || submit("shop/web", &expose(&format!("{kind}: '{wider}'")));
+        let claim = || name("shop", kind, wider, NameAction::Claim);
+        ok(&mut state, name("bank", kind, own, NameAction::Claim));
+        refused(&mut state, claim(), "belongs to project bank");
+        ok(&mut state, name("bank", kind, own, NameAction::Share(with("shop"))));
+        refused(&mut state, shop(), "&& orch project claim shop");
+        ok(&mut state, claim());
+        ok(&mut state, shop());
+    }
 }
 
 #[test]

@@ -47,6 +47,7 @@ fn requests(authority: &str, host: &str) -> Vec<(&'static str, &'static str, Val
     let all = vec![
         ("POST /v1/projects", "", json!({ "name": "shop", "isolate": true }), "isolate=true project=shop"),
         ("PATCH /v1/projects/{name}", "shop", member, "max.memory=1Gi members.ci=developer project=shop"),
+        ("POST /v1/projects/{name}/names", "shop", json!({ "action": "claim", "kind": "volume", "name": "data" }), "action=claim project=shop volume=data"),
         ("POST /v1/projects/{name}/names", "shop", json!({ "action": "share", "kind": "volume", "name": "data", "with": "*" }), "action=share project=shop volume=data with=*"),
         ("PUT /v1/roles/{name}", "web", json!({ "rules": ["read:job", "logs:job:w*"] }), "role=web rules=read:job,logs:job:w*"),
         ("POST /v1/roles/{name}/bind", "web", binding.clone(), bound),

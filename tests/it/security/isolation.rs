@@ -109,6 +109,8 @@ fn every_way_to_change_a_job_needs_the_permissions_of_its_keys() {
     developer.orch("var put b 2 -p shop").ok();
     rollback(3).ok();
     developer.orch("var put a 2 -p shop").ok();
+    cluster.submit(&job("heavy", "cpu_shares: 2048\nenvironment: { B: { var: b } }"));
+    refused(developer.orch("var put b 3 -p shop"), &["job shop/heavy", "overcommit:job"]);
 
     // A policy holds for administrators too.
     let policy = cluster.job_file("policy: plain\nrules: [{ forbid: [engine, overcommit] }]\n");

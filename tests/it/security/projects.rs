@@ -63,6 +63,7 @@ fn a_token_of_a_project_reaches_nothing_else() {
          can create one with: orch token create NAME --project other --allow read:job",
     );
     forbidden(&shop.get("/v1/jobs/shop-web"), "lacks read:job in project default");
+    forbidden(&shop.get("/v1/jobs/shop-web"), "own project: --project shop");
     shop.get("/v1/jobs/shop-web?project=shop").ok();
     shop.get(&format!("/v1/allocations/{}", ids.0)).ok();
     forbidden(&shop.get(&format!("/v1/allocations/{}", ids.1)), "lacks read:job in project other");
