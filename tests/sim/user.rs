@@ -210,6 +210,8 @@ pub fn flow() -> Wish {
         step.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
         step
     };
+    // Runs take turns in it, also the hundred that start at once when cluster time is set forward.
+    let short = json!([WORKS, (100 + below(200)).to_string()]);
     let body = json!({
         "job": FLOW,
         "trigger": { "every": format!("{EVERY_MS}ms"), "missed": "all", "overlap": "allow" },
@@ -217,7 +219,7 @@ pub fn flow() -> Wish {
             "first": step(json!({})),
             "side": step(json!({ "needs": "first", "matrix": { "n": [1, 2, 3] } })),
             "nap": { "needs": "side", "gate": "sleep", "for": "1500ms" },
-            "alone": step(json!({ "needs": "first", "concurrency": "one" })),
+            "alone": step(json!({ "needs": "first", "concurrency": "one", "command": short })),
             "last": step(json!({ "needs": ["nap", "alone"] })),
         },
     });
