@@ -4,7 +4,6 @@
 use std::fmt;
 use std::fs::File;
 use std::io::Read as _;
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use reqwest::Url;
@@ -13,7 +12,7 @@ use reqwest::header::HeaderValue;
 use super::command::Globals;
 use super::context_file::{ContextFile, Saved};
 use super::failure::{Exit, Failure};
-use crate::auth::client::Authorities;
+use crate::auth::client::{Authorities, is_loopback};
 use crate::auth::config::WebFiles;
 use crate::auth::store::{self, Local};
 use crate::config::SERVER_DATA_DIR;
@@ -206,16 +205,10 @@ impl Login {
 impl Server {
     /// A token goes over TLS, or to this host.
     fn new(url: Url, secret: Option<&Secret>) -> Self {
-        let private = url.scheme() == "https" || is_loopback(&url);
+        let private = url.scheme() == "https" || url.host_str().is_some_and(is_loopback);
         let bearer = secret.filter(|_| private).and_then(Secret::header);
         Self { url, bearer, withheld: secret.is_some() && !private }
     }
-}
-
-pub(super) fn is_loopback(url: &Url) -> bool {
-    let host = url.host_str().unwrap_or_default();
-    let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
-    host == "localhost" || address.is_ok_and(|address| address.is_loopback())
 }
 
 /// A variable that is set and not empty.

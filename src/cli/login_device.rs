@@ -18,7 +18,7 @@ use crate::view::role::{DeviceBegun, DevicePending, DevicePoll, DeviceRequest, L
 
 /// Seconds by which `slow_down` increases the interval.
 const SLOWER_SECS: u64 = 5;
-const AGAIN: &str = "orch login --device";
+const RETRY_HINT: &str = "orch login --device";
 
 #[derive(Deserialize)]
 #[serde(untagged)]
@@ -74,7 +74,7 @@ pub(super) async fn token(
                 (interval, last_failure) =
                     (interval.saturating_add(SLOWER_SECS), Some(failure.what));
             }
-            Err(failure) => return Err(without_token_hint(failure, AGAIN)),
+            Err(failure) => return Err(without_token_hint(failure, RETRY_HINT)),
         }
     }
     let expired = "the code expired before it was confirmed";
@@ -82,7 +82,7 @@ pub(super) async fn token(
         Some(why) => Failure::failed(format!("{expired}; the last poll failed: {why}")),
         None => Failure::new(Exit::REFUSED, expired),
     }
-    .hint(AGAIN))
+    .hint(RETRY_HINT))
 }
 
 /// A refusal's usual hint is to set a token.

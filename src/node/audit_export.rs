@@ -4,7 +4,6 @@ mod certificate;
 mod syslog;
 
 use std::io;
-use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -95,7 +94,7 @@ fn receivers(config: &AuditExport) -> io::Result<Vec<Receiver>> {
     if let Some(url) = config.webhook.clone() {
         let (tls, certificate) = tls()?;
         let mut http = reqwest::Client::builder().redirect(Policy::none());
-        if is_loopback(&url) {
+        if url.host_str().is_some_and(client::is_loopback) {
             // A proxy would reach its own host, and may see the token in clear text.
             http = http.no_proxy();
         }
@@ -104,11 +103,6 @@ fn receivers(config: &AuditExport) -> io::Result<Vec<Receiver>> {
         receivers.push(Receiver { name: "webhook", url, transport, certificate });
     }
     Ok(receivers)
-}
-
-fn is_loopback(url: &Url) -> bool {
-    let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
-    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
 }
 
 async fn forward(receiver: Receiver, position: watch::Sender<Tail>, metrics: Metrics) {

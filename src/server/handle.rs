@@ -153,7 +153,7 @@ impl ServerHandle {
         let Inner { leadership, stop, tasks, .. } = &*self.inner;
         tasks.spawn(outside::as_leader(leadership.clone(), stop.clone(), move || {
             let vault = vault.clone();
-            async move { notices::tell(&vault).await }
+            async move { notices::notify(&vault).await }
         }));
     }
 

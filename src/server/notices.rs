@@ -24,8 +24,8 @@ const ATTEMPTS: u32 = 5;
 /// The pause after the first failure; doubles each time.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Tells of failures until the future is dropped.
-pub(super) async fn tell(vault: &Vault) {
+/// Calls the webhooks of failed runs until the future is dropped.
+pub(super) async fn notify(vault: &Vault) {
     let consensus = vault.consensus();
     let mut news = consensus.news();
     // Made when they are needed: most clusters never do.

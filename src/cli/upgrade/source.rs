@@ -9,8 +9,8 @@ use flate2::read::MultiGzDecoder;
 use reqwest::Url;
 use tempfile::TempDir;
 
+use crate::auth::client::is_loopback;
 use crate::cli::client::{Client, shown};
-use crate::cli::connection::is_loopback;
 use crate::cli::failure::{Failure, root_cause};
 use crate::ground::program::sha256;
 use crate::limits::PROGRAM_BYTES_MAX;
@@ -81,7 +81,7 @@ fn too_large() -> io::Error {
 
 /// Refuses a download that neither TLS nor `--sha256` protects.
 fn protected(url: &Url, is_checked: bool) -> io::Result<()> {
-    match is_checked || url.scheme() == "https" || is_loopback(url) {
+    match is_checked || url.scheme() == "https" || url.host_str().is_some_and(is_loopback) {
         true => Ok(()),
         false => Err(io::Error::other("a download without TLS could be altered; add --sha256")),
     }

@@ -1,6 +1,5 @@
 //! Requests to providers: where they may go, and what their failures say.
 
-use std::net::IpAddr;
 use std::time::Duration;
 
 use reqwest::header::{ACCEPT, WWW_AUTHENTICATE};
@@ -25,12 +24,9 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 pub fn private_url(text: &str) -> Result<Url, String> {
     let shown = &text[..text.floor_char_boundary(200)];
     let url = Url::parse(text).map_err(|error| format!("{shown:?} is not a valid URL: {error}"))?;
-    let host = url.host_str().unwrap_or_default();
-    let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
-    let is_here = host == "localhost" || address.is_ok_and(|address| address.is_loopback());
     match url.scheme() {
         "https" => Ok(url),
-        "http" if is_here => Ok(url),
+        "http" if url.host_str().is_some_and(client::is_loopback) => Ok(url),
         _ => Err(format!("{shown} has no TLS; use https://, or a loopback address")),
     }
 }

@@ -101,7 +101,7 @@ impl Change<'_> {
         if claim != known {
             self.work.add(2 * cost::ROW);
             self.state.ownership.put(name, claim);
-            self.tell(project, ProjectEvent::Changed, &format!("{name} {done}"));
+            self.emit_project_event(project, ProjectEvent::Changed, &format!("{name} {done}"));
         }
         Ok(())
     }

@@ -154,7 +154,7 @@ impl State {
         }
         let message = format!(
             "project {project} would own more than {PROJECT_NAMES_MAX} host names, paths, volumes and \
-             networks; an administrator can free those that are unused: orch project release {project}"
+             networks; an administrator can free unused ones; see: orch project release --help"
         );
         Err(Rejected::new(RejectedCode::TooLarge, message))
     }
@@ -235,8 +235,8 @@ impl Change<'_> {
         spec
     }
 
-    /// Begins to separate projects, if the cluster can by now. The oldest job with a name decides on
-    /// its owner.
+    /// Begins to separate projects, if the cluster can by now. A name goes to the project of its
+    /// oldest job, active jobs first.
     pub(crate) fn begin_separation(&mut self) {
         let state = &mut *self.state;
         let is_possible = state.format() >= THIRD && state.access.signer().is_some();

@@ -162,7 +162,12 @@ impl Change<'_> {
         Ok(Reply::Done)
     }
 
-    pub(crate) fn tell(&mut self, project: &ProjectName, change: ProjectEvent, message: &str) {
+    pub(crate) fn emit_project_event(
+        &mut self,
+        project: &ProjectName,
+        change: ProjectEvent,
+        message: &str,
+    ) {
         let (project, message) = (project.clone(), message.to_owned());
         self.emit(Event::ProjectChanged { project, change, message });
     }
@@ -209,7 +214,7 @@ impl Change<'_> {
             created_by: by.to_owned(),
             ..Project::new(name.clone(), self.stamp.at)
         });
-        self.tell(name, ProjectEvent::Created, "");
+        self.emit_project_event(name, ProjectEvent::Created, "");
         Ok(())
     }
 
@@ -224,7 +229,7 @@ impl Change<'_> {
         let other_user = settings.isolate != project.settings.isolate;
         self.state.put_project(Project { settings, ..project });
         let over = self.state.over_quota(&name).unwrap_or_default();
-        self.tell(&name, ProjectEvent::Changed, &over);
+        self.emit_project_event(&name, ProjectEvent::Changed, &over);
         if other_user {
             self.restart_processes(&name);
         }
@@ -252,7 +257,7 @@ impl Change<'_> {
 
     fn enter(&mut self, project: Project, state: ProjectState, change: ProjectEvent) {
         if project.state != state {
-            self.tell(&project.name, change, "");
+            self.emit_project_event(&project.name, change, "");
             self.state.put_project(Project { state, state_since: self.stamp.at, ..project });
         }
     }
@@ -356,7 +361,7 @@ impl Change<'_> {
         {
             self.state.remove_project(name);
             self.release_names(name);
-            self.tell(name, ProjectEvent::Deleted, "");
+            self.emit_project_event(name, ProjectEvent::Deleted, "");
         }
     }
 }

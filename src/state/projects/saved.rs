@@ -108,7 +108,7 @@ impl Change<'_> {
         }
         part.rules.of(Some(name)).for_each(|policy| self.state.rules.put(policy.clone()));
         self.state.put_project(Project { state: saved.state, ..bounds });
-        self.tell(name, ProjectEvent::Restored, "");
+        self.emit_project_event(name, ProjectEvent::Restored, "");
         Ok(())
     }
 }
