@@ -76,7 +76,11 @@ pub(super) fn check_return(caller: &Caller, state: &State, to: &JobSpec) -> Resu
     let has: BTreeSet<_> = now.map(|now| state.powers(now)).into_iter().flatten().collect();
     let takes: BTreeSet<_> = now.into_iter().flat_map(|now| now.secrets()).collect();
     let more = state.powers(to).into_iter().filter(|power| !power.is_among(&has));
+    let gains_identity = to.has_identity() && !now.is_some_and(|now| now.has_identity());
     check_powers(caller, to, more)
+        .and_then(
+            |()| if gains_identity { check_identity(caller, state, &to.id()) } else { Ok(()) },
+        )
         .and_then(|()| check_secrets(caller, to, to.secrets().filter(|name| !takes.contains(name))))
         .map_err(because(|| "the earlier version has more than the current one".to_owned()))
 }

@@ -6,7 +6,7 @@ use std::net::TcpListener;
 use serde_json::json;
 
 use crate::support::docker::{Volumes, docker, need_image};
-use crate::support::{Cluster, LONG, Output, orch_with, wait_until};
+use crate::support::{Cluster, Http, LONG, Output, orch_with, wait_until};
 
 /// The command line with a token.
 struct User {
@@ -159,6 +159,10 @@ fn names_have_an_owner_in_the_cluster_and_in_the_engine() {
     let operator = User::new(&cluster, "op", "--role operator");
     refused(operator.orch("deploy abort bank/capable"), &["CHOWN", "lacks capabilities:job"]);
     operator.orch("deploy abort bank/capable --no-revert").ok();
+    cluster.run(&job("bank/deployer", "true", "identity: true"));
+    admin(&cluster, "role bind admin job:deployer -p bank").ok();
+    cluster.submit(&job("bank/deployer", "true", "resources: { gpu: 1 }"));
+    refused(operator.orch("deploy abort bank/deployer"), &["its identity has the role admin"]);
 
     // What else is in the engine is no project's.
     let foreign = format!("{mark}-foreign");
@@ -203,6 +207,31 @@ fn names_have_an_owner_in_the_cluster_and_in_the_engine() {
         admin(&cluster, "project unshare bank --network back --with shop"),
         &["job shop/web uses"],
     );
+}
+
+#[test]
+fn a_route_without_a_host_does_not_answer_for_another_project() {
+    let (mut cluster, developer) = start();
+    let proxy = Http::new(cluster.proxy("p1", &[]));
+    let job = |project: &str, route: &str| {
+        format!(
+            "job: web\nproject: {project}\nimage: x:1\nreplicas: 1\nports: {{ http: 80 }}\n\
+             expose: {{ http: {route} }}\n"
+        )
+    };
+    cluster.submit(&job("bank", "{ host: bank.example, path: /app }"));
+    developer.submit(&cluster, &job("shop", "{ path: /login }")).ok();
+    // No node runs them: a route answers 503, and no route 404.
+    let status = |host, path| {
+        proxy.send("GET", path, &[("host", host)], Vec::new()).map(|reply| reply.status)
+    };
+    wait_until("both routes", LONG, || {
+        match [status("bank.example", "/app"), status("other.example", "/login")] {
+            [Ok(503), Ok(503)] => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    });
+    assert_eq!(status("bank.example", "/login"), Ok(404));
 }
 
 #[test]
