@@ -162,6 +162,7 @@ impl JobSpec {
     pub fn needs_format_3(&self) -> bool {
         self.adopts_existing
             || self.on_failure().is_some_and(|notice| notice.secret.is_some() || notice.local)
+            || self.workflow.as_ref().is_some_and(|workflow| workflow.needs_format_3())
     }
 
     /// What is notified of a failed run.

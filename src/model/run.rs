@@ -144,6 +144,9 @@ pub struct Attempt {
     /// The files of earlier steps.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub files: Vec<Files>,
+    /// The files of earlier steps that have failed or were cancelled, and may have kept none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub optional_files: Vec<Files>,
     /// Earlier attempts, the last one first, one of which may have left a checkpoint.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub before: Vec<AllocId>,
@@ -176,6 +179,12 @@ pub struct Files {
     /// The directory in the working directory; empty: that itself.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub into: String,
+    /// The step that kept them; empty in format 2.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub step: String,
+    /// The steps that it needs, also through others. Only their files may be replaced by these.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub replaces: Vec<String>,
 }
 
 /// An entry in the ledger of a run.

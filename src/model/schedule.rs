@@ -212,6 +212,11 @@ impl Schedule {
         }
     }
 
+    /// Whether it has something that a server of format 2 would drop.
+    pub fn needs_format_3(&self) -> bool {
+        false
+    }
+
     /// What a pattern means, in words.
     pub fn describe(&self) -> String {
         let zone = &self.zone;

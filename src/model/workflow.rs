@@ -602,6 +602,11 @@ impl TaskStep {
 }
 
 impl Workflow {
+    /// Whether it has something that a server of format 2 would drop or refuse.
+    pub fn needs_format_3(&self) -> bool {
+        self.schedules().any(|(.., schedule)| schedule.needs_format_3())
+    }
+
     /// A step by its name.
     pub fn step(&self, name: &str) -> Option<(u16, &Step)> {
         let found = self.steps.iter().enumerate().find(|(_, step)| step.name == name);

@@ -32,6 +32,7 @@ pub mod rebalance;
 pub mod role;
 pub mod rules;
 pub mod run;
+mod schedule_file;
 pub mod secret;
 pub mod server;
 pub mod time;

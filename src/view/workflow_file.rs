@@ -6,7 +6,6 @@ use serde_json::{Map, Value, json};
 
 use super::job_file::{duration, placement, put, put_unless_empty, range, task};
 use crate::model::job::{JobSpec, TaskSpec};
-use crate::model::schedule::{Missed, Times};
 use crate::model::time::Millis;
 use crate::model::workflow::{
     Action, Awaits, Axis, Concurrency, Gate, Input, Need, On, Otherwise, Overlap, Retry, Step,
@@ -72,25 +71,7 @@ fn input(input: &Input) -> Value {
 fn trigger(trigger: &Trigger) -> Value {
     let mut map = Map::new();
     match &trigger.on {
-        On::Schedule(schedule) => {
-            match &schedule.times {
-                Times::Cron(cron) => put(&mut map, "cron", json!(cron.to_string())),
-                Times::Every { period, from } => {
-                    put(&mut map, "every", duration(*period));
-                    if from.0 > 0 {
-                        put(&mut map, "from", json!(super::time::Time(*from)));
-                    }
-                }
-            }
-            let zone = schedule.zone.to_string();
-            put_unless_empty(&mut map, "zone", json!((zone != "UTC").then_some(zone)));
-            if schedule.splay.0 > 0 {
-                put(&mut map, "splay", duration(schedule.splay));
-            }
-            if schedule.missed != Missed::default() {
-                put(&mut map, "missed", json!(schedule.missed));
-            }
-        }
+        On::Schedule(schedule) => super::schedule_file::add(&mut map, schedule),
         On::Job { job, event } => {
             put(&mut map, "event", json!(event.word()));
             put(&mut map, "job", json!(job.as_str()));

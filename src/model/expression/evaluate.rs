@@ -165,8 +165,9 @@ impl<'s> Evaluation<'s> {
                     return found;
                 }
             }
+            // In format 2, `list.key[i]` has a value only if all of `list.key` has one.
             (_, Ok(Value::Int(at)), Some((list, key)))
-                if key.is_none() || !self.scope.reads_whole_lists() =>
+                if key.is_none() || !self.scope.is_format_2() =>
             {
                 let index = usize::try_from(*at).ok().filter(|index| *index < list.count());
                 let index = index.ok_or_else(|| missing(list.count(), *at))?;

@@ -23,8 +23,8 @@ pub trait Scope {
         None
     }
 
-    /// Whether `list.key[i]` has a value only if all of `list.key` has one, as in format 2.
-    fn reads_whole_lists(&self) -> bool {
+    /// Whether results have to be those of format 2, so that all servers compute the same.
+    fn is_format_2(&self) -> bool {
         false
     }
 

@@ -129,7 +129,8 @@ pub(super) const STEP: &[Key] = &[
 pub(super) const TRIGGER: &[Key] = &[
     key("cron", "minute, hour, day of the month, month, weekday: \"30 2 * * mon-fri\", or @daily"),
     key("every", "a period, for example 2h"),
-    key("from", "every: the first time, for example 2026-01-31T08:00:00Z [default: midnight UTC]"),
+    key("from", "no run before this time, for example 2026-01-31T08:00:00Z; every counts from it"),
+    key("until", "no run after this time"),
     key("zone", "the time zone, for example Europe/Berlin [default: UTC]"),
     key("splay", "up to this much later, always the same for a job, so that not all start at once"),
     key("missed", "runs for times at which no server was up: one, none or all [default: one]"),

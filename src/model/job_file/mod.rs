@@ -8,6 +8,7 @@
 
 pub mod compose;
 mod advice;
+mod artifacts;
 mod classes;
 mod container;
 mod dependencies;
@@ -27,6 +28,7 @@ mod ports;
 mod reader;
 mod resources;
 mod rules;
+mod schedule;
 mod secrets;
 mod steps;
 mod task;

@@ -7,10 +7,9 @@ use super::policy::delay;
 use super::reader::{Elsewhere, Fields, Item, Report};
 use super::tree::{Entry, Node, Value as Tree};
 use super::workflow::{Around, chosen, kinds, value};
-use super::{keys, task};
+use super::{artifacts, keys, task};
 use crate::limits::{
-    ATTEMPTS_MAX, CONCURRENCY_MAX, MATRIX_CELLS_MAX, RUN_VALUES_MAX, STEPS_MAX,
-    TASK_OPTION_ITEMS_MAX,
+    ATTEMPTS_MAX, CONCURRENCY_MAX, MATRIX_CELLS_MAX, STEPS_MAX, TASK_OPTION_ITEMS_MAX,
 };
 use crate::model::expression::{Expression, Value, script, text};
 use crate::model::name::{JobName, TaskName, TokenName};
@@ -362,22 +361,6 @@ fn run_task(
         let reader = super::dependencies::Reader { project: Some(around.project), name: None };
         super::job::placement(&item, None, reader, report)
     });
-    let wanted = "a path, or a list of paths, relative to the working directory";
-    let artifacts = fields.get("artifacts");
-    let artifacts = artifacts.and_then(|item| item.list_or_one(report, RUN_VALUES_MAX, wanted));
-    let mut paths = Vec::new();
-    for item in artifacts.unwrap_or_default() {
-        let Some(path) = item.text(report, "a path") else { continue };
-        let path = path.trim_end_matches('/').trim_start_matches("./").to_owned();
-        let is_inside = !path.is_empty()
-            && !path.starts_with('/')
-            && path.len() <= 1024
-            && path.split('/').all(|part| !matches!(part, "" | "." | ".."));
-        if !is_inside {
-            item.wrong(report, format!("{path:?} is not valid here; use {wanted}, without .."));
-        }
-        paths.push(path);
-    }
     let heartbeat = fields.get("heartbeat");
     let mut spec = around.job(vec![task]);
     spec.placement = placement.unwrap_or(spec.placement);
@@ -385,7 +368,7 @@ fn run_task(
         spec: spec.into(),
         run: script,
         outputs: fields.get("outputs").map(|item| kinds(&item, report)).unwrap_or_default(),
-        artifacts: paths,
+        artifacts: artifacts::read(fields, report),
         heartbeat: heartbeat.and_then(|item| item.duration(report, Millis::from_secs(1)..=LONG)),
     })
 }

@@ -7,13 +7,12 @@ use super::job::LONG;
 use super::keys;
 use super::reader::{Fields, Item, Report, word};
 use super::tree::{Node, Value as Tree};
-use super::{secrets, steps};
-use crate::limits::{PERIOD_MS_MIN, RUN_VALUES_MAX, SPLAY_MS_MAX, TRIGGERS_MAX};
+use super::{schedule, secrets, steps};
+use crate::limits::{RUN_VALUES_MAX, TRIGGERS_MAX};
 use crate::model::expression::{Value, text};
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::{JobName, ProjectName};
-use crate::model::schedule::{Cron, Missed, Schedule, Times, Zone};
-use crate::model::time::{Millis, Timestamp};
+use crate::model::time::Millis;
 use crate::model::variable::VariablePath;
 use crate::model::workflow::{
     Action, Input, JobEvent, Notice, On, Overlap, Trigger, ValueKind, Workflow,
@@ -223,13 +222,13 @@ fn trigger(
         return None;
     };
     let is_schedule = fields.get("cron").or(fields.get("every")).is_some();
-    for key in ["zone", "splay", "missed", "from"] {
+    for key in schedule::KEYS {
         if let Some(item) = fields.get(key).filter(|_| !is_schedule) {
             item.wrong(report, "applies to schedules only; remove it, or set cron or every");
         }
     }
     let on = if is_schedule {
-        On::Schedule(schedule(&fields, report)?)
+        On::Schedule(schedule::read(&fields, report)?)
     } else if let Some(item) = fields.get("event") {
         let event = chosen(&item, &JobEvent::WORDS, report);
         let Some(job) = fields.get("job") else {
@@ -313,45 +312,6 @@ fn check_texts(value: &Value, item: &Item<'_>, report: &mut Report) {
         Value::Map(map) => map.values().for_each(|value| check_texts(value, item, report)),
         _ => {}
     }
-}
-
-fn schedule(fields: &Fields<'_>, report: &mut Report) -> Option<Schedule> {
-    let zone = fields.get("zone").map(|item| item.parsed::<Zone>(report, "a time zone"));
-    let times = match (fields.get("cron"), fields.get("every")) {
-        (Some(item), _) => {
-            if let Some(from) = fields.get("from") {
-                from.wrong(report, "applies to every only; remove it");
-            }
-            Times::Cron(item.parsed::<Cron>(report, "a pattern, for example \"30 2 * * mon-fri\"")?)
-        }
-        (None, Some(item)) => {
-            let period = item.duration(report, Millis(PERIOD_MS_MIN)..=LONG)?;
-            let from = fields.get("from").and_then(|item| {
-                let wanted = "a time, for example 2026-01-31T08:00:00Z";
-                let text = item.text(report, wanted)?;
-                let at = text.parse::<jiff::Timestamp>().ok();
-                let at = at.and_then(|at| u64::try_from(at.as_millisecond()).ok());
-                if at.is_none() {
-                    item.wrong(report, format!("{text:?} is not valid here; use {wanted}"));
-                }
-                at.map(Timestamp)
-            });
-            Times::Every { period, from: from.unwrap_or_default() }
-        }
-        (None, None) => return None,
-    };
-    let splay = fields
-        .get("splay")
-        .and_then(|item| item.duration(report, Millis(0)..=Millis(SPLAY_MS_MAX)));
-    const MISSED: [(&str, Missed); 3] =
-        [("one", Missed::One), ("none", Missed::None), ("all", Missed::All)];
-    let missed = fields.get("missed").and_then(|item| chosen(&item, &MISSED, report));
-    Some(Schedule {
-        times,
-        zone: zone.unwrap_or_else(|| Some(Zone::default()))?,
-        splay: splay.unwrap_or_default(),
-        missed: missed.unwrap_or_default(),
-    })
 }
 
 fn notice(item: &Item<'_>, report: &mut Report) -> Option<Notice> {

@@ -324,7 +324,8 @@ fn attempt(
                         true => String::new(),
                         false => format!("{}/{cell}", needed.name),
                     };
-                    Some(Files { from: *state.allocs.first()?, into })
+                    let (step, replaces) = (String::new(), Vec::new());
+                    Some(Files { from: *state.allocs.first()?, into, step, replaces })
                 }));
             }
             Action::Task(_) | Action::Job(_) => {}
@@ -338,6 +339,7 @@ fn attempt(
         is_cell: !of_step.matrix.is_empty(),
         number: state.attempt + 1,
         files,
+        optional_files: Vec::new(),
         before: state.allocs.clone(),
         outputs: !task.outputs.is_empty(),
         artifacts: task.artifacts.clone(),

@@ -22,7 +22,7 @@ impl Change<'_> {
             let matrix = cell.map(|(step, cell)| run.steps[usize::from(step)].values(cell));
             let matrix = matrix.unwrap_or_default();
             meter.add(work::of(&matrix));
-            evaluate(&RunScope { run, matrix, meter, whole_lists: !state.is_bounded() })
+            evaluate(&RunScope { run, matrix, meter, is_format_2: !state.is_bounded() })
         })
     }
 }
@@ -31,7 +31,7 @@ struct RunScope<'r> {
     run: &'r Run,
     matrix: BTreeMap<String, Value>,
     meter: &'r Meter,
-    whole_lists: bool,
+    is_format_2: bool,
 }
 
 impl Cell {
@@ -116,8 +116,8 @@ impl Scope for RunScope<'_> {
         (!step.matrix.is_empty()).then_some(state)
     }
 
-    fn reads_whole_lists(&self) -> bool {
-        self.whole_lists
+    fn is_format_2(&self) -> bool {
+        self.is_format_2
     }
 
     fn meter(&self) -> Option<&Meter> {
