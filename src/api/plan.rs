@@ -12,6 +12,7 @@ use super::context::{Context, Indexed, project};
 use super::error::Problem;
 use super::extract::Params;
 use super::from_state::job::{changes, unplaced, warnings};
+use super::from_state::workflow_warnings;
 use super::guard::Caller;
 use super::projects::change::check_exists;
 use super::submit::JobFile;
@@ -59,7 +60,8 @@ pub(super) async fn plan_jobs(
     work::read(&context.work.dry_runs, timeout, move |cancellation| {
         let cancellation = cancellation.clone();
         let mut copy = Copy { state: (*view.state).clone(), now, cancellation };
-        let jobs = specs.into_iter().map(|spec| copy.plan_job(spec)).collect::<Result<_, _>>()?;
+        let jobs =
+            specs.iter().map(|spec| copy.plan_job(spec, &specs)).collect::<Result<_, _>>()?;
         Ok(Indexed(view.applied_index, PlanReply { jobs }).into_response())
     })
     .await
@@ -79,12 +81,13 @@ impl Copy {
         Ok(self.state.apply_wholly(stamp, &command.into()).reply?)
     }
 
-    fn plan_job(&mut self, spec: JobSpec) -> Result<JobPlan, Problem> {
+    fn plan_job(&mut self, spec: &JobSpec, file: &[JobSpec]) -> Result<JobPlan, Problem> {
         let id = spec.id();
-        let spec = format::stored(spec, self.state.format());
+        let mut said = workflow_warnings::warnings(&self.state, spec, file);
+        let spec = format::stored(spec.clone(), self.state.format());
         let before = self.state.job(&id).cloned();
         let spec = Arc::new(spec);
-        let mut said = warnings(&self.state, &spec);
+        said.extend(warnings(&self.state, &spec));
         for scan in self.state.scans_for(&spec) {
             let ((_, policy), image) = &scan;
             said.push(format!("the scanner of policy {policy} will be asked about {image}"));
@@ -298,9 +301,9 @@ mod tests {
         let spec = read("job: web\nimage: nginx:1\n", Format::Yaml).unwrap().remove(0);
         let (state, cancellation) = (ClusterState::default(), Cancellation::default());
         let mut copy = Copy { state, now: Timestamp(1), cancellation };
-        assert_eq!(copy.plan_job(spec.clone()).unwrap().action, "create");
+        assert_eq!(copy.plan_job(&spec, &[]).unwrap().action, "create");
         copy.cancellation.cancel();
         assert_eq!(copy.run(&spec).err().unwrap().code, "timeout");
-        assert_eq!(copy.plan_job(spec).err().unwrap().code, "timeout");
+        assert_eq!(copy.plan_job(&spec, &[]).err().unwrap().code, "timeout");
     }
 }

@@ -11,6 +11,7 @@ use super::context::{Context, project};
 use super::error::Problem;
 use super::extract::{IdempotencyKey, Params, WholeBody, media_type, unsupported};
 use super::from_state::job::warnings;
+use super::from_state::workflow_warnings;
 use super::guard::Caller;
 use super::projects::change::check_exists;
 use super::view::job::{SubmitReply, SubmittedJob};
@@ -125,7 +126,9 @@ pub(super) async fn submit_jobs(
     let mut jobs = file.jobs(&context, project(query.project.as_deref())?).await?;
     // What they are checked against may have been written just now, at another server.
     let is_limited = !caller.may_all();
-    let takes = |job: &JobSpec| job.has_identity() || job.secrets().next().is_some();
+    let takes = |job: &JobSpec| {
+        job.has_identity() || job.secrets().next().is_some() || job.workflow.is_some()
+    };
     let state = match is_limited || jobs.iter().any(takes) {
         true => context.newest().await?.state,
         false => context.consensus.views().borrow().state.clone(),
@@ -141,10 +144,14 @@ pub(super) async fn submit_jobs(
     let checked = context.work.parse(bytes, move || {
         match state.circle_with(&jobs.iter().collect::<Vec<_>>()) {
             Some(circle) => Err(Problem::invalid(in_a_circle(&circle))),
-            None => Ok(jobs),
+            None => {
+                let of_job = |job| workflow_warnings::warnings(&state, job, &jobs);
+                let of_workflows: Vec<_> = jobs.iter().map(of_job).collect();
+                Ok((jobs, of_workflows))
+            }
         }
     });
-    let mut jobs = checked.await??;
+    let (mut jobs, of_workflows) = checked.await??;
     for job in &jobs {
         check_exists(&context, &caller, &job.project).await?;
     }
@@ -182,7 +189,7 @@ pub(super) async fn submit_jobs(
             job: spec.name.to_string(),
             version,
             changed,
-            warnings: warn(&context, spec, bytes).await?,
+            warnings: [of_workflows[i].clone(), warn(&context, spec, bytes).await?].concat(),
         };
         submitted.push((i, job));
     }
@@ -193,7 +200,7 @@ pub(super) async fn submit_jobs(
 
 /// The job in the format of the cluster, which only the newest state tells for certain.
 pub(super) async fn stored(context: &Context, spec: JobSpec) -> Result<JobSpec, Problem> {
-    if spec == spec.clone().in_format_1() {
+    if spec.workflow.is_none() && spec == spec.clone().in_format_1() {
         return Ok(spec);
     }
     Ok(format::stored(spec, context.newest().await?.state.format()))

@@ -394,7 +394,7 @@ async fn control(many: &Many, action: &str, word: &str, context: &Context) -> Ou
         id.as_ref().map_or_else(|| many.project.name(), |id| Some(id.project.to_string()));
     let run = many.of.as_ref().and_then(|of| of.index);
     let job = id.as_ref().map(|id| id.name.to_string());
-    let ask = ControlRuns { action: action.to_owned(), job, run };
+    let ask = ControlRuns { action: action.to_owned(), job, run, now: false };
     let call = Call::new(Method::POST, ["runs", "control"]).query(&ProjectWrite { project });
     let reply: RunsChanged = context.client.json(call.json(&ask)?.hint(HINT)).await?;
     context.output.value(&reply, || match (&id, run) {

@@ -33,9 +33,11 @@ impl Paths {
     }
 
     /// What the templates of tasks read.
-    pub fn of_tasks(tasks: &[TaskSpec]) -> Self {
+    pub fn of_tasks<'t>(tasks: impl IntoIterator<Item = &'t TaskSpec>) -> Self {
         let mut paths = Self::default();
-        for Templates { environment, files } in tasks.iter().map(|task| &task.options.templates) {
+        for Templates { environment, files } in
+            tasks.into_iter().map(|task| &task.options.templates)
+        {
             environment.values().chain(files.values()).for_each(|one| one.add_paths(&mut paths));
         }
         paths
@@ -195,6 +197,11 @@ impl Scope for Tree {
 
     fn field(&self, name: &str, field: &str) -> Option<&Value> {
         self.top.get(field).filter(|_| name == ROOT)
+    }
+
+    /// Templates convert no text: another result would deploy their jobs again.
+    fn is_format_2(&self) -> bool {
+        true
     }
 }
 

@@ -1,20 +1,26 @@
 //! Workflows: steps that need each other, what starts them, and what people and programs decide on the
 //! way. `run` has one execution.
 
+mod warnings;
+
+#[cfg(test)]
+mod tests;
+
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::expression::{Scope, Value, script, text};
+use super::expression::{Expression, ExpressionError, Scope, Value, script, text};
 use super::job::{JobSpec, TaskRuntime, TaskSpec};
-use super::job_file::image_problem;
+use super::job_file::{image_problem, path_problem};
 use super::name::{JobId, JobName, TokenName};
 use super::schedule::Schedule;
 use super::secret::SecretName;
 use super::time::Millis;
 use super::variable::VariablePath;
+use crate::limits::{CLEANUP_MS_DEFAULT, STEPS_MAX};
 
 /// What a job of type `workflow` does.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
@@ -28,9 +34,12 @@ pub struct Workflow {
     pub triggers: Vec<Trigger>,
     /// The steps, in the file's order.
     pub steps: Vec<Step>,
-    /// Runs that take longer are cancelled.
+    /// Runs that take longer have failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub timeout: Option<Millis>,
+    /// The time for cleanup steps after a timeout or a cancel.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cleanup_timeout: Option<Millis>,
     /// Who is told of a failed run.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub on_failure: Option<Notice>,
@@ -51,6 +60,21 @@ pub struct Input {
     /// The only values that it may have.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub choices: Vec<Value>,
+}
+
+impl Input {
+    /// A value as this input has it.
+    ///
+    /// # Errors
+    /// It has another type, or is none of the choices.
+    pub fn check(&self, value: Value) -> Result<Value, String> {
+        let value = self.kind.check(value)?;
+        if !self.choices.is_empty() && !self.choices.contains(&value) {
+            let choices: Vec<_> = self.choices.iter().map(ToString::to_string).collect();
+            return Err(format!("must be one of {}", choices.join(", ")));
+        }
+        Ok(value)
+    }
 }
 
 /// The type of an input or output.
@@ -130,6 +154,22 @@ pub struct Trigger {
     pub overlap: Overlap,
 }
 
+impl Trigger {
+    /// Whether its inputs read a field of `trigger` without asking `has` about it.
+    pub fn reads(&self, field: &str) -> bool {
+        let (wanted, mut reads) = (["trigger", field], false);
+        for value in self.inputs.values() {
+            value.each_text(&mut |text| {
+                reads |= text::expressions(text).iter().flatten().any(|one| {
+                    !one.asks_for(&wanted)
+                        && one.references().iter().any(|path| path.starts_with(&wanted))
+                });
+            });
+        }
+        reads
+    }
+}
+
 /// What a trigger waits for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -147,6 +187,29 @@ pub enum On {
     Variable(VariablePath),
     /// A program calls the job's address.
     Webhook,
+}
+
+impl On {
+    /// What expressions read as `trigger.kind`.
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Self::Schedule(_) => "schedule",
+            Self::Job { event, .. } => event.word(),
+            Self::Variable(_) => "variable",
+            Self::Webhook => "webhook",
+        }
+    }
+
+    /// The fields of `trigger` that its inputs can read. Steps can read all but `body`.
+    pub fn fields(&self) -> &'static [&'static str] {
+        match self {
+            Self::Schedule(_) => &["kind", "at_ms"],
+            Self::Job { event: JobEvent::Deployed, .. } => &["kind", "job", "version"],
+            Self::Job { .. } => &["kind", "job", "run", "version"],
+            Self::Variable(_) => &["kind", "path"],
+            Self::Webhook => &["kind", "body"],
+        }
+    }
 }
 
 /// What can happen to a job.
@@ -280,6 +343,66 @@ pub struct Step {
     pub action: Action,
 }
 
+impl Step {
+    /// Whether it is an approval that its own condition can skip.
+    pub fn is_optional_approval(&self) -> bool {
+        let is_approval = |gate: &Gate| matches!(gate.awaits, Awaits::Approve { .. });
+        self.when.is_some() && matches!(&self.action, Action::Gate(gate) if is_approval(gate))
+    }
+
+    /// Whether it has expressions where format 2 fills in none.
+    fn has_newer_expressions(&self) -> bool {
+        let has_any =
+            |axis: &Axis| matches!(axis, Axis::Values(all) if all.iter().any(text::any_expression));
+        self.matrix.values().any(has_any)
+            || matches!(&self.action, Action::Task(task)
+                if task.has_expression_in_dir() || task.artifacts.iter().any(|path| text::has_expression(path)))
+    }
+
+    /// Its expressions, or why they can't be parsed, by field.
+    pub fn expressions(&self) -> Vec<(String, Result<Vec<Expression>, ExpressionError>)> {
+        let mut found = Vec::new();
+        let mut add = |field: &str, text: &str| match field {
+            "when" | "until" => {
+                found.push((field.into(), text::condition(text).map(|one| vec![one])))
+            }
+            _ if text::has_expression(text) => found.push((field.into(), text::expressions(text))),
+            _ => {}
+        };
+        self.when.iter().for_each(|when| add("when", when));
+        for axis in self.matrix.values() {
+            match axis {
+                Axis::Expression(text) => add("matrix", text),
+                Axis::Values(values) => {
+                    values
+                        .iter()
+                        .for_each(|value| value.each_text(&mut |text| add("matrix", text)));
+                }
+            }
+        }
+        self.concurrency.iter().for_each(|group| add("concurrency", &group.group));
+        match &self.action {
+            Action::Task(task) => {
+                task.run.iter().for_each(|run| add("run", run));
+                task.artifacts.iter().for_each(|path| add("artifacts", path));
+                for one in &task.spec.tasks {
+                    one.working_dir.iter().for_each(|path| add("working_dir", path));
+                    let Ok(()) = TaskStep::texts(&mut one.clone(), |field, text| {
+                        add(field, text);
+                        Ok::<(), std::convert::Infallible>(())
+                    });
+                }
+            }
+            Action::Job(job) => {
+                job.set.values().for_each(|value| value.each_text(&mut |text| add("set", text)));
+            }
+            Action::Gate(Gate { awaits: Awaits::Check { until, .. }, .. }) => add("until", until),
+            Action::Gate(_) => {}
+        }
+        found
+    }
+}
+
 /// A step that another one needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Need {
@@ -288,6 +411,10 @@ pub struct Need {
     /// How it has to end.
     #[serde(default)]
     pub until: Until,
+    /// The job file says `succeeded` of an [optional approval](Step::is_optional_approval), and so
+    /// accepts that it is skipped.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub accepts_skip: bool,
 }
 
 /// How a step has to end for those that need it.
@@ -301,12 +428,18 @@ pub enum Until {
     Failed,
     /// It has ended, whatever the result.
     Ended,
+    /// It has succeeded, and was not skipped.
+    Passed,
 }
 
 impl Until {
     /// All, with their words.
-    pub const WORDS: [(&str, Self); 3] =
-        [("succeeded", Self::Succeeded), ("failed", Self::Failed), ("ended", Self::Ended)];
+    pub const WORDS: [(&str, Self); 4] = [
+        ("succeeded", Self::Succeeded),
+        ("passed", Self::Passed),
+        ("failed", Self::Failed),
+        ("ended", Self::Ended),
+    ];
 
     /// The word in job files.
     pub fn word(self) -> &'static str {
@@ -447,7 +580,7 @@ pub struct Gate {
     pub awaits: Awaits,
     /// The longest time.
     pub timeout: Millis,
-    /// What happens then, or if the answer is no.
+    /// What happens then.
     #[serde(default)]
     pub otherwise: Otherwise,
 }
@@ -509,7 +642,7 @@ impl Awaits {
     }
 }
 
-/// What happens to a gate that was not passed.
+/// What happens to a gate after its timeout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(rename_all = "lowercase")]
 pub enum Otherwise {
@@ -566,6 +699,14 @@ impl TaskStep {
     /// One has no value, or none that is valid there; begins with the name of the field.
     pub fn filled(&self, scope: &dyn Scope) -> Result<Arc<JobSpec>, String> {
         let mut spec = self.spec.clone();
+        if self.has_expression_in_dir() && !scope.is_format_2() {
+            let tasks = Arc::make_mut(&mut spec).tasks.iter_mut();
+            for dir in tasks.filter_map(|task| task.working_dir.as_mut()) {
+                *dir =
+                    text::fill_text(dir, scope).map_err(|error| format!("working_dir {error}"))?;
+                path_problem(dir).map_or(Ok(()), |why| Err(format!("working_dir: {why}")))?;
+            }
+        }
         let has_any = |task: &TaskSpec| {
             let mut any = false;
             let looked: Result<(), ()> = Self::texts(&mut task.clone(), |_, text| {
@@ -597,20 +738,104 @@ impl TaskStep {
         Ok(spec)
     }
 
+    fn has_expression_in_dir(&self) -> bool {
+        let mut dirs = self.spec.tasks.iter().filter_map(|task| task.working_dir.as_deref());
+        dirs.any(text::has_expression)
+    }
+
+    /// The paths of its artifacts, with all expressions filled in.
+    ///
+    /// # Errors
+    /// One has no value, or leads out of the working directory.
+    pub fn filled_artifacts(&self, scope: &dyn Scope) -> Result<Vec<String>, String> {
+        let fill = |path: &String| {
+            if !text::has_expression(path) || scope.is_format_2() {
+                return Ok(path.clone());
+            }
+            let path =
+                text::fill_text(path, scope).map_err(|error| format!("artifacts {error}"))?;
+            let is_inside = path.split('/').all(|part| !matches!(part, "" | "." | ".."));
+            match is_inside && path.len() <= 1024 && !path.contains('\0') {
+                true => Ok(path),
+                false => Err(format!("artifacts: {path:?} is not below the working directory")),
+            }
+        };
+        self.artifacts.iter().map(fill).collect()
+    }
+
     /// What runs a script.
     pub const SHELL: [&str; 3] = ["/bin/sh", "-e", "-c"];
+}
+
+/// A set of steps, one bit for each.
+type StepSet = [u64; STEPS_MAX.div_ceil(64)];
+
+/// Which steps of a workflow end before which.
+#[derive(Debug)]
+pub struct Order(Vec<Option<StepSet>>);
+
+impl Order {
+    fn fill(&mut self, workflow: &Workflow, step: usize) -> StepSet {
+        if let Some(known) = self.0[step] {
+            return known;
+        }
+        let mut before = StepSet::default();
+        // Ends the recursion if steps need each other.
+        self.0[step] = Some(before);
+        for need in workflow.steps[step].needs.iter().map(|need| usize::from(need.step)) {
+            before.iter_mut().zip(self.fill(workflow, need)).for_each(|(own, bits)| *own |= bits);
+            before[need / 64] |= 1 << (need % 64);
+        }
+        self.0[step] = Some(before);
+        before
+    }
+
+    /// Whether `step` needs `other`, also through others.
+    pub fn needs(&self, step: u16, other: u16) -> bool {
+        let other = usize::from(other);
+        self.0[usize::from(step)].is_some_and(|before| before[other / 64] >> (other % 64) & 1 == 1)
+    }
 }
 
 impl Workflow {
     /// Whether it has something that a server of format 2 would drop or refuse.
     pub fn needs_format_3(&self) -> bool {
-        self.schedules().any(|(.., schedule)| schedule.needs_format_3())
+        let mut needs = self.steps.iter().flat_map(|step| &step.needs);
+        self.cleanup_timeout.is_some()
+            || self.steps.iter().any(Step::has_newer_expressions)
+            || needs.any(|need| need.until == Until::Passed || need.accepts_skip)
+            || self.schedules().any(|(.., schedule)| schedule.needs_format_3())
+    }
+
+    /// Removes what only affects warnings, so that format 2 can store it.
+    pub fn drop_notes(&mut self) {
+        let needs = self.steps.iter_mut().flat_map(|step| &mut step.needs);
+        needs.for_each(|need| need.accepts_skip = false);
+    }
+
+    /// The time for cleanup steps after a timeout or a cancel.
+    pub fn cleanup_time(&self) -> Millis {
+        self.cleanup_timeout.unwrap_or(Millis(CLEANUP_MS_DEFAULT))
+    }
+
+    /// The trigger through which programs start it.
+    pub fn webhook(&self) -> Option<&Trigger> {
+        self.triggers.iter().find(|trigger| trigger.on == On::Webhook)
     }
 
     /// A step by its name.
     pub fn step(&self, name: &str) -> Option<(u16, &Step)> {
         let found = self.steps.iter().enumerate().find(|(_, step)| step.name == name);
         found.and_then(|(index, step)| Some((u16::try_from(index).ok()?, step)))
+    }
+
+    /// Like [`Self::before`], for all steps at once.
+    pub fn order(&self) -> Order {
+        let mut order = Order(vec![None; self.steps.len()]);
+        for step in 0..self.steps.len() {
+            order.fill(self, step);
+        }
+        order
     }
 
     /// The steps that have to end before this one, also through others.
@@ -694,17 +919,13 @@ impl Workflow {
         for (name, input) in &self.inputs {
             let value = match (given.remove(name), &input.default) {
                 (Some(value), _) => {
-                    input.kind.check(value).map_err(|why| format!("input {name}: {why}"))?
+                    input.check(value).map_err(|why| format!("input {name}: {why}"))?
                 }
                 (None, Some(default)) => default.clone(),
                 (None, None) => {
                     return Err(format!("input {name} is required; set it with -i {name}=VALUE"));
                 }
             };
-            if !input.choices.is_empty() && !input.choices.contains(&value) {
-                let choices: Vec<_> = input.choices.iter().map(ToString::to_string).collect();
-                return Err(format!("input {name}: must be one of {}", choices.join(", ")));
-            }
             filled.insert(name.clone(), value);
         }
         Ok(filled)

@@ -71,11 +71,11 @@ impl State {
         }
         self.expose(&id, Some(&job));
         self.listen(&id, Some(&job));
-        let runs_on = matches!(job.spec().kind, JobKind::Service { .. } | JobKind::System);
+        let runs_on = !matches!(job.spec().kind, JobKind::Batch { .. });
         match job.active() && runs_on && job.spec().has_templates() {
-            true => {
-                self.configured.insert(id.clone(), Arc::new(Paths::of_tasks(&job.spec().tasks)))
-            }
+            true => self
+                .configured
+                .insert(id.clone(), Arc::new(Paths::of_tasks(job.spec().all_tasks()))),
             false => self.configured.remove(&id),
         };
         let before = self.jobs.get(&id).map(|job| job.spec().clone());

@@ -7,11 +7,14 @@
 //! Once all members support it, the leader raises the state's format, for good. A server whose
 //! release does not support the cluster's format can't be a member any more, and reports that.
 
+use std::sync::Arc;
+
 use super::access::AccessChange;
 use super::apply::Change;
 use super::projects::ProjectChange;
 use super::roles::RoleChange;
 use super::rules::RuleChange;
+use super::runs::{RunChange, Verb};
 use super::{Command, Rejected, Reply, State};
 use crate::model::job::JobSpec;
 use crate::model::rules::Check;
@@ -29,7 +32,7 @@ pub const SECOND: u32 = 2;
 /// reservations of layers; snapshots with each version of a workflow once; owners of names, the
 /// permissions `engine:job` and `overcommit:job`, the rule `forbid`, and webhooks from secrets;
 /// issuers with `groups_separator`; restores without the tokens of another cluster's servers; cluster
-/// time that can be set.
+/// time that can be set; workflows with cleanup steps, strict needs, and batch jobs that take turns.
 pub const THIRD: u32 = 3;
 /// The newest format that this release supports.
 pub const FORMAT: u32 = THIRD;
@@ -39,9 +42,12 @@ pub fn release(version: String, format: u32) -> String {
     if version == "0.1.0" && format == SECOND { "0.2.0".to_owned() } else { version }
 }
 
-/// The job as a cluster of `format` stores it: as release 0.1.0 does, as long as one of its
+/// The job as a cluster of `format` stores it: as an older release does, as long as one of its
 /// servers may have to read it.
-pub fn stored(job: JobSpec, format: u32) -> JobSpec {
+pub fn stored(mut job: JobSpec, format: u32) -> JobSpec {
+    if let Some(workflow) = job.workflow.as_mut().filter(|_| format < THIRD) {
+        Arc::make_mut(workflow).drop_notes();
+    }
     if format < SECOND { job.in_format_1() } else { job }
 }
 
@@ -55,6 +61,11 @@ impl State {
     pub(crate) fn is_bounded(&self) -> bool {
         self.format >= THIRD
     }
+
+    /// Whether runs have to follow the rules of release 0.2.0, which some servers may still have.
+    pub(crate) fn is_format_2(&self) -> bool {
+        self.format < THIRD
+    }
 }
 
 impl Command {
@@ -65,6 +76,11 @@ impl Command {
             Self::Continue | Self::ReserveLayer { .. } | Self::ReleaseLayer { .. } => THIRD,
             Self::SetTime { .. } => THIRD,
             Self::ChangeVariable(change) if change.reservation.is_some() => THIRD,
+            Self::ChangeRuns(change)
+                if matches!(**change, RunChange::Control { verb: Verb::CancelNow, .. }) =>
+            {
+                THIRD
+            }
             _ if self.separates_projects() => THIRD,
             Self::ChangeRoles(change) if change.separates_groups() => THIRD,
             Self::SubmitJob { spec, .. } | Self::AdoptJob { spec, .. } if spec.is_newer() => SECOND,

@@ -128,7 +128,7 @@ pub struct State {
     needed_by: NeededBy,
     groups: Groups,
     taken: Taken,
-    /// Services and system jobs that are to run, and have templates, with what those read.
+    /// Services, system jobs and workflows that are to run, and have templates, with what those read.
     configured: OrdMap<JobId, Arc<Paths>>,
     allocs_of_job: OrdMap<JobId, OrdSet<AllocId>>,
     allocs_on_node: OrdMap<NodeName, OrdSet<AllocId>>,

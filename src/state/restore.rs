@@ -78,9 +78,21 @@ impl Change<'_> {
         Ok(Reply::Done)
     }
 
-    /// Takes the snapshot whose chunks have arrived.
-    pub(super) fn uploaded(&mut self, length: u64, checksum: u64) -> Result<State, Rejected> {
+    /// Restores from the snapshot whose chunks have arrived, and removes those unless that is refused.
+    pub(super) fn with_uploaded<T>(
+        &mut self,
+        (length, checksum): (u64, u64),
+        restore: impl FnOnce(&mut Self, State) -> Result<T, Rejected>,
+    ) -> Result<T, Rejected> {
         let staging = std::mem::take(&mut self.state.staging);
+        let result = self.read(&staging, length, checksum).and_then(|saved| restore(self, saved));
+        if result.is_err() && !self.state.is_format_2() {
+            self.state.staging = staging;
+        }
+        result
+    }
+
+    fn read(&self, staging: &Staging, length: u64, checksum: u64) -> Result<State, Rejected> {
         let mut hasher = Xxh3::new();
         staging.chunks.iter().for_each(|chunk| hasher.update(chunk));
         if staging.length != length || hasher.digest() != checksum {
@@ -95,7 +107,11 @@ impl Change<'_> {
     }
 
     pub(super) fn restore_commit(&mut self, length: u64, checksum: u64) -> Result<Reply, Rejected> {
-        let restored = self.uploaded(length, checksum)?;
+        self.with_uploaded((length, checksum), Self::restore_with_keys)
+    }
+
+    /// Like [`Self::restore`], unless the servers lack a key that seals something in it.
+    fn restore_with_keys(&mut self, restored: State) -> Result<Reply, Rejected> {
         let secure = self.state.access.signer().is_some() && restored.only.is_none();
         let needed = restored.access.sealed_by().chain(restored.certificates.sealed_by());
         let missing = needed.chain(restored.secrets.sealed_by()).find(|id| !self.state.has_key(id));

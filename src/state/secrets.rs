@@ -252,8 +252,7 @@ impl Change<'_> {
                 Ok(Reply::Done)
             }
             SecretChange::RestoreWithoutKeys { length, checksum } => {
-                let restored = self.uploaded(*length, *checksum)?;
-                self.restore(restored)
+                self.with_uploaded((*length, *checksum), Self::restore)
             }
         }
     }

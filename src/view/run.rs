@@ -192,6 +192,18 @@ pub struct ControlRuns {
     /// Only this run of it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run: Option<u32>,
+    /// With `cancel`: cleanup steps don't run, and those that do are stopped.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub now: bool,
+}
+
+/// The reply to a call of a webhook that has started no run, because of `overlap: skip`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RunSkipped {
+    /// Always `skipped`.
+    pub state: String,
+    /// Why.
+    pub message: String,
 }
 
 /// How many runs were changed.

@@ -23,6 +23,11 @@ pub(super) fn add(file: &mut Map<String, Value>, spec: &JobSpec, workflow: &Work
         all => put(file, "trigger", json!(all)),
     }
     put_unless_empty(file, "timeout", workflow.timeout.map_or(Value::Null, duration));
+    put_unless_empty(
+        file,
+        "cleanup_timeout",
+        workflow.cleanup_timeout.map_or(Value::Null, duration),
+    );
     if let Some(notice) = &workflow.on_failure {
         let secret = notice.secret.as_ref().map(|name| json!({ "secret": name }));
         let mut keys = Map::new();
@@ -124,7 +129,7 @@ fn needs(needs: &[Need], workflow: &Workflow) -> Value {
     let name = |need: &Need| {
         workflow.steps.get(usize::from(need.step)).map_or("", |step| step.name.as_str()).to_owned()
     };
-    if needs.iter().all(|need| need.until == Until::default()) {
+    if needs.iter().all(|need| need.until == Until::default() && !need.accepts_skip) {
         return match needs {
             [only] => json!(name(only)),
             all => all.iter().map(|need| json!(name(need))).collect(),

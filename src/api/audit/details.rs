@@ -290,6 +290,7 @@ fn run(change: &RunChange) -> Value {
                 Verb::Pause => "pause",
                 Verb::Resume => "resume",
                 Verb::Cancel => "cancel",
+                Verb::CancelNow => "cancel now",
             };
             json!({ "project": of.project, "job": of.job, "run": of.run, "action": action })
         }

@@ -29,6 +29,7 @@ fn json(values: &BTreeMap<String, Value>) -> BTreeMap<String, Json> {
 /// A run as a row.
 pub(crate) fn row(state: &State, now: Timestamp, run: &Run) -> RunRow {
     let message = match run.status {
+        _ if run.cleanup_until().is_some() => cleanup(now, run),
         _ if !run.reason.is_empty() => run.reason.clone(),
         Status::Running => waits(state, now, run),
         _ => String::new(),
@@ -48,6 +49,23 @@ pub(crate) fn row(state: &State, now: Timestamp, run: &Run) -> RunRow {
         created_at: run.created_at.into(),
         started_at: run.started_at.map(Into::into),
         ended_at: run.ended_at.map(Into::into),
+    }
+}
+
+/// The reason of a cancelled run, with the cleanup steps that have not ended.
+fn cleanup(now: Timestamp, run: &Run) -> String {
+    let steps = (0..).zip(run.workflow.steps.iter().zip(&run.steps));
+    let open = steps.filter(|(index, (_, known))| !known.status.ended() && !run.stops(*index));
+    let names: Vec<&str> = open.take(3).map(|(_, (step, _))| step.name.as_str()).collect();
+    match run.cleanup_until().filter(|_| !names.is_empty()) {
+        Some(until) => format!(
+            "{}; waiting for the cleanup ({}) until {}; stop it with: orch runs cancel {} --now",
+            run.reason,
+            names.join(", "),
+            moment(now, until),
+            run.id
+        ),
+        None => run.reason.clone(),
     }
 }
 
@@ -73,8 +91,8 @@ fn why(state: &State, now: Timestamp, run: &Run, index: u16, cell: &Cell) -> Str
         (StepStatus::Queued, _) if run.paused => {
             format!("the run is paused; continue it with: orch runs resume {}", run.id)
         }
-        (StepStatus::Queued, Action::Task(task)) => match &cell.group {
-            Some((group, _)) if !cell.has_place => {
+        (StepStatus::Queued, action) => match (&cell.group, action) {
+            (Some((group, _)), _) if !cell.has_place => {
                 let inside = state.runs().inside(project, group);
                 let who: Vec<_> = inside
                     .iter()
@@ -84,12 +102,20 @@ fn why(state: &State, now: Timestamp, run: &Run, index: u16, cell: &Cell) -> Str
                         Some(format!("{label} of {run}"))
                     })
                     .collect();
+                let turn = match action {
+                    Action::Job(_) => format!("with {group}"),
+                    _ => format!("in the group {group}"),
+                };
+                format!("waits for its turn {turn}; now it is that of {}", who.join(", "))
+            }
+            (_, Action::Task(task)) => because(state, &task.spec),
+            (_, Action::Job(step)) => {
+                let job = step.id(&run.id.job);
                 format!(
-                    "waits for its turn in the group {group}; now it is that of {}",
-                    who.join(", ")
+                    "waits until job {job} has ended, which runs already; see: orch status {job}"
                 )
             }
-            _ => because(state, &task.spec),
+            (_, Action::Gate(_)) => String::new(),
         },
         (StepStatus::Retrying, _) => {
             let left = cell.due.map_or(Millis(0), |due| due.since(now));
@@ -99,7 +125,9 @@ fn why(state: &State, now: Timestamp, run: &Run, index: u16, cell: &Cell) -> Str
                 cell.attempt, cell.reason
             )
         }
-        (StepStatus::Waiting, Action::Gate(gate)) => of_gate(now, run, step, gate, cell),
+        (StepStatus::Waiting, Action::Gate(gate)) => {
+            of_gate(now, run, (step, &run.steps[usize::from(index)]), gate, cell)
+        }
         (StepStatus::Running, Action::Job(_)) => match &cell.child {
             Some((child, number)) => format!("waits for {}", state.child_name(child, *number)),
             None => String::new(),
@@ -118,11 +146,18 @@ fn moment(now: Timestamp, at: Timestamp) -> String {
     format!("{time} on {}", whole.split('T').next().unwrap_or_default())
 }
 
-fn of_gate(now: Timestamp, run: &Run, step: &Step, gate: &Gate, cell: &Cell) -> String {
+fn of_gate(
+    now: Timestamp,
+    run: &Run,
+    (step, known): (&Step, &StepState),
+    gate: &Gate,
+    cell: &Cell,
+) -> String {
     let until = cell.due.map(|at| moment(now, at)).unwrap_or_default();
     let answers = gate.awaits.answers().into_iter().flat_map(|answers| answers.keys());
     let answers: String = answers.map(|name| format!(" --answer {name}=VALUE")).collect();
     let then = match gate.otherwise {
+        _ if known.was_rejected => "it fails",
         Otherwise::Fail => "it fails",
         Otherwise::Skip => "steps that need it are skipped",
         Otherwise::Continue => "the run goes on",
@@ -194,7 +229,8 @@ fn step_row(
                 node: alloc
                     .and_then(|alloc| state.alloc(alloc))
                     .map(|alloc| alloc.node.to_string()),
-                job: cell.child.as_ref().map(|(child, number)| state.child_name(child, *number)),
+                job: (cell.child.as_ref().filter(|_| cell.status == StepStatus::Running))
+                    .map(|(child, number)| state.child_name(child, *number)),
                 outputs: json(&cell.outputs),
             }
         })
@@ -206,7 +242,13 @@ fn step_row(
         step: step.name.clone(),
         kind: kind.to_owned(),
         state: only.map_or(known.status.word().to_owned(), |cell| cell.state.clone()),
-        message: only.map_or(known.reason.clone(), |cell| cell.message.clone()),
+        message: match only {
+            Some(cell) => cell.message.clone(),
+            None if known.early.is_some() && !known.status.ended() => {
+                "has its signal already".to_owned()
+            }
+            None => known.reason.clone(),
+        },
         needs: needs.map(|step| step.name.clone()).collect(),
         answers: answers.map(|(name, kind)| (name.clone(), kind.word().to_owned())).collect(),
         cells: known.total,

@@ -25,6 +25,7 @@ use crate::model::expression::Value;
 use crate::model::name::{JobId, JobName};
 use crate::model::run::RunId;
 use crate::model::workflow::{Action, Awaits};
+use crate::state::format::THIRD;
 use crate::state::runs::{RunChange, Selection, Verb};
 use crate::state::{Command, Reply};
 
@@ -37,7 +38,7 @@ pub(super) fn values(json: BTreeMap<String, Any>) -> Result<BTreeMap<String, Val
     json.into_iter().map(value).collect()
 }
 
-/// Starts a run, and returns it.
+/// Starts a run, and returns it; none if `overlap` has skipped it.
 pub(super) async fn start(
     context: &Context,
     key: Option<String>,
@@ -45,17 +46,15 @@ pub(super) async fn start(
     inputs: BTreeMap<String, Value>,
     trigger: BTreeMap<String, Value>,
     by: String,
-) -> Result<(StatusCode, Indexed<RunRow>), Problem> {
+) -> Result<Option<Indexed<RunRow>>, Problem> {
     let change = RunChange::Start { job: job.clone(), inputs, trigger, by };
     let reply = context.propose(key, Command::ChangeRuns(Box::new(change))).await?.reply;
-    let Reply::Run { number: Some(number) } = reply else {
-        return Err(Problem::internal("the run was not started"));
-    };
+    let Reply::Run { number: Some(number) } = reply else { return Ok(None) };
     let view = context.newest().await?;
     let id = RunId { job, number };
     let known = view.state.runs().get(&id).ok_or_else(|| Problem::not_found("run", &id))?;
     let row = run::row(&view.state, context.clock.now(), known);
-    Ok((StatusCode::CREATED, Indexed(view.applied_index, row)))
+    Ok(Some(Indexed(view.applied_index, row)))
 }
 
 /// What starting and steering runs needs, for the workflow in the body.
@@ -80,7 +79,8 @@ pub(crate) async fn start_run(
     caller.needs_on(CONTROL, Some(&job.project), Some(job.name.as_str()))?;
     let trigger = BTreeMap::from([("kind".to_owned(), "hand".into())]);
     let inputs = context.work.parse(bytes, move || values(ask.inputs)).await??;
-    start(&context, key, job, inputs, trigger, caller.name().to_owned()).await
+    let row = start(&context, key, job, inputs, trigger, caller.name().to_owned()).await?;
+    Ok((StatusCode::CREATED, row.ok_or_else(|| Problem::internal("the run was not started"))?))
 }
 
 /// Pauses, resumes or cancels one run, those of a workflow, or all of a project, at once. A workflow that
@@ -98,6 +98,11 @@ pub(crate) async fn control_runs(
     JsonBody(ask): JsonBody<ControlRuns>,
 ) -> Result<Json<RunsChanged>, Problem> {
     let verb = match ask.action.as_str() {
+        "pause" | "resume" if ask.now => {
+            return Err(Problem::invalid("now: applies to cancel only; remove it"));
+        }
+        // Format 2 has no cleanup.
+        "cancel" if ask.now && context.newest().await?.state.format() >= THIRD => Verb::CancelNow,
         "pause" => Verb::Pause,
         "resume" => Verb::Resume,
         "cancel" => Verb::Cancel,

@@ -6,23 +6,24 @@ use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::{IntoResponse as _, Response};
 
 use super::change::start;
-use crate::api::context::{Context, Indexed, project};
+use crate::api::context::{Context, project};
 use crate::api::error::Problem;
 use crate::api::extract::{IdempotencyKey, Params, Segment, body_within};
 use crate::api::guard::bearer;
 use crate::api::view::problem::ProblemDetails;
 use crate::api::view::query::{ProjectWrite, WriteHeaders};
-use crate::api::view::run::{HookCreated, RunRow};
+use crate::api::view::run::{HookCreated, RunRow, RunSkipped};
 use crate::auth::secret::{api_secret, digest};
 use crate::limits::{CHECK_WORK_MS, WEBHOOK_BODY_BYTES_MAX};
 use crate::model::expression::{Metered, Value, text};
 use crate::model::name::{JobId, JobName, ProjectName};
 use crate::model::work::{MILLISECOND, Meter};
-use crate::model::workflow::{On, Trigger};
+use crate::model::workflow::Trigger;
 use crate::state::Command;
-use crate::state::runs::{Hook, RunChange};
+use crate::state::runs::{Hook, RunChange, SKIPPED};
 
 /// Creates the secret with which programs start runs of a workflow. An earlier one ends.
 #[utoipa::path(
@@ -92,12 +93,12 @@ fn knows(context: &Context, hook: &Hook, headers: &HeaderMap, body: &[u8]) -> bo
 
 /// Starts a run of a workflow that has a webhook as its trigger. The secret comes as `Authorization: Bearer
 /// SECRET` or `X-Gitlab-Token`, or signs the body in `X-Hub-Signature-256`. The body is JSON, or empty;
-/// the trigger's inputs can read it.
+/// the trigger's inputs can read it. The status is 200 if `overlap: skip` leaves the run out.
 #[utoipa::path(
     post, path = "/v1/hooks/{name}", tag = "runs",
     params(("name" = String, Path, description = "The workflow"), ProjectWrite, WriteHeaders),
     request_body(content = Object, description = "Optional"),
-    responses((status = 201, body = RunRow), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+    responses((status = 201, body = RunRow), (status = 200, body = RunSkipped), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
 )]
 pub(crate) async fn call_hook(
     State(context): State<Context>,
@@ -106,7 +107,7 @@ pub(crate) async fn call_hook(
     IdempotencyKey(key): IdempotencyKey,
     headers: HeaderMap,
     body: Body,
-) -> Result<(StatusCode, Indexed<RunRow>), Problem> {
+) -> Result<Response, Problem> {
     // A signature is checked only after the whole body, so this much is held for any caller.
     let body = body_within(body, WEBHOOK_BODY_BYTES_MAX).await?;
     let id = JobId { project: project(query.project.as_deref())?, name };
@@ -118,8 +119,7 @@ pub(crate) async fn call_hook(
         return Err(Problem::new(StatusCode::UNAUTHORIZED, "unauthenticated", detail));
     }
     let workflow = view.state.job(&id).and_then(|job| job.spec().workflow.clone());
-    let trigger = workflow.iter().flat_map(|workflow| &workflow.triggers);
-    let trigger = trigger.into_iter().find(|trigger| trigger.on == On::Webhook).cloned();
+    let trigger = workflow.and_then(|workflow| workflow.webhook().cloned());
     let Some(trigger) = trigger else {
         let detail =
             format!("{id} has no webhook among its triggers; add trigger: {{ webhook: true }}");
@@ -128,7 +128,11 @@ pub(crate) async fn call_hook(
     let inputs = context.work.parse(body.len(), move || inputs(&trigger, &body)).await??;
     // The body may be large, and is not needed any more.
     let told = BTreeMap::from([("kind".to_owned(), "webhook".into())]);
-    start(&context, key, id, inputs, told, "webhook".to_owned()).await
+    let skipped = || RunSkipped { state: "skipped".to_owned(), message: SKIPPED.to_owned() };
+    Ok(match start(&context, key, id, inputs, told, "webhook".to_owned()).await? {
+        Some(row) => (StatusCode::CREATED, row).into_response(),
+        None => Json(skipped()).into_response(),
+    })
 }
 
 /// The inputs that a trigger makes of a body.
@@ -143,12 +147,9 @@ fn inputs(trigger: &Trigger, body: &[u8]) -> Result<BTreeMap<String, Value>, Pro
     let scope = BTreeMap::from([("trigger".to_owned(), Value::Map(told))]);
     let meter = Meter::new(CHECK_WORK_MS * MILLISECOND);
     let scope = Metered(&scope, &meter);
-    let value = |(name, value): (&String, &Value)| match value {
-        Value::Text(text) => match text::fill(text, &scope) {
-            Ok(value) => Ok((name.clone(), value)),
-            Err(error) => Err(Problem::invalid(format!("input {name} {error}"))),
-        },
-        other => Ok((name.clone(), other.clone())),
+    let value = |(name, value): (&String, &Value)| match text::fill_value(value, &scope) {
+        Ok(value) => Ok((name.clone(), value)),
+        Err(error) => Err(Problem::invalid(format!("input {name} {error}"))),
     };
     trigger.inputs.iter().map(value).collect()
 }

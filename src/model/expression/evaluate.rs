@@ -67,8 +67,55 @@ impl<'s> Evaluation<'s> {
         self.term(term).inspect(|value| self.meter.add_each(value.bytes(), 1))
     }
 
+    /// A term where a list is expected: a field of a [`List`] is that of each item.
+    fn listed(&self, term: &'s Term) -> Evaluated<'s> {
+        match term {
+            Term::Field(of, key) => self.check().and_then(|()| self.field(of, key)),
+            _ => self.term(term),
+        }
+    }
+
+    /// Like [`Self::operand`], where a list is expected.
+    fn listed_operand(&self, term: &'s Term) -> Evaluated<'s> {
+        self.listed(term).inspect(|value| self.meter.add_each(value.bytes(), 1))
+    }
+
+    /// The one value for a field of all items of a [`List`].
+    fn summary(&self, of: &'s Term, key: &str) -> Option<Value> {
+        let may_be_list = !self.scope.is_format_2() && !matches!(of, Term::Name(_));
+        match may_be_list.then(|| self.list(of))?? {
+            (list, None) => list.summary(key),
+            _ => None,
+        }
+    }
+
+    /// A text as the number or boolean that it is, if `other` is one.
+    fn converted<'v>(&self, value: &'v Value, other: &Value) -> Cow<'v, Value> {
+        let converted = value.converted_for(other).filter(|_| !self.scope.is_format_2());
+        converted.map_or(Cow::Borrowed(value), Cow::Owned)
+    }
+
     fn holds(&self, term: &'s Term) -> Result<bool, ExpressionError> {
-        truth(&*self.term(term)?)
+        truth(&self.converted(&*self.term(term)?, &Value::Bool(true)))
+    }
+
+    fn contains(&self, items: &[Value], value: &Value) -> bool {
+        items.iter().any(|item| equal(&self.converted(item, value), &self.converted(value, item)))
+    }
+
+    fn binary(&self, operator: Operator, one: &'s Term, other: &'s Term) -> Evaluated<'s> {
+        let operand = |term, is_list| match is_list {
+            true => self.listed_operand(term),
+            false => self.operand(term),
+        };
+        let is_in = operator == Operator::In;
+        let left = operand(one, !is_in && matches!(other, Term::List(_)))?;
+        let right = operand(other, is_in || matches!(one, Term::List(_)))?;
+        let value = match &*right {
+            Value::List(items) if is_in => Value::Bool(self.contains(items, &left)),
+            _ => binary(operator, &self.converted(&left, &right), &self.converted(&right, &left))?,
+        };
+        Ok(Cow::Owned(value))
     }
 
     fn term(&self, term: &'s Term) -> Evaluated<'s> {
@@ -76,7 +123,10 @@ impl<'s> Evaluation<'s> {
         let value = match term {
             Term::Literal(value) => return Ok(Cow::Borrowed(value)),
             Term::Name(name) => self.named(name, None)?,
-            Term::Field(of, key) => return self.field(of, key),
+            Term::Field(of, key) => match self.summary(of, key) {
+                Some(value) => value,
+                None => return self.field(of, key),
+            },
             Term::Index(of, at) => return self.index(of, at),
             Term::List(items) => {
                 let items = items.iter().map(|item| self.term(item).map(|item| self.owned(item)));
@@ -94,9 +144,7 @@ impl<'s> Evaluation<'s> {
             Term::Binary(Operator::And, one, other) => {
                 Value::Bool(self.holds(one)? && self.holds(other)?)
             }
-            Term::Binary(operator, one, other) => {
-                binary(*operator, &*self.operand(one)?, &*self.operand(other)?)?
-            }
+            Term::Binary(operator, one, other) => return self.binary(*operator, one, other),
             Term::Choice(condition, one, other) => {
                 return self.term(if self.holds(condition)? { one } else { other });
             }
@@ -177,7 +225,12 @@ impl<'s> Evaluation<'s> {
             }
             _ => {}
         }
-        let (whole, at) = (self.term(of)?, at?);
+        if let Ok(Value::Text(key)) = at.as_deref()
+            && let Some(value) = self.summary(of, key)
+        {
+            return Ok(Cow::Owned(value));
+        }
+        let (whole, at) = (self.listed(of)?, at?);
         match (&*whole, &*at) {
             (Value::Map(_), Value::Text(key)) => self.part(whole, key, of),
             (Value::List(items), Value::Int(at)) => {
@@ -197,11 +250,18 @@ impl<'s> Evaluation<'s> {
             if let Some((list, None)) = self.list(of) {
                 return Ok(size(list.count()));
             }
-            let value = self.term(of)?;
+            let value = self.listed(of)?;
             if let Value::Text(text) = &*value {
                 self.meter.add_each(text.len(), 1);
             }
             return call(function, &[&value]);
+        }
+        if let (Function::Contains, [list, part]) = (function, arguments) {
+            let (list, part) = (self.listed_operand(list)?, self.operand(part)?);
+            return match &*list {
+                Value::List(items) => Ok(Value::Bool(self.contains(items, &part))),
+                _ => call(function, &[&list, &part]),
+            };
         }
         let values = arguments.iter().map(|of| self.operand(of)).collect::<Result<Vec<_>, _>>()?;
         call(function, &values.iter().map(|value| &**value).collect::<Vec<_>>())
@@ -249,7 +309,7 @@ fn truth(value: &Value) -> Result<bool, ExpressionError> {
     }
 }
 
-fn equal(one: &Value, other: &Value) -> bool {
+pub(super) fn equal(one: &Value, other: &Value) -> bool {
     match (one.number(), other.number()) {
         (Some(one), Some(other)) => one == other,
         _ => one == other,
@@ -278,7 +338,6 @@ fn binary(operator: Operator, one: &Value, other: &Value) -> Result<Value, Expre
         Operator::More => compared(Ordering::is_gt),
         Operator::MoreOrEqual => compared(Ordering::is_ge),
         Operator::In => match other {
-            Value::List(items) => Ok(Value::Bool(items.iter().any(|item| equal(item, one)))),
             Value::Map(map) => {
                 Ok(Value::Bool(matches!(one, Value::Text(key) if map.contains_key(key))))
             }
@@ -350,9 +409,6 @@ fn call(function: Function, values: &[&Value]) -> Result<Value, ExpressionError>
             number.and_then(Value::double).ok_or_else(why)
         }
         (Function::String, [value]) => bounded(Value::Text(value.to_string())),
-        (Function::Contains, [Value::List(items), value]) => {
-            Ok(Value::Bool(items.iter().any(|item| equal(item, value))))
-        }
         (_, [Value::Text(text), Value::Text(part)]) => Ok(Value::Bool(match function {
             Function::StartsWith => text.starts_with(part),
             Function::EndsWith => text.ends_with(part),

@@ -4,6 +4,7 @@
 //!
 //! Start at [`text`] for texts with expressions in them, at [`Expression::parse`] for one alone.
 
+pub mod check;
 mod evaluate;
 mod parse;
 mod scope;

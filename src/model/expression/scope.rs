@@ -41,6 +41,9 @@ pub trait List {
 
     /// An item, or with `key` a field of it.
     fn get(&self, index: usize, key: Option<&str>) -> Option<Cow<'_, Value>>;
+
+    /// One value that stands for a field of all items, if the list has one.
+    fn summary(&self, key: &str) -> Option<Value>;
 }
 
 impl Scope for BTreeMap<String, Value> {
@@ -66,6 +69,10 @@ impl Scope for Metered<'_> {
 
     fn field(&self, name: &str, field: &str) -> Option<&Value> {
         self.0.field(name, field)
+    }
+
+    fn is_format_2(&self) -> bool {
+        self.0.is_format_2()
     }
 
     fn meter(&self) -> Option<&Meter> {

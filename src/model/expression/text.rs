@@ -104,6 +104,32 @@ pub fn fill(text: &str, scope: &dyn Scope) -> Result<Value, ExpressionError> {
     Ok(Value::Text(filled))
 }
 
+/// Fills each text in a value.
+///
+/// # Errors
+/// An expression has no value.
+pub fn fill_value(value: &Value, scope: &dyn Scope) -> Result<Value, ExpressionError> {
+    match value {
+        Value::Text(text) => fill(text, scope),
+        Value::List(items) => {
+            let items = items.iter().map(|item| fill_value(item, scope));
+            items.collect::<Result<_, _>>().map(Value::List)
+        }
+        Value::Map(map) => {
+            let map = map.iter().map(|(key, value)| Ok((key.clone(), fill_value(value, scope)?)));
+            map.collect::<Result<_, _>>().map(Value::Map)
+        }
+        other => Ok(other.clone()),
+    }
+}
+
+/// Whether a text in a value may have an expression.
+pub fn any_expression(value: &Value) -> bool {
+    let mut any = false;
+    value.each_text(&mut |text| any |= has_expression(text));
+    any
+}
+
 /// Like [`fill`], as a text.
 ///
 /// # Errors
@@ -118,7 +144,9 @@ pub fn fill_text(text: &str, scope: &dyn Scope) -> Result<String, ExpressionErro
 /// It has no value, or one that is neither true nor false.
 pub fn holds(condition: &str, scope: &dyn Scope) -> Result<bool, ExpressionError> {
     count_parsing(condition, scope);
-    match self::condition(condition)?.evaluate(scope)? {
+    let value = self::condition(condition)?.evaluate(scope)?;
+    let converted = value.converted_for(&Value::Bool(true)).filter(|_| !scope.is_format_2());
+    match converted.unwrap_or(value) {
         Value::Bool(is) => Ok(is),
         other => Err(wrong(format!("is {}, and neither true nor false", other.kind()))),
     }

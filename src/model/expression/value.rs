@@ -116,6 +116,30 @@ impl Value {
         }
     }
 
+    /// A text as a value of the type of `other`, if that is a number or boolean and the text is one.
+    pub(super) fn converted_for(&self, other: &Self) -> Option<Self> {
+        let Self::Text(text) = self else { return None };
+        let text = text.trim();
+        match other {
+            Self::Bool(_) => text.parse().ok().map(Self::Bool),
+            Self::Int(_) | Self::Double(_) => {
+                let whole = text.parse().ok().map(Self::Int);
+                whole.or_else(|| text.parse().ok().and_then(Self::double))
+            }
+            _ => None,
+        }
+    }
+
+    /// Calls `visit` with each text in it.
+    pub fn each_text<'v>(&'v self, visit: &mut impl FnMut(&'v str)) {
+        match self {
+            Self::Text(text) => visit(text),
+            Self::List(items) => items.iter().for_each(|item| item.each_text(visit)),
+            Self::Map(map) => map.values().for_each(|item| item.each_text(visit)),
+            _ => {}
+        }
+    }
+
     /// Its size in bytes, roughly.
     pub fn bytes(&self) -> usize {
         match self {

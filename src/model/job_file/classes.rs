@@ -32,7 +32,7 @@ const ALWAYS: &str = "";
 /// is bounded can need a permission as well.
 #[rustfmt::skip]
 pub const CLASSES: &[(&str, &str, Class)] = &[
-    ("job", "job timeout retries replicas_owner restart reschedule update disconnect shutdown_delay \
+    ("job", "job timeout cleanup_timeout retries replicas_owner restart reschedule update disconnect shutdown_delay \
              expose tasks steps trigger inputs on_failure depends_on placement", Harmless),
     ("job", "project", Bounded("projects in which the caller has `write:job`")),
     ("job", "replicas per completions parallelism", QUOTA),

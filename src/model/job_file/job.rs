@@ -79,9 +79,15 @@ pub(super) fn read_item(
         let priority = priority.and_then(|priority| u8::try_from(priority).ok());
         let priority = priority.unwrap_or(JobSpec::priority_default());
         let placement = placement.unwrap_or_default();
-        let around = Around { project: &project, name: &name, priority, placement: &placement };
-        let workflow = Some(workflow::read(&fields, &around, report).into());
         let labels = labels.unwrap_or_default();
+        let around = Around {
+            project: &project,
+            name: &name,
+            priority,
+            labels: &labels,
+            placement: &placement,
+        };
+        let workflow = Some(workflow::read(&fields, &around, report).into());
         let job = JobSpec::new(name, JobKind::Workflow, Vec::new());
         return Some(JobSpec { project, priority, labels, placement, workflow, ..job });
     }
@@ -158,8 +164,8 @@ fn check_keys(fields: &Fields<'_>, several: bool, report: &mut Report) {
     }
 }
 
-/// What a workflow has beside its steps.
-const NOT_IN_WORKFLOWS: [&str; 9] = [
+/// Keys that have no effect on a workflow.
+const NOT_IN_WORKFLOWS: [&str; 11] = [
     "replicas",
     "per",
     "replicas_owner",
@@ -169,11 +175,16 @@ const NOT_IN_WORKFLOWS: [&str; 9] = [
     "update",
     "depends_on",
     "expose",
+    "disconnect",
+    "shutdown_delay",
 ];
 
 /// Whether it has steps, or is a batch job with a trigger.
 fn is_workflow(fields: &Fields<'_>, report: &mut Report) -> bool {
     let steps = fields.get("steps").is_some();
+    if let Some(item) = fields.get("cleanup_timeout").filter(|_| !steps) {
+        item.wrong(report, "applies to jobs with steps only; remove it");
+    }
     if !steps && fields.get("trigger").is_none() {
         for key in ["inputs", "on_failure"] {
             if let Some(item) = fields.get(key) {
@@ -185,7 +196,7 @@ fn is_workflow(fields: &Fields<'_>, report: &mut Report) -> bool {
     for item in NOT_IN_WORKFLOWS.iter().filter_map(|key| fields.get(key)) {
         item.wrong(report, "is not possible in a job with steps or a trigger; remove it");
     }
-    let of_steps = keys::TASK.iter().map(|key| key.name).chain(["retries", "completions"]);
+    let of_steps = keys::names(keys::TASK).chain(["retries", "completions", "parallelism"]);
     for key in of_steps.filter(|key| steps && *key != "labels") {
         if let Some(item) = fields.get(key) {
             item.wrong(report, "belongs to a step; move it to one of those under steps");

@@ -19,13 +19,22 @@ const fn key_also(name: &'static str, also: &'static [&'static str], meaning: &'
     Key { name, also, meaning }
 }
 
+/// All names of some keys.
+pub(super) fn names(keys: &'static [Key]) -> impl Iterator<Item = &'static str> {
+    keys.iter().flat_map(|key| key.also.iter().copied().chain([key.name]))
+}
+
 /// Keys of a job.
 pub(super) const JOB: &[Key] = &[
     key("job", "the job's name; required"),
     key("project", "the project that owns the job [default: default]"),
     key("replicas", "makes it a service: the number of replicas to keep running"),
     key("per", "node makes it a system job: one replica on every node that fits"),
-    key("timeout", "batch jobs: a run that takes longer is stopped"),
+    key("timeout", "batch jobs and workflows: a run that takes longer has failed"),
+    key(
+        "cleanup_timeout",
+        "with steps: time for cleanup after a timeout or a cancel [default: 5m]",
+    ),
     key("completions", "batch jobs: the number of runs that have to succeed [default: 1]"),
     key("parallelism", "batch jobs: the maximum number of runs at the same time [default: all]"),
     key("retries", "batch jobs: how often failed runs are rescheduled [default: 0]"),
@@ -88,7 +97,7 @@ pub(super) const JOB: &[Key] = &[
 pub(super) const STEP: &[Key] = &[
     key(
         "needs",
-        "steps that end before: one, a list, or a map to how they have to end: succeeded, failed, ended",
+        "steps that end before: one, a list, or a map to succeeded, passed (not skipped), failed or ended",
     ),
     key("when", "a condition; the step is skipped if it does not hold"),
     key("run", "a script for /bin/sh -e, instead of command"),
@@ -122,7 +131,7 @@ pub(super) const STEP: &[Key] = &[
     key("until", "check: the condition"),
     key("redo", "check: the step that runs again while it does not hold"),
     key("every", "check: the pause before that [default: 1s]"),
-    key("else", "what happens without a yes in time: fail, skip or continue [default: fail]"),
+    key("else", "what happens without an answer in time: fail, skip or continue [default: fail]"),
 ];
 
 /// Keys of a trigger.
@@ -136,7 +145,10 @@ pub(super) const TRIGGER: &[Key] = &[
     key("missed", "runs for times at which no server was up: one, none or all [default: one]"),
     key("event", "what happens to job: completed, failed or deployed"),
     key("job", "event: the job of the project"),
-    key("variable", "the path of a variable of the project that is written"),
+    key(
+        "variable",
+        "the path of a variable that is written: of the job, its project or the cluster",
+    ),
     key("webhook", "true: programs start it; orch runs hook JOB prints the address and the secret"),
     key("inputs", "values for inputs; expressions can read trigger"),
     key(

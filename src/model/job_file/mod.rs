@@ -30,6 +30,7 @@ mod resources;
 mod rules;
 mod schedule;
 mod secrets;
+mod step_checks;
 mod steps;
 mod task;
 mod templates;
@@ -55,7 +56,7 @@ pub use rules::read_policies;
 pub use text::decode;
 pub use variables::warnings;
 pub use words::image_problem;
-pub(crate) use words::is_volume_name;
+pub(crate) use words::{is_volume_name, path_problem};
 
 use self::documents::{documents, items};
 use self::reader::Report;

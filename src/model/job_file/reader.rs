@@ -349,6 +349,11 @@ impl<'n> Fields<'n> {
         if self.path.is_empty() { key.to_owned() } else { format!("{}.{key}", self.path) }
     }
 
+    /// Whether these are the keys of a step, or of a batch job with a trigger.
+    pub(super) fn is_of_step(&self) -> bool {
+        self.path.starts_with("steps.") || self.get("trigger").is_some()
+    }
+
     pub(super) fn len(&self) -> usize {
         self.entries.len()
     }

@@ -1,4 +1,4 @@
-//! Reads the steps of a workflow, and checks that each only reads what is there when it begins.
+//! Reads the steps of a workflow.
 
 use std::collections::BTreeMap;
 
@@ -6,17 +6,18 @@ use super::job::{DAY, LONG};
 use super::policy::delay;
 use super::reader::{Elsewhere, Fields, Item, Report};
 use super::tree::{Entry, Node, Value as Tree};
-use super::workflow::{Around, chosen, kinds, value};
+use super::workflow::{Around, chosen, json_value, kinds, value};
 use super::{artifacts, keys, task};
 use crate::limits::{
     ATTEMPTS_MAX, CONCURRENCY_MAX, MATRIX_CELLS_MAX, STEPS_MAX, TASK_OPTION_ITEMS_MAX,
 };
-use crate::model::expression::{Expression, Value, script, text};
+use crate::model::expression::{Value, script, text};
+use crate::model::job::TaskRuntime;
 use crate::model::name::{JobName, TaskName, TokenName};
 use crate::model::time::Millis;
 use crate::model::workflow::{
     Action, Awaits, Axis, Concurrency, Failure, Gate, JobStep, Need, Otherwise, Retry, Step,
-    TaskStep, Until, Workflow,
+    TaskStep, Until,
 };
 
 /// The keys of each kind of step, beside those of all.
@@ -48,6 +49,10 @@ pub(super) fn read(item: &Item<'_>, around: &Around<'_>, report: &mut Report) ->
         of_step.check_keys(report, &known, &[Elsewhere { keys: keys::JOB, remedy }]);
         steps.extend(step(key, &item, &of_step, &names, around, report));
     }
+    let is_optional: Vec<bool> = steps.iter().map(Step::is_optional_approval).collect();
+    for need in steps.iter_mut().flat_map(|step| &mut step.needs) {
+        need.accepts_skip &= is_optional.get(usize::from(need.step)) == Some(&true);
+    }
     steps
 }
 
@@ -59,7 +64,11 @@ pub(super) fn plain(fields: &Fields<'_>, around: &Around<'_>, report: &mut Repor
         }
     }
     let name = around.name.as_str();
-    let task = task::read(name.parse().ok()?, fields, report)?;
+    let mut task = task::read(name.parse().ok()?, fields, report)?;
+    // As in a batch job without a trigger.
+    if task.runtime != TaskRuntime::Process {
+        task.labels.clone_from(around.labels);
+    }
     let attempts = fields.get("retries").and_then(|item| item.number_u32(report, 0..=ATTEMPTS_MAX));
     let timeout = fields.get("timeout").and_then(|item| item.duration(report, Millis(1)..=LONG));
     Some(Step {
@@ -101,7 +110,14 @@ fn step(
     if gate.is_some() || job.is_some() {
         let kind = "steps that run a task";
         only(&TASK_ONLY, kind, report);
-        only(&["image", "command", "matrix", "max_parallel", "retry", "concurrency"], kind, report);
+        only(&["matrix", "max_parallel", "retry", "concurrency", "placement"], kind, report);
+        only(&keys::names(keys::TASK).collect::<Vec<_>>(), kind, report);
+    } else if fields.get("matrix").is_none() {
+        only(&["max_parallel"], "steps with a matrix", report);
+    }
+    // Without a value, these would let through what they should stop.
+    for key in ["gate", "from", "when"] {
+        fields.lacks_value(report, key);
     }
     if job.is_none() {
         only(&["set"], "steps with job", report);
@@ -149,13 +165,18 @@ fn needs(item: &Item<'_>, names: &[&str], report: &mut Report) -> Vec<Need> {
         for (name, _, item) in fields.each() {
             let step = index(&item, name, names, report);
             let until = chosen(&item, &Until::WORDS, report).unwrap_or_default();
-            found.extend(step.map(|step| Need { step, until }));
+            let accepts_skip = until == Until::Succeeded;
+            found.extend(step.map(|step| Need { step, until, accepts_skip }));
         }
     } else {
         for item in item.list_or_one(report, STEPS_MAX, wanted).unwrap_or_default() {
             let name = item.text(report, "the name of a step");
             let step = name.and_then(|name| index(&item, &name, names, report));
-            found.extend(step.map(|step| Need { step, until: Until::default() }));
+            found.extend(step.map(|step| Need {
+                step,
+                until: Until::default(),
+                accepts_skip: false,
+            }));
         }
     }
     found
@@ -278,6 +299,9 @@ fn read_gate(
         1 => Awaits::Signal { answers },
         2 => {
             let item = needed("for", "say how long, for example 10m")?;
+            if let Some(item) = fields.get("timeout") {
+                item.wrong(report, "does not apply to a sleep gate; remove it");
+            }
             let timeout = item.duration(report, Millis(1)..=LONG)?;
             return Some(Gate { awaits: Awaits::Sleep, timeout, otherwise: Otherwise::default() });
         }
@@ -317,7 +341,13 @@ fn start_job(
     let given = fields.get("set");
     if let Some(fields) = given.as_ref().and_then(|item| item.fields(report, "a map")) {
         for (key, _, item) in fields.each() {
-            set.insert(key.to_owned(), value(item.node));
+            // Any other list or map is JSON for an input of a workflow.
+            let is_json = !JobStep::KEYS.contains(&key)
+                && matches!(item.node.value, Tree::List(_) | Tree::Map(_));
+            set.insert(
+                key.to_owned(),
+                if is_json { json_value(item.node) } else { value(item.node) },
+            );
         }
     }
     Some(JobStep { job: name, set })
@@ -357,6 +387,9 @@ fn run_task(
     if run.is_some() {
         task.command.clear();
     }
+    let labels =
+        fields.get("labels").map(|item| task::text_map(&item, task::Texts::Labels, report));
+    task.labels = labels.unwrap_or_default();
     let placement = fields.get("placement").map(|item| {
         let reader = super::dependencies::Reader { project: Some(around.project), name: None };
         super::job::placement(&item, None, reader, report)
@@ -371,157 +404,4 @@ fn run_task(
         artifacts: artifacts::read(fields, report),
         heartbeat: heartbeat.and_then(|item| item.duration(report, Millis::from_secs(1)..=LONG)),
     })
-}
-
-/// Checks that steps don't need each other in a circle, and that expressions only read what is there.
-pub(super) fn check(
-    workflow: &Workflow,
-    steps: Option<&Item<'_>>,
-    fields: &Fields<'_>,
-    report: &mut Report,
-) {
-    let items: BTreeMap<&str, Item<'_>> = match steps.map(|item| &item.node.value) {
-        Some(Tree::Map(_)) => {
-            let found = steps.and_then(|item| item.fields(&mut Report::default(), ""));
-            found
-                .map(|found| found.each().map(|(name, _, item)| (name, item)).collect())
-                .unwrap_or_default()
-        }
-        _ => BTreeMap::new(),
-    };
-    for (index, step) in (0..).zip(&workflow.steps) {
-        let whole = items.get(step.name.as_str());
-        let before = workflow.before(index);
-        let inner = whole.and_then(|item| item.fields(&mut Report::default(), ""));
-        let inner = inner.as_ref().unwrap_or(fields);
-        // The key that an expression belongs to, or the whole step.
-        let mut wrong = |key: &str, why: String| {
-            let first = key.split('.').next().unwrap_or_default();
-            match (inner.get(first), whole) {
-                (Some(item), _) => item.wrong_as_written(report, why),
-                (None, Some(item)) => item.wrong_as_written(report, why),
-                (None, None) => report.add(fields.at, key, why),
-            }
-        };
-        if before.get(usize::from(index)) == Some(&true) {
-            wrong("needs", "makes a circle: the step would wait for itself".to_owned());
-            continue;
-        }
-        let mut look = |key: &str, found: Result<Vec<Expression>, String>| match found {
-            Err(why) => wrong(key, why),
-            Ok(found) => {
-                for path in found.iter().flat_map(Expression::references) {
-                    if let Err(why) = readable(workflow, step, &before, &path) {
-                        wrong(key, why);
-                    }
-                }
-            }
-        };
-        let expressions = |text: &str| text::expressions(text).map_err(|why| why.to_string());
-        let condition =
-            |text: &str| text::condition(text).map(|one| vec![one]).map_err(|why| why.to_string());
-        if let Some(when) = &step.when {
-            look("when", condition(when));
-        }
-        for axis in step.matrix.values() {
-            if let Axis::Expression(text) = axis {
-                look("matrix", expressions(text));
-            }
-        }
-        if let Some(group) = &step.concurrency {
-            look("concurrency", expressions(&group.group));
-        }
-        match &step.action {
-            Action::Task(task) => {
-                if let Some(run) = &task.run {
-                    look("run", expressions(run));
-                }
-                for one in &task.spec.tasks {
-                    let _ = TaskStep::texts(&mut one.clone(), |field, text| {
-                        look(field, expressions(text));
-                        Ok::<(), ()>(())
-                    });
-                }
-            }
-            Action::Job(job) => {
-                let mut texts = Vec::new();
-                job.set.values().for_each(|value| collect(value, &mut texts));
-                texts.into_iter().for_each(|text| look("set", expressions(text)));
-            }
-            Action::Gate(gate) => {
-                if let Awaits::Check { until, redo, .. } = &gate.awaits {
-                    look("until", condition(until));
-                    if before.get(usize::from(*redo)) != Some(&true) {
-                        wrong("redo", "is no step that this one needs; add it to needs".to_owned());
-                    }
-                }
-            }
-        }
-    }
-}
-
-fn collect<'v>(value: &'v Value, texts: &mut Vec<&'v str>) {
-    match value {
-        Value::Text(text) => texts.push(text),
-        Value::List(items) => items.iter().for_each(|item| collect(item, texts)),
-        Value::Map(map) => map.values().for_each(|item| collect(item, texts)),
-        _ => {}
-    }
-}
-
-/// Whether what an expression reads is there when the step begins.
-fn readable(
-    workflow: &Workflow,
-    step: &Step,
-    before: &[bool],
-    path: &[&str],
-) -> Result<(), String> {
-    let among = |what: &str, name: &str, known: Vec<&str>| match known.contains(&name) {
-        true => Ok(()),
-        false if known.is_empty() => Err(format!("reads {}; there is no {what}", path.join("."))),
-        false => Err(format!(
-            "reads {}; there is no {what} {name}, only {}",
-            path.join("."),
-            known.join(", ")
-        )),
-    };
-    match path {
-        ["inputs", name, ..] => {
-            among("input", name, workflow.inputs.keys().map(String::as_str).collect())
-        }
-        ["matrix", name, ..] => {
-            among("matrix", name, step.matrix.keys().map(String::as_str).collect())
-        }
-        ["run", name, ..] => among("field", name, vec!["id", "number", "job", "project"]),
-        ["inputs" | "matrix" | "run" | "trigger" | "steps"] | ["trigger", ..] => Ok(()),
-        ["steps", name, rest @ ..] => {
-            let Some((index, other)) = workflow.step(name) else {
-                let known = workflow.steps.iter().map(|step| step.name.as_str()).collect();
-                return among("step", name, known);
-            };
-            if before.get(usize::from(index)) != Some(&true) {
-                return Err(format!(
-                    "reads {}, which need not be done; add {name} to needs",
-                    path.join(".")
-                ));
-            }
-            let mut known = vec!["status"];
-            match &other.action {
-                Action::Task(task) => known.extend(task.outputs.keys().map(String::as_str)),
-                Action::Gate(gate) => {
-                    let answers = gate.awaits.answers();
-                    known.extend(
-                        answers.into_iter().flat_map(|answers| answers.keys()).map(String::as_str),
-                    );
-                    known.extend(answers.map(|_| "by"));
-                }
-                Action::Job(_) => {}
-            }
-            rest.first().map_or(Ok(()), |field| among("output", field, known))
-        }
-        [other, ..] => Err(format!(
-            "reads {other}, which does not exist; there are inputs, steps, matrix, trigger and run"
-        )),
-        [] => Ok(()),
-    }
 }

@@ -143,7 +143,9 @@ pub(super) fn read(name: TaskName, fields: &Fields<'_>, report: &mut Report) -> 
         }),
         working_dir: fields.get("working_dir").and_then(|item| {
             let path = item.text(report, "an absolute path")?;
-            if let Some(problem) = path_problem(&path) {
+            // With an expression at its beginning, it is checked when that is filled in.
+            let is_filled = path.starts_with("${{") && fields.is_of_step();
+            if let Some(problem) = path_problem(&path).filter(|_| !is_filled) {
                 item.wrong(report, problem);
             }
             Some(path)

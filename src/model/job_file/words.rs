@@ -104,7 +104,7 @@ pub(super) const CAPABILITIES: [&str; 42] = [
 ];
 
 /// The problem of a path; none if it is valid.
-pub(super) fn path_problem(path: &str) -> Option<String> {
+pub(crate) fn path_problem(path: &str) -> Option<String> {
     if !path.starts_with('/') {
         return Some(format!("{path:?} is not an absolute path; start it with /"));
     }

@@ -7,7 +7,7 @@ use super::job::LONG;
 use super::keys;
 use super::reader::{Fields, Item, Report, word};
 use super::tree::{Node, Value as Tree};
-use super::{schedule, secrets, steps};
+use super::{schedule, secrets, step_checks, steps};
 use crate::limits::{RUN_VALUES_MAX, TRIGGERS_MAX};
 use crate::model::expression::{Value, text};
 use crate::model::job::{JobKind, JobSpec};
@@ -23,6 +23,7 @@ pub(super) struct Around<'a> {
     pub(super) project: &'a ProjectName,
     pub(super) name: &'a JobName,
     pub(super) priority: u8,
+    pub(super) labels: &'a BTreeMap<String, String>,
     pub(super) placement: &'a crate::model::job::Placement,
 }
 
@@ -55,16 +56,34 @@ pub(super) fn chosen<T: Copy>(
     found
 }
 
-/// Any value of the file.
+/// Any value of the file. A number that would be printed differently stays a text: `3.10`.
 pub(super) fn value(node: &Node) -> Value {
+    read_value(node, true)
+}
+
+/// Like [`value`], with every number as a number.
+pub(super) fn json_value(node: &Node) -> Value {
+    read_value(node, false)
+}
+
+fn value_for(kind: ValueKind, node: &Node) -> Value {
+    read_value(node, kind == ValueKind::String)
+}
+
+fn read_value(node: &Node, as_written: bool) -> Value {
+    let inner = |node| read_value(node, as_written);
     match &node.value {
         Tree::Null => Value::Null,
         Tree::Bool(is) => Value::Bool(*is),
-        Tree::Number(text) => serde_json::from_str(text).unwrap_or_else(|_| text.as_str().into()),
+        Tree::Number(text) => {
+            let number = serde_json::from_str::<Value>(text).ok();
+            let number = number.filter(|number| !as_written || number.to_string() == *text);
+            number.unwrap_or_else(|| text.as_str().into())
+        }
         Tree::Text(text) => text.as_str().into(),
-        Tree::List(items) => Value::List(items.iter().map(value).collect()),
+        Tree::List(items) => Value::List(items.iter().map(inner).collect()),
         Tree::Map(entries) => Value::Map(
-            entries.iter().map(|entry| (entry.key.clone(), value(&entry.value))).collect(),
+            entries.iter().map(|entry| (entry.key.clone(), inner(&entry.value))).collect(),
         ),
     }
 }
@@ -116,13 +135,14 @@ pub(super) fn read(fields: &Fields<'_>, around: &Around<'_>, report: &mut Report
     let mut workflow = Workflow { inputs, plain: steps.is_none(), ..Workflow::default() };
     match &steps {
         Some(item) => {
-            workflow.timeout =
-                fields.get("timeout").and_then(|item| item.duration(report, Millis(1)..=LONG));
+            let mut time = |key| fields.get(key)?.duration(report, Millis(1)..=LONG);
+            (workflow.timeout, workflow.cleanup_timeout) =
+                (time("timeout"), time("cleanup_timeout"));
             workflow.steps = steps::read(item, around, report);
         }
         None => workflow.steps.extend(steps::plain(fields, around, report)),
     }
-    steps::check(&workflow, steps.as_ref(), fields, report);
+    step_checks::check(&workflow, steps.as_ref(), fields, report);
     if let Some(item) = fields.get("trigger") {
         workflow.triggers = triggers(&item, &workflow, around, report);
     }
@@ -162,7 +182,11 @@ fn input(item: &Item<'_>, report: &mut Report) -> Option<Input> {
     fields.check_keys(report, keys::INPUT, &[]);
     let kind = fields.get("type").and_then(|item| chosen(&item, &ValueKind::WORDS, report));
     let kind = kind.unwrap_or_default();
-    let mut of_kind = |item: &Item<'_>| match kind.check(value(item.node)) {
+    let mut of_kind = |item: &Item<'_>| match kind.check(value_for(kind, item.node)) {
+        Ok(value) if text::any_expression(&value) => {
+            item.wrong_as_written(report, step_checks::NOT_FILLED);
+            None
+        }
         Ok(value) => Some(value),
         Err(why) => {
             item.wrong(report, why);
@@ -170,13 +194,8 @@ fn input(item: &Item<'_>, report: &mut Report) -> Option<Input> {
         }
     };
     let default = fields.get("default").and_then(|item| of_kind(&item));
-    let choices = fields.get("choices");
-    let choices = choices.map(|item| match &item.node.value {
-        Tree::List(_) => item,
-        _ => item.clone(),
-    });
     let mut values = Vec::new();
-    if let Some(item) = choices {
+    if let Some(item) = fields.get("choices") {
         let Tree::List(items) = &item.node.value else {
             item.wrong(report, "is no list; use [ VALUE, … ]");
             return None;
@@ -201,8 +220,15 @@ fn triggers(
         Tree::List(_) => item.list(report, TRIGGERS_MAX, "a list of triggers").unwrap_or_default(),
         _ => vec![item.clone()],
     };
-    let triggers = items.iter().filter_map(|item| trigger(item, workflow, around, report));
-    triggers.collect()
+    let mut triggers: Vec<Trigger> = Vec::new();
+    for item in &items {
+        let Some(new) = trigger(item, workflow, around, report) else { continue };
+        if new.on == On::Webhook && triggers.iter().any(|known| known.on == On::Webhook) {
+            item.wrong(report, "is a second webhook, but a job has one address; remove it");
+        }
+        triggers.push(new);
+    }
+    triggers
 }
 
 fn trigger(
@@ -226,6 +252,9 @@ fn trigger(
         if let Some(item) = fields.get(key).filter(|_| !is_schedule) {
             item.wrong(report, "applies to schedules only; remove it, or set cron or every");
         }
+    }
+    if let Some(item) = fields.get("job").filter(|_| fields.get("event").is_none()) {
+        item.wrong(report, "applies to event only; remove it, or set event");
     }
     let on = if is_schedule {
         On::Schedule(schedule::read(&fields, report)?)
@@ -259,17 +288,22 @@ fn trigger(
         given.as_ref().and_then(|item| item.fields(report, "a map from input to value"))
     {
         for (name, at, item) in fields.each() {
-            let value = value(item.node);
-            match workflow.inputs.get(name) {
+            let input = workflow.inputs.get(name);
+            let value = value_for(input.map(|input| input.kind).unwrap_or_default(), item.node);
+            match input {
                 None => report.add(at, &item.path, "is no input of the job; add it under inputs"),
-                Some(input) if !has_expression(&value) => {
-                    if let Err(why) = input.kind.check(value.clone()) {
+                Some(input) if !text::any_expression(&value) => {
+                    if let Err(why) = input.check(value.clone()) {
                         item.wrong(report, why);
                     }
                 }
                 Some(_) => {}
             }
-            check_texts(&value, &item, report);
+            value.each_text(&mut |text| {
+                if let Err(why) = check_text(text, &on) {
+                    item.wrong_as_written(report, why);
+                }
+            });
             inputs.insert(name.to_owned(), value);
         }
     }
@@ -285,33 +319,22 @@ fn trigger(
     Some(Trigger { on, inputs, overlap: overlap.unwrap_or_default() })
 }
 
-fn has_expression(value: &Value) -> bool {
-    match value {
-        Value::Text(text) => text::has_expression(text),
-        Value::List(items) => items.iter().any(has_expression),
-        Value::Map(map) => map.values().any(has_expression),
-        _ => false,
-    }
-}
-
-/// Checks the expressions of a trigger, which only know what has happened.
-fn check_texts(value: &Value, item: &Item<'_>, report: &mut Report) {
-    match value {
-        Value::Text(text) => match text::expressions(text) {
-            Err(why) => item.wrong_as_written(report, why.to_string()),
-            Ok(found) => {
-                let references: Vec<_> = found.iter().flat_map(|one| one.references()).collect();
-                if let Some(other) = references.iter().find(|path| path.first() != Some(&"trigger"))
-                {
-                    let why = format!("reads {}; a trigger only knows trigger", other.join("."));
-                    item.wrong_as_written(report, why);
+/// Checks the expressions of a trigger, which can only read what has happened.
+fn check_text(text: &str, on: &On) -> Result<(), String> {
+    for one in text::expressions(text).map_err(|why| why.to_string())? {
+        for path in one.references() {
+            match path[..] {
+                ["trigger"] => {}
+                ["trigger", field, ..] if on.fields().contains(&field) || one.asks_for(&path) => {}
+                ["trigger", field, ..] => {
+                    let known = on.fields().join(", ");
+                    return Err(format!("reads trigger.{field}; this trigger has only {known}"));
                 }
+                _ => return Err(format!("reads {}; a trigger only knows trigger", path.join("."))),
             }
-        },
-        Value::List(items) => items.iter().for_each(|value| check_texts(value, item, report)),
-        Value::Map(map) => map.values().for_each(|value| check_texts(value, item, report)),
-        _ => {}
+        }
     }
+    Ok(())
 }
 
 fn notice(item: &Item<'_>, report: &mut Report) -> Option<Notice> {
@@ -334,6 +357,8 @@ fn notice(item: &Item<'_>, report: &mut Report) -> Option<Notice> {
     // A problem does not repeat the text, which is a credential.
     if webhook == Notice::HIDDEN {
         item.wrong_as_written(report, "is never shown; set the address again, or { secret: NAME }");
+    } else if text::has_expression(&webhook) {
+        item.wrong_as_written(report, step_checks::NOT_FILLED);
     } else if !Notice::is_address(&webhook) {
         item.wrong_as_written(report, "is not a valid address; start it with https://");
     }

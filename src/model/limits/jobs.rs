@@ -107,6 +107,8 @@ pub const STEPS_MAX: usize = 500;
 pub const RUN_VALUES_MAX: usize = 100;
 /// Bytes of all inputs of a run, or of all outputs of a step.
 pub const RUN_VALUES_BYTES_MAX: usize = 64 << 10;
+/// The default of `cleanup_timeout`, in milliseconds.
+pub const CLEANUP_MS_DEFAULT: u64 = 5 * 60 * 1000;
 /// Triggers of one workflow.
 pub const TRIGGERS_MAX: usize = 32;
 /// Bytes of the body of a call to a workflow's webhook.

@@ -10,6 +10,7 @@ use crate::model::project::{ISOLATED_VOLUME, Settings};
 use crate::model::quota::Measure;
 use crate::model::variable::Layer;
 use crate::model::work::{self, Meter};
+use crate::model::workflow::{On, Step, Trigger};
 use crate::state::apply::Change;
 use crate::state::format::SECOND;
 use crate::state::variables::reads_too_much;
@@ -163,12 +164,26 @@ impl State {
 
     /// The job with what its templates make now. Steps get theirs when they are placed.
     fn configured(&self, spec: &Arc<JobSpec>, meter: &Meter) -> Result<Arc<JobSpec>, Rejected> {
-        if spec.kind == JobKind::Workflow || !spec.has_templates() {
+        if !spec.has_templates() {
             return Ok(spec.clone());
         }
         let id = spec.id();
         let refused = |why| Rejected::new(RejectedCode::Invalid, format!("job {id}: {why}"));
-        self.variables.render(&id, spec, meter).map(Arc::new).map_err(refused)
+        let Some(workflow) = &spec.workflow else {
+            return self.variables.render(&id, spec, meter).map(Arc::new).map_err(refused);
+        };
+        // An earlier step may write what is missing, and so does what starts a variable trigger.
+        let is_certain = |step: &Step, task: &JobSpec| {
+            let paths = Paths::of_tasks(&task.tasks);
+            let writes =
+                |trigger: &Trigger| matches!(&trigger.on, On::Variable(path) if paths.meets(path));
+            step.needs.is_empty() && step.when.is_none() && !workflow.triggers.iter().any(writes)
+        };
+        let mut missing = self.variables.missing_in(&id, workflow, meter);
+        match missing.find(|(step, task, _)| !self.is_format_2() && is_certain(step, task)) {
+            Some((.., why)) => Err(refused(why)),
+            None => Ok(spec.clone()),
+        }
     }
 }
 

@@ -152,10 +152,10 @@ impl Change<'_> {
             ProjectChange::Pause { stop } => self.pause_project(known?, *stop),
             ProjectChange::Complete => self.complete(known?),
             ProjectChange::Delete { cascade } => self.delete(known?, *cascade),
-            ProjectChange::Restore { length, checksum } => {
-                let saved = self.uploaded(*length, *checksum)?;
-                self.restore_project(name, &saved)
-            }
+            ProjectChange::Restore { length, checksum } => self
+                .with_uploaded((*length, *checksum), |change, saved| {
+                    change.restore_project(name, &saved)
+                }),
             // Volumes outlive their project.
             ProjectChange::Name { name: owned, action } => self.change_name(name, owned, action),
         }?;

@@ -8,6 +8,7 @@ use super::run::cells_of;
 use super::{Cell, Run, Source, StepState};
 use crate::limits::{
     CONCURRENCY_GROUP_BYTES_MAX, LARGE_RUN_CELLS, MATRIX_CELLS_MAX, MESSAGE_BYTES_MAX,
+    RUN_DEPTH_MAX,
 };
 use crate::model::allocation::StopReason;
 use crate::model::expression::{Scope, Value, text};
@@ -74,6 +75,9 @@ impl Change<'_> {
         if run.status != RunStatus::Running {
             return;
         }
+        if !self.state.is_format_2() {
+            self.update_groups(run);
+        }
         let workflow = run.workflow.clone();
         loop {
             let mut changed = false;
@@ -83,7 +87,7 @@ impl Change<'_> {
                     continue;
                 }
                 self.work.add_each(step.needs.len() / 8, cost::SCAN);
-                match turn(run, step) {
+                match turn(run, index, step) {
                     Turn::NotYet => continue,
                     _ if self.must_pause() => return self.later(FollowUp::Advance(run.id.clone())),
                     Turn::Now => self.open(run, index, step),
@@ -126,7 +130,11 @@ impl Change<'_> {
             let holds = step.when.as_ref().map_or(Ok(true), |when| {
                 text::holds(when, scope).map_err(|error| format!("when {error}"))
             });
-            holds.and_then(|holds| Ok((holds, axes(step, scope)?)))
+            match holds? {
+                // Its matrix may read what only exists if the condition holds.
+                false if !scope.is_format_2() => Ok::<_, String>((false, Default::default())),
+                holds => Ok((holds, axes(step, scope)?)),
+            }
         });
         let (axes, total) = match opened {
             Ok((true, found)) => found,
@@ -183,16 +191,18 @@ impl Change<'_> {
         loop {
             let state = &run.steps[usize::from(index)];
             let begun = state.cells.len() as u32;
-            let most = step.max_parallel.unwrap_or(u32::MAX);
-            if run.cancelled || begun >= state.total || begun - state.ended >= most {
+            let has_more = begun < state.total || state.repeats.is_some();
+            let max = step.max_parallel.unwrap_or(u32::MAX);
+            if run.stops(index) || !has_more || state.open_cells() >= max {
                 return;
             }
             if begun > 0 && self.must_pause() {
                 return self.later(FollowUp::Advance(run.id.clone()));
             }
+            let cell = self.reset_next_cell(run, index).unwrap_or(begun);
             match &step.action {
-                Action::Task(_) => self.queue(run, index, begun, step),
-                Action::Job(job) => self.start_child(run, index, job, step.timeout),
+                Action::Task(_) => self.queue(run, index, cell, step),
+                Action::Job(job) => self.start_child(run, index, job),
                 Action::Gate(gate) => self.open_gate(run, index, gate),
             }
         }
@@ -214,8 +224,8 @@ impl Change<'_> {
                 name => name.map_err(|error| self.shortened(&error.0, CONCURRENCY_GROUP_BYTES_MAX)),
             }
         });
-        let mut state =
-            Cell { status: StepStatus::Queued, since: self.stamp.at, ..Cell::default() };
+        let known = run.cell(index, cell).map(|cell| (**cell).clone()).unwrap_or_default();
+        let mut state = Cell { status: StepStatus::Queued, since: self.stamp.at, ..known };
         match group.transpose() {
             Ok(None) => {}
             Ok(Some(name)) => {
@@ -263,7 +273,8 @@ impl Change<'_> {
         self.change_cell(run, index, cell, |state| {
             state.status = status;
             state.reason.clone_from(why);
-            (state.due, state.child, state.group, state.has_place) = (None, None, None, false);
+            (state.due, state.child, state.group) = (None, None, None);
+            (state.has_place, state.suspended) = (false, false);
         });
         if let Some((name, _)) = group {
             self.later(FollowUp::FillGroup(run.id.job.project.clone(), name));
@@ -279,12 +290,21 @@ impl Change<'_> {
         state.failed += u32::from(status == StepStatus::Failed);
         let (total, failed) = (state.total, state.failed);
         let is_open = state.has_open_cells();
-        if state.ended < total && !run.cancelled {
+        let (is_whole, is_stopped) = (state.ended >= total, run.stops(index));
+        if !is_whole && !is_stopped {
             return self.fill_up(run, index, step);
         }
+        let has_succeeded = || {
+            let cells = &run.steps[usize::from(index)].cells;
+            self.work.add_each(cells.len(), cost::SCAN);
+            is_whole && cells.values().all(|cell| cell.status == StepStatus::Succeeded)
+        };
         match status {
             _ if is_open => {}
-            _ if run.cancelled => self.end_step(run, index, StepStatus::Cancelled, ""),
+            _ if is_stopped && (run.stop.is_none() || !has_succeeded()) => {
+                let (status, why) = run.status_when_stopped();
+                self.end_step(run, index, status, why);
+            }
             _ if failed == 0 => self.end_step(run, index, status, why),
             _ if total == 1 => self.end_step(run, index, StepStatus::Failed, why),
             _ => {
@@ -307,10 +327,20 @@ impl Change<'_> {
     }
 
     /// Ends a run.
-    fn end_run(&mut self, run: &mut Run) {
-        let failed = run.steps.iter().zip(&run.workflow.steps);
-        let mut failed = failed.filter(|(state, _)| state.status == StepStatus::Failed);
+    pub(super) fn end_run(&mut self, run: &mut Run) {
+        // After a cancel, only the cleanup can fail.
+        let is_stopped = run.stop.take().is_some();
+        let counts =
+            |step: &Step| !is_stopped || step.needs.iter().any(|need| need.until == Until::Ended);
+        let steps = run.steps.iter().zip(&run.workflow.steps);
+        let mut failed =
+            steps.filter(|(state, step)| state.status == StepStatus::Failed && counts(step));
         let (status, reason) = match failed.next() {
+            Some((state, step)) if is_stopped && !run.aborted => {
+                run.cancelled = false;
+                let why = format!("{}; {} failed: {}", run.reason, step.name, state.reason);
+                (RunStatus::Failed, why)
+            }
             _ if std::mem::take(&mut run.aborted) => {
                 run.cancelled = false;
                 (RunStatus::Failed, run.reason.clone())
@@ -331,7 +361,9 @@ impl Change<'_> {
         self.later(FollowUp::NextRun(run.id.job.clone()));
         let number = Some(run.id.number).filter(|_| self.state.is_bounded());
         self.later(FollowUp::Ended(run.id.job.clone(), number));
-        if let Some((source, details)) = Source::of_run(run) {
+        // Otherwise the failures of runs that start each other would never end.
+        if let Some((source, details)) = Source::of_run(run).filter(|_| run.depth <= RUN_DEPTH_MAX)
+        {
             self.happened(source, details, run.depth + 1);
         }
     }
@@ -376,6 +408,7 @@ impl Change<'_> {
         run.steps[usize::from(index)] = Arc::new(StepState {
             rounds: before.rounds + 1,
             began_at: before.began_at,
+            was_rejected: before.was_rejected,
             ..StepState::default()
         });
     }
@@ -386,20 +419,23 @@ fn story(word: &str, why: &str) -> String {
 }
 
 /// Whether the steps that it needs have ended as they should.
-fn turn(run: &Run, step: &Step) -> Turn {
-    if run.cancelled {
-        return Turn::Never(StepStatus::Cancelled, String::new());
-    }
-    if run.paused {
-        return Turn::NotYet;
-    }
+fn turn(run: &Run, index: u16, step: &Step) -> Turn {
     let status = |need: &Need| run.steps[usize::from(need.step)].status;
-    if step.needs.iter().any(|need| !status(need).ended()) {
+    let waits = || step.needs.iter().any(|need| !status(need).ended());
+    if run.stops(index) {
+        // A cleanup step that needs this one has to wait for the steps before it too.
+        return match run.cleanup_until().is_some() && waits() {
+            true => Turn::NotYet,
+            false => Turn::Never(StepStatus::Cancelled, String::new()),
+        };
+    }
+    if run.paused || waits() {
         return Turn::NotYet;
     }
     let is_met = |need: &&Need| match (need.until, status(need)) {
         (Until::Ended, _) => true,
         (Until::Failed, status) => status == StepStatus::Failed,
+        (Until::Passed, status) => status == StepStatus::Succeeded,
         (Until::Succeeded, status) => {
             matches!(status, StepStatus::Succeeded | StepStatus::Skipped)
         }
@@ -425,7 +461,13 @@ fn axes(step: &Step, scope: &dyn Scope) -> Result<(BTreeMap<String, Vec<Value>>,
     let mut axes = BTreeMap::new();
     for (name, axis) in &step.matrix {
         let values = match axis {
-            Axis::Values(values) => values.clone(),
+            Axis::Values(values) if scope.is_format_2() => values.clone(),
+            Axis::Values(values) => {
+                let values = values.iter().map(|value| text::fill_value(value, scope));
+                values
+                    .collect::<Result<_, _>>()
+                    .map_err(|error| format!("matrix.{name} {error}"))?
+            }
             Axis::Expression(expression) => {
                 match text::fill(expression, scope)
                     .map_err(|error| format!("matrix.{name} {error}"))?
@@ -457,7 +499,7 @@ fn axes(step: &Step, scope: &dyn Scope) -> Result<(BTreeMap<String, Vec<Value>>,
     Ok((axes, total as u32))
 }
 
-/// The state of a gate that was not passed.
+/// The state of a gate after its timeout.
 pub(super) fn of_otherwise(otherwise: Otherwise) -> StepStatus {
     match otherwise {
         Otherwise::Fail => StepStatus::Failed,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{Cell, Run};
+use super::Run;
 use crate::limits::{LOST_ATTEMPTS_MAX, RUN_VALUES_BYTES_MAX, STEP_ALLOCATIONS_KEPT};
 use crate::model::allocation::{
     AllocStatus, Allocation, Desired, Grant, Health, Note, StopReason, TaskState,
@@ -12,10 +12,10 @@ use crate::model::expression::Value;
 use crate::model::job::JobSpec;
 use crate::model::name::{AllocId, JobId};
 use crate::model::rules::{Check, images};
-use crate::model::run::{Attempt, Files, RunId, StepStatus};
+use crate::model::run::{Attempt, RunId, StepStatus};
 use crate::model::time::Millis;
 use crate::model::work;
-use crate::model::workflow::{Action, Failure, Step, TaskStep, Workflow};
+use crate::model::workflow::{Action, Failure, Step, TaskStep};
 use crate::state::apply::Change;
 use crate::state::{AllocChange, Placement, Rejected, RejectedCode, State, cost};
 
@@ -51,7 +51,7 @@ impl Change<'_> {
         let known = self.state.runs.all.get(&id)?;
         let state = known.cell(step, cell)?;
         let may_run = state.group.is_none() || state.has_place;
-        if state.status != StepStatus::Queued || !may_run || known.paused || known.cancelled {
+        if state.status != StepStatus::Queued || !may_run || known.paused || known.stops(step) {
             return None;
         }
         let workflow = known.workflow.clone();
@@ -65,10 +65,14 @@ impl Change<'_> {
         let (reserved, reserved_ports, ports) = self.state.fits_on(&node, &task.spec, &row)?;
         let mut run = self.run(&id)?;
         self.work.add(2 * work::of(&task.spec) + work::of(&task.artifacts));
-        let filled = self.in_scope(&run, Some((step, cell)), |scope| task.filled(scope));
-        let filled = filled.map_err(|why| Rejected::new(RejectedCode::Invalid, why));
-        let spec = match filled.and_then(|filled| self.accept_step(&id.job, task, filled)) {
-            Ok(spec) => spec,
+        let filled = self.in_scope(&run, Some((step, cell)), |scope| {
+            Ok((task.filled(scope)?, task.filled_artifacts(scope)?))
+        });
+        let filled = filled.map_err(|why: String| Rejected::new(RejectedCode::Invalid, why));
+        let accepted = filled
+            .and_then(|(spec, artifacts)| Ok((self.accept_step(&id.job, task, spec)?, artifacts)));
+        let (spec, artifacts) = match accepted {
+            Ok(accepted) => accepted,
             Err(Rejected { code, message }) => {
                 match code {
                     RejectedCode::Unchecked => self.wait_for_scanner(&mut run, step, cell, message),
@@ -82,7 +86,21 @@ impl Change<'_> {
         // The cells of a step often run the same.
         let last = self.state.newest_of(&row.job).next().and_then(|alloc| alloc.own_spec.as_ref());
         let spec = last.filter(|last| **last == spec).cloned().unwrap_or(spec);
-        let attempt = attempt(&run, &workflow, (step, cell), task, &self.work);
+        let earlier = run.cell(step, cell).cloned().unwrap_or_default();
+        let (files, optional_files) = self.files_for(&run, step);
+        let attempt = Attempt {
+            step,
+            name: of_step.name.clone(),
+            cell,
+            is_cell: !of_step.matrix.is_empty(),
+            number: earlier.attempt + 1,
+            files,
+            optional_files,
+            before: earlier.allocs.clone(),
+            outputs: !task.outputs.is_empty(),
+            artifacts,
+            heartbeat: task.heartbeat,
+        };
         let (number, label) = (attempt.number, attempt.label());
         let at = self.stamp.at;
         self.state.next_alloc += 1;
@@ -204,10 +222,18 @@ impl Change<'_> {
         }
         let Some(mut run) = self.run(&id) else { return };
         self.work.add(work::of(&alloc.tasks));
-        match outcome(alloc, of_step) {
+        let is_format_2 = self.state.is_format_2();
+        match outcome(alloc, of_step, is_format_2) {
             Ok(outputs) => {
+                let remark = undeclared(alloc, &outputs).filter(|_| !is_format_2);
                 self.change_cell(&mut run, step, cell, |cell| cell.outputs = outputs);
-                self.end_cell(&mut run, step, cell, StepStatus::Succeeded, "");
+                self.end_cell(
+                    &mut run,
+                    step,
+                    cell,
+                    StepStatus::Succeeded,
+                    &remark.unwrap_or_default(),
+                );
             }
             Err((failure, why)) => self.failed(&mut run, (step, cell), of_step, failure, &why),
         }
@@ -225,8 +251,10 @@ impl Change<'_> {
         failure: Failure,
         why: &str,
     ) {
-        if run.cancelled {
-            return self.end_cell(run, step, cell, StepStatus::Cancelled, why);
+        if run.stops(step) {
+            let (status, stopped) = run.status_when_stopped();
+            let why = if run.stop.is_some() && failure == Failure::Lost { stopped } else { why };
+            return self.end_cell(run, step, cell, status, why);
         }
         let known = run.cell(step, cell).map(|cell| (cell.failures, cell.lost));
         let (failures, lost) = known.unwrap_or_default();
@@ -293,64 +321,15 @@ impl Change<'_> {
     }
 }
 
-/// What the agent needs to know of the next attempt at a cell.
-fn attempt(
-    run: &Run,
-    workflow: &Workflow,
-    (step, cell): (u16, u32),
-    task: &TaskStep,
-    meter: &work::Meter,
-) -> Attempt {
-    let of_step = &workflow.steps[usize::from(step)];
-    let state = run.cell(step, cell).cloned().unwrap_or_default();
-    let mut files = Vec::new();
-    // Gates have no files, and pass on those that they were given.
-    let mut look: Vec<u16> = of_step.needs.iter().map(|need| need.step).collect();
-    let mut seen = vec![false; workflow.steps.len()];
-    while let Some(index) = look.pop() {
-        meter.add(cost::SCAN);
-        if std::mem::replace(&mut seen[usize::from(index)], true) {
-            continue;
-        }
-        let needed = &workflow.steps[usize::from(index)];
-        match &needed.action {
-            Action::Gate(_) => look.extend(needed.needs.iter().map(|need| need.step)),
-            Action::Task(task) if !task.artifacts.is_empty() => {
-                let cells = run.steps[usize::from(index)].cells.iter();
-                meter.add_each(cells.len(), cost::LOOKUP);
-                let done = cells.filter(|(_, cell)| cell.status == StepStatus::Succeeded);
-                files.extend(done.filter_map(|(cell, state): (&u32, &Arc<Cell>)| {
-                    let into = match needed.matrix.is_empty() {
-                        true => String::new(),
-                        false => format!("{}/{cell}", needed.name),
-                    };
-                    let (step, replaces) = (String::new(), Vec::new());
-                    Some(Files { from: *state.allocs.first()?, into, step, replaces })
-                }));
-            }
-            Action::Task(_) | Action::Job(_) => {}
-        }
-    }
-    files.sort_by_key(|files| files.from);
-    Attempt {
-        step,
-        name: of_step.name.clone(),
-        cell,
-        is_cell: !of_step.matrix.is_empty(),
-        number: state.attempt + 1,
-        files,
-        optional_files: Vec::new(),
-        before: state.allocs.clone(),
-        outputs: !task.outputs.is_empty(),
-        artifacts: task.artifacts.clone(),
-        heartbeat: task.heartbeat,
-    }
-}
-
 /// The outputs of an attempt that has ended, or why it failed.
-fn outcome(alloc: &Allocation, step: &Step) -> Result<BTreeMap<String, Value>, (Failure, String)> {
+fn outcome(
+    alloc: &Allocation,
+    step: &Step,
+    is_format_2: bool,
+) -> Result<BTreeMap<String, Value>, (Failure, String)> {
     let Action::Task(task) = &step.action else { return Ok(BTreeMap::new()) };
-    if alloc.status == AllocStatus::Complete {
+    let is_late = alloc.desired == Desired::Stop(StopReason::TimedOut) && !is_format_2;
+    if alloc.status == AllocStatus::Complete && !is_late {
         return outputs(alloc, task).map_err(|why| (Failure::Exit, why));
     }
     let any = |is: fn(&TaskState) -> bool| alloc.tasks.values().any(is);
@@ -373,6 +352,16 @@ fn outcome(alloc: &Allocation, step: &Step) -> Result<BTreeMap<String, Value>, (
         _ => Failure::Start,
     };
     Err((failure, message))
+}
+
+/// Names an output that no step can read: it may be a line of the value before it.
+fn undeclared(alloc: &Allocation, declared: &BTreeMap<String, Value>) -> Option<String> {
+    let mut written = alloc.tasks.values().flat_map(|state| state.outputs.keys());
+    let name = written.find(|name| !declared.contains_key(*name))?;
+    Some(format!(
+        "ignored {name:?} in $ORCH_OUTPUT, which is not in outputs; write a value of several lines as \
+         NAME<<END, the lines, and END"
+    ))
 }
 
 /// Checks what a step has written against what it promised.

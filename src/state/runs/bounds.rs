@@ -4,6 +4,7 @@
 //! could apply it fails its runs; see [`CellCount`].
 
 use super::Run;
+use super::cancel::StopMode;
 use crate::limits::{FORMAT_2_CELLS_MAX, PROJECT_CELLS_MAX, RUN_CELLS_MAX};
 use crate::model::name::ProjectName;
 use crate::model::run::RunId;
@@ -112,7 +113,7 @@ impl Change<'_> {
             }
         }
         for (id, why) in &chain {
-            self.cancel(id, "", why);
+            self.cancel(id, "", why, StopMode::Now);
         }
     }
 }

@@ -3,19 +3,19 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::cancel::StopMode;
 use super::start::Order;
-use super::{Parent, Run};
-use crate::limits::REPLICAS_MAX;
+use super::{Parent, Run, set};
 use crate::model::deployment::DeploymentStatus;
-use crate::model::expression::{Scope, Value, text};
-use crate::model::job::{JobKind, JobSpec, TaskRuntime};
+use crate::model::expression::Value;
+use crate::model::job::JobKind;
 use crate::model::name::JobId;
 use crate::model::powers::over_host;
 use crate::model::rules::images;
 use crate::model::run::{RunId, RunStatus, StepStatus};
 use crate::model::time::Millis;
 use crate::model::work;
-use crate::model::workflow::JobStep;
+use crate::model::workflow::{Action, JobStep};
 use crate::state::apply::Change;
 use crate::state::backlog::FollowUp;
 use crate::state::{Job, JobOutcome, Rejected, RejectedCode, Reply, State, cost};
@@ -35,14 +35,32 @@ impl State {
         }
     }
 
-    /// How a version of a job, or a run of a workflow, has ended.
-    fn child_outcome(&self, id: &JobId, number: u64) -> Outcome {
+    /// The run of a job that a step of `parent` has started.
+    fn child_run(&self, parent: &Run, id: &JobId, number: u64) -> Option<&Arc<Run>> {
+        let run = self.runs.get(&RunId { job: id.clone(), number: u32::try_from(number).ok()? });
+        let parent = Value::Text(parent.id.to_string());
+        let is_own = |run: &&Arc<Run>| {
+            run.trigger.get("kind") == Some(&"run".into())
+                && run.trigger.get("run") == Some(&parent)
+        };
+        run.filter(|run| self.is_format_2() || is_own(run))
+    }
+
+    /// How the version of a job, or the run of a workflow, that a step has started has ended.
+    fn child_outcome(&self, parent: &Run, index: u16) -> Outcome {
+        let cell = parent.cell(index, 0).filter(|cell| cell.status == StepStatus::Running)?;
+        let (id, number) = cell.child.as_ref().map(|(id, number)| (id, *number))?;
         let Some(job) = self.jobs.get(id) else { return Some(Err(format!("job {id} is gone"))) };
-        match job.spec().kind {
+        // The job may have got another type since.
+        let kind = if cell.child_run.is_some() { JobKind::Workflow } else { job.spec().kind };
+        let has_other_count = || !self.is_format_2() && job.spec_of(number).kind != kind;
+        let replaced = || {
+            let now = job.current().version;
+            Some(Err(format!("version {number} of {id} was superseded by version {now}")))
+        };
+        match kind {
             JobKind::Workflow => {
-                let number = u32::try_from(number).unwrap_or_default();
-                let run = self.runs.get(&RunId { job: id.clone(), number });
-                match run.map(|run| (run.status, &run.reason)) {
+                match self.child_run(parent, id, number).map(|run| (run.status, &run.reason)) {
                     None => Some(Err(format!("run {id}.{number} is gone"))),
                     Some((RunStatus::Succeeded, _)) => Some(Ok(())),
                     Some((status, reason)) if status.ended() => {
@@ -51,13 +69,22 @@ impl State {
                     Some(_) => None,
                 }
             }
+            JobKind::Batch { .. } if !self.is_format_2() && !job.runs_current(number) => replaced(),
+            JobKind::Batch { .. } if has_other_count() => replaced(),
             JobKind::Batch { .. } => match job.outcome {
                 Some(JobOutcome::Complete) => Some(Ok(())),
                 Some(JobOutcome::Failed) => Some(Err(format!("job {id} has failed"))),
                 None if job.stopped => Some(Err(format!("job {id} was stopped"))),
                 None => None,
             },
-            JobKind::Service { .. } | JobKind::System => self.deployed(id, job, number),
+            JobKind::Service { .. } | JobKind::System => {
+                let sets_replicas = matches!(&parent.workflow.steps[usize::from(index)].action,
+                    Action::Job(step) if step.set.contains_key("replicas"));
+                match self.deployed(id, job, number) {
+                    Some(Ok(())) if sets_replicas && has_other_count() => replaced(),
+                    outcome => outcome,
+                }
+            }
         }
     }
 
@@ -84,23 +111,24 @@ impl State {
 
 impl Change<'_> {
     /// Starts the job of a step.
-    pub(super) fn start_child(
-        &mut self,
-        run: &mut Run,
-        index: u16,
-        step: &JobStep,
-        timeout: Option<Millis>,
-    ) {
+    pub(super) fn start_child(&mut self, run: &mut Run, index: u16, step: &JobStep) {
         let child = step.id(&run.id.job);
         let is_workflow =
             self.state.job(&child).is_some_and(|job| job.spec().kind == JobKind::Workflow);
         if let Some(why) = self.state.at_rest(&child.project).filter(|_| is_workflow) {
             return self.try_later(run, (index, 0), PAUSED, why.to_string());
         }
-        let started = self
-            .in_scope(run, None, |scope| set(step, scope))
-            .map_err(invalid)
-            .and_then(|set| self.start_job(run, &child, set));
+        let is_format_2 = self.state.is_format_2();
+        if !is_format_2 && self.waits_for_turn(run, index, &child) {
+            return;
+        }
+        let started = match self.continue_child(run, index, &child) {
+            Some(number) => Ok(number),
+            None => self
+                .in_scope(run, None, |scope| set::filled(step, scope))
+                .map_err(invalid)
+                .and_then(|set| self.start_job(run, &child, set)),
+        };
         let number = match started {
             Ok(number) => number,
             Err(Rejected { code: RejectedCode::Unchecked, message }) => {
@@ -114,6 +142,7 @@ impl Change<'_> {
                 return self.end_cell(run, index, 0, StepStatus::Failed, &message);
             }
         };
+        let timeout = run.workflow.steps[usize::from(index)].timeout;
         let due = timeout.map(|timeout| self.stamp.at + timeout);
         self.change_cell(run, index, 0, |cell| {
             cell.due = due;
@@ -121,49 +150,137 @@ impl Change<'_> {
             cell.attempt = 1;
             cell.reason.clear();
             cell.child = Some((child.clone(), number));
+            cell.child_run = u32::try_from(number).ok().filter(|_| is_workflow && !is_format_2);
         });
         let label = run.label(index, 0);
         let what = self.state.child_name(&child, number);
         self.note(run, label, "started", "", &what);
-        if let Some(outcome) = self.state.child_outcome(&child, number) {
+        if let Some(outcome) = self.state.child_outcome(run, index) {
             self.child_ended(run, index, outcome);
         }
     }
 
-    /// Ends a step whose job takes too long. A run that it has started is cancelled; other jobs go on.
+    /// Queues a step until it has a batch job for itself, which has one execution at a time: until
+    /// the steps before it are done with the job, and the job has ended. Returns whether it waits.
+    fn waits_for_turn(&mut self, run: &mut Run, index: u16, child: &JobId) -> bool {
+        let job = self.state.job(child);
+        let batch = job.filter(|job| matches!(job.spec().kind, JobKind::Batch { .. }));
+        let cell = run.cell(index, 0).cloned().unwrap_or_default();
+        let is_busy = batch.is_some_and(|job| job.active());
+        let has_turn = match cell.group {
+            Some(_) => cell.has_place && !run.paused,
+            None => batch.is_none(),
+        };
+        if has_turn && !is_busy {
+            return false;
+        }
+        let group = cell.group.clone().unwrap_or_else(|| {
+            let name = format!("job {}", child.name);
+            self.later(FollowUp::FillGroup(child.project.clone(), name.clone()));
+            (name, self.stamp.index)
+        });
+        self.change_cell(run, index, 0, |cell| {
+            (cell.status, cell.due, cell.group) = (StepStatus::Queued, None, Some(group));
+            cell.child = has_turn.then(|| (child.clone(), 0));
+        });
+        true
+    }
+
+    /// After a retry: continues the run that the step has started before, unless its workflow has
+    /// changed since.
+    fn continue_child(&mut self, run: &Run, index: u16, child: &JobId) -> Option<u64> {
+        let number = run.cell(index, 0)?.child_run?.into();
+        let version = self.state.job(child)?.current().version;
+        let known =
+            self.state.child_run(run, child, number).filter(|run| run.version == version)?;
+        let id = known.id.clone();
+        let continues = match known.status {
+            RunStatus::Failed | RunStatus::Cancelled => {
+                self.retry_run(&id, None, &run.id.to_string()).is_ok()
+            }
+            _ => !known.cancelled,
+        };
+        continues.then_some(number)
+    }
+
+    /// Ends a step whose job takes too long.
     pub(super) fn child_late(&mut self, run: &mut Run, index: u16) {
         let timeout = run.workflow.steps[usize::from(index)].timeout.unwrap_or_default();
         let why = format!("took longer than its timeout of {timeout}");
         let child = run.cell(index, 0).and_then(|cell| cell.child.clone());
+        self.stop_batch(run, index);
         self.end_cell(run, index, 0, StepStatus::Failed, &why);
         if let Some((job, number)) = child {
             let number = u32::try_from(number).unwrap_or_default();
-            self.cancel(&RunId { job, number }, "", &why);
+            self.cancel(&RunId { job, number }, "", &why, StopMode::CleanUp);
+        }
+    }
+
+    /// Ends a step of a cancelled run, with the run or batch job that it has started; a deployment
+    /// continues. Before a cleanup, the step waits for that run.
+    pub(super) fn cancel_child(&mut self, run: &mut Run, index: u16, by: &str, why: &str) {
+        let child = run.cell(index, 0).and_then(|cell| cell.child.clone());
+        let child = child.filter(|(job, _)| self.is_workflow(job));
+        let child = child
+            .map(|(job, number)| RunId { job, number: u32::try_from(number).unwrap_or_default() });
+        let cleans_up = run.cleanup_until().is_some();
+        let is_active = |id: &RunId| self.state.runs.get(id).is_some_and(|child| child.active());
+        if !cleans_up || !child.as_ref().is_some_and(is_active) {
+            self.stop_batch(run, index);
+            let (status, why) = run.status_when_stopped();
+            self.end_cell(run, index, 0, status, why);
+        }
+        if let Some(child) = child {
+            self.cancel(&child, by, why, if cleans_up { StopMode::CleanUp } else { StopMode::Now });
+        }
+    }
+
+    /// Stops the batch job of a step, if that still runs what the step has started.
+    fn stop_batch(&mut self, run: &Run, index: u16) {
+        let cell = run.cell(index, 0).filter(|cell| cell.status == StepStatus::Running);
+        let Some((id, _)) =
+            cell.filter(|cell| cell.group.is_some()).and_then(|cell| cell.child.as_ref())
+        else {
+            return;
+        };
+        let is_batch = |job: &Arc<Job>| matches!(job.spec().kind, JobKind::Batch { .. });
+        if self.state.job(id).is_some_and(is_batch)
+            && self.state.child_outcome(run, index).is_none()
+        {
+            // It exists, so that this is not refused.
+            drop(self.stop_job(id, false));
         }
     }
 
     fn child_ended(&mut self, run: &mut Run, index: u16, outcome: Result<(), String>) {
         match outcome {
             Ok(()) => self.end_cell(run, index, 0, StepStatus::Succeeded, ""),
+            Err(why) if run.stop.is_some() && run.stops(index) => {
+                self.end_cell(run, index, 0, run.status_when_stopped().0, &why);
+            }
             Err(why) => self.end_cell(run, index, 0, StepStatus::Failed, &why),
         }
     }
 
-    /// Ends those of these steps whose job has ended.
+    /// Ends those of these steps whose job has ended, and starts the one that has waited for that.
     pub(crate) fn notify_parents(&mut self, child: &JobId, parents: &[Parent]) {
         let rest = |parents| FollowUp::Parents(child.clone(), parents);
         self.each(parents, rest, |change, (id, index)| {
             change.work.add(2 * cost::LOOKUP);
-            let cell = change.state.runs.get(id).and_then(|run| run.cell(*index, 0));
-            let number = cell.and_then(|cell| cell.child.as_ref()).map(|(_, number)| *number);
-            if let Some(outcome) =
-                number.and_then(|number| change.state.child_outcome(child, number))
-                && let Some(mut run) = change.run(id)
-            {
-                change.child_ended(&mut run, *index, outcome);
-                change.advance(&mut run);
-                change.keep(run);
+            let Some(known) = change.state.runs.get(id).cloned() else { return };
+            let outcome = change.state.child_outcome(&known, *index);
+            let is_queued =
+                known.cell(*index, 0).is_some_and(|cell| cell.status == StepStatus::Queued);
+            let run =
+                (outcome.is_some() || (is_queued && !known.stops(*index))).then(|| change.run(id));
+            let Some(mut run) = run.flatten() else { return };
+            match (outcome, &known.workflow.steps[usize::from(*index)].action) {
+                (Some(outcome), _) => change.child_ended(&mut run, *index, outcome),
+                (None, Action::Job(step)) => change.start_child(&mut run, *index, step),
+                (None, _) => {}
             }
+            change.advance(&mut run);
+            change.keep(run);
         });
     }
 
@@ -207,7 +324,8 @@ impl Change<'_> {
             None => Ok(()),
         };
         check(over_host(job.spec()).first().map(ToString::to_string).or(identity))?;
-        let spec = Arc::new(changed(job.spec(), set).map_err(invalid)?);
+        let spec =
+            Arc::new(set::changed(job.spec(), set, self.state.is_format_2()).map_err(invalid)?);
         if self.state.ownership().is_active() {
             self.work.add(work::of(&spec));
             check(self.state.powers_of_new(&spec).first().map(ToString::to_string))?;
@@ -228,76 +346,4 @@ impl Change<'_> {
 
 fn invalid(why: String) -> Rejected {
     Rejected::new(RejectedCode::Invalid, why)
-}
-
-/// What a step sets, with its expressions filled in.
-fn set(step: &JobStep, scope: &dyn Scope) -> Result<BTreeMap<String, Value>, String> {
-    let set = step.set.iter().map(|(key, value)| {
-        let value = filled(value, scope).map_err(|error| format!("set.{key} {error}"))?;
-        Ok((key.clone(), value))
-    });
-    set.collect()
-}
-
-/// Fills in the expressions of a value.
-pub(super) fn filled(value: &Value, scope: &dyn Scope) -> Result<Value, String> {
-    match value {
-        Value::Text(text) => text::fill(text, scope).map_err(|error| error.to_string()),
-        Value::List(items) => {
-            items.iter().map(|item| filled(item, scope)).collect::<Result<_, _>>().map(Value::List)
-        }
-        Value::Map(map) => {
-            let map = map.iter().map(|(key, value)| Ok((key.clone(), filled(value, scope)?)));
-            map.collect::<Result<_, String>>().map(Value::Map)
-        }
-        other => Ok(other.clone()),
-    }
-}
-
-/// A job with some of its keys changed.
-fn changed(spec: &JobSpec, set: BTreeMap<String, Value>) -> Result<JobSpec, String> {
-    let mut spec = spec.clone();
-    for (key, value) in set {
-        if key == "replicas" {
-            let replicas = match (&value, spec.kind) {
-                (Value::Int(number), JobKind::Service { .. }) => u32::try_from(*number).ok(),
-                _ => None,
-            };
-            let replicas = replicas.filter(|replicas| *replicas <= REPLICAS_MAX);
-            let why = || {
-                format!(
-                    "set.replicas: {value} is not valid for the {} job {}",
-                    spec.kind, spec.name
-                )
-            };
-            let replicas = replicas.ok_or_else(why)?;
-            spec.kind = JobKind::Service { replicas };
-            continue;
-        }
-        let own = spec.tasks.iter().position(|task| task.name.as_str() == spec.name.as_str());
-        let only = (spec.tasks.len() == 1).then_some(0);
-        let Some(task) = own.or(only).and_then(|index| spec.tasks.get_mut(index)) else {
-            return Err(format!(
-                "set.{key}: {} has several tasks, and none with its name",
-                spec.name
-            ));
-        };
-        match (key.as_str(), value, &mut task.runtime) {
-            ("image", Value::Text(new), TaskRuntime::Docker { image, .. }) => {
-                crate::model::job_file::image_problem(&new).map_or(Ok(()), Err)?;
-                *image = new;
-            }
-            ("command", Value::List(words), _) => {
-                task.command = words.iter().map(ToString::to_string).collect();
-            }
-            ("environment", Value::Map(map), _) => {
-                task.environment
-                    .extend(map.iter().map(|(key, value)| (key.clone(), value.to_string())));
-            }
-            (key, value, _) => {
-                return Err(format!("set.{key}: {} is not valid here", value.kind()));
-            }
-        }
-    }
-    Ok(spec)
 }

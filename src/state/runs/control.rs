@@ -1,13 +1,13 @@
-//! Pauses, resumes, cancels and repeats runs, one or many at once, and does what is due.
+//! Pauses, resumes and cancels runs, one or many at once, and does what is due.
 
 use serde::{Deserialize, Serialize};
 
+use super::cancel::StopMode;
 use super::{Run, WHOLE};
 use crate::limits::TIMERS_PER_COMMAND_MAX;
-use crate::model::allocation::StopReason;
 use crate::model::job::JobKind;
 use crate::model::name::{JobId, JobName, ProjectName};
-use crate::model::run::{RunId, RunStatus, StepStatus};
+use crate::model::run::{RunId, StepStatus};
 use crate::model::time::Timestamp;
 use crate::model::workflow::Action;
 use crate::state::apply::Change;
@@ -35,8 +35,16 @@ pub enum Verb {
     Pause,
     /// Steps start again.
     Resume,
-    /// Everything stops for good.
+    /// Everything stops for good, except for cleanup steps.
     Cancel,
+    /// Those stop too.
+    CancelNow,
+}
+
+impl Verb {
+    fn cancels(self) -> bool {
+        matches!(self, Self::Cancel | Self::CancelNow)
+    }
 }
 
 /// What is done to a run.
@@ -45,13 +53,16 @@ pub(crate) enum RunAction {
     /// Pauses or resumes it.
     Pause { paused: bool, by: String },
     /// Cancels it.
-    Cancel { by: String, why: String },
+    Cancel { by: String, why: String, mode: StopMode },
 }
 
 impl RunAction {
     fn of(verb: Verb, by: &str) -> Self {
+        let cancel =
+            |mode| Self::Cancel { by: by.to_owned(), why: format!("cancelled by {by}"), mode };
         match verb {
-            Verb::Cancel => Self::Cancel { by: by.to_owned(), why: format!("cancelled by {by}") },
+            Verb::Cancel => cancel(StopMode::CleanUp),
+            Verb::CancelNow => cancel(StopMode::Now),
             _ => Self::Pause { paused: verb == Verb::Pause, by: by.to_owned() },
         }
     }
@@ -60,7 +71,7 @@ impl RunAction {
     fn changes(&self, run: &Run) -> bool {
         match self {
             Self::Pause { paused, .. } => run.paused != *paused,
-            Self::Cancel { .. } => run.active() && !run.cancelled,
+            Self::Cancel { mode, .. } => mode.changes(run),
         }
     }
 }
@@ -93,7 +104,7 @@ impl Change<'_> {
         let job = |name: &JobName| JobId { project: of.project.clone(), name: name.clone() };
         let action = RunAction::of(verb, by);
         // Otherwise the rest of the earlier request could undo this one.
-        if verb != Verb::Cancel && self.is_pending(|follow_up| follow_up.pauses_in(&of.project)) {
+        if !verb.cancels() && self.is_pending(|follow_up| follow_up.pauses_in(&of.project)) {
             let why = format!(
                 "runs of project {} are still being paused or resumed; try again in a moment",
                 of.project
@@ -132,7 +143,7 @@ impl Change<'_> {
         if !self.is_workflow(id) {
             return 0;
         }
-        if verb != Verb::Cancel {
+        if !verb.cancels() {
             self.work.add(cost::ROW);
             self.state.runs.change_job(id, |of_job| {
                 of_job.paused = verb == Verb::Pause;
@@ -176,7 +187,7 @@ impl Change<'_> {
         match action {
             _ if !self.state.runs.get(id).is_some_and(|run| action.changes(run)) => false,
             RunAction::Pause { paused, by } => self.pause(id, *paused, by),
-            RunAction::Cancel { by, why } => self.cancel(id, by, why),
+            RunAction::Cancel { by, why, mode } => self.cancel(id, by, why, *mode),
         }
     }
 
@@ -195,136 +206,8 @@ impl Change<'_> {
         true
     }
 
-    /// Ends a run: what has not begun does not begin, and tasks are stopped.
-    pub(super) fn cancel(&mut self, id: &RunId, by: &str, why: &str) -> bool {
-        let Some(mut run) = self.run(id).filter(|run| run.active() && !run.cancelled) else {
-            return false;
-        };
-        run.cancelled = true;
-        why.clone_into(&mut run.reason);
-        self.note(&mut run, String::new(), "cancelling", by, why);
-        self.emit_run(&run, "", RunEvent::Cancelling, why);
-        // One that has not begun has nothing to stop.
-        run.status = RunStatus::Running;
-        self.cancel_cells(&mut run, by, (0, 0));
-        self.keep(run);
-        true
-    }
-
-    /// Continues to cancel a run, unless it has ended and was started again.
-    pub(crate) fn resume_cancel(&mut self, id: &RunId, by: &str, from: (u16, u32)) {
-        if let Some(mut run) = self.run(id).filter(|run| run.active() && run.cancelled) {
-            self.cancel_cells(&mut run, by, from);
-            self.keep(run);
-        }
-    }
-
-    /// Ends the cells of a cancelled run from a step and cell on, and then its other steps.
-    fn cancel_cells(&mut self, run: &mut Run, by: &str, from: (u16, u32)) {
-        let (workflow, why) = (run.workflow.clone(), run.reason.clone());
-        for (index, step) in (0..).zip(&workflow.steps).skip(usize::from(from.0)) {
-            let state = run.steps[usize::from(index)].clone();
-            if state.status == StepStatus::Running && !state.has_open_cells() {
-                // Its next cells were left to a later entry.
-                self.end_step(run, index, StepStatus::Cancelled, "");
-            }
-            let cells = state.cells.range(if index == from.0 { from.1 } else { 0 }..);
-            for (at, cell) in cells.take_while(|_| state.has_open_cells()) {
-                if self.must_pause() {
-                    let (run, by) = (run.id.clone(), by.to_owned());
-                    return self.later(FollowUp::CancelCells { run, by, from: (index, *at) });
-                }
-                self.work.add(cost::SCAN);
-                let alloc = cell.allocs.first().filter(|_| cell.status == StepStatus::Running);
-                match (&step.action, alloc, &cell.child) {
-                    _ if cell.status.ended() => {}
-                    // It has ended when its tasks have.
-                    (Action::Task(_), Some(alloc), _) => {
-                        self.ask_to_stop(*alloc, StopReason::JobStopped)
-                    }
-                    (_, _, Some((child, number))) if self.is_workflow(child) => {
-                        self.end_cell(run, index, *at, StepStatus::Cancelled, "");
-                        let number = u32::try_from(*number).unwrap_or_default();
-                        self.cancel(&RunId { job: child.clone(), number }, by, &why);
-                    }
-                    _ => self.end_cell(run, index, *at, StepStatus::Cancelled, ""),
-                }
-            }
-        }
-        self.advance(run);
-    }
-
-    fn is_workflow(&self, id: &JobId) -> bool {
+    pub(super) fn is_workflow(&self, id: &JobId) -> bool {
         self.state.jobs.get(id).is_some_and(|job| job.spec().kind == JobKind::Workflow)
-    }
-
-    /// Runs steps again, with all that need them.
-    pub(super) fn retry_run(
-        &mut self,
-        id: &RunId,
-        from: Option<&str>,
-        by: &str,
-    ) -> Result<Reply, Rejected> {
-        let mut run = self.known_run(id)?;
-        let refused = |code, why: String| Err(Rejected::new(code, why));
-        if run.active() && run.cancelled {
-            let why = format!("{id} is being cancelled; try again once it has ended");
-            return refused(RejectedCode::Conflict, why);
-        }
-        if !self.state.jobs.get(&id.job).is_some_and(|job| job.active()) {
-            let why = format!("job {} is stopped; submit it again first", id.job);
-            return refused(RejectedCode::Conflict, why);
-        }
-        let workflow = run.workflow.clone();
-        let first: Vec<u16> = match from {
-            Some(name) => match workflow.step(name) {
-                Some((index, _)) => vec![index],
-                None => {
-                    let names: Vec<_> =
-                        workflow.steps.iter().map(|step| step.name.as_str()).collect();
-                    let why = format!("{id} has no step {name}; it has {}", names.join(", "));
-                    return refused(RejectedCode::NotFound, why);
-                }
-            },
-            None => {
-                let bad = |status| matches!(status, StepStatus::Failed | StepStatus::Cancelled);
-                let steps = (0..).zip(&run.steps).filter(|(_, step)| bad(step.status));
-                steps.map(|(index, _)| index).collect()
-            }
-        };
-        if first.is_empty() {
-            let why = format!("no step of {id} has failed; name one with --from STEP");
-            return refused(RejectedCode::Conflict, why);
-        }
-        let again = (0..).zip(workflow.with_dependents(&first));
-        let again: Vec<u16> = again.filter_map(|(index, is)| is.then_some(index)).collect();
-        self.work
-            .add_each(workflow.steps.iter().map(|step| 1 + step.needs.len()).sum(), cost::SCAN);
-        let runs = |index: &&u16| run.steps[usize::from(**index)].has_open_cells();
-        if let Some(index) = again.iter().find(runs) {
-            let name = &workflow.steps[usize::from(*index)].name;
-            let why = format!("{name} of {id} has not ended; wait for it, or cancel the run first");
-            return refused(RejectedCode::Conflict, why);
-        }
-        for index in &again {
-            self.reset_step(&mut run, *index);
-            std::sync::Arc::make_mut(&mut run.steps[usize::from(*index)]).began_at = None;
-        }
-        let more = if run.active() { 0 } else { run.size() };
-        if let Some(why) = self.project_is_full(&id.job.project, more).filter(|_| more > 0) {
-            return Err(self.beyond_bound(format!("{id} can't start again: {why}")));
-        }
-        (run.status, run.cancelled, run.untold) = (RunStatus::Running, false, false);
-        run.paused = false;
-        run.started_at = Some(self.stamp.at);
-        run.ended_at = None;
-        run.reason.clear();
-        let names: Vec<_> = first.iter().map(|index| run.label(*index, 0)).collect();
-        self.note(&mut run, String::new(), "retried", by, &format!("from {}", names.join(", ")));
-        self.emit_run(&run, "", RunEvent::Created, by);
-        self.advance(&mut run);
-        self.keep(run);
-        Ok(Reply::Done)
     }
 
     /// Does what is due. Repeating it changes nothing.
@@ -335,15 +218,7 @@ impl Change<'_> {
             // The planner asks again for the others.
             let Some((_, id, step, cell)) = first.filter(|_| !self.must_pause()) else { break };
             if step == WHOLE {
-                let timeout =
-                    self.run(&id).and_then(|run| run.workflow.timeout).unwrap_or_default();
-                let why = format!("took longer than its timeout of {timeout}");
-                if !self.cancel(&id, "", &why) {
-                    // Its tasks are being stopped.
-                    let Some(mut run) = self.run(&id) else { break };
-                    run.started_at = Some(self.stamp.at);
-                    self.keep(run);
-                }
+                self.time_out_run(&id);
                 continue;
             }
             let Some(mut run) = self.run(&id) else { break };
@@ -355,8 +230,7 @@ impl Change<'_> {
                 }
                 (Action::Job(_), Some(StepStatus::Running)) => self.child_late(&mut run, step),
                 (Action::Job(job), Some(StepStatus::Retrying)) => {
-                    let timeout = workflow.steps[usize::from(step)].timeout;
-                    self.start_child(&mut run, step, job, timeout);
+                    self.start_child(&mut run, step, job)
                 }
                 (_, Some(StepStatus::Running)) => self.time_out(&mut run, step, cell),
                 _ => self.change_cell(&mut run, step, cell, |cell| {
@@ -374,7 +248,7 @@ impl Change<'_> {
     /// Cancels the runs of a job that is stopped.
     pub(crate) fn stop_runs(&mut self, job: &JobId) {
         let why = "the job was stopped".to_owned();
-        self.all_runs(job, &RunAction::Cancel { by: String::new(), why });
+        self.all_runs(job, &RunAction::Cancel { by: String::new(), why, mode: StopMode::Now });
     }
 
     /// Removes the runs of a workflow; returns whether this entry could remove all.

@@ -1,8 +1,10 @@
 //! Gates: steps that wait for an answer, a time or a condition, and never for ever.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use super::advance::of_otherwise;
+use super::run::Answer;
 use super::{Cell, Run};
 use crate::model::expression::{Value, text};
 use crate::model::run::{RunId, StepStatus};
@@ -25,6 +27,9 @@ impl Change<'_> {
         self.change_cell(run, index, 0, |cell| {
             *cell = Cell { status: StepStatus::Waiting, due: Some(due), ..Cell::default() };
         });
+        if let Some(answer) = Arc::make_mut(&mut run.steps[usize::from(index)]).early.take() {
+            return self.end_gate(run, index, gate, answer);
+        }
         let Awaits::Check { until, redo, every } = &gate.awaits else {
             let label = run.label(index, 0);
             self.note(run, label.clone(), "waiting", "", gate.awaits.word());
@@ -67,7 +72,37 @@ impl Change<'_> {
             Awaits::Check { .. } => format!("the condition did not hold within {}", gate.timeout),
             _ => format!("nobody answered within {}", gate.timeout),
         };
-        self.end_cell(run, index, 0, of_otherwise(gate.otherwise), &why);
+        match run.steps[usize::from(index)].was_rejected {
+            true => self.end_cell(
+                run,
+                index,
+                0,
+                StepStatus::Failed,
+                &format!("{why}, after a rejection"),
+            ),
+            false => self.end_cell(run, index, 0, of_otherwise(gate.otherwise), &why),
+        }
+    }
+
+    /// Ends a gate with its answer.
+    fn end_gate(
+        &mut self,
+        run: &mut Run,
+        index: u16,
+        gate: &Gate,
+        Answer { yes, outputs }: Answer,
+    ) {
+        let by = outputs.get("by").map(ToString::to_string).unwrap_or_default();
+        self.change_cell(run, index, 0, |cell| cell.outputs = outputs);
+        let status = match yes {
+            true => StepStatus::Succeeded,
+            false if self.state.is_format_2() => of_otherwise(gate.otherwise),
+            false => {
+                Arc::make_mut(&mut run.steps[usize::from(index)]).was_rejected = true;
+                StepStatus::Failed
+            }
+        };
+        self.end_cell(run, index, 0, status, &answered(word(yes), &by));
     }
 
     /// Runs a step again, with all between it and the gate.
@@ -88,7 +123,7 @@ impl Change<'_> {
         self.note(run, label, "repeated", "", &format!("from {name} on"));
     }
 
-    /// Answers a gate that waits.
+    /// Answers a gate that waits. A signal that comes before its gate is kept for it.
     pub(super) fn answer(
         &mut self,
         id: &RunId,
@@ -115,7 +150,17 @@ impl Change<'_> {
         };
         let state = run.steps[usize::from(index)].clone();
         let waits = state.cells.get(&0).is_some_and(|cell| cell.status == StepStatus::Waiting);
-        if !waits {
+        let is_early = matches!(gate.awaits, Awaits::Signal { .. })
+            && state.status == StepStatus::Pending
+            && !run.cancelled
+            && !self.state.is_format_2();
+        if is_early && state.early.is_some() {
+            return refused(
+                RejectedCode::Conflict,
+                format!("{name} of {id} has its signal already"),
+            );
+        }
+        if !waits && !is_early {
             let word = state.status.word();
             let why = format!("{name} of {id} does not wait for an answer: it is {word}");
             return refused(RejectedCode::Conflict, why);
@@ -137,23 +182,21 @@ impl Change<'_> {
                 Err(why) => return refused(RejectedCode::Invalid, format!("answer {key} {why}")),
             }
         }
-        let what = if yes { "approved" } else { "rejected" };
         let told: Vec<_> = answers.iter().map(|(key, value)| format!("{key}={value}")).collect();
-        self.note(&mut run, name.to_owned(), what, by, &told.join(" "));
-        self.change_cell(&mut run, index, 0, |cell| cell.outputs = outputs);
-        match yes {
-            true => {
-                self.end_cell(&mut run, index, 0, StepStatus::Succeeded, &answered("approved", by))
-            }
-            false => {
-                let status = of_otherwise(gate.otherwise);
-                self.end_cell(&mut run, index, 0, status, &answered("rejected", by));
-            }
+        self.note(&mut run, name.to_owned(), word(yes), by, &told.join(" "));
+        let answer = Answer { yes, outputs };
+        match is_early {
+            true => Arc::make_mut(&mut run.steps[usize::from(index)]).early = Some(answer),
+            false => self.end_gate(&mut run, index, gate, answer),
         }
         self.advance(&mut run);
         self.keep(run);
         Ok(Reply::Done)
     }
+}
+
+fn word(yes: bool) -> &'static str {
+    if yes { "approved" } else { "rejected" }
 }
 
 /// Who has answered; in a cluster without tokens, nobody can say.

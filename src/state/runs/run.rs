@@ -14,7 +14,7 @@ use crate::model::name::{AllocId, JobId};
 use crate::model::run::{Entry, RunId, RunStatus, StepStatus};
 use crate::model::time::Timestamp;
 use crate::model::work;
-use crate::model::workflow::{Overlap, Workflow};
+use crate::model::workflow::{Action, Need, Overlap, Until, Workflow};
 use crate::state::codec;
 
 /// The values that every run may have for free, in cells.
@@ -49,9 +49,12 @@ pub struct Run {
     /// It was cancelled, and its last tasks are being stopped.
     #[serde(default)]
     pub cancelled: bool,
-    /// It was cancelled because it exceeded a bound, and ends as failed.
+    /// It was cancelled because it exceeded a bound or its timeout, and ends as failed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub aborted: bool,
+    /// How it is being cancelled; none in format 2.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stop: Option<Stop>,
     /// Why it is in its state; may be empty.
     #[serde(default)]
     pub reason: String,
@@ -80,6 +83,33 @@ pub struct Run {
     /// What the matrices of its steps count as.
     #[serde(skip)]
     pub(super) matrix_cells: usize,
+}
+
+/// How a run is being cancelled.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stop {
+    /// It has exceeded its timeout.
+    pub timed_out: bool,
+    /// Its cleanup steps can run until then; none: they can't.
+    pub cleanup_until: Option<Timestamp>,
+}
+
+/// The cells of a step that a retry of its run has yet to start again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Repeats {
+    /// They are those from this one on that have not succeeded.
+    pub from: u32,
+    /// Their number.
+    pub left: u32,
+}
+
+/// The answer to a gate.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Answer {
+    /// Whether the run may continue.
+    pub yes: bool,
+    /// What later steps read, with `by`.
+    pub outputs: BTreeMap<String, Value>,
 }
 
 /// A step of a run.
@@ -111,6 +141,15 @@ pub struct StepState {
     /// How often it was run again.
     #[serde(default)]
     pub rounds: u32,
+    /// Cells that have yet to start again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub repeats: Option<Repeats>,
+    /// A signal that came before its gate.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub early: Option<Answer>,
+    /// Its gate was rejected in some round, so that only an answer can pass it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub was_rejected: bool,
     /// Its cells, as far as they could start.
     #[serde(skip)]
     pub cells: OrdMap<u32, Arc<Cell>>,
@@ -145,9 +184,16 @@ pub struct Cell {
     /// Whether it has a place in its group.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_place: bool,
-    /// The job that it started, with the version or the run that has to succeed.
+    /// It does not ask for a place, since its run is paused.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub suspended: bool,
+    /// The job that it started, with the version or the run that has to succeed. While it is queued:
+    /// the batch job whose end it waits for, with 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub child: Option<(JobId, u64)>,
+    /// The last run that it started, which a retry continues.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub child_run: Option<u32>,
     /// What later steps read.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub outputs: BTreeMap<String, Value>,
@@ -159,7 +205,13 @@ pub struct Cell {
 impl StepState {
     /// Whether some of its cells have started and not ended.
     pub(super) fn has_open_cells(&self) -> bool {
-        self.cells.len() as u32 > self.ended
+        self.open_cells() > 0
+    }
+
+    /// The number of those.
+    pub(super) fn open_cells(&self) -> u32 {
+        let left = self.repeats.map_or(0, |repeats| repeats.left);
+        (self.cells.len() as u32).saturating_sub(self.ended + left)
     }
 
     /// The values of a cell's matrix.
@@ -197,6 +249,34 @@ impl Run {
     /// Whether it can still change by itself.
     pub fn active(&self) -> bool {
         !self.status.ended()
+    }
+
+    /// Until when the cleanup steps of a cancelled run can run.
+    pub fn cleanup_until(&self) -> Option<Timestamp> {
+        self.stop?.cleanup_until
+    }
+
+    /// Whether a step must not start or continue, because the run is cancelled. Only cleanup steps
+    /// can: those that need another one `ended`, or after a timeout `failed`.
+    pub fn stops(&self, step: u16) -> bool {
+        let Some(stop) = self.stop.filter(|stop| stop.cleanup_until.is_some()) else {
+            return self.cancelled;
+        };
+        let step = &self.workflow.steps[usize::from(step)];
+        let cleans_up = |need: &Need| match need.until {
+            Until::Ended => true,
+            Until::Failed => stop.timed_out,
+            Until::Succeeded | Until::Passed => false,
+        };
+        matches!(step.action, Action::Gate(_)) || !step.needs.iter().any(cleans_up)
+    }
+
+    /// How a step ends that had begun, and is stopped with the run.
+    pub(super) fn status_when_stopped(&self) -> (StepStatus, &'static str) {
+        match self.stop.is_some_and(|stop| stop.timed_out) {
+            true => (StepStatus::Failed, "stopped by the timeout of the run"),
+            false => (StepStatus::Cancelled, ""),
+        }
     }
 
     /// The name of a step, with its cell if it has several.

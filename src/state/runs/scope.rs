@@ -22,7 +22,7 @@ impl Change<'_> {
             let matrix = cell.map(|(step, cell)| run.steps[usize::from(step)].values(cell));
             let matrix = matrix.unwrap_or_default();
             meter.add(work::of(&matrix));
-            evaluate(&RunScope { run, matrix, meter, is_format_2: !state.is_bounded() })
+            evaluate(&RunScope { run, matrix, meter, is_format_2: state.is_format_2() })
         })
     }
 }
@@ -54,6 +54,10 @@ impl List for StepState {
             Some("status") => Some(Cow::Owned(cell.status.word().into())),
             Some(key) => cell.outputs.get(key).map(Cow::Borrowed),
         }
+    }
+
+    fn summary(&self, key: &str) -> Option<Value> {
+        (key == "status").then(|| self.status.word().into())
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::cancel::StopMode;
 use super::{Run, RunAction, StepState};
 use crate::limits::{
     CHAINED_RUNS_MAX, RUN_DEPTH_MAX, RUN_VALUES_BYTES_MAX, RUNS_ACTIVE_MAX,
@@ -11,13 +12,13 @@ use crate::limits::{
 use crate::model::expression::Value;
 use crate::model::job::JobKind;
 use crate::model::name::JobId;
-use crate::model::run::{RunId, RunStatus};
+use crate::model::run::{RunId, RunStatus, StepStatus};
 use crate::model::work;
-use crate::model::workflow::Overlap;
+use crate::model::workflow::{Overlap, Workflow};
 use crate::state::apply::Change;
 use crate::state::backlog::FollowUp;
 use crate::state::event::RunEvent;
-use crate::state::{Rejected, RejectedCode, Reply, cost};
+use crate::state::{Job, Rejected, RejectedCode, Reply, cost};
 
 /// What a run starts with.
 #[derive(Debug, Clone)]
@@ -33,7 +34,7 @@ pub(super) struct Order {
 impl Change<'_> {
     /// Creates a run, which begins at once unless it has to wait for another one. No number: it was
     /// left out.
-    pub(super) fn start_run(&mut self, id: &JobId, order: Order) -> Result<Reply, Rejected> {
+    pub(super) fn start_run(&mut self, id: &JobId, mut order: Order) -> Result<Reply, Rejected> {
         let refused = |code, why: String| Err(Rejected::new(code, why));
         let Some(job) = self.state.jobs.get(id).cloned() else {
             return Err(Rejected::not_found("job", id));
@@ -69,7 +70,7 @@ impl Change<'_> {
         }
         self.started += u32::from(max.is_some());
         self.work.add(4 * cost::ROW + work::of(&workflow.inputs) + work::of(&order.trigger));
-        let inputs = workflow.fill_inputs(order.inputs);
+        let inputs = workflow.fill_inputs(std::mem::take(&mut order.inputs));
         let inputs = inputs.map_err(|why| Rejected::new(RejectedCode::Invalid, why))?;
         let bytes: usize = inputs.iter().map(|(name, value)| name.len() + value.bytes()).sum();
         if bytes > RUN_VALUES_BYTES_MAX {
@@ -87,20 +88,54 @@ impl Change<'_> {
         if overlap == Overlap::Skip && !earlier.is_empty() {
             return Ok(Reply::Run { number: None });
         }
-        let of_job = self.state.runs.of_job(id).cloned().unwrap_or_default();
+        let by = order.by.clone();
+        let mut run = self.new_run(&job, workflow, Order { inputs, ..order });
+        // A run that takes the place of others must not be refused because of them.
+        let replaces = overlap == Overlap::Cancel && !earlier.is_empty();
+        if let Some(why) = self.project_is_full(&id.project, run.size()).filter(|_| !replaces) {
+            return Err(self.beyond_bound(format!("{id} can't start: {why}")));
+        }
+        if replaces {
+            let why = "a newer run takes its place".to_owned();
+            self.all_runs(id, &RunAction::Cancel { by: by.clone(), why, mode: StopMode::CleanUp });
+        }
+        let waits = matches!(overlap, Overlap::Queue | Overlap::Cancel)
+            && !self.state.runs.active_of(id).is_empty();
+        self.state
+            .runs
+            .change_job(id, |of_job| (of_job.last, of_job.refused) = (run.id.number, None));
+        let told: Vec<_> =
+            run.inputs.iter().map(|(name, value)| format!("{name}={value}")).collect();
+        self.note(&mut run, String::new(), "created", &by, &told.join(" "));
+        self.emit_run(&run, "", RunEvent::Created, &by);
+        if waits {
+            run.reason = "waits until the earlier run has ended".to_owned();
+        } else {
+            self.begin(&mut run);
+        }
+        let number = run.id.number;
+        self.keep(run);
+        Ok(Reply::Run { number: Some(number) })
+    }
+
+    /// The next run of a job, which is not stored yet.
+    fn new_run(&self, job: &Job, workflow: Arc<Workflow>, order: Order) -> Run {
+        let id = job.spec().id();
+        let of_job = self.state.runs.of_job(&id).cloned().unwrap_or_default();
         let mut run = Run {
-            id: RunId { job: id.clone(), number: of_job.last + 1 },
+            id: RunId { job: id, number: of_job.last + 1 },
             version: job.current().version,
             steps: std::iter::repeat_n(Arc::<StepState>::default(), workflow.steps.len()).collect(),
             workflow,
-            inputs: Arc::new(inputs),
+            inputs: Arc::new(order.inputs),
             trigger: Arc::new(order.trigger),
             depth: order.depth,
-            overlap,
+            overlap: order.overlap.unwrap_or(Overlap::Allow),
             status: RunStatus::Queued,
             paused: of_job.paused,
             cancelled: false,
             aborted: false,
+            stop: None,
             reason: String::new(),
             created_at: self.stamp.at,
             started_at: None,
@@ -113,32 +148,31 @@ impl Change<'_> {
         };
         run.measure();
         self.work.add_each(run.steps.len(), cost::SCAN);
-        // A run that takes the place of others must not be refused because of them.
-        let replaces = overlap == Overlap::Cancel && !earlier.is_empty();
-        if let Some(why) = self.project_is_full(&id.project, run.size()).filter(|_| !replaces) {
-            return Err(self.beyond_bound(format!("{id} can't start: {why}")));
+        run
+    }
+
+    /// Records a trigger that could not start a run as a run that has failed, so that it is reported
+    /// like one. Returns false if the job is not meant to run, or one request has started too many.
+    pub(super) fn add_failed_run(&mut self, id: &JobId, order: Order, why: &str) -> bool {
+        let job = self.state.jobs.get(id).filter(|job| !job.stopped).cloned();
+        let job = job.filter(|_| self.state.at_rest(&id.project).is_none());
+        let workflow = job.as_ref().and_then(|job| job.spec().workflow.clone());
+        let (Some(job), Some(workflow)) = (job, workflow) else { return false };
+        if self.started >= CHAINED_RUNS_MAX {
+            return false;
         }
-        if replaces {
-            let why = "a newer run takes its place".to_owned();
-            self.all_runs(id, &RunAction::Cancel { by: order.by.clone(), why });
-        }
-        let waits = matches!(overlap, Overlap::Queue | Overlap::Cancel)
-            && !self.state.runs.active_of(id).is_empty();
-        self.state
-            .runs
-            .change_job(id, |of_job| (of_job.last, of_job.refused) = (run.id.number, None));
-        let told: Vec<_> =
-            run.inputs.iter().map(|(name, value)| format!("{name}={value}")).collect();
-        self.note(&mut run, String::new(), "created", &order.by, &told.join(" "));
-        self.emit_run(&run, "", RunEvent::Created, &order.by);
-        if waits {
-            run.reason = "waits until the earlier run has ended".to_owned();
-        } else {
-            self.begin(&mut run);
-        }
-        let number = run.id.number;
+        self.started += 1;
+        self.work.add(4 * cost::ROW);
+        let by = order.by.clone();
+        let mut run = self.new_run(&job, workflow, order);
+        run.steps
+            .fill(Arc::new(StepState { status: StepStatus::Unneeded, ..StepState::default() }));
+        self.state.runs.change_job(id, |of_job| of_job.last = run.id.number);
+        self.note(&mut run, String::new(), "created", &by, "");
+        (run.aborted, run.reason) = (true, format!("could not start: {why}"));
+        self.end_run(&mut run);
         self.keep(run);
-        Ok(Reply::Run { number: Some(number) })
+        true
     }
 
     /// Starts the first steps of a run.

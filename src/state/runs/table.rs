@@ -6,6 +6,7 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
+use super::groups::group_max;
 use super::run::{Cell, Run, StepState};
 use super::triggers::{Hook, Listeners, Planned, Source};
 use crate::limits::{LARGE_RUN_CELLS, PROJECT_CELLS_KEPT, RUNS_KEPT_PER_JOB};
@@ -31,7 +32,12 @@ pub(crate) struct Group {
     pub(crate) inside: OrdSet<Place>,
     /// Those that wait, the first one first.
     pub(crate) waiting: OrdSet<Place>,
+    /// Those that run, by their own `max`.
+    pub(crate) limits: OrdSet<(u32, Place)>,
 }
+
+/// A cell in a concurrency group that does not run: its run, whether it is suspended, step and cell.
+pub(super) type Idle = (RunId, bool, u16, u32);
 
 /// What is known of a workflow beside its versions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
@@ -64,6 +70,7 @@ pub struct Runs {
     /// When something is due; a step beyond the last one stands for the whole run.
     pub(super) timers: OrdSet<(Timestamp, RunId, u16, u32)>,
     pub(super) groups: OrdMap<(ProjectName, String), Group>,
+    pub(super) idle: OrdSet<Idle>,
     /// Steps that wait for a job that they have started, by its run or version.
     pub(super) parents: OrdMap<JobId, OrdMap<u64, OrdSet<Parent>>>,
     /// The sizes of the runs that have not ended, by project.
@@ -77,10 +84,14 @@ pub struct Runs {
 /// The step number of timers that concern a whole run.
 pub(super) const WHOLE: u16 = u16::MAX;
 
-/// The timer of a run that may only take so long.
+/// The timer of a run, or of its cleanup, that may only take so long.
 pub(super) fn deadline(run: &Run) -> Option<(Timestamp, RunId, u16, u32)> {
-    let timeout = run.workflow.timeout.filter(|_| run.active())?;
-    Some((run.started_at? + timeout, run.id.clone(), WHOLE, 0))
+    let at = match run.stop {
+        _ if !run.active() => return None,
+        Some(stop) => stop.cleanup_until?,
+        None => run.started_at? + run.workflow.timeout?,
+    };
+    Some((at, run.id.clone(), WHOLE, 0))
 }
 
 /// A row of a snapshot.
@@ -144,9 +155,9 @@ impl Runs {
     {
         let groups = self.ready.get_key_value(job).into_iter();
         groups.flat_map(move |(job, alike)| {
-            alike
-                .iter()
-                .map(move |((version, step), cells)| (*version, *step, self.may_run(job, cells)))
+            alike.iter().map(move |((version, step), cells)| {
+                (*version, *step, self.may_run(job, *step, cells))
+            })
         })
     }
 
@@ -154,13 +165,14 @@ impl Runs {
     fn may_run<'s>(
         &'s self,
         job: &'s JobId,
+        step: u16,
         cells: &'s OrdSet<(u32, u32)>,
     ) -> impl Iterator<Item = (u32, u32)> + 's {
         let first_from = |run: u32| cells.range((run, 0)..).next().map(|(run, _)| *run);
         let runs = std::iter::successors(first_from(0), move |run| first_from(run.checked_add(1)?));
         let goes_on = move |number: &u32| {
             let run = self.all.get(&RunId { job: job.clone(), number: *number });
-            run.is_some_and(|run| !run.paused && !run.cancelled)
+            run.is_some_and(|run| !run.paused && !run.stops(step))
         };
         runs.filter(goes_on).flat_map(|run| cells.range((run, 0)..=(run, u32::MAX)).copied())
     }
@@ -252,8 +264,9 @@ impl Runs {
     /// corrects schedules.
     pub(crate) fn move_times(&mut self, by: i64) {
         change_each(&mut self.all, |run| {
-            let Run { created_at, started_at, ended_at, steps, .. } = Arc::make_mut(run);
+            let Run { created_at, started_at, ended_at, steps, stop, .. } = Arc::make_mut(run);
             move_all(started_at.iter_mut().chain(ended_at).chain([created_at]), by);
+            move_all(stop.iter_mut().flat_map(|stop| &mut stop.cleanup_until), by);
             // Steps that have not begun are shared.
             for step in steps.iter_mut().filter(|step| ***step != StepState::default()) {
                 let StepState { began_at, ended_at, cells, .. } = Arc::make_mut(step);
@@ -381,8 +394,15 @@ impl Runs {
             let key = (id.job.project.clone(), name.clone());
             let place = (*since, id.clone(), step, cell);
             let group = self.groups.entry(key.clone()).or_default();
-            let set = if state.has_place { &mut group.inside } else { &mut group.waiting };
-            put(set, place, is_there);
+            if state.has_place {
+                put(&mut group.limits, (group_max(run, step), place.clone()), is_there);
+                put(&mut group.inside, place, is_there);
+            } else if !state.suspended {
+                put(&mut group.waiting, place, is_there);
+            }
+            if state.status != StepStatus::Running {
+                put(&mut self.idle, (id.clone(), state.suspended, step, cell), is_there);
+            }
             if *group == Group::default() {
                 self.groups.remove(&key);
             }
@@ -416,6 +436,27 @@ impl Runs {
     /// Changes what is known of a workflow.
     pub(super) fn change_job(&mut self, job: &JobId, change: impl FnOnce(&mut OfJob)) {
         change(Arc::make_mut(self.jobs.entry(job.clone()).or_default()));
+    }
+
+    /// What a snapshot of one project keeps of a workflow beside its versions.
+    pub(crate) fn save_job(&mut self, job: &JobId, from: &Self) {
+        if let Some(known) = from.of_job(job) {
+            let saved = OfJob { planned: BTreeMap::new(), refused: None, ..(**known).clone() };
+            self.jobs.insert(job.clone(), Arc::new(saved));
+        }
+    }
+
+    /// Brings back a pause, the number of the last run, and the webhook of a job that was gone. A
+    /// job that exists keeps its own, so that no revoked secret comes back.
+    pub(crate) fn restore_job(&mut self, job: &JobId, saved: &Self, was_gone: bool) {
+        let Some(saved) = saved.of_job(job) else { return };
+        self.change_job(job, |of_job| {
+            of_job.paused |= saved.paused;
+            of_job.last = of_job.last.max(saved.last);
+            if was_gone {
+                of_job.hook.clone_from(&saved.hook);
+            }
+        });
     }
 
     /// Removes what is known of a workflow that has no runs.

@@ -1,5 +1,11 @@
 //! Runs as the state machine carries them out: nodes and agents are played.
 
+mod child_jobs;
+mod cleanup;
+mod conditions;
+mod results;
+mod triggers;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -10,6 +16,7 @@ use crate::model::name::{AllocId, ProjectName};
 use crate::model::node::{Node, NodeState};
 use crate::model::run::RunStatus;
 use crate::model::time::Millis;
+use crate::state::format::{FORMAT, SECOND};
 use crate::state::{Applied, Command, Placement, Placements, RejectedCode, Reply, Stamp, snapshot};
 
 /// A cluster with one node whose agent does what the test says.
@@ -20,7 +27,12 @@ struct Played {
 
 impl Played {
     fn new(files: &str) -> Self {
+        Self::in_format(FORMAT, files)
+    }
+
+    fn in_format(format: u32, files: &str) -> Self {
         let mut played = Self { state: State::default(), now: Timestamp(1_000_000) };
+        played.apply(Command::RaiseFormat { format });
         played.apply(Command::RegisterNode { spec: Node::example("n1").spec });
         played.submit(files);
         played
@@ -35,7 +47,7 @@ impl Played {
 
     fn apply(&mut self, command: Command) -> Applied {
         let index = self.state.stamp().index + 1;
-        let applied = self.state.apply(Stamp { index, at: self.now }, &command.into());
+        let applied = self.state.apply_wholly(Stamp { index, at: self.now }, &command.into());
         // Whatever happened, a snapshot has all of it.
         let mut bytes = Vec::new();
         snapshot::write(&self.state, &mut bytes).unwrap();
@@ -138,6 +150,63 @@ impl Played {
         }
     }
 
+    /// Pauses, resumes or cancels a run; returns whether that has changed it.
+    fn control(&mut self, run: &str, verb: Verb) -> bool {
+        let RunId { job, number } = run.parse().unwrap();
+        let of = Selection { project: job.project, job: Some(job.name), run: Some(number) };
+        let reply = self.change(RunChange::Control { of, verb, by: "ann".to_owned() });
+        reply.unwrap() == Reply::Runs { changed: 1 }
+    }
+
+    fn retry(&mut self, run: &str, from: Option<&str>) -> Result<Reply, crate::state::Rejected> {
+        let (run, from) = (run.parse().unwrap(), from.map(str::to_owned));
+        self.change(RunChange::Retry { run, from, by: "ann".to_owned() })
+    }
+
+    fn answer(
+        &mut self,
+        run: &str,
+        step: &str,
+        yes: bool,
+    ) -> Result<Reply, crate::state::Rejected> {
+        let (run, step, by) = (run.parse().unwrap(), step.to_owned(), "bob".to_owned());
+        self.change(RunChange::Answer { run, step, yes, answers: BTreeMap::new(), by })
+    }
+
+    fn attempt(&self, alloc: AllocId) -> Arc<crate::model::run::Attempt> {
+        self.state.alloc(alloc).unwrap().grant.attempt.clone().unwrap()
+    }
+
+    /// Places all that wait; returns their allocations, after a check of their names.
+    #[track_caller]
+    fn place_as<const N: usize>(&mut self, labels: [&str; N]) -> [AllocId; N] {
+        let placed = self.place();
+        let found: Vec<_> = placed.iter().map(|alloc| self.attempt(*alloc).label()).collect();
+        assert_eq!(found, labels);
+        placed.try_into().unwrap()
+    }
+
+    fn succeed(&mut self, alloc: AllocId) {
+        self.report(alloc, AllocStatus::Complete, &[]);
+    }
+
+    fn fail(&mut self, alloc: AllocId) {
+        self.report(alloc, AllocStatus::Failed, &[]);
+    }
+
+    /// Reports the end of an allocation that has to stop.
+    #[track_caller]
+    fn stop(&mut self, alloc: AllocId) {
+        assert!(!self.state.alloc(alloc).unwrap().wanted());
+        self.report(alloc, AllocStatus::Stopped, &[]);
+    }
+
+    /// The state of a run, with its reason.
+    fn outcome(&self, id: &str) -> String {
+        let run = self.run(id);
+        format!("{}: {}", run.status.word(), run.reason).trim_end_matches(": ").to_owned()
+    }
+
     fn wait(&mut self, time: Millis) {
         self.now = self.now + time;
         self.change(RunChange::Timers { up_to: self.now }).unwrap();
@@ -146,9 +215,11 @@ impl Played {
 
 /// Everything that is derived.
 fn indexes(runs: &Runs) -> String {
-    let Runs { active, ready, timers, groups, parents, untold, sizes, large, .. } = runs;
+    let Runs { active, ready, timers, groups, idle, parents, untold, sizes, large, .. } = runs;
     let active: Vec<_> = active.iter().filter(|(_, numbers)| !numbers.is_empty()).collect();
-    format!("{active:?} {ready:?} {timers:?} {groups:?} {parents:?} {untold:?} {sizes:?} {large:?}")
+    format!(
+        "{active:?} {ready:?} {timers:?} {groups:?} {idle:?} {parents:?} {untold:?} {sizes:?} {large:?}"
+    )
 }
 
 const RELEASE: &str = r#"
@@ -441,6 +512,7 @@ fn a_step_starts_another_job_and_waits_for_it() {
          second: { needs: first, job: b, set: { image: 'b:${{ run.number }}', environment: { A: 1 } } }\n",
     );
     // The batch job runs by itself first.
+    played.apply(Command::StopJob { job: "b".parse().unwrap(), purge: false });
     played.start("a", &[]).unwrap();
     assert_eq!(played.run("inner.1").inputs["x"], Value::Int(3));
     assert_eq!(played.work(), 1);
@@ -535,6 +607,8 @@ fn a_paused_run_starts_no_job_and_a_stopped_job_ends_its_step() {
         "job: load\ncommand: work\n---\n\
          job: a\nsteps:\n  first: { run: 'true' }\n  load: { needs: first, job: load, timeout: 1h }\n",
     );
+    let stop = Command::StopJob { job: "load".parse().unwrap(), purge: false };
+    played.apply(stop.clone());
     let version =
         |played: &Played| played.state.job(&"load".parse().unwrap()).unwrap().current().version;
     let control = |verb| RunChange::Control {
@@ -552,7 +626,6 @@ fn a_paused_run_starts_no_job_and_a_stopped_job_ends_its_step() {
     );
     played.change(control(Verb::Resume)).unwrap();
     assert_eq!(played.steps("a.1"), "first succeeded, load running");
-    let stop = Command::StopJob { job: "load".parse().unwrap(), purge: false };
     assert!(played.apply(stop).reply.is_ok());
     assert_eq!(played.run("a.1").reason, "load failed: job load was stopped");
     played.start("a", &[]).unwrap();

@@ -5,14 +5,13 @@ use std::collections::BTreeMap;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
-use super::children::filled;
 use super::start::Order;
 use super::{Run, RunChange};
 use crate::limits::MESSAGE_BYTES_MAX;
 use crate::model::access::Digest;
-use crate::model::expression::{Metered, Value};
+use crate::model::expression::{Metered, Scope, Value, text};
 use crate::model::job::JobKind;
-use crate::model::name::{JobId, ProjectName};
+use crate::model::name::JobId;
 use crate::model::run::RunStatus;
 use crate::model::time::Timestamp;
 use crate::model::variable::{Layer, VariableKey};
@@ -22,6 +21,9 @@ use crate::state::apply::Change;
 use crate::state::backlog::FollowUp;
 use crate::state::event::{DeploymentChange, Event, JobChange, RunEvent};
 use crate::state::{Job, Rejected, RejectedCode, Reply, State, cost};
+
+/// Why a trigger with `overlap: skip` has started no run.
+pub const SKIPPED: &str = "left out: an earlier run has not ended";
 
 /// When a schedule is due.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
@@ -75,7 +77,7 @@ impl Source {
     }
 
     /// What an event means for triggers.
-    fn of(event: &Event) -> Option<(Self, Told)> {
+    fn of(event: &Event, is_format_2: bool) -> Option<(Self, Told)> {
         let (job, version, event) = match event {
             Event::JobChanged { job, version, change: JobChange::Completed } => {
                 (job, version, JobEvent::Completed)
@@ -94,6 +96,13 @@ impl Source {
                 let source = Self::Variable((Layer::Project(project.clone()), path.clone()));
                 return Some((source, told("variable", more)));
             }
+            Event::LayerChanged { layer, path, deleted: false } if !is_format_2 => {
+                let more = [("path", path.as_str().into())];
+                return Some((
+                    Self::Variable((layer.clone(), path.clone())),
+                    told("variable", more),
+                ));
+            }
             _ => return None,
         };
         let version = Value::Int(i64::try_from(*version).unwrap_or(i64::MAX));
@@ -105,20 +114,40 @@ impl Source {
 /// What the triggers of a job wait for.
 fn sources(id: &JobId, job: &Job) -> Vec<(Source, u16)> {
     let triggers = job.spec().workflow.iter().filter(|_| job.active()).flat_map(|w| &w.triggers);
-    let source = |(trigger, index): (&Trigger, u16)| {
-        let source = match &trigger.on {
+    let sources = |(trigger, index): (&Trigger, u16)| {
+        let sources = match &trigger.on {
             On::Job { job, event } => {
-                let job = JobId { project: id.project.clone(), name: job.clone() };
-                Source::Job(job, *event)
+                vec![Source::Job(JobId { project: id.project.clone(), name: job.clone() }, *event)]
             }
             On::Variable(path) => {
-                Source::Variable((Layer::Project(id.project.clone()), path.clone()))
+                let layers = Layer::Job(id.clone()).chain().into_iter();
+                layers.map(|layer| Source::Variable((layer, path.clone()))).collect()
             }
-            On::Schedule(_) | On::Webhook => return None,
+            On::Schedule(_) | On::Webhook => Vec::new(),
         };
-        Some((source, index))
+        sources.into_iter().map(move |source| (source, index))
     };
-    triggers.zip(0..).filter_map(source).collect()
+    triggers.zip(0..).flat_map(sources).collect()
+}
+
+/// What the inputs of a trigger can read.
+struct TriggerScope<'t> {
+    details: &'t Told,
+    is_format_2: bool,
+}
+
+impl Scope for TriggerScope<'_> {
+    fn value(&self, name: &str, _: Option<&str>) -> Option<Value> {
+        (name == "trigger").then(|| Value::Map(self.details.clone()))
+    }
+
+    fn field(&self, name: &str, field: &str) -> Option<&Value> {
+        self.details.get(field).filter(|_| name == "trigger")
+    }
+
+    fn is_format_2(&self) -> bool {
+        self.is_format_2
+    }
 }
 
 impl State {
@@ -149,7 +178,17 @@ impl Change<'_> {
         match change {
             RunChange::Start { job, inputs, trigger, by } => {
                 let (inputs, trigger, by) = (inputs.clone(), trigger.clone(), by.clone());
-                self.start_run(job, Order { inputs, trigger, by, depth: 0, overlap: None })
+                let is_webhook = trigger.get("kind") == Some(&On::Webhook.kind().into());
+                let known =
+                    self.state.jobs.get(job).filter(|_| is_webhook && !self.state.is_format_2());
+                let overlap =
+                    known.and_then(|job| Some(job.spec().workflow.as_ref()?.webhook()?.overlap));
+                let reply =
+                    self.start_run(job, Order { inputs, trigger, by, depth: 0, overlap })?;
+                if reply == (Reply::Run { number: None }) {
+                    self.emit_refusal(job, SKIPPED.to_owned());
+                }
+                Ok(reply)
             }
             RunChange::Due { job, version, trigger, expected, times, next } => {
                 self.due(job, *version, *trigger, *expected, times, *next)
@@ -237,39 +276,47 @@ impl Change<'_> {
         });
     }
 
-    /// Starts a run for a trigger. If it can't be, an event and the job's status say why.
+    /// Starts a run for a trigger. If it can't be, an event and the job's status say why, and a failed
+    /// run unless the job is not meant to run.
     fn triggered(&mut self, id: &JobId, trigger: &Trigger, told: Told, depth: u8) {
-        let scope = BTreeMap::from([("trigger".to_owned(), Value::Map(told.clone()))]);
+        let scope = TriggerScope { details: &told, is_format_2: self.state.is_format_2() };
         self.work.add(cost::ROW + work::of(&trigger.inputs));
         let inputs: Result<BTreeMap<_, _>, String> = self.metered(|_, meter| {
             let input = |(name, value): (&String, &Value)| {
-                let value = filled(value, &Metered(&scope, meter));
+                let value = text::fill_value(value, &Metered(&scope, meter));
                 Ok((name.clone(), value.map_err(|why| format!("input {name} {why}"))?))
             };
             trigger.inputs.iter().map(input).collect()
         });
         let by = told.get("kind").map(ToString::to_string).unwrap_or_default();
-        let started =
-            inputs.map_err(|why| Rejected::new(RejectedCode::Invalid, why)).and_then(|inputs| {
-                let overlap = Some(trigger.overlap);
-                self.start_run(id, Order { inputs, trigger: told, by, depth, overlap })
-            });
+        let overlap = Some(trigger.overlap);
+        let order = Order { inputs: BTreeMap::new(), trigger: told, by, depth, overlap };
+        let started = inputs
+            .map_err(|why| Rejected::new(RejectedCode::Invalid, why))
+            .and_then(|inputs| self.start_run(id, Order { inputs, ..order.clone() }));
         let why = match started {
-            Ok(Reply::Run { number: None }) => "left out: an earlier run has not ended".to_owned(),
-            Err(rejected) if self.state.is_bounded() => {
+            Ok(Reply::Run { number: None }) => SKIPPED.to_owned(),
+            Err(rejected) if !self.state.is_format_2() => {
                 let why = self.shortened(&rejected.message, MESSAGE_BYTES_MAX);
-                self.state.runs.change_job(id, |of_job| of_job.refused = Some(why.clone()));
+                let has_run = self.add_failed_run(id, order, &why);
+                let refused = (!has_run).then(|| why.clone());
+                self.state.runs.change_job(id, |of_job| of_job.refused = refused);
                 why
             }
             Err(rejected) => rejected.message,
             Ok(_) => return,
         };
+        self.emit_refusal(id, why);
+    }
+
+    fn emit_refusal(&mut self, id: &JobId, message: String) {
+        let change = RunEvent::Refused;
         self.emit(Event::RunChanged {
             job: id.clone(),
             run: 0,
             step: String::new(),
-            change: RunEvent::Refused,
-            message: why,
+            change,
+            message,
         });
     }
 
@@ -281,7 +328,7 @@ impl Change<'_> {
         {
             self.later(FollowUp::Ended(job.clone(), None));
         }
-        if let Some((source, details)) = Source::of(event) {
+        if let Some((source, details)) = Source::of(event, self.state.is_format_2()) {
             self.happened(source, details, 0);
         }
     }
@@ -318,26 +365,5 @@ impl Change<'_> {
                 change.triggered(id, trigger, details.clone(), depth);
             }
         });
-    }
-
-    /// Gives free places of a concurrency group to those that wait.
-    pub(crate) fn fill_group(&mut self, project: &ProjectName, name: &str) {
-        let key = (project.clone(), name.to_owned());
-        while let Some(group) = self.state.runs.groups.get(&key) {
-            let Some((_, id, step, cell)) = group.waiting.get_min().cloned() else { return };
-            let Some(run) = self.state.runs.get(&id) else { return };
-            let max =
-                run.workflow.steps[usize::from(step)].concurrency.as_ref().map_or(1, |c| c.max);
-            if group.inside.len() >= max as usize {
-                return;
-            }
-            if self.must_pause() {
-                return self.later(FollowUp::FillGroup(key.0, key.1));
-            }
-            let Some(mut run) = self.run(&id) else { return };
-            self.change_cell(&mut run, step, cell, |cell| cell.has_place = true);
-            self.emit_run(&run, "", RunEvent::Due, "");
-            self.keep(run);
-        }
     }
 }

@@ -69,6 +69,11 @@ pub(super) fn later_commands() -> Vec<Command> {
     vec![
         Command::ChangeProject { project: "shop".parse().unwrap(), change },
         Command::ChangeRules(Box::new(RuleChange::Put(vec![policy.into()]))),
+        Command::ChangeRuns(Box::new(RunChange::Control {
+            of: Selection { project: "shop".parse().unwrap(), job: None, run: None },
+            verb: Verb::CancelNow,
+            by: "ann".into(),
+        })),
         Command::Continue,
         Command::ReserveLayer { id: 1, layer: Layer::Cluster },
         Command::ReleaseLayer { id: 1 },

@@ -99,15 +99,25 @@ impl Change<'_> {
     ) -> Result<Option<JobSpec>, Rejected> {
         let Some(spec) = self.state.jobs.get(id).map(|job| job.spec()) else { return Ok(None) };
         let now = || self.render(&self.state.variables, id, spec);
+        let needed = |why: String| {
+            let message = format!(
+                "job {id} needs variable {path} as it is ({why}); change or stop the job first"
+            );
+            Err(Rejected::new(RejectedCode::Refused, message))
+        };
+        if let Some(workflow) = &spec.workflow {
+            let broken = self.metered(|state, meter| {
+                let has_values = |task: &JobSpec| state.variables.render(id, task, meter).is_ok();
+                let steps =
+                    after.missing_in(id, workflow, meter).take_while(|_| !state.is_format_2());
+                steps.into_iter().find(|(_, task, _)| has_values(task)).map(|(.., why)| why)
+            });
+            return broken.map_or(Ok(None), needed);
+        }
         match self.render(after, id, spec) {
             // A job that was rolled back keeps its old values until its own change.
             Ok(new) if new != **spec && now().as_ref() != Ok(&new) => Ok(Some(new)),
-            Err(why) if now().is_ok() => {
-                let message = format!(
-                    "job {id} needs variable {path} as it is ({why}); change or stop the job first"
-                );
-                Err(Rejected::new(RejectedCode::Refused, message))
-            }
+            Err(why) if now().is_ok() => needed(why),
             Ok(_) | Err(_) => Ok(None),
         }
     }

@@ -13,6 +13,7 @@ use crate::model::job::JobSpec;
 use crate::model::name::{JobId, ProjectName};
 use crate::model::variable::{Layer, Variable, VariableKey, VariablePath};
 use crate::model::work::{self, Meter};
+use crate::model::workflow::{Action, Step, Workflow};
 use crate::state::cost;
 
 type Row<'s> = (&'s VariableKey, &'s Arc<Variable>);
@@ -176,6 +177,23 @@ impl Variables {
         }
         let wider = paths.outermost().into_iter().flatten().cloned().chain(lists).collect();
         self.tree(layer, &wider, meter)
+    }
+
+    /// The steps of a workflow whose templates have no value, each with its task and the reason. Steps
+    /// beyond the meter are left out.
+    pub fn missing_in<'w>(
+        &'w self,
+        id: &'w JobId,
+        workflow: &'w Workflow,
+        meter: &'w Meter,
+    ) -> impl Iterator<Item = (&'w Step, &'w JobSpec, String)> {
+        workflow.steps.iter().take_while(|_| !meter.is_exceeded()).filter_map(move |step| {
+            let Action::Task(task) = &step.action else { return None };
+            let why =
+                task.spec.has_templates().then(|| self.render(id, &task.spec, meter).err())??;
+            let why = format!("{}{why}", workflow.path_of(step));
+            (!meter.is_exceeded()).then_some((step, &*task.spec, why))
+        })
     }
 
     /// A job, or a step of it, with what its templates make.

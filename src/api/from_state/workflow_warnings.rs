@@ -1,0 +1,81 @@
+//! Warnings about a workflow at submission that depend on other jobs, variables and the cluster.
+
+use crate::limits::CHECK_WORK_MS;
+use crate::model::job::{JobKind, JobSpec};
+use crate::model::name::{JobId, JobName};
+use crate::model::work::{MILLISECOND, Meter};
+use crate::model::workflow::{Action, Awaits, Gate, JobEvent, On, Workflow};
+use crate::state::State;
+use crate::state::runs::check_set;
+
+/// Of each kind.
+const WARNINGS_SHOWN: usize = 10;
+
+/// The warnings for a job, if it is a workflow. The jobs of its `file` count as submitted.
+pub(crate) fn warnings(state: &State, spec: &JobSpec, file: &[JobSpec]) -> Vec<String> {
+    let Some(workflow) = &spec.workflow else { return Vec::new() };
+    let find = |name: &JobName| {
+        let id = JobId { project: spec.project.clone(), name: name.clone() };
+        let of_state = || state.job(&id).filter(|job| !job.purged).map(|job| &**job.spec());
+        file.iter().find(|job| job.id() == id).or_else(of_state)
+    };
+    let (id, meter) = (spec.id(), Meter::new(CHECK_WORK_MS * MILLISECOND));
+    let missing = state.layers().missing_in(&id, workflow, &meter).map(|(.., why)| why);
+    let mut found = workflow.warnings();
+    found.extend(missing.take(WARNINGS_SHOWN));
+    found.extend(of_steps(state, workflow, &find).take(WARNINGS_SHOWN));
+    found.extend(of_triggers(workflow, &find).take(WARNINGS_SHOWN));
+    found.into_iter().map(|text| format!("job {id}: {text}")).collect()
+}
+
+type Find<'f> = &'f dyn Fn(&JobName) -> Option<&'f JobSpec>;
+
+fn of_steps<'f>(
+    state: &'f State,
+    workflow: &'f Workflow,
+    find: Find<'f>,
+) -> impl Iterator<Item = String> {
+    workflow.steps.iter().filter_map(move |step| {
+        let why = match &step.action {
+            Action::Job(starts) => match find(&starts.job) {
+                Some(target) => check_set(starts, target).err()?,
+                None => format!("job: there is no job {} yet; submit it before a run", starts.job),
+            },
+            Action::Gate(Gate { awaits: Awaits::Approve { from, .. }, .. })
+                if !from.is_empty() && state.access().signer().is_none() =>
+            {
+                "from: this cluster has no tokens, so that anybody can approve".to_owned()
+            }
+            Action::Gate(_) | Action::Task(_) => return None,
+        };
+        Some(format!("{}{why}", workflow.path_of(step)))
+    })
+}
+
+fn of_triggers<'f>(workflow: &'f Workflow, find: Find<'f>) -> impl Iterator<Item = String> {
+    workflow.triggers.iter().filter_map(move |trigger| {
+        let On::Job { job, event } = &trigger.on else { return None };
+        let Some(kind) = find(job).map(|job| job.kind) else {
+            return Some(format!("trigger.job: there is no job {job} yet; check its name"));
+        };
+        let is_deployed = matches!(kind, JobKind::Service { .. } | JobKind::System);
+        let other = match event {
+            JobEvent::Completed if is_deployed => JobEvent::Deployed,
+            JobEvent::Deployed if !is_deployed => JobEvent::Completed,
+            _ => {
+                // Only a workflow has runs, and only other jobs report a version.
+                let absent = if kind == JobKind::Workflow { "version" } else { "run" };
+                return trigger.reads(absent).then(|| {
+                    format!(
+                        "trigger.inputs reads trigger.{absent}, which the {kind} job {job} lacks"
+                    )
+                });
+            }
+        };
+        Some(format!(
+            "trigger.event: the {kind} job {job} is never {}; use {}",
+            event.word(),
+            other.word()
+        ))
+    })
+}

@@ -1,0 +1,233 @@
+//! Finds what is probably a mistake in a workflow. Job files with these were always accepted, and
+//! some are right, so that they are warnings.
+
+use std::collections::BTreeMap;
+
+use super::{Action, Awaits, Axis, Order, Otherwise, Step, TaskStep, Until, ValueKind, Workflow};
+use crate::model::expression::check::{ITEM, Type};
+use crate::model::expression::{Value, text};
+
+/// The search ends after so many.
+const WARNINGS_SHOWN: usize = 20;
+/// Values of a matrix or an input that a comparison is checked against.
+const VALUES_COMPARED: usize = 100;
+
+impl Workflow {
+    /// The warnings, each beginning with its field.
+    pub fn warnings(&self) -> Vec<String> {
+        let order = self.order();
+        let all = self.steps.iter().flat_map(|step| {
+            let mut found = self.skipped_approvals(step);
+            found.extend(self.in_expressions(step));
+            found.extend(self.same_artifacts(step, &order));
+            found.extend(of_matrix(step));
+            if let Action::Task(task) = &step.action {
+                found.extend(of_task(task));
+            }
+            found.dedup();
+            found.into_iter().map(|text| format!("{}{text}", self.path_of(step)))
+        });
+        all.take(WARNINGS_SHOWN).collect()
+    }
+
+    /// What the fields of a step begin with in the job file.
+    pub fn path_of(&self, step: &Step) -> String {
+        if self.plain { String::new() } else { format!("steps.{}.", step.name) }
+    }
+
+    fn skipped_approvals(&self, step: &Step) -> Vec<String> {
+        let unclear = step.needs.iter().filter(|need| need.until == Until::Succeeded);
+        let unclear = unclear.filter(|need| !need.accepts_skip);
+        let needed = unclear.map(|need| &self.steps[usize::from(need.step)]);
+        let warning = |Step { name, .. }: &Step| {
+            format!(
+                "needs: {} also runs if the approval {name} is skipped by its when; write needs: \
+                 {{ {name}: passed }} to require it, or {{ {name}: succeeded }} to allow that",
+                step.name
+            )
+        };
+        needed.filter(|needed| needed.is_optional_approval()).map(warning).collect()
+    }
+
+    fn in_expressions(&self, step: &Step) -> Vec<String> {
+        let mut found = Vec::new();
+        for (field, expressions) in step.expressions() {
+            for one in expressions.iter().flatten().take(VALUES_COMPARED) {
+                let types = |path: &[&str]| match self.type_of(step, path) {
+                    Err(_) if one.asks_for(path) => Ok(Type::Any),
+                    known => known,
+                };
+                let mistakes = one.mistakes(&types, matches!(&*field, "when" | "until"));
+                found.extend(mistakes.into_iter().map(|mistake| format!("{field} {mistake}")));
+            }
+        }
+        found
+    }
+
+    /// The type of what an expression of a step reads.
+    fn type_of(&self, step: &Step, path: &[&str]) -> Result<Type, String> {
+        let one_of = |values: &[Value]| match values.len() {
+            1..=VALUES_COMPARED if !values.iter().any(text::any_expression) => {
+                Some(Type::OneOf(values.to_vec()))
+            }
+            _ => None,
+        };
+        let known = match path {
+            ["inputs", name] => self
+                .inputs
+                .get(*name)
+                .map(|input| one_of(&input.choices).unwrap_or_else(|| input.kind.as_type())),
+            ["matrix", name] => match step.matrix.get(*name) {
+                Some(Axis::Values(values)) => one_of(values),
+                _ => None,
+            },
+            ["run", "number"] => Some(Type::Number),
+            ["trigger", "kind"] => {
+                let mut kinds = vec!["hand", "run"];
+                kinds.extend(self.triggers.iter().map(|trigger| trigger.on.kind()));
+                kinds.dedup();
+                Some(words(&kinds))
+            }
+            ["trigger", field, ..] if !["run", ITEM].contains(field) => {
+                if !self.triggers.iter().any(|trigger| trigger.on.fields().contains(field)) {
+                    return Err(format!("reads trigger.{field}, which no trigger of the job has"));
+                }
+                None
+            }
+            ["steps", name, rest @ ..] => match self.step(name) {
+                Some((index, other)) => return of_step(step, (index, other), rest),
+                None => None,
+            },
+            _ => None,
+        };
+        Ok(known.unwrap_or(Type::Any))
+    }
+
+    /// Files of the same name from two needed steps, neither of which needs the other.
+    fn same_artifacts(&self, step: &Step, order: &Order) -> Option<String> {
+        let mut kept: BTreeMap<&str, u16> = BTreeMap::new();
+        for need in step.needs.iter().filter(|_| matches!(step.action, Action::Task(_))) {
+            let needed = &self.steps[usize::from(need.step)];
+            let Action::Task(task) = &needed.action else { continue };
+            // Directories are merged, and each cell of a matrix has its own.
+            let is_file = |path: &&String| {
+                needed.matrix.is_empty() && path.contains('.') && !path.contains(['*', '?', '$'])
+            };
+            for path in task.artifacts.iter().filter(is_file) {
+                let Some(other) = kept.insert(path, need.step) else { continue };
+                if other != need.step
+                    && !order.needs(other, need.step)
+                    && !order.needs(need.step, other)
+                {
+                    let other = &self.steps[usize::from(other)].name;
+                    return Some(format!(
+                        "needs: {other} and {} both keep {path}, and the step fails if they differ; \
+                         rename one",
+                        needed.name
+                    ));
+                }
+            }
+        }
+        None
+    }
+}
+
+impl ValueKind {
+    fn as_type(self) -> Type {
+        match self {
+            Self::String => Type::Text,
+            Self::Number => Type::Number,
+            Self::Boolean => Type::Boolean,
+            Self::Json => Type::Any,
+        }
+    }
+}
+
+fn words(words: &[&str]) -> Type {
+    Type::OneOf(words.iter().map(|word| (*word).into()).collect())
+}
+
+/// The type of what `step` reads of another one.
+fn of_step(step: &Step, (index, other): (u16, &Step), path: &[&str]) -> Result<Type, String> {
+    const ENDED: [&str; 4] = ["succeeded", "failed", "skipped", "cancelled"];
+    let (name, is_matrix) = (&other.name, !other.matrix.is_empty());
+    let outputs = match &other.action {
+        Action::Task(task) => Some(&task.outputs),
+        Action::Gate(gate) => gate.awaits.answers(),
+        Action::Job(_) => None,
+    };
+    let output =
+        |key: &str| outputs.and_then(|outputs| outputs.get(key)).map(|kind| kind.as_type());
+    let ends_without_answer = matches!(&other.action, Action::Gate(gate)
+        if gate.otherwise == Otherwise::Continue && !matches!(gate.awaits, Awaits::Check { .. }));
+    match path {
+        [] if is_matrix => Ok(Type::List),
+        [] => Ok(Type::Map),
+        ["status"] => {
+            let need = step.needs.iter().find(|need| need.step == index);
+            Ok(match need.map(|need| need.until) {
+                Some(Until::Succeeded) if other.when.is_some() => words(&["succeeded", "skipped"]),
+                Some(Until::Succeeded | Until::Passed) => words(&["succeeded"]),
+                Some(Until::Failed) => words(&["failed"]),
+                Some(Until::Ended) | None => words(&ENDED),
+            })
+        }
+        [ITEM, "status"] | ["status", ITEM] if is_matrix => Ok(words(&ENDED)),
+        [ITEM, key] | [key, ITEM] if is_matrix && *key != ITEM => {
+            output(key).ok_or_else(|| format!("reads {key} of {name}, which has no such output"))
+        }
+        [key] if is_matrix && *key != ITEM => Ok(Type::List),
+        [key, ..] if ends_without_answer && step.when.is_none() && *key != ITEM => Err(format!(
+            "reads steps.{name}.{key}, which is missing after the timeout of {name}; check it with \
+             has(steps.{name}.{key})"
+        )),
+        [key] => Ok(output(key).unwrap_or(Type::Any)),
+        _ => Ok(Type::Any),
+    }
+}
+
+/// `include` and `exclude`, as GitHub Actions has them.
+fn of_matrix(step: &Step) -> Option<String> {
+    let has_maps = |name: &&str| match step.matrix.get(*name) {
+        Some(Axis::Values(values)) => values.iter().any(|value| matches!(value, Value::Map(_))),
+        _ => false,
+    };
+    let name =
+        ["exclude", "include"].into_iter().filter(|_| step.matrix.len() > 1).find(has_maps)?;
+    Some(format!(
+        "matrix.{name} is a dimension like the others, and neither adds nor removes cells; list the \
+         wanted combinations as maps in one dimension"
+    ))
+}
+
+fn of_task(step: &TaskStep) -> Vec<String> {
+    let mut found = Vec::new();
+    for task in &step.spec.tasks {
+        let line: Vec<&String> = task.entrypoint.iter().flatten().chain(&task.command).collect();
+        let is_shell = |word: &str| {
+            matches!(word.rsplit('/').next(), Some("sh" | "bash" | "dash" | "ash" | "zsh"))
+        };
+        let reads_input = |script: &str| {
+            let expressions = text::expressions(script).unwrap_or_default();
+            let mut paths = expressions.iter().flat_map(|one| one.references());
+            paths.any(|path| matches!(path.first(), Some(&("inputs" | "steps"))))
+        };
+        let is_script = |pair: &[&String]| {
+            pair[0].starts_with('-') && pair[0].ends_with('c') && reads_input(pair[1])
+        };
+        if line.first().is_some_and(|word| is_shell(word)) && line.windows(2).any(is_script) {
+            found.push(
+                "command puts a value into a shell script, which executes it; pass it in \
+                 environment, or use run in a step"
+                    .to_owned(),
+            );
+        }
+        let files = task.options.config.iter().filter(|(path, file)| {
+            !task.options.templates.files.contains_key(*path) && text::has_expression(&file.content)
+        });
+        found.extend(files.take(1).map(|(path, _)| {
+            format!("config: {path} has ${{{{ }}}}, which is not filled in; pass it in environment")
+        }));
+    }
+    found
+}

@@ -1,0 +1,77 @@
+//! Which artifacts of earlier steps an attempt gets.
+
+use super::Run;
+use crate::model::run::{Files, StepStatus};
+use crate::model::workflow::{Action, Order, Workflow};
+use crate::state::apply::Change;
+use crate::state::cost;
+
+/// The steps that [`Files::replaces`] names, so that an assignment stays small.
+const REPLACED_STEPS: usize = 16;
+
+impl Change<'_> {
+    /// The files of the cells that a step needs: of those that have succeeded, and of the others.
+    pub(super) fn files_for(&self, run: &Run, step: u16) -> (Vec<Files>, Vec<Files>) {
+        let (workflow, is_format_2) = (&run.workflow, self.state.is_format_2());
+        let sources = self.sources(workflow, step);
+        let shares_dir = |index: &u16| workflow.steps[usize::from(*index)].matrix.is_empty();
+        let in_one_dir: Vec<u16> = sources.iter().copied().filter(shares_dir).collect();
+        let order = (in_one_dir.len() > 1 && !is_format_2).then(|| {
+            let needs = workflow.steps.iter().map(|step| 1 + step.needs.len()).sum::<usize>();
+            self.work.add_each(needs + in_one_dir.len().pow(2) / 8, cost::SCAN);
+            workflow.order()
+        });
+        let name = |index: u16| workflow.steps[usize::from(index)].name.clone();
+        let (mut files, mut optional) = (Vec::new(), Vec::new());
+        for index in sources {
+            let replaced = |order: &Order| {
+                let before = in_one_dir.iter().rev().filter(|other| order.needs(index, **other));
+                before.take(REPLACED_STEPS).map(|other| name(*other)).collect::<Vec<_>>()
+            };
+            let replaces = order.as_ref().filter(|_| shares_dir(&index)).map(replaced);
+            let cells = &run.steps[usize::from(index)].cells;
+            self.work.add_each(cells.len(), cost::LOOKUP);
+            for (number, cell) in cells {
+                let Some(from) = cell.allocs.first().copied() else { continue };
+                let list = match cell.status {
+                    StepStatus::Succeeded => &mut files,
+                    _ if is_format_2 => continue,
+                    _ => &mut optional,
+                };
+                list.push(Files {
+                    from,
+                    into: match shares_dir(&index) {
+                        true => String::new(),
+                        false => format!("{}/{number}", name(index)),
+                    },
+                    step: if is_format_2 { String::new() } else { name(index) },
+                    replaces: replaces.clone().unwrap_or_default(),
+                });
+            }
+        }
+        files.sort_by_key(|files| files.from);
+        optional.sort_by_key(|files| files.from);
+        (files, optional)
+    }
+
+    /// The steps with artifacts that a step needs. Gates have none, and pass on those before them.
+    fn sources(&self, workflow: &Workflow, step: u16) -> Vec<u16> {
+        let needs =
+            |step: u16| workflow.steps[usize::from(step)].needs.iter().map(|need| need.step);
+        let mut next: Vec<u16> = needs(step).collect();
+        let (mut seen, mut found) = (vec![false; workflow.steps.len()], Vec::new());
+        while let Some(index) = next.pop() {
+            self.work.add(cost::SCAN);
+            if std::mem::replace(&mut seen[usize::from(index)], true) {
+                continue;
+            }
+            match &workflow.steps[usize::from(index)].action {
+                Action::Gate(_) => next.extend(needs(index)),
+                Action::Task(task) if !task.artifacts.is_empty() => found.push(index),
+                Action::Task(_) | Action::Job(_) => {}
+            }
+        }
+        found.sort_unstable();
+        found
+    }
+}

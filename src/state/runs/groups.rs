@@ -1,0 +1,67 @@
+//! Concurrency groups: which cells get their places, in the order in which they asked.
+
+use super::Run;
+use crate::model::name::ProjectName;
+use crate::model::workflow::Action;
+use crate::state::apply::Change;
+use crate::state::backlog::FollowUp;
+use crate::state::event::RunEvent;
+
+/// How many cells may be in the group of a step while one of its own is.
+pub(super) fn group_max(run: &Run, step: u16) -> u32 {
+    let step = run.workflow.steps.get(usize::from(step));
+    step.and_then(|step| step.concurrency.as_ref()).map_or(1, |group| group.max)
+}
+
+impl Change<'_> {
+    /// Gives free places of a concurrency group to those that wait.
+    pub(crate) fn fill_group(&mut self, project: &ProjectName, name: &str) {
+        let (key, is_format_2) = ((project.clone(), name.to_owned()), self.state.is_format_2());
+        while let Some(group) = self.state.runs.groups.get(&key) {
+            let Some((_, id, step, cell)) = group.waiting.get_min().cloned() else { return };
+            let Some(run) = self.state.runs.get(&id) else { return };
+            let is_paused = run.paused && !is_format_2;
+            let of_others = group.limits.get_min().filter(|_| !is_format_2);
+            let max = group_max(run, step).min(of_others.map_or(u32::MAX, |(max, _)| *max));
+            if group.inside.len() >= max as usize && !is_paused {
+                return;
+            }
+            if self.must_pause() {
+                return self.later(FollowUp::FillGroup(key.0, key.1));
+            }
+            let Some(mut run) = self.run(&id) else { return };
+            self.change_cell(&mut run, step, cell, |cell| {
+                (cell.has_place, cell.suspended) = (!is_paused, is_paused);
+            });
+            let workflow = run.workflow.clone();
+            if let Action::Job(job) = &workflow.steps[usize::from(step)].action
+                && !run.stops(step)
+            {
+                self.start_child(&mut run, step, job);
+                self.advance(&mut run);
+            }
+            self.emit_run(&run, "", RunEvent::Due, "");
+            self.keep(run);
+        }
+    }
+
+    /// Takes the cells of a paused run that don't run out of their groups, and puts them back, at
+    /// their old position, once it is resumed.
+    pub(super) fn update_groups(&mut self, run: &mut Run) {
+        let (id, paused) = (run.id.clone(), run.paused);
+        let outdated = (id.clone(), !paused, 0, 0)..=(id.clone(), !paused, u16::MAX, u32::MAX);
+        while let Some(&(.., step, cell)) = self.state.runs.idle.range(outdated.clone()).next() {
+            if self.must_pause() {
+                return self.later(FollowUp::Advance(id));
+            }
+            let mut group = None;
+            self.change_cell(run, step, cell, |cell| {
+                (cell.has_place, cell.suspended) = (false, paused);
+                group.clone_from(&cell.group);
+            });
+            if let Some((name, _)) = group {
+                self.later(FollowUp::FillGroup(id.job.project.clone(), name));
+            }
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! Runs steps of a run again, without repeating what has succeeded.
+
+use std::sync::Arc;
+
+use super::run::Repeats;
+use super::{Cell, Run};
+use crate::model::run::{RunId, RunStatus, StepStatus};
+use crate::model::workflow::{Action, Overlap};
+use crate::state::apply::Change;
+use crate::state::backlog::FollowUp;
+use crate::state::event::RunEvent;
+use crate::state::{Rejected, RejectedCode, Reply, cost};
+
+impl Change<'_> {
+    /// Runs steps again, with all that need them.
+    pub(super) fn retry_run(
+        &mut self,
+        id: &RunId,
+        from: Option<&str>,
+        by: &str,
+    ) -> Result<Reply, Rejected> {
+        let mut run = self.known_run(id)?;
+        let refused = |code, why: String| Err(Rejected::new(code, why));
+        if run.active() && run.cancelled {
+            let why = format!("{id} is being cancelled; try again once it has ended");
+            return refused(RejectedCode::Conflict, why);
+        }
+        if !self.state.jobs.get(&id.job).is_some_and(|job| job.active()) {
+            let why = format!("job {} is stopped; submit it again first", id.job);
+            return refused(RejectedCode::Conflict, why);
+        }
+        let is_format_2 = self.state.is_format_2();
+        if run.status == RunStatus::Failed && run.started_at.is_none() && !is_format_2 {
+            let why = format!("{id} could not start; start a new run: orch runs start {}", id.job);
+            return refused(RejectedCode::Conflict, why);
+        }
+        let is_exclusive = !run.active() && run.overlap != Overlap::Allow && !is_format_2;
+        if let Some(other) = self.state.runs.active_of(&id.job).get_min().filter(|_| is_exclusive) {
+            let why = format!(
+                "{id} must not overlap with {}.{other}, which has not ended; wait for it, or cancel it",
+                id.job
+            );
+            return refused(RejectedCode::Conflict, why);
+        }
+        let workflow = run.workflow.clone();
+        let first: Vec<u16> = match from {
+            Some(name) => match workflow.step(name) {
+                Some((index, _)) => vec![index],
+                None => {
+                    let names: Vec<_> =
+                        workflow.steps.iter().map(|step| step.name.as_str()).collect();
+                    let why = format!("{id} has no step {name}; it has {}", names.join(", "));
+                    return refused(RejectedCode::NotFound, why);
+                }
+            },
+            None => {
+                let bad = |status| matches!(status, StepStatus::Failed | StepStatus::Cancelled);
+                let steps = (0..).zip(&run.steps).filter(|(_, step)| bad(step.status));
+                steps.map(|(index, _)| index).collect()
+            }
+        };
+        if first.is_empty() {
+            let why = format!("no step of {id} has failed; name one with --from STEP");
+            return refused(RejectedCode::Conflict, why);
+        }
+        let is_again = workflow.with_dependents(&first);
+        let again: Vec<u16> =
+            (0..).zip(&is_again).filter_map(|(index, is)| is.then_some(index)).collect();
+        self.work
+            .add_each(workflow.steps.iter().map(|step| 1 + step.needs.len()).sum(), cost::SCAN);
+        let runs = |index: &&u16| run.steps[usize::from(**index)].has_open_cells();
+        if let Some(index) = again.iter().find(runs) {
+            let name = &workflow.steps[usize::from(*index)].name;
+            let why = format!("{name} of {id} has not ended; wait for it, or cancel the run first");
+            return refused(RejectedCode::Conflict, why);
+        }
+        // Their input stays the same.
+        let continues = |index: &u16| {
+            let mut needs = workflow.steps[usize::from(*index)].needs.iter();
+            from.is_none()
+                && !is_format_2
+                && !needs.any(|need| is_again[usize::from(need.step)])
+                && can_continue(&run, *index)
+        };
+        let (continued, reset): (Vec<u16>, Vec<u16>) = again.into_iter().partition(continues);
+        for index in reset {
+            self.reset_step(&mut run, index);
+            Arc::make_mut(&mut run.steps[usize::from(index)]).began_at = None;
+        }
+        let more = if run.active() { 0 } else { run.size() };
+        if let Some(why) = self.project_is_full(&id.job.project, more).filter(|_| more > 0) {
+            return Err(self.beyond_bound(format!("{id} can't start again: {why}")));
+        }
+        (run.status, run.cancelled, run.untold) = (RunStatus::Running, false, false);
+        continued.into_iter().for_each(|index| self.repeat_cells(&mut run, index));
+        run.paused = false;
+        run.started_at = Some(self.stamp.at);
+        run.ended_at = None;
+        run.reason.clear();
+        let names: Vec<_> = first.iter().map(|index| run.label(*index, 0)).collect();
+        self.note(&mut run, String::new(), "retried", by, &format!("from {}", names.join(", ")));
+        self.emit_run(&run, "", RunEvent::Created, by);
+        self.advance(&mut run);
+        self.keep(run);
+        Ok(Reply::Done)
+    }
+
+    /// Has the cells of a step start again that have not succeeded.
+    fn repeat_cells(&mut self, run: &mut Run, index: u16) {
+        let state = Arc::make_mut(&mut run.steps[usize::from(index)]);
+        self.work.add_each(state.cells.len(), cost::SCAN);
+        let succeeded = state.cells.values().filter(|cell| cell.status == StepStatus::Succeeded);
+        (state.ended, state.failed) = (succeeded.count() as u32, 0);
+        let left = state.cells.len() as u32 - state.ended;
+        state.repeats = (left > 0).then_some(Repeats { from: 0, left });
+        (state.status, state.began_at, state.ended_at) =
+            (StepStatus::Running, Some(self.stamp.at), None);
+        state.rounds += 1;
+        state.reason.clear();
+        self.later(FollowUp::Advance(run.id.clone()));
+    }
+
+    /// Resets the next cell that a retry starts again, and returns its number. It keeps its earlier
+    /// attempts, which may have left a checkpoint.
+    pub(super) fn reset_next_cell(&mut self, run: &mut Run, index: u16) -> Option<u32> {
+        let state = &run.steps[usize::from(index)];
+        let Repeats { from, left } = state.repeats?;
+        let rest = state.cells.range(from..).inspect(|_| self.work.add(cost::SCAN));
+        let number = *rest.into_iter().find(|(_, cell)| cell.status != StepStatus::Succeeded)?.0;
+        Arc::make_mut(&mut run.steps[usize::from(index)]).repeats =
+            (left > 1).then_some(Repeats { from: number + 1, left: left - 1 });
+        self.change_cell(run, index, number, |cell| {
+            let Cell { allocs, attempt, child_run, .. } = std::mem::take(cell);
+            *cell = Cell { allocs, attempt, child_run, ..Cell::default() };
+        });
+        Some(number)
+    }
+}
+
+/// Whether a step has cells that its retry can continue with.
+fn can_continue(run: &Run, index: u16) -> bool {
+    let state = &run.steps[usize::from(index)];
+    let is_gate = matches!(run.workflow.steps[usize::from(index)].action, Action::Gate(_));
+    let has_work = || {
+        state.total as usize > state.cells.len()
+            || state.cells.values().any(|cell| cell.status != StepStatus::Succeeded)
+    };
+    !is_gate && !state.cells.is_empty() && has_work()
+}
