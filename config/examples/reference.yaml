@@ -231,8 +231,9 @@ inputs:                        # what a run is given: orch runs start nightly -i
 trigger:                       # what starts runs, beside people; or a list
   cron: "30 2 * * mon-fri"     # minute, hour, day of the month, month, weekday; or @daily
   zone: Europe/Berlin          # [UTC]
-  # every: 2h                  # a period instead of cron; from: 2026-01-31T08:00:00Z is the first time
-                               # [midnight UTC]
+  # every: 2h                  # a period instead of cron, counted from `from` [midnight]
+  # from: 2026-01-31T08:00:00Z # no run before this time
+  # until: 2030-12-31          # no run after it
   # event: completed           # of job: load; or failed, deployed
   # variable: settings/size    # when it is written
   # webhook: true              # by programs: orch runs hook nightly
@@ -240,6 +241,8 @@ trigger:                       # what starts runs, beside people; or a list
   missed: one                  # runs for times at which no server was up: one, none, all [one]
   overlap: queue               # if an earlier run has not ended: queue, skip, cancel, allow [queue]
   inputs: { tag: latest }      # expressions can read what started it: ${{ trigger.kind }}
+
+cleanup_timeout: 10m           # for steps that need ended, after a timeout or a cancel [5m]
 
 steps:                         # a step has every key of a task, and these
   load:
@@ -256,7 +259,8 @@ steps:                         # a step has every key of a task, and these
       delay: 5s..5m            # before each, doubling [1s..5m]
       on: [exit, oom, timeout] # after these failures, also stall and start [all]
   check:
-    needs: load                # steps that end before: one, a list, or how: { load: ended }
+    needs: load                # steps that end before: one, a list, or how: { load: passed }
+                               # (not skipped), succeeded, failed or ended [succeeded]
     when: steps.load.rows > 0  # it is skipped if this does not hold [true]
     matrix: { of: [a, b, c] }  # one cell for each combination of values
     max_parallel: 2            # cells at the same time [all]
@@ -270,7 +274,7 @@ steps:                         # a step has every key of a task, and these
     from: [operator]           # roles or tokens, one of which has to [who may control the job]
     answers: { size: number }  # what the answer has beside yes [nothing]
     timeout: 24h               # [24h]
-    else: fail                 # without a yes in time: fail, skip, continue [fail]
+    else: fail                 # without an answer in time: fail, skip, continue [fail]
   nap: { needs: ask, gate: sleep, for: 10s }
   again: { needs: nap, gate: check, until: steps.load.rows == 7, redo: load, every: 10s }
   ship:

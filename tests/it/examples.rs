@@ -154,12 +154,24 @@ fn a_release_waits_for_approval_and_comes_back_if_it_is_not_healthy() {
     };
     assert_eq!(release(&text, "4.3.0", "succeeded"), ["4.3.0", "4.3.0"]);
 
+    // One with critical findings is not offered for approval, and is not released.
+    let (_, only_workflow) = text.rsplit_once("---\n# --- how").unwrap();
+    let only_workflow =
+        format!("# {only_workflow}").replace("[records, consent, audit-trail]", "[records]");
+    let unsafe_release = only_workflow
+        .replace("\"critical\": 0", "\"critical\": 3")
+        .replace("on_failure:", "x-unused:");
+    let run = cluster.orch(&["run", &cluster.job_file(&unsafe_release), "-i", "version=4.3.1"]);
+    run.code(1).says(&[
+        "3 critical findings",
+        "objections skipped: quality was skipped",
+        "records skipped",
+    ]);
+
     // One that is never healthy as a whole.
-    let (_, broken) = text.rsplit_once("---\n# --- how").unwrap();
-    let broken = format!("# {broken}")
+    let broken = only_workflow
         .replace("steps.watch.portal ==", "'none' ==")
-        .replace("timeout: 10m", "timeout: 1s")
-        .replace("[records, consent, audit-trail]", "[records]");
+        .replace("timeout: 10m", "timeout: 1s");
     assert_eq!(release(&broken, "4.4.0", "failed"), ["4.3.0", "4.3.0"]);
     let message = message.join().unwrap();
     assert!(message.contains("health-release") && message.contains("healthy"), "{message}");

@@ -59,7 +59,7 @@ steps:
       suite: [records, consent, audit-trail]
       database: [postgres-16, postgres-17]
     max_parallel: 3
-    retry: { attempts: 1, on: [timeout, stall] } # a failed test is a result, a slow machine is not
+    retry: { attempts: 1, on: [timeout] }        # a failed test is a result, a slow machine is not
     timeout: 20m
     run: |
       grep -q ${{ inputs.version }} dist/manifest.txt
@@ -85,6 +85,14 @@ steps:
       sha256sum evidence/* | tee evidence.sha256
     artifacts: [evidence/, evidence.sha256]
 
+  findings:                                      # fails the run, so that on_failure reports them
+    needs: evidence
+    when: steps.scan.critical > 0
+    image: registry.example.org/tools/scan:1
+    run: |
+      echo ${{ steps.scan.critical }} critical findings
+      exit 1
+
   # --- two roles agree; each name is that of a token ---
 
   quality:
@@ -104,7 +112,7 @@ steps:
     timeout: 72h
 
   objections:                                    # orch runs cancel health-release ends it here
-    needs: [quality, safety]
+    needs: { quality: passed, safety: passed }   # an approval that was skipped is not given
     gate: sleep
     for: 15m
 
@@ -153,7 +161,7 @@ steps:
     timeout: 10m
 
   # --- the way back. A service that does not become healthy reverts by itself; this is for the
-  # other one, and for what only shows when both run ---
+  # other one, for what only shows when both run, and after a cancel ---
 
   records-back:
     needs: { records: succeeded, healthy: ended }

@@ -2,6 +2,7 @@
 //! what happens when something dies.
 
 mod gates;
+mod results;
 mod steps;
 mod triggers;
 
