@@ -17,6 +17,7 @@ use orch::model::name::NodeName;
 use orch::model::run::RunStatus;
 use orch::node::join_agent;
 use orch::state::State;
+use orch::state::runs::Run;
 use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
@@ -27,6 +28,7 @@ use super::chance::{below, between};
 use super::cluster::{Cluster, RPC, directory, server_addr, server_ip};
 use super::kernel::HostId;
 use super::machine::Machine;
+use super::releases::releases;
 use super::rollouts::{Missing, converged};
 use super::tenants::tenants;
 use super::user::{self, Desk, Wish};
@@ -44,15 +46,18 @@ const CALM: Duration = Duration::from_secs(300);
 const CERTIFICATE: &str = "member.pem";
 
 /// What must have happened at least once in any larger number of seeds.
-pub const EXPECTED: [&str; 18] = [
+pub const EXPECTED: [&str; 21] = [
     "agent cut off",
     "agent killed",
     "agent paused",
+    "cleanups after a stop",
     "deployments",
+    "gates rejected",
     "leaders lost in a deployment",
     "looks at replicas side by side",
     "machine lost",
     "node revoked",
+    "runs of webhooks",
     "runs of workflows",
     "steps lost and run again",
     "stops: drained",
@@ -145,8 +150,9 @@ impl Fleet {
         }
         let api = cluster.client(user);
         let tenants = tenants(api.clone(), cluster.servers.len(), fleet.desk.clone());
+        let releases = releases(api.clone(), cluster.servers.len(), fleet.desk.clone());
         let user = user::user(api, cluster.servers.len(), fleet.desk.clone());
-        let user = async { tokio::join!(biased; user, tenants).0 };
+        let user = async { tokio::join!(biased; user, tenants, releases).0 };
         cluster.kernel.start(fleet.user, user);
         fleet
     }
@@ -436,6 +442,17 @@ impl Fleet {
             let cells = run.steps.iter().flat_map(|step| step.cells.values());
             again += cells.map(|cell| u64::from(cell.lost)).sum::<u64>();
         }
+        let count = |is: fn(&Run) -> bool| {
+            state.map_or(0, |state| state.runs().all().filter(|run| is(run)).count() as u64)
+        };
+        counts
+            .insert("gates rejected", count(|run| run.steps.iter().any(|step| step.was_rejected)));
+        counts.insert("runs of webhooks", count(|run| run.trigger["kind"] == "webhook".into()));
+        let cleanups = count(|run| {
+            let mut after = run.ledger.iter().skip_while(|entry| entry.what != "cancelling");
+            after.any(|entry| entry.step == "tidy" && entry.what == "succeeded")
+        });
+        counts.insert("cleanups after a stop", cleanups);
         counts.insert("runs of workflows", ended);
         counts.insert("steps lost and run again", again);
         counts.insert("wishes granted", self.desk.granted());

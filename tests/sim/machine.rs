@@ -25,6 +25,8 @@ use super::kernel::scene;
 pub const FAILS: &str = "fail";
 /// A command with this word and a number ends well after so many milliseconds.
 pub const WORKS: &str = "work";
+/// A task reports this environment variable as its output.
+pub const OWNER: &str = "owner";
 /// Between two looks for what has changed.
 const LOOK: Duration = Duration::from_millis(20);
 
@@ -64,6 +66,7 @@ pub struct Task {
     done_at: Option<Duration>,
     /// Told to end: when it will have.
     ends_at: Option<Duration>,
+    outputs: BTreeMap<String, String>,
 }
 
 impl Task {
@@ -150,6 +153,7 @@ impl Tasks {
         self.failed += u64::from(fails_at.is_some());
         let work = order.spec.command.iter().skip_while(|word| *word != WORKS).nth(1);
         let work = work.and_then(|millis| millis.parse().ok()).map(Duration::from_millis);
+        let output = order.spec.environment.get(OWNER);
         let task = Task {
             job: order.job.clone(),
             index: order.index,
@@ -160,6 +164,7 @@ impl Tasks {
             fails_at,
             done_at: work.map(|length| now + length),
             ends_at: None,
+            outputs: output.map(|value| (OWNER.to_owned(), value.clone())).into_iter().collect(),
         };
         self.known.insert(order.key.clone(), task);
         handle
@@ -308,7 +313,11 @@ impl Runtime for Engine {
             let Ok(task) = tasks.get(key, handle) else { return Ok(Condition::Absent) };
             Ok(match task.exit(now) {
                 None => Condition::Running { started_at: Some(task.started_at) },
-                Some(code) => Condition::Ended(Exit { code, ..Exit::default() }),
+                Some(code) => Condition::Ended(Exit {
+                    code,
+                    outputs: task.outputs.clone(),
+                    ..Exit::default()
+                }),
             })
         })
     }

@@ -24,6 +24,7 @@ mod migration;
 mod nemesis;
 mod operator;
 mod registers;
+mod releases;
 mod rollouts;
 mod run;
 mod sessions;

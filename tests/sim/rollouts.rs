@@ -13,8 +13,8 @@ use orch::state::runs::Run;
 use orch::state::{Job, JobOutcome, State};
 
 use super::agents::{HOSTS, host_name};
-use super::tenants;
 use super::user::{self, BATCH, FLOW, JOBS, SYSTEM, Wish, job_id, resume, version};
+use super::{releases, tenants};
 
 /// Why it has not.
 pub enum Missing {
@@ -50,6 +50,7 @@ pub fn converged(state: &State) -> Result<(), Missing> {
         Some(JobOutcome::Failed) => return Err(Missing::Help(user::batch())),
         None => return Err(Missing::Waits(format!("{BATCH} is not done: {batch:#?}"))),
     }
+    releases::ended(state)?;
     ran(state)?;
     let rollout = state.latest_deployment(system);
     match rollout.map(|latest| (latest.id, latest.status)) {
@@ -64,18 +65,20 @@ pub fn converged(state: &State) -> Result<(), Missing> {
 fn ran(state: &State) -> Result<(), Missing> {
     let Some(flow) = job(state, FLOW) else { return Err(Missing::Help(user::flow())) };
     // The clock has leapt, and there are more runs than the nodes can do in time.
-    if !flow.stopped && state.runs().all().filter(|run| run.active()).count() > MISSED_RUNS_MAX / 2
+    let id = flow.spec().id();
+    if !flow.stopped
+        && state.runs().of(&id).filter(|run| run.active()).count() > MISSED_RUNS_MAX / 2
     {
         return Err(Missing::Help(user::stop_flow()));
     }
     // Its schedule starts others all the while.
     let young = |run: &Run| state.stamp().at.since(run.created_at) < Millis::from_secs(60);
-    let mut runs = state.runs().all().filter(|run| !young(run));
+    let mut runs = state.runs().of(&id).filter(|run| !young(run));
     if let Some(run) = runs.find(|run| run.status != RunStatus::Succeeded && !flow.stopped) {
         assert!(run.active(), "a run has failed, whose steps had retries left: {run:#?}");
         return Err(Missing::Waits(format!("{} has not ended: {run:#?}", run.id)));
     }
-    match (state.runs().all().next(), flow.stopped) {
+    match (state.runs().of(&id).next(), flow.stopped) {
         (None, _) => Err(Missing::Waits("its schedule has started nothing".to_owned())),
         (_, false) => Err(Missing::Help(user::stop_flow())),
         (_, true) => Ok(()),

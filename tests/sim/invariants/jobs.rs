@@ -7,7 +7,9 @@ use orch::model::allocation::{AllocStatus, Desired, StopReason};
 use orch::model::name::AllocId;
 use orch::state::State;
 
-use super::{batches, capacity, formats, places, promises, quotas, runs, timers, traffic};
+use super::{
+    batches, capacity, formats, places, promises, quotas, releases, runs, timers, traffic,
+};
 
 /// What has been seen.
 #[derive(Default)]
@@ -52,6 +54,7 @@ impl Jobs {
                 places::check_new(index, before, now);
                 formats::check(index, before, now);
                 runs::check(index, before, now);
+                releases::check(index, before, now);
                 quotas::check(index, before, now);
             }
         }

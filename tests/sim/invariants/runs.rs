@@ -9,10 +9,11 @@ use orch::model::expression::Value;
 use orch::model::job::JobKind;
 use orch::model::name::JobId;
 use orch::model::run::{RunId, StepStatus};
+use orch::model::workflow::Until;
 use orch::state::runs::Run;
 use orch::state::{State, TimeSet};
 
-use crate::user::EVERY_MS;
+use crate::user::{EVERY_MS, FLOW};
 
 /// The times of schedules that had their runs since cluster time was last set.
 #[derive(Default)]
@@ -44,8 +45,16 @@ pub fn check(index: u64, before: &State, now: &State) {
         let cells = run.steps.iter().zip(0..).flat_map(|(step, at)| {
             step.cells.iter().map(move |(number, cell)| (at, *number, cell))
         });
-        for (step, number, cell) in cells.filter(|(.., cell)| cell.status == StepStatus::Succeeded)
-        {
+        // A retry repeats the cleanup after the steps that it repeats.
+        let cleans_up = |step: u16| {
+            run.workflow.steps[usize::from(step)]
+                .needs
+                .iter()
+                .any(|need| need.until == Until::Ended)
+        };
+        let done = cells
+            .filter(|(step, _, cell)| cell.status == StepStatus::Succeeded && !cleans_up(*step));
+        for (step, number, cell) in done {
             assert_eq!(
                 later.cell(step, number).map(|cell| (cell.status, &cell.allocs)),
                 Some((StepStatus::Succeeded, &cell.allocs)),
@@ -72,7 +81,7 @@ pub fn times(index: u64, state: &State, fired: &mut Fired) {
         let earlier = state.runs().all().map(|run| run.id.clone()).collect();
         *fired = Fired { last: BTreeMap::new(), set, since: state.stamp().at.0 as i64, earlier };
     }
-    for (id, _) in state.jobs() {
+    for (id, _) in state.jobs().filter(|(id, _)| id.name.as_str() == FLOW) {
         let at = |run: &Arc<Run>| match run.trigger.get("at_ms") {
             _ if fired.earlier.contains(&run.id) => None,
             // What was due before cluster time was set may start after it.

@@ -1,0 +1,134 @@
+//! A workflow with a gate, a batch job, a concurrency group and a cleanup, which every kind of trigger
+//! starts; and a user who answers, pauses, cancels and retries its runs.
+
+use std::time::Duration;
+
+use orch::state::State;
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+use super::chance::below;
+use super::cluster::{API, server_addr};
+use super::http::{self, Client};
+use super::machine::{OWNER, WORKS};
+use super::rollouts::Missing;
+use super::user::{BATCH, Desk, Wish, ask};
+
+/// The workflow.
+pub const RELEASE: &str = "release";
+/// The batch job that a step of it starts.
+pub const LOADER: &str = "loader";
+/// For one answer.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+fn task(more: Value) -> Value {
+    let mut task = json!({
+        "command": [WORKS, (100 + below(800)).to_string()],
+        "resources": { "cpu": 0.05, "memory": "16Mi" },
+        "stop_grace_period": "1s",
+    });
+    task.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+    task
+}
+
+fn jobs() -> Value {
+    let overlap = ["queue", "skip", "cancel", "allow"][below(4) as usize];
+    let otherwise = ["continue", "skip", "fail"][below(3) as usize];
+    let release = json!({
+        "job": RELEASE,
+        "timeout": "25s",
+        "cleanup_timeout": "10s",
+        "trigger": [
+            { "every": "30s", "overlap": overlap },
+            { "webhook": true, "overlap": overlap },
+            { "variable": RELEASE, "overlap": overlap },
+            { "event": "completed", "job": BATCH, "overlap": overlap },
+        ],
+        "steps": {
+            "veto": { "gate": "approve", "timeout": "4s", "else": otherwise },
+            "build": task(json!({
+                "matrix": { "n": [0, 1] },
+                "concurrency": RELEASE,
+                "environment": { OWNER: "${{ run.id }}/${{ matrix.n }}" },
+                "outputs": [OWNER],
+            })),
+            "load": {
+                "needs": "build",
+                "job": LOADER,
+                "set": { "environment": { OWNER: "${{ run.id }}" } },
+            },
+            "ship": task(json!({ "needs": { "veto": "passed", "load": "passed" } })),
+            "tidy": task(json!({ "needs": { "ship": "ended" }, "concurrency": RELEASE })),
+        },
+    });
+    json!([task(json!({ "job": LOADER })), release])
+}
+
+/// One request; the body of its answer, if that is a success.
+async fn request(
+    (api, servers): (&Client, usize),
+    secret: Option<&str>,
+    request: (&str, &str),
+    body: &Value,
+) -> Option<Value> {
+    let addr = server_addr(below(servers as u64) as usize, API);
+    let body = if body.is_null() { Vec::new() } else { body.to_string().into_bytes() };
+    let answer = http::exchange(secret, "", api, addr, request, &body, TIMEOUT).await.ok()?;
+    serde_json::from_slice(&answer.body).ok().filter(|_| answer.status < 300)
+}
+
+/// Acts until it is calm, on half of the seeds.
+pub async fn releases(api: Client, servers: usize, desk: Desk) {
+    if below(2) == 0 {
+        return;
+    }
+    let (client, jobs) = ((&api, servers), jobs());
+    let (mut is_submitted, mut secret) = (false, None::<String>);
+    while !desk.is_calm() {
+        sleep(Duration::from_millis(200 + below(3000))).await;
+        if !is_submitted {
+            is_submitted = request(client, None, ("POST", "/v1/jobs"), &jobs).await.is_some();
+            continue;
+        }
+        let Some(secret) = &secret else {
+            let path = format!("/v1/jobs/{RELEASE}/hook");
+            let made = request(client, None, ("POST", &path), &Value::Null).await;
+            secret = made.and_then(|made| Some(made["secret"].as_str()?.to_owned()));
+            continue;
+        };
+        let path = format!("/v1/runs?job={RELEASE}&limit=3");
+        let runs = request(client, None, ("GET", &path), &Value::Null).await.unwrap_or_default();
+        let number = runs["items"][below(3) as usize]["run"].as_u64().unwrap_or(1);
+        let of_run = |verb: &str| format!("/v1/runs/{RELEASE}.{number}/{verb}");
+        let control = |action: &str, now: bool| {
+            let body = json!({ "action": action, "job": RELEASE, "run": number, "now": now });
+            ("POST", "/v1/runs/control".to_owned(), body)
+        };
+        let (method, path, body) = match below(16) {
+            0 | 1 => {
+                let path = format!("/v1/hooks/{RELEASE}");
+                request(client, Some(secret), ("POST", &path), &Value::Null).await;
+                continue;
+            }
+            2 => ("PUT", format!("/v1/variables/{RELEASE}"), json!(below(1000))),
+            3..9 => ("POST", of_run("answer"), json!({ "step": "veto", "yes": below(2) == 0 })),
+            9 | 10 => ("POST", of_run("retry"), json!({})),
+            11 => control("cancel", below(2) == 0),
+            12 => control("pause", false),
+            _ => control("resume", false),
+        };
+        ask(api.clone(), servers, Wish::new(method, path, body), desk.clone()).await;
+    }
+}
+
+/// At the end the workflow is stopped, and all its runs end.
+pub fn ended(state: &State) -> Result<(), Missing> {
+    let id = RELEASE.parse().unwrap();
+    if state.job(&id).is_some_and(|job| !job.stopped) {
+        return Err(Missing::Help(Wish::new("DELETE", format!("/v1/jobs/{RELEASE}"), Value::Null)));
+    }
+    match state.runs().of(&id).find(|run| run.active()) {
+        Some(run) => Err(Missing::Waits(format!("{} has not ended: {run:#?}", run.id))),
+        None => Ok(()),
+    }
+}
