@@ -93,26 +93,6 @@ fn texts_are_filled() {
     assert!(holds("${{ inputs.count }}", &scope).is_err());
 }
 
-#[test]
-fn values_never_become_part_of_a_script() {
-    let evil = BTreeMap::from([("x".to_owned(), Value::from("$(reboot); \"'`"))]);
-    let filled = |text: &str| script::fill(text, &evil).map(|(script, _)| script);
-    assert_eq!(filled("a=${{ x }} b").as_deref(), Ok("a=\"${ORCH_VALUE_1}\" b"));
-    assert_eq!(filled("echo \"it's ${{ x }}\"").as_deref(), Ok("echo \"it's ${ORCH_VALUE_1}\""));
-    assert_eq!(
-        filled("# don't ${{ x }}\necho ${{ x }}").as_deref(),
-        Ok("# don't \necho \"${ORCH_VALUE_1}\"")
-    );
-    assert_eq!(filled("echo \\' ${{ x }}").as_deref(), Ok("echo \\' \"${ORCH_VALUE_1}\""));
-    assert!(filled("echo '${{ x }}'").is_err());
-    assert!(filled("cat <<'EOF'\n${{ x }}\nEOF").is_err());
-    let here = "cat <<-EOF >a\ndon't ${{ x }}\n\tEOF\necho ${{ x }}";
-    let there = "cat <<-EOF >a\ndon't ${ORCH_VALUE_1}\n\tEOF\necho \"${ORCH_VALUE_2}\"";
-    assert_eq!(filled(here).as_deref(), Ok(there));
-    let (_, variables) = script::fill("echo ${{ x }}", &evil).unwrap();
-    assert_eq!(variables["ORCH_VALUE_1"], "$(reboot); \"'`");
-}
-
 proptest! {
     #[test]
     fn no_text_makes_it_fail_badly(text in "[-a-z0-9 .()\\[\\]+*/%<>=!&|?:,'\"{}$]{0,60}") {

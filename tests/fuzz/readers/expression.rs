@@ -23,7 +23,19 @@ pub fn feed(data: &[u8]) {
     let _ = text::fill_text(written, &scope);
     let _ = text::holds(written, &scope);
     if let Ok((script, _)) = script::fill(written, &scope) {
-        assert!(script::check(written).is_ok());
         assert!(written.contains("mark") || !script.contains("mark"), "{script}");
+    }
+    // Any text as a script, with an expression for each `%`, which is easier to hit upon.
+    if !text::has_expression(written) {
+        let with = |expression: &str| written.replace('%', expression);
+        // A whole number passes at every position that is accepted.
+        let numbers = with("${{ 1 }}");
+        assert!(script::check(&numbers).is_err() || script::fill(&numbers, &scope).is_ok());
+        // A text with special characters passes only where the position is known.
+        let texts = with("${{ inputs.text }}");
+        if let Ok((script, variables)) = script::fill(&texts, &scope) {
+            assert!(variables.is_empty() || script::check(&texts).is_ok(), "{script}");
+            assert!(variables.values().all(|value| value == MARK));
+        }
     }
 }

@@ -1,15 +1,11 @@
-//! Shell scripts with expressions in them. A value never becomes part of the script: it comes as an
-//! environment variable, so that no input can add commands.
+//! How servers of format 2 fill a script. They only follow quotes and one here-document, and misread
+//! anything nested. The result is replicated: never change what this module returns.
 
 use std::collections::BTreeMap;
 
-use super::text::{self, Piece};
-use super::{Expression, ExpressionError, Scope, wrong};
-
-/// What the variables of values begin with.
-const VARIABLE: &str = "ORCH_VALUE_";
-/// The work of following a byte of a script.
-const BYTE_WORK: u64 = 6;
+use super::{Filled, VARIABLE};
+use crate::model::expression::text::{self, Piece};
+use crate::model::expression::{ExpressionError, wrong};
 
 /// Where in a script a place is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -108,10 +104,10 @@ impl Quotes {
 }
 
 /// Replaces each expression by a variable; `value` makes the value of one.
-fn replace(
+pub(super) fn replace(
     script: &str,
     mut value: impl FnMut(&str) -> Result<String, ExpressionError>,
-) -> Result<(String, BTreeMap<String, String>), ExpressionError> {
+) -> Result<Filled, ExpressionError> {
     let (mut filled, mut variables) = (String::with_capacity(script.len()), BTreeMap::new());
     let mut quotes = Quotes { begins_word: true, ..Quotes::default() };
     for piece in text::pieces(script)? {
@@ -147,30 +143,4 @@ fn replace(
         variables.insert(name, value(inside)?);
     }
     Ok((filled, variables))
-}
-
-/// The script for `/bin/sh`, and its variables.
-///
-/// # Errors
-/// An expression has no value.
-pub fn fill(
-    script: &str,
-    scope: &dyn Scope,
-) -> Result<(String, BTreeMap<String, String>), ExpressionError> {
-    scope.meter().inspect(|meter| meter.add_each(script.len(), BYTE_WORK));
-    replace(script, |inside| {
-        let value = Expression::value_of(inside, scope)?.to_string();
-        match value.contains('\0') {
-            true => Err(wrong("has a NUL byte in a value")),
-            false => Ok(value),
-        }
-    })
-}
-
-/// Checks that expressions are only where the shell puts in values.
-///
-/// # Errors
-/// One is not.
-pub fn check(script: &str) -> Result<(), ExpressionError> {
-    replace(script, |_| Ok(String::new())).map(drop)
 }
