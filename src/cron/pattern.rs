@@ -1,7 +1,6 @@
 //! The five fields that say when a line of a crontab runs, as a pattern of a schedule.
 //!
-//! Both are nearly the same. They differ in ranges that pass the end of a field, random values, and
-//! in which days are meant if both the day of the month and the weekday are given.
+//! Both are nearly the same. They differ in ranges that pass the end of a field, and in random values.
 
 use std::collections::BTreeSet;
 
@@ -71,7 +70,7 @@ pub(super) fn pattern(fields: [&str; 5], seed: &str) -> Result<Pattern, (String,
         }
     }
     // Cron takes a day if either field has it, but only if neither begins with a star: then both
-    // must. A plus says so to a schedule, whose star stands alone.
+    // must. A plus says so to readers, and to servers of release 0.2.0.
     let [_, _, day, _, weekday] = fields;
     let begins = day.starts_with('*') || weekday.starts_with('*');
     if begins
@@ -172,8 +171,8 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::model::schedule::{Missed, Schedule, Times, Zone};
-    use crate::model::time::{Millis, Timestamp};
+    use crate::model::schedule::{Schedule, Times};
+    use crate::model::time::Timestamp;
 
     fn of(text: &str) -> Result<Pattern, (String, String)> {
         let fields: Vec<&str> = text.split(' ').collect();
@@ -280,10 +279,7 @@ mod tests {
             let fields = ["0", &hour, &day, &month, &weekday];
             let text = pattern(fields, "").unwrap().text;
             // A day that never comes, such as the 31st of June, is refused.
-            let schedule = text.parse().ok().map(|times| Schedule {
-                times: Times::Cron(times),
-                zone: Zone::default(), splay: Millis(0), missed: Missed::One,
-            });
+            let schedule = text.parse().ok().map(|times| Schedule::new(Times::Cron(times)));
             let from = Timestamp(u64::try_from(start * 1000).unwrap());
             let next = schedule.and_then(|schedule| schedule.next(from));
             let mut at = start - start.rem_euclid(3600) + 3600;

@@ -2,6 +2,12 @@
 //!
 //! The zones are those that the program brings along, so that all servers have the same.
 
+mod bound;
+mod wall_clock;
+
+#[cfg(test)]
+mod tests;
+
 use std::fmt;
 use std::str::FromStr;
 use std::sync::LazyLock;
@@ -10,7 +16,12 @@ use croner::parser::{CronParser, Year};
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 use serde::{Deserialize, Serialize};
 
+pub use self::bound::{Bound, BoundTime};
+use self::wall_clock::Pattern;
 use super::time::{Millis, Timestamp};
+
+const HOUR: Millis = Millis::from_secs(3600);
+const DAY: Millis = Millis::from_secs(24 * 3600);
 
 static ZONES: LazyLock<TimeZoneDatabase> = LazyLock::new(TimeZoneDatabase::bundled);
 
@@ -28,6 +39,12 @@ pub struct Schedule {
     /// What happens with times at which no server could start it.
     #[serde(default)]
     pub missed: Missed,
+    /// A pattern has no time before this one. A period has its own `from`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from: Option<Timestamp>,
+    /// It has no time after this one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub until: Option<Timestamp>,
 }
 
 /// The times of a schedule.
@@ -40,7 +57,7 @@ pub enum Times {
     Every {
         /// That time.
         period: Millis,
-        /// The first time.
+        /// The first time; 0: midnight in the zone.
         from: Timestamp,
     },
 }
@@ -76,7 +93,10 @@ pub struct ScheduleError(String);
 impl Cron {
     fn parsed(text: &str) -> Result<croner::Cron, ScheduleError> {
         // Seconds would be read from a sixth field; what runs that often is no schedule.
-        let parser = CronParser::builder().year(Year::Disallowed).build();
+        let parser = CronParser::builder().year(Year::Disallowed);
+        // As in Debian's cron, a day has to match both fields if one begins with a star, such as `*/2`.
+        let mut days = text.split_whitespace().skip(2).step_by(2);
+        let parser = parser.dom_and_dow(days.any(|day| day.starts_with('*'))).build();
         let fields = text.split_whitespace().count();
         let wrong = |why: String| {
             ScheduleError(format!(
@@ -143,7 +163,8 @@ impl Default for Zone {
 }
 
 impl Zone {
-    fn is_utc(&self) -> bool {
+    /// Whether it is the default.
+    pub fn is_utc(&self) -> bool {
         self.0 == "UTC"
     }
 
@@ -189,113 +210,85 @@ impl fmt::Display for Zone {
 }
 
 impl Schedule {
+    /// A schedule in UTC without bounds, with all defaults.
+    pub fn new(times: Times) -> Self {
+        let (zone, splay, missed) = Default::default();
+        Self { times, zone, splay, missed, from: None, until: None }
+    }
+
     /// The first time after `after`; none if there is none any more.
-    ///
-    /// When clocks are put forward, a time that does not exist is the first one after the gap. When
-    /// they are put back, a fixed time comes once, and a pattern such as `*/15 * * * *` goes on.
     pub fn next(&self, after: Timestamp) -> Option<Timestamp> {
-        match &self.times {
-            Times::Every { period, from } if after < *from || period.0 == 0 => {
-                (after < *from).then_some(*from)
-            }
+        self.times_after(after).next()
+    }
+
+    /// The times after `after`, in order. `wall_clock` has the rules for changes of the clocks.
+    pub fn times_after(&self, after: Timestamp) -> impl Iterator<Item = Timestamp> {
+        let zone = self.zone.zone();
+        let pattern = Pattern::of(self, &zone);
+        let next = move |after: Timestamp| {
+            let start = (after + Millis(1)).max(self.from.unwrap_or_default());
+            let at = match (&self.times, &pattern) {
+                (Times::Every { from, .. }, _) if start <= *from => *from,
+                (_, Some(pattern)) => pattern.first(&zone, start)?,
+                (Times::Every { period, from }, None) if period.0 > 0 => {
+                    *from + Millis(start.since(*from).0.div_ceil(period.0).checked_mul(period.0)?)
+                }
+                (_, None) => return None,
+            };
+            (at > after && self.until.is_none_or(|until| at <= until)).then_some(at)
+        };
+        let mut last = after;
+        std::iter::from_fn(move || {
+            last = next(last)?;
+            Some(last)
+        })
+    }
+
+    /// Its `from`, of either kind of times.
+    pub fn start(&self) -> Option<Timestamp> {
+        match self.times {
+            Times::Cron(_) => self.from,
+            Times::Every { from, .. } => (from.0 > 0).then_some(from),
+        }
+    }
+
+    /// Whether its times are those of the clocks in its zone, rather than elapsed time.
+    pub fn follows_wall_clock(&self) -> bool {
+        match self.times {
+            Times::Cron(_) => true,
+            Times::Every { period: Millis(0), .. } => false,
             Times::Every { period, from } => {
-                let passed = after.since(*from).0 / period.0 + 1;
-                Some(*from + Millis(passed.checked_mul(period.0)?))
-            }
-            Times::Cron(cron) => {
-                let cron = Cron::parsed(&cron.0).ok()?;
-                let after = jiff::Timestamp::from_millisecond(i64::try_from(after.0).ok()?).ok()?;
-                let after = after.to_zoned(self.zone.zone());
-                let next = cron.find_next_occurrence(&after, false).ok()?;
-                u64::try_from(next.timestamp().as_millisecond()).ok().map(Timestamp)
+                period.0.is_multiple_of(DAY.0)
+                    || (DAY.0.is_multiple_of(period.0) && (period > HOUR || from.0 == 0))
             }
         }
     }
 
     /// Whether it has something that a server of format 2 would drop.
     pub fn needs_format_3(&self) -> bool {
-        false
+        self.from.is_some() || self.until.is_some()
     }
 
-    /// What a pattern means, in words.
+    /// Its times, in words.
     pub fn describe(&self) -> String {
         let zone = &self.zone;
-        match &self.times {
-            Times::Cron(cron) => format!("{cron} ({zone})"),
+        let mut text = match &self.times {
+            Times::Cron(cron) => cron.to_string(),
             Times::Every { period, .. } => format!("every {period}"),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn at(text: &str) -> Timestamp {
-        let at: jiff::Timestamp = text.parse().unwrap();
-        Timestamp(u64::try_from(at.as_millisecond()).unwrap())
-    }
-
-    fn cron(pattern: &str, zone: &str) -> Schedule {
-        let (times, zone) = (Times::Cron(pattern.parse().unwrap()), zone.parse().unwrap());
-        Schedule { times, zone, splay: Millis(0), missed: Missed::One }
-    }
-
-    fn times(schedule: &Schedule, after: &str, count: usize) -> Vec<String> {
-        let mut last = at(after);
-        let mut next = || {
-            last = schedule.next(last)?;
-            let time = jiff::Timestamp::from_millisecond(i64::try_from(last.0).ok()?).ok()?;
-            Some(time.strftime("%m-%d %H:%M").to_string())
         };
-        (0..count).map_while(|_| next()).collect()
-    }
-
-    #[test]
-    fn times_are_those_of_their_zone() {
-        let berlin = cron("30 2 * * mon-fri", "Europe/Berlin");
-        // A Friday in summer, then one in winter.
-        assert_eq!(times(&berlin, "2026-07-17T00:00:00Z", 2), ["07-17 00:30", "07-20 00:30"]);
-        assert_eq!(times(&berlin, "2026-12-18T00:00:00Z", 2), ["12-18 01:30", "12-21 01:30"]);
-        assert_eq!(times(&cron("@daily", "UTC"), "2026-07-17T00:00:00Z", 1), ["07-18 00:00"]);
-    }
-
-    #[test]
-    fn clocks_that_change_leave_out_no_day_and_repeat_none() {
-        let berlin = cron("30 2 * * *", "europe/berlin");
-        // 02:30 does not exist on 29 March: 03:00 in summer time is 01:00 UTC.
-        let march = times(&berlin, "2026-03-28T00:00:00Z", 3);
-        assert_eq!(march, ["03-28 01:30", "03-29 01:00", "03-30 00:30"]);
-        // 02:30 comes twice on 25 October.
-        let october = times(&berlin, "2026-10-24T12:00:00Z", 2);
-        assert_eq!(october, ["10-25 00:30", "10-26 01:30"]);
-        let often = cron("*/30 * * * *", "Europe/Berlin");
-        let hours = times(&often, "2026-10-24T23:59:00Z", 5);
-        assert_eq!(
-            hours,
-            ["10-25 00:00", "10-25 00:30", "10-25 01:00", "10-25 01:30", "10-25 02:00"]
-        );
-    }
-
-    #[test]
-    fn a_period_counts_from_its_first_time() {
-        let (period, from) = (Millis::from_secs(7200), at("2026-01-01T03:00:00Z"));
-        let every = Schedule { times: Times::Every { period, from }, ..cron("@daily", "UTC") };
-        assert_eq!(times(&every, "2025-12-31T00:00:00Z", 2), ["01-01 03:00", "01-01 05:00"]);
-        assert_eq!(times(&every, "2026-01-01T05:00:00Z", 1), ["01-01 07:00"]);
-    }
-
-    #[test]
-    fn what_is_no_schedule_is_refused() {
-        for bad in ["", "* * * *", "0 0 0 * * *", "61 * * * *", "* * * * fnord", "@reboot", "@x"] {
-            assert!(bad.parse::<Cron>().is_err(), "{bad}");
+        for (word, bound, at) in
+            [("from", Bound::From, self.start()), ("until", Bound::Until, self.until)]
+        {
+            text.extend(at.map(|at| format!(" {word} {}", bound.write(at, zone))));
         }
-        assert!("Mars/Base".parse::<Zone>().is_err());
-        assert_eq!("europe/berlin".parse::<Zone>().unwrap().to_string(), "Europe/Berlin");
-        // It never comes; one that was stored all the same is no reason to refuse what it is in.
-        assert!("0 0 30 2 *".parse::<Cron>().unwrap_err().to_string().contains("never comes"));
-        let stored = Times::Cron(Cron::try_from("0 0 30 2 *".to_owned()).unwrap());
-        let schedule = Schedule { times: stored, ..cron("@daily", "UTC") };
-        assert_eq!(times(&schedule, "2026-01-01T00:00:00Z", 1), [""; 0]);
+        if matches!(self.times, Times::Cron(_)) || (!zone.is_utc() && self.uses_zone()) {
+            text.push_str(&format!(" ({zone})"));
+        }
+        text
+    }
+
+    /// Whether its zone matters, for its times or for how its bounds are written.
+    pub fn uses_zone(&self) -> bool {
+        self.follows_wall_clock() || self.start().or(self.until).is_some()
     }
 }

@@ -19,8 +19,6 @@ use crate::state::{Command, Job};
 const AT_ONCE: usize = 1000;
 /// A run that starts later than this counts as missed.
 const LATE: Millis = Millis::from_secs(60);
-/// Times that are looked at after a long outage; of more, the newest ones count. Internal.
-const TIMES_MAX: usize = 10_000;
 
 /// Has everything done that is due.
 pub(super) fn timers(pass: &mut Pass<'_>) {
@@ -122,26 +120,40 @@ fn due(
     next: Timestamp,
     now: Timestamp,
 ) -> (Vec<Timestamp>, Option<Timestamp>) {
-    let mut all = vec![next];
-    let mut after = schedule.next(next);
-    while let Some(at) = after.filter(|at| *at <= now) {
-        all.push(at);
-        after = match all.len() {
-            // After years, not every second of them is counted.
-            TIMES_MAX.. => schedule.next(now),
-            _ => schedule.next(at),
-        };
+    let count = if schedule.missed == Missed::All { MISSED_RUNS_MAX } else { 1 };
+    let mut times = newest(schedule, next, now, count);
+    if times.len() < count {
+        times.insert(0, next);
     }
-    let last =
-        all.last().copied().filter(|at| now.since(*at) <= LATE || schedule.missed != Missed::None);
-    let mut times = match schedule.missed {
-        Missed::All => all,
-        // The last one makes up for the others.
-        Missed::One | Missed::None => last.into_iter().collect(),
-    };
-    let surplus = times.len().saturating_sub(MISSED_RUNS_MAX);
-    times.drain(..surplus);
+    let after = schedule.next(now);
+    if schedule.missed == Missed::None {
+        // After an outage, the last time of a frequent schedule is always less than `LATE` ago.
+        let is_superseded = |at: Timestamp| {
+            at != next && after.is_some_and(|after| after.since(now) < now.since(at))
+        };
+        times.retain(|at| now.since(*at) <= LATE && !is_superseded(*at));
+    }
     (times, after)
+}
+
+/// The last `count` times after `after` and up to `now`. Bisects the span, since there may be years
+/// of times in it.
+fn newest(schedule: &Schedule, after: Timestamp, now: Timestamp, count: usize) -> Vec<Timestamp> {
+    let times_after = |start: Timestamp| -> Vec<Timestamp> {
+        schedule.times_after(start).take_while(|at| *at <= now).take(count + 1).collect()
+    };
+    let mut times = times_after(after);
+    if times.len() <= count {
+        return times;
+    }
+    // There are too many after `early`, and too few after `late`.
+    let (mut early, mut late) = (after, now);
+    while times.len() != count && late.since(early) > Millis(1) {
+        let middle = early + Millis(late.since(early).0 / 2);
+        times = times_after(middle);
+        if times.len() > count { early = middle } else { late = middle }
+    }
+    times
 }
 
 #[cfg(test)]
@@ -149,17 +161,19 @@ mod tests {
     use super::*;
     use crate::model::schedule::Times;
 
+    const HOUR: Millis = Millis::from_secs(3600);
+
+    fn every(period: Millis, missed: Missed) -> Schedule {
+        Schedule { missed, ..Schedule::new(Times::Every { period, from: Timestamp(0) }) }
+    }
+
+    fn at(hours: u64) -> Timestamp {
+        Timestamp(hours * HOUR.0)
+    }
+
     #[test]
     fn what_was_missed_is_made_up_for_as_the_schedule_says() {
-        let hour = Millis::from_secs(3600);
-        let day = |missed| Schedule {
-            times: Times::Every { period: hour, from: Timestamp(0) },
-            zone: Default::default(),
-            splay: Millis(0),
-            missed,
-        };
-        let at = |hours: u64| Timestamp(hours * hour.0);
-        let found = |missed, now: Timestamp| due(&day(missed), at(3), now);
+        let found = |missed, now: Timestamp| due(&every(HOUR, missed), at(3), now);
         // In time.
         for missed in [Missed::One, Missed::None, Missed::All] {
             assert_eq!(found(missed, at(3) + Millis(5)), (vec![at(3)], Some(at(4))));
@@ -171,7 +185,55 @@ mod tests {
         assert_eq!(found(Missed::All, late), (vec![at(3), at(4), at(5)], Some(at(6))));
         // The third one just in time.
         assert_eq!(found(Missed::One, at(5)), (vec![at(5)], Some(at(6))));
-        let (many, next) = found(Missed::All, at(100_000));
-        assert_eq!((many.len(), next), (MISSED_RUNS_MAX, Some(at(100_001))));
+        assert_eq!(found(Missed::None, at(5)), (vec![at(5)], Some(at(6))));
+    }
+
+    #[test]
+    fn the_newest_times_run_after_a_long_outage() {
+        for last in [101, 102, 103, 104, 100_000] {
+            let found = |missed| due(&every(HOUR, missed), at(3), at(last) + Millis(70_000));
+            let newest = (3.max(last - 99)..=last).map(at).collect();
+            assert_eq!(found(Missed::All), (newest, Some(at(last + 1))));
+            assert_eq!(found(Missed::One), (vec![at(last)], Some(at(last + 1))));
+            assert_eq!(found(Missed::None), (vec![], Some(at(last + 1))));
+        }
+        // Each minute in January, from 1970 to the summer of 1972.
+        let january = Schedule::new(Times::Cron("* * * 1 *".parse().unwrap()));
+        let (february, now) = (at((730 + 31) * 24), at(900 * 24));
+        let before = |minutes: u64| february - Millis::from_secs(minutes * 60);
+        assert_eq!(due(&january, at(0), now).0, [before(1)]);
+        let all = Schedule { missed: Missed::All, ..january };
+        assert_eq!(due(&all, at(0), now).0, (1..=100).rev().map(before).collect::<Vec<_>>());
+        // Each second for fifty years, and an end before now.
+        let ended = Schedule { until: Some(at(440_000)), ..every(Millis(1000), Missed::One) };
+        assert_eq!(due(&ended, at(0), at(500_000)), (vec![at(440_000)], None));
+    }
+
+    #[test]
+    fn a_frequent_schedule_can_miss_times() {
+        let seconds = |count: u64| Timestamp(count * 1000);
+        let found =
+            |missed, next, now| due(&every(Millis(60_000), missed), seconds(next), seconds(now)).0;
+        assert_eq!(found(Missed::None, 60, 645), []);
+        assert_eq!(found(Missed::One, 60, 645), [seconds(600)]);
+        assert_eq!(found(Missed::None, 60, 605), [seconds(600)]);
+        // Late, without an outage.
+        assert_eq!(found(Missed::None, 600, 645), [seconds(600)]);
+    }
+
+    #[test]
+    fn a_long_splay_delays_each_time_and_misses_none() {
+        let id = JobId { project: Default::default(), name: "report".parse().unwrap() };
+        for missed in [Missed::One, Missed::None, Missed::All] {
+            let period = Millis(10_000);
+            let schedule = Schedule { splay: HOUR, ..every(period, missed) };
+            let delay = delay(&id, &schedule);
+            assert!(delay > LATE && delay <= HOUR);
+            for next in schedule.times_after(at(1)).take(3) {
+                let now = next + delay + Millis(20);
+                assert!(!skips_a_time(&schedule, Some(next), now));
+                assert_eq!(due(&schedule, next, now - delay), (vec![next], Some(next + period)));
+            }
+        }
     }
 }

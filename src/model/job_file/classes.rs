@@ -121,7 +121,7 @@ pub const CLASSES: &[(&str, &str, Class)] = &[
     ("steps", "job set", JOBS),
     ("steps.retry", "attempts delay on", Harmless),
     ("steps.concurrency", "group max", Harmless),
-    ("trigger", "cron every from zone splay missed event job variable webhook inputs overlap", Harmless),
+    ("trigger", "cron every from until zone splay missed event job variable webhook inputs overlap", Harmless),
     ("inputs", "type default choices", Harmless),
     ("on_failure.webhook", "secret", SECRETS),
     ("on_failure", "webhook", Needs(HostNetwork, "a loopback address")),

@@ -4,7 +4,7 @@ use super::job::LONG;
 use super::reader::{Fields, Report};
 use super::workflow::chosen;
 use crate::limits::{PERIOD_MS_MIN, SPLAY_MS_MAX};
-use crate::model::schedule::{Cron, Missed, Schedule, Times, Zone};
+use crate::model::schedule::{Bound, Cron, Missed, Schedule, Times, Zone};
 use crate::model::time::{Millis, Timestamp};
 
 /// The keys of a trigger that only schedules have.
@@ -12,28 +12,26 @@ pub(super) const KEYS: [&str; 5] = ["zone", "splay", "missed", "from", "until"];
 
 pub(super) fn read(fields: &Fields<'_>, report: &mut Report) -> Option<Schedule> {
     let zone = fields.get("zone").map(|item| item.parsed::<Zone>(report, "a time zone"));
+    let zone = zone.unwrap_or_else(|| Some(Zone::default()));
+    // The outer option is none after a problem.
+    let mut bound = |key: &str, bound: Bound| {
+        let Some(item) = fields.get(key) else { return Some(None) };
+        let text = item.text(report, "a time, for example 2026-01-31T08:00:00Z")?;
+        let time = bound.read(&text, zone.as_ref().unwrap_or(&Zone::default()));
+        time.map(Some).map_err(|error| item.wrong(report, error.to_string())).ok()
+    };
+    let (from, until) = (bound("from", Bound::From), bound("until", Bound::Until));
+    let start = from.flatten().map(|from| from.at);
     let times = match (fields.get("cron"), fields.get("every")) {
         (Some(item), _) => {
-            if let Some(from) = fields.get("from") {
-                from.wrong(report, "applies to every only; remove it");
-            }
-            Times::Cron(item.parsed::<Cron>(report, "a pattern, for example \"30 2 * * mon-fri\"")?)
+            let wanted = "a pattern, for example \"30 2 * * mon-fri\"";
+            item.parsed::<Cron>(report, wanted).map(Times::Cron)
         }
         (None, Some(item)) => {
-            let period = item.duration(report, Millis(PERIOD_MS_MIN)..=LONG)?;
-            let from = fields.get("from").and_then(|item| {
-                let wanted = "a time, for example 2026-01-31T08:00:00Z";
-                let text = item.text(report, wanted)?;
-                let at = text.parse::<jiff::Timestamp>().ok();
-                let at = at.and_then(|at| u64::try_from(at.as_millisecond()).ok());
-                if at.is_none() {
-                    item.wrong(report, format!("{text:?} is not valid here; use {wanted}"));
-                }
-                at.map(Timestamp)
-            });
-            Times::Every { period, from: from.unwrap_or_default() }
+            let period = item.duration(report, Millis(PERIOD_MS_MIN)..=LONG);
+            period.map(|period| Times::Every { period, from: start.unwrap_or_default() })
         }
-        (None, None) => return None,
+        (None, None) => None,
     };
     let splay = fields
         .get("splay")
@@ -41,10 +39,31 @@ pub(super) fn read(fields: &Fields<'_>, report: &mut Report) -> Option<Schedule>
     const MISSED: [(&str, Missed); 3] =
         [("one", Missed::One), ("none", Missed::None), ("all", Missed::All)];
     let missed = fields.get("missed").and_then(|item| chosen(&item, &MISSED, report));
-    Some(Schedule {
+    let (times, from, until) = (times?, from?, until?);
+    let is_cron = matches!(times, Times::Cron(_));
+    let schedule = Schedule {
         times,
-        zone: zone.unwrap_or_else(|| Some(Zone::default()))?,
+        zone: zone?,
         splay: splay.unwrap_or_default(),
         missed: missed.unwrap_or_default(),
-    })
+        from: start.filter(|_| is_cron),
+        until: until.map(|until| until.at),
+    };
+    let mut wrong = |key: &str, why: &str| fields.get(key).map(|item| item.wrong(report, why));
+    let is_local = from.iter().chain(&until).any(|bound| bound.is_local);
+    if !(schedule.zone.is_utc() || schedule.follows_wall_clock() || is_local) {
+        let why = "has no effect, since this period counts elapsed time; remove it, or set from to \
+                   a time without an offset, for example 2026-01-31T08:00";
+        wrong("zone", why);
+    }
+    if !is_cron && schedule.follows_wall_clock() && from.is_some_and(|from| from.is_skipped) {
+        wrong("from", "does not exist in this zone, whose clocks skip it; choose another day");
+    }
+    let before_start = Timestamp(start.unwrap_or_default().0.saturating_sub(1));
+    if schedule.until.is_some_and(|until| Some(until) < start) {
+        wrong("until", "is before from; set a later time");
+    } else if schedule.until.is_some() && schedule.next(before_start).is_none() {
+        wrong("until", "is before the first time of the schedule; set a later time");
+    }
+    Some(schedule)
 }
