@@ -5,12 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use jiff::Timestamp;
 use serde_json::{Map, Value, json};
 
 use super::iso8601;
 use super::marathon::{self, Finding, Weight};
 use super::model::name::JobName;
 use super::notes::Notes;
+use super::translate::escape_expressions;
 
 /// Fields that say what has happened, or that changed nothing.
 const QUIET: [&str; 9] = [
@@ -45,8 +47,27 @@ const FIELDS: [(&str, &str); 6] = [
     ("args", "arguments"),
     ("user", "runAsUser"),
 ];
-/// What a task gets if the job says 0.
-const AMOUNTS: [(&str, f64); 3] = [("cpus", 0.1), ("mem", 128.0), ("disk", 0.0)];
+/// Resources: the field, the variable that has its amount, and what a task gets if the job says 0.
+const AMOUNTS: [(&str, &str, f64); 3] = [
+    ("cpus", "CHRONOS_RESOURCE_CPU", 0.1),
+    ("mem", "CHRONOS_RESOURCE_MEM", 128.0),
+    ("disk", "CHRONOS_RESOURCE_DISK", 0.0),
+];
+/// Chronos' default for `retries`.
+const RETRIES_DEFAULT: u8 = 2;
+
+/// The variable with the time for which a run is due, in milliseconds.
+const RUN_TIME: &str = "CHRONOS_JOB_RUN_TIME";
+/// Its value in a job with a schedule; empty in a run that was started by hand.
+const SCHEDULED_TIME: &str = "${{ has(trigger.at_ms) ? string(trigger.at_ms) : '' }}";
+/// Chronos' variables that differ between the attempts of a job.
+const RUN_VARIABLES: [&str; 4] = [RUN_TIME, "CHRONOS_JOB_RUN_ATTEMPT", "mesos_task_id", "HOST"];
+/// Sets them before a shell command. Chronos counts attempts from 0.
+const EXPORTS: &str = "\
+[ -n \"$CHRONOS_JOB_RUN_TIME\" ] || export CHRONOS_JOB_RUN_TIME=\"$(date +%s)000\"
+export CHRONOS_JOB_RUN_ATTEMPT=\"$((ORCH_ATTEMPT - 1))\" HOST=\"$ORCH_HOST\"
+export mesos_task_id=\"ct:$CHRONOS_JOB_RUN_TIME:$CHRONOS_JOB_RUN_ATTEMPT:$CHRONOS_JOB_NAME:\"
+";
 /// The priority of a job with `highPriority`.
 const HIGH: u8 = 75;
 
@@ -85,6 +106,7 @@ pub(super) fn jobs(
 pub(super) fn file(
     mut job: Map<String, Value>,
     names: &BTreeMap<String, JobName>,
+    now: Timestamp,
     notes: &mut Notes,
 ) -> Option<Map<String, Value>> {
     if flag(&mut job, "disabled") == Some(true) {
@@ -95,9 +117,12 @@ pub(super) fn file(
     for key in QUIET {
         job.shift_remove(key);
     }
-    let trigger = trigger(&mut job, names, notes);
-    let mut file = task(&mut job, notes);
-    if let Some(retries) = job.shift_remove("retries").filter(|retries| *retries != json!(0)) {
+    let trigger = trigger(&mut job, names, now, notes);
+    let is_scheduled = trigger.as_ref().is_some_and(|trigger| !trigger.contains_key("event"));
+    let mut file = task(&mut job, is_scheduled, notes);
+    let retries = job.shift_remove("retries").filter(|retries| !retries.is_null());
+    let retries = retries.unwrap_or_else(|| json!(RETRIES_DEFAULT));
+    if retries != json!(0) {
         file.insert("retries".into(), retries);
     }
     if flag(&mut job, "highPriority") == Some(true) {
@@ -124,6 +149,10 @@ pub(super) fn file(
     for (key, value) in job.iter().filter(|(_, value)| !says_nothing(value)) {
         let remedy = "check whether it matters, and set it by hand";
         notes.add(Weight::Lost, key, value.to_string(), "unknown field", remedy);
+    }
+    escape_expressions(&mut file);
+    if let Some(Value::Object(environment)) = file.get_mut("environment").filter(|_| is_scheduled) {
+        environment.insert(RUN_TIME.into(), json!(SCHEDULED_TIME));
     }
     file.insert("trigger".into(), Value::Object(trigger?));
     (!notes.is_blocked()).then_some(file)
@@ -158,6 +187,7 @@ fn flag(job: &mut Map<String, Value>, key: &str) -> Option<bool> {
 fn trigger(
     job: &mut Map<String, Value>,
     names: &BTreeMap<String, JobName>,
+    now: Timestamp,
     notes: &mut Notes,
 ) -> Option<Map<String, Value>> {
     let (schedule, zone) = (text(job, "schedule"), text(job, "scheduleTimeZone"));
@@ -171,7 +201,7 @@ fn trigger(
     };
     let mut trigger = match schedule {
         Some(schedule) => {
-            let mut trigger = iso8601::trigger(&schedule, zone.as_deref(), notes)?;
+            let mut trigger = iso8601::trigger(&schedule, zone.as_deref(), now, notes)?;
             if !epsilon.is_some_and(|epsilon| is_late(&epsilon)) {
                 trigger.insert("missed".into(), json!("none"));
             }
@@ -223,33 +253,44 @@ fn after(
 }
 
 /// What the job runs: the keys that Marathon's translation finds for the same task.
-fn task(job: &mut Map<String, Value>, notes: &mut Notes) -> Map<String, Value> {
+fn task(job: &mut Map<String, Value>, is_scheduled: bool, notes: &mut Notes) -> Map<String, Value> {
     let mut app = json!({ "id": "/job", "instances": 1, "portDefinitions": [] });
     let mut environment = Map::new();
     for (key, name) in [("name", "CHRONOS_JOB_NAME"), ("owner", "CHRONOS_JOB_OWNER")] {
         environment.insert(name.into(), job.get(key).cloned().unwrap_or_else(|| json!("")));
     }
     job.shift_remove("name");
-    for (key, default) in AMOUNTS {
+    for (key, name, default) in AMOUNTS {
         let amount = job.shift_remove(key);
         let amount = amount.filter(|amount| !amount.is_null() && amount.as_f64() != Some(0.0));
         app[key] = amount.unwrap_or_else(|| json!(default));
+        // Always with a fraction, as Chronos wrote it.
+        environment
+            .insert(name.into(), json!(format!("{:?}", app[key].as_f64().unwrap_or(default))));
     }
     let own = job.shift_remove("environmentVariables");
     for variable in own.as_ref().and_then(Value::as_array).into_iter().flatten() {
-        if let (Some(name), Some(value)) = (variable["name"].as_str(), variable.get("value")) {
+        if let (Some(name), Some(value)) = (variable["name"].as_str(), variable.get("value"))
+            // Chronos' own variables took precedence.
+            && !RUN_VARIABLES.contains(&name)
+        {
             environment.entry(name).or_insert_with(|| value.clone());
         }
     }
     app["env"] = Value::Object(environment);
     let command = text(job, "command");
     let arguments = job.shift_remove("arguments").unwrap_or_else(|| json!([]));
-    if flag(job, "shell") == Some(false) {
+    let has_shell = flag(job, "shell") != Some(false);
+    if !has_shell || command.is_none() {
+        let words = format!("{} {arguments}", command.as_deref().unwrap_or_default());
+        report_unset_variables(&words, is_scheduled, notes);
+    }
+    if !has_shell {
         let mut words: Vec<Value> = command.into_iter().map(Value::String).collect();
         words.extend(arguments.as_array().cloned().unwrap_or_default());
         app["args"] = Value::Array(words);
     } else {
-        app["cmd"] = json!(command);
+        app["cmd"] = json!(command.map(|command| format!("{EXPORTS}{command}")));
         if !says_nothing(&arguments) {
             let why = "Chronos passed arguments only without a shell";
             notes.add(Weight::Lost, "arguments", arguments.to_string(), why, "no action needed");
@@ -276,6 +317,18 @@ fn task(job: &mut Map<String, Value>, notes: &mut Notes) -> Map<String, Value> {
         app["container"] = json!({ "type": "DOCKER", "docker": container, "volumes": volumes });
     }
     translated(app, notes)
+}
+
+/// Names the variables that a job lacks without a shell to set them.
+fn report_unset_variables(words: &str, is_scheduled: bool, notes: &mut Notes) {
+    let unset = RUN_VARIABLES.into_iter().filter(|name| !is_scheduled || *name != RUN_TIME);
+    let unset: Vec<&str> = unset.collect();
+    let mut names = words.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+    let is_used = names.any(|name| unset.contains(&name));
+    let weight = if is_used { Weight::Essential } else { Weight::Lost };
+    let why = format!("without a shell command, {} are not set", unset.join(", "));
+    let remedy = "if the program reads them, use ORCH_RUN, ORCH_ATTEMPT (from 1) and ORCH_HOST";
+    notes.add(weight, "shell", "", why, remedy);
 }
 
 fn translated(app: Value, notes: &mut Notes) -> Map<String, Value> {

@@ -1,10 +1,11 @@
 //! Chronos' repeating intervals, `R/2024-01-01T02:00:00Z/PT24H`, as triggers.
 //!
-//! Chronos moves the start on with each run. A trigger is the same whenever the source is read.
+//! Chronos moves the start on with each run. A trigger has the same times whenever the source is
+//! read; only its `from` differs.
 
 use jiff::civil::DateTime;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
-use jiff::{Span, Timestamp};
+use jiff::{Span, Timestamp, Zoned};
 use serde_json::{Map, Value, json};
 
 use super::marathon::Weight;
@@ -30,10 +31,21 @@ struct Start {
     utc: DateTime,
 }
 
+impl Start {
+    fn zoned(self, zone: Option<&Zone>) -> Option<Zoned> {
+        let zone = match zone {
+            Some(zone) => TimeZoneDatabase::bundled().get(&zone.to_string()).ok()?,
+            None => TimeZone::UTC,
+        };
+        self.local.to_zoned(zone).ok()
+    }
+}
+
 /// The keys of a trigger for a schedule. Without one, a finding says why.
 pub(super) fn trigger(
     schedule: &str,
     zone: Option<&str>,
+    now: Timestamp,
     notes: &mut Notes,
 ) -> Option<Map<String, Value>> {
     let blocked = |notes: &mut Notes, why: &str, remedy: &str| {
@@ -54,29 +66,33 @@ pub(super) fn trigger(
         blocked(notes, why, "correct it in Chronos, or write the job file by hand");
         return None;
     };
-    match repeat.trim_start_matches('0') {
-        "" if repeat.is_empty() => {}
-        "" => {
-            let why = "it has had all its runs, so there is no job";
-            notes.add(Weight::Adapted, "schedule", schedule, why, "no action needed");
-            return None;
-        }
-        "1" => {
-            let why = "it runs once more, and a schedule has no end";
-            blocked(notes, why, "write a batch job without a trigger, and submit it at that time");
-            return None;
-        }
-        count => {
-            let why = format!("a schedule has no end, and it had {count} more runs");
-            let remedy = "end it with `orch runs pause JOB` after the last";
-            notes.add(Weight::Essential, "schedule", schedule, why, remedy);
-        }
+    let count = (!repeat.is_empty()).then(|| repeat.parse::<i64>().unwrap_or(i64::MAX));
+    let first = start.and_then(|start| start.zoned(zone.as_ref()));
+    // An end beyond the calendar is none.
+    let last = first.as_ref().zip(count).and_then(|(first, count)| {
+        Some(first.checked_add(span.checked_mul(count - 1).ok()?).ok()?.timestamp())
+    });
+    if count == Some(0) || last.is_some_and(|last| last < now) {
+        let why = "it has had all its runs, so there is no job";
+        notes.add(Weight::Adapted, "schedule", schedule, why, "no action needed");
+        return None;
     }
-    let found = times(&span, start, zone.as_ref(), schedule, notes);
-    if found.is_none() {
+    if let (None, Some(count)) = (start, count) {
+        let why = format!("it had {count} more runs, but no start from which to count them");
+        notes.add(Weight::Essential, "schedule", schedule, why, "set until under trigger");
+    }
+    let Some(mut trigger) = times(&span, start, zone.as_ref(), schedule, notes) else {
         blocked(notes, "a schedule has no such period", "write the job file by hand, with cron");
+        return None;
+    };
+    if let Some(first) = first.map(|first| first.timestamp()).filter(|first| *first > now) {
+        // The times of a pattern are full minutes.
+        let unit = if trigger.contains_key("cron") { 60 } else { 1 };
+        let from = Timestamp::from_second(first.as_second() / unit * unit).ok()?;
+        trigger.insert("from".to_owned(), json!(from.to_string()));
     }
-    found
+    trigger.extend(last.map(|last| ("until".to_owned(), json!(last.to_string()))));
+    Some(trigger)
 }
 
 fn known(text: &str, notes: &mut Notes) -> Option<Zone> {
@@ -144,7 +160,7 @@ fn times(
         return None;
     }
     // Days are those of the calendar, whose clocks change; hours are not.
-    if let (Some(start), 0, Some(_)) = (start, seconds, zone) {
+    if let (Some(start), 0, Some(zone)) = (start, seconds, zone) {
         let at = start.local;
         match days {
             1 => return local(format!("{} {} * * *", at.minute(), at.hour())),
@@ -152,7 +168,13 @@ fn times(
                 let day = at.date().weekday().to_sunday_zero_offset();
                 return local(format!("{} {} * * {day}", at.minute(), at.hour()));
             }
-            _ => {}
+            _ => {
+                let from = at.with().subsec_nanosecond(0).build().ok()?.to_string();
+                let keys = [("every", duration(total)), ("from", from), ("zone", zone.to_string())];
+                return Some(
+                    keys.into_iter().map(|(key, text)| (key.into(), json!(text))).collect(),
+                );
+            }
         }
     }
     if let Some(zone) = zone.filter(|_| total >= 3600 && start.is_some()) {
@@ -220,7 +242,8 @@ mod tests {
     /// The keys, and the grades of the findings.
     fn of(schedule: &str, zone: &str) -> (Value, Vec<&'static str>) {
         let mut notes = Notes::of("a");
-        let found = trigger(schedule, Some(zone), &mut notes);
+        let found =
+            trigger(schedule, Some(zone), "2027-01-01T00:00:00Z".parse().unwrap(), &mut notes);
         let grades = notes.findings.iter().map(|finding| finding.weight.word()).collect();
         (found.map_or(Value::Null, Value::Object), grades)
     }
@@ -272,16 +295,54 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_schedule_is_told() {
+    fn a_start_in_the_future_becomes_from() {
+        for (schedule, zone, trigger) in [
+            (
+                "R/2027-06-01T02:00:00Z/P1D",
+                "",
+                json!({"cron": "0 2 * * *", "from": "2027-06-01T02:00:00Z"}),
+            ),
+            (
+                "R/2027-06-01T02:00:00Z/PT7H",
+                "",
+                json!({"every": "7h", "from": "2027-06-01T02:00:00Z"}),
+            ),
+            (
+                "R/2027-06-01T02:00:30Z/P1D",
+                "Asia/Tokyo",
+                json!({"cron": "0 2 * * *", "zone": "Asia/Tokyo", "from": "2027-05-31T17:00:00Z"}),
+            ),
+        ] {
+            assert_eq!(of(schedule, zone), (trigger, vec![]), "{schedule}");
+        }
+    }
+
+    #[test]
+    fn a_number_of_repetitions_becomes_until() {
+        for (schedule, zone, until) in [
+            ("R1/2027-06-01T02:00:00Z/P1D", "", "2027-06-01T02:00:00Z"),
+            ("R5/2027-06-01T02:00:00Z/PT7H", "", "2027-06-02T06:00:00Z"),
+            ("R3/2026-12-01T02:00:00Z/P1M", "", "2027-02-01T02:00:00Z"),
+            // Days of the calendar, over a change of the clocks.
+            ("R3/2027-03-26T12:00:00Z/P2D", "Europe/Berlin", "2027-03-30T10:00:00Z"),
+        ] {
+            let (trigger, grades) = of(schedule, zone);
+            assert_eq!((&trigger["until"], grades), (&json!(until), vec![]), "{schedule}");
+        }
+        assert_eq!(of("R5/2024-01-01T02:00:00Z/P1D", ""), (Value::Null, vec!["adapted"]));
+        assert_eq!(of("R5//PT1H", ""), (json!({"every": "1h"}), vec!["essential"]));
         assert_eq!(
-            of("R5/2024-01-01T02:00:00Z/P1D", ""),
-            (json!({"cron": "0 2 * * *"}), vec!["essential"])
+            of("R99999999999999999999/2024-01-01T02:00:00Z/P1D", "").0,
+            json!({"cron": "0 2 * * *"})
         );
+    }
+
+    #[test]
+    fn what_is_no_schedule_is_told() {
         assert_eq!(of("R0/2024-01-01T02:00:00Z/P1D", ""), (Value::Null, vec!["adapted"]));
         for bad in [
             "",
             "R/a/PT1H",
-            "R1/2024-01-01T02:00:00Z/P1D",
             "R/2024-01-01T02:00:00Z/P5M",
             "R//P1M",
             "R/2024-01-01T02:00:00Z/PT0S",

@@ -23,4 +23,4 @@ mod translate;
 #[cfg(test)]
 mod tests;
 
-pub use translate::{CronError, Form, Job, Options, Translation, translate};
+pub use translate::{CronError, Form, Job, Options, Translation, is_same_job, translate};

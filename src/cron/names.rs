@@ -11,7 +11,9 @@ const COMMENT_WORDS: usize = 5;
 const COMMENT_CHARS: usize = 40;
 
 /// Programs that run another one, which comes after their options.
-const WRAPPERS: [&str; 17] = [
+const WRAPPERS: [&str; 19] = [
+    "invoke-rc.d",
+    "service",
     "sudo",
     "nice",
     "ionice",
@@ -52,7 +54,35 @@ const INTERPRETERS: [&str; 14] = [
     "run-parts",
 ];
 /// What only prepares the command that matters.
-const PREPARES: [&str; 9] = ["cd", "test", "[", "[[", ".", "source", "export", "sleep", "umask"];
+const PREPARES: [&str; 22] = [
+    "cd",
+    "test",
+    "[",
+    "[[",
+    ".",
+    "source",
+    "export",
+    "sleep",
+    "umask",
+    "set",
+    "ulimit",
+    "which",
+    "type",
+    "hash",
+    "pgrep",
+    "pidof",
+    "mountpoint",
+    "on_ac_power",
+    "exit",
+    "true",
+    "for",
+    "case",
+];
+/// Reserved words of the shell, which a command may follow.
+const KEYWORDS: [&str; 13] =
+    ["if", "then", "elif", "else", "fi", "while", "until", "do", "done", "esac", "!", "{", "}"];
+/// Programs that take a script after `-c`.
+const WITH_SCRIPT: [&str; 8] = ["sh", "bash", "dash", "zsh", "ksh", "su", "runuser", "flock"];
 
 /// FNV-1a, a short hash that is the same on every run.
 pub(super) fn mark(text: &str) -> u32 {
@@ -68,7 +98,8 @@ pub(super) fn of_line(comment: Option<&str>, command: &str) -> String {
             && comment.chars().any(char::is_alphabetic)
             && !comment.contains(['*', '=', '@'])
     });
-    named.and_then(dashed).or_else(|| dashed(&of_command(command))).unwrap_or_else(|| "cron".into())
+    let name = named.and_then(dashed).or_else(|| dashed(&of_command(command, 2)?));
+    name.unwrap_or_else(|| "cron".into())
 }
 
 /// Lower case, with one dash between words.
@@ -78,30 +109,114 @@ fn dashed(text: &str) -> Option<String> {
     job_name(&text).map(|(name, _)| name.to_string())
 }
 
-/// What a command runs: a program, or the script of an interpreter, with a verb behind it.
-fn of_command(command: &str) -> String {
-    // Without what comes after a pipe or a redirection.
-    let parts = command.split(['&', ';', '|', '\n', '>', '<', '(', ')', '{', '}']);
-    for part in parts.map(str::trim).filter(|part| !part.is_empty()) {
-        let words: Vec<&str> = part.split_whitespace().collect();
-        let words = program(&words);
-        let Some((first, rest)) = words.split_first() else { continue };
-        let name = stem(first);
-        if PREPARES.contains(first) || !name.contains(|c: char| c.is_ascii_alphanumeric()) {
-            continue;
-        }
-        let (name, rest) = match arguments(rest) {
-            [script, rest @ ..] if INTERPRETERS.contains(&name) => (stem(script), rest),
-            _ => (name, rest),
-        };
-        let verb = rest.first().filter(|word| {
-            word.len() <= 24
-                && word.chars().all(|c| c.is_ascii_lowercase() || matches!(c, '-' | ':'))
-                && word.starts_with(|c: char| c.is_ascii_lowercase())
-        });
-        return verb.map_or_else(|| name.to_owned(), |verb| format!("{name} {verb}"));
+/// A name that is unique among the files of a directory such as `/etc/cron.d`: it begins with the
+/// name of its file.
+pub(super) fn in_file(file: &str, name: &str) -> String {
+    let Some(file) = dashed(stem(file)).filter(|file| !file.contains("crontab")) else {
+        return name.to_owned();
+    };
+    match name.strip_prefix(&file) {
+        Some(rest) if rest.is_empty() || rest.starts_with('-') => name.to_owned(),
+        _ => format!("{file}-{name}"),
     }
-    String::new()
+}
+
+/// The words of each simple command, without quotes, substitutions and redirections.
+fn simple_commands(script: &str) -> Vec<Vec<String>> {
+    let (mut commands, mut words, mut word) = (Vec::new(), Vec::new(), String::new());
+    let (mut quote, mut is_target) = (None, false);
+    let mut chars = script.chars().chain(['\n']).peekable();
+    while let Some(c) = chars.next() {
+        match (quote, c) {
+            (Some(open), _) if c == open => quote = None,
+            (Some('\''), _) => word.push(c),
+            (_, '\\') => word.extend(chars.next_if(|next| *next != '\n')),
+            (_, '`') => while chars.next().is_some_and(|c| c != '`') {},
+            (_, '$') if chars.next_if_eq(&'(').is_some() => {
+                let mut depth = 1;
+                while depth > 0
+                    && let Some(c) = chars.next()
+                {
+                    depth += i32::from(c == '(') - i32::from(c == ')');
+                }
+            }
+            (None, '\'' | '"') => quote = Some(c),
+            (None, '#') if word.is_empty() => while chars.next_if(|c| *c != '\n').is_some() {},
+            (None, ' ' | '\t' | '\n' | ';' | '&' | '|' | '(' | ')' | '<' | '>') => {
+                let is_redirection = matches!(c, '<' | '>');
+                let word = std::mem::take(&mut word);
+                let is_descriptor = is_redirection && word.parse::<u8>().is_ok();
+                if !word.is_empty() && !std::mem::take(&mut is_target) && !is_descriptor {
+                    words.push(word);
+                }
+                if is_redirection {
+                    is_target = true;
+                    chars.next_if_eq(&'&');
+                } else if !matches!(c, ' ' | '\t') {
+                    commands.push(std::mem::take(&mut words));
+                }
+            }
+            _ => word.push(c),
+        }
+    }
+    commands.push(words);
+    commands
+}
+
+/// What a script runs: a program, or the script of an interpreter, with a verb behind it. Commands
+/// that only test or prepare something are passed over; `depth` limits the scripts in scripts.
+fn of_command(script: &str, depth: u8) -> Option<String> {
+    let (mut is_condition, mut condition) = (false, None);
+    for words in simple_commands(script) {
+        let words: Vec<&str> = words.iter().map(String::as_str).collect();
+        let keywords = words.iter().take_while(|word| KEYWORDS.contains(word)).count();
+        for keyword in &words[..keywords] {
+            is_condition = match *keyword {
+                "if" | "elif" | "while" | "until" => true,
+                "then" | "do" => false,
+                _ => is_condition,
+            };
+        }
+        match of_words(&words[keywords..], depth) {
+            Some(name) if !is_condition => return Some(name),
+            name => condition = condition.or(name),
+        }
+    }
+    condition
+}
+
+fn of_words(words: &[&str], depth: u8) -> Option<String> {
+    let inner = words.iter().position(|word| ["-c", "-lc", "-ec"].contains(word));
+    if let Some((before, [_, script, ..])) = inner.map(|at| words.split_at(at))
+        && before.iter().any(|word| WITH_SCRIPT.contains(&stem(word)))
+        && script.parse::<u8>().is_err()
+    {
+        return of_command(script, depth.checked_sub(1)?);
+    }
+    if matches!(words, ["command", "-v" | "-V", ..]) {
+        return None;
+    }
+    let (first, rest) = program(words).split_first()?;
+    let name = stem(first);
+    if PREPARES.contains(&name) || !name.contains(|c: char| c.is_ascii_alphanumeric()) {
+        return None;
+    }
+    let (name, rest) = match arguments(rest) {
+        // Code on the command line, which often only waits for a random time.
+        _ if INTERPRETERS.contains(&name)
+            && matches!(rest, ["-e" | "-c" | "-r", code, ..] if code.contains([' ', '('])) =>
+        {
+            return (!rest[1].contains("sleep")).then(|| name.to_owned());
+        }
+        [script, rest @ ..] if INTERPRETERS.contains(&name) => (stem(script), rest),
+        _ => (name, rest),
+    };
+    let verb = rest.first().filter(|word| {
+        word.len() <= 24
+            && word.chars().all(|c| c.is_ascii_lowercase() || matches!(c, '-' | ':'))
+            && word.starts_with(|c: char| c.is_ascii_lowercase())
+    });
+    Some(verb.map_or_else(|| name.to_owned(), |verb| format!("{name} {verb}")))
 }
 
 /// The words from the program on that does the work.
@@ -198,7 +313,20 @@ mod tests {
             ("sudo -u www-data timeout 5m /opt/report --all", "report"),
             ("[ -x /usr/bin/foo ] && /usr/bin/foo", "foo"),
             ("echo hello", "echo-hello"),
-            ("$(true)", "true"),
+            (
+                "[ -x /etc/init.d/a ] && if [ ! -d /run/b ]; then invoke-rc.d tidy start; fi",
+                "tidy-start",
+            ),
+            ("if [ -x /opt/scan ] && [ $(date +%d) -le 7 ]; then /opt/scan --all; fi", "scan"),
+            ("if grep -q on /etc/a; then /opt/poll; elif b; then c; fi", "poll"),
+            ("if ! /opt/poll; then exit 1; fi", "poll"),
+            ("dir=$({ cat /etc/a || true; } | tail -1); dir=${dir:-/b}; prune \"$dir\"", "prune"),
+            ("test -x /a -a \\! -d /b && perl -e 'sleep int(rand(60))' && renew -q", "renew"),
+            ("command -v collect > /dev/null 2>&1 && collect 1 1", "collect"),
+            ("for f in /srv/*; do gzip \"$f\"; done", "gzip"),
+            ("su - joe -c 'cd /srv && ./report.sh'", "report"),
+            ("flock -n /tmp/a ionice -c 3 /opt/index # it's slow", "index"),
+            ("sh -e /opt/rotate.sh", "rotate"),
             ("%", "cron"),
         ] {
             assert_eq!(of_line(None, command), name, "{command}");

@@ -197,3 +197,98 @@ fn variables_times_lines_are_bounded() {
     let text = format!("V={}\n@reboot work\n", "x".repeat(1000)).repeat(5000);
     assert!(translate(&text, &joe()).is_ok());
 }
+
+#[test]
+fn jobs_of_different_system_files_have_different_names() {
+    let text =
+        "0 1 * * * root if [ -x /opt/clean ]; then /opt/clean; fi\n0 2 * * * root shop-sync\n";
+    let of_file = |file: &str, form| {
+        let options = Options { form: Some(form), file_name: Some(file.into()), ..joe() };
+        names(&translate(text, &options).unwrap()).join(" ")
+    };
+    assert_eq!(of_file("shop", Form::System), "shop-clean shop-sync");
+    assert_eq!(of_file("web_2", Form::System), "web-2-clean web-2-shop-sync");
+    assert_eq!(of_file("crontab", Form::System), "clean shop-sync");
+    assert!(!of_file("saved", Form::User).contains("saved"));
+}
+
+/// Translates a job of Chronos with these fields, at a time.
+fn chronos_job(fields: &str, now: &str) -> Translation {
+    let options = Options { now: now.parse().unwrap(), ..Options::default() };
+    translate(&format!(r#"[{{"name": "load", {fields}}}]"#), &options).unwrap()
+}
+
+const NEW_YEAR: &str = "2027-01-01T00:00:00Z";
+const DAILY: &str = r#""schedule": "R/2024-01-01T02:00:00Z/P1D""#;
+
+#[test]
+fn a_job_of_chronos_runs_as_often_as_it_would_have() {
+    for (schedule, zone, count) in [
+        ("R3/2027-06-01T02:00:00Z/P1D", "", 3),
+        ("R1/2027-06-01T02:00:00Z/PT1H", "", 1),
+        ("R4/2027-06-01T02:00:00.250Z/PT7H", "Europe/Berlin", 4),
+        ("R5/2027-03-24T02:00:00Z/P2D", "America/New_York", 5),
+    ] {
+        let fields =
+            format!(r#""command": "a", "schedule": "{schedule}", "scheduleTimeZone": "{zone}""#);
+        let found = chronos_job(&fields, NEW_YEAR);
+        let (trigger, own, _) = step(&found.jobs[0]);
+        let On::Schedule(times) = &trigger.on else { panic!("{trigger:?}") };
+        assert_eq!(times.times_after(Default::default()).take(9).count(), count, "{schedule}");
+        assert_eq!(own.retry.attempts, 2, "the default of Chronos");
+    }
+}
+
+#[test]
+fn a_job_stays_the_same_when_chronos_moves_its_start_on() {
+    let is_same = |period: &str, start: &str, now: &str| {
+        let file = |start: &str, now: &str| {
+            let fields = format!(r#""command": "a", "schedule": "R/{start}T02:00:00Z/{period}""#);
+            serde_saphyr::from_str(&chronos_job(&fields, now).jobs[0].file).unwrap()
+        };
+        is_same_job(&file("2027-06-01", NEW_YEAR), &file(start, now), now.parse().unwrap())
+    };
+    for period in ["P1D", "P2D"] {
+        assert!(is_same(period, "2027-06-05", "2027-06-04T12:00:00Z"));
+        assert!(is_same(period, "2027-06-01", "2027-06-04T12:00:00Z"));
+        assert!(!is_same(period, "2027-07-01", "2027-06-04T12:00:00Z"));
+    }
+    assert!(!is_same("P2D", "2027-06-02", "2027-06-04T12:00:00Z"));
+}
+
+#[test]
+fn a_shell_command_has_the_variables_of_chronos() {
+    let command = "echo $mesos_task_id $CHRONOS_JOB_RUN_TIME $CHRONOS_JOB_RUN_ATTEMPT $HOST \
+                   $CHRONOS_RESOURCE_CPU $CHRONOS_RESOURCE_MEM $CHRONOS_RESOURCE_DISK";
+    let found = chronos_job(&format!(r#""command": "{command}", "mem": 64, {DAILY}"#), NEW_YEAR);
+    assert_eq!(grades(&found), ["adapted * cpus"]);
+    let Action::Task(task) = &step(&found.jobs[0]).1.action else { panic!() };
+    let output = |trigger: serde_json::Value| {
+        let scope: std::collections::BTreeMap<String, model::expression::Value> =
+            serde_json::from_value(serde_json::json!({ "trigger": trigger })).unwrap();
+        let spec = task.filled(&scope).unwrap();
+        let task = &spec.tasks[0];
+        let words: Vec<&String> = task.entrypoint.iter().flatten().chain(&task.command).collect();
+        let mut shell = std::process::Command::new(words[0]);
+        shell.args(&words[1..]).envs(task.environment.iter());
+        shell.env("ORCH_ATTEMPT", "2").env("ORCH_HOST", "node");
+        String::from_utf8(shell.output().unwrap().stdout).unwrap()
+    };
+    let scheduled = output(serde_json::json!({ "at_ms": 1500 }));
+    assert_eq!(scheduled, "ct:1500:1:load: 1500 1 node 0.1 64.0 0.0\n");
+    let by_hand = output(serde_json::json!({}));
+    assert!(by_hand.contains("000:1:load: "), "{by_hand}");
+}
+
+#[test]
+fn variables_that_no_shell_sets_are_named() {
+    for (argument, weight) in [("all", Weight::Lost), ("$mesos_task_id", Weight::Essential)] {
+        let fields =
+            format!(r#""command": "/a", "shell": false, "arguments": ["{argument}"], {DAILY}"#);
+        let found = chronos_job(&fields, NEW_YEAR);
+        let [_, finding] = found.findings.as_slice() else { panic!("{found:?}") };
+        assert_eq!(finding.weight, weight);
+        assert!(finding.why.contains("command, CHRONOS_JOB_RUN_ATTEMPT, mesos_task_id, HOST are"));
+        assert!(step(&found.jobs[0]).2.environment.contains_key("CHRONOS_JOB_RUN_TIME"));
+    }
+}

@@ -12,6 +12,7 @@ use super::model::job::JobSpec;
 use super::model::job_file::{self, Format};
 use super::model::name::{JobName, ProjectName};
 use super::model::schedule::Zone;
+use super::model::time::Timestamp;
 use super::names::{self, Names};
 use super::notes::Notes;
 
@@ -52,6 +53,10 @@ pub struct Options {
     pub node: Option<String>,
     /// Names of jobs by ID, instead of derived ones.
     pub names: BTreeMap<String, JobName>,
+    /// The name of the source's file, with which the names of a system crontab's jobs begin.
+    pub file_name: Option<String>,
+    /// The current time: a job of Chronos that starts later gets `from`.
+    pub now: jiff::Timestamp,
 }
 
 /// A translated job.
@@ -152,6 +157,22 @@ pub fn translate(text: &str, options: &Options) -> Result<Translation, CronError
     Ok(Translation { form, jobs, findings })
 }
 
+/// Whether two job files differ at most in a `from` that changes none of their times after `now`.
+/// Chronos moves the start of a job on with each run.
+pub fn is_same_job(one: &Value, other: &Value, now: jiff::Timestamp) -> bool {
+    let now = Timestamp(u64::try_from(now.as_millisecond()).unwrap_or_default());
+    let split = |file: &Value| {
+        let mut rest = file.clone();
+        let trigger = rest.get_mut("trigger")?.as_object_mut()?;
+        let alone = json!({ "job": "a", "command": "a", "trigger": trigger }).to_string();
+        trigger.shift_remove("from");
+        let spec = job_file::read(&alone, Format::Yaml).ok()?.pop()?;
+        let next = spec.workflow.as_ref()?.schedules().next()?.2.next(now);
+        Some((rest, next))
+    };
+    one == other || split(one).is_some_and(|one| Some(one) == split(other))
+}
+
 fn bounded(count: usize) -> Result<(), CronError> {
     if count > CRON_JOBS_MAX { Err(CronError::TooMany(count)) } else { Ok(()) }
 }
@@ -216,11 +237,15 @@ fn of_entry(entry: Entry, options: &Options, names: &mut Names, notes: &mut Note
     trigger.insert("missed".into(), json!("none"));
     trigger.insert("overlap".into(), json!("allow"));
 
+    let file_name = options.file_name.as_ref().filter(|_| user.is_some());
     let user = user.or_else(|| options.user.clone());
     let id = id_of(line);
     let name = match options.names.get(&id) {
         Some(name) => name.clone(),
-        None => names.fresh(&names::of_line(comment.as_deref(), &script.command))?,
+        None => {
+            let name = names::of_line(comment.as_deref(), &script.command);
+            names.fresh(&file_name.map(|file| names::in_file(file, &name)).unwrap_or(name))?
+        }
     };
     let mut file = Map::new();
     let home = variables.get("HOME").cloned();
@@ -247,6 +272,7 @@ fn of_entry(entry: Entry, options: &Options, names: &mut Names, notes: &mut Note
     }
     file.extend(home.map(|home| ("working_dir".to_owned(), json!(home))));
     file.insert("trigger".into(), Value::Object(trigger));
+    escape_expressions(&mut file);
     finish(&id, &format!("crontab {id}"), &name, file, options, notes)
 }
 
@@ -273,7 +299,7 @@ fn of_chronos(text: &str, options: &Options) -> Result<Translation, CronError> {
                     let remedy = "choose another name with --rename ID=NAME";
                     notes.add(Weight::Adapted, "name", id.as_str(), why, remedy);
                 }
-                if let Some(file) = chronos::file(job, &names, &mut notes) {
+                if let Some(file) = chronos::file(job, &names, options.now, &mut notes) {
                     let source = format!("Chronos job {id}");
                     jobs.extend(finish(&id, &source, name, file, options, &mut notes));
                 }
@@ -315,11 +341,6 @@ fn finish(
             None => placement["require"] = json!([rule]),
         }
     }
-    for key in ["command", "entrypoint", "environment", "labels"] {
-        if let Some(value) = file.get_mut(key) {
-            literal(value);
-        }
-    }
     let by_hand = "write the job file by hand";
     let yaml = match serde_saphyr::to_string(&file) {
         Ok(yaml) => yaml,
@@ -346,6 +367,14 @@ fn finish(
 }
 
 /// Keeps `${{` from being read as an expression, which crontabs don't have.
+pub(super) fn escape_expressions(file: &mut Map<String, Value>) {
+    for key in ["command", "entrypoint", "environment", "labels"] {
+        if let Some(value) = file.get_mut(key) {
+            literal(value);
+        }
+    }
+}
+
 fn literal(value: &mut Value) {
     match value {
         Value::String(text) if text.contains("${{") => *text = text.replace("${{", "$${{"),

@@ -66,7 +66,17 @@ fn a_crontab_becomes_schedules() {
     });
     let other = write(&cluster, "crontab", &text.replace("0 12", "0 13"));
     let conflict = ["migrate", "cron", &other, "--user", "root", "--accept-losses"];
-    cluster.orch(&conflict).code(4).says(&["1 job exists with different content", "lunch"]);
+    let refused = cluster.orch(&conflict).code(4);
+    let refused = refused.says(&["1 job exists with different content", "lunch", "--rename"]);
+    assert!(!refused.to_string().contains("--purge"), "{refused}");
+
+    // Files of /etc/cron.d that run programs of the same name.
+    for name in ["shop", "wiki"] {
+        let line = format!("0 3 * * * root if [ -d /srv/{name} ]; then /srv/{name}/clean; fi\n");
+        let file = write(&cluster, name, &line);
+        let output = cluster.orch(&["migrate", "cron", &file, "--system", "-o", "json"]).ok();
+        assert_eq!(results(&output.json()), [(format!("{name}-clean").as_str(), "submitted")]);
+    }
 }
 
 #[test]
@@ -91,6 +101,26 @@ fn the_jobs_of_chronos_run_after_each_other() {
     let next = rows[0]["next"].as_str().unwrap().parse::<jiff::Timestamp>().unwrap().to_string();
     assert!(rows[0]["job"] == "import" && [before, noon()].contains(&next), "{rows}");
     cluster.orch(&["migrate", "cron", &file]).ok().says(&["unchanged"]);
+    // Chronos moves the start on to the next run, which is the same job.
+    let next = noon().parse::<jiff::Timestamp>().unwrap().in_tz("Europe/Berlin").unwrap();
+    let moved = jobs.to_string().replace("2024-01-01", &next.date().to_string());
+    let moved = write(&cluster, "chronos.json", &moved);
+    let output = cluster.orch(&["migrate", "cron", &moved, "-o", "json"]).ok().json();
+    assert_eq!(results(&output), [("import", "unchanged"), ("report", "unchanged")]);
+
+    // A start in the future.
+    let later = |start: &str| {
+        let jobs = json!([job("later", json!({"schedule": format!("R/{start}Z/P1D")}))]);
+        let file = write(&cluster, "later.json", &jobs.to_string());
+        cluster.orch(&["migrate", "cron", &file, "-o", "json"])
+    };
+    assert_eq!(results(&later("2999-06-01T02:00:00").ok().json()), [("later", "submitted")]);
+    assert_eq!(results(&later("2999-06-01T02:00:00").ok().json()), [("later", "unchanged")]);
+    later("2999-06-02T02:00:00").code(4);
+    let rows = cluster.orch(&["runs", "schedules", "-o", "json"]).ok().json();
+    let row = rows.as_array().unwrap().iter().find(|row| row["job"] == "later").unwrap();
+    assert_eq!(row["next"], "2999-06-01T02:00:00.000Z");
+    assert_eq!(row["schedule"], "0 2 * * * from 2999-06-01T02:00:00Z (UTC)");
 
     cluster.orch(&["runs", "start", "import"]).ok();
     wait_until("the report", LONG, || {

@@ -17,7 +17,7 @@ use crate::cli::failure::{Exit, Failure, Outcome};
 use crate::cli::output::{Cell, Output, note, warn};
 use crate::cli::target::ProjectFlag;
 use crate::cli::words::{count, printable};
-use crate::cron::{CronError, Form, Job, Options, Translation, translate};
+use crate::cron::{CronError, Form, Job, Options, Translation, is_same_job, translate};
 use crate::limits::{CRON_FILE_BYTES_MAX, JOB_FILE_DOCUMENTS_MAX};
 use crate::marathon::{Finding, Weight};
 use crate::model::job_file;
@@ -86,7 +86,7 @@ impl FromStr for Rename {
 }
 
 impl CronArgs {
-    fn options(&self) -> Options {
+    fn options(&self, now: jiff::Timestamp) -> Options {
         // What the path says: a directory of the system, or of cron itself.
         let in_system = self.file.starts_with("/etc");
         let spool = self.file.starts_with("/var/spool/cron");
@@ -103,7 +103,15 @@ impl CronArgs {
             zone: self.zone.clone().or_else(zone_here).unwrap_or_default(),
             node: self.node.as_ref().map(ToString::to_string),
             names: self.rename.iter().map(|Rename(id, name)| (id.clone(), name.clone())).collect(),
+            file_name: self.file_name(),
+            now,
         }
+    }
+
+    /// None for the standard input, and for a pipe such as `/dev/fd/63`.
+    fn file_name(&self) -> Option<String> {
+        let is_named = self.file != Path::new("-") && !self.file.starts_with("/dev");
+        Some(self.file.file_name().filter(|_| is_named)?.to_str()?.to_owned())
     }
 }
 
@@ -119,7 +127,9 @@ pub(super) async fn run(args: CronArgs, context: &Context) -> Outcome {
         args.file.display().to_string()
     };
     let text = read(&args.file, &name)?;
-    let options = args.options();
+    let now = i64::try_from(context.clock.now().0).unwrap_or_default();
+    let now = jiff::Timestamp::from_millisecond(now).unwrap_or_default();
+    let options = args.options(now);
     let translation = translate(&text, &options).map_err(|error| match error {
         CronError::Ambiguous { .. } => Failure::usage(format!("{name}: {error}"))
             .hint("--system if each line names its user, or --user NAME for the crontab of one"),
@@ -146,7 +156,7 @@ pub(super) async fn run(args: CronArgs, context: &Context) -> Outcome {
     if !args.accept_losses && report.translation.findings.iter().any(|finding| heavy(&finding)) {
         return Err(report.refusal());
     }
-    submit(report, context).await
+    submit(report, now, context).await
 }
 
 fn read(path: &Path, name: &str) -> Result<String, Failure> {
@@ -183,22 +193,27 @@ async fn existing(job: &Job, context: &Context) -> Result<Option<Value>, Failure
     }
 }
 
-async fn submit(mut report: Report, context: &Context) -> Outcome {
+async fn submit(mut report: Report, now: jiff::Timestamp, context: &Context) -> Outcome {
     let mut others = Vec::new();
+    // The existing files of jobs that differ only in a start that Chronos has moved on.
+    let mut kept = BTreeMap::new();
     for job in &report.translation.jobs {
         if let Some(known) = existing(job, context).await? {
             report.results.insert(job.id.clone(), "unchanged");
-            if known != shown(&job.spec) {
+            let own = shown(&job.spec);
+            if !is_same_job(&known, &own, now) {
                 others.push(format!("  {} (from {})", job.spec.id(), job.id));
+            } else if known != own {
+                kept.insert(&job.id, known.to_string());
             }
         }
     }
     if !others.is_empty() {
         let number = count(others.len() as u64, "job exists", "jobs exist");
         let what = format!("{number} with different content; nothing was changed");
-        return Err(Failure::new(Exit::REFUSED, what).details(others.join("\n")).hint(
-            "--rename ID=NAME, another --project, or orch stop --purge for the existing jobs",
-        ));
+        return Err(Failure::new(Exit::REFUSED, what)
+            .details(others.join("\n"))
+            .hint("--rename ID=NAME with a name that is free, or another --project"));
     }
     let mut failed = None;
     for job in &report.translation.jobs {
@@ -209,7 +224,7 @@ async fn submit(mut report: Report, context: &Context) -> Outcome {
         };
         let call = Call::new(Method::POST, ["jobs"])
             .query(&query)
-            .body(job.file.clone(), "application/yaml");
+            .body(kept.get(&job.id).unwrap_or(&job.file).clone(), "application/yaml");
         match context.client.json::<SubmitReply>(call).await {
             Ok(reply) => {
                 for submitted in &reply.jobs {
