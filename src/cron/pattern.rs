@@ -1,6 +1,7 @@
 //! The five fields that say when a line of a crontab runs, as a pattern of a schedule.
 //!
-//! Both are nearly the same. They differ in ranges that pass the end of a field, and in random values.
+//! Both are nearly the same. They differ in ranges that pass the end of a field, and in random
+//! values.
 
 use std::collections::BTreeSet;
 

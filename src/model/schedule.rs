@@ -94,7 +94,7 @@ impl Cron {
     fn parsed(text: &str) -> Result<croner::Cron, ScheduleError> {
         // Seconds would be read from a sixth field; what runs that often is no schedule.
         let parser = CronParser::builder().year(Year::Disallowed);
-        // As in Debian's cron, a day has to match both fields if one begins with a star, such as `*/2`.
+        // As in Debian's cron, a day has to match both fields if one begins with a star.
         let mut days = text.split_whitespace().skip(2).step_by(2);
         let parser = parser.dom_and_dow(days.any(|day| day.starts_with('*'))).build();
         let fields = text.split_whitespace().count();

@@ -1,5 +1,5 @@
-//! How servers of format 2 fill a script. They only follow quotes and one here-document, and misread
-//! anything nested. The result is replicated: never change what this module returns.
+//! How servers of format 2 fill a script. They only follow quotes and one here-document, and
+//! misread anything nested. The result is replicated: never change what this module returns.
 
 use std::collections::BTreeMap;
 
