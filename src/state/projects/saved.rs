@@ -25,7 +25,9 @@ impl State {
         part.put_project((**project).clone());
         for (id, job) in self.jobs_of(name).filter(|(_, job)| !job.purged) {
             part.put_job(id.clone(), Arc::new(Job { deployments: Vec::new(), ..(**job).clone() }));
-            part.runs.save_job(id, &self.runs);
+            if !self.is_format_2() {
+                part.runs.save_job(id, &self.runs);
+            }
         }
         for (key, variable) in self.variables.of_project(name) {
             part.variables.put(key.clone(), variable.clone());
@@ -96,10 +98,8 @@ impl Change<'_> {
         self.state.put_project(Project { settings, ..bounds.clone() });
         for (id, job) in &part.jobs {
             self.claim_restored(id, job);
-            if !self.state.is_format_2() {
-                let was_gone = !self.state.jobs.contains_key(id);
-                self.state.runs.restore_job(id, &part.runs, was_gone);
-            }
+            let was_gone = !self.state.jobs.contains_key(id);
+            self.state.runs.restore_job(id, &part.runs, was_gone);
             if self.state.jobs.get(id).is_none_or(|known| known.purged && !job.active()) {
                 let stopped = Job { stopped: job.stopped || job.active(), ..(**job).clone() };
                 let deployments = self.state.jobs.get(id).map(|known| known.deployments.clone());

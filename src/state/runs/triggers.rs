@@ -299,7 +299,9 @@ impl Change<'_> {
             Err(rejected) if !self.state.is_format_2() => {
                 let why = self.shortened(&rejected.message, MESSAGE_BYTES_MAX);
                 let has_run = self.add_failed_run(id, order, &why);
-                let refused = (!has_run).then(|| why.clone());
+                // The job's status shows its last run only if no other one is active.
+                let is_shown = has_run && self.state.runs.active_of(id).is_empty();
+                let refused = (!is_shown).then(|| why.clone());
                 self.state.runs.change_job(id, |of_job| of_job.refused = refused);
                 why
             }

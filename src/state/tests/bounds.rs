@@ -202,7 +202,11 @@ fn a_trigger_that_starts_no_run_leaves_the_reason() {
     let keys = "inputs: { n: { type: number } }, steps: { a: { command: x } }";
     let trigger = "{ variable: go, inputs: { n: '${{ trigger.path }}' } }";
     let yaml = format!("{{ job: a, trigger: {trigger}, {keys} }}");
-    let state = state_of(THIRD, [submit(parsed(&yaml)), put("go", "1")]);
+    let inputs = [("n".to_owned(), crate::model::expression::Value::Int(1))].into();
+    let start =
+        RunChange::Start { job: id("a"), inputs, trigger: Default::default(), by: "ann".into() };
+    let start = Command::ChangeRuns(Box::new(start));
+    let state = state_of(THIRD, [submit(parsed(&yaml)), start, put("go", "1")]);
     let why = state.runs().of_job(&id("a")).unwrap().refused.clone();
     assert_eq!(why.as_deref(), Some("input n: \"go\" is not a valid number"));
 }
