@@ -55,6 +55,8 @@ const LIST_PERIOD: Duration = Duration::from_secs(30);
 const DISK_PERIOD: Duration = Duration::from_secs(30);
 /// Interval of CPU and memory measurements.
 const USAGE_PERIOD: Duration = Duration::from_secs(2);
+/// Interval at which watchdogs, token renewal and file refresh are started for running tasks.
+const ATTEND_PERIOD: Duration = Duration::from_secs(2);
 /// Delay before changes are saved, so that they are written together.
 const SAVE_DELAY: Duration = Duration::from_millis(200);
 /// Delay before a failed write is retried.
@@ -362,6 +364,8 @@ impl Keeper {
         let mut list = tokio::time::interval(LIST_PERIOD);
         let mut usage = tokio::time::interval(USAGE_PERIOD);
         usage.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut attend = tokio::time::interval(ATTEND_PERIOD);
+        attend.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut disk = tokio::time::interval(DISK_PERIOD);
         list.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         disk.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -390,8 +394,8 @@ impl Keeper {
                     self.count_gpus_again();
                 }
                 _ = disk.tick() => self.measure_disk(),
-                _ = usage.tick(), if !self.sampling => {
-                    self.sample();
+                _ = usage.tick(), if !self.sampling => self.sample(),
+                _ = attend.tick() => {
                     self.attend_steps();
                     self.attend_secrets();
                     self.refresh_files();
@@ -622,12 +626,12 @@ impl Keeper {
             }
             Action::Inspect { key, runtime, handle } => {
                 let runtime = self.runtimes.get(runtime).cloned();
-                let step = self.step(&key);
+                let step = self.exit_handler(&key);
                 self.spawn(async move {
                     let result = match &runtime {
                         Some(runtime) => match (runtime.inspect(&key, &handle).await, step) {
                             (Ok(Condition::Ended(exit)), Some(step)) => {
-                                Ok(Condition::Ended(step.end(&**runtime, &handle, exit).await))
+                                Ok(Condition::Ended(step.run(&**runtime, &handle, exit).await))
                             }
                             (result, _) => result,
                         },

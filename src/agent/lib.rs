@@ -60,3 +60,4 @@ pub use model::agent::{Config, ResourceOverrides, RuntimeChoice};
 pub use order::{Owner, Published, TaskKey, TaskOrder};
 pub use runtimes::Runtimes;
 pub use secrets::SecretsOrder;
+pub use steps::parse_outputs;

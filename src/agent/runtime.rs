@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,6 +15,7 @@ use super::log_files::LogFiles;
 use super::log_scan::Search;
 use super::meter::Sample;
 use super::order::{Owner, TaskKey, TaskOrder};
+use crate::archive::pattern::PathPattern;
 use crate::limits::OUTPUT_TAIL_BYTES_MAX;
 use crate::model::job::TaskSpec;
 use crate::model::pattern::Pattern;
@@ -361,6 +363,17 @@ pub trait Runtime: Send + Sync + std::fmt::Debug {
         path: &'a str,
         output: mpsc::Sender<ExecOutput>,
     ) -> Answer<'a, ()>;
+
+    /// Files and directories that contain all matches of a pattern, relative to `dir`.
+    fn find_files<'a>(
+        &'a self,
+        _key: &'a TaskKey,
+        _handle: &'a str,
+        _dir: &'a str,
+        pattern: &'a PathPattern,
+    ) -> Answer<'a, Vec<PathBuf>> {
+        Box::pin(std::future::ready(Ok(vec![pattern.base()])))
+    }
 
     /// Unpacks a tar stream into a directory. If the sender is dropped before the end, the files
     /// unpacked so far stay.

@@ -39,6 +39,8 @@ const RECORDED_READS: &[&str] = &[
     "/v1/jobs/{name}/logs",
     "/v1/jobs/{name}/spec",
     "/v1/jobs/{name}/versions",
+    "/v1/runs/{id}/artifacts",
+    "/v1/runs/{id}/artifacts/download",
     "/v1/allocations/{id}/logs",
     "/v1/allocations/{id}/exec",
     "/v1/allocations/{id}/files",
@@ -62,10 +64,12 @@ const RECORDED_READS: &[&str] = &[
 
 /// Query parameters that are never secret. Of a command only its program is kept: arguments often
 /// have passwords.
-const SHOWN_PARAMETERS: [&str; 14] = [
+const SHOWN_PARAMETERS: [&str; 16] = [
     "project",
     "path",
     "task",
+    "step",
+    "cell",
     "port",
     "index",
     "version",

@@ -30,7 +30,7 @@ use crate::model::name::ProjectName;
 use crate::observe::metrics::Metrics;
 use crate::server::issuers::Issuers;
 use crate::server::vault::Vault;
-use crate::server::{History, ProxyReports};
+use crate::server::{Files, History, ProxyReports};
 use crate::state::access::AccessChange;
 use crate::state::{Command, Request};
 
@@ -80,6 +80,8 @@ pub struct Parts {
     pub agents: Arc<dyn Agents>,
     /// What was measured; none where nothing is kept.
     pub history: Option<History>,
+    /// The artifacts of steps; none where nothing is kept.
+    pub files: Option<Files>,
     /// What proxies have said lately.
     pub proxies: ProxyReports,
     /// Exported at `/metrics`.
@@ -126,6 +128,7 @@ impl Parts {
             issuers: Issuers::default(),
             agents,
             history: None,
+            files: None,
             proxies: ProxyReports::default(),
             metrics,
             gauges: GaugeSources::default(),

@@ -141,6 +141,8 @@ pub const PROBLEMS: &[(&str, u16, &str)] = &[
     ("agent_unreachable", 503, "Agent unreachable"),
     ("agent_refused", 409, "Refused by the agent"),
     ("agent_failed", 502, "Agent error"),
+    ("artifacts_unreachable", 503, "Server with the artifacts unreachable"),
+    ("artifacts_lost", 410, "Artifacts lost"),
     (INTERNAL, 500, "Internal error"),
 ];
 

@@ -116,6 +116,8 @@ const TABLE: &[Row] = &[
     row("POST", "/v1/runs/control", Control, Job, Body),
     row("GET", "/v1/runs/{id}", Read, Job, Project),
     row("GET", "/v1/runs/{id}/ledger", Read, Job, Project),
+    row("GET", "/v1/runs/{id}/artifacts", Logs, Job, Project),
+    row("GET", "/v1/runs/{id}/artifacts/download", Logs, Job, Project),
     row("POST", "/v1/runs/{id}/answer", Control, Job, Project),
     row("POST", "/v1/runs/{id}/retry", Control, Job, Project),
     row("GET", "/v1/schedules", Read, Job, List),

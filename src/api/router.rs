@@ -13,6 +13,8 @@
 //! | `GET /v1/runs`, `GET /v1/schedules` | `project job active limit cursor consistency` | | `Page<RunRow>`, newest first; `Page<ScheduleRow>` |
 //! | `POST /v1/runs`, `POST /v1/runs/control` | `project` | `StartRun`; `ControlRuns` | 201, `RunRow`; `RunsChanged` |
 //! | `GET /v1/runs/{id}`, `GET /v1/runs/{id}/ledger` | `project consistency` | | `RunStatus`; `Ledger` |
+//! | `GET /v1/runs/{id}/artifacts` | `project step limit cursor consistency` | | `Page<ArtifactSet>` |
+//! | `GET /v1/runs/{id}/artifacts/download` | `project step cell path consistency` | | a tar archive; with `path`, that file |
 //! | `POST /v1/runs/{id}/answer`, `POST /v1/runs/{id}/retry` | `project` | `AnswerRequest`; `RetryRequest`, or none | `RunStatus` |
 //! | `POST /v1/jobs/{name}/hook`, `DELETE /v1/jobs/{name}/hook` | `project` | | 201, `HookCreated`; 204 |
 //! | `POST /v1/hooks/{name}` | `project` | JSON, or none | 201, `RunRow` |
@@ -169,6 +171,8 @@ fn routes() -> OpenApiRouter<Context> {
         .routes(routes!(runs::change::control_runs))
         .routes(routes!(runs::read::read_run))
         .routes(routes!(runs::read::read_ledger))
+        .routes(routes!(runs::artifacts::list_artifacts))
+        .routes(routes!(runs::artifacts::download_artifacts))
         .routes(routes!(runs::change::answer_run))
         .routes(routes!(runs::change::retry_run))
         .routes(routes!(runs::read::list_schedules))

@@ -1,6 +1,7 @@
 //! `orch runs`: starts, lists, explains and steers runs of workflows.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::str::FromStr;
 
 use clap::{Args, Subcommand};
@@ -12,7 +13,7 @@ use super::context::Context;
 use super::failure::{Exit, Failure, Outcome};
 use super::output::{Cell, Output, note};
 use super::target::{CopyRef, JobRef, ProjectFlag};
-use super::words::{age, copy_name, count, first_line, job_name, or_dash, until};
+use super::words::{age, copy_name, count, first_line, job_name, or_dash, printable, until};
 use crate::model::name::JobId;
 use crate::view::query::{ListRuns, ProjectRead, ProjectWrite};
 use crate::view::run::{
@@ -20,6 +21,7 @@ use crate::view::run::{
     ScheduleRow, StartRun,
 };
 
+mod artifacts;
 mod follow;
 mod ledger;
 mod tree;
@@ -78,13 +80,21 @@ The exit code is 1 if the run fails. Ctrl-C stops following, not the run.")]
     /// Show a run with its steps, and what each waits for
     #[command(after_help = "Examples:
   orch runs status release.12
-  orch runs status release.12 -w     follow it until it ends")]
+  orch runs status release.12 -w                         follow it until it ends
+  orch runs status release.12 --artifacts                list the files that steps kept
+  orch runs status release.12 --artifacts test --to out  download those of one to out/test")]
     Status {
         #[command(flatten)]
         of: One,
         /// Follow it until it ends
         #[arg(long, short)]
         wait: bool,
+        /// List the artifacts of all steps, or of one
+        #[arg(long, value_name = "STEP", conflicts_with = "wait")]
+        artifacts: Option<Option<String>>,
+        /// Download the artifacts to DIR/STEP, those of a matrix to DIR/STEP/CELL
+        #[arg(long, value_name = "DIR", requires = "artifacts")]
+        to: Option<PathBuf>,
     },
     /// Approve a step that waits for it
     #[command(after_help = "Example:
@@ -108,13 +118,20 @@ The exit code is 1 if the run fails. Ctrl-C stops following, not the run.")]
     #[command(after_help = "Example:
   orch runs resume release.12")]
     Resume(Many),
-    /// End runs: their tasks are stopped
-    #[command(after_help = "Example:
-  orch runs cancel release.12")]
-    Cancel(Many),
+    /// End runs: their tasks are stopped, and their cleanup steps run
+    #[command(after_help = "Examples:
+  orch runs cancel release.12         steps that need others ended still run
+  orch runs cancel release.12 --now   nothing runs any more")]
+    Cancel {
+        #[command(flatten)]
+        of: Many,
+        /// Run no cleanup steps, and stop those that run
+        #[arg(long)]
+        now: bool,
+    },
     /// Run steps again that have failed, or from one on
     #[command(after_help = "Examples:
-  orch runs retry release.12               all that have failed, and what needs them
+  orch runs retry release.12               the cells that have failed, and what needs them
   orch runs retry release.12 --from test   from a step on, whether it has failed or not")]
     Retry {
         #[command(flatten)]
@@ -234,8 +251,11 @@ pub(super) async fn run(args: RunsArgs, context: &Context) -> Outcome {
             let row = start(&job.id(&project)?, inputs, context).await?;
             started(&row, detach, context).await
         }
-        Some(RunsVerb::Status { of, wait }) => {
+        Some(RunsVerb::Status { of, wait, artifacts, to }) => {
             let (job, run) = one(&of, context).await?;
+            if let Some(step) = artifacts {
+                return artifacts::run((&job, run), step, to.as_deref(), context).await;
+            }
             if wait {
                 return follow(&job, run, context).await;
             }
@@ -246,9 +266,11 @@ pub(super) async fn run(args: RunsArgs, context: &Context) -> Outcome {
         Some(RunsVerb::Approve(of)) => answer(of, true, "approved", context).await,
         Some(RunsVerb::Reject(of)) => answer(of, false, "rejected", context).await,
         Some(RunsVerb::Signal(of)) => answer(of, true, "told", context).await,
-        Some(RunsVerb::Pause(of)) => control(&of, "pause", "paused", context).await,
-        Some(RunsVerb::Resume(of)) => control(&of, "resume", "resumed", context).await,
-        Some(RunsVerb::Cancel(of)) => control(&of, "cancel", "cancelled", context).await,
+        Some(RunsVerb::Pause(of)) => control(&of, ("pause", "paused"), false, context).await,
+        Some(RunsVerb::Resume(of)) => control(&of, ("resume", "resumed"), false, context).await,
+        Some(RunsVerb::Cancel { of, now }) => {
+            control(&of, ("cancel", "cancelled"), now, context).await
+        }
         Some(RunsVerb::Retry { of, from, detach }) => {
             let (job, run) = one(&of, context).await?;
             let name = format!("{}.{run}", job.name);
@@ -388,13 +410,18 @@ async fn answer(ask: Answer, yes: bool, word: &str, context: &Context) -> Outcom
     Ok(Exit::DONE)
 }
 
-async fn control(many: &Many, action: &str, word: &str, context: &Context) -> Outcome {
+async fn control(
+    many: &Many,
+    (action, word): (&str, &str),
+    now: bool,
+    context: &Context,
+) -> Outcome {
     let id = many.of.as_ref().map(|of| of.job.id(&many.project)).transpose()?;
     let project =
         id.as_ref().map_or_else(|| many.project.name(), |id| Some(id.project.to_string()));
     let run = many.of.as_ref().and_then(|of| of.index);
     let job = id.as_ref().map(|id| id.name.to_string());
-    let ask = ControlRuns { action: action.to_owned(), job, run, now: false };
+    let ask = ControlRuns { action: action.to_owned(), job, run, now };
     let call = Call::new(Method::POST, ["runs", "control"]).query(&ProjectWrite { project });
     let reply: RunsChanged = context.client.json(call.json(&ask)?.hint(HINT)).await?;
     context.output.value(&reply, || match (&id, run) {
@@ -406,6 +433,16 @@ async fn control(many: &Many, action: &str, word: &str, context: &Context) -> Ou
         }
         _ => format!("{word} {}", count(u64::from(reply.changed), "run", "runs")),
     })?;
+    if let Some((job, run)) =
+        id.zip(run).filter(|_| action == "cancel" && context.output.for_people())
+    {
+        // It names the cleanup steps that still run. The run is cancelled, also if this fails.
+        let status = read(&job, run, context).await.ok();
+        status
+            .iter()
+            .filter(|status| status.row.ended_at.is_none())
+            .for_each(|status| note(&printable(&status.row.message)));
+    }
     Ok(Exit::DONE)
 }
 

@@ -5,6 +5,9 @@
 //! its thread; holds one piece of a file at a time.
 
 pub mod bundle;
+pub mod checksum;
+pub mod index;
+pub mod pattern;
 
 use std::cell::Cell;
 use std::ffi::{OsStr, OsString};

@@ -373,7 +373,7 @@ impl Server {
             doors.clone(),
         )?;
         tokio::spawn(migrate::zookeeper::run(consensus.clone(), planners.clone()));
-        let files = server::Files::service(consensus.clone(), &data_dir, planners.clone());
+        let files = server::Files::start(consensus.clone(), &data_dir, planners.clone());
         let endpoints = server::Endpoints::service(consensus.clone(), planners.clone());
         let store = history::open(&data_dir, part.history_size, &clock).await;
         let (history, measurements) =
@@ -423,7 +423,8 @@ impl Server {
             .add_service(agents)
             .add_service(endpoints)
             .add_service(measurements)
-            .add_service(files)
+            .add_service(files.agent_service())
+            .add_service(files.peer_service())
             .add_service(Secrets::service(vault.clone(), security.is_some()))
             .add_service(proxies)
             .add_service(zookeeper)
@@ -448,6 +449,7 @@ impl Server {
         let mut context = api::Parts::new(vault, Arc::new(handle), metrics, clock);
         context.gauges = gauges;
         context.history = Some(history);
+        context.files = Some(files);
         context.proxies = proxy_reports;
         let rates = api::Rates::new(part.rates);
         context.rates = rates.clone();

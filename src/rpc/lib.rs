@@ -37,6 +37,9 @@ impl TryFrom<v1::ServerInfo> for Server {
 /// Metadata of an error: the caller is a server that was removed from the cluster.
 pub const RETIRED: &str = "orch-retired";
 
+/// Metadata of `NOT_FOUND` for a file: the state shows that no server has received it.
+pub const NEVER_STORED: &str = "orch-never-stored";
+
 /// Maximum nesting of a message. No type needs more, and it prevents a stack overflow. Internal.
 const DEPTH_MAX: usize = 64;
 

@@ -48,7 +48,7 @@ pub mod vault;
 pub use self::admission::Admission;
 pub use self::agents::Agents;
 pub use self::endpoints::Endpoints;
-pub use self::files::Files;
+pub use self::files::{ArtifactError, ArtifactReader, Download, Files};
 pub use self::handle::{Config, ServerHandle, start};
 pub use self::history::{History, SeriesReader};
 pub use self::proxies::{Proxies, ProxyReports};

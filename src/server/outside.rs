@@ -77,7 +77,8 @@ pub(super) fn root_cause(error: &dyn std::error::Error) -> String {
 }
 
 /// Why an address is not called.
-pub(super) const FORBIDDEN: &str = "its address is one that only this host can reach";
+pub(super) const FORBIDDEN: &str = "its address is one that only this host can reach; use another \
+    one, or for a webhook at a loopback address set local: true";
 
 /// Whether jobs may have a server call an address. Clouds give out credentials at link-local ones.
 fn may_reach(address: IpAddr) -> bool {

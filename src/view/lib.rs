@@ -8,6 +8,7 @@ use orch_model::{self as model, limits};
 pub mod access;
 pub mod adopt;
 pub mod allocation;
+pub mod artifact;
 pub mod audit;
 pub mod deployment;
 pub mod endpoint;

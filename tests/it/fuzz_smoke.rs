@@ -116,6 +116,12 @@ fn policies_and_quotas() {
 }
 
 #[test]
+fn outputs_of_steps() {
+    let inputs = ["a=1\n\nb = x=y<<z\r\n", "notes<<END\none\n\ntwo=2\nEND\nc<<=\n=\n"];
+    feed(&inputs.map(Vec::from), readers::step_outputs::feed);
+}
+
+#[test]
 fn crontabs() {
     let user =
         "# Backup\nCRON_TZ=Asia/Tokyo\n30 2 1,15 * mon-fri a%b\n@reboot x\n0~9 22-2 * * * y\n";

@@ -67,6 +67,9 @@ impl Converge {
                     }
                 });
             }
+            Event::Warning { key, text } => {
+                self.with(&key, |task, _| task.warning = text);
+            }
             Event::Sync(_)
             | Event::Orders { .. }
             | Event::Listed { .. }
@@ -253,6 +256,8 @@ impl Converge {
                 return None;
             }
             let asked = std::mem::take(&mut task.asked);
+            // A batch task that handles the stop signal may exit with 0 before its work is done.
+            let is_complete = may_end && exit.code == 0 && !(batch && task.kill.is_some());
             let reason = match task.kill.take() {
                 Some(reason) if exit.oom_killed => {
                     format!("{reason}; {}", out_of_memory(&exit, limit))
@@ -277,14 +282,14 @@ impl Converge {
                 task.next_start = Timestamp(0);
                 return None;
             }
-            if may_end && exit.code == 0 && exit.unkept.is_empty() {
+            if is_complete && exit.unkept.is_empty() {
                 task.done = true;
                 task.state.outputs = exit.outputs;
                 task.state.error.clear();
                 return None;
             }
             task.state.output_tail = exit.tail;
-            if exit.code == 0 && may_end {
+            if is_complete {
                 return Some(exit.unkept);
             }
             Some(reason)

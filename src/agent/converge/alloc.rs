@@ -247,8 +247,9 @@ impl Alloc {
                     None if task.is_unknown(self.spec_of(name)) => {
                         format!("the {} runtime does not answer; task state unknown", task.runtime)
                     }
-                    None if task.trouble.is_empty() => task.unfit(),
-                    None => task.trouble.clone(),
+                    None if !task.trouble.is_empty() => task.trouble.clone(),
+                    None if !task.warning.is_empty() => task.warning.clone(),
+                    None => task.unfit(),
                 },
                 TaskPhase::Ended if task.done && !self.is_batch() => {
                     "complete: exited with code 0".to_owned()

@@ -42,6 +42,8 @@ pub(crate) enum Event {
     OverDisk { key: TaskKey, used: u64, limit: u64 },
     /// A step of a run has given no sign of life for that long.
     Stalled { key: TaskKey, silent: Millis },
+    /// A task is being started with a flaw that users should know of.
+    Warning { key: TaskKey, text: String },
     /// The agent stream was lost, after this time without a message. [`Event::Sync`] follows on
     /// reconnect.
     LineDown { silent_for: Millis },

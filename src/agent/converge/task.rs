@@ -74,6 +74,9 @@ pub(crate) struct Task {
     /// Why the last operation failed; empty if it did not.
     #[serde(skip)]
     pub(super) trouble: String,
+    /// A flaw of its start, which is reported while it runs; may be empty.
+    #[serde(default)]
+    pub(super) warning: String,
     #[serde(with = "runtime_word")]
     pub(super) runtime: RuntimeWord,
     stop_grace: Millis,
@@ -139,6 +142,7 @@ impl Task {
             probed: None,
             tellings: Tellings::default(),
             trouble: String::new(),
+            warning: String::new(),
             runtime,
             stop_grace: spec.stop_grace,
             has_check: spec.healthcheck.is_some(),
@@ -230,6 +234,16 @@ impl Task {
     /// Whether it is known to run.
     pub(crate) fn running(&self) -> bool {
         self.seen == Seen::Running
+    }
+
+    /// Whether the exit of its last run was processed.
+    pub(crate) fn has_exited(&self) -> bool {
+        !self.live && self.state.exit_code.is_some()
+    }
+
+    /// Whether the agent has sent it the stop signal, or is about to.
+    pub(crate) fn is_being_stopped(&self) -> bool {
+        self.asked || self.kill.is_some()
     }
 
     /// The start of its last run.

@@ -559,6 +559,22 @@ fn what_writes_too_much_fails_for_that() {
 }
 
 #[test]
+fn a_stalled_step_fails_even_if_it_exits_with_0_and_a_warning_is_reported() {
+    let mut bench = synced();
+    let mut order = assignment(1, 1, JobKind::once(None), &["step"]);
+    Arc::make_mut(&mut order.spec).restart.attempts = 0;
+    bench.order(vec![order], Vec::new());
+    bench.hear(Event::Warning { key: key(1, "step"), text: "no checkpoint".to_owned() });
+    bench.settle();
+    assert_eq!(bench.report(1).message, "no checkpoint");
+    bench.hear(Event::Stalled { key: key(1, "step"), silent: Millis(1000) });
+    bench.die(key(1, "step"), exit(0));
+    let report = bench.report(1);
+    assert_eq!(report.status, AllocStatus::Failed);
+    assert!(report.message.contains("no sign of life"), "{}", report.message);
+}
+
+#[test]
 fn everything_ends_when_it_has_to() {
     let mut bench = synced();
     bench.order(vec![service(1, 1), service(2, 1)], Vec::new());

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::Path;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,6 +26,7 @@ use crate::agent::runtime::{
     Answer, Condition, ExecInput, ExecOrder, ExecOutput, Exit, Found, Line, LogQuery, Notice,
     Runtime, RuntimeError, tail_text,
 };
+use crate::archive::pattern::PathPattern;
 use crate::model::agent::Config;
 use crate::model::job::TaskSpec;
 use crate::model::time::Timestamp;
@@ -382,6 +384,16 @@ impl Runtime for Docker {
         output: mpsc::Sender<ExecOutput>,
     ) -> Answer<'a, ()> {
         files::read(&self.engine, handle, path, output).boxed()
+    }
+
+    fn find_files<'a>(
+        &'a self,
+        _: &'a TaskKey,
+        handle: &'a str,
+        dir: &'a str,
+        pattern: &'a PathPattern,
+    ) -> Answer<'a, Vec<PathBuf>> {
+        files::find(&self.engine, handle, dir, pattern).boxed()
     }
 
     fn write_files<'a>(

@@ -1,8 +1,9 @@
 //! Copies files of containers, running or not, as the engine's archives.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use bollard::models::ChangeType;
 use bollard::query_parameters::{
     ContainerArchiveInfoOptionsBuilder, DownloadFromContainerOptionsBuilder,
     UploadToContainerOptionsBuilder,
@@ -11,7 +12,9 @@ use futures::StreamExt as _;
 use tokio::sync::mpsc;
 
 use super::client::Client as Engine;
+use crate::agent::order::StepOrder;
 use crate::agent::runtime::{ExecInput, ExecOutput, RuntimeError};
+use crate::archive::pattern::{Match, PathPattern};
 use crate::limits::SESSION_PIECE_BYTES;
 use crate::rpc::v1::FileInfo;
 
@@ -107,6 +110,40 @@ pub(super) async fn look_at(
 fn modified(at: Option<&str>) -> u64 {
     let at = at.and_then(|at| at.parse::<jiff::Timestamp>().ok());
     at.and_then(|at| u64::try_from(at.as_millisecond()).ok()).unwrap_or_default()
+}
+
+/// Files and directories that contain all matches of a pattern, relative to `dir`.
+///
+/// An engine can't list a directory, only send all that is in it. So in the root, which has the
+/// whole image, only what the container has written and its writable volumes are searched.
+pub(super) async fn find(
+    engine: &Engine,
+    handle: &str,
+    dir: &str,
+    pattern: &PathPattern,
+) -> Result<Vec<PathBuf>, RuntimeError> {
+    if Path::new(dir).join(pattern.base()) != Path::new("/") {
+        return Ok(vec![pattern.base()]);
+    }
+    let relative = |path: &str| PathBuf::from(path.trim_start_matches('/'));
+    let (mut found, mut mounted) = (Vec::new(), Vec::new());
+    for mount in engine.inspect(handle).await?.mounts.unwrap_or_default() {
+        let target = mount.destination.unwrap_or_default();
+        let is_volume =
+            mount.rw == Some(true) && !Path::new(&target).starts_with(StepOrder::TARGET);
+        if is_volume && pattern.compare(&relative(&target)) != Match::Excluded {
+            found.push(relative(&target));
+        }
+        mounted.push(relative(&target));
+    }
+    let changes = engine.container_changes(handle).await.map_err(|error| failed(dir, error))?;
+    let changes = changes.unwrap_or_default().into_iter();
+    // The third kind is a deletion.
+    let written = changes.filter(|change| change.kind != ChangeType::_2);
+    found.extend(written.map(|change| relative(&change.path)).filter(|path| {
+        pattern.compare(path) == Match::Selected && !mounted.iter().any(|at| path.starts_with(at))
+    }));
+    Ok(found)
 }
 
 /// Streams a file or directory as tar.

@@ -45,7 +45,15 @@ impl Keeper {
         self.spawn(async move {
             let began = Instant::now();
             let order = match (order, step) {
-                (Some(order), Some(step)) => step.begin(order, &call).await,
+                (Some(order), Some(step)) => match step.begin(order, &call).await {
+                    Ok((order, Some(text))) => {
+                        tracing::warn!(task = %key, "{text}");
+                        let warning = converge::Event::Warning { key: key.clone(), text };
+                        let _ = events.send(Event::Work(warning)).await;
+                        Ok(order)
+                    }
+                    begun => begun.map(|(order, _)| order),
+                },
                 (order, _) => order.ok_or_else(gone),
             };
             let order = match (order, secrets) {

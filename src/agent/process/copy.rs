@@ -4,6 +4,7 @@
 use std::ffi::OsStr;
 use std::fs;
 use std::io::{self, Write as _};
+use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
@@ -13,6 +14,7 @@ use tokio::sync::mpsc;
 use super::exec;
 use super::files::{Surroundings, TaskDir};
 use crate::agent::runtime::{ExecInput, ExecOrder, ExecOutput, RuntimeError};
+use crate::archive::pattern::PathPattern;
 use crate::archive::{self, ArchiveError, Top};
 use crate::limits::{MESSAGE_BYTES_MAX, SESSION_QUEUE_MAX};
 use crate::rpc::v1::FileInfo;
@@ -20,8 +22,11 @@ use crate::rpc::v1::FileInfo;
 /// The hidden subcommand that copies files.
 const COPY_COMMAND: &str = "process-copy";
 const LOOK: &str = "look";
+const FIND: &str = "find";
 const READ: &str = "read";
 const WRITE: &str = "write";
+/// Bytes of the paths that match a pattern; with more, their whole directory is read. Internal.
+const MATCHES_BYTES_MAX: usize = 4 << 20;
 /// Exit codes of the copying process.
 const FAILED: u8 = 1;
 const NOT_FOUND: u8 = 3;
@@ -36,23 +41,43 @@ pub(super) struct Copier<'p> {
 
 impl Copier<'_> {
     pub(super) async fn look_at(self, path: &str) -> Result<FileInfo, RuntimeError> {
+        let printed = self.capture(LOOK, path, MESSAGE_BYTES_MAX * 4).await?;
+        let found: Found = serde_json::from_slice(&printed)
+            .map_err(|error| RuntimeError::Failed(format!("{path}: {error}")))?;
+        Ok(found.into())
+    }
+
+    /// The matches of a pattern, relative to `dir`.
+    pub(super) async fn find(
+        self,
+        dir: &str,
+        pattern: &PathPattern,
+    ) -> Result<Vec<PathBuf>, RuntimeError> {
+        let argument = serde_json::json!([dir, pattern.as_str()]).to_string();
+        let printed = self.capture(FIND, &argument, MATCHES_BYTES_MAX).await?;
+        if printed.len() >= MATCHES_BYTES_MAX {
+            return Ok(vec![pattern.base()]);
+        }
+        let paths = printed.split(|byte| *byte == 0).filter(|path| !path.is_empty());
+        Ok(paths.map(|path| OsStr::from_bytes(path).into()).collect())
+    }
+
+    /// What an action prints; the rest is dropped once there are `max` bytes.
+    async fn capture(self, action: &str, path: &str, max: usize) -> Result<Vec<u8>, RuntimeError> {
         let (output, mut pieces) = mpsc::channel(SESSION_QUEUE_MAX);
         let (_feed, input) = mpsc::channel(1);
-        let mut said = Vec::new();
+        let mut printed = Vec::new();
         let gather = async {
             while let Some(piece) = pieces.recv().await {
                 if let ExecOutput::Stdout(bytes) = piece
-                    && said.len() < MESSAGE_BYTES_MAX * 4
+                    && printed.len() < max
                 {
-                    said.extend_from_slice(&bytes);
+                    printed.extend_from_slice(&bytes);
                 }
             }
         };
-        let (done, ()) = futures::future::join(self.run(LOOK, path, input, output), gather).await;
-        done?;
-        let found: Found = serde_json::from_slice(&said)
-            .map_err(|error| RuntimeError::Failed(format!("{path}: {error}")))?;
-        Ok(found.into())
+        let (done, ()) = futures::future::join(self.run(action, path, input, output), gather).await;
+        done.map(|()| printed)
     }
 
     pub(super) async fn read(
@@ -147,6 +172,7 @@ impl From<Found> for FileInfo {
 pub fn copy(action: &OsStr, root: &Path, path: &Path) -> u8 {
     let outcome = match action.to_str() {
         Some(LOOK) => resolve(root, path).and_then(|path| look(&path)),
+        Some(FIND) => find(root, path),
         Some(READ) => resolve(root, path).and_then(|path| {
             let name = path.file_name().unwrap_or_else(|| OsStr::new("."));
             let out = io::BufWriter::with_capacity(64 << 10, io::stdout().lock());
@@ -154,7 +180,7 @@ pub fn copy(action: &OsStr, root: &Path, path: &Path) -> u8 {
         }),
         Some(WRITE) => resolve(root, &path.join("."))
             .and_then(|path| Ok(archive::unpack(io::stdin().lock(), &path, &Top::Keep)?)),
-        _ => Err(CopyError::Refused("unknown action; use look, read or write".to_owned())),
+        _ => Err(CopyError::Refused("unknown action; use look, find, read or write".to_owned())),
     };
     let (code, text) = match outcome {
         Ok(()) => return 0,
@@ -209,6 +235,24 @@ fn resolve(root: &Path, path: &Path) -> Result<PathBuf, CopyError> {
          absolute path below {}",
         root.display()
     )))
+}
+
+/// Prints the matches of a pattern, each followed by a zero byte. `argument` has the directory and
+/// the pattern as JSON.
+fn find(root: &Path, argument: &Path) -> Result<(), CopyError> {
+    let (dir, pattern): (PathBuf, String) = serde_json::from_slice(argument.as_os_str().as_bytes())
+        .map_err(|error| CopyError::Refused(error.to_string()))?;
+    let pattern = PathPattern::new(&pattern);
+    let base = resolve(root, &dir.join(pattern.base()).join("."))?;
+    let mut paths = Vec::new();
+    for path in pattern.find(&base)? {
+        paths.extend_from_slice(path.as_os_str().as_bytes());
+        paths.push(0);
+    }
+    let mut out = io::stdout();
+    out.write_all(&paths)
+        .and_then(|()| out.flush())
+        .map_err(|error| CopyError::Failed(error.to_string()))
 }
 
 fn look(path: &Path) -> Result<(), CopyError> {

@@ -29,6 +29,7 @@ use crate::agent::runtime::{
     Answer, Condition, ExecInput, ExecOrder, ExecOutput, Exit, Found, Line, LogQuery, Notice,
     Runtime, RuntimeError, tail_text,
 };
+use crate::archive::pattern::PathPattern;
 use crate::limits::{AGENT_QUEUE_MAX, COMMAND_WORDS_MAX, FILE_PIECE_BYTES, SESSION_QUEUE_MAX};
 use crate::model::job::TaskSpec;
 use crate::model::time::Timestamp;
@@ -630,6 +631,16 @@ impl Runtime for Process {
         output: mpsc::Sender<ExecOutput>,
     ) -> Answer<'a, ()> {
         async move { self.copier(key)?.read(path, output).await }.boxed()
+    }
+
+    fn find_files<'a>(
+        &'a self,
+        key: &'a TaskKey,
+        _: &'a str,
+        dir: &'a str,
+        pattern: &'a PathPattern,
+    ) -> Answer<'a, Vec<PathBuf>> {
+        async move { self.copier(key)?.find(dir, pattern).await }.boxed()
     }
 
     fn write_files<'a>(

@@ -13,9 +13,9 @@ use crate::agent::runtime::{LogQuery, Runtime};
 use crate::model::time::{Millis, Timestamp};
 
 /// How often a checkpoint that has changed is kept.
-const CHECKPOINTS: Duration = Duration::from_secs(20);
-/// The longest time between two looks at a step.
-const LOOKS: Duration = Duration::from_secs(5);
+const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(20);
+/// The longest time between two checks for a sign of life.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 fn millis(at: SystemTime) -> Timestamp {
     let since = at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
@@ -30,34 +30,43 @@ impl Step {
         handle: String,
         events: mpsc::Sender<Event>,
     ) {
-        let clock = self.transfer.ground.clock.clone();
+        let watchdog = async {
+            let Some(limit) = self.attempt.heartbeat else { return std::future::pending().await };
+            let silent = self.wait_for_stall(&*runtime, &handle, limit).await;
+            let stalled = converge::Event::Stalled { key: self.key.clone(), silent };
+            let _ = events.send(Event::Work(stalled)).await;
+        };
+        // Side by side, so that a slow upload does not delay the watchdog.
+        tokio::select! {
+            () = watchdog => {}
+            () = self.keep_checkpoints() => {}
+        }
+    }
+
+    /// Returns for how long the step was silent.
+    async fn wait_for_stall(&self, runtime: &dyn Runtime, handle: &str, limit: Millis) -> Millis {
+        let clock = &self.transfer.ground.clock;
         let began = clock.now();
-        let heartbeat = self.attempt.heartbeat;
-        let every = heartbeat.map_or(LOOKS, |limit| (limit.as_duration() / 4).min(LOOKS));
-        let (mut kept, mut kept_at) = (None, tokio::time::Instant::now());
         loop {
-            tokio::time::sleep(every).await;
-            if let Some(limit) = heartbeat {
-                let last = self.last_sign(&*runtime, &handle).await.unwrap_or_default().max(began);
-                let silent = clock.now().since(last);
-                if silent > limit {
-                    let key = self.key.clone();
-                    // In whole seconds, as people write them.
-                    let silent = Millis(silent.0 / 1000 * 1000);
-                    let stalled = converge::Event::Stalled { key, silent };
-                    let _ = events.send(Event::Work(stalled)).await;
-                    return;
-                }
+            tokio::time::sleep((limit.as_duration() / 4).min(POLL_INTERVAL)).await;
+            let last = self.last_sign(runtime, handle).await.unwrap_or_default().max(began);
+            let silent = clock.now().since(last);
+            if silent > limit {
+                // In whole seconds, as people write them.
+                return Millis(silent.0 / 1000 * 1000);
             }
-            if kept_at.elapsed() < CHECKPOINTS {
-                continue;
-            }
-            kept_at = tokio::time::Instant::now();
+        }
+    }
+
+    async fn keep_checkpoints(&self) {
+        let mut kept = None;
+        loop {
+            tokio::time::sleep(CHECKPOINT_INTERVAL).await;
             let shared = self.shared();
             let changed = blocking(move || Ok(shared.changed("checkpoint"))).await.ok().flatten();
             if changed > kept {
                 match self.keep_checkpoint().await {
-                    Ok(_) => kept = changed,
+                    Ok(()) => kept = changed,
                     Err(why) => tracing::warn!(task = %self.key, why, "can't keep a checkpoint"),
                 }
             }

@@ -4,7 +4,11 @@
 //! Start at [`Step`]: `begin` before the task starts, `attend` while it runs, `end` when it has exited.
 
 mod attend;
+mod collect;
+mod merge;
+mod outputs;
 mod shared;
+mod spool;
 mod step;
 mod transfer;
 
@@ -13,6 +17,7 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
+pub use self::outputs::parse_outputs;
 pub(super) use self::step::Step;
 use self::transfer::Transfer;
 use super::order::TaskKey;
@@ -33,7 +38,7 @@ impl Steps {
         ground: &Ground,
         servers: watch::Receiver<Vec<String>>,
     ) -> Self {
-        let transfer = Transfer { ground: ground.clone(), servers };
+        let transfer = Transfer::new(ground.clone(), servers);
         // Tasks have another working directory.
         let data_dir = std::path::absolute(&config.data_dir);
         let dir = data_dir.unwrap_or_else(|_| config.data_dir.clone()).join("steps");

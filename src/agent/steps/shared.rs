@@ -2,18 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
-use std::io::{self, BufReader, BufWriter, Read as _, Write as _};
+use std::io::{self, BufReader, Read as _, Write};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use tokio::sync::mpsc;
-
-use crate::agent::order::TaskKey;
-use crate::agent::runtime::{ExecOutput, Runtime, RuntimeError};
-use crate::archive::bundle::Bundle;
+use super::outputs::parse_outputs;
 use crate::archive::{self, Top};
-use crate::limits::{KEPT_FILE_BYTES_MAX, RUN_VALUES_BYTES_MAX, SESSION_QUEUE_MAX};
+use crate::limits::RUN_VALUES_BYTES_MAX;
 
 /// The shared directory of one attempt.
 #[derive(Debug, Clone)]
@@ -71,17 +67,16 @@ impl Shared {
     }
 
     /// Packs the checkpoint; returns whether there is one.
-    pub(super) fn pack_checkpoint(&self, to: &Path) -> Result<bool, String> {
+    pub(super) fn pack_checkpoint(&self, to: impl Write) -> Result<bool, String> {
         if self.changed("checkpoint").is_none() {
             return Ok(false);
         }
-        let file = File::create(to).map_err(|error| format!("{}: {error}", to.display()))?;
         let from = self.0.join("checkpoint");
-        let packed = archive::pack(&from, Path::new(""), Bounded::new(BufWriter::new(file)));
+        let packed = archive::pack(&from, Path::new(""), to);
         packed.map(|()| true).map_err(|error| error.to_string())
     }
 
-    /// Reads lines of `NAME=VALUE`; of several with the same name, the last one counts.
+    /// The values in `$ORCH_OUTPUT`.
     pub(super) fn outputs(&self) -> Result<BTreeMap<String, String>, String> {
         let unreadable = |error: io::Error| format!("its outputs can't be read: {error}");
         let path = self.0.join("output");
@@ -94,41 +89,7 @@ impl Shared {
                 "its outputs have more than {RUN_VALUES_BYTES_MAX} bytes; use artifacts"
             ));
         }
-        let lines = text.lines().filter(|line| !line.trim().is_empty());
-        lines
-            .map(|line| match line.split_once('=') {
-                Some((name, value)) => Ok((name.trim().to_owned(), value.to_owned())),
-                None => Err(format!("its output has {line:?}, which is not NAME=VALUE")),
-            })
-            .collect()
-    }
-}
-
-/// A writer for what a step keeps, which ends at the limit.
-struct Bounded<W> {
-    to: W,
-    left: u64,
-}
-
-impl<W> Bounded<W> {
-    fn new(to: W) -> Self {
-        Self { to, left: KEPT_FILE_BYTES_MAX }
-    }
-}
-
-impl<W: io::Write> io::Write for Bounded<W> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if bytes.len() as u64 > self.left {
-            let most = KEPT_FILE_BYTES_MAX >> 30;
-            return Err(io::Error::other(format!("a step can keep at most {most} GiB")));
-        }
-        let written = self.to.write(bytes)?;
-        self.left -= written as u64;
-        Ok(written)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.to.flush()
+        parse_outputs(&text)
     }
 }
 
@@ -147,43 +108,6 @@ fn open_to_all(path: &Path) -> io::Result<()> {
         }
     }
     Ok(())
-}
-
-/// Puts several tar files into one, each below its directory.
-pub(super) fn bundle(parts: &[(PathBuf, String)], to: &Path) -> Result<(), String> {
-    let wrong = |error: io::Error| format!("{}: {error}", to.display());
-    let mut bundle = Bundle::new(BufWriter::new(File::create(to).map_err(wrong)?));
-    for (path, below) in parts {
-        let file = File::open(path).map_err(wrong)?;
-        bundle.add(BufReader::new(file), Path::new(below)).map_err(|error| error.to_string())?;
-        fs::remove_file(path).map_err(wrong)?;
-    }
-    let mut file = bundle.finish().map_err(|error| error.to_string())?;
-    file.flush().map_err(wrong)
-}
-
-/// Copies files of a task to a tar file.
-pub(super) async fn read_to(
-    runtime: &dyn Runtime,
-    key: &TaskKey,
-    handle: &str,
-    path: &str,
-    to: &Path,
-) -> Result<(), RuntimeError> {
-    let failed = |error: io::Error| RuntimeError::Failed(format!("{}: {error}", to.display()));
-    let file = File::create(to).map_err(failed)?;
-    let (output, mut pieces) = mpsc::channel(SESSION_QUEUE_MAX);
-    let write = tokio::task::spawn_blocking(move || {
-        let mut file = Bounded::new(BufWriter::new(file));
-        while let Some(piece) = pieces.blocking_recv() {
-            if let ExecOutput::Stdout(bytes) = piece {
-                file.write_all(&bytes)?;
-            }
-        }
-        file.flush()
-    });
-    runtime.read_files(key, handle, path, output).await?;
-    write.await.map_err(|error| RuntimeError::Failed(error.to_string()))?.map_err(failed)
 }
 
 #[cfg(test)]
@@ -215,10 +139,10 @@ mod tests {
             shared
         });
         let spool = dir.path().join("spool");
-        assert_eq!(one.pack_checkpoint(&spool), Ok(false));
+        assert_eq!(one.pack_checkpoint(File::create(&spool).unwrap()), Ok(false));
         fs::create_dir(one.0.join("checkpoint/deep")).unwrap();
         fs::write(one.0.join("checkpoint/deep/at"), "7").unwrap();
-        assert_eq!(one.pack_checkpoint(&spool), Ok(true));
+        assert_eq!(one.pack_checkpoint(File::create(&spool).unwrap()), Ok(true));
         two.restore(&spool).unwrap();
         assert_eq!(fs::read(two.0.join("checkpoint/deep/at")).unwrap(), b"7");
     }

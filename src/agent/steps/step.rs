@@ -1,21 +1,30 @@
 //! One attempt at a step: what is prepared for it, and what it leaves.
 
-use std::path::{Path, PathBuf};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::shared::{self, Shared};
-use super::transfer::Transfer;
+use super::collect::{Collector, Problem};
+use super::merge::{self, Input};
+use super::shared::Shared;
+use super::spool::{SpoolWriter, temporary_file};
+use super::transfer::{COPIES, FetchError, Transfer, Wanted, describe};
 use crate::agent::order::{StepOrder, TaskKey, TaskOrder};
 use crate::agent::runtime::{Exit, Runtime, RuntimeError};
 use crate::model::job::TaskRuntime;
-use crate::model::run::Attempt;
+use crate::model::name::AllocId;
+use crate::model::run::{Attempt, Files};
 
 /// What a step keeps for those that need it.
 const ARTIFACTS: &str = "artifacts";
 /// What it keeps for its next attempt.
 const CHECKPOINT: &str = "checkpoint";
+/// Rounds in which one unreachable server is asked for a checkpoint. Few, since a lost host often
+/// takes an attempt and a server with it, and a checkpoint would normally be on a second server.
+const CHECKPOINT_ROUNDS: usize = 3;
 
 /// One attempt at a step.
 #[derive(Debug, Clone)]
@@ -37,13 +46,14 @@ impl Step {
         Shared(self.dir.join("shared"))
     }
 
-    /// Prepares the directories, with the last checkpoint and the files of earlier steps.
+    /// Prepares the directories, with the last checkpoint and the files of earlier steps. Also
+    /// returns a warning if there may be a newer checkpoint.
     pub(crate) async fn begin(
         &self,
         mut order: TaskOrder,
         call: &CancellationToken,
-    ) -> Result<TaskOrder, RuntimeError> {
-        let prepared = tokio::select! {
+    ) -> Result<(TaskOrder, Option<String>), RuntimeError> {
+        let (prepared, warning) = tokio::select! {
             prepared = self.prepare() => prepared.map_err(RuntimeError::Failed)?,
             () = call.cancelled() => return Err(RuntimeError::Cancelled),
         };
@@ -55,94 +65,182 @@ impl Step {
             order.environment.insert(name.to_owned(), place.join(file).display().to_string());
         }
         order.step = Some(prepared);
-        Ok(order)
+        Ok((order, warning))
     }
 
-    async fn prepare(&self) -> Result<StepOrder, String> {
+    async fn prepare(&self) -> Result<(StepOrder, Option<String>), String> {
         let (shared, dir) = (self.shared(), self.dir.clone());
         blocking(move || shared.create(&dir)).await?;
-        let spool = self.dir.join("spool");
-        for before in &self.attempt.before {
-            if self.transfer.fetch(*before, CHECKPOINT, self.key.alloc, &spool).await? {
-                let (shared, spool) = (self.shared(), spool.clone());
-                blocking(move || shared.restore(&spool)).await?;
-                break;
-            }
+        let warning = self.restore_checkpoint().await?;
+        let required = self.attempt.files.iter().map(|files| (files, true));
+        let optional = self.attempt.optional_files.iter().map(|files| (files, false));
+        let mut needed: Vec<_> = required.chain(optional).collect();
+        needed.sort_by_key(|(files, _)| files.from);
+        let mut inputs = Vec::new();
+        for (files, is_required) in needed {
+            inputs.extend(self.fetch_artifacts(files, is_required).await?);
         }
-        let mut parts = Vec::new();
-        for (i, files) in self.attempt.files.iter().enumerate() {
-            let spool = self.dir.join(format!("files-{i}"));
-            if !self.transfer.fetch(files.from, ARTIFACTS, self.key.alloc, &spool).await? {
-                return Err(format!(
-                    "no server has the artifacts of {}, which this step needs",
-                    files.from
-                ));
-            }
-            parts.push((spool, files.into.clone()));
+        let files = (!inputs.is_empty()).then(|| self.dir.join("files"));
+        if let Some(to) = files.clone() {
+            blocking(move || merge::merge(inputs, &to)).await?;
         }
-        let files = match parts.is_empty() {
-            true => None,
-            false => {
-                let to = self.dir.join("files");
-                let all = to.clone();
-                blocking(move || shared::bundle(&parts, &all)).await?;
-                Some(to)
-            }
-        };
-        Ok(StepOrder { shared: self.shared().0, files })
+        Ok((StepOrder { shared: self.shared().0, files }, warning))
     }
 
-    /// Reads what an exited task has left, and keeps its files on servers.
-    pub(crate) async fn end(self, runtime: &dyn Runtime, handle: &str, mut exit: Exit) -> Exit {
-        let succeeded = exit.code == 0;
-        if succeeded && self.attempt.outputs {
+    async fn fetch_artifacts(
+        &self,
+        files: &Files,
+        is_required: bool,
+    ) -> Result<Option<Input>, String> {
+        let archive = temporary_file(&self.dir)?.into_temp_path();
+        let (from, by) = (files.from, self.key.alloc);
+        let wanted = Wanted { from, kind: ARTIFACTS, by, is_versioned: false, to: &archive };
+        let step = if files.step.is_empty() { "STEP" } else { &files.step };
+        let rerun = format!("run the step again with: orch runs retry RUN --from {step}");
+        let problem = match self.transfer.fetch(wanted).await {
+            Ok(()) => return Ok(Some(Input { files: files.clone(), archive })),
+            Err(FetchError::Absent) if !is_required => return Ok(None),
+            Err(FetchError::Absent) => format!("are on no server; {rerun}"),
+            Err(FetchError::Corrupt) => {
+                format!("are corrupt on all servers that had them; {rerun}")
+            }
+            Err(FetchError::Unreachable(servers)) => {
+                format!("may be on {}; start it and retry the run", describe(&servers))
+            }
+            Err(FetchError::Refused(why)) => format!("can't be fetched: {why}"),
+        };
+        Err(format!("the artifacts of {} {problem}", merge::origin(files)))
+    }
+
+    /// Unpacks the checkpoint of the last attempt that has left one. Returns a warning if an
+    /// unreachable server may have a newer one.
+    async fn restore_checkpoint(&self) -> Result<Option<String>, String> {
+        let (mut unreachable, mut warning) = (BTreeMap::new(), None);
+        for &from in &self.attempt.before {
+            let archive = temporary_file(&self.dir)?.into_temp_path();
+            let by = self.key.alloc;
+            let wanted = Wanted { from, kind: CHECKPOINT, by, is_versioned: true, to: &archive };
+            let problem = match self.fetch_checkpoint(wanted, &unreachable).await {
+                Ok(()) => {
+                    let shared = self.shared();
+                    blocking(move || shared.restore(&archive)).await?;
+                    break;
+                }
+                Err(FetchError::Absent) => continue,
+                Err(FetchError::Unreachable(servers)) if self.may_skip(&servers) => {
+                    warning.get_or_insert_with(|| skipped_checkpoint(from, &servers));
+                    unreachable = servers;
+                    continue;
+                }
+                Err(FetchError::Unreachable(servers)) => {
+                    format!("may be on {}; start them and retry the run", describe(&servers))
+                }
+                Err(FetchError::Corrupt) => {
+                    "is corrupt on all servers that had it; start a new run".to_owned()
+                }
+                Err(FetchError::Refused(why)) => format!("can't be fetched: {why}"),
+            };
+            return Err(format!("the checkpoint of {from} {problem}"));
+        }
+        Ok(warning)
+    }
+
+    /// Whether a checkpoint with all its copies would also be on a server that has answered.
+    fn may_skip(&self, unreachable: &BTreeMap<String, String>) -> bool {
+        unreachable.len() < COPIES.min(self.transfer.server_count())
+    }
+
+    /// Waits only briefly for a single server, and not again for one that is `given_up`.
+    async fn fetch_checkpoint(
+        &self,
+        wanted: Wanted<'_>,
+        given_up: &BTreeMap<String, String>,
+    ) -> Result<(), FetchError> {
+        let (began, mut round) = (Instant::now(), 1);
+        loop {
+            let result = self.transfer.try_fetch(wanted, given_up.clone()).await;
+            let Err(FetchError::Unreachable(servers)) = &result else { return result };
+            let is_over =
+                self.may_skip(servers) && (round >= CHECKPOINT_ROUNDS || servers == given_up);
+            if is_over || !self.transfer.may_retry(began, round).await {
+                return result;
+            }
+            round += 1;
+        }
+    }
+
+    /// Reads what an exited task has left, and keeps its files on servers. A task that `was_stopped`
+    /// has not succeeded, whatever its exit code.
+    pub(crate) async fn end(
+        self,
+        runtime: &dyn Runtime,
+        handle: &str,
+        mut exit: Exit,
+        was_stopped: bool,
+    ) -> Exit {
+        if exit.code == 0 && self.attempt.outputs {
             let shared = self.shared();
             match blocking(move || shared.outputs()).await {
                 Ok(outputs) => exit.outputs = outputs,
                 Err(why) => exit.unkept = why,
             }
         }
-        let kept = match succeeded {
-            true if self.attempt.artifacts.is_empty() => Ok(()),
-            true => self.keep_artifacts(runtime, handle).await,
-            false => self.keep_checkpoint().await.map(drop),
-        };
-        match kept {
-            Err(why) if succeeded => exit.unkept = why,
-            Err(why) => {
-                tracing::warn!(task = %self.key, why, "can't keep the checkpoint of a step")
+        match self.keep_artifacts(runtime, handle).await {
+            Some(Problem::Missing(why) | Problem::Unreadable(why)) if exit.code == 0 => {
+                append(&mut exit.unkept, &why);
             }
-            Ok(()) => {}
+            Some(Problem::Unreadable(why)) => append(&mut exit.error, &why),
+            Some(Problem::Missing(_)) | None => {}
+        }
+        let has_failed = exit.code != 0 || was_stopped || !exit.unkept.is_empty();
+        if has_failed && let Err(why) = self.keep_checkpoint().await {
+            tracing::warn!(task = %self.key, why, "can't keep the checkpoint of a step");
+            if exit.code != 0 {
+                append(&mut exit.error, &format!("the checkpoint can't be kept: {why}"));
+            }
         }
         exit
     }
 
-    async fn keep_artifacts(&self, runtime: &dyn Runtime, handle: &str) -> Result<(), String> {
-        let work =
-            runtime.working_dir(&self.key, handle).await.map_err(|error| error.to_string())?;
-        let mut parts = Vec::new();
-        for (i, path) in self.attempt.artifacts.iter().enumerate() {
-            let spool = self.dir.join(format!("part-{i}"));
-            let whole = Path::new(&work).join(path).display().to_string();
-            let read = shared::read_to(runtime, &self.key, handle, &whole, &spool).await;
-            read.map_err(|error| format!("its artifact {path} can't be kept: {error}"))?;
-            let below = Path::new(path).parent().unwrap_or(Path::new(""));
-            parts.push((spool, below.display().to_string()));
+    /// Keeps all that exists, even if that is nothing: an archive that is on no server was lost.
+    async fn keep_artifacts(&self, runtime: &dyn Runtime, handle: &str) -> Option<Problem> {
+        if self.attempt.artifacts.is_empty() {
+            return None;
         }
-        let all = self.dir.join("artifacts");
-        let to = all.clone();
-        blocking(move || shared::bundle(&parts, &to)).await?;
-        let kept = self.transfer.keep(self.key.alloc, ARTIFACTS, &all).await;
-        kept.map_err(|why| format!("its artifacts can't be kept: {why}"))
+        let cancel = CancellationToken::new();
+        let _cancel_on_drop = cancel.clone().drop_guard();
+        let collector = Collector { runtime, key: &self.key, handle, dir: &self.dir, cancel };
+        let kept = async {
+            let (spool, problem) = collector.collect(&self.attempt.artifacts).await?;
+            self.transfer.keep(self.key.alloc, ARTIFACTS, &spool).await.map(|()| problem)
+        };
+        let failed = |why| Some(Problem::Unreadable(format!("the artifacts can't be kept: {why}")));
+        kept.await.unwrap_or_else(failed)
     }
 
-    /// Keeps the checkpoint, if there is one; returns whether there was.
-    pub(super) async fn keep_checkpoint(&self) -> Result<bool, String> {
-        let (shared, to) = (self.shared(), self.dir.join("checkpoint"));
-        let spool = to.clone();
-        if !blocking(move || shared.pack_checkpoint(&spool)).await? {
-            return Ok(false);
+    /// Keeps the checkpoint, if there is one. Dropping the future also stops the packing.
+    pub(super) async fn keep_checkpoint(&self) -> Result<(), String> {
+        let cancel = CancellationToken::new();
+        let _cancel_on_drop = cancel.clone().drop_guard();
+        let (shared, dir) = (self.shared(), self.dir.clone());
+        let pack = move || {
+            let mut writer = SpoolWriter::create(&dir, cancel)?;
+            shared.pack_checkpoint(&mut writer)?.then(|| writer.finish()).transpose()
+        };
+        match blocking(pack).await? {
+            Some(spool) => self.transfer.keep(self.key.alloc, CHECKPOINT, &spool).await,
+            None => Ok(()),
         }
-        self.transfer.keep(self.key.alloc, CHECKPOINT, &to).await.map(|()| true)
     }
+}
+
+fn skipped_checkpoint(from: AllocId, servers: &BTreeMap<String, String>) -> String {
+    format!("started without a checkpoint of {from}; only {} may have one", describe(servers))
+}
+
+fn append(text: &mut String, more: &str) {
+    if !text.is_empty() {
+        text.push_str("; ");
+    }
+    text.push_str(more);
 }

@@ -1,186 +1,351 @@
-//! Sends files to servers and fetches them. Each is on two of them, chosen by its name.
+//! Sends files to servers and fetches them, with checksums and timeouts. Each is on two servers,
+//! chosen by its name.
 
+use std::collections::BTreeMap;
+use std::io::{self, Write as _};
 use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use futures::future::join_all;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Code;
 use tonic::transport::{Channel, Endpoint};
+use tonic::{Code, Status, Streaming};
 
+use super::spool::Spool;
 use crate::agent::measure::ranked;
+use crate::archive::checksum::ChecksumWriter;
 use crate::ground::Ground;
 use crate::limits::{FILE_PIECE_BYTES, RPC_MESSAGE_BYTES_MAX};
 use crate::model::name::AllocId;
 use crate::net;
-use crate::rpc::v1;
 use crate::rpc::v1::files_client::FilesClient;
+use crate::rpc::{NEVER_STORED, v1};
+
+#[cfg(test)]
+mod tests;
 
 /// Servers that get the same.
-const COPIES: usize = 2;
-/// Timeout for connecting.
-const LIMIT: Duration = Duration::from_secs(5);
-/// Pause before servers are asked again.
-const PAUSE: Duration = Duration::from_secs(1);
-/// So often servers that don't answer are asked again.
-const ROUNDS: usize = 120;
-/// Pieces on their way.
-const PIECES: usize = 4;
+pub(super) const COPIES: usize = 2;
+/// Rounds over all servers that are made however long they take.
+const ROUNDS_MIN: usize = 3;
+/// A server that has failed is asked last for this long.
+const FAILURE_MEMORY: Duration = Duration::from_secs(60);
+/// The slowest disk, in bytes per second: release 0.2.0 syncs a file only at its end.
+const SYNC_RATE: u64 = 20 << 20;
+const PIECES_IN_FLIGHT: usize = 4;
 
-/// Reaches the servers. Clones share the connections' settings.
+#[derive(Debug, Clone, Copy)]
+struct Timeouts {
+    /// For connecting, and for a download to begin.
+    response: Duration,
+    /// For the next piece.
+    stall: Duration,
+    /// Between two rounds over all servers.
+    retry_delay: Duration,
+    /// For all rounds.
+    total: Duration,
+}
+
+const TIMEOUTS: Timeouts = Timeouts {
+    response: Duration::from_secs(5),
+    stall: Duration::from_secs(15),
+    retry_delay: Duration::from_secs(1),
+    total: Duration::from_secs(120),
+};
+
+/// Reaches the servers. Clones share what is known of them.
 #[derive(Debug, Clone)]
 pub(super) struct Transfer {
     pub(super) ground: Ground,
-    pub(super) servers: watch::Receiver<Vec<String>>,
+    servers: watch::Receiver<Vec<String>>,
+    timeouts: Timeouts,
+    failed_at: Arc<Mutex<BTreeMap<String, Instant>>>,
+    last_version: Arc<AtomicU64>,
 }
 
-/// Why a server did not do it.
-enum Failed {
-    /// Another time it may.
-    Now(String),
-    /// It never will.
+/// Why a transfer with one server failed.
+enum Failure {
+    /// A retry may work.
+    Unavailable(String),
+    /// No retry will, with any server.
     Refused(String),
-    Absent,
+    Absent {
+        never_stored: bool,
+    },
+    Corrupt,
 }
 
-fn failed(status: &tonic::Status) -> Failed {
-    match status.code() {
-        Code::NotFound => Failed::Absent,
-        Code::InvalidArgument | Code::PermissionDenied => {
-            Failed::Refused(status.message().to_owned())
+impl From<Status> for Failure {
+    fn from(status: Status) -> Self {
+        match status.code() {
+            // Release 0.2.0 uses this code too if it lags, and does not know the caller's attempt.
+            Code::NotFound if !status.message().starts_with("there is no attempt") => {
+                Self::Absent { never_stored: status.metadata().contains_key(NEVER_STORED) }
+            }
+            Code::DataLoss => Self::Corrupt,
+            Code::InvalidArgument | Code::PermissionDenied => {
+                Self::Refused(status.message().to_owned())
+            }
+            _ => Self::Unavailable(status.message().to_owned()),
         }
-        _ => Failed::Now(status.message().to_owned()),
     }
+}
+
+/// Why a file was not fetched.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum FetchError {
+    /// No server has it.
+    Absent,
+    /// No server has an intact copy.
+    Corrupt,
+    /// These servers may have it, and failed for these reasons.
+    Unreachable(BTreeMap<String, String>),
+    Refused(String),
+}
+
+/// Names servers that have failed.
+pub(super) fn describe(unreachable: &BTreeMap<String, String>) -> String {
+    let each = unreachable.iter().map(|(server, why)| format!("server {server} ({why})"));
+    each.collect::<Vec<_>>().join(", ")
+}
+
+/// A file to fetch.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Wanted<'a> {
+    /// The attempt that has kept it.
+    pub(super) from: AllocId,
+    pub(super) kind: &'a str,
+    /// The attempt that needs it.
+    pub(super) by: AllocId,
+    /// Whether it is uploaded repeatedly, so that servers may have different versions.
+    pub(super) is_versioned: bool,
+    pub(super) to: &'a Path,
+}
+
+/// A download that has begun.
+struct Download {
+    first: v1::FilePiece,
+    rest: Streaming<v1::FilePiece>,
+}
+
+async fn within<T>(limit: Duration, work: impl Future<Output = T>) -> Result<T, Failure> {
+    let stalled = |_| Failure::Unavailable(format!("no progress for {}s", limit.as_secs()));
+    timeout(limit, work).await.map_err(stalled)
+}
+
+fn incomplete() -> Failure {
+    Failure::Unavailable("the transfer ended early".to_owned())
 }
 
 impl Transfer {
-    fn ranked(&self, alloc: AllocId) -> Vec<String> {
-        ranked(&alloc.to_string(), &self.servers.borrow())
+    pub(super) fn new(ground: Ground, servers: watch::Receiver<Vec<String>>) -> Self {
+        let (failed_at, last_version) = Default::default();
+        Self { ground, servers, timeouts: TIMEOUTS, failed_at, last_version }
     }
 
-    async fn connect(&self, server: &str) -> Result<FilesClient<Channel>, Failed> {
+    fn failed_at(&self) -> MutexGuard<'_, BTreeMap<String, Instant>> {
+        self.failed_at.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn server_count(&self) -> usize {
+        self.servers.borrow().len()
+    }
+
+    fn ranked(&self, alloc: AllocId) -> Vec<String> {
+        let mut servers = ranked(&alloc.to_string(), &self.servers.borrow());
+        let mut failed_at = self.failed_at();
+        failed_at.retain(|_, at| at.elapsed() < FAILURE_MEMORY);
+        servers.sort_by_key(|server| failed_at.contains_key(server));
+        servers
+    }
+
+    /// Waits for the next round; returns whether there is one.
+    pub(super) async fn may_retry(&self, began: Instant, rounds: usize) -> bool {
+        let may = rounds < ROUNDS_MIN || began.elapsed() < self.timeouts.total;
+        if may {
+            sleep(self.timeouts.retry_delay).await;
+        }
+        may
+    }
+
+    async fn connect(&self, server: &str) -> Result<FilesClient<Channel>, Failure> {
         let text =
             if server.contains("://") { server.to_owned() } else { format!("http://{server}") };
-        let wrong = |error: &dyn std::fmt::Display| Failed::Now(format!("{server}: {error}"));
-        let endpoint = Endpoint::from_shared(text).map_err(|error| wrong(&error))?;
-        let channel = net::connected(&self.ground.members, &endpoint, LIMIT).await;
-        let channel = channel.map_err(|error| wrong(&error))?;
-        Ok(FilesClient::new(channel)
+        let failed = |error: tonic::transport::Error| {
+            let causes =
+                std::iter::successors(Some(&error as &dyn std::error::Error), |e| e.source());
+            Failure::Unavailable(causes.last().map(ToString::to_string).unwrap_or_default())
+        };
+        let endpoint = Endpoint::from_shared(text).map_err(failed)?;
+        let channel = net::connected(&self.ground.members, &endpoint, self.timeouts.response);
+        Ok(FilesClient::new(channel.await.map_err(failed)?)
             .max_encoding_message_size(RPC_MESSAGE_BYTES_MAX)
             .max_decoding_message_size(RPC_MESSAGE_BYTES_MAX))
     }
 
-    /// Has two servers keep a file; one is enough while others are down.
-    pub(super) async fn keep(&self, alloc: AllocId, kind: &str, path: &Path) -> Result<(), String> {
-        let mut last = "no server is known".to_owned();
-        for _ in 0..ROUNDS {
-            let mut kept = 0;
+    /// The time in milliseconds, but higher than any version before.
+    fn next_version(&self) -> u64 {
+        self.last_version.fetch_max(self.ground.clock.now().0, Ordering::Relaxed);
+        self.last_version.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// Has two servers keep a file. One is enough while others are down: servers copy it later.
+    pub(super) async fn keep(
+        &self,
+        alloc: AllocId,
+        kind: &str,
+        spool: &Spool,
+    ) -> Result<(), String> {
+        let sha256 = spool.checksum.0.to_vec().into();
+        let first = v1::KeepPiece {
+            file: Some(v1::KeptFile { alloc: alloc.0, kind: kind.to_owned() }),
+            header: Some(v1::FileHeader { size: spool.size, sha256, version: self.next_version() }),
+            ..v1::KeepPiece::default()
+        };
+        let (began, mut failures) = (Instant::now(), BTreeMap::new());
+        for round in 1.. {
+            let mut copies = 0;
             for server in self.ranked(alloc) {
-                match self.send(&server, alloc, kind, path).await {
-                    Ok(()) => kept += 1,
-                    Err(Failed::Refused(why)) => return Err(why),
-                    Err(Failed::Now(why)) => last = why,
-                    Err(Failed::Absent) => {
-                        "the server does not know the run yet".clone_into(&mut last)
+                let why = match self.send(&server, first.clone(), spool).await {
+                    Ok(()) if copies + 1 == COPIES => return Ok(()),
+                    Ok(()) => {
+                        copies += 1;
+                        continue;
                     }
-                }
-                if kept == COPIES {
-                    break;
-                }
+                    Err(Failure::Refused(why)) => return Err(why),
+                    Err(Failure::Unavailable(why)) => why,
+                    Err(Failure::Corrupt) => "checksum mismatch".to_owned(),
+                    Err(Failure::Absent { .. }) => "unknown attempt".to_owned(),
+                };
+                self.failed_at().insert(server.clone(), Instant::now());
+                failures.insert(server, why);
             }
-            if kept > 0 {
+            if copies > 0 {
                 return Ok(());
             }
-            tokio::time::sleep(PAUSE).await;
+            if !self.may_retry(began, round).await {
+                break;
+            }
         }
-        Err(last)
+        Err(format!("no server accepted the upload: {}", describe(&failures)))
     }
 
-    async fn send(
-        &self,
-        server: &str,
-        alloc: AllocId,
-        kind: &str,
-        path: &Path,
-    ) -> Result<(), Failed> {
+    async fn send(&self, server: &str, first: v1::KeepPiece, spool: &Spool) -> Result<(), Failure> {
         let mut client = self.connect(server).await?;
-        let file = tokio::fs::File::open(path).await;
-        let mut file =
-            file.map_err(|error| Failed::Refused(format!("{}: {error}", path.display())))?;
-        let (pieces, stream) = mpsc::channel(PIECES);
-        let mut first = Some(v1::KeptFile { alloc: alloc.0, kind: kind.to_owned() });
-        let read = async move {
-            let mut length = 0;
+        let path = spool.file.path();
+        let unreadable = |error| Failure::Refused(format!("{}: {error}", path.display()));
+        let mut file = tokio::fs::File::open(path).await.map_err(unreadable)?;
+        let (pieces, stream) = mpsc::channel(PIECES_IN_FLIGHT);
+        let stall = self.timeouts.stall;
+        // Ends only with a failure: the server's response ends the upload.
+        let feed = async move {
+            let mut piece = first;
             loop {
-                let mut data = vec![0; FILE_PIECE_BYTES];
-                // An unreadable file ends the stream early, and the server drops it.
-                let Ok(read) = file.read(&mut data).await else { return };
-                data.truncate(read);
-                length += read as u64;
-                let over = (read == 0).then_some(length);
-                let piece = v1::KeepPiece { file: first.take(), data: data.into(), length: over };
-                if pieces.send(piece).await.is_err() || over.is_some() {
-                    return;
+                let is_last = piece.length.is_some();
+                if within(stall, pieces.send(piece)).await?.is_err() || is_last {
+                    drop(pieces);
+                    let sync = Duration::from_secs(spool.size / SYNC_RATE);
+                    return within(stall + sync, std::future::pending()).await;
                 }
+                let mut data = vec![0; FILE_PIECE_BYTES];
+                let read = file.read(&mut data).await.map_err(unreadable)?;
+                data.truncate(read);
+                let length = (read == 0).then_some(spool.size);
+                piece = v1::KeepPiece { data: data.into(), length, ..v1::KeepPiece::default() };
             }
         };
-        let (answer, ()) = tokio::join!(client.keep(ReceiverStream::new(stream)), read);
-        answer.map(drop).map_err(|status| failed(&status))
+        tokio::select! {
+            reply = client.keep(ReceiverStream::new(stream)) => Ok(reply.map(drop)?),
+            failed = feed => failed,
+        }
     }
 
-    /// Fetches a file that another attempt has kept; returns whether there is one.
-    pub(super) async fn fetch(
+    /// Fetches a file, and waits for servers that may have it.
+    pub(super) async fn fetch(&self, wanted: Wanted<'_>) -> Result<(), FetchError> {
+        let (began, mut round) = (Instant::now(), 1);
+        loop {
+            match self.try_fetch(wanted, BTreeMap::new()).await {
+                Err(FetchError::Unreachable(_)) if self.may_retry(began, round).await => round += 1,
+                result => return result,
+            }
+        }
+    }
+
+    /// Asks each server once, except those that are known to be `unreachable`.
+    pub(super) async fn try_fetch(
         &self,
-        alloc: AllocId,
-        kind: &str,
-        by: AllocId,
-        to: &Path,
-    ) -> Result<bool, String> {
-        let mut last = "no server is known".to_owned();
-        for _ in 0..ROUNDS {
-            let (servers, mut absent) = (self.ranked(alloc), 0);
-            // If servers were replaced since, others may have it.
-            for server in &servers {
-                match self.receive(server, alloc, kind, by, to).await {
-                    Ok(()) => return Ok(true),
-                    Err(Failed::Refused(why)) => return Err(why),
-                    Err(Failed::Now(why)) => last = why,
-                    Err(Failed::Absent) => absent += 1,
+        wanted: Wanted<'_>,
+        mut unreachable: BTreeMap<String, String>,
+    ) -> Result<(), FetchError> {
+        let mut servers = self.ranked(wanted.from);
+        if servers.is_empty() {
+            return Err(FetchError::Refused("no server is known".to_owned()));
+        }
+        servers.retain(|server| !unreachable.contains_key(server));
+        let (mut is_corrupt, mut was_never_stored) = (false, false);
+        let at_once = if wanted.is_versioned { servers.len().max(1) } else { 1 };
+        for group in servers.chunks(at_once) {
+            let opened = join_all(group.iter().map(|server| self.open(server, wanted))).await;
+            let mut opened: Vec<_> = group.iter().zip(opened).collect();
+            opened.sort_by_key(|(_, download)| {
+                let header = download.as_ref().map(|download| download.first.header.as_ref());
+                std::cmp::Reverse(header.ok().flatten().map(|header| header.version))
+            });
+            for (server, download) in opened {
+                match async { self.receive(download?, wanted.to).await }.await {
+                    Ok(()) => return Ok(()),
+                    Err(Failure::Refused(why)) => return Err(FetchError::Refused(why)),
+                    Err(Failure::Absent { never_stored }) => was_never_stored |= never_stored,
+                    Err(Failure::Corrupt) => is_corrupt = true,
+                    Err(Failure::Unavailable(why)) => {
+                        self.failed_at().insert(server.clone(), Instant::now());
+                        unreachable.insert(server.clone(), why);
+                    }
                 }
             }
-            // One that is down may be the only one that has it, but only of two.
-            if absent > 0 && absent + 1 >= servers.len() {
-                return Ok(false);
-            }
-            tokio::time::sleep(PAUSE).await;
         }
-        Err(last)
+        Err(match (unreachable.is_empty() || was_never_stored, is_corrupt) {
+            (false, _) => FetchError::Unreachable(unreachable),
+            (true, true) => FetchError::Corrupt,
+            (true, false) => FetchError::Absent,
+        })
     }
 
-    async fn receive(
-        &self,
-        server: &str,
-        alloc: AllocId,
-        kind: &str,
-        by: AllocId,
-        to: &Path,
-    ) -> Result<(), Failed> {
+    async fn open(&self, server: &str, wanted: Wanted<'_>) -> Result<Download, Failure> {
         let mut client = self.connect(server).await?;
-        let file = Some(v1::KeptFile { alloc: alloc.0, kind: kind.to_owned() });
-        let request = v1::FetchRequest { file, for_alloc: by.0 };
-        let mut pieces =
-            client.fetch(request).await.map_err(|status| failed(&status))?.into_inner();
-        let wrong = |error: std::io::Error| Failed::Refused(format!("{}: {error}", to.display()));
-        let mut file = tokio::fs::File::create(to).await.map_err(wrong)?;
-        let mut received = 0;
-        while let Some(piece) = pieces.message().await.map_err(|status| failed(&status))? {
-            file.write_all(&piece.data).await.map_err(wrong)?;
-            received += piece.data.len() as u64;
-            if piece.length == Some(received) {
-                return file.flush().await.map_err(wrong);
+        let file = Some(v1::KeptFile { alloc: wanted.from.0, kind: wanted.kind.to_owned() });
+        let response = client.fetch(v1::FetchRequest { file, for_alloc: wanted.by.0 });
+        let mut rest = within(self.timeouts.response, response).await??.into_inner();
+        let first = within(self.timeouts.stall, rest.message()).await??.ok_or_else(incomplete)?;
+        Ok(Download { first, rest })
+    }
+
+    async fn receive(&self, download: Download, to: &Path) -> Result<(), Failure> {
+        let Download { first: mut piece, mut rest } = download;
+        let expected = piece.header.take().unwrap_or_default().sha256;
+        let unwritable = |error: io::Error| Failure::Refused(format!("{}: {error}", to.display()));
+        let mut file = tokio::fs::File::create(to).await.map_err(unwritable)?;
+        let mut hasher = ChecksumWriter::new(io::sink());
+        let received = async {
+            loop {
+                file.write_all(&piece.data).await.map_err(unwritable)?;
+                hasher.write_all(&piece.data).map_err(unwritable)?;
+                if let Some(length) = piece.length {
+                    return Ok::<_, Failure>(length);
+                }
+                let next = within(self.timeouts.stall, rest.message()).await??;
+                piece = next.ok_or_else(incomplete)?;
             }
-        }
-        Err(Failed::Now(format!("{server} broke off")))
+        };
+        let length = received.await;
+        // Also after a failure: a pending write would land in the next server's download.
+        file.flush().await.map_err(unwritable)?;
+        let is_intact = expected.is_empty() || expected == hasher.checksum().0[..];
+        if length? == hasher.size() && is_intact { Ok(()) } else { Err(Failure::Corrupt) }
     }
 }

@@ -1,5 +1,6 @@
 //! `/v1/runs` and `/v1/schedules`: runs of workflows, what they wait for, and when the next ones start.
 
+pub(super) mod artifacts;
 pub(super) mod change;
 pub(super) mod hook;
 pub(super) mod read;

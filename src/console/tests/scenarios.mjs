@@ -93,7 +93,9 @@ async function every_page(page) {
   pages.push('/ui/events', '/ui/variables', '/ui/zookeeper', '/ui/manual', '/ui/manual/jobs');
   pages.push('/ui/projects', '/ui/projects/default?project=default');
   pages.push('/ui/runs', '/ui/jobs/default/release');
-  pages.push(...['', '/logs', '/ledger'].map((tab) => `/ui/runs/default/release.1${tab}`));
+  pages.push(
+    ...['', '/logs', '/artifacts', '/ledger'].map((tab) => `/ui/runs/default/release.1${tab}`),
+  );
   pages.push('/ui/run', ...jobs.map((tab) => `/ui/jobs/default/web${tab}`));
   for (const path of pages) {
     await page.goto(path);
@@ -145,6 +147,13 @@ async function workflow(page) {
   await row.getByRole('link', { name: 'release.1' }).click();
   await steps.getByRole('link', { name: /^ship / }).click();
   await step('ship').getByRole('log').getByText('1.4 for OPS 7').waitFor();
+  await page.getByRole('link', { name: 'Artifacts' }).click();
+  const [download] = await Promise.all([
+    page.waitForEvent('download'),
+    button(page, 'File site.txt of build').click(),
+  ]);
+  assert.equal(download.suggestedFilename(), 'site.txt');
+  assert.equal(readFileSync(await download.path(), 'utf8'), 'building\n');
   await page.getByRole('link', { name: 'Ledger' }).click();
   await page
     .getByRole('row', { name: /approve/ })

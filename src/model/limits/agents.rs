@@ -87,6 +87,10 @@ pub const ENGINE_ANSWER_BYTES_MAX: usize = 64 << 20;
 pub const HOSTS_REMEMBERED_MAX: usize = 1024;
 /// Bytes of log lines in one frame of a session. Internal.
 pub const SESSION_FRAME_BYTES: usize = 64 << 10;
+/// Files that are listed of the artifacts of one step or cell; a download has all.
+pub const ARTIFACTS_LISTED_MAX: usize = 10_000;
+/// Bytes of their paths. Internal.
+pub const ARTIFACT_LIST_BYTES_MAX: usize = 2 << 20;
 
 // --- kept output ---
 

@@ -223,6 +223,12 @@ impl Change<'_> {
         let Some(mut run) = self.run(&id) else { return };
         self.work.add(work::of(&alloc.tasks));
         let is_format_2 = self.state.is_format_2();
+        if !is_format_2
+            && alloc.grant.attempt.as_ref().is_some_and(|attempt| !attempt.artifacts.is_empty())
+            && alloc.tasks.values().any(|task| task.exit_code.is_some())
+        {
+            self.change_cell(&mut run, step, cell, |cell| cell.artifacts_of = Some(alloc.id));
+        }
         match outcome(alloc, of_step, is_format_2) {
             Ok(outputs) => {
                 let remark = undeclared(alloc, &outputs).filter(|_| !is_format_2);

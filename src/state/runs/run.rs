@@ -175,6 +175,10 @@ pub struct Cell {
     /// Its allocations, the last one first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub allocs: Vec<AllocId>,
+    /// The last attempt whose agent has seen it exit, and so has sent its artifacts to servers; none
+    /// in format 2.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub artifacts_of: Option<AllocId>,
     /// When something happens by itself: the end of a delay, or of the time that it has.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub due: Option<Timestamp>,
@@ -200,6 +204,14 @@ pub struct Cell {
     /// The last change of its state.
     #[serde(default)]
     pub since: Timestamp,
+}
+
+impl Cell {
+    /// Whether servers should have artifacts of its last attempt, if its step keeps any.
+    pub fn has_artifacts(&self) -> bool {
+        let was_sent = self.artifacts_of.is_some_and(|alloc| self.allocs.first() == Some(&alloc));
+        was_sent || self.status == StepStatus::Succeeded
+    }
 }
 
 impl StepState {

@@ -17,6 +17,7 @@ pub mod policy;
 pub mod promql;
 pub mod session;
 pub mod snapshot;
+pub mod step_outputs;
 pub mod zookeeper_log;
 pub mod zookeeper_message;
 pub mod zookeeper_snapshot;

@@ -20,7 +20,10 @@ const RELEASE: &str = "job: release
 inputs: { tag: { type: string, default: latest } }
 trigger: { cron: '30 2 * * *' }
 steps:
-  build: { run: 'echo building; echo digest=abc >> $ORCH_OUTPUT', outputs: [digest] }
+  build:
+    run: 'echo building | tee site.txt; echo digest=abc >> $ORCH_OUTPUT'
+    outputs: [digest]
+    artifacts: site.txt
   test: { needs: build, matrix: { os: [debian, alpine] }, run: 'echo testing ${{ matrix.os }}' }
   approve: { needs: test, gate: approve, answers: [ticket] }
   ship: { needs: approve, run: 'echo ${{ inputs.tag }} for ${{ steps.approve.ticket }}' }

@@ -272,6 +272,10 @@ fn the_address_of_a_webhook_is_a_secret_and_not_on_a_server() {
     assert!(text.starts_with(b"POST /hush-path "));
     caller.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").unwrap();
     told("local", "the webhook answered 200");
+    let ledgers =
+        ["secret", "local"].map(|name| admin(&cluster, &format!("runs ledger shop/{name}.1")));
+    let written = ledgers.map(|ledger| ledger.ok().stdout).concat() + &cluster.log("s1");
+    assert!(!written.contains("hush-path"), "{written}");
     refused(admin(&cluster, "secret rm chat -p shop"), &["takes secret"]);
 
     // Neither is an address in a job file shown.

@@ -95,6 +95,8 @@ const EXPECTED: &[(&str, &[&str])] = &[
             "GET /v1/config/explain/{path}",
             "GET /v1/config/history/{path}",
             "GET /v1/jobs/{name}/logs",
+            "GET /v1/runs/{id}/artifacts",
+            "GET /v1/runs/{id}/artifacts/download",
             "GET /v1/secrets",
             "GET /v1/secrets/{name}/versions",
             "GET /v1/variables",

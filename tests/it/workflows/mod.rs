@@ -1,6 +1,7 @@
 //! Workflows as people run them: what steps get and leave, what waits for a person, what starts runs, and
 //! what happens when something dies.
 
+mod artifacts;
 mod gates;
 mod results;
 mod steps;

@@ -216,6 +216,34 @@ export interface components {
             /** @description Whether the run may go on. */
             yes: boolean;
         };
+        /** @description A file that a step has kept. */
+        ArtifactFile: {
+            /** @description The target of a symbolic link. */
+            link_target?: string | null;
+            /** @description Its path, relative to the step's working directory. */
+            path: string;
+            /**
+             * Format: int64
+             * @description Its size in bytes.
+             */
+            size: number;
+        };
+        /** @description The artifacts of a step, or of one cell of its matrix. */
+        ArtifactSet: {
+            /**
+             * Format: int32
+             * @description The cell, from 0; absent without a matrix.
+             */
+            cell?: number | null;
+            /** @description Why its files can't be listed: they are lost, or their servers are unreachable. */
+            error?: string | null;
+            /** @description Its files and symbolic links, by path. */
+            files: components["schemas"]["ArtifactFile"][];
+            /** @description The step. */
+            step: string;
+            /** @description Whether it has more files than are listed; its archive has all. */
+            truncated: boolean;
+        };
         /** @description Something that needs attention. */
         Attention: {
             /** @description `job`, `run`, `node` or `server`. */
@@ -1705,6 +1733,27 @@ export interface components {
                  * @description The version of the job.
                  */
                 version: number;
+            }[];
+            /** @description The `?cursor=` of the next page; absent on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description One page of a list. */
+        Page_ArtifactSet: {
+            /** @description The rows, in the list's order. */
+            items: {
+                /**
+                 * Format: int32
+                 * @description The cell, from 0; absent without a matrix.
+                 */
+                cell?: number | null;
+                /** @description Why its files can't be listed: they are lost, or their servers are unreachable. */
+                error?: string | null;
+                /** @description Its files and symbolic links, by path. */
+                files: components["schemas"]["ArtifactFile"][];
+                /** @description The step. */
+                step: string;
+                /** @description Whether it has more files than are listed; its archive has all. */
+                truncated: boolean;
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
             next_cursor?: string | null;

@@ -7,6 +7,7 @@
   import { control, retry } from '../lib/runs';
   import { session } from '../lib/session.svelte';
   import { age, jobName, jobPath, runName, runPath, sentence, span, valueText } from '../lib/words';
+  import Artifacts from '../parts/Artifacts.svelte';
   import Ledger from '../parts/Ledger.svelte';
   import Logs from '../parts/Logs.svelte';
   import State from '../parts/State.svelte';
@@ -58,7 +59,12 @@
   const active = $derived(run?.state === 'running' || run?.state === 'queued');
   const tabs = $derived([
     ['', 'Steps'],
-    ...(session.may('logs:job') ? [['logs', 'Logs']] : []),
+    ...(session.may('logs:job')
+      ? [
+          ['logs', 'Logs'],
+          ['artifacts', 'Artifacts'],
+        ]
+      : []),
     ['ledger', 'Ledger'],
   ]);
 </script>
@@ -115,6 +121,8 @@
     </nav>
     {#if tab === 'ledger'}
       <Ledger {run} hash={run.ledger} />
+    {:else if tab === 'artifacts'}
+      <Artifacts {run} hash={run.ledger} />
     {:else if tab === 'logs'}
       <Logs {project} job={run.job} run={run.run} />
     {:else}

@@ -1,0 +1,55 @@
+//! Artifacts and checkpoints of steps. Agents send each file to two servers; servers replace a copy
+//! that is lost or corrupt, and remove the files of a run with the run.
+//!
+//! Start at `service` for the gRPC methods, at `store` for the files on disk.
+
+mod peers;
+mod pieces;
+mod reader;
+mod repair;
+mod service;
+mod store;
+
+use std::path::Path;
+use std::sync::Arc;
+
+use tokio_util::sync::CancellationToken;
+
+pub use self::pieces::Download;
+pub use self::reader::{ArtifactError, ArtifactReader};
+use self::store::Store;
+use crate::consensus::Consensus;
+use crate::limits::RPC_MESSAGE_BYTES_MAX;
+use crate::rpc::v1::file_copies_server::FileCopiesServer;
+use crate::rpc::v1::files_server::FilesServer;
+
+/// The files of steps in the cluster. Clones share them.
+#[derive(Debug, Clone)]
+pub struct Files {
+    consensus: Consensus,
+    store: Arc<Store>,
+}
+
+impl Files {
+    /// Keeps files below the server's data directory, and repairs them until `stop`.
+    pub fn start(consensus: Consensus, data_dir: &Path, stop: CancellationToken) -> Self {
+        let store = Store::new(data_dir.join("files"), consensus.ground().clock.now());
+        let this = Self { consensus, store: Arc::new(store) };
+        tokio::spawn(stop.run_until_cancelled_owned(repair::run(this.clone())));
+        this
+    }
+
+    /// The gRPC service for agents.
+    pub fn agent_service(&self) -> FilesServer<Self> {
+        FilesServer::new(self.clone())
+            .max_decoding_message_size(RPC_MESSAGE_BYTES_MAX)
+            .max_encoding_message_size(RPC_MESSAGE_BYTES_MAX)
+    }
+
+    /// The gRPC service for other servers.
+    pub fn peer_service(&self) -> FileCopiesServer<Self> {
+        FileCopiesServer::new(self.clone())
+            .max_decoding_message_size(RPC_MESSAGE_BYTES_MAX)
+            .max_encoding_message_size(RPC_MESSAGE_BYTES_MAX)
+    }
+}

@@ -1,0 +1,73 @@
+//! The files that steps of a run have kept.
+
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use super::query::ConsistencyChoice;
+
+/// The header of a downloaded archive with its SHA-256 checksum, in hexadecimal digits.
+pub const CHECKSUM_HEADER: &str = "orch-sha256";
+
+/// The artifacts of a step, or of one cell of its matrix.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ArtifactSet {
+    /// The step.
+    pub step: String,
+    /// The cell, from 0; absent without a matrix.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cell: Option<u32>,
+    /// Its files and symbolic links, by path.
+    pub files: Vec<ArtifactFile>,
+    /// Whether it has more files than are listed; its archive has all.
+    pub truncated: bool,
+    /// Why its files can't be listed: they are lost, or their servers are unreachable.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+}
+
+/// A file that a step has kept.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ArtifactFile {
+    /// Its path, relative to the step's working directory.
+    pub path: String,
+    /// Its size in bytes.
+    pub size: u64,
+    /// The target of a symbolic link.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub link_target: Option<String>,
+}
+
+/// Parameters of the list of a run's artifacts.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(default)]
+pub struct ListArtifacts {
+    /// The project [default: default].
+    pub project: Option<String>,
+    /// Only those of this step.
+    pub step: Option<String>,
+    /// The maximum number of steps and cells; a page may have fewer, and still not be the last.
+    pub limit: Option<usize>,
+    /// The `next_cursor` of the previous page.
+    pub cursor: Option<String>,
+    /// `linearizable` or `stale` [default: linearizable].
+    pub consistency: ConsistencyChoice,
+}
+
+/// Parameters of a download.
+#[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct DownloadArtifacts {
+    /// The project [default: default].
+    pub project: Option<String>,
+    /// The step.
+    pub step: String,
+    /// The cell, if the step has a matrix.
+    pub cell: Option<u32>,
+    /// One file; without it, all as a tar archive.
+    pub path: Option<String>,
+    /// `linearizable` or `stale` [default: linearizable].
+    #[serde(default)]
+    #[param(required = false)]
+    pub consistency: ConsistencyChoice,
+}
