@@ -434,7 +434,7 @@ async fn control(
         _ => format!("{word} {}", count(u64::from(reply.changed), "run", "runs")),
     })?;
     if let Some((job, run)) =
-        id.zip(run).filter(|_| action == "cancel" && context.output.for_people())
+        id.zip(run).filter(|_| action == "cancel" && !now && context.output.for_people())
     {
         // It names the cleanup steps that still run. The run is cancelled, also if this fails.
         let status = read(&job, run, context).await.ok();

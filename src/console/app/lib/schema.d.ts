@@ -457,6 +457,8 @@ export interface components {
             action: string;
             /** @description Only the runs of this workflow; without it, those of all in the project. */
             job?: string | null;
+            /** @description With `cancel`: cleanup steps don't run, and those that do are stopped. */
+            now?: boolean;
             /**
              * Format: int32
              * @description Only this run of it.
@@ -3134,6 +3136,13 @@ export interface components {
              * @description The version of the workflow.
              */
             version: number;
+        };
+        /** @description The reply to a call of a webhook that has started no run, because of `overlap: skip`. */
+        RunSkipped: {
+            /** @description Why. */
+            message: string;
+            /** @description Always `skipped`. */
+            state: string;
         };
         /** @description A run with its steps. */
         RunStatus: components["schemas"]["RunRow"] & {
