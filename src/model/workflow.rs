@@ -1,6 +1,9 @@
 //! Workflows: steps that need each other, what starts them, and what people and programs decide on the
 //! way. `run` has one execution.
 
+mod fill;
+mod order;
+mod trigger;
 mod warnings;
 
 #[cfg(test)]
@@ -12,15 +15,15 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::expression::{Expression, ExpressionError, Scope, Value, script, text};
-use super::job::{JobSpec, TaskRuntime, TaskSpec};
-use super::job_file::{image_problem, path_problem};
+pub use self::order::Order;
+pub use self::trigger::{JobEvent, On, Overlap, Trigger};
+use super::expression::{Expression, ExpressionError, Value, text};
+use super::job::JobSpec;
 use super::name::{JobId, JobName, TokenName};
 use super::schedule::Schedule;
 use super::secret::SecretName;
 use super::time::Millis;
-use super::variable::VariablePath;
-use crate::limits::{CLEANUP_MS_DEFAULT, STEPS_MAX};
+use crate::limits::CLEANUP_MS_DEFAULT;
 
 /// What a job of type `workflow` does.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
@@ -138,130 +141,6 @@ impl ValueKind {
             (Self::Number | Self::Boolean, Value::Text(text)) => self.read(&text),
             (_, value) => Err(format!("is {}, and not a valid {}", value.kind(), self.word())),
         }
-    }
-}
-
-/// Something that starts runs.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Trigger {
-    /// What does.
-    pub on: On,
-    /// The values of inputs; texts may have expressions on `trigger`.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub inputs: BTreeMap<String, Value>,
-    /// What happens if an earlier run has not ended.
-    #[serde(default)]
-    pub overlap: Overlap,
-}
-
-impl Trigger {
-    /// Whether its inputs read a field of `trigger` without asking `has` about it.
-    pub fn reads(&self, field: &str) -> bool {
-        let (wanted, mut reads) = (["trigger", field], false);
-        for value in self.inputs.values() {
-            value.each_text(&mut |text| {
-                reads |= text::expressions(text).iter().flatten().any(|one| {
-                    !one.asks_for(&wanted)
-                        && one.references().iter().any(|path| path.starts_with(&wanted))
-                });
-            });
-        }
-        reads
-    }
-}
-
-/// What a trigger waits for.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum On {
-    /// A time.
-    Schedule(Schedule),
-    /// Something that happens to a job of the project.
-    Job {
-        /// The job.
-        job: JobName,
-        /// What happens.
-        event: JobEvent,
-    },
-    /// A variable of the project is written.
-    Variable(VariablePath),
-    /// A program calls the job's address.
-    Webhook,
-}
-
-impl On {
-    /// What expressions read as `trigger.kind`.
-    pub fn kind(&self) -> &'static str {
-        match self {
-            Self::Schedule(_) => "schedule",
-            Self::Job { event, .. } => event.word(),
-            Self::Variable(_) => "variable",
-            Self::Webhook => "webhook",
-        }
-    }
-
-    /// The fields of `trigger` that its inputs can read. Steps can read all but `body`.
-    pub fn fields(&self) -> &'static [&'static str] {
-        match self {
-            Self::Schedule(_) => &["kind", "at_ms"],
-            Self::Job { event: JobEvent::Deployed, .. } => &["kind", "job", "version"],
-            Self::Job { .. } => &["kind", "job", "run", "version"],
-            Self::Variable(_) => &["kind", "path"],
-            Self::Webhook => &["kind", "body"],
-        }
-    }
-}
-
-/// What can happen to a job.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum JobEvent {
-    /// A batch job or a run of a workflow has succeeded.
-    Completed,
-    /// A batch job, a run of a workflow or a deployment has failed.
-    Failed,
-    /// A deployment was successful.
-    Deployed,
-}
-
-impl JobEvent {
-    /// All, with their words.
-    pub const WORDS: [(&str, Self); 3] =
-        [("completed", Self::Completed), ("failed", Self::Failed), ("deployed", Self::Deployed)];
-
-    /// The word in job files.
-    pub fn word(self) -> &'static str {
-        Self::WORDS.iter().find(|(_, event)| *event == self).map_or("", |(word, _)| word)
-    }
-}
-
-/// What happens to a new run while an earlier one of the job has not ended.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Default)]
-#[serde(rename_all = "lowercase")]
-pub enum Overlap {
-    /// It waits.
-    #[default]
-    Queue,
-    /// There is none.
-    Skip,
-    /// The earlier one is cancelled.
-    Cancel,
-    /// Both run.
-    Allow,
-}
-
-impl Overlap {
-    /// All, with their words.
-    pub const WORDS: [(&str, Self); 4] = [
-        ("queue", Self::Queue),
-        ("skip", Self::Skip),
-        ("cancel", Self::Cancel),
-        ("allow", Self::Allow),
-    ];
-
-    /// The word in job files.
-    pub fn word(self) -> &'static str {
-        Self::WORDS.iter().find(|(_, overlap)| *overlap == self).map_or("", |(word, _)| word)
     }
 }
 
@@ -666,137 +545,6 @@ impl Otherwise {
     }
 }
 
-impl TaskStep {
-    /// Visits every text of its task that may have expressions, with the name of its field.
-    ///
-    /// # Errors
-    /// The first one of `visit`.
-    pub fn texts<E>(
-        task: &mut TaskSpec,
-        mut visit: impl FnMut(&str, &mut String) -> Result<(), E>,
-    ) -> Result<(), E> {
-        if let TaskRuntime::Docker { image, .. } = &mut task.runtime {
-            visit("image", image)?;
-        }
-        for word in task.entrypoint.iter_mut().flatten() {
-            visit("entrypoint", word)?;
-        }
-        for word in &mut task.command {
-            visit("command", word)?;
-        }
-        for (key, value) in &mut task.environment {
-            visit(&format!("environment.{key}"), value)?;
-        }
-        for (key, value) in &mut task.labels {
-            visit(&format!("labels.{key}"), value)?;
-        }
-        Ok(())
-    }
-
-    /// What an attempt runs: with all expressions filled in.
-    ///
-    /// # Errors
-    /// One has no value, or none that is valid there; begins with the name of the field.
-    pub fn filled(&self, scope: &dyn Scope) -> Result<Arc<JobSpec>, String> {
-        let mut spec = self.spec.clone();
-        if self.has_expression_in_dir() && !scope.is_format_2() {
-            let tasks = Arc::make_mut(&mut spec).tasks.iter_mut();
-            for dir in tasks.filter_map(|task| task.working_dir.as_mut()) {
-                *dir =
-                    text::fill_text(dir, scope).map_err(|error| format!("working_dir {error}"))?;
-                path_problem(dir).map_or(Ok(()), |why| Err(format!("working_dir: {why}")))?;
-            }
-        }
-        let has_any = |task: &TaskSpec| {
-            let mut any = false;
-            let looked: Result<(), ()> = Self::texts(&mut task.clone(), |_, text| {
-                any |= text.contains("${{");
-                Ok(())
-            });
-            any || looked.is_err()
-        };
-        if self.run.is_none() && !self.spec.tasks.iter().any(has_any) {
-            return Ok(spec);
-        }
-        for task in &mut Arc::make_mut(&mut spec).tasks {
-            Self::texts(task, |field, text| {
-                let filled = text::fill_text(text, scope);
-                *text = filled.map_err(|error| format!("{field} {error}"))?;
-                match field {
-                    "image" => image_problem(text).map_or(Ok(()), Err),
-                    _ if text.contains('\0') => Err(format!("{field} has a NUL byte")),
-                    _ => Ok(()),
-                }
-            })?;
-            if let Some(run) = &self.run {
-                let filled = script::fill(run, scope).map_err(|error| format!("run {error}"))?;
-                task.entrypoint = Some(Self::SHELL.map(str::to_owned).to_vec());
-                task.command = vec![filled.0];
-                task.environment.extend(filled.1);
-            }
-        }
-        Ok(spec)
-    }
-
-    fn has_expression_in_dir(&self) -> bool {
-        let mut dirs = self.spec.tasks.iter().filter_map(|task| task.working_dir.as_deref());
-        dirs.any(text::has_expression)
-    }
-
-    /// The paths of its artifacts, with all expressions filled in.
-    ///
-    /// # Errors
-    /// One has no value, or leads out of the working directory.
-    pub fn filled_artifacts(&self, scope: &dyn Scope) -> Result<Vec<String>, String> {
-        let fill = |path: &String| {
-            if !text::has_expression(path) || scope.is_format_2() {
-                return Ok(path.clone());
-            }
-            let path =
-                text::fill_text(path, scope).map_err(|error| format!("artifacts {error}"))?;
-            let is_inside = path.split('/').all(|part| !matches!(part, "" | "." | ".."));
-            match is_inside && path.len() <= 1024 && !path.contains('\0') {
-                true => Ok(path),
-                false => Err(format!("artifacts: {path:?} is not below the working directory")),
-            }
-        };
-        self.artifacts.iter().map(fill).collect()
-    }
-
-    /// What runs a script.
-    pub const SHELL: [&str; 3] = ["/bin/sh", "-e", "-c"];
-}
-
-/// A set of steps, one bit for each.
-type StepSet = [u64; STEPS_MAX.div_ceil(64)];
-
-/// Which steps of a workflow end before which.
-#[derive(Debug)]
-pub struct Order(Vec<Option<StepSet>>);
-
-impl Order {
-    fn fill(&mut self, workflow: &Workflow, step: usize) -> StepSet {
-        if let Some(known) = self.0[step] {
-            return known;
-        }
-        let mut before = StepSet::default();
-        // Ends the recursion if steps need each other.
-        self.0[step] = Some(before);
-        for need in workflow.steps[step].needs.iter().map(|need| usize::from(need.step)) {
-            before.iter_mut().zip(self.fill(workflow, need)).for_each(|(own, bits)| *own |= bits);
-            before[need / 64] |= 1 << (need % 64);
-        }
-        self.0[step] = Some(before);
-        before
-    }
-
-    /// Whether `step` needs `other`, also through others.
-    pub fn needs(&self, step: u16, other: u16) -> bool {
-        let other = usize::from(other);
-        self.0[usize::from(step)].is_some_and(|before| before[other / 64] >> (other % 64) & 1 == 1)
-    }
-}
-
 impl Workflow {
     /// Whether it has something that a server of format 2 would drop or refuse.
     pub fn needs_format_3(&self) -> bool {
@@ -827,15 +575,6 @@ impl Workflow {
     pub fn step(&self, name: &str) -> Option<(u16, &Step)> {
         let found = self.steps.iter().enumerate().find(|(_, step)| step.name == name);
         found.and_then(|(index, step)| Some((u16::try_from(index).ok()?, step)))
-    }
-
-    /// Like [`Self::before`], for all steps at once.
-    pub fn order(&self) -> Order {
-        let mut order = Order(vec![None; self.steps.len()]);
-        for step in 0..self.steps.len() {
-            order.fill(self, step);
-        }
-        order
     }
 
     /// The steps that have to end before this one, also through others.

@@ -1,0 +1,109 @@
+//! Fills in the expressions of a step that runs a task.
+
+use std::sync::Arc;
+
+use super::TaskStep;
+use crate::model::expression::{Scope, script, text};
+use crate::model::job::{JobSpec, TaskRuntime, TaskSpec};
+use crate::model::job_file::{image_problem, path_problem};
+
+impl TaskStep {
+    /// Visits every text of its task that may have expressions, with the name of its field.
+    ///
+    /// # Errors
+    /// The first one of `visit`.
+    pub fn texts<E>(
+        task: &mut TaskSpec,
+        mut visit: impl FnMut(&str, &mut String) -> Result<(), E>,
+    ) -> Result<(), E> {
+        if let TaskRuntime::Docker { image, .. } = &mut task.runtime {
+            visit("image", image)?;
+        }
+        for word in task.entrypoint.iter_mut().flatten() {
+            visit("entrypoint", word)?;
+        }
+        for word in &mut task.command {
+            visit("command", word)?;
+        }
+        for (key, value) in &mut task.environment {
+            visit(&format!("environment.{key}"), value)?;
+        }
+        for (key, value) in &mut task.labels {
+            visit(&format!("labels.{key}"), value)?;
+        }
+        Ok(())
+    }
+
+    /// What an attempt runs: with all expressions filled in.
+    ///
+    /// # Errors
+    /// One has no value, or none that is valid there; begins with the name of the field.
+    pub fn filled(&self, scope: &dyn Scope) -> Result<Arc<JobSpec>, String> {
+        let mut spec = self.spec.clone();
+        if self.has_expression_in_dir() && !scope.is_format_2() {
+            let tasks = Arc::make_mut(&mut spec).tasks.iter_mut();
+            for dir in tasks.filter_map(|task| task.working_dir.as_mut()) {
+                *dir =
+                    text::fill_text(dir, scope).map_err(|error| format!("working_dir {error}"))?;
+                path_problem(dir).map_or(Ok(()), |why| Err(format!("working_dir: {why}")))?;
+            }
+        }
+        let has_any = |task: &TaskSpec| {
+            let mut any = false;
+            let looked: Result<(), ()> = Self::texts(&mut task.clone(), |_, text| {
+                any |= text.contains("${{");
+                Ok(())
+            });
+            any || looked.is_err()
+        };
+        if self.run.is_none() && !self.spec.tasks.iter().any(has_any) {
+            return Ok(spec);
+        }
+        for task in &mut Arc::make_mut(&mut spec).tasks {
+            Self::texts(task, |field, text| {
+                let filled = text::fill_text(text, scope);
+                *text = filled.map_err(|error| format!("{field} {error}"))?;
+                match field {
+                    "image" => image_problem(text).map_or(Ok(()), Err),
+                    _ if text.contains('\0') => Err(format!("{field} has a NUL byte")),
+                    _ => Ok(()),
+                }
+            })?;
+            if let Some(run) = &self.run {
+                let filled = script::fill(run, scope).map_err(|error| format!("run {error}"))?;
+                task.entrypoint = Some(Self::SHELL.map(str::to_owned).to_vec());
+                task.command = vec![filled.0];
+                task.environment.extend(filled.1);
+            }
+        }
+        Ok(spec)
+    }
+
+    pub(super) fn has_expression_in_dir(&self) -> bool {
+        let mut dirs = self.spec.tasks.iter().filter_map(|task| task.working_dir.as_deref());
+        dirs.any(text::has_expression)
+    }
+
+    /// The paths of its artifacts, with all expressions filled in.
+    ///
+    /// # Errors
+    /// One has no value, or leads out of the working directory.
+    pub fn filled_artifacts(&self, scope: &dyn Scope) -> Result<Vec<String>, String> {
+        let fill = |path: &String| {
+            if !text::has_expression(path) || scope.is_format_2() {
+                return Ok(path.clone());
+            }
+            let path =
+                text::fill_text(path, scope).map_err(|error| format!("artifacts {error}"))?;
+            let is_inside = path.split('/').all(|part| !matches!(part, "" | "." | ".."));
+            match is_inside && path.len() <= 1024 && !path.contains('\0') {
+                true => Ok(path),
+                false => Err(format!("artifacts: {path:?} is not below the working directory")),
+            }
+        };
+        self.artifacts.iter().map(fill).collect()
+    }
+
+    /// What runs a script.
+    pub const SHELL: [&str; 3] = ["/bin/sh", "-e", "-c"];
+}
