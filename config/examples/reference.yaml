@@ -275,6 +275,7 @@ steps:                         # a step has every key of a task, and these
     answers: { size: number }  # what the answer has beside yes [nothing]
     timeout: 24h               # [24h]
     else: fail                 # without an answer in time: fail, skip, continue [fail]
+  tidy: { needs: { check: ended }, run: rm -rf out } # also after a timeout or a cancel
   nap: { needs: ask, gate: sleep, for: 10s }
   again: { needs: nap, gate: check, until: steps.load.rows == 7, redo: load, every: 10s }
   ship:

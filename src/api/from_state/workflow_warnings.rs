@@ -3,6 +3,7 @@
 use crate::limits::CHECK_WORK_MS;
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::{JobId, JobName};
+use crate::model::schedule::Schedule;
 use crate::model::work::{MILLISECOND, Meter};
 use crate::model::workflow::{Action, Awaits, Gate, JobEvent, On, Workflow};
 use crate::state::State;
@@ -23,6 +24,10 @@ pub(crate) fn warnings(state: &State, spec: &JobSpec, file: &[JobSpec]) -> Vec<S
     let missing = state.layers().missing_in(&id, workflow, &meter).map(|(.., why)| why);
     let mut found = workflow.warnings();
     found.extend(missing.take(WARNINGS_SHOWN));
+    let has_ended = |(.., schedule): (_, _, &Schedule)| schedule.next(state.stamp().at).is_none();
+    if workflow.schedules().any(has_ended) {
+        found.push("trigger.until has passed, so that the schedule starts no run".to_owned());
+    }
     found.extend(of_steps(state, workflow, &find).take(WARNINGS_SHOWN));
     found.extend(of_triggers(workflow, &find).take(WARNINGS_SHOWN));
     found.into_iter().map(|text| format!("job {id}: {text}")).collect()

@@ -12,6 +12,7 @@ use crate::model::allocation::Allocation;
 use crate::model::job::JobKind;
 use crate::model::name::{AllocId, JobId};
 use crate::model::time::Timestamp;
+use crate::model::workflow::Action;
 use crate::state::{Job, State};
 
 /// Which allocations of a job are read.
@@ -94,17 +95,26 @@ impl Choice {
             .cloned()
             .collect();
         if allocs.is_empty() {
-            let why = self.why_none(id);
+            let why = self.why_none(id, job);
             return Err(Problem::new(StatusCode::NOT_FOUND, "not_found", why));
         }
         Ok(allocs)
     }
 
-    fn why_none(&self, id: &JobId) -> String {
+    fn why_none(&self, id: &JobId, job: &Job) -> String {
         let what = self.index.map_or_else(|| id.to_string(), |index| format!("{id}.{index}"));
-        match self.version {
-            None => format!("{what} has no logs: it has not been placed yet"),
-            Some(version) => format!(
+        let mut steps = job.spec().workflow.iter().flat_map(|workflow| &workflow.steps);
+        let child = steps.find_map(|step| match &step.action {
+            Action::Job(starts) => Some(starts.id(id)),
+            Action::Task(_) | Action::Gate(_) => None,
+        });
+        match (self.version, child) {
+            (None, Some(child)) => format!(
+                "{what} has no logs of its own; for a job that a step starts, use: orch logs {child} \
+                 --all"
+            ),
+            (None, None) => format!("{what} has no logs: it has not been placed yet"),
+            (Some(version), _) => format!(
                 "{what} has no output of version {version}: it was never placed, or its \
                  allocations were deleted; the last {ENDED_ALLOCATIONS_KEPT_PER_REPLICA} ended \
                  ones of each replica are kept, and none of a removed node"

@@ -112,5 +112,6 @@ fn outputs(cell: &CellRow) -> String {
     let value =
         |value: &serde_json::Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let outputs = cell.outputs.iter().map(|(name, one)| format!("{name}={}", value(one)));
+    let outputs = outputs.map(|output| output.replace('\n', "\\n"));
     outputs.collect::<Vec<_>>().join(" ")
 }

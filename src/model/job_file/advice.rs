@@ -132,6 +132,27 @@ const MEANT: &[(&str, &str)] = &[
     ("exec", "command"),
 ];
 
+/// Keys that other systems have in workflows: a key that is valid in the same place, theirs, and
+/// orch's.
+const MEANT_IN_WORKFLOW: &[(&str, &str, &str)] = &[
+    ("needs", "if", "when"),
+    ("needs", "retries", "retry"),
+    ("needs", "depends_on", "needs"),
+    ("needs", "trigger_rule", "needs, for example { test: ended }"),
+    ("needs", "continue-on-error", "needs: { STEP: ended } in the steps after it"),
+    ("needs", "shell", "command, for example [bash, -c, SCRIPT], instead of run"),
+    ("steps", "retry", "retry in a step, or retries in a batch job"),
+    ("steps", "overlap", "overlap under trigger"),
+    ("steps", "concurrency", "concurrency in a step, or overlap under trigger"),
+    ("missed", "catchup", "missed"),
+];
+
+/// The key of a workflow that corresponds to another one; `known` are the valid ones.
+pub(super) fn meant_in_workflow(key: &str, known: &[Key]) -> Option<&'static str> {
+    let mut rows = MEANT_IN_WORKFLOW.iter().filter(|(_, theirs, _)| *theirs == key);
+    rows.find(|(beside, ..)| known.iter().any(|one| one.name == *beside)).map(|(.., own)| *own)
+}
+
 fn look_up(table: &[(&str, &'static str)], key: &str) -> Option<&'static str> {
     table.iter().find(|(name, _)| *name == key).map(|(_, text)| *text)
 }

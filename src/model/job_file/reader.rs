@@ -431,6 +431,9 @@ pub(super) struct Elsewhere {
 
 /// What to do about a key that is not in `known`.
 fn advise(key: &str, known: &[keys::Key], elsewhere: &[Elsewhere]) -> String {
+    if let Some(meant) = advice::meant_in_workflow(key, known) {
+        return format!("unknown key {key:?}; use {meant}");
+    }
     let place = elsewhere.iter().find(|place| place.keys.iter().any(|k| k.name == key));
     match (place, advice::unsupported(key), advice::meant(key, known)) {
         (Some(place), ..) => format!("{key:?} {}", place.remedy),

@@ -6,7 +6,7 @@ use super::keys;
 use super::reader::{Fields, Item, Report};
 use super::tree::{Node, Value as Tree};
 use crate::model::expression::text;
-use crate::model::workflow::{Action, Awaits, Gate, Step, Workflow};
+use crate::model::workflow::{Action, Awaits, Gate, Step, Until, Workflow};
 
 /// The problem of an expression where none is possible.
 pub(super) const NOT_FILLED: &str = "has ${{ }}, which is not filled in here; write the value";
@@ -82,6 +82,11 @@ pub(super) fn check(
             }
         }
         refuse_unfilled(inner, report);
+    }
+    let mut needs = workflow.steps.iter().flat_map(|step| &step.needs);
+    let has_cleanup = needs.any(|need| matches!(need.until, Until::Ended | Until::Failed));
+    if let Some(item) = fields.get("cleanup_timeout").filter(|_| steps.is_some() && !has_cleanup) {
+        item.wrong(report, "has no effect without a step that needs another one ended; remove it");
     }
     if let Some(item) = fields.get("placement").filter(|_| steps.is_some()) {
         refuse_expressions(item.node, &item.path, report);
@@ -159,6 +164,11 @@ fn readable(
                     known.extend(answers.map(|_| "by"));
                 }
                 Action::Job(_) => {}
+            }
+            if let ["outputs", output, ..] = rest
+                && !known.contains(&"outputs")
+            {
+                return Err(format!("reads {}; use steps.{name}.{output}", path.join(".")));
             }
             rest.first().map_or(Ok(()), |field| among("output", field, known))
         }

@@ -3,7 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use super::{Action, Awaits, Axis, Order, Otherwise, Step, TaskStep, Until, ValueKind, Workflow};
+use super::{
+    Action, Awaits, Axis, Failure, Order, Otherwise, Step, TaskStep, Until, ValueKind, Workflow,
+};
 use crate::model::expression::check::{ITEM, Type};
 use crate::model::expression::{Value, text};
 
@@ -23,6 +25,7 @@ impl Workflow {
             found.extend(of_matrix(step));
             if let Action::Task(task) = &step.action {
                 found.extend(of_task(task));
+                found.extend(of_retry(step, task));
             }
             found.dedup();
             found.into_iter().map(|text| format!("{}{text}", self.path_of(step)))
@@ -186,8 +189,24 @@ fn of_step(step: &Step, (index, other): (u16, &Step), path: &[&str]) -> Result<T
     }
 }
 
-/// `include` and `exclude`, as GitHub Actions has them.
+/// A failure in `retry.on` that can't happen.
+fn of_retry(step: &Step, task: &TaskStep) -> Option<String> {
+    let limits = [
+        (Failure::Stall, "heartbeat", task.heartbeat),
+        (Failure::Timeout, "timeout", step.timeout),
+    ];
+    let (failure, key, _) = limits
+        .iter()
+        .find(|(failure, _, limit)| limit.is_none() && step.retry.on.contains(failure))?;
+    Some(format!("retry.on: {} has no effect without {key}; set that in the step", failure.word()))
+}
+
+/// An empty dimension, and `include` and `exclude` as GitHub Actions has them.
 fn of_matrix(step: &Step) -> Option<String> {
+    if let Some((name, _)) = step.matrix.iter().find(|(_, axis)| **axis == Axis::Values(Vec::new()))
+    {
+        return Some(format!("matrix.{name} is empty, so that the step succeeds without running"));
+    }
     let has_maps = |name: &&str| match step.matrix.get(*name) {
         Some(Axis::Values(values)) => values.iter().any(|value| matches!(value, Value::Map(_))),
         _ => false,
@@ -202,6 +221,13 @@ fn of_matrix(step: &Step) -> Option<String> {
 
 fn of_task(step: &TaskStep) -> Vec<String> {
     let mut found = Vec::new();
+    let shebang = step.run.as_deref().and_then(|script| script.lines().next()?.strip_prefix("#!"));
+    if let Some(program) = shebang.filter(|line| !line.split([' ', '/']).any(|word| word == "sh")) {
+        found.push(format!(
+            "run is a script for /bin/sh, which ignores #!{program}; name the program in command \
+             instead, and pass values in environment"
+        ));
+    }
     for task in &step.spec.tasks {
         let line: Vec<&String> = task.entrypoint.iter().flatten().chain(&task.command).collect();
         let is_shell = |word: &str| {

@@ -33,6 +33,7 @@ fn runs_take_turns_with_a_batch_job(cluster: &Cluster) {
     status.says(&["waits for its turn with job loader", "it of daily.1"]);
     std::fs::write(go, "").unwrap();
     assert_eq!(ended(cluster, "daily.2")["state"], "succeeded");
+    cluster.orch(&["logs", "daily.2"]).says(&["orch logs loader --all"]);
     assert_eq!(
         std::fs::read_to_string(&log).unwrap(),
         "start mon\ndone mon\nstart tue\ndone tue\n"
@@ -85,7 +86,8 @@ fn a_webhook_follows_overlap(cluster: &Cluster) {
 
 fn mistakes_are_reported_at_submission(cluster: &Cluster) {
     let file = cluster.job_file(
-        "job: doubtful\ntrigger: [{ event: deployed, job: loader }, { event: failed, job: lodaer }]\n\
+        "job: doubtful\ntrigger: [{ event: deployed, job: loader }, { event: failed, job: lodaer }, \
+         { every: 1d, until: 2020-01-01 }]\n\
          steps:\n  sign: { when: run.number > 1, gate: approve, from: [boss] }\n  \
          ship: { needs: sign, job: daily, set: { dya: x } }\n  \
          mail: { needs: ship, command: x, environment: { H: { var: mail/host } } }\n",
@@ -98,6 +100,7 @@ fn mistakes_are_reported_at_submission(cluster: &Cluster) {
             "steps.mail.environment.H: variable mail/host is not set",
             "the batch job loader is never deployed",
             "there is no job lodaer",
+            "trigger.until has passed",
         ]);
     }
 }
