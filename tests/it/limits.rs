@@ -77,14 +77,14 @@ fn a_schema_is_set_and_kept_while_others_write() {
 }
 
 #[test]
-fn a_trigger_that_starts_no_run_shows_in_the_status() {
+fn a_trigger_that_can_not_start_its_run_shows_in_the_status() {
     let cluster = Cluster::start(1);
     cluster.submit(
         "job: a\ninputs: { n: { type: number } }\nsteps: { a: { command: x } }\n\
          trigger: { variable: go, inputs: { n: '${{ trigger.path }}' } }\n",
     );
     put(&cluster.http("s1"), "go", "1");
-    cluster.orch(&["status", "a"]).says(&["its last trigger started no run: input n"]);
+    cluster.orch(&["status", "a"]).says(&["a.1 failed (could not start: input n"]);
 }
 
 #[test]
