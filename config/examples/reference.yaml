@@ -123,7 +123,7 @@ limits:                        # the most that the task may use
 volumes:
   - web-cache:/var/cache/nginx           # named volume on the node
   # - /srv/web/html:/usr/share/nginx/html:ro   # host path, read-only; must be below a --volume-root
-  # Long form: { type: volume, source: data, target: /data, read_only: false, volume: { nocopy,
+  # Long form: { type: volume, source: data, target: /data, read_only: false, volume: { nocopy, subpath,
   # external, driver, driver_opts } }; without source, a new volume that is removed with the task; or { type:
   # bind, source: /srv/a, target: /a, bind: { create_host_path: true, propagation: rslave } }
 tmpfs: [/run, "/tmp:size=64m,mode=1777"]   # mounted in memory

@@ -85,11 +85,13 @@ impl Published {
 pub(super) fn check_addresses(order: &TaskOrder) -> Result<(), String> {
     let own = order.bind_address;
     let allowed = |address: IpAddr| own.is_unspecified() || address == own || address.is_loopback();
-    match order.ports.iter().find(|port| port.address.is_some_and(|address| !allowed(address))) {
-        Some(port) => Err(format!(
-            "port {} can't be published on {}: this node publishes on {own} only (--bind-address)",
-            port.name,
-            port.address_on(own)
+    let refused = order.ports.iter().find_map(|port| {
+        let mut addresses = port.address.into_iter().chain(order.further_addresses(port));
+        Some((&port.name, addresses.find(|address| !allowed(*address))?))
+    });
+    match refused {
+        Some((port, address)) => Err(format!(
+            "port {port} can't be published on {address}: this node publishes on {own} only (--bind-address)"
         )),
         None => Ok(()),
     }
@@ -196,6 +198,11 @@ impl TaskOrder {
         };
         order.environment = environment(&order, assignment, address);
         Some(order)
+    }
+
+    /// The addresses on which a port is published beside its first.
+    pub(super) fn further_addresses(&self, port: &Published) -> impl Iterator<Item = IpAddr> {
+        self.spec.options.addresses_of(&port.name).skip(1)
     }
 
     /// The container's name.

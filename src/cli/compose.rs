@@ -1,11 +1,19 @@
 //! Compose files on the command line: finds what belongs to the application, and what has left it.
 
+mod build;
+mod discovery;
+mod networks;
+mod prepare;
+
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use reqwest::Method;
 use serde_json::Value;
 
+pub(super) use self::discovery::discover;
+use self::discovery::{Discovered, override_of};
+pub(super) use self::prepare::{Submission, prepare, preview};
 use super::client::Call;
 use super::context::Context;
 use super::failure::{Exit, Failure};
@@ -36,38 +44,32 @@ pub(super) struct ComposeFlags {
         value_delimiter = ','
     )]
     pub(super) profiles: Vec<String>,
+    /// Compose files: only this service, with those that it depends on; repeat for more
+    #[arg(long, value_name = "SERVICE", value_delimiter = ',')]
+    pub(super) only: Vec<String>,
+    /// Set by `orch run --build`.
+    #[arg(skip)]
+    pub(super) build: bool,
 }
 
 impl ComposeFlags {
     /// All profiles.
     pub(super) fn all() -> Self {
-        Self { profiles: vec!["*".to_owned()] }
+        Self { profiles: vec!["*".to_owned()], ..Self::default() }
     }
 }
-
-/// Names that Compose looks for, and those of the files that it merges with them.
-const USUAL: [&str; 4] =
-    ["compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"];
-const OVERRIDES: [&str; 4] = [
-    "compose.override.yaml",
-    "compose.override.yml",
-    "docker-compose.override.yaml",
-    "docker-compose.override.yml",
-];
 
 /// Reads the files of an application, with the one that is merged beside the only one.
 pub(super) fn application(
     mut given: Vec<(PathBuf, File)>,
+    discovered: Option<&Discovered>,
     flag: &ProjectFlag,
     flags: &ComposeFlags,
 ) -> Result<(JobFile, Application), Failure> {
     let first = given.first().map(|(path, _)| path.clone()).unwrap_or_default();
     let directory = first.parent().map(Path::to_owned).unwrap_or_default();
-    let is_usual = first.file_name().is_some_and(|name| USUAL.iter().any(|usual| name == *usual));
-    if let [_] = given.as_slice()
-        && is_usual
-        && let Some(beside) =
-            OVERRIDES.iter().map(|name| directory.join(name)).find(|path| path.exists())
+    if let ([_], None) = (given.as_slice(), discovered)
+        && let Some(beside) = override_of(&first)
     {
         let name = beside.display().to_string();
         let text = text_of(&beside, false, &name)?;
@@ -75,7 +77,13 @@ pub(super) fn application(
     }
     let name = given.first().map(|(_, file)| file.name.clone()).unwrap_or_default();
     let files: Vec<File> = given.into_iter().map(|(_, file)| file).collect();
-    let choice = Choice { project: flag.asked().cloned(), profiles: flags.profiles.clone() };
+    let choice = Choice {
+        project: flag.asked().cloned(),
+        profiles: flags.profiles.clone(),
+        only: flags.only.clone(),
+        build: flags.build,
+        variables: discovered.map(|found| found.variables.clone()).unwrap_or_default(),
+    };
     let found = read(files, Box::new(Here { directory }), &choice).map_err(|why| refused(&why))?;
     let jobs = found.jobs.iter().map(view::job_file::whole).collect::<Vec<_>>();
     let text = Value::from(jobs).to_string();
@@ -114,13 +122,14 @@ pub(super) fn introduce(application: &Application) {
         false => format!("; to stay in it: export ORCH_PROJECT={project}"),
     };
     note(&format!("project {project}, {services}{how}"));
+    if !application.unbuilt.is_empty() {
+        let images = printable(&application.unbuilt.join(", "));
+        note(&format!("images that the node must have: {images}; orch run --build builds them"));
+    }
 }
 
 /// Writes the secrets whose values are on this machine.
-pub(super) async fn store_secrets(
-    application: &Application,
-    context: &Context,
-) -> Result<(), Failure> {
+async fn store_secrets(application: &Application, context: &Context) -> Result<(), Failure> {
     for (name, value) in &application.secrets {
         let id = SecretId { project: application.project.clone(), name: name.clone() };
         let written = secret::put(&id, value.0.clone(), context).await?;
@@ -148,7 +157,7 @@ pub(super) async fn orphans(
     let has_left =
         |(id, now): &(JobId, Now)| *now == Now::Runs && !application.names.contains(&id.name);
     for (id, _) in jobs.into_iter().filter(has_left) {
-        if !was_a_service(&id, context).await? {
+        if !spec_of(&id, context).await?["labels"][LABEL].is_string() {
             continue;
         }
         if !remove {
@@ -158,22 +167,25 @@ pub(super) async fn orphans(
             ));
             continue;
         }
-        let query = StopJob { project: Some(id.project.to_string()), purge: false };
-        let call = Call::new(Method::DELETE, ["jobs", id.name.as_str()]).query(&query);
-        context.client.json::<JobChanged>(call).await?;
+        stop(&id, context).await?;
         note(&format!("{id} is stopping: not in the file"));
     }
     Ok(())
 }
 
-/// Whether a job came from a Compose file.
-async fn was_a_service(id: &JobId, context: &Context) -> Result<bool, Failure> {
+async fn stop(id: &JobId, context: &Context) -> Result<(), Failure> {
+    let query = StopJob { project: Some(id.project.to_string()), purge: false };
+    let call = Call::new(Method::DELETE, ["jobs", id.name.as_str()]).query(&query);
+    context.client.json::<JobChanged>(call).await.map(drop)
+}
+
+/// The job file of a job's current version.
+async fn spec_of(id: &JobId, context: &Context) -> Result<Value, Failure> {
     let query = ReadSpec {
         project: Some(id.project.to_string()),
         version: None,
         consistency: context.consistency,
     };
     let call = Call::get(["jobs", id.name.as_str(), "spec"]).query(&query);
-    let spec: Value = context.client.json(call).await?;
-    Ok(spec["labels"][LABEL].is_string())
+    context.client.json(call).await
 }

@@ -37,7 +37,8 @@ pub(super) struct JobFiles {
     pub(super) application: Option<Application>,
 }
 
-/// All files, or the problems of all of them. Jobs without a project get that of the flag.
+/// All files, or the problems of all of them. Jobs without a project get that of the flag. Without
+/// paths, it reads the Compose files of the current directory.
 pub(super) fn read_all(
     paths: &[PathBuf],
     flag: &ProjectFlag,
@@ -47,7 +48,8 @@ pub(super) fn read_all(
     let mut files = Vec::new();
     let mut failures = Vec::new();
     let mut of_compose = Vec::new();
-    for path in paths {
+    let discovered = paths.is_empty().then(compose::discover).transpose()?;
+    for path in discovered.as_ref().map_or(paths, |found| &found.paths) {
         match read(path, project) {
             Ok(Found::Jobs(file)) => files.push(file),
             Ok(Found::Compose(file)) => of_compose.push((path.clone(), file)),
@@ -57,9 +59,16 @@ pub(super) fn read_all(
     if failures.is_empty() && !flag.is_default() {
         of_project(&files, project)?;
     }
+    if let Some(JobFile { name, .. }) = files.first()
+        && (!compose.only.is_empty() || (compose.build && of_compose.is_empty()))
+    {
+        let flag = if compose.only.is_empty() { "--build" } else { "--only" };
+        let what = format!("{flag} applies to Compose files, and {name} is a job file; remove one");
+        return Err(Failure::usage(what));
+    }
     let mut application = None;
     if !of_compose.is_empty() {
-        match compose::application(of_compose, flag, compose) {
+        match compose::application(of_compose, discovered.as_ref(), flag, compose) {
             Ok((file, found)) => {
                 files.push(file);
                 application = Some(found);
@@ -141,7 +150,9 @@ pub(super) struct Here {
 impl Machine for Here {
     fn file(&self, path: &str) -> Result<Option<String>, String> {
         let Some(bytes) = Machine::bytes(self, path)? else { return Ok(None) };
-        job_file::decode(bytes).map(Some).map_err(|why| format!("it {why}"))
+        let text = job_file::decode(bytes).map_err(|why| format!("it {why}"))?;
+        // Lines that end with a carriage return alone would be one value.
+        Ok(Some(if text.contains('\n') { text } else { text.replace('\r', "\n") }))
     }
 
     fn bytes(&self, path: &str) -> Result<Option<Vec<u8>>, String> {
@@ -151,6 +162,10 @@ impl Machine for Here {
             }
             Ok(bytes) => Ok(Some(bytes)),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+            // Virtual environments of Python often have this name.
+            Err(_) if Path::new(path).ends_with(".env") && self.directory.join(path).is_dir() => {
+                Ok(None)
+            }
             Err(error) => Err(error.to_string()),
         }
     }
@@ -334,6 +349,15 @@ mod tests {
             &ComposeFlags::default(),
         );
         assert_eq!(missing.unwrap_err().exit, Exit::FAILED);
+    }
+
+    #[test]
+    fn variables_may_have_carriage_returns_and_dot_env_may_be_a_directory() {
+        let (dir, _) = write("A=1\rB=2\r", "a.env");
+        std::fs::create_dir(dir.path().join(".env")).unwrap();
+        let here = Here { directory: dir.path().to_owned() };
+        assert_eq!(here.file("a.env"), Ok(Some("A=1\nB=2\n".to_owned())));
+        assert_eq!(here.file(".env"), Ok(None));
     }
 
     #[test]

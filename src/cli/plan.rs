@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::client::Call;
-use super::compose::{ComposeFlags, introduce, tell_differences};
+use super::compose::{ComposeFlags, introduce, preview, tell_differences};
 use super::context::Context;
 use super::failure::{Exit, Failure, Outcome};
 use super::job_file::{JobFile, JobFiles, read_all};
@@ -24,8 +24,8 @@ use crate::view::query::PlanQuery;
   orch plan web.yaml -o json    the same as JSON
 Nothing is changed. The exit code is 0 whether or not there are changes.")]
 pub(super) struct PlanArgs {
-    /// Job files or Compose files; - is standard input
-    #[arg(required = true, value_name = "FILE")]
+    /// Job files or Compose files; - is standard input [default: the Compose file of this directory]
+    #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
     #[command(flatten)]
     project: ProjectFlag,
@@ -37,6 +37,7 @@ pub(super) async fn run(args: PlanArgs, context: &Context) -> Outcome {
     let JobFiles { files, application } = read_all(&args.files, &args.project, &args.compose)?;
     if let Some(application) = &application {
         introduce(application);
+        preview(application, context).await?;
     }
     let mut plans = Vec::new();
     for file in &files {
@@ -51,7 +52,7 @@ pub(super) async fn run(args: PlanArgs, context: &Context) -> Outcome {
 }
 
 /// Requests the plans of a file's jobs, in the order of the file.
-async fn ask(
+pub(super) async fn ask(
     file: &JobFile,
     project: &ProjectFlag,
     context: &Context,

@@ -6,7 +6,7 @@ use clap::Args;
 use serde::Serialize;
 
 use super::client::Call;
-use super::compose::{ComposeFlags, introduce, orphans, store_secrets, tell_differences};
+use super::compose::{ComposeFlags, Submission, introduce, orphans, prepare, tell_differences};
 use super::context::Context;
 use super::failure::{Exit, Failure, Outcome};
 use super::job_file::{JobFile, JobFiles, read_all};
@@ -31,19 +31,23 @@ use crate::view::query::Submit;
   orch run web.yaml db.yaml        several files; all are checked before any is submitted
   generate | orch run - --detach   from standard input, without waiting
   orch run compose.yaml            the services of a Compose file; see orch help compose
+  orch run --build --only app      build and run one service of the Compose file here
   orch run release.yaml -i tag=1.4 start a run of a workflow, and follow it
 For a service, orch run waits until all replicas are updated and ready, or until its canaries are
 ready and have to be promoted by hand; if the deployment fails, it prints the reason with the end of
 the output, and exits with code 1. For a batch job, it waits until the job is complete. A workflow with a trigger is stored and waits
 for that; any other gets a run, which is followed until it ends. Ctrl-C stops waiting, not the job.")]
 pub(super) struct RunArgs {
-    /// Job files or Compose files; - is standard input
-    #[arg(required = true, value_name = "FILE")]
+    /// Job files or Compose files; - is standard input [default: the Compose file of this directory]
+    #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
     #[command(flatten)]
     project: ProjectFlag,
     #[command(flatten)]
     compose: ComposeFlags,
+    /// Compose files: build the images with the local docker first
+    #[arg(long, conflicts_with = "dry_run")]
+    build: bool,
     /// Compose files: stop the project's services that are not in them any more
     #[arg(long)]
     remove_orphans: bool,
@@ -84,7 +88,8 @@ impl RunRow {
 }
 
 pub(super) async fn run(args: RunArgs, context: &Context) -> Outcome {
-    let JobFiles { mut files, application } = read_all(&args.files, &args.project, &args.compose)?;
+    let compose = ComposeFlags { build: args.build, ..args.compose.clone() };
+    let JobFiles { mut files, application } = read_all(&args.files, &args.project, &compose)?;
     if args.dry_run {
         application.iter().for_each(tell_differences);
         return print_files(&files, context);
@@ -109,7 +114,14 @@ pub(super) async fn run(args: RunArgs, context: &Context) -> Outcome {
         }
     }
     if let Some(application) = &application {
-        store_secrets(application, context).await?;
+        let (project, timeout, is_conditional) =
+            (&args.project, args.timeout, args.if_version.is_some());
+        prepare(
+            application,
+            Submission { files: &files, project, timeout, is_conditional },
+            context,
+        )
+        .await?;
     }
     let mut submitted = Vec::new();
     // Workflows are never up: they have runs.

@@ -168,7 +168,8 @@ pub(super) async fn jobs_in(
     rows.into_iter().map(id).collect()
 }
 
-async fn all_ended(ids: &[JobId], context: &Context) -> Outcome {
+/// Waits until the jobs have stopped.
+pub(super) async fn all_ended(ids: &[JobId], context: &Context) -> Outcome {
     for id in ids {
         let mut said = None;
         loop {

@@ -38,13 +38,19 @@ pub(super) fn ports<'a>(
     ports: &BTreeMap<String, u16>,
     address: impl Fn(&str) -> Option<&'a String>,
 ) -> String {
+    /// So many ports are a range, of which the beginning is enough.
+    const RANGE: usize = 65;
+    let shown = if ports.len() < RANGE { ports.len() } else { 2 };
+    let more = (ports.len() > shown).then(|| format!("and {} more", ports.len() - shown));
     let each: Vec<_> = ports
         .iter()
+        .take(shown)
         .map(|(name, port)| match address(name) {
             Some(address) if address.contains(':') => format!("{name}=[{address}]:{port}"),
             Some(address) => format!("{name}={address}:{port}"),
             None => format!("{name}={port}"),
         })
+        .chain(more)
         .collect();
     or_dash(each.join(" "))
 }

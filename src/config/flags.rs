@@ -515,6 +515,7 @@ impl NodeFlags {
             logs_size: self.logs_size.0,
             legacy_domain: self.legacy_domain.clone().unwrap_or_default(),
             stop_work_on_exit: false,
+            insecure: false,
         }
     }
 }
@@ -638,6 +639,7 @@ impl ServerFlags {
             security,
             acme,
         };
+        let agent = agent.map(|agent| agent::Config { insecure: self.insecure, ..agent });
         Ok(Process { server: Some(server), agent, joins: None, proxy })
     }
 }
@@ -694,7 +696,8 @@ impl AgentFlags {
             token.map(|token| token.parse().map_err(SettingsError::ProxyToken)).transpose()?;
         let proxy_joins = joins.clone().map(|joins| auth::config::Config { token, ..joins });
         let proxy = self.node.proxy.part(&name.0, &self.data_dir, servers.clone(), proxy_joins)?;
-        let agent = self.node.config(name, self.data_dir.clone(), servers, false);
+        let mut agent = self.node.config(name, self.data_dir.clone(), servers, false);
+        agent.insecure = self.insecure;
         Ok(Process { server: None, agent: Some(agent), joins, proxy })
     }
 }
@@ -734,6 +737,7 @@ impl DevFlags {
             proxy.config.address.get_or_insert(IpAddr::from([127, 0, 0, 1]));
         }
         let mut agent = self.node.config((node, true), data_dir.join("agent"), vec![rpc], true);
+        agent.insecure = true;
         agent.stop_work_on_exit = self.data_dir.is_none();
         let (api_addr, rpc_addr) = (self.api_addr, self.rpc_addr);
         let listeners = [("api-addr", api_addr), ("rpc-addr", rpc_addr)];

@@ -35,6 +35,8 @@ pub struct Config {
     pub volume_roots: Vec<PathBuf>,
     /// Whether containers may be privileged and use devices of the host.
     pub allow_privileged: bool,
+    /// Whether its cluster has no tokens, so that every user may submit any job.
+    pub insecure: bool,
     /// First and last host port for jobs.
     pub port_range: (u16, u16),
     /// Amounts to offer instead of the detected ones.
@@ -82,6 +84,7 @@ impl Config {
             bind_address: IpAddr::V4(Ipv4Addr::LOCALHOST),
             volume_roots: Vec::new(),
             allow_privileged: false,
+            insecure: false,
             port_range: (20_000, 31_999),
             resources: ResourceOverrides::default(),
             reserved: Resources::default(),

@@ -39,6 +39,25 @@ pub struct SharedNetwork {
     pub subnets: Vec<Subnet>,
 }
 
+impl SharedNetwork {
+    /// How the network is made, without its name and without what a task is in it.
+    #[must_use]
+    pub fn settings(&self) -> Self {
+        Self { aliases: Vec::new(), name: None, external: None, address: None, ..self.clone() }
+    }
+
+    /// The key of the first setting in which they differ.
+    pub fn changed_setting(&self, other: &Self) -> Option<&'static str> {
+        let changed = [
+            ("internal", self.internal != other.internal),
+            ("subnets", self.subnets != other.subnets),
+            ("ipv6", self.ipv6 != other.ipv6),
+            ("driver_opts", self.driver_opts != other.driver_opts),
+        ];
+        changed.into_iter().find_map(|(key, differs)| differs.then_some(key))
+    }
+}
+
 /// A range of addresses of a network.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(default)]
@@ -66,6 +85,9 @@ pub struct MountOptions {
     /// Named volumes: whether a new one stays empty instead of having what the image has there.
     #[serde(skip_serializing_if = "is_not")]
     pub no_copy: bool,
+    /// Named volumes: the part of them that is mounted, as a relative path.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub subpath: Option<String>,
     /// Named volumes: whether it has to exist already.
     #[serde(skip_serializing_if = "is_not")]
     pub external: bool,

@@ -14,6 +14,15 @@ pub(crate) struct Mistake {
     pub(crate) message: String,
 }
 
+/// The kind of file that names a file of variables.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Dialect {
+    /// A comment begins at any `#` after white space, and there are few escapes.
+    JobFile,
+    /// A comment begins at ` #` within the value, and the escapes are those of `echo`.
+    Compose,
+}
+
 /// Parses lines of `KEY=VALUE`; a later one wins.
 ///
 /// Values may be in quotes and then go over several lines. Except in single quotes, references to
@@ -24,6 +33,22 @@ pub(crate) struct Mistake {
 /// The first mistake, or the line that exceeds the budget.
 pub(crate) fn parse(
     text: &str,
+    dialect: Dialect,
+    look_up: &dyn Fn(&str) -> Option<String>,
+    unset: &mut Vec<String>,
+    budget: &ExpansionBudget,
+) -> Result<Vec<Entry>, Mistake> {
+    parse_after(&BTreeMap::new(), text, dialect, look_up, unset, budget)
+}
+
+/// Like [`parse`], with the variables of earlier files as if they were its first lines.
+///
+/// # Errors
+/// Like [`parse`].
+pub(crate) fn parse_after(
+    earlier: &BTreeMap<String, String>,
+    text: &str,
+    dialect: Dialect,
     look_up: &dyn Fn(&str) -> Option<String>,
     unset: &mut Vec<String>,
     budget: &ExpansionBudget,
@@ -58,13 +83,15 @@ pub(crate) fn parse(
         let key = key(&this[..sign]).map_err(wrong)?.to_owned();
         // In the whole text, since a value in quotes may have several lines.
         let start = rest.len() - rest.trim_start().len() + sign + 1;
-        let value = rest[start..].trim_start_matches([' ', '\t']);
+        let rest_of_line = &rest[start..];
+        let value = rest_of_line.trim_start_matches([' ', '\t', '\u{a0}']);
         let known = |name: &str| {
-            look_up(name).or_else(|| places.get(name).map(|place| entries[*place].1.clone()))
+            let own = places.get(name).map(|place| &entries[*place].1);
+            look_up(name).or_else(|| own.or(earlier.get(name)).cloned())
         };
         let value = match value.chars().next() {
             Some(quote @ ('"' | '\'')) => {
-                let (inside, after) = quoted(&value[1..], quote)
+                let (inside, after) = quoted(&value[1..], quote, dialect)
                     .ok_or_else(|| wrong(format!("{key} has an unclosed quote")))?;
                 let (left, below) = after.split_once('\n').unwrap_or((after, ""));
                 let left = left.trim();
@@ -76,8 +103,8 @@ pub(crate) fn parse(
             }
             _ => {
                 rest = next;
-                let value = value.lines().next().unwrap_or_default();
-                budget.fill(without_comment(value).trim(), &known, unset)
+                let value = rest_of_line.lines().next().unwrap_or_default();
+                budget.fill(without_comment(value, dialect).trim(), &known, unset)
             }
         };
         places.insert(key.clone(), entries.len());
@@ -90,16 +117,22 @@ pub(crate) fn parse(
 ///
 /// # Errors
 /// The first mistake.
-pub(crate) fn parse_raw(text: &str) -> Result<Vec<Entry>, Mistake> {
-    let lines = text.lines().enumerate();
-    let lines = lines.filter(|(_, line)| !line.trim().is_empty() && !line.starts_with('#'));
-    lines
-        .map(|(i, line)| {
-            let wrong = |message: String| Mistake { line: i + 1, message };
-            let (name, value) = line.split_once('=').unwrap_or((line, ""));
-            Ok((key(name).map_err(wrong)?.to_owned(), value.to_owned()))
-        })
-        .collect()
+pub(crate) fn parse_raw(
+    text: &str,
+    without_value: &dyn Fn(&str) -> Option<String>,
+) -> Result<Vec<Entry>, Mistake> {
+    let mut entries = Vec::new();
+    for (line, text) in (1..).zip(text.lines().map(str::trim_start)) {
+        if text.is_empty() || text.starts_with('#') {
+            continue;
+        }
+        let pair = text.split_once('=');
+        let name = key(pair.map_or(text, |(name, _)| name));
+        let name = name.map_err(|message| Mistake { line, message })?;
+        let value = pair.map(|(_, value)| value.to_owned()).or_else(|| without_value(name));
+        entries.extend(value.map(|value| (name.to_owned(), value)));
+    }
+    Ok(entries)
 }
 
 /// The name of a variable, without `export`.
@@ -115,7 +148,7 @@ fn key(text: &str) -> Result<&str, String> {
 
 /// The text up to the closing quote, without its escapes, and what follows; none without a closing
 /// quote. Dollar signs that were escaped are doubled, for [`ExpansionBudget::fill`].
-fn quoted(text: &str, quote: char) -> Option<(String, &str)> {
+fn quoted(text: &str, quote: char, dialect: Dialect) -> Option<(String, &str)> {
     let mut inside = String::new();
     let mut chars = text.char_indices();
     while let Some((at, c)) = chars.next() {
@@ -133,16 +166,37 @@ fn quoted(text: &str, quote: char) -> Option<(String, &str)> {
             ('"', 'r') => inside.push('\r'),
             ('"', 't') => inside.push('\t'),
             ('"', '$') => inside.push_str("$$"),
+            ('"', _) if dialect == Dialect::Compose => match echo_escape(&text[at + 1..]) {
+                Some((meant, digits)) => {
+                    inside.push(meant);
+                    chars.by_ref().take(digits).for_each(drop);
+                }
+                None => inside.extend([c, escaped]),
+            },
             _ => inside.extend([c, escaped]),
         }
     }
     None
 }
 
-/// A comment begins with `#` after a space.
-fn without_comment(value: &str) -> &str {
+/// The character that the text after a backslash stands for, and the number of its octal digits.
+fn echo_escape(text: &str) -> Option<(char, usize)> {
+    Some(match text.chars().next()? {
+        'a' => ('\x07', 0),
+        'b' => ('\x08', 0),
+        'f' => ('\x0c', 0),
+        'v' => ('\x0b', 0),
+        '0' => (u8::from_str_radix(text.get(..4)?, 8).ok()?.into(), 3),
+        _ => return None,
+    })
+}
+
+fn without_comment(value: &str, dialect: Dialect) -> &str {
+    if dialect == Dialect::Compose {
+        return value.trim_start().split(" #").next().unwrap_or_default();
+    }
     let comment = value.char_indices().find(|(at, c)| {
-        *c == '#' && value[..*at].chars().next_back().is_none_or(char::is_whitespace)
+        *c == '#' && value[..*at].chars().next_back().is_some_and(char::is_whitespace)
     });
     comment.map_or(value, |(at, _)| &value[..at])
 }
@@ -153,7 +207,7 @@ mod tests {
 
     fn read(text: &str) -> Result<Vec<Entry>, Mistake> {
         let look_up = |name: &str| (name == "HOME").then(|| "/root".to_owned());
-        parse(text, &look_up, &mut Vec::new(), &ExpansionBudget::default())
+        parse(text, Dialect::JobFile, &look_up, &mut Vec::new(), &ExpansionBudget::default())
     }
 
     #[test]
@@ -177,9 +231,18 @@ mod tests {
         ];
         let expected = expected.map(|(key, value)| (key.to_owned(), value.to_owned()));
         assert_eq!(read(text).unwrap(), expected);
-        let raw = parse_raw("# no\nA=\"1\" # all\n\nB=$A\nC\n").unwrap();
+        let raw = parse_raw("# no\nA=\"1\" # all\n\nB=$A\nC\n", &|_| Some(String::new())).unwrap();
         let expected = [("A", "\"1\" # all"), ("B", "$A"), ("C", "")];
         assert_eq!(raw, expected.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    }
+
+    #[test]
+    fn job_files_keep_their_comments_and_backslashes() {
+        for (line, value) in
+            [("A=#x", "#x"), ("A= # x", ""), ("A=x\t# y", "x"), (r#"A="\bin""#, r"\bin")]
+        {
+            assert_eq!(read(line).unwrap()[0].1, value, "{line}");
+        }
     }
 
     #[test]

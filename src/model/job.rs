@@ -161,6 +161,8 @@ impl JobSpec {
     /// Whether a server of release 0.2.0 would drop a part of it.
     pub fn needs_format_3(&self) -> bool {
         self.adopts_existing
+            || self.has_zero_reservation()
+            || self.all_tasks().any(|task| task.options.key_of_format_3().is_some())
             || self.on_failure().is_some_and(|notice| notice.secret.is_some() || notice.local)
             || self.workflow.as_ref().is_some_and(|workflow| workflow.needs_format_3())
     }
@@ -181,6 +183,7 @@ impl JobSpec {
     #[must_use]
     pub fn in_format_1(mut self) -> Self {
         self.reschedule.factor = None;
+        self.reserve_defaults();
         for task in &mut self.tasks {
             task.resources = std::mem::take(&mut task.resources).in_format_1();
         }

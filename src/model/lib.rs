@@ -36,6 +36,7 @@ pub mod problem;
 pub mod project;
 pub mod proxy;
 pub mod quota;
+mod reservation;
 pub mod resources;
 pub mod role;
 pub mod rules;

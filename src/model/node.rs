@@ -73,6 +73,9 @@ impl NodeSpec {
         if !self.attributes.contains_key(Self::OPTIONS) {
             return Some((option, "a newer agent"));
         }
+        if let Some(option) = task.options.key_of_format_3().filter(|_| !self.labels_owners()) {
+            return Some((option, "a newer agent"));
+        }
         let (key, _) = task.options.access()?;
         let allows = self.attributes.contains_key(Self::PRIVILEGED);
         (!allows).then_some((key, "--allow-privileged"))

@@ -60,6 +60,9 @@ pub struct TaskOptions {
     /// The addresses of the host on which ports are published [default: the agent's].
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub addresses: BTreeMap<PortName, IpAddr>,
+    /// The other addresses of ports that have several. Endpoints and checks use the first.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub further_addresses: BTreeMap<PortName, Vec<IpAddr>>,
     /// Further liveness checks; all must pass.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub healthchecks: Vec<HealthCheck>,
@@ -148,6 +151,20 @@ impl TaskOptions {
     /// Whether none is set.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
+    }
+
+    /// All addresses on which a port is published; none: the agent's.
+    pub fn addresses_of(&self, port: &PortName) -> impl Iterator<Item = IpAddr> + use<'_> {
+        let further = self.further_addresses.get(port).into_iter().flatten();
+        self.addresses.get(port).into_iter().chain(further).copied()
+    }
+
+    /// What to call an option that is set and that release 0.2.0 would ignore.
+    pub(super) fn key_of_format_3(&self) -> Option<&'static str> {
+        if self.mounts.values().any(|mount| mount.subpath.is_some()) {
+            return Some("subpath");
+        }
+        (!self.further_addresses.is_empty()).then_some("port with several addresses")
     }
 
     /// What to call an option that is set, mostly its job-file key; none if none is.

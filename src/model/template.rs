@@ -54,15 +54,20 @@ pub(crate) fn pieces(text: &str) -> Vec<Piece<'_>> {
     pieces
 }
 
-/// The length of each `${…}` by its position, found in one pass.
+/// The length of each `${…}` by its position, found in one pass. Other braces in it count if they are
+/// balanced, as in `${A:-{}}`.
 fn braces(text: &str) -> BTreeMap<usize, usize> {
-    let (mut open, mut closed) = (Vec::new(), BTreeMap::new());
+    let (mut references, mut all, mut closed) = (Vec::new(), Vec::new(), BTreeMap::new());
     let mut before = b' ';
     for (at, byte) in text.bytes().enumerate() {
         match byte {
-            b'{' if before == b'$' => open.push(at - 1),
+            b'{' => {
+                let start = (before == b'$').then(|| at - 1);
+                references.extend(start);
+                all.push(start);
+            }
             b'}' => {
-                if let Some(start) = open.pop() {
+                for start in references.pop().into_iter().chain(all.pop().flatten()) {
                     closed.insert(start, at + 1 - start);
                 }
             }

@@ -48,6 +48,9 @@ pub fn stored(mut job: JobSpec, format: u32) -> JobSpec {
     if let Some(workflow) = job.workflow.as_mut().filter(|_| format < THIRD) {
         Arc::make_mut(workflow).drop_notes();
     }
+    if format < THIRD {
+        job.reserve_defaults();
+    }
     if format < SECOND { job.in_format_1() } else { job }
 }
 

@@ -26,12 +26,15 @@ pub struct NodeUse {
     pub ports: OrdSet<(u16, Protocol)>,
     /// The GPUs in use.
     pub gpus: OrdSet<u32>,
+    /// The number of those that reserve no memory.
+    pub unreserved: u32,
 }
 
 impl NodeUse {
     /// Adds an allocation.
     pub fn take(&mut self, alloc: &Allocation) {
         self.resources = self.resources.plus(alloc.reserved);
+        self.unreserved += u32::from(alloc.reserved.memory == 0);
         self.ports.extend(alloc.reserved_ports.iter().copied());
         self.gpus.extend(alloc.grant.gpus.iter().copied());
     }
@@ -39,6 +42,7 @@ impl NodeUse {
     /// Removes an allocation.
     pub fn release(&mut self, alloc: &Allocation) {
         self.resources = self.resources.minus(alloc.reserved);
+        self.unreserved = self.unreserved.saturating_sub(u32::from(alloc.reserved.memory == 0));
         for port in &alloc.reserved_ports {
             self.ports.remove(port);
         }

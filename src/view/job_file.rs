@@ -214,9 +214,10 @@ pub(super) fn task(task: &TaskSpec, labels: BTreeMap<&str, &str>) -> Map<String,
 fn ports(task: &TaskSpec) -> Value {
     let on_host = task.is_on_host_network();
     let ports = task.ports.iter().map(|port| {
-        let value = match task.options.addresses.get(&port.name) {
-            Some(address) => port_at(port, &address.to_string()),
-            None => port_alone(port, on_host),
+        let addresses: Vec<_> = task.options.addresses_of(&port.name).collect();
+        let value = match addresses.is_empty() {
+            false => port_at(port, one_or_list(&addresses)),
+            true => port_alone(port, on_host),
         };
         (port.name.to_string(), value)
     });
@@ -238,24 +239,24 @@ fn port_alone(port: &PortSpec, on_host: bool) -> Value {
     text.parse::<u16>().map_or_else(|_| json!(text), |number| json!(number))
 }
 
-/// A port that is published on one address.
-fn port_at(port: &PortSpec, address: &str) -> Value {
+/// A port that is published on certain addresses.
+fn port_at(port: &PortSpec, addresses: Value) -> Value {
     let mut map = Map::new();
     put_unless_empty(&mut map, "container", json!(port.container));
     put_unless_empty(&mut map, "host", json!(port.host));
     if port.protocol != Protocol::default() {
         put(&mut map, "protocol", json!(port.protocol));
     }
-    put(&mut map, "address", json!(address));
+    put(&mut map, "address", addresses);
     Value::Object(map)
 }
 
 /// What is reserved.
 fn resources(wanted: &ResourceRequest) -> Value {
     let mut map = Map::new();
-    let cpu = wanted.cpu_reserved.or(wanted.cpu_milli);
+    let cpu = wanted.cpu_reserved.or(wanted.cpu_milli).filter(|milli| *milli > 0);
     put_unless_empty(&mut map, "cpu", cpu.map_or(Value::Null, cores));
-    let memory = wanted.memory_reserved.or(wanted.memory);
+    let memory = wanted.memory_reserved.or(wanted.memory).filter(|bytes| *bytes > 0);
     put_unless_empty(&mut map, "memory", memory.map_or(Value::Null, bytes));
     put_unless_empty(&mut map, "disk", wanted.disk.map_or(Value::Null, bytes));
     if wanted.gpu > 0 {
@@ -268,7 +269,7 @@ fn resources(wanted: &ResourceRequest) -> Value {
 fn limits(wanted: &ResourceRequest) -> Value {
     let mut map = Map::new();
     put_unless_empty(&mut map, "cpu", wanted.cpu_milli.map_or(Value::Null, cores));
-    if wanted.memory_reserved.is_some() {
+    if wanted.memory_reserved.is_some_and(|reserved| reserved > 0 || wanted.memory.is_some()) {
         put(&mut map, "memory", wanted.memory.map_or(json!("unlimited"), bytes));
     }
     Value::Object(map)
@@ -305,6 +306,7 @@ fn volume(mount: &VolumeMount, options: &TaskOptions) -> Value {
         put_unless_empty(&mut map, "bind", Value::Object(bind));
         let mut volume = Map::new();
         put_unless_empty(&mut volume, "nocopy", json!(how.no_copy));
+        put_unless_empty(&mut volume, "subpath", json!(how.subpath));
         put_unless_empty(&mut volume, "external", json!(how.external));
         put_unless_empty(&mut volume, "driver", json!(how.driver));
         put_unless_empty(&mut volume, "driver_opts", json!(how.driver_opts));

@@ -24,6 +24,7 @@ use super::files;
 use super::networks::{self, Networks};
 use super::options::{self, Allowed};
 use super::owners;
+use super::subpaths;
 use crate::agent::host_ports;
 use crate::agent::order::{StepOrder, TaskOrder, check_addresses};
 use crate::agent::runtime::RuntimeError;
@@ -60,6 +61,7 @@ pub(super) async fn start(
     }
     let mut body = checked_body(engine, order, allowed).await?;
     owners::prepare_volumes(engine, order).await?;
+    subpaths::apply(engine, order, allowed, &mut body.host_config).await?;
     let kept = config.write(order).await?;
     let (joined, turn) = networks.prepare(engine, order).await?;
     let mut joined = joined.into_iter();
@@ -130,7 +132,8 @@ pub(super) async fn has_its_paths(
     if !has_paths(order) {
         return Ok(true);
     }
-    let asked = checked_body(engine, order, allowed).await?.host_config;
+    let mut asked = checked_body(engine, order, allowed).await?.host_config;
+    subpaths::apply(engine, order, allowed, &mut asked).await?;
     let Ok(known) = engine.inspect(container).await else { return Ok(false) };
     let sources = |config: Option<HostConfig>| -> Vec<Option<String>> {
         let mounts = config.and_then(|config| config.mounts).unwrap_or_default();
@@ -345,12 +348,13 @@ fn body(
     let is_published = spec.options.network == NetworkMode::Bridge;
     for published in order.ports.iter().filter(|_| is_published) {
         let address = published.address_on(order.bind_address);
-        let binding = PortBinding {
+        let binding = |address: std::net::IpAddr| PortBinding {
             // Without an address, the engine publishes on all, including IPv6.
             host_ip: (!address.is_unspecified()).then(|| address.to_string()),
             host_port: Some(published.host.to_string()),
         };
-        bindings.entry(port(published)).or_default().push(binding);
+        let addresses = std::iter::once(address).chain(order.further_addresses(published));
+        bindings.entry(port(published)).or_default().extend(addresses.map(binding));
     }
     let gpus = (!order.gpus.is_empty()).then(|| {
         vec![DeviceRequest {
@@ -370,8 +374,8 @@ fn body(
     let host = HostConfig {
         memory,
         // The limit of memory and swap together: equal to the memory limit, so that there is no
-        // swap.
-        memory_swap: memory,
+        // swap. Compose leaves it to the engine.
+        memory_swap: memory.filter(|_| !spec.has_compose_defaults()),
         // The kernel's minimum is 0.01 cores.
         nano_cpus: spec
             .resources

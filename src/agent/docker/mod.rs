@@ -16,6 +16,8 @@ mod logs;
 mod networks;
 mod options;
 mod owners;
+mod reuse;
+mod subpaths;
 mod usage;
 
 pub(super) use credentials::credentials_in;

@@ -1,19 +1,20 @@
 //! Networks of the engine that tasks of several jobs share on this host. One exists as long as a
 //! container uses it.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bollard::models::{
-    EndpointIpamConfig, EndpointSettings, Ipam, IpamConfig, NetworkConnectRequest,
-    NetworkCreateRequest,
+    ContainerSummaryStateEnum, EndpointIpamConfig, EndpointSettings, Ipam, IpamConfig,
+    NetworkConnectRequest, NetworkCreateRequest,
 };
 use serde_json::Value;
 use tokio::sync::{Mutex, MutexGuard};
 
 use super::client::Client as Engine;
-use super::engine::{LABEL_CLUSTER, LABEL_NODE, error};
-use super::owners;
+use super::engine::{LABEL_CLUSTER, LABEL_JOB, LABEL_NODE, error};
+use super::{owners, reuse};
 use crate::agent::order::{Owner, TaskOrder};
 use crate::agent::runtime::RuntimeError;
 use crate::ground::net::own_addresses;
@@ -107,7 +108,7 @@ impl Networks {
     }
 }
 
-/// Creates a network, unless it exists. Returns its name in the engine.
+/// Creates a network, unless it exists with the same settings. Returns its name in the engine.
 async fn create(
     engine: &Engine,
     order: &TaskOrder,
@@ -119,14 +120,22 @@ async fn create(
     let known = all(engine).await?;
     // A job file can't know the suffix of another project's network on each node.
     let on_node = owned.named_after().map(|_| owner.engine_name(&owned.text));
-    for name in [Some(&name), on_node.as_ref()].into_iter().flatten() {
-        let has_name = |network: &&Value| network.get("Name").and_then(Value::as_str) == Some(name);
-        if let Some(found) = known.iter().find(has_name) {
-            return owners::check(order, owned, found).map(|()| name.clone());
+    let existing = [Some(&name), on_node.as_ref()].into_iter().flatten().find_map(|name| {
+        Some((name.clone(), known.iter().find(|network| network["Name"] == *name)?))
+    });
+    if let Some((name, found)) = &existing {
+        owners::check(order, owned, found)?;
+        let is_of_project = order.spec.has_compose_defaults() && shared.name.is_none();
+        let exact = is_of_project || reuse::is_from_own_file(order, found);
+        match reuse::network_difference(shared, found, exact) {
+            None => return Ok(name.clone()),
+            Some(setting) => remove_outdated(engine, order, (name, found), setting).await?,
         }
     }
+    let name = existing.map_or(name, |(name, _)| name);
     let labels = [(LABEL_CLUSTER, owner.cluster_label()), (LABEL_NODE, owner.node.to_string())];
     let labels = labels.into_iter().map(|(key, value)| (key.to_owned(), value));
+    let labels = labels.chain(reuse::creator_labels(order)).chain([reuse::settings_label(shared)]);
     if shared.external.is_some() {
         return Err(RuntimeError::Failed(format!(
             "network {name} does not exist on {}; create it there with docker network create {name}, \
@@ -158,6 +167,44 @@ async fn create(
         Err(DockerResponseServerError { status_code: 409, .. }) | Ok(_) => Ok(name),
         Err(failure) => Err(not_created(&name, error(failure))),
     }
+}
+
+/// Removes a network that has another value of a setting, which engines can't change.
+///
+/// # Errors
+/// It is not the project's, or containers run in it.
+async fn remove_outdated(
+    engine: &Engine,
+    order: &TaskOrder,
+    (name, found): (&str, &Value),
+    setting: &str,
+) -> Result<(), RuntimeError> {
+    use ContainerSummaryStateEnum::{DEAD, EXITED, REMOVING};
+    let refused = |rest: String| {
+        let node = &order.owner.node;
+        Err(RuntimeError::Failed(format!(
+            "network {name} exists on {node} with another value of {setting}, {rest}"
+        )))
+    };
+    let is_of_other = reuse::creator(found).is_some_and(|job| job.project != order.job.project);
+    if is_of_other || own(std::slice::from_ref(found), &order.owner).is_empty() {
+        return refused(
+            "and was not made for this project; use another name, or external".to_owned(),
+        );
+    }
+    let attached =
+        engine.list(true, false, &[("network".to_owned(), vec![name.to_owned()])]).await?;
+    let users: BTreeSet<String> = attached
+        .into_iter()
+        .filter(|container| !matches!(container.state, Some(DEAD | EXITED | REMOVING)))
+        .map(|container| container.labels.unwrap_or_default().remove(LABEL_JOB))
+        .map(|job| job.unwrap_or_else(|| "containers without a job".to_owned()))
+        .collect();
+    if !users.is_empty() {
+        let users = Vec::from_iter(users).join(", ");
+        return refused(format!("and is in use; stop {users}, then run the job again"));
+    }
+    engine.remove_network(name).await.map_err(error)
 }
 
 /// Adds the remedy if the engine has run out of subnets, whatever status it gives that.

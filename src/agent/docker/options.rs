@@ -16,6 +16,8 @@ pub(super) struct Allowed {
     pub(super) volume_roots: Vec<PathBuf>,
     /// Whether they may be privileged, use devices, and the like.
     privileged: bool,
+    /// Whether every user of the cluster may start a privileged container here.
+    pub(super) is_unrestricted: bool,
     /// Where files of jobs are kept for them.
     pub(super) config_dir: PathBuf,
 }
@@ -25,6 +27,7 @@ impl Allowed {
         Self {
             volume_roots: config.volume_roots.clone(),
             privileged: config.allow_privileged,
+            is_unrestricted: config.allow_privileged && config.insecure,
             config_dir: config.data_dir.join("config"),
         }
     }

@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::client::Client as Engine;
 use super::engine::error;
+use super::reuse;
 use crate::agent::order::TaskOrder;
 use crate::agent::runtime::RuntimeError;
 use crate::model::job::{MountOptions, VolumeSource};
@@ -57,9 +58,8 @@ pub(super) async fn prepare_volumes(
         let how = order.spec.options.mounts.get(&volume.target).unwrap_or(&usual);
         let name = ClusterName::new(NameKind::Volume, text);
         let label = label(order, &name);
-        if label.is_none() && !how.external {
-            continue;
-        }
+        let has_settings = how.driver.is_some() || !how.driver_opts.is_empty();
+        let creator = has_settings.then(|| reuse::creator_labels(order)).into_iter().flatten();
         let path = format!("/volumes/{text}");
         let found = match engine.get::<Value>(&path).await {
             // The engine would begin with an empty one.
@@ -70,12 +70,13 @@ pub(super) async fn prepare_volumes(
                     order.owner.node
                 )));
             }
+            Err(RuntimeError::NotFound(_)) if label.is_none() && !has_settings => continue,
             Err(RuntimeError::NotFound(_)) => {
                 let request = VolumeCreateRequest {
                     name: Some(text.clone()),
                     driver: how.driver.clone(),
                     driver_opts: Some(how.driver_opts.clone().into_iter().collect()),
-                    labels: Some(label.into_iter().collect()),
+                    labels: Some(label.into_iter().chain(creator).collect()),
                     ..VolumeCreateRequest::default()
                 };
                 // Another task may have been faster.
@@ -85,6 +86,15 @@ pub(super) async fn prepare_volumes(
             found => found?,
         };
         check(order, &name, &found)?;
+        // In a job file, another mount of the job may state the settings.
+        let exact = order.spec.has_compose_defaults() && reuse::is_from_own_file(order, &found);
+        if let Some(setting) = reuse::volume_difference(how, &found, exact) {
+            return Err(RuntimeError::Failed(format!(
+                "volume {text} exists on {} with another value of {setting}, which can't be changed; \
+                 use another name, or save its data and remove the volume",
+                order.owner.node
+            )));
+        }
     }
     Ok(())
 }

@@ -85,7 +85,7 @@ pub const CLASSES: &[(&str, &str, Class)] = &[
     ("volumes", "source", Needs(HostPath, "with a path of the host")),
     ("volumes.tmpfs", "size mode options", Harmless),
     ("volumes.bind", "create_host_path propagation", Harmless),
-    ("volumes.volume", "nocopy", Harmless),
+    ("volumes.volume", "nocopy subpath", Harmless),
     ("volumes.volume", "external", Needs(Engine, "if no project owns it")),
     ("volumes.volume", "driver", Needs(Engine, "other than `local`")),
     ("volumes.volume", "driver_opts", Needs(Privileged, ALWAYS)),

@@ -12,7 +12,7 @@ use super::tree::{Node, Value};
 use super::workflow::{self, Around};
 use crate::limits::{
     ATTEMPTS_MAX, JOB_DELAY_MS_MAX, JOB_FILE_PATTERNS_MAX, JOB_TIME_MS_MAX, PLACEMENT_RULES_MAX,
-    PRIORITY_MAX, REPLICAS_MAX, TASKS_MAX,
+    PORTS_MAX, PRIORITY_MAX, REPLICAS_MAX, TASKS_MAX,
 };
 use crate::model::constraint::{Constraint, ConstraintError, Subject};
 use crate::model::job::{
@@ -327,6 +327,10 @@ fn named_tasks(item: &Item<'_>, report: &mut Report) -> Vec<TaskSpec> {
 
 /// Names and fixed host ports are unique in the job, since its tasks share a node.
 fn check_ports(tasks: &[TaskSpec], item: &Item<'_>, report: &mut Report) {
+    let count = tasks.iter().map(|task| task.ports.len()).sum();
+    if count > PORTS_MAX {
+        return super::ports::too_many(item, count, report);
+    }
     let mut names: BTreeMap<&PortName, String> = BTreeMap::new();
     let mut hosts: BTreeMap<(u16, Protocol), String> = BTreeMap::new();
     for task in tasks {

@@ -321,7 +321,8 @@ pub(super) const TASK: &[Key] = &[
     key(
         "legacy_environment",
         "marathon also sets Marathon's variables: PORT0, PORTS, MESOS_TASK_ID; PORT and \
-         PORT_<NAME> are then host ports; compose: no variables for ports",
+         PORT_<NAME> are then host ports; compose: no variables for ports, and the defaults of \
+         Compose for resources",
     ),
 ];
 
@@ -333,7 +334,7 @@ pub(super) const PORT: &[Key] = &[
     key_also(
         "address",
         &["host_ip"],
-        "IP address of the node on which it is published [default: the agent's --bind-address]",
+        "IP address of the node on which it is published, or a list [default: the agent's --bind-address]",
     ),
     key("name", "list form only: the port's name"),
     key("mode", "list form only: host"),
@@ -406,7 +407,7 @@ pub(super) const VOLUME: &[Key] = &[
     key("target", "an absolute path inside the task"),
     key("read_only", "true mounts it read-only"),
     key("bind", "type: bind only: create_host_path, propagation"),
-    key("volume", "type: volume only: nocopy, driver, driver_opts"),
+    key("volume", "type: volume only: nocopy, subpath, driver, driver_opts"),
     key("tmpfs", "type: tmpfs only: size, mode, options"),
 ];
 
@@ -425,6 +426,7 @@ pub(super) const BIND: &[Key] = &[
 /// Keys of `volume` in a volume.
 pub(super) const VOLUME_OF_ENGINE: &[Key] = &[
     key("nocopy", "true: a new volume stays empty [default: it gets what the image has there]"),
+    key("subpath", "mounts only this path of a named volume, which has to exist"),
     key("external", "true: it has to exist on the node [default: it is made]"),
     key("driver", "the engine's volume driver [default: local]"),
     key("driver_opts", "options of the driver; the agent needs --allow-privileged"),

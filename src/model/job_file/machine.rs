@@ -8,7 +8,7 @@ use super::task::{Texts, entry};
 use super::tree::Value;
 use crate::limits::{ENV_FILES_MAX, MAP_ENTRIES_MAX};
 use crate::model::budget::ExpansionBudget;
-use crate::model::env_file::{parse, parse_raw};
+use crate::model::env_file::{Dialect, parse, parse_after, parse_raw};
 
 /// The machine on which a job file is read, for what the file refers to there.
 pub trait Machine {
@@ -34,20 +34,23 @@ pub trait Machine {
 /// A machine with the variables of a `.env` file, which those of the environment take precedence over.
 pub(super) struct Defaults {
     machine: Box<dyn Machine>,
-    variables: BTreeMap<String, String>,
+    pub(super) variables: BTreeMap<String, String>,
 }
 
 impl Defaults {
-    /// With the file beside the first one, and what is wrong with it.
+    /// With the file beside the first one, and what is wrong with it. `given` takes precedence over it.
     pub(super) fn around(
         machine: Box<dyn Machine>,
+        given: &BTreeMap<String, String>,
         budget: &ExpansionBudget,
     ) -> (Self, Option<String>) {
         let (mut variables, mut problem) = (BTreeMap::new(), None);
         match machine.file(".env") {
             Ok(None) => {}
             Ok(Some(text)) => {
-                match parse(&text, &|name| machine.variable(name), &mut Vec::new(), budget) {
+                let look_up =
+                    |name: &str| machine.variable(name).or_else(|| given.get(name).cloned());
+                match parse(&text, Dialect::Compose, &look_up, &mut Vec::new(), budget) {
                     Ok(found) => variables.extend(found),
                     Err(mistake) => {
                         problem = Some(format!("line {}: {}", mistake.line, mistake.message))
@@ -56,6 +59,7 @@ impl Defaults {
             }
             Err(why) => problem = Some(format!("can't be read: {why}")),
         }
+        variables.extend(given.clone());
         (Self { machine, variables }, problem)
     }
 
@@ -95,8 +99,13 @@ struct EnvFile {
     raw: bool,
 }
 
-/// Reads the variables of all files; later ones win.
-pub(super) fn env_files(item: &Item<'_>, report: &mut Report) -> BTreeMap<String, String> {
+/// Reads the variables of all files; later ones win. Those of a Compose service can refer to earlier
+/// files, and to its `environment`.
+pub(super) fn env_files(
+    item: &Item<'_>,
+    environment: &BTreeMap<String, String>,
+    report: &mut Report,
+) -> BTreeMap<String, String> {
     let mut variables = BTreeMap::new();
     if report.machine.is_none() {
         let message = "names a file on your machine, which the API can't read; submit the job with \
@@ -110,7 +119,7 @@ pub(super) fn env_files(item: &Item<'_>, report: &mut Report) -> BTreeMap<String
     };
     for item in items.unwrap_or_default() {
         if let Some(file) = env_file(&item, report) {
-            add(&item, &file, &mut variables, report);
+            add(&item, &file, environment, &mut variables, report);
         }
     }
     variables
@@ -140,6 +149,7 @@ fn env_file(item: &Item<'_>, report: &mut Report) -> Option<EnvFile> {
 fn add(
     item: &Item<'_>,
     file: &EnvFile,
+    environment: &BTreeMap<String, String>,
     variables: &mut BTreeMap<String, String>,
     report: &mut Report,
 ) {
@@ -161,9 +171,14 @@ fn add(
         return item.wrong_as_written(report, ExpansionBudget::message());
     }
     let mut unset = Vec::new();
-    let read = match file.raw {
-        true => parse_raw(&text),
-        false => parse(&text, &|name| machine.variable(name), &mut unset, &report.budget),
+    let outer = |name: &str| machine.variable(name).or_else(|| environment.get(name).cloned());
+    let read = match (file.raw, report.filled) {
+        (true, false) => parse_raw(&text, &|_| Some(String::new())),
+        (true, true) => parse_raw(&text, &|name| report.budget.value(|| outer(name))),
+        (false, false) => parse(&text, Dialect::JobFile, &outer, &mut unset, &report.budget),
+        (false, true) => {
+            parse_after(variables, &text, Dialect::Compose, &outer, &mut unset, &report.budget)
+        }
     };
     for name in BTreeSet::from_iter(unset) {
         machine.warn(format!("{path}: variable {name} is not set; an empty text is used"));

@@ -1,12 +1,12 @@
 //! Reads ports, as a map or in Compose's list form.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use super::keys;
 use super::reader::{Fields, Item, Report, word};
 use super::tree::Value;
-use crate::limits::PORTS_MAX;
+use crate::limits::{PORT_ADDRESSES_MAX, PORTS_MAX};
 use crate::model::job::{PortSpec, Protocol};
 use crate::model::name::PortName;
 
@@ -14,14 +14,17 @@ const WANTED: &str = "a map from name to port, for example { http: 80 }, or Comp
 const WANTED_ONE: &str =
     "a port, for example 80, \"8080:80\", auto or { container: 80, host: 8080 }";
 
+/// What each port of a range takes of the budget for expansions.
+const RANGE_PORT_BYTES: usize = 64;
+
 /// An entry of the list.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-struct Port {
-    container: Option<u16>,
-    host: Option<u16>,
-    protocol: Protocol,
-    /// The address of the host on which it is published.
-    address: Option<IpAddr>,
+pub(super) struct Port {
+    pub(super) container: Option<u16>,
+    pub(super) host: Option<u16>,
+    pub(super) protocol: Protocol,
+    /// The addresses of the host on which it is published.
+    pub(super) addresses: Vec<IpAddr>,
 }
 
 /// The ports of a task, with their addresses if they have some.
@@ -29,16 +32,18 @@ struct Port {
 pub(super) struct Ports {
     pub(super) list: Vec<PortSpec>,
     pub(super) addresses: BTreeMap<PortName, IpAddr>,
+    pub(super) further_addresses: BTreeMap<PortName, Vec<IpAddr>>,
 }
 
 /// Reads the ports. `listener` is set if the task itself listens on the host's ports.
 pub(super) fn read(item: &Item<'_>, listener: Option<&str>, report: &mut Report) -> Ports {
     let mut ports = Ports::default();
     if let Value::List(_) = &item.node.value {
+        let mut names = BTreeSet::new();
         for item in item.list(report, PORTS_MAX, WANTED).unwrap_or_default() {
             for (name, port) in from_list(&item, report).unwrap_or_default() {
                 // One port may be published more than once.
-                let is_taken = ports.list.iter().any(|known| known.name == name);
+                let is_taken = !names.insert(name.clone());
                 let own = port.host.filter(|_| is_taken && !is_named(&item));
                 let name =
                     own.and_then(|host| format!("{name}-{host}").parse().ok()).unwrap_or(name);
@@ -77,6 +82,7 @@ pub(super) fn read(item: &Item<'_>, listener: Option<&str>, report: &mut Report)
     // Ranges count with each of their ports.
     if ports.list.len() > PORTS_MAX {
         too_many(item, ports.list.len(), report);
+        ports.list.truncate(PORTS_MAX);
     }
     ports
 }
@@ -85,7 +91,7 @@ fn is_named(item: &Item<'_>) -> bool {
     item.node.get("name").is_some()
 }
 
-fn too_many(item: &Item<'_>, count: usize, report: &mut Report) {
+pub(super) fn too_many(item: &Item<'_>, count: usize, report: &mut Report) {
     item.wrong(report, format!("{count} ports exceed the maximum of {PORTS_MAX}"));
 }
 
@@ -98,8 +104,8 @@ fn add(
     listener: Option<&str>,
     report: &mut Report,
 ) {
-    let Port { mut container, host, protocol, address } = port;
-    if let (Some(listener), Some(address)) = (listener, address) {
+    let Port { mut container, host, protocol, addresses } = port;
+    if let (Some(listener), Some(address)) = (listener, addresses.first()) {
         let message = format!(
             "{listener} listens on the host itself; set {address} in its own configuration, and \
              only the port here"
@@ -120,13 +126,19 @@ fn add(
         container = None;
     }
     // An unspecified address means all on which the agent publishes ports.
-    if let Some(address) = address.filter(|address| !address.is_unspecified()) {
-        ports.addresses.insert(name.clone(), address);
+    if let [first, further @ ..] = addresses.as_slice()
+        && !addresses.iter().any(IpAddr::is_unspecified)
+    {
+        ports.addresses.insert(name.clone(), *first);
+        if !further.is_empty() {
+            ports.further_addresses.insert(name.clone(), further.to_vec());
+        }
     }
     ports.list.push(PortSpec { name, container, host, protocol });
 }
 
-fn from_list(item: &Item<'_>, report: &mut Report) -> Option<Vec<(PortName, Port)>> {
+/// Reads an entry of the list form.
+pub(super) fn from_list(item: &Item<'_>, report: &mut Report) -> Option<Vec<(PortName, Port)>> {
     let found = if let Value::Map(_) = &item.node.value {
         let fields = item.fields(report, WANTED_ONE)?;
         let name = match fields.get("name") {
@@ -178,8 +190,13 @@ fn long(fields: &Fields<'_>, item: &Item<'_>, in_list: bool, report: &mut Report
         port.protocol = protocol(&item, &text, report)?;
     }
     if let Some(item) = fields.one_of(report, &["address", "host_ip"]) {
-        let text = item.text(report, "an IP address")?;
-        port.address = Some(address(&item, &text, report)?);
+        for item in item.list_or_one(report, PORT_ADDRESSES_MAX, "an IP address, or a list")? {
+            let text = item.text(report, "an IP address")?;
+            let address = address(&item, &text, report)?;
+            if !port.addresses.contains(&address) {
+                port.addresses.push(address);
+            }
+        }
     }
     if let Some(mode) = fields.get("mode")
         && mode.text(report, "host")? != "host"
@@ -196,7 +213,7 @@ fn long(fields: &Fields<'_>, item: &Item<'_>, in_list: bool, report: &mut Report
 }
 
 fn protocol(item: &Item<'_>, text: &str, report: &mut Report) -> Option<Protocol> {
-    match text {
+    match text.to_ascii_lowercase().as_str() {
         "tcp" => Some(Protocol::Tcp),
         "udp" => Some(Protocol::Udp),
         _ => {
@@ -275,8 +292,9 @@ fn short(item: &Item<'_>, report: &mut Report) -> Option<Vec<Port>> {
         container: Some(number).filter(|number| *number > 0),
         host: host.as_ref().and_then(|host| host.clone().nth(i)),
         protocol,
-        address,
+        addresses: address.into_iter().collect(),
     };
+    report.spend(item.at(), &item.path, (container.len() - 1) * RANGE_PORT_BYTES)?;
     Some(container.enumerate().map(port).collect())
 }
 
@@ -306,7 +324,9 @@ fn range(
     }
     if usize::from(last - first) >= PORTS_MAX {
         let count = usize::from(last - first) + 1;
-        let message = format!("{text} has {count} ports; the maximum of a task is {PORTS_MAX}");
+        let message = format!(
+            "{text} has {count} ports; use at most {PORTS_MAX}, or network_mode: host without ports"
+        );
         item.wrong(report, message);
         return None;
     }

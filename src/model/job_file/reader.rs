@@ -27,7 +27,7 @@ pub(super) struct Report {
     pub(super) machine: Option<Box<dyn Machine>>,
     /// The number of the file that is being parsed.
     pub(super) file: u16,
-    /// Whether its variables are filled in.
+    /// Whether it is a Compose file, whose variables are filled in.
     pub(super) filled: bool,
     /// Once it is exceeded, the next problem says so, and is the last: others would follow from it.
     pub(super) budget: ExpansionBudget,
@@ -233,6 +233,9 @@ impl<'n> Item<'n> {
     }
 
     pub(super) fn truth(&self, report: &mut Report) -> Option<bool> {
+        if let Some(is) = self.node.compose_boolean().filter(|_| report.filled) {
+            return Some(is);
+        }
         match &self.node.value {
             Value::Bool(is) => Some(*is),
             Value::Text(text) if text == "true" || text == "false" => Some(text == "true"),
@@ -266,7 +269,7 @@ impl<'n> Item<'n> {
     /// Reads a size like Compose: K, M and G are powers of 1024, in upper and lower case.
     pub(super) fn bytes_of_compose(&self, report: &mut Report, least: u64) -> Option<u64> {
         let text = self.text(report, "a size, for example 256m")?;
-        match text.to_lowercase().replace('i', "").parse() {
+        match text.to_lowercase().replace(['i', ' '], "").parse() {
             Ok(Bytes(value)) => self.at_least(report, value, least),
             // Reports the text as it was written.
             Err(_) => self.bytes(report, least),

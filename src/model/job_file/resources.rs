@@ -17,6 +17,8 @@ struct Places<'n> {
 /// The resources of a task, and its maximum number of processes as `deploy` has it.
 pub(super) fn read(fields: &Fields<'_>, report: &mut Report) -> (ResourceRequest, Option<u64>) {
     let places = places(fields, report);
+    let is_compose = fields.get("legacy_environment").is_some_and(|item| item.whole() == "compose");
+    let unreserved = is_compose.then_some(0);
     let own_cpu = places.own.as_ref().and_then(|map| map.one_of(report, &["cpu", "cpus"]));
     let cpu = one(report, [own_cpu, inside(&places.deploy_reservations, "cpus")]);
     let limit = places.limits.as_ref().and_then(|map| map.one_of(report, &["cpu", "cpus"]));
@@ -44,7 +46,7 @@ pub(super) fn read(fields: &Fields<'_>, report: &mut Report) -> (ResourceRequest
         let (most, reserved) = (most as f64 / 1000.0, reserved as f64 / 1000.0);
         below(item, report, &most.to_string(), &reserved.to_string());
     }
-    let request = ResourceRequest::default().with_cpu(reserved, most);
+    let request = ResourceRequest::default().with_cpu(reserved.or(unreserved), most);
 
     let mut reserved = memory.as_ref().and_then(|item| bytes(item, report));
     let most = match &memory_limit {
@@ -54,6 +56,8 @@ pub(super) fn read(fields: &Fields<'_>, report: &mut Report) -> (ResourceRequest
             None
         }
         Some(item) => bytes(item, report),
+        // In a Compose file, a reservation is a soft limit.
+        None if report.filled => None,
         None => reserved,
     };
     if let (Some(reserved), Some(most), Some(item)) = (reserved, most, &memory_limit)
@@ -61,7 +65,7 @@ pub(super) fn read(fields: &Fields<'_>, report: &mut Report) -> (ResourceRequest
     {
         below(item, report, &Bytes(most).to_string(), &Bytes(reserved).to_string());
     }
-    let request = request.with_memory(reserved, most);
+    let request = request.with_memory(reserved.or(unreserved), most);
 
     let pids = inside(&places.deploy_limits, "pids")
         .and_then(|item| item.number(report, 1..=TASK_PIDS_MAX));

@@ -83,7 +83,7 @@ pub(super) fn read(name: TaskName, fields: &Fields<'_>, report: &mut Report) -> 
         (false, NetworkMode::Bridge | NetworkMode::None) => None,
     };
     let ports = fields.get("ports").map(|item| ports::read(&item, listener, report));
-    let ports::Ports { list: ports, addresses } = ports.unwrap_or_default();
+    let ports::Ports { list: ports, addresses, further_addresses } = ports.unwrap_or_default();
     let mut checks = |key: &str| {
         let checks = fields.get(key).map(|item| health::read(&item, &ports, report));
         let mut checks = checks.unwrap_or_default().into_iter();
@@ -99,6 +99,7 @@ pub(super) fn read(name: TaskName, fields: &Fields<'_>, report: &mut Report) -> 
     let options = container::read(fields, options::read(fields, pids, report), process, report);
     let mut options = TaskOptions {
         addresses,
+        further_addresses,
         healthchecks,
         readiness: further_readiness,
         tmpfs: volumes.tmpfs,
@@ -110,8 +111,10 @@ pub(super) fn read(name: TaskName, fields: &Fields<'_>, report: &mut Report) -> 
         secrets: secrets::read(fields, process, report),
         ..options
     };
-    let mut environment =
-        fields.get("env_file").map(|item| machine::env_files(&item, report)).unwrap_or_default();
+    let mut environment = fields
+        .get("env_file")
+        .map(|item| machine::env_files(&item, &BTreeMap::new(), report))
+        .unwrap_or_default();
     if let Some(item) = fields.get("environment") {
         environment.extend(text_map(&item, Texts::Environment, report));
         options.templates.environment = templates::environment(&item, report);

@@ -84,6 +84,32 @@ impl Node {
         Self::new(at, Value::Text(text.into()))
     }
 
+    /// A boolean as Compose reads it: also the words of YAML 1.1 in any case, as variables give them.
+    pub(super) fn compose_boolean(&self) -> Option<bool> {
+        match &self.value {
+            Value::Bool(is) => Some(*is),
+            Value::Text(text) => match text.to_ascii_lowercase().as_str() {
+                "true" | "yes" | "y" | "on" => Some(true),
+                "false" | "no" | "n" | "off" => Some(false),
+                _ => None,
+            },
+            _ => None,
+        }
+    }
+
+    /// The text of a string or a number.
+    pub(super) fn as_str(&self) -> Option<&str> {
+        if let Value::Text(text) | Value::Number(text) = &self.value { Some(text) } else { None }
+    }
+
+    pub(super) fn entries_mut(&mut self) -> &mut [Entry] {
+        if let Value::Map(entries) = &mut self.value { entries } else { &mut [] }
+    }
+
+    pub(super) fn get_mut(&mut self, key: &str) -> Option<&mut Node> {
+        self.entries_mut().iter_mut().find(|entry| entry.key == key).map(|entry| &mut entry.value)
+    }
+
     /// The keys and values of a map; nothing if it is none.
     pub(super) fn entries(&self) -> &[Entry] {
         if let Value::Map(entries) = &self.value { entries } else { &[] }

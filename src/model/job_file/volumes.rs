@@ -186,6 +186,7 @@ fn mount_options(fields: &Fields<'_>, source: &VolumeSource, report: &mut Report
     if let Some(volume) = volume {
         volume.check_keys(report, keys::VOLUME_OF_ENGINE, &[]);
         options.no_copy = volume.get("nocopy").and_then(|item| item.truth(report)).unwrap_or(false);
+        options.subpath = volume.get("subpath").and_then(|item| subpath(&item, source, report));
         options.external =
             volume.get("external").and_then(|item| item.truth(report)).unwrap_or(false);
         options.driver = volume.get("driver").and_then(|item| item.text(report, "a driver"));
@@ -194,6 +195,21 @@ fn mount_options(fields: &Fields<'_>, source: &VolumeSource, report: &mut Report
         options.driver_opts = given.unwrap_or_default();
     }
     options
+}
+
+fn subpath(item: &Item<'_>, source: &VolumeSource, report: &mut Report) -> Option<String> {
+    let text = item.text(report, "a path in the volume, for example logs/web")?;
+    let parts: Vec<&str> = text.split('/').filter(|part| !matches!(*part, "" | ".")).collect();
+    let path = parts.join("/");
+    if text.starts_with('/') || path_problem(&format!("/{path}")).is_some() {
+        item.wrong(
+            report,
+            format!("{text:?} is not a path in the volume; use a relative one without .."),
+        );
+    } else if *source == VolumeSource::Own && !path.is_empty() {
+        item.wrong(report, "applies to named volumes only; set source");
+    }
+    Some(path).filter(|path| !path.is_empty())
 }
 
 fn checked_target(item: &Item<'_>, path: String, report: &mut Report) -> Option<String> {

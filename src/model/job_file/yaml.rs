@@ -283,6 +283,9 @@ impl<'t> Builder<'t, '_> {
         if style != ScalarStyle::Plain || tag.and_then(Tag::core_suffix) == Some("str") {
             return Value::Text(text.to_owned());
         }
+        if self.merges && is_typed_in_compose(text) {
+            return Value::Number(text.to_owned());
+        }
         plain(text)
     }
 }
@@ -303,4 +306,15 @@ fn is_number(text: &str) -> bool {
     unsigned.starts_with(|c: char| c.is_ascii_digit() || c == '.')
         && unsigned.bytes().all(|b| b.is_ascii_digit() || b".eE+-".contains(&b))
         && unsigned.parse::<f64>().is_ok()
+}
+
+/// Whether Compose reads a scalar as a number or a date, beyond [`is_number`].
+fn is_typed_in_compose(text: &str) -> bool {
+    let in_radix = |(prefix, radix): (&str, u32)| {
+        text.strip_prefix(prefix).is_some_and(|digits| u64::from_str_radix(digits, radix).is_ok())
+    };
+    text.starts_with(|c: char| c.is_ascii_digit())
+        && ([("0x", 16), ("0o", 8), ("0b", 2)].into_iter().any(in_radix)
+            || is_number(&text.replace('_', ""))
+            || text.parse::<jiff::civil::Date>().is_ok())
 }

@@ -31,8 +31,10 @@ pub const JOB_FILE_PROBLEMS_MAX: usize = 100;
 pub const TASKS_MAX: usize = 32;
 /// Replicas of one job.
 pub const REPLICAS_MAX: u32 = 100_000;
-/// Ports of one task.
-pub const PORTS_MAX: usize = 64;
+/// Ports of one job; a range counts with each of its ports.
+pub const PORTS_MAX: usize = 2048;
+/// Addresses on which one port is published.
+pub const PORT_ADDRESSES_MAX: usize = 8;
 /// Volumes of one task.
 pub const VOLUMES_MAX: usize = 64;
 /// Environment variables of a task, or labels.

@@ -256,6 +256,7 @@ impl<'s> Fleet<'s> {
         let later = self.later.get_mut(&node.name);
         for used in std::iter::once(used).chain(later) {
             used.resources = used.resources.plus(ask.spec.reserved());
+            used.unreserved += u32::from(ask.spec.reserved().memory == 0);
             let ports = ports.iter().zip(ask.spec.ports());
             used.ports.extend(ports.map(|(number, port)| (*number, port.protocol)));
             used.gpus.extend(gpus.iter().copied());

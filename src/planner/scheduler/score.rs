@@ -184,7 +184,14 @@ pub(super) fn node(spec: &JobSpec, node: &Node, used: &NodeUse, crowd: &Crowd<'_
     // 0 for the first replica on a node, then -1/2, -2/3, …
     let apart = 1.0 / (1.0 + f64::from(crowd.on(&node.name))) - 1.0;
     let room = if crowd.fits_together(node, used) { 0.0 } else { TOO_SMALL_FOR_ALL };
-    packing(node.resources, used.resources.plus(spec.reserved())) + 3.0 * apart - room
+    let reserved = spec.reserved();
+    let packed = packing(node.resources, used.resources.plus(reserved));
+    // Replicas that reserve no memory never fill a node, so that best fit would put all on one.
+    let fit = match reserved.memory {
+        0 => (1.0 - packed) / (1.0 + f64::from(used.unreserved)),
+        _ => packed,
+    };
+    fit + 3.0 * apart - room
 }
 
 /// Best fit: prefers nodes that are fuller after this replica, so that large gaps remain (BestFit

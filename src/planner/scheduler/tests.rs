@@ -230,6 +230,18 @@ fn a_replica_stays_with_its_data_or_waits_and_says_why() {
 }
 
 #[test]
+fn jobs_that_reserve_no_memory_do_not_gather_on_one_node() {
+    let mut world = World::new(&[4000, 4000]);
+    let [first, second] = ["a", "b"].map(|name| {
+        let mut job = service(name, 1, 0, 50);
+        job.tasks[0].resources.memory_reserved = Some(0);
+        world.submit(&job);
+        world.place(name, 0, None).unwrap()
+    });
+    assert_ne!(first, second);
+}
+
+#[test]
 fn scaling_down_keeps_the_way_home() {
     let mut world = World::new(&[4000, 4000, 4000]);
     world.submit(&with_data(service("db", 2, 1000, 50)));

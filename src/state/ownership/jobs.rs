@@ -11,7 +11,6 @@ use crate::model::name::{JobId, ProjectName};
 use crate::model::ownership::{Claim, ClusterName, NameKind, names};
 use crate::model::powers::{Bounds, Power, UNLIMITED, beyond_project, over_host};
 use crate::model::quota::{Measure, Quota};
-use crate::model::resources::ResourceRequest;
 use crate::model::work::{self, Meter};
 use crate::state::apply::Change;
 use crate::state::format::THIRD;
@@ -98,10 +97,12 @@ impl State {
         if self.exceptions(&spec.id()).is_some_and(|kept| kept.powers.contains(&unlimited)) {
             return;
         }
-        let reserved = ResourceRequest::MEMORY_DEFAULT;
         Arc::make_mut(spec).each_part(|part| {
             for task in &mut part.tasks {
-                if task.runtime != TaskRuntime::Process && task.resources.names_no_memory() {
+                let has_no_limit = task.resources.names_no_memory()
+                    || (task.has_compose_defaults() && task.resources.memory.is_none());
+                if task.runtime != TaskRuntime::Process && has_no_limit {
+                    let reserved = task.resources.reserved().memory;
                     let request = std::mem::take(&mut task.resources);
                     task.resources = request.with_memory(Some(reserved), Some(max.max(reserved)));
                 }

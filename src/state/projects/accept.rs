@@ -127,6 +127,9 @@ impl State {
     /// A new job with the defaults of its project.
     pub(crate) fn with_defaults(&self, spec: &Arc<JobSpec>, origin: Origin) -> Arc<JobSpec> {
         let mut spec = self.with_owned_replicas(spec);
+        if origin == Origin::New {
+            self.fill_compose_defaults(&mut spec);
+        }
         if let Some(project) = self.projects.get(&spec.project).filter(|_| origin == Origin::New) {
             let settings = &project.settings;
             if settings.max_priority.is_some() || !settings.defaults.is_empty() {
@@ -135,6 +138,19 @@ impl State {
             self.limit_memory(&mut spec, &settings.max);
         }
         spec
+    }
+
+    /// A project's quota and defaults count by reservations, so that Compose services have those of
+    /// job files there.
+    fn fill_compose_defaults(&self, spec: &mut Arc<JobSpec>) {
+        if self.is_format_2() || !spec.all_tasks().any(|task| task.has_compose_defaults()) {
+            return;
+        }
+        let settings = self.projects.get(&spec.project).map(|project| &project.settings);
+        match settings.is_some_and(|own| own.has_quota() || !own.defaults.is_empty()) {
+            true => Arc::make_mut(spec).reserve_defaults(),
+            false => Arc::make_mut(spec).use_engine_cpu_weight(),
+        }
     }
 
     /// Refuses a job that adds to the jobs or volumes of its project beyond their maximum.

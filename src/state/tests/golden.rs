@@ -134,6 +134,7 @@ fn options_are_read_back_and_need_format_2() {
         .with_memory(Some(64 << 20), Some(128 << 20));
     let address = "127.0.0.1".parse().unwrap();
     task.options = TaskOptions {
+        further_addresses: Default::default(),
         templates: Default::default(),
         cpu_shares: Some(300),
         cpuset: Some("0-2".into()),
@@ -176,6 +177,7 @@ fn options_are_read_back_and_need_format_2() {
         mounts: [(
             "/data".into(),
             MountOptions {
+                subpath: None,
                 create: Some("/srv".into()),
                 propagation: Some("rslave".into()),
                 no_copy: true,

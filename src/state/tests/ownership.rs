@@ -263,6 +263,27 @@ fn no_way_back_brings_a_name_that_another_project_has_by_now() {
 }
 
 #[test]
+fn a_compose_service_reserves_nothing_unless_a_quota_or_an_older_server_counts() {
+    let stored = |format, name: &str, keys: &str| {
+        let mut state = cluster(format, true);
+        let spec = job(name, &format!("legacy_environment: compose, {keys}"));
+        let spec = crate::state::format::stored(spec, format).into();
+        let command = Command::SubmitJob { spec, if_version: None };
+        assert!(command.format() <= format);
+        ok(&mut state, command);
+        let spec = state.job(&id(name)).unwrap().spec();
+        assert_eq!(state.powers(spec), []);
+        let (reserved, task) = (spec.reserved(), &spec.tasks[0]);
+        (reserved.cpu_milli, reserved.memory >> 20, task.resources.memory, task.options.cpu_shares)
+    };
+    assert_eq!(stored(THIRD, "blog/web", ""), (0, 0, None, Some(1024)));
+    assert_eq!(stored(SECOND, "blog/web", ""), (100, 64, None, None));
+    assert_eq!(stored(THIRD, "shop/web", ""), (100, 64, Some(MAX), None));
+    let soft = "resources: { memory: 32Mi }, limits: { memory: unlimited }";
+    assert_eq!(stored(THIRD, "shop/web", soft), (100, 32, Some(MAX), None));
+}
+
+#[test]
 fn a_container_that_names_no_memory_is_limited_to_the_maximum() {
     let limit = |secure, keys| {
         let mut state = cluster(THIRD, secure);

@@ -6,7 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::keys::{self, Notes, check};
 use super::load::{texts, without_dots};
 use super::merge::as_map;
-use super::{Application, Choice, SecretValue, network, plain, service};
+use super::{
+    Application, Build, Choice, SecretValue, command, defaults, network, plain, selection, service,
+};
 use crate::limits::JOB_FILE_DOCUMENTS_MAX;
 use crate::model::job::JobSpec;
 use crate::model::job_file::job;
@@ -30,6 +32,9 @@ pub(super) struct Whole<'w> {
     home: String,
     /// The values of the secrets that services have named so far.
     pub(super) secrets: RefCell<BTreeMap<SecretName, SecretValue>>,
+    /// The builds of the services so far; none if nothing is to be built.
+    pub(super) builds: Option<RefCell<Vec<Build>>>,
+    pub(super) unbuilt: RefCell<Vec<String>>,
 }
 
 impl<'w> Whole<'w> {
@@ -68,12 +73,17 @@ impl<'w> Whole<'w> {
 }
 
 pub(super) fn application(
-    tree: &Node,
+    mut tree: Node,
     compose_project: String,
     choice: &Choice,
     report: &mut Report,
 ) -> Option<Application> {
     let mut notes = Notes::default();
+    for service in tree.get_mut("services").into_iter().flat_map(Node::entries_mut) {
+        defaults::remove(&mut service.value);
+        command::expand_shell_test(&service.key, &mut service.value, &mut notes);
+    }
+    let tree = &tree;
     let item = Item { node: tree, path: String::new() };
     let fields = item.fields(report, "a map that starts with services")?;
     check(&fields, keys::TOP, "", &mut notes, report);
@@ -96,7 +106,7 @@ pub(super) fn application(
         return None;
     }
     let all = tree.get("services").map(Node::entries).unwrap_or_default();
-    let active: Vec<&Entry> = all.iter().filter(|entry| is_wanted(entry, choice, report)).collect();
+    let active = selection::active(all, choice, report);
     let (directory, home) = match &report.machine {
         Some(machine) => (machine.directory(), machine.variable("HOME").unwrap_or_default()),
         None => Default::default(),
@@ -111,6 +121,8 @@ pub(super) fn application(
         directory,
         home,
         secrets: RefCell::default(),
+        builds: choice.build.then(RefCell::default),
+        unbuilt: RefCell::default(),
     };
     let mut names: BTreeMap<JobName, &str> = BTreeMap::new();
     for entry in all {
@@ -127,7 +139,7 @@ pub(super) fn application(
         }
     }
     let mut jobs = Vec::new();
-    for entry in &active {
+    for entry in selection::selected(&active, choice, report) {
         let Some(written) = service::job(&whole, entry, &mut notes, report) else { continue };
         let item = Item { node: &written, path: format!("services.{}", entry.key) };
         jobs.extend(job::read_item(&item, &project, report));
@@ -137,7 +149,16 @@ pub(super) fn application(
         report.add(tree.at, "services", "no service is active; add one, or --profile");
     }
     let (names, secrets) = (names.into_keys().collect(), whole.secrets.into_inner());
-    Some(Application { project, jobs, names, notes: notes.lines(), secrets })
+    let builds = whole.builds.unwrap_or_default().into_inner();
+    Some(Application {
+        project,
+        jobs,
+        names,
+        notes: notes.lines(),
+        secrets,
+        builds,
+        unbuilt: whole.unbuilt.into_inner(),
+    })
 }
 
 /// Reports services of one node that want the same port of it: one of them would wait for ever.
@@ -147,9 +168,12 @@ fn twice(whole: &Whole<'_>, active: &[&Entry], jobs: &[JobSpec], report: &mut Re
         for task in &job.tasks {
             for port in &task.ports {
                 let Some(host) = port.host else { continue };
-                let address = task.options.addresses.get(&port.name);
-                let place = (&job.placement.together, host, port.protocol, address);
-                let Some(other) = taken.insert(place, &job.name) else { continue };
+                let place = (&job.placement.together, host, port.protocol);
+                let Some(other) =
+                    taken.insert(place, &job.name).filter(|other| **other != job.name)
+                else {
+                    continue;
+                };
                 let own =
                     active.iter().find(|entry| whole.name_of(&entry.key) == job.name.as_str());
                 let at = own.map(|entry| entry.value.get("ports").map_or(entry.at, |node| node.at));
@@ -164,16 +188,6 @@ fn twice(whole: &Whole<'_>, active: &[&Entry], jobs: &[JobSpec], report: &mut Re
             }
         }
     }
-}
-
-/// Whether a service has no profile, or an active one.
-fn is_wanted(entry: &Entry, choice: &Choice, report: &Report) -> bool {
-    let profiles = entry.value.get("profiles").map(texts).unwrap_or_default();
-    let of_machine = report.machine.as_ref().and_then(|m| m.variable("COMPOSE_PROFILES"));
-    let of_machine = of_machine.unwrap_or_default();
-    let mut active = choice.profiles.iter().map(String::as_str).chain(of_machine.split(','));
-    profiles.is_empty()
-        || active.any(|active| active == "*" || profiles.iter().any(|one| one == active.trim()))
 }
 
 /// The services that one waits for until they have ended.

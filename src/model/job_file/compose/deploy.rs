@@ -1,20 +1,14 @@
 //! How many replicas a service has, where they run, and what follows when one ends.
 
 use super::keys::{self, Notes, check};
-use super::network;
 use super::service::{Service, Writer, is_empty};
+use super::{ports, restart};
 use crate::limits::{JOB_DELAY_MS_MAX, NODE_GPUS_MAX, TASK_OPTION_ITEMS_MAX};
 use crate::model::job_file::keys as job_keys;
-use crate::model::job_file::reader::{Fields, Item, Report, word};
+use crate::model::job_file::reader::{Item, Report, word};
 use crate::model::job_file::tree::{Node, Value};
 use crate::model::time::Millis;
 
-const RESTART_POLICY: &[job_keys::Key] = &[
-    job_keys::key("condition", "none, on-failure or any"),
-    job_keys::key("delay", "between attempts"),
-    job_keys::key("max_attempts", "before it gives up"),
-    job_keys::key("window", "in which attempts are counted"),
-];
 const UPDATE_CONFIG: &[job_keys::Key] = &[
     job_keys::key("parallelism", "replicas that are replaced at the same time"),
     job_keys::key("delay", "between them"),
@@ -88,16 +82,10 @@ pub(super) fn write(
     };
     let mut places = Places { map: Writer::at(job.place()), require: Vec::new() };
     let group = whole.groups.get(*name).filter(|_| kind != Kind::Global);
-    let has_port = network::publishes_fixed(fields);
     let replicas = part("replicas").or_else(|| fields.get("scale"));
-    if let Some(item) = replicas.as_ref().filter(|_| kind == Kind::Service && has_port)
-        && group.is_some()
-        && item.whole().parse::<u32>().is_ok_and(|replicas| replicas > 1)
-    {
-        let message = "can't all publish the same port of one node; leave the host's port out to have \
-                       one chosen for each, or run one";
-        item.wrong(report, message);
-    }
+    let count = replicas.as_ref().filter(|_| kind == Kind::Service);
+    let count = count.and_then(|item| item.whole().parse().ok()).unwrap_or(1);
+    let has_port = ports::write(service, count, job, notes, report);
     let one = |at| Node::new(at, Value::Number("1".to_owned()));
     match (kind, replicas) {
         (Kind::Global, _) => job.text("per", job.place(), "node"),
@@ -109,7 +97,11 @@ pub(super) fn write(
     if let Some(group) = group {
         places.map.text("together", job.place(), group);
     }
-    restart(kind, mode_word == "global-job", fields, part("restart_policy"), job, report);
+    let policy = restart::read(service, part("restart_policy"), report);
+    match kind {
+        Kind::Batch => restart::write_for_batch(name, policy, job, notes),
+        _ => restart::write(policy, mode_word == "global-job", job),
+    }
     let mut how = Writer::at(job.place());
     if let Some(item) = part("update_config").filter(|_| kind != Kind::Batch) {
         update(name, &item, has_port, &mut how, notes, report);
@@ -118,11 +110,19 @@ pub(super) fn write(
     if kind == Kind::Service && !how.has("order") {
         how.text("order", job.place(), "stop-first");
     }
-    if !how.is_empty() {
-        job.put("update", how.node());
+    let how = how.node();
+    // The delay lets clients move to another replica; without one, it only prolongs the gap.
+    if kind != Kind::Batch
+        && count <= 1
+        && how.get("order").and_then(Node::as_str) != Some("start-first")
+    {
+        job.text("shutdown_delay", job.place(), "0s");
+    }
+    if !how.entries().is_empty() {
+        job.put("update", how);
     }
     if let Some(item) = part("placement") {
-        placement(&item, &mut places, report);
+        placement(name, &item, &mut places, notes, report);
     }
     if let Some(item) = fields.get("platform").filter(|item| !is_empty(item)) {
         platform(&item, &mut places, report);
@@ -138,87 +138,6 @@ pub(super) fn write(
     }
     if !places.map.is_empty() {
         job.put("placement", places.map.node());
-    }
-}
-
-/// Compose starts a container again only if asked to. Here, one that fails is, and one that ends
-/// with exit code 0 is complete, unless `restart` says otherwise.
-fn restart(
-    kind: Kind,
-    once: bool,
-    fields: &Fields<'_>,
-    policy: Option<Item<'_>>,
-    job: &mut Writer,
-    report: &mut Report,
-) {
-    let at = job.place();
-    let mut restart = Writer::at(at);
-    let ends = |restart: &mut Writer| {
-        if kind != Kind::Batch {
-            restart.text("condition", at, "on-failure");
-        }
-    };
-    let number = |number: &str| Node::new(at, Value::Number(number.to_owned()));
-    let never = |job: &mut Writer, restart: &mut Writer| {
-        restart.put("attempts", number("0"));
-        if kind != Kind::Batch {
-            let mut reschedule = Writer::at(at);
-            reschedule.put("attempts", number("0"));
-            job.put("reschedule", reschedule.node());
-        }
-    };
-    if let Some(item) = policy {
-        let Some(policy) = item.fields(report, "a map, for example { condition: any }") else {
-            return;
-        };
-        policy.check_keys(report, RESTART_POLICY, &[]);
-        restart.copy("attempts", policy.get("max_attempts"));
-        restart.copy("delay", policy.get("delay"));
-        restart.copy("within", policy.get("window").filter(|item| item.whole() != "0s"));
-        let condition = policy.get("condition");
-        match condition.as_ref().map(|item| item.whole()).as_deref() {
-            Some("none") => {
-                restart = Writer::at(at);
-                never(job, &mut restart);
-                ends(&mut restart);
-            }
-            Some("on-failure") => ends(&mut restart),
-            None | Some("any") if !once => {}
-            None | Some("any") => ends(&mut restart),
-            Some(other) => {
-                if let Some(item) = &condition {
-                    word(item, report, other, &["none", "on-failure", "any"]);
-                }
-            }
-        }
-    } else {
-        let item = fields.get("restart").filter(|item| !is_empty(item));
-        let text = item.as_ref().map(|item| item.whole().into_owned());
-        match text.as_deref() {
-            None => ends(&mut restart),
-            Some("no" | "false") => {
-                never(job, &mut restart);
-                ends(&mut restart);
-            }
-            Some("always" | "unless-stopped") if kind != Kind::Batch => {
-                let mut reschedule = Writer::at(at);
-                reschedule.text("attempts", at, "unlimited");
-                job.put("reschedule", reschedule.node());
-            }
-            Some(text) if text.starts_with("on-failure") => {
-                if let Some((_, attempts)) = text.split_once(':') {
-                    restart.put("attempts", number(attempts));
-                }
-                ends(&mut restart);
-            }
-            // Others wait until it has ended, so that it is not meant.
-            Some("always" | "unless-stopped") => restart.put("attempts", number("3")),
-            // The reader says what is wrong.
-            Some(_) => return job.copy("restart", item),
-        }
-    }
-    if !restart.is_empty() {
-        job.put("restart", restart.node());
     }
 }
 
@@ -267,7 +186,13 @@ fn update(
     }
 }
 
-fn placement(item: &Item<'_>, places: &mut Places, report: &mut Report) {
+fn placement(
+    name: &str,
+    item: &Item<'_>,
+    places: &mut Places,
+    notes: &mut Notes,
+    report: &mut Report,
+) {
     let Some(fields) = item.fields(report, "a map, for example { constraints: [] }") else {
         return;
     };
@@ -282,17 +207,33 @@ fn placement(item: &Item<'_>, places: &mut Places, report: &mut Report) {
         let subject = parts.and_then(|(left, _)| subject(left));
         match (subject, parts) {
             (Some(subject), Some((_, value))) => {
+                let value = match (subject.as_str(), value) {
+                    ("attr.arch", "amd64") => "x86_64",
+                    ("attr.arch", "arm64") => "aarch64",
+                    _ => value,
+                };
                 places.require.push(Node::text(item.at(), format!("{subject} {operator} {value}")));
             }
-            (None, Some(("node.role", "worker"))) if operator == "==" => {}
-            (None, Some(("node.role", _))) => {
-                let message = "is not possible: nodes have no role; start the agent with --attr \
-                               role=manager, and use node.labels.role";
-                item.wrong(report, message);
+            (None, Some(("node.role", role))) => {
+                let excluded = match (operator, role.to_ascii_lowercase().as_str()) {
+                    ("==", "worker") => {
+                        notes
+                            .add(name, "node.role == worker has no effect: every node is a worker");
+                        continue;
+                    }
+                    ("==", "manager") | ("!=", "worker") => "worker",
+                    (_, "manager") => "manager",
+                    _ => {
+                        word(&item, report, role, &["manager", "worker"]);
+                        continue;
+                    }
+                };
+                places.require.push(Node::text(item.at(), format!("attr.role != {excluded}")));
+                notes.add(name, format!("node.role {operator} {role} allows all nodes but those with --attr role={excluded}"));
             }
             _ => {
                 let message = format!(
-                    "{text:?} is not a constraint; use node.hostname, node.labels.KEY, \
+                    "{text:?} is not a constraint; use node.hostname, node.role, node.labels.KEY, \
                      node.platform.os or node.platform.arch, with == or !="
                 );
                 item.wrong(report, message);

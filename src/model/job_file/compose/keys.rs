@@ -40,7 +40,7 @@ const fn refused(name: &'static str, text: &'static str) -> Key {
 }
 
 const CPU: &str = "use cpus";
-const SWAP: &str = "use mem_limit; tasks have no swap";
+const SWAP: &str = "use mem_limit; it allows as much swap again";
 const DAEMON: &str = "set it in the Docker daemon.json of the node";
 const NAMES: &str = "services of one network reach each other by name";
 
@@ -51,7 +51,7 @@ pub const SERVICE: &[Key] = &[
     same("entrypoint", ""),
     same("environment", "also variables without a value, which come from your shell"),
     same("env_file", "read where the file is"),
-    same("ports", "mode: ingress and host are the same: published on the service's node"),
+    same("ports", "published on the service's node, or by proxies; see above"),
     same("volumes", "named volumes have the names that Compose gives them"),
     same("tmpfs", ""),
     same("shm_size", ""),
@@ -88,18 +88,18 @@ pub const SERVICE: &[Key] = &[
     same("ulimits", ""),
     same("runtime", ""),
     same("platform", "a constraint on nodes"),
-    same("pull_policy", "always, missing, never"),
+    same("pull_policy", "always, missing, never; daily, weekly and every_… are always"),
     same("profiles", "--profile, or COMPOSE_PROFILES"),
     same("scale", "the number of replicas"),
     same("cpus", ""),
     same("cpu_shares", ""),
     same("cpuset", ""),
     same("mem_limit", ""),
-    same("mem_reservation", ""),
+    same("mem_reservation", "a soft limit, and reserved on the node"),
     same("pids_limit", ""),
     same("deploy", "see below"),
     same("extends", ""),
-    none("build", "the image is taken as it is: orch builds none"),
+    same("build", "with orch run --build"),
     none(
         "container_name",
         "containers are named after their job and replica; the name is an alias",
@@ -153,7 +153,10 @@ pub const DEPLOY: &[Key] = &[
     same("resources", "limits, reservations, also of GPUs"),
     same("restart_policy", "takes precedence over restart"),
     same("update_config", "delay and monitor together: how long a replica must be ready"),
-    same("placement", "node.labels.KEY is the node's attribute KEY"),
+    same(
+        "placement",
+        "node.labels.KEY is the node's attribute KEY; a manager is any node without role=worker",
+    ),
     none("endpoint_mode", "a name always resolves to all replicas"),
     none("rollback_config", "orch goes back as update_config says"),
 ];
@@ -169,6 +172,37 @@ pub const TOP: &[Key] = &[
     same("include", ""),
     none("version", "Compose ignores it too"),
     refused("models", "run the model as a service, and set its address under environment"),
+];
+
+const BUILDER: &str = "build the image with docker compose build, and leave out --build";
+
+/// Keys of `build`.
+pub(super) const BUILD: &[Key] = &[
+    same("context", ""),
+    same("dockerfile", ""),
+    same("dockerfile_inline", ""),
+    same("args", ""),
+    same("target", ""),
+    same("labels", ""),
+    same("tags", ""),
+    same("cache_from", ""),
+    same("no_cache", ""),
+    same("pull", ""),
+    same("network", ""),
+    same("extra_hosts", ""),
+    same("shm_size", ""),
+    same("ulimits", ""),
+    same("platforms", ""),
+    refused("additional_contexts", BUILDER),
+    refused("cache_to", BUILDER),
+    refused("entitlements", BUILDER),
+    refused("isolation", BUILDER),
+    refused("no_cache_filter", BUILDER),
+    refused("privileged", BUILDER),
+    refused("provenance", BUILDER),
+    refused("sbom", BUILDER),
+    refused("secrets", BUILDER),
+    refused("ssh", BUILDER),
 ];
 
 /// Keys of a network, next to `services`.

@@ -4,14 +4,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use super::File;
-use super::merge::{as_map, merged, places, without_removed};
+use super::merge::{merged, places, without_removed};
+use super::{File, build, canonical};
 use crate::limits::{
     COMPOSE_EXTENDS_MAX, COMPOSE_FILES_MAX, JOB_FILE_DOCUMENTS_MAX, JOB_FILE_VALUES_MAX,
 };
-use crate::model::env_file::parse;
+use crate::model::env_file::{Dialect, parse};
 use crate::model::job_file::reader::Report;
-use crate::model::job_file::tree::{Entry, Merge, Node, Place, Value};
+use crate::model::job_file::tree::{Entry, Node, Place, Value};
 use crate::model::job_file::yaml;
 
 /// Where a file's paths begin, and what it knows besides the environment.
@@ -150,7 +150,14 @@ impl<'r> Loader<'r> {
                 return None;
             }
             self.fill(&mut document, "", scope);
-            self.environment(&mut document, scope);
+            for Entry { value: service, .. } in entries_of(&mut document, "services") {
+                canonical::service(service);
+                self.inherit(service.get_mut("environment"), scope);
+                self.inherit(
+                    service.get_mut("build").and_then(|build| build.get_mut("args")),
+                    scope,
+                );
+            }
             whole = Some(match whole {
                 Some(earlier) => merged("", earlier, document),
                 None => document,
@@ -201,32 +208,15 @@ impl<'r> Loader<'r> {
         }
     }
 
-    /// Variables without a value get that of the shell; if that has none, the service neither.
-    fn environment(&mut self, whole: &mut Node, scope: &Scope) {
-        for service in entries_of(whole, "services") {
-            let Value::Map(entries) = &mut service.value.value else { continue };
-            let Some(entry) = entries.iter_mut().find(|entry| entry.key == "environment") else {
-                continue;
-            };
-            let mut map = as_map(std::mem::replace(
-                &mut entry.value,
-                Node::new(Place::default(), Value::Null),
-            ));
-            if let Value::Map(variables) = &mut map.value {
-                for variable in variables.iter_mut() {
-                    if matches!(variable.value.value, Value::Null)
-                        && let Some(value) =
-                            self.report.budget.value(|| self.variable(&variable.key, scope))
-                    {
-                        variable.value.value = Value::Text(value);
-                    }
-                }
-                variables.retain(|variable| {
-                    variable.value.merge != Merge::Both
-                        || !matches!(variable.value.value, Value::Null)
-                });
+    /// Variables without a value get that of the shell, if it has one.
+    fn inherit(&self, variables: Option<&mut Node>, scope: &Scope) {
+        for variable in variables.into_iter().flat_map(Node::entries_mut) {
+            if matches!(variable.value.value, Value::Null)
+                && let Some(value) =
+                    self.report.budget.value(|| self.variable(&variable.key, scope))
+            {
+                variable.value.value = Value::Text(value);
             }
-            entry.value = map;
         }
     }
 
@@ -284,7 +274,7 @@ impl<'r> Loader<'r> {
             let Some(text) = self.text(item.at, "include", &path) else { continue };
             self.report.spend(item.at, "include", text.len())?;
             let look_up = |name: &str| self.variable(name, scope);
-            match parse(&text, &look_up, &mut Vec::new(), &self.report.budget) {
+            match parse(&text, Dialect::Compose, &look_up, &mut Vec::new(), &self.report.budget) {
                 Ok(found) => variables.extend(found),
                 Err(mistake) => {
                     let message = format!("{path}, line {}: {}", mistake.line, mistake.message);
@@ -434,7 +424,8 @@ impl<'r> Loader<'r> {
         }
         if above.len() == COMPOSE_EXTENDS_MAX {
             let message = format!(
-                "more than {COMPOSE_EXTENDS_MAX} services extend each other in a chain; extend a                  common one instead"
+                "more than {COMPOSE_EXTENDS_MAX} services extend each other in a chain; extend a \
+                 common one instead"
             );
             self.report.add(extends.at, "extends", message);
             return None;
@@ -482,13 +473,7 @@ impl<'r> Loader<'r> {
 
 /// The entries of a map in the tree.
 fn entries_of<'n>(whole: &'n mut Node, section: &str) -> impl Iterator<Item = &'n mut Entry> {
-    let entries = if let Value::Map(entries) = &mut whole.value { Some(entries) } else { None };
-    let found = entries.into_iter().flatten().find(|entry| entry.key == section);
-    let inside = found.and_then(|found| match &mut found.value.value {
-        Value::Map(entries) => Some(entries),
-        _ => None,
-    });
-    inside.into_iter().flatten()
+    whole.get_mut(section).into_iter().flat_map(Node::entries_mut)
 }
 
 /// A text, or a list of texts.
@@ -556,6 +541,7 @@ fn relocate(whole: &mut Node, directory: &str) {
         return;
     }
     for service in entries_of(whole, "services") {
+        service.value.get_mut("build").into_iter().for_each(build::add_default_context);
         relocate_service(&mut service.value, directory);
     }
     for section in ["secrets", "configs"] {
@@ -573,9 +559,17 @@ fn relocate_service(service: &mut Node, directory: &str) {
     for entry in entries.iter_mut().filter(|_| !directory.is_empty()) {
         match entry.key.as_str() {
             "env_file" => prefix(&mut entry.value, directory),
+            "build" => {
+                if let Some(context) = entry.value.get_mut("context")
+                    && !context.as_str().is_some_and(build::is_remote)
+                {
+                    prefix(context, directory);
+                }
+            }
             "volumes" => {
                 let Value::List(items) = &mut entry.value.value else { continue };
                 for item in items {
+                    let is_bind = item.get("type").and_then(Node::as_str) == Some("bind");
                     let source = match &mut item.value {
                         Value::Map(entries) => {
                             let mut entries = entries.iter_mut();
@@ -585,12 +579,13 @@ fn relocate_service(service: &mut Node, directory: &str) {
                     };
                     // Others are names of volumes.
                     let source = source.filter(|source| {
-                        matches!(&source.value, Value::Text(text) if text.starts_with('.'))
+                        matches!(&source.value, Value::Text(text) if is_bind || text.starts_with('.'))
                     });
                     if let Some(Value::Text(text)) = source.map(|source| &mut source.value) {
-                        let path = join(directory, text);
+                        let (path, rest) = text.split_at(text.find(':').unwrap_or(text.len()));
+                        let path = join(directory, path);
                         let dot = if path.starts_with(['/', '.', '~']) { "" } else { "./" };
-                        *text = format!("{dot}{path}");
+                        *text = format!("{dot}{path}{rest}");
                     }
                 }
             }

@@ -2,14 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::load::texts;
+use super::load::{texts, without_dots};
 use crate::model::job_file::tree::{Entry, Merge, Node, Value};
 
 /// Lists that replace those of earlier files instead of adding to them.
 const REPLACED: [&str; 3] = ["command", "entrypoint", "test"];
-/// Maps that can also be written as a list.
-const AS_MAPS: [&str; 7] =
-    ["environment", "labels", "sysctls", "depends_on", "networks", "args", "annotations"];
+/// Maps whose keys are names of the user, not keys of Compose.
+const NAMED: [&str; 5] = ["services", "networks", "volumes", "secrets", "configs"];
+/// Maps in which a later value replaces an earlier one, also if it is empty.
+const VALUES: [&str; 4] = ["environment", "labels", "args", "ulimits"];
 /// Lists of which two entries for the same thing are one.
 const BY_TARGET: [&str; 4] = ["volumes", "secrets", "configs", "devices"];
 
@@ -21,16 +22,17 @@ pub(super) fn merged(key: &str, earlier: Node, later: Node) -> Node {
         Merge::Remove => return later,
         Merge::Both => {}
     }
-    let (at, is_map) = (later.at, AS_MAPS.contains(&key));
-    let (earlier, later) = match is_map {
-        true => (as_map(earlier), as_map(later)),
-        false => (earlier, later),
-    };
+    let at = later.at;
+    let drivers = [&earlier, &later].map(|node| node.get("driver").and_then(Node::as_str));
+    if key == "logging" && matches!(drivers, [Some(one), Some(other)] if one != other) {
+        // The options of one driver mean nothing to another.
+        return later;
+    }
     let value = match (earlier.value, later.value) {
+        (_, later) if REPLACED.contains(&key) => later,
         // A key without a value says nothing.
         (earlier, Value::Null) => earlier,
-        (Value::Map(earlier), Value::Map(later)) => Value::Map(maps(earlier, later)),
-        (_, later) if REPLACED.contains(&key) => later,
+        (Value::Map(earlier), Value::Map(later)) => Value::Map(maps(key, earlier, later)),
         (Value::List(earlier), Value::List(later)) => Value::List(lists(key, earlier, later)),
         (Value::List(earlier), one @ (Value::Text(_) | Value::Number(_))) => {
             Value::List(lists(key, earlier, vec![Node::new(at, one)]))
@@ -48,20 +50,27 @@ pub(super) fn places(entries: &[Entry]) -> BTreeMap<String, usize> {
     entries.iter().enumerate().rev().map(|(place, entry)| (entry.key.clone(), place)).collect()
 }
 
-pub(super) fn maps(mut earlier: Vec<Entry>, later: Vec<Entry>) -> Vec<Entry> {
+fn maps(key: &str, mut earlier: Vec<Entry>, later: Vec<Entry>) -> Vec<Entry> {
     let mut places = places(&earlier);
     for entry in later {
         let place = *places.entry(entry.key.clone()).or_insert(earlier.len());
         match earlier.get_mut(place) {
             None => earlier.push(entry),
+            Some(known) if VALUES.contains(&key) => *known = entry,
             Some(known) => {
+                let key = if NAMED.contains(&key) { "" } else { &entry.key };
                 let before = std::mem::replace(&mut known.value, Node::new(entry.at, Value::Null));
-                known.value = merged(&entry.key, before, entry.value);
+                known.value = merged(key, before, entry.value);
                 known.at = entry.at;
             }
         }
     }
     earlier
+}
+
+/// Of several entries for the same thing, the last one in the place of the first.
+pub(super) fn without_duplicates(key: &str, items: Vec<Node>) -> Vec<Node> {
+    lists(key, Vec::new(), items)
 }
 
 fn lists(key: &str, mut earlier: Vec<Node>, later: Vec<Node>) -> Vec<Node> {
@@ -84,20 +93,20 @@ fn mark(key: &str, node: &Node) -> Option<String> {
     if key == "ports" {
         return port_mark(node);
     }
-    let text = |node: &Node| match &node.value {
-        Value::Text(text) | Value::Number(text) => Some(text.clone()),
-        _ => None,
-    };
-    if let Some(text) = text(node) {
-        let target = || {
-            let mut parts = text.split(':');
-            let source = parts.next().unwrap_or_default();
-            parts.next().unwrap_or(source).to_owned()
-        };
-        return Some(if BY_TARGET.contains(&key) { target() } else { text });
+    let field = |name: &str| node.get(name)?.as_str();
+    if !BY_TARGET.contains(&key) {
+        return node.as_str().or_else(|| field("path")).map(str::to_owned);
     }
-    let field = |name: &str| node.get(name).and_then(text);
-    BY_TARGET.contains(&key).then(|| field("target").or_else(|| field("source"))).flatten()
+    let target = match node.as_str() {
+        // `/dev/fuse:rwm` has permissions in the place of a target.
+        Some(text) => text.split(':').nth(1).filter(|part| part.starts_with('/')).unwrap_or(text),
+        None => field("target").or_else(|| field("source"))?,
+    };
+    Some(match key {
+        _ if target.starts_with('/') => without_dots(target),
+        "secrets" => format!("/run/secrets/{target}"),
+        _ => format!("/{target}"),
+    })
 }
 
 /// Address, host port, port and protocol, whether in short or long form.

@@ -6,12 +6,21 @@
 //! [`read`].
 
 mod application;
+mod build;
+mod canonical;
+mod command;
+mod defaults;
 mod deploy;
+mod environment;
+mod files;
 pub mod keys;
 mod load;
 mod merge;
 mod network;
+mod ports;
 mod project;
+mod restart;
+mod selection;
 mod service;
 mod storage;
 #[cfg(test)]
@@ -19,6 +28,8 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub use build::Build;
+pub use files::{dot_env, is_compose};
 pub use service::LABEL;
 
 use self::application::application;
@@ -26,7 +37,6 @@ use self::load::Loader;
 use super::machine::{Defaults, Machine};
 use super::reader::Report;
 use super::tree::Place;
-use super::yaml;
 use crate::model::job::JobSpec;
 use crate::model::name::{JobName, ProjectName};
 use crate::model::problem::Problem;
@@ -48,6 +58,12 @@ pub struct Choice {
     pub project: Option<ProjectName>,
     /// The active profiles; `*` is all.
     pub profiles: Vec<String>,
+    /// The services to run, with those that they depend on [default: all].
+    pub only: Vec<String>,
+    /// Whether images are built.
+    pub build: bool,
+    /// Variables that take precedence over the `.env` beside the first file.
+    pub variables: BTreeMap<String, String>,
 }
 
 /// The jobs of all services.
@@ -63,6 +79,10 @@ pub struct Application {
     pub notes: Vec<String>,
     /// The secrets of its services whose values are on this machine.
     pub secrets: BTreeMap<SecretName, SecretValue>,
+    /// The images to build first.
+    pub builds: Vec<Build>,
+    /// The images that only a build provides, if none is asked for.
+    pub unbuilt: Vec<String>,
 }
 
 /// The value of a secret, on its way to the cluster.
@@ -90,16 +110,6 @@ pub fn plain(name: &str) -> String {
     name.trim_matches('-').to_owned()
 }
 
-/// Whether a text is a Compose file, and no job file.
-pub fn is_compose(text: &str) -> bool {
-    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-    let documents = yaml::documents_to_merge(text, &mut Report::default());
-    documents.first().is_some_and(|first| {
-        let has = |key: &str| first.get(key).is_some();
-        (has("services") || has("include")) && !has("job")
-    })
-}
-
 /// Reads the files of an application, merged in their order, on the machine where they are.
 ///
 /// # Errors
@@ -110,7 +120,7 @@ pub fn read(
     choice: &Choice,
 ) -> Result<Application, Refused> {
     let mut report = Report::default();
-    let (mut machine, problem) = Defaults::around(machine, &report.budget);
+    let (mut machine, problem) = Defaults::around(machine, &choice.variables, &report.budget);
     let named = project::name(&given, choice, &machine, &report.budget);
     machine.set("COMPOSE_PROJECT_NAME", &named);
     report.machine = Some(Box::new(machine));
@@ -121,7 +131,7 @@ pub fn read(
     let mut loader = Loader::new(&mut report);
     let tree = loader.load(given);
     let files = loader.files;
-    let found = tree.and_then(|tree| application(&tree, named, choice, &mut report));
+    let found = tree.and_then(|tree| application(tree, named, choice, &mut report));
     for (i, file) in (0..).zip(&files) {
         report.explain_spaces(i, &file.text);
     }

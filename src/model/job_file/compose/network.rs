@@ -9,7 +9,7 @@ use super::plain;
 use super::service::{Service, Writer, is_empty};
 use crate::limits::TASK_OPTION_ITEMS_MAX;
 use crate::model::job_file::keys as job_keys;
-use crate::model::job_file::reader::{Fields, Item, Report};
+use crate::model::job_file::reader::{Item, Report};
 use crate::model::job_file::tree::{Entry, Node, Value};
 
 /// The network of services that name none.
@@ -172,16 +172,20 @@ pub(super) fn write(
 }
 
 /// The name that something has outside the file, if it is external.
-pub(super) fn external(key: &str, declared: &Node) -> Option<String> {
-    let external = declared.get("external")?;
-    let own = || declared.get("name").and_then(|name| texts(name).pop());
-    match &external.value {
-        Value::Bool(true) => Some(own().unwrap_or_else(|| key.to_owned())),
-        Value::Text(text) if text == "true" => Some(own().unwrap_or_else(|| key.to_owned())),
-        // The older form.
-        Value::Map(_) => external.get("name").and_then(|name| texts(name).pop()),
-        _ => None,
-    }
+pub(super) fn external(key: &str, declared: &Item<'_>, report: &mut Report) -> Option<String> {
+    let node = declared.node.get("external")?;
+    let is_external = match &node.value {
+        Value::Null => false,
+        // The older form, with the name in it.
+        Value::Map(_) => true,
+        _ => Item { node, path: format!("{}.external", declared.path) }.truth(report)?,
+    };
+    is_external.then(|| given_name(node).or(given_name(declared.node)).unwrap_or(key).to_owned())
+}
+
+/// The `name` of a network, volume or secret.
+pub(super) fn given_name(declared: &Node) -> Option<&str> {
+    declared.get("name")?.as_str().filter(|name| !name.is_empty())
 }
 
 /// Writes how a network is made.
@@ -198,7 +202,7 @@ fn settings(
     let item = Item { node: declared, path: format!("networks.{key}") };
     let Some(fields) = item.fields(report, "a map, for example { internal: true }") else { return };
     check(&fields, keys::NETWORK, "", notes, report);
-    if let Some(name) = external(key, declared) {
+    if let Some(name) = external(key, &item, report) {
         return network.text("external", declared.at, name);
     }
     if let Some(driver) = fields.get("driver").filter(|driver| !is_empty(driver)) {
@@ -212,7 +216,7 @@ fn settings(
             driver.wrong(report, message);
         }
     }
-    network.copy("name", fields.get("name"));
+    network.copy("name", fields.get("name").filter(|name| !is_empty(name)));
     network.copy("internal", fields.get("internal"));
     network.copy("ipv6", fields.get("enable_ipv6"));
     network.copy("driver_opts", fields.get("driver_opts"));
@@ -225,64 +229,4 @@ fn settings(
         &[],
     );
     network.copy("subnets", ipam.get("config"));
-}
-
-/// Whether a service has a certain port of the host.
-pub(super) fn publishes_fixed(fields: &Fields<'_>) -> bool {
-    let ports = fields.get("ports");
-    let Some(Value::List(items)) = ports.map(|item| &item.node.value) else { return false };
-    items.iter().any(|port| match &port.value {
-        Value::Text(text) => {
-            let mut parts = text.rsplitn(3, ':').skip(1);
-            parts.next().is_some_and(|host| !host.is_empty())
-        }
-        _ => port.get("published").is_some_and(|host| texts(host).iter().any(|t| !t.is_empty())),
-    })
-}
-
-/// Writes the ports. On the host's network, a service listens on its own ones.
-pub(super) fn ports(fields: &Fields<'_>, job: &mut Writer, report: &mut Report) {
-    let Some(item) = fields.get("ports") else { return };
-    let Value::List(items) = &item.node.value else { return job.copy("ports", Some(item)) };
-    let on_host = fields.get("network_mode").is_some_and(|mode| mode.whole() == "host");
-    let mut ports = Vec::new();
-    for (i, port) in items.iter().enumerate() {
-        let mut port = port.clone();
-        let long = matches!(port.value, Value::Map(_));
-        if let Value::Map(entries) = &mut port.value {
-            entries.retain(|entry| match entry.key.as_str() {
-                // Both are published on the node of the service.
-                "mode" => !matches!(&entry.value.value, Value::Text(t) if t == "ingress"),
-                "published" | "host_ip" => {
-                    !matches!(&entry.value.value, Value::Text(t) if t.is_empty())
-                }
-                _ => true,
-            });
-            if let Some(strange) = entries.iter().find(|entry| entry.key == "app_protocol") {
-                let field = format!("{}[{i}].app_protocol", item.path);
-                report.add(strange.at, &field, "is not supported; remove it, it has no effect");
-            }
-        }
-        // An empty address, mostly from a variable, is none.
-        if let Value::Text(text) = &mut port.value
-            && let Some(rest) = text.strip_prefix(':')
-        {
-            *text = rest.to_owned();
-        }
-        if on_host {
-            let target = match long {
-                true => port.get("target").and_then(|target| texts(target).pop()),
-                false => {
-                    texts(&port).pop().and_then(|text| Some(text.rsplit(':').next()?.to_owned()))
-                }
-            };
-            let Some(target) = target else { continue };
-            let number = target.split('/').next().unwrap_or_default();
-            port = Node::text(port.at, format!("{number}:{target}"));
-        }
-        ports.push(port);
-    }
-    if !ports.is_empty() {
-        job.put("ports", Node::new(item.at(), Value::List(ports)));
-    }
 }

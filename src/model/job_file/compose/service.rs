@@ -3,9 +3,8 @@
 
 use super::application::Whole;
 use super::keys::{self, Notes, check};
-use super::load::texts;
 use super::merge::as_map;
-use super::{deploy, network, storage};
+use super::{build, command, deploy, environment, network, storage};
 use crate::model::job_file::reader::{Fields, Item, Report};
 use crate::model::job_file::tree::{Entry, Node, Place, Value};
 
@@ -13,10 +12,7 @@ use crate::model::job_file::tree::{Entry, Node, Place, Value};
 pub const LABEL: &str = "compose.service";
 
 /// Keys that mean the same in a job file, in the same forms.
-const SAME: [&str; 35] = [
-    "image",
-    "env_file",
-    "environment",
+const SAME: [&str; 32] = [
     "tmpfs",
     "shm_size",
     "network_mode",
@@ -113,15 +109,8 @@ pub(super) fn job(
     let item = Item { node: &entry.value, path: format!("services.{name}") };
     let fields = item.fields(report, "a map, for example { image: nginx:1.27 }")?;
     check(&fields, keys::SERVICE, name, notes, report);
-    if fields.get("image").is_none() {
-        match fields.get("build") {
-            Some(build) => build.wrong(
-                report,
-                "alone is not possible: orch builds no images; build it, push it to where the nodes \
-                 get it from, and set image beside build",
-            ),
-            None => fields.missing(report, "image", "set the image to run"),
-        }
+    if fields.get("image").or(fields.get("build")).is_none() {
+        fields.missing(report, "image", "set the image to run, or build");
         return None;
     }
     let mut job = Writer::at(entry.at);
@@ -131,44 +120,28 @@ pub(super) fn job(
     for key in SAME {
         job.copy(key, fields.get(key).filter(|item| !is_empty(item)));
     }
-    for key in ["command", "entrypoint"] {
-        if let Some(item) = fields.get(key) {
-            // An empty text resets what the image has.
-            let value =
-                if is_empty(&item) { Value::List(Vec::new()) } else { item.node.value.clone() };
-            job.put(key, Node::new(item.at(), value));
-        }
-    }
+    build::write(&service, &mut job, notes, report);
+    command::write(&service, &mut job, report);
+    environment::write(&service, &mut job, report);
+    environment::note_numbers(&service, notes);
     job.text("legacy_environment", entry.at, "compose");
-    pull_policy(&service, &mut job, notes);
     healthcheck(&service, &mut job, notes);
     labels(&service, &mut job);
     depends_on(&service, &mut job, notes, report);
     deploy::write(&service, &mut job, notes, report);
     network::write(&service, &mut job, notes, report);
-    network::ports(fields, &mut job, report);
     storage::volumes(&service, &mut job, notes, report);
-    storage::files(&service, &mut job, report);
+    storage::files(&service, &mut job, notes, report);
     Some(job.node())
 }
 
 fn is_yes(node: &Node) -> bool {
-    matches!(&node.value, Value::Bool(true)) || texts(node) == ["true"]
+    node.compose_boolean() == Some(true)
 }
 
 /// Whether a value is an empty text, mostly from a variable that is not set.
 pub(super) fn is_empty(item: &Item<'_>) -> bool {
     matches!(&item.node.value, Value::Text(text) if text.is_empty())
-}
-
-fn pull_policy(service: &Service<'_>, job: &mut Writer, notes: &mut Notes) {
-    let Service { name, fields, .. } = service;
-    let Some(item) = fields.get("pull_policy").filter(|item| !is_empty(item)) else { return };
-    if item.whole() == "build" {
-        notes.add(name, "pull_policy: build has no effect: the image is taken as it is");
-    } else {
-        job.copy("pull_policy", Some(item));
-    }
 }
 
 /// Without a test, Compose has the engine run the image's own check with other times.

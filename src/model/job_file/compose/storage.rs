@@ -6,8 +6,8 @@ use base64::engine::general_purpose::STANDARD;
 use super::SecretValue;
 use super::application::Whole;
 use super::keys::{self, Notes, check};
-use super::load::texts;
-use super::network::external;
+use super::load::{texts, without_dots};
+use super::network::{external, given_name};
 use super::service::{Service, Writer};
 use crate::limits::SECRET_BYTES_MAX;
 use crate::model::job_file::keys as job_keys;
@@ -38,6 +38,16 @@ pub(super) fn volumes(
             for (key, _, part) in map.each() {
                 match key {
                     "source" | "bind" | "volume" => {}
+                    "target" if part.node.as_str().is_some() => {
+                        volume.text(key, part.at(), without_dots(&part.whole()))
+                    }
+                    "tmpfs" => {
+                        let mut options = part.node.clone();
+                        if let Some(given) = options.get_mut("mode") {
+                            *given = mode(service, given, notes);
+                        }
+                        volume.put(key, options);
+                    }
                     "consistency" => notes.add(service, "consistency of a volume has no effect"),
                     _ => volume.copy(key, Some(part)),
                 }
@@ -54,9 +64,11 @@ pub(super) fn volumes(
             }
             let source = map.get("source").and_then(|source| texts(source.node).pop());
             let is_bind = map.get("type").is_some_and(|kind| kind.whole() == "bind");
-            source.map(|source| match is_bind && !source.starts_with(['/', '.', '~']) {
-                true => format!("./{source}"),
-                false => source,
+            source.filter(|source| !source.is_empty()).map(|source| {
+                match is_bind && !source.starts_with(['/', '.', '~']) {
+                    true => format!("./{source}"),
+                    false => source,
+                }
             })
         } else {
             let Some(text) = item.text(report, "a volume, for example \"data:/data\"") else {
@@ -68,11 +80,12 @@ pub(super) fn volumes(
                 Some(target) => (Some(first), target.to_owned()),
                 None => (None, first),
             };
-            volume.text("target", item.at(), target);
+            volume.text("target", item.at(), without_dots(&target));
+            let mut read_only = false;
             for option in parts.flat_map(|part| part.split(',')) {
                 match option {
-                    "ro" => volume.put("read_only", yes()),
-                    "rw" | "" => {}
+                    "ro" | "rw" => read_only = option == "ro",
+                    "" => {}
                     "nocopy" => engine.put("nocopy", yes()),
                     "z" | "Z" | "cached" | "delegated" | "consistent" => {
                         notes
@@ -88,6 +101,7 @@ pub(super) fn volumes(
                     }
                 }
             }
+            volume.put("read_only", Node::new(item.at(), Value::Bool(read_only)));
             if source.is_none() {
                 volume.text("type", item.at(), "volume");
             }
@@ -144,8 +158,8 @@ fn named(
         return;
     };
     check(&fields, keys::VOLUME, "", notes, report);
-    let given = || fields.get("name").and_then(|name| texts(name.node).pop());
-    let external = external(name, declared);
+    let given = || given_name(declared).map(str::to_owned);
+    let external = external(name, &declares, report);
     if external.is_some() {
         engine.put("external", Node::new(declared.at, Value::Bool(true)));
     }
@@ -168,7 +182,12 @@ fn named(
 }
 
 /// Writes `secrets` and `configs` as files.
-pub(super) fn files(service: &Service<'_>, job: &mut Writer, report: &mut Report) {
+pub(super) fn files(
+    service: &Service<'_>,
+    job: &mut Writer,
+    notes: &mut Notes,
+    report: &mut Report,
+) {
     let Service { whole, fields, .. } = service;
     let mut config = Writer::at(job.place());
     let mut secrets = Vec::new();
@@ -183,8 +202,11 @@ pub(super) fn files(service: &Service<'_>, job: &mut Writer, report: &mut Report
                 let known = ["source", "target", "uid", "gid", "mode"]
                     .map(|name| job_keys::key(name, "of the file"));
                 map.check_keys(report, &known, &[]);
-                for key in ["uid", "gid", "mode"] {
+                for key in ["uid", "gid"] {
                     file.copy(key, map.get(key));
+                }
+                if let Some(item) = map.get("mode") {
+                    file.put("mode", mode(service.name, item.node, notes));
                 }
                 let text = |key: &str| map.get(key).and_then(|item| texts(item.node).pop());
                 let Some(source) = text("source") else {
@@ -224,6 +246,24 @@ pub(super) fn files(service: &Service<'_>, job: &mut Writer, report: &mut Report
     }
 }
 
+/// Permissions. Compose takes a number without a leading zero as decimal; here that holds only if it
+/// can't be octal.
+fn mode(service: &str, given: &Node, notes: &mut Notes) -> Node {
+    if let Value::Number(text) = &given.value
+        && !text.starts_with('0')
+        && let Ok(decimal) = text.parse::<u32>()
+    {
+        if text.contains(['8', '9']) {
+            return Node::text(given.at, format!("{decimal:o}"));
+        }
+        notes.add(
+            service,
+            format!("mode: {text} is taken as 0{text}; Compose takes it as 0{decimal:o}"),
+        );
+    }
+    given.clone()
+}
+
 /// The secret of the project that a declared one is. Notes its value, unless it is external.
 fn secret(
     whole: &Whole<'_>,
@@ -231,7 +271,7 @@ fn secret(
     declared: &Item<'_>,
     report: &mut Report,
 ) -> Option<SecretName> {
-    let given = external(key, declared.node);
+    let given = external(key, declared, report);
     let name = given.as_deref().unwrap_or(key).parse::<SecretName>();
     let name = name.inspect_err(|error| declared.wrong(report, error.to_string())).ok()?;
     if given.is_none() && !whole.secrets.borrow().contains_key(&name) {
@@ -264,7 +304,7 @@ fn contents(whole: &Whole<'_>, item: &Item<'_>, report: &mut Report) -> Option<V
     let known = ["file", "environment", "content", "external", "name", "labels"]
         .map(|name| job_keys::key(name, "where it comes from"));
     fields.check_keys(report, &known, &[]);
-    if external(&item.path, item.node).is_some() {
+    if external(&item.path, item, report).is_some() {
         item.wrong(report, "is external: only secrets can be; use file, environment or content");
         return None;
     }

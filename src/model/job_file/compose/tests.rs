@@ -1,6 +1,9 @@
 //! Compose files as people write them, and what becomes of each part.
 
+mod defaults;
 mod expansion;
+mod selection;
+mod spellings;
 
 use std::collections::BTreeMap;
 
@@ -36,14 +39,32 @@ impl Machine for Here {
 
 /// Reads the first files, on a machine that has all of them.
 fn read_files(given: &[&str], files: &[(&str, &str)]) -> Result<Application, Refused> {
+    read_chosen(given, files, &Choice::default())
+}
+
+fn read_chosen(
+    given: &[&str],
+    files: &[(&str, &str)],
+    choice: &Choice,
+) -> Result<Application, Refused> {
     let here = Here(files.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect());
     let file = |name: &&str| File { name: (*name).to_owned(), text: here.0[*name].clone() };
-    read(given.iter().map(file).collect(), Box::new(here.clone()), &Choice::default())
+    read(given.iter().map(file).collect(), Box::new(here.clone()), choice)
 }
 
 #[track_caller]
 fn good(text: &str) -> Application {
     read_files(&["c.yaml"], &[("c.yaml", text)]).unwrap_or_else(|why| panic!("{:#?}", why.problems))
+}
+
+/// A file whose service `a` has these keys, and shares its network with `b`.
+fn with_keys(keys: &str) -> String {
+    format!("services: {{ a: {{ image: x, {keys} }}, b: {{ image: x }} }}\n")
+}
+
+#[track_caller]
+fn service(keys: &str) -> JobSpec {
+    good(&with_keys(keys)).jobs.remove(0)
 }
 
 #[track_caller]
@@ -225,7 +246,6 @@ fn every_key_is_honoured_or_named() {
         }
     }
     assert!(problems("services: { a: { image: x, imagge: y } }")[0].contains("did you mean"));
-    assert!(problems("services: { a: { build: . } }")[0].contains("orch builds no images"));
     assert!(problems("services: { a: 1 }")[0].contains("services.a"));
     assert!(problems("services: { a: { image: x, ports: 1 } }")[0].contains("services.a.ports"));
     assert!(!is_compose("job: a\nimage: b\n") && !is_compose("[") && !is_compose(""));
@@ -251,8 +271,8 @@ fn ports_volumes_and_networks_are_those_of_compose() {
     assert!(task.options.mounts["/e"].external);
     assert_eq!(task.options.mounts["/d"].create.as_deref(), Some("/srv/shop"));
     assert!(job(&found, "a").has_local_data() && !job(&found, "c").has_local_data());
-    assert_eq!(job(&found, "old").restart.attempts, 3);
-    let text = "services: { a: { image: x, ports: ['80:80'], scale: 2, volumes: [v:/v] } }\nvolumes: { v: }";
+    assert_eq!(job(&found, "old").restart.attempts, 10);
+    let text = "services: { a: { image: x, ports: ['80:80/udp'], scale: 2, volumes: [v:/v] } }\nvolumes: { v: }";
     assert!(problems(text)[0].contains("can't all publish the same port"));
     // The same port in short and long form is one.
     let (short, long) = ("ports: ['8080:80']", "ports: [{ target: 80, published: 8080 }]");

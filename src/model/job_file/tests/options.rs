@@ -99,8 +99,8 @@ fn ports_may_have_an_address_and_ranges() {
         ("ports: ['127.0.0.1:80']", "use \"127.0.0.1:80:80\", or \"127.0.0.1::80\""),
         ("ports: ['8000-8005:80']", "has 6 host ports for one port of the container"),
         ("ports: ['8000-8001:80-82']", "has 2 host ports for 3 of the container"),
-        ("ports: ['10000-20000:10000-20000']", "has 10001 ports; the maximum of a task is 64"),
-        ("ports: ['1-40', '41-80']", "80 ports exceed the maximum of 64"),
+        ("ports: ['10000-20000:10000-20000']", "has 10001 ports; use at most 2048"),
+        ("ports: ['1-2000', '2001-4000']", "4000 ports exceed the maximum of 2048"),
         ("ports: ['web:80:80']", "\"web\" is not a valid address"),
     ] {
         let found = problem(keys);

@@ -1,0 +1,50 @@
+//! What a Compose service reserves if its file names no reservation: nothing, as with Compose.
+//!
+//! The reader of job files writes that as a reservation of zero, which a file can't state itself.
+
+use super::job::{JobSpec, LegacyEnvironment, TaskSpec};
+use super::resources::ResourceRequest;
+
+/// The CPU weight that engines give a container by default.
+const ENGINE_CPU_WEIGHT: u64 = 1024;
+
+impl TaskSpec {
+    /// Whether it has the defaults of Compose instead of those of job files.
+    pub fn has_compose_defaults(&self) -> bool {
+        self.legacy_environment == Some(LegacyEnvironment::Compose)
+    }
+}
+
+impl JobSpec {
+    /// Whether a task reserves no CPU or no memory.
+    pub fn has_zero_reservation(&self) -> bool {
+        let mut requests = self.all_tasks().map(|task| &task.resources);
+        requests.any(|own| own.cpu_reserved == Some(0) || own.memory_reserved == Some(0))
+    }
+
+    /// Replaces reservations of zero with the defaults of job files.
+    pub fn reserve_defaults(&mut self) {
+        self.each_part(|part| {
+            for own in part.tasks.iter_mut().map(|task| &mut task.resources) {
+                if own.cpu_reserved == Some(0) {
+                    let default = ResourceRequest::CPU_MILLI_DEFAULT;
+                    own.cpu_reserved =
+                        own.cpu_milli.filter(|limit| *limit > default).map(|_| default);
+                }
+                own.memory_reserved = own.memory_reserved.filter(|bytes| *bytes > 0);
+            }
+        });
+    }
+
+    /// Gives Compose services without `cpu_shares` at least the engine's default weight. It is stored
+    /// in the job, since agents of all releases otherwise derive the weight from the reservation.
+    pub fn use_engine_cpu_weight(&mut self) {
+        self.each_part(|part| {
+            for task in part.tasks.iter_mut().filter(|task| task.has_compose_defaults()) {
+                if task.resources.cpu_weight() < ENGINE_CPU_WEIGHT {
+                    task.options.cpu_shares.get_or_insert(ENGINE_CPU_WEIGHT);
+                }
+            }
+        });
+    }
+}
