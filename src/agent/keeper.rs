@@ -41,6 +41,7 @@ use crate::model::node::NodeSpec;
 use crate::model::time::{Millis, Timestamp};
 use crate::network::dns::Dns;
 
+mod engine_access;
 mod looks;
 mod refresh;
 mod reload;
@@ -48,6 +49,8 @@ mod saves;
 mod secrets;
 mod starts;
 mod steps;
+
+pub(super) use engine_access::EngineAccess;
 
 /// Interval of full listings, which find changes that no notice reported.
 const LIST_PERIOD: Duration = Duration::from_secs(30);
@@ -99,6 +102,8 @@ pub(super) enum Event {
     Targets { reply: oneshot::Sender<Vec<Target>> },
     /// A session asks for the container runtime; none if it does not answer.
     Containers { reply: oneshot::Sender<Option<Arc<dyn Runtime>>> },
+    /// A session asks for the engine, to create containers of its own.
+    Engine { reply: oneshot::Sender<Option<EngineAccess>> },
     /// The settings were read again.
     Reloaded(Box<Config>),
     /// The duration of a start in milliseconds.
@@ -418,6 +423,7 @@ impl Keeper {
         // Events that arrive from here on are dropped.
         inbox.close();
         self.jobs.wait().await;
+        self.abort_sessions().await;
         self.attend_secrets();
         self.save_now().await;
     }
@@ -518,6 +524,7 @@ impl Keeper {
                 let _ = reply.send(all.collect());
             }
             Event::Targets { reply } => drop(reply.send(self.targets())),
+            Event::Engine { reply } => drop(reply.send(self.engine_access())),
             Event::Containers { reply } => {
                 let _ = reply.send(self.runtimes.get("docker").cloned());
             }

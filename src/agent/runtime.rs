@@ -230,6 +230,12 @@ pub struct ExecOrder {
     pub rows: u16,
     /// Whether it is a health check, of which only one may run at a time.
     pub check: bool,
+    /// Environment variables that are added to the task's, or replace them.
+    pub environment: BTreeMap<String, String>,
+    /// Its user, if not the task's.
+    pub user: Option<String>,
+    /// Its directory, if not the task's.
+    pub working_dir: Option<String>,
 }
 
 /// Input for a command that runs in a task.
@@ -263,7 +269,7 @@ pub enum ExecOutput {
 pub type Answer<'a, T> = BoxFuture<'a, Result<T, RuntimeError>>;
 
 /// A runtime: runs tasks as containers or processes.
-pub trait Runtime: Send + Sync + std::fmt::Debug {
+pub trait Runtime: std::any::Any + Send + Sync + std::fmt::Debug {
     /// Its name in the list of nodes: `docker` or `process`.
     fn word(&self) -> &'static str;
 

@@ -1,4 +1,4 @@
-//! Sessions: logs, exec, file copies and port forwarding, requested through the leader.
+//! Sessions: logs, exec, file copies, volumes and port forwarding, requested through the leader.
 //!
 //! Every queue is bounded, and a slow reader delays only its own session: containers write to their
 //! log files whether they are read or not.
@@ -10,16 +10,16 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::Streaming;
 use tonic::transport::Channel;
 
-use super::keeper::Event;
+use super::keeper::{EngineAccess, Event};
 use super::kept::Output;
 use super::log_scan::Search;
 use super::order::TaskKey;
-use super::runtime::{After, ExecInput, ExecOrder, ExecOutput, Line, LogQuery, RuntimeError};
+use super::runtime::{After, Line, LogQuery, RuntimeError};
 use super::view::View;
 use crate::clock::SharedClock;
 use crate::limits::{
-    ADOPT_TASKS_MAX, COMMAND_WORDS_MAX, LOG_CONDITIONS_MAX, LOG_SEARCH_TIMEOUT_MS,
-    LOG_TAIL_LINES_MAX, SESSION_FRAME_BYTES, SESSION_QUEUE_MAX,
+    ADOPT_TASKS_MAX, LOG_CONDITIONS_MAX, LOG_SEARCH_TIMEOUT_MS, LOG_TAIL_LINES_MAX,
+    SESSION_FRAME_BYTES, SESSION_QUEUE_MAX,
 };
 use crate::model::name::{AllocId, TaskName};
 use crate::model::pattern::Pattern;
@@ -28,8 +28,8 @@ use crate::rpc::v1::agents_client::AgentsClient;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
 use crate::rpc::v1::{
-    ExecRequest, Exit, FoundContainers, LogLine, LogLines, LogsRequest, OpenSession, SessionError,
-    SessionFrame, SessionRequest,
+    CustomExecRequest, Exit, FoundContainers, LogLine, LogLines, LogsRequest, OpenSession,
+    SessionError, SessionFrame, SessionRequest,
 };
 
 /// Interval of checks whether an exited task runs again.
@@ -94,7 +94,7 @@ pub(super) async fn run(
         tokio::select! {
             outcome = session.serve(open.request.unwrap_or_default(), &mut incoming) => outcome,
             // Work may wait for something else and not notice that the client is gone.
-            () = frames.closed() => Err(Failure("failed", "the client disconnected".to_owned())),
+            () = frames.closed() => Err(disconnected()),
         }
     };
     let last = match outcome {
@@ -114,8 +114,8 @@ pub(super) async fn run(
 pub(super) struct Session {
     frames: mpsc::Sender<SessionFrame>,
     events: mpsc::Sender<Event>,
-    clock: SharedClock,
-    output: Option<Output>,
+    pub(super) clock: SharedClock,
+    pub(super) output: Option<Output>,
 }
 
 impl Session {
@@ -124,8 +124,11 @@ impl Session {
         request: SessionRequest,
         incoming: &mut Streaming<SessionFrame>,
     ) -> Result<i32, Failure> {
-        if let Some(Kind::Find(find)) = request.kind {
-            return self.find(&find.mesos_tasks).await.map(|()| 0);
+        match request.kind {
+            Some(Kind::Find(find)) => return self.find(&find.mesos_tasks).await.map(|()| 0),
+            Some(Kind::Volume(volume)) => return self.volume(volume, incoming).await.map(|()| 0),
+            Some(Kind::OneOff(new)) => return self.one_off(&request.task, new, incoming).await,
+            _ => {}
         }
         let alloc = AllocId(request.alloc);
         let task = match request.task.as_str() {
@@ -155,7 +158,7 @@ impl Session {
             let left = async { while let Ok(Some(_)) = incoming.message().await {} };
             return tokio::select! {
                 done = self.logs(alloc, tasks, logs) => done.map(|()| 0),
-                () = left => Err(Failure("failed", "the client disconnected".to_owned())),
+                () = left => Err(disconnected()),
             };
         }
         if views.is_empty() {
@@ -164,10 +167,14 @@ impl Session {
             return Err(Failure("not_found", format!("{what} not found on this node")));
         }
         match request.kind {
-            Some(Kind::Exec(exec)) => self.exec(&views, exec, incoming).await,
+            Some(Kind::Exec(exec)) => {
+                let exec = CustomExecRequest { exec: Some(exec), ..CustomExecRequest::default() };
+                self.exec(&views, exec, incoming).await
+            }
+            Some(Kind::CustomExec(exec)) => self.exec(&views, exec, incoming).await,
             Some(Kind::Files(files)) => self.files(&views, files, incoming).await.map(|()| 0),
             Some(Kind::Forward(to)) => self.forward(&views, &to, incoming).await.map(|()| 0),
-            Some(Kind::Find(_) | Kind::Logs(_)) | None => {
+            Some(Kind::Find(_) | Kind::Logs(_) | Kind::OneOff(_) | Kind::Volume(_)) | None => {
                 Err(Failure("refused", "unknown session request".to_owned()))
             }
         }
@@ -188,6 +195,14 @@ impl Session {
         let frame = Frame::Found(FoundContainers { containers });
         let frame = SessionFrame { frame: Some(frame) };
         self.frames.send(frame).await.map_err(|_| stops())
+    }
+
+    pub(super) async fn engine(&self) -> Result<EngineAccess, Failure> {
+        self.caught_up().await;
+        let (reply, answer) = oneshot::channel();
+        let _ = self.events.send(Event::Engine { reply }).await;
+        let unavailable = || Failure("unreachable", "the Docker engine does not answer".to_owned());
+        answer.await.ok().flatten().ok_or_else(unavailable)
     }
 
     /// Waits until an agent that has just started has found its tasks. Before, one that runs may
@@ -404,76 +419,20 @@ impl Session {
 
     pub(super) async fn send(&self, frame: Frame) -> Result<(), Failure> {
         let sent = self.frames.send(SessionFrame { frame: Some(frame) }).await;
-        sent.map_err(|_| Failure("failed", "the client disconnected".to_owned()))
+        sent.map_err(|_| disconnected())
     }
+}
 
-    // --- exec ---
+pub(super) fn disconnected() -> Failure {
+    Failure("failed", "the client disconnected".to_owned())
+}
 
-    async fn exec(
-        &self,
-        views: &[View],
-        request: ExecRequest,
-        incoming: &mut Streaming<SessionFrame>,
-    ) -> Result<i32, Failure> {
-        let view = only(views)?;
-        if request.command.is_empty() || request.command.len() > COMMAND_WORDS_MAX {
-            let text = format!("the command must have 1 to {COMMAND_WORDS_MAX} words");
-            return Err(Failure("refused", text));
-        }
-        let task = &view.key.task;
-        let runtime = view.runtime.as_ref().ok_or_else(|| unanswered(view))?;
-        let Some(handle) = view.handle.as_deref().filter(|_| view.running) else {
-            return Err(Failure("refused", format!("task {task} is not running")));
-        };
-        let size = |number: u32| u16::try_from(number).unwrap_or(u16::MAX);
-        let order = ExecOrder {
-            command: request.command,
-            stdin: request.stdin,
-            tty: request.tty,
-            columns: size(request.columns),
-            rows: size(request.rows),
-            check: false,
-        };
-        let (feed, input) = mpsc::channel(SESSION_QUEUE_MAX);
-        let (output, mut pieces) = mpsc::channel(SESSION_QUEUE_MAX);
-        let run = runtime.exec(&view.key, handle, order, input, output);
-        let read = async {
-            // The sender is kept until the stream ends, since dropping it stops the command.
-            while let Ok(Some(frame)) = incoming.message().await {
-                let item = match frame.frame {
-                    Some(Frame::Stdin(bytes)) => ExecInput::Stdin(bytes),
-                    Some(Frame::StdinEnd(_)) => ExecInput::StdinEnd,
-                    Some(Frame::Resize(new)) => {
-                        ExecInput::Resize { columns: size(new.columns), rows: size(new.rows) }
-                    }
-                    Some(Frame::Signal(number)) => ExecInput::Signal(number),
-                    _ => continue,
-                };
-                if feed.send(item).await.is_err() {
-                    // The command has exited, but output may still be in flight.
-                    std::future::pending::<()>().await;
-                }
-            }
-        };
-        let pass = async {
-            while let Some(piece) = pieces.recv().await {
-                self.send(match piece {
-                    ExecOutput::Stdout(bytes) => Frame::Stdout(bytes),
-                    ExecOutput::Stderr(bytes) => Frame::Stderr(bytes),
-                })
-                .await?;
-            }
-            Ok::<_, Failure>(())
-        };
-        let work = async { tokio::join!(run, pass) };
-        tokio::select! {
-            (code, passed) = work => {
-                passed?;
-                Ok(code?)
-            }
-            () = read => Err(Failure("failed", "the client disconnected".to_owned())),
-        }
-    }
+/// Starts work that reaches its cleanup even if the session is dropped.
+pub(super) fn detached<T: Send + 'static>(
+    work: impl Future<Output = Result<T, RuntimeError>> + Send + 'static,
+) -> impl Future<Output = Result<T, RuntimeError>> {
+    let task = tokio::spawn(work);
+    async { task.await.map_err(|error| RuntimeError::Failed(error.to_string()))? }
 }
 
 /// The error if a task's runtime does not answer.

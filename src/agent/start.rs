@@ -53,6 +53,8 @@ impl Start {
     }
 
     async fn start(&self, reuse: Option<&str>) -> Result<String, RuntimeError> {
+        let volumes = self.call.run_until_cancelled(super::locks::for_start(&self.order)).await;
+        let _volumes = volumes.ok_or(RuntimeError::Cancelled)?;
         let permit = tokio::select! {
             permit = self.starts.acquire() => permit,
             () = self.call.cancelled() => return Err(RuntimeError::Cancelled),

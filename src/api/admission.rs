@@ -62,6 +62,31 @@ pub(super) fn check_jobs(
     Ok(())
 }
 
+/// Refuses a command that has more than its task, unless the caller could submit `changed`: the job
+/// with the command's user and environment.
+pub(super) fn check_command(
+    caller: &Caller,
+    state: &State,
+    job: &JobSpec,
+    changed: &JobSpec,
+) -> Result<(), Problem> {
+    let has: BTreeSet<_> = state.powers(job).into_iter().collect();
+    let flag = if job.tasks.iter().zip(&changed.tasks).any(|(old, new)| old.user != new.user) {
+        "--user"
+    } else if state.powers(changed).iter().any(|power| !power.is_among(&has)) {
+        "--env"
+    } else {
+        return Ok(());
+    };
+    check_jobs(caller, state, Verb::Write, std::slice::from_ref(changed))
+        .and_then(|()| {
+            let mut policies = state.rules().over(&job.project);
+            let refusal = policies.find_map(|policy| state.refusals(policy, changed).pop());
+            refusal.map_or(Ok(()), |why| Err(Problem::conflict(why)))
+        })
+        .map_err(because(|| format!("{flag} is checked like a change of the job")))
+}
+
 /// Lets a job that is submitted use volumes and networks that exist already, if the caller may.
 pub(super) fn allow_existing(caller: &Caller, state: &State, job: &mut JobSpec) {
     job.adopts_existing = state.ownership().is_active()

@@ -8,6 +8,7 @@ use futures::future::BoxFuture;
 
 use super::error::Problem;
 use crate::model::name::NodeName;
+use crate::model::node::Node;
 use crate::rpc::v1::SessionRequest;
 use crate::server::{ServerHandle, Session, SessionError, Usage};
 
@@ -33,6 +34,17 @@ impl Agents for ServerHandle {
     fn usage<'a>(&'a self, node: Option<&'a NodeName>) -> BoxFuture<'a, Option<Usage>> {
         ServerHandle::usage(self, node).boxed()
     }
+}
+
+/// Refuses a kind of session that came with release 0.3 for an older agent, which would refuse it
+/// without naming the remedy.
+pub(super) fn check_release(node: &Node, what: &str) -> Result<(), Problem> {
+    let (name, version) = (&node.name, &node.version);
+    if ["0.1.", "0.2."].iter().any(|release| version.starts_with(release)) {
+        let why = format!("the agent of {name} ({version}) does not support {what}; upgrade it");
+        return Err(Problem::of_agent("refused", why));
+    }
+    Ok(())
 }
 
 impl From<SessionError> for Problem {

@@ -45,6 +45,8 @@ const RECORDED_READS: &[&str] = &[
     "/v1/allocations/{id}/exec",
     "/v1/allocations/{id}/files",
     "/v1/allocations/{id}/forward",
+    "/v1/jobs/{name}/exec",
+    "/v1/volumes/{name}/archive",
     "/v1/snapshot",
     "/v1/secrets",
     "/v1/secrets/{name}",
@@ -64,7 +66,7 @@ const RECORDED_READS: &[&str] = &[
 
 /// Query parameters that are never secret. Of a command only its program is kept: arguments often
 /// have passwords.
-const SHOWN_PARAMETERS: [&str; 16] = [
+const SHOWN_PARAMETERS: [&str; 21] = [
     "project",
     "path",
     "task",
@@ -81,6 +83,11 @@ const SHOWN_PARAMETERS: [&str; 16] = [
     "look",
     "generation",
     "command",
+    "user",
+    "workdir",
+    "node",
+    "live",
+    "dry_run",
 ];
 
 /// Codes of errors whose text is about the cluster, not about what the request had in its body.

@@ -83,6 +83,11 @@ impl Problem {
         }
     }
 
+    /// A request that the current state does not allow.
+    pub fn conflict(detail: impl Into<String>) -> Self {
+        Self::new(StatusCode::CONFLICT, "conflict", detail)
+    }
+
     /// A bug in the server.
     pub fn internal(detail: impl Into<String>) -> Self {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, INTERNAL, detail)

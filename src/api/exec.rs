@@ -2,23 +2,31 @@
 //!
 //! The first byte of each binary message is its channel: see `exec_channel`.
 
+use std::collections::BTreeMap;
+
 use axum::extract::{FromRequestParts, State};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::Response;
+use serde_json::json;
 
-use super::context::Context;
+use super::admission::check_command;
+use super::agents::check_release;
+use super::audit;
+use super::context::{Context, blocking};
 use super::error::Problem;
 use super::extract::{Segment, check_known, names, pairs};
+use super::guard::Caller;
 use super::socket::{self, Upgrade};
 use super::view::allocation::ExecExit;
 use super::view::problem::ProblemDetails;
-use super::view::query::Exec;
+use super::view::query::{Exec, ExecReplica};
 use crate::limits::COMMAND_WORDS_MAX;
 use crate::model::allocation::Allocation;
+use crate::model::job::TaskRuntime;
 use crate::model::name::{AllocId, TaskName};
 use crate::rpc::v1::session_request::Kind;
-use crate::rpc::v1::{ExecRequest, SessionRequest};
+use crate::rpc::v1::{CustomExecRequest, ExecRequest, SessionRequest};
 use crate::state::State as ClusterState;
 
 /// The query; `command` may be repeated.
@@ -28,28 +36,98 @@ pub(super) struct ExecParams(Exec);
 impl<S: Send + Sync> FromRequestParts<S> for ExecParams {
     type Rejection = Problem;
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
-        let known = names::<Exec>();
-        let mut exec = Exec::default();
-        for (key, value) in pairs(parts)? {
-            check_known(&key, &known)?;
-            let wrong = || Problem::bad_request(format!("?{key}={value} is not valid"));
-            match key.as_str() {
-                "command" => exec.command.push(value),
-                "task" => exec.task = Some(value),
-                "tty" => exec.tty = value.parse().map_err(|_| wrong())?,
-                "stdin" => exec.stdin = value.parse().map_err(|_| wrong())?,
-                "columns" => exec.columns = Some(value.parse().map_err(|_| wrong())?),
-                _ => exec.rows = Some(value.parse().map_err(|_| wrong())?),
-            }
-        }
-        let words = exec.command.len();
-        if !(1..=COMMAND_WORDS_MAX).contains(&words) {
-            return Err(Problem::bad_request(format!(
-                "got {words} command words; must be 1 to {COMMAND_WORDS_MAX}, each as ?command="
-            )));
-        }
-        Ok(Self(exec))
+        parse(parts, &names::<Exec>()).map(|(exec, _)| Self(exec))
     }
+}
+
+/// Reads a query with these parameters.
+pub(super) fn parse(parts: &Parts, known: &[String]) -> Result<(Exec, ExecReplica), Problem> {
+    let (mut exec, mut replica) = (Exec::default(), ExecReplica::default());
+    for (key, value) in pairs(parts)? {
+        check_known(&key, known)?;
+        let wrong = || Problem::bad_request(format!("?{key}={value} is not valid"));
+        match key.as_str() {
+            "command" => exec.command.push(value),
+            "task" => exec.task = Some(value),
+            "tty" => exec.tty = value.parse().map_err(|_| wrong())?,
+            "stdin" => exec.stdin = value.parse().map_err(|_| wrong())?,
+            "columns" => exec.columns = Some(value.parse().map_err(|_| wrong())?),
+            "rows" => exec.rows = Some(value.parse().map_err(|_| wrong())?),
+            "index" => replica.index = Some(value.parse().map_err(|_| wrong())?),
+            _ if value.is_empty() || value.contains('\0') => return Err(wrong()),
+            "env" if value.find('=').is_some_and(|at| at > 0) => exec.env.push(value),
+            "env" => return Err(Problem::bad_request("?env= must be NAME=VALUE")),
+            "user" => exec.user = Some(value),
+            "workdir" => exec.workdir = Some(value),
+            // The permission was checked for the first one.
+            _ if replica.project.is_some() => {
+                return Err(Problem::bad_request("?project= is given twice"));
+            }
+            _ => replica.project = Some(value),
+        }
+    }
+    let words = exec.command.len();
+    if !(1..=COMMAND_WORDS_MAX).contains(&words) {
+        return Err(Problem::bad_request(format!(
+            "got {words} command words; must be 1 to {COMMAND_WORDS_MAX}, each as ?command="
+        )));
+    }
+    Ok((exec, replica))
+}
+
+/// The command as agents receive it.
+pub(super) fn request_of(query: Exec) -> CustomExecRequest {
+    let exec = ExecRequest {
+        command: query.command,
+        stdin: query.stdin,
+        tty: query.tty,
+        columns: query.columns.unwrap_or(80),
+        rows: query.rows.unwrap_or(24),
+    };
+    CustomExecRequest {
+        exec: Some(exec),
+        environment: query.env,
+        user: query.user,
+        working_dir: query.workdir,
+    }
+}
+
+/// Checks `env`, `user` and `workdir` of a command for a task of an allocation.
+pub(super) async fn check_options(
+    context: &Context,
+    caller: &Caller,
+    state: &ClusterState,
+    (alloc, task): (&Allocation, &str),
+    query: &Exec,
+) -> Result<(), Problem> {
+    let variables = query.env.iter().filter_map(|text| text.split_once('='));
+    let variables: BTreeMap<String, String> =
+        variables.map(|(name, value)| (name.into(), value.into())).collect();
+    audit::describe(json!({ "env": variables.keys().collect::<Vec<_>>() }));
+    let node = state.node(&alloc.node).ok_or_else(|| Problem::not_found("node", &alloc.node))?;
+    check_release(node, "--new, --env, --user and --workdir")?;
+    let job = state.spec_of(alloc).ok_or_else(|| Problem::not_found("job", &alloc.job))?.clone();
+    let mut changed = (*job).clone();
+    let spec = changed.tasks.iter_mut().find(|spec| spec.name.as_str() == task);
+    let spec = spec.ok_or_else(|| Problem::not_found("task", task))?;
+    let is_process = spec.runtime == TaskRuntime::Process;
+    if let Some(path) = query.workdir.as_ref().filter(|path| !is_process && !path.starts_with('/'))
+    {
+        return Err(Problem::invalid(format!("--workdir {path} is not absolute; use /{path}")));
+    }
+    let project = state.projects().get(&job.project);
+    let is_isolated =
+        alloc.grant.isolated_as.is_some() || project.is_some_and(|one| one.settings.isolate);
+    if is_process && is_isolated && query.user.is_some() {
+        return Err(Problem::conflict(format!(
+            "project {} is isolated, and its processes have its own user; remove --user",
+            job.project
+        )));
+    }
+    spec.user = query.user.clone().or(spec.user.take());
+    spec.environment.extend(variables);
+    let (caller, state) = (caller.clone(), state.clone());
+    blocking(context, move || check_command(&caller, &state, &job, &changed)).await?
 }
 
 /// Runs a command in a running task. The connection becomes a WebSocket with binary messages, whose
@@ -62,6 +140,7 @@ impl<S: Send + Sync> FromRequestParts<S> for ExecParams {
 )]
 pub(super) async fn exec(
     State(context): State<Context>,
+    caller: Caller,
     Segment(id): Segment<AllocId>,
     ExecParams(query): ExecParams,
     upgrade: Upgrade,
@@ -76,18 +155,13 @@ pub(super) async fn exec(
     }
     let task = task_of(&view.state, alloc, query.task.as_deref())?;
     let slot = context.stream_slot()?;
-    let request = SessionRequest {
-        node: alloc.node.to_string(),
-        alloc: id.0,
-        task,
-        kind: Some(Kind::Exec(ExecRequest {
-            command: query.command,
-            stdin: query.stdin,
-            tty: query.tty,
-            columns: query.columns.unwrap_or(80),
-            rows: query.rows.unwrap_or(24),
-        })),
+    let kind = if query.env.is_empty() && query.user.is_none() && query.workdir.is_none() {
+        request_of(query).exec.map(Kind::Exec)
+    } else {
+        check_options(&context, &caller, &view.state, (alloc, &task), &query).await?;
+        Some(Kind::CustomExec(request_of(query)))
     };
+    let request = SessionRequest { node: alloc.node.to_string(), alloc: id.0, task, kind };
     let session = context.agents.open_session(request).await?;
     Ok(socket::serve(&context, upgrade, session, slot))
 }

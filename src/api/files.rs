@@ -49,7 +49,7 @@ async fn open(
 }
 
 /// The next frame from the agent.
-async fn next(session: &mut Session) -> Result<Frame, Problem> {
+pub(super) async fn next(session: &mut Session) -> Result<Frame, Problem> {
     match session.from.recv().await.and_then(|frame| frame.frame) {
         Some(Frame::Error(error)) => Err(Problem::of_agent(&error.code, error.message)),
         Some(frame) => Ok(frame),
@@ -80,7 +80,7 @@ pub(super) async fn read_files(
     let mut session = open(&context, id, query.path, query.task.as_deref(), action).await?;
     match next(&mut session).await? {
         Frame::File(info) => Ok(Json(status(info)).into_response()),
-        Frame::Stdout(bytes) => Ok(stream(bytes, session, slot)),
+        Frame::Stdout(bytes) => Ok(stream(TAR, bytes, session, slot)),
         _ => Err(Problem::of_agent(
             "failed",
             "unexpected response from the agent (expected files)".into(),
@@ -101,7 +101,12 @@ fn status(info: FileInfo) -> FileStatus {
 }
 
 /// Streams the body at the pace of the client; an incomplete one ends with an error.
-fn stream(first: Bytes, session: Session, slot: StreamSlot) -> Response {
+pub(super) fn stream(
+    kind: &'static str,
+    first: Bytes,
+    session: Session,
+    slot: StreamSlot,
+) -> Response {
     let rest = futures::stream::unfold(Some((session, slot)), |open| async {
         let (mut session, slot) = open?;
         match next(&mut session).await {
@@ -113,7 +118,7 @@ fn stream(first: Bytes, session: Session, slot: StreamSlot) -> Response {
     });
     let first = futures::stream::once(std::future::ready(Ok(first)));
     let headers = [
-        (header::CONTENT_TYPE, HeaderValue::from_static(TAR)),
+        (header::CONTENT_TYPE, HeaderValue::from_static(kind)),
         (header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")),
     ];
     (headers, Body::from_stream(first.chain(rest))).into_response()
@@ -147,6 +152,15 @@ pub(super) async fn write_files(
             "unexpected response from the agent (expected opened)".into(),
         ));
     };
+    upload(&context, session, body).await.map(|()| StatusCode::NO_CONTENT)
+}
+
+/// Sends a body to the agent, and waits for the outcome.
+pub(super) async fn upload(
+    context: &Context,
+    mut session: Session,
+    body: Body,
+) -> Result<(), Problem> {
     let mut body = body.into_data_stream();
     let outcome = tokio::select! {
         sent = send(&mut body, &session.to) => match sent {
@@ -174,7 +188,7 @@ pub(super) async fn write_files(
         None => session.from.recv().await,
     };
     match last.and_then(|frame| frame.frame) {
-        Some(Frame::Exit(_)) => Ok(StatusCode::NO_CONTENT),
+        Some(Frame::Exit(_)) => Ok(()),
         Some(Frame::Error(error)) => Err(Problem::of_agent(&error.code, error.message)),
         _ => Err(broke_off()),
     }

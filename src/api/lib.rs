@@ -55,6 +55,7 @@ mod live;
 mod logs;
 mod marathon;
 mod nodes;
+mod one_off;
 mod page;
 mod permissions;
 mod plan;
@@ -76,6 +77,7 @@ mod system;
 mod time;
 mod usage;
 mod variables;
+mod volumes;
 mod work;
 mod zk;
 

@@ -26,7 +26,10 @@
 //! | `GET /v1/allocations` | `project job node all limit cursor consistency` | | `Page<AllocationRow>` |
 //! | `GET /v1/allocations/{id}`, `GET /v1/deployments/{id}`, `GET /v1/nodes/{name}` | `consistency` | | `AllocationStatus`; `DeploymentRow`; `NodeStatus` |
 //! | `GET /v1/allocations/{id}/logs` | `follow tail since until task grep ignore_case where` | | `LogLine`s, `application/x-ndjson` |
-//! | `GET /v1/allocations/{id}/exec` | `command… task tty stdin columns rows` | | WebSocket, binary frames: see `exec_channel` |
+//! | `GET /v1/allocations/{id}/exec` | `command… task tty stdin columns rows env… user workdir` | | WebSocket, binary frames: see `exec_channel` |
+//! | `GET /v1/jobs/{name}/exec` | the same, and `project index` | | the same, of a new container |
+//! | `GET /v1/volumes`, `DELETE /v1/volumes/{name}` | `project node name sizes cursor`; `project node` | | `VolumePage`; 204 |
+//! | `GET /v1/volumes/{name}/archive`, `PUT /v1/volumes/{name}/archive` | `project node live`; `project node dry_run` | none; the file | the file, `application/gzip`; `VolumeRestored` |
 //! | `GET /v1/allocations/{id}/files`, `PUT /v1/allocations/{id}/files` | `path task look`; `path task` | none; a tar stream, `application/x-tar` | the tar stream, `application/x-tar`; `FileStatus` with `look=true`; 204 |
 //! | `GET /v1/allocations/{id}/forward` | `port task` | | WebSocket: bytes on channels 0 and 1 as `exec`, empty at their ends |
 //! | `GET /v1/nodes`, `POST /v1/rebalance` | `limit cursor consistency`; none | none; `RebalanceRequest` | `Page<NodeRow>`; `RebalanceReply` |
@@ -108,8 +111,8 @@ use super::view::live::{
 use super::view::query::ConsistencyChoice;
 use super::{
     access, adopt, allocations, audit, console, deployments, endpoints, events, exec, files,
-    forward, guard, history, jobs, live, logs, nodes, plan, program, proxies, rebalance, servers,
-    snapshot,
+    forward, guard, history, jobs, live, logs, nodes, one_off, plan, program, proxies, rebalance,
+    servers, snapshot, volumes,
 };
 use super::{marathon, projects, rules, runs, secrets, submit, system, usage, variables, zk};
 
@@ -183,6 +186,10 @@ fn routes() -> OpenApiRouter<Context> {
         .routes(routes!(allocations::read_allocation))
         .routes(routes!(logs::routes::allocation_logs))
         .routes(routes!(exec::exec))
+        .routes(routes!(one_off::exec_new))
+        .routes(routes!(volumes::list::list_volumes))
+        .routes(routes!(volumes::single::remove_volume))
+        .routes(routes!(volumes::single::save_volume, volumes::single::restore_volume))
         .routes(routes!(files::read_files, files::write_files))
         .routes(routes!(forward::forward))
         .routes(routes!(nodes::list_nodes))

@@ -15,7 +15,7 @@ use super::{
     exec, graph, help, history, inspect, issuer, login, logs, migrate, node, permission, plan,
     port_forward, project, proxy, ps, rebalance, role, rollback, rules, run, runs, scale, secret,
     server, settings, setup, since, snapshot, start, status, stop, target, token, top, var,
-    version, zk,
+    version, volume, zk,
 };
 use crate::config::{ConfigFileError, DevFlags, Parts};
 
@@ -127,6 +127,8 @@ enum Command {
     Var(var::VarArgs),
     /// Manage secrets: values that only the tasks which take them see
     Secret(secret::SecretArgs),
+    /// List, save, restore and remove volumes
+    Volume(volume::VolumeArgs),
     /// Manage projects: quotas, members, nodes, usage
     Project(Box<project::ProjectArgs>),
     /// Manage policies: rules that jobs have to keep
@@ -309,6 +311,7 @@ async fn ask(command: Command, context: Context) -> Outcome {
         Command::Policy(args) => rules::run(args, &context).await,
         Command::Token(args) => token::run(args, &context).await,
         Command::Secret(args) => secret::run(args, &context).await,
+        Command::Volume(args) => volume::run(args, &context).await,
         Command::Role(args) => role::run(args, &context).await,
         Command::Issuer(args) => issuer::run(args, &context).await,
         Command::Whoami(_) => permission::whoami(&context).await,
@@ -382,6 +385,7 @@ mod tests {
             "zk",
             "token",
             "secret",
+            "volume",
             "login",
             "role",
             "issuer",

@@ -3,6 +3,7 @@
 use std::io::{IsTerminal, Read};
 
 use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
 use futures::{SinkExt, StreamExt};
 use rustix::process::Signal;
 use serde::Serialize;
@@ -20,7 +21,7 @@ use super::target::{CopyRef, ProjectFlag};
 use crate::model::name::{JobId, TaskName};
 use crate::net::Connection;
 use crate::view::allocation::{AllocationRow, ExecControl, ExecExit, TerminalSize, exec_channel};
-use crate::view::query::{Exec, ListAllocations};
+use crate::view::query::{Exec, ExecReplica, ListAllocations};
 
 /// Maximum bytes of standard input in one message.
 const INPUT_BYTES: usize = 32 << 10;
@@ -32,6 +33,8 @@ const INPUT_PIECES: usize = 8;
 #[command(after_help = "Examples:
   orch exec web.0 -- ls -l /srv      run a command
   orch exec -it web.0 -- sh          open a shell
+  orch exec -u root -w /srv -e DEBUG=1 web -- ./check
+  orch exec --new app -- manage migrate    in a new container
   tar c dir | orch exec -i web.0 -- tar x
 The exit code is that of the command. Ctrl-C interrupts the command; a second one disconnects.")]
 pub(super) struct ExecArgs {
@@ -46,6 +49,18 @@ pub(super) struct ExecArgs {
     /// Allocate a terminal for the command
     #[arg(long, short)]
     tty: bool,
+    /// Run it in a new container of the job, which is removed afterwards
+    #[arg(long)]
+    new: bool,
+    /// Set an environment variable; without a value, to the one it has here. Repeat for more
+    #[arg(long, short, value_name = "NAME[=VALUE]", value_parser = variable)]
+    env: Vec<String>,
+    /// Run it as this user, by name or number [default: the task's]
+    #[arg(long, short, value_name = "USER[:GROUP]", value_parser = NonEmptyStringValueParser::new())]
+    user: Option<String>,
+    /// Run it in this directory [default: the task's]
+    #[arg(long, short, value_name = "DIR", value_parser = NonEmptyStringValueParser::new())]
+    workdir: Option<String>,
     /// The task, if the job has several
     #[arg(long, value_name = "TASK")]
     task: Option<TaskName>,
@@ -59,9 +74,29 @@ pub(super) struct ExecArgs {
     command: Vec<String>,
 }
 
+/// Reads a value of `--env` as NAME=VALUE.
+fn variable(text: &str) -> Result<String, String> {
+    match text.find('=') {
+        Some(0) => Err("the name is missing; use NAME=VALUE".to_owned()),
+        Some(_) => Ok(text.to_owned()),
+        None => match std::env::var(text) {
+            Ok(value) => Ok(format!("{text}={value}")),
+            Err(error) => Err(format!("{error}; export it, or use NAME=VALUE")),
+        },
+    }
+}
+
+/// The query for a new container.
+#[derive(Serialize)]
+struct NewContainerQuery {
+    #[serde(flatten)]
+    query: Exec,
+    #[serde(flatten)]
+    replica: ExecReplica,
+}
+
 pub(super) async fn run(args: ExecArgs, context: &Context) -> Outcome {
     let job = args.target.job.id(&args.project)?;
-    let id = copy(&job, args.target.index, context).await?;
     let terminal = args.tty && std::io::stdout().is_terminal();
     let size = if terminal { crossterm::terminal::size().ok() } else { None };
     let query = Exec {
@@ -71,8 +106,19 @@ pub(super) async fn run(args: ExecArgs, context: &Context) -> Outcome {
         stdin: args.interactive,
         columns: size.map(|(columns, _)| u32::from(columns)),
         rows: size.map(|(_, rows)| u32::from(rows)),
+        env: args.env,
+        user: args.user,
+        workdir: args.workdir,
     };
-    let socket = socket::connect(&id, "exec", &query, context).await?;
+    let socket = if args.new {
+        let replica =
+            ExecReplica { project: Some(job.project.to_string()), index: args.target.index };
+        let query = NewContainerQuery { query, replica };
+        socket::connect(["jobs", job.name.as_str(), "exec"], &query, context).await?
+    } else {
+        let id = copy(&job, args.target.index, context).await?;
+        socket::connect(["allocations", &id, "exec"], &query, context).await?
+    };
     let raw = Raw::begin(args.tty && args.interactive && std::io::stdin().is_terminal())?;
     let ended = carry(socket, args.interactive, terminal, context).await;
     drop(raw);

@@ -35,6 +35,7 @@ const GROUPS: &[(&str, &[&str])] = &[
             "inspect",
             "exec",
             "cp",
+            "volume",
             "port-forward",
         ],
     ),

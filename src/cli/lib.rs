@@ -89,6 +89,7 @@ mod upgrade;
 mod var;
 mod verdict;
 mod version;
+mod volume;
 mod welcome;
 mod words;
 mod zk;

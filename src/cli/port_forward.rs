@@ -195,7 +195,8 @@ impl There {
         // Looked up for each connection: the replica may have been replaced.
         let id = exec::copy(&self.job, self.index, &self.context).await?;
         let query = Forward { port: remote.to_owned(), task: self.task.clone() };
-        let socket = socket::connect(&id, "forward", &query, &self.context).await?;
+        let socket =
+            socket::connect(["allocations", &id, "forward"], &query, &self.context).await?;
         let _ = stream.set_nodelay(true);
         let (from, to) = stream.into_split();
         let (sink, messages) = socket.split();

@@ -22,12 +22,11 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Connects to the first server that accepts the connection.
 pub(super) async fn connect(
-    id: &str,
-    route: &str,
+    path: [&str; 3],
     query: &impl Serialize,
     context: &Context,
 ) -> Result<WebSocketStream<Connection>, Failure> {
-    let path = ["allocations", id, route].map(str::to_owned);
+    let path = path.map(str::to_owned);
     let query = pairs(query);
     let mut last = Failure::failed("can't reach a server");
     for server in context.client.servers_in_turn() {

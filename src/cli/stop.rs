@@ -99,7 +99,7 @@ pub(super) async fn run(args: StopArgs, context: &Context) -> Outcome {
         return Ok(Exit::DONE);
     }
     tokio::select! {
-        outcome = all_ended(&ids, context) => outcome,
+        outcome = all_ended(&ids, args.purge, context) => outcome,
         _ = tokio::signal::ctrl_c() => {
             Err(Failure::new(Exit::INTERRUPTED, "interrupted; the jobs continue to stop"))
         }
@@ -168,8 +168,8 @@ pub(super) async fn jobs_in(
     rows.into_iter().map(id).collect()
 }
 
-/// Waits until the jobs have stopped.
-pub(super) async fn all_ended(ids: &[JobId], context: &Context) -> Outcome {
+/// Waits until the jobs have stopped; with `purge`, until they are gone.
+pub(super) async fn all_ended(ids: &[JobId], purge: bool, context: &Context) -> Outcome {
     for id in ids {
         let mut said = None;
         loop {
@@ -179,13 +179,15 @@ pub(super) async fn all_ended(ids: &[JobId], context: &Context) -> Outcome {
                 status => status?,
             };
             match status.row.state.as_str() {
+                // Until it is gone, a job of its name would return to the nodes of its data.
+                "stopped" | "complete" | "failed" if purge => {}
                 // A batch job that ended before keeps its state.
                 "stopped" | "complete" | "failed" => break,
                 "stopping" => {}
                 _ => return Err(Failure::failed(format!("{id} was started again meanwhile"))),
             }
             let left = status.allocations.len();
-            if said != Some(left) {
+            if left > 0 && said != Some(left) {
                 let replicas = count(left as u64, "replica", "replicas");
                 note(&format!("{id}: waiting for {replicas} to stop"));
                 said = Some(left);

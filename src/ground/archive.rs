@@ -8,6 +8,7 @@ pub mod bundle;
 pub mod checksum;
 pub mod index;
 pub mod pattern;
+pub mod volume;
 
 use std::cell::Cell;
 use std::ffi::{OsStr, OsString};

@@ -36,6 +36,7 @@ pub const PAGES: &[Page] = pages![
     "access"
     "upgrade"
     "backup"
+    "volumes"
     "operations"
     "monitoring"
     "jobs"

@@ -14,6 +14,7 @@ use crate::limits::{
 use crate::model::allocation::{AllocReport, AllocStatus, Allocation};
 use crate::model::name::NodeName;
 use crate::model::node::NodeSpec;
+use crate::model::ownership::{ClusterName, NameKind};
 use crate::rpc::v1;
 use crate::rpc::v1::session_frame::Frame;
 use crate::state::{State, codec};
@@ -161,8 +162,8 @@ pub(super) fn session_request(request: &v1::SessionRequest) -> Result<NodeName, 
         Some(v1::session_request::Kind::Find(find)) => Some(find),
         _ => None,
     };
-    if (request.alloc == 0) != find.is_some() {
-        return Err("missing allocation ID (only container lookups have none)".into());
+    if (request.alloc == 0) != concerns_node(request) {
+        return Err("missing allocation ID (only requests about a node have none)".into());
     }
     if let Some(find) = find {
         let good = |id: &String| !id.is_empty() && id.len() <= MESOS_TASK_ID_CHARS_MAX;
@@ -194,18 +195,16 @@ pub(super) fn session_request(request: &v1::SessionRequest) -> Result<NodeName, 
             }
             _ => Ok(node),
         },
-        Some(v1::session_request::Kind::Exec(exec)) => {
-            let bytes: usize = exec.command.iter().map(String::len).sum();
-            if exec.command.is_empty() {
-                Err("the command is empty".into())
-            } else if exec.command.len() > COMMAND_WORDS_MAX || bytes > JOB_FILE_BYTES_MAX {
-                Err(format!(
-                    "the command is too long; the limits are {COMMAND_WORDS_MAX} words and \
-                     {JOB_FILE_BYTES_MAX} bytes"
-                ))
-            } else {
-                Ok(node)
+        Some(v1::session_request::Kind::Exec(exec)) => command(&exec.command).map(|()| node),
+        Some(v1::session_request::Kind::CustomExec(exec)) => custom_exec(exec).map(|()| node),
+        Some(v1::session_request::Kind::OneOff(one_off)) => {
+            custom_exec(one_off.command.as_ref().ok_or("the command is empty")?).map(|()| node)
+        }
+        Some(v1::session_request::Kind::Volume(volume)) => {
+            if volume.name.is_empty() && volume.action() == v1::VolumeAction::List {
+                return Ok(node);
             }
+            ClusterName::parse(NameKind::Volume, &volume.name).map(|_| node)
         }
         Some(v1::session_request::Kind::Files(files)) => {
             if files.path.is_empty() || files.path.len() > FILE_PATH_BYTES_MAX {
@@ -225,6 +224,34 @@ pub(super) fn session_request(request: &v1::SessionRequest) -> Result<NodeName, 
     }
 }
 
+/// Whether a session is about a node, and names no allocation.
+fn concerns_node(request: &v1::SessionRequest) -> bool {
+    use v1::session_request::Kind;
+    matches!(request.kind, Some(Kind::Find(_) | Kind::OneOff(_) | Kind::Volume(_)))
+}
+
+fn command(words: &[String]) -> Result<(), String> {
+    let bytes: usize = words.iter().map(String::len).sum();
+    if words.is_empty() {
+        Err("the command is empty".into())
+    } else if words.len() > COMMAND_WORDS_MAX || bytes > JOB_FILE_BYTES_MAX {
+        Err(format!(
+            "the command is too long; the limits are {COMMAND_WORDS_MAX} words and \
+             {JOB_FILE_BYTES_MAX} bytes"
+        ))
+    } else {
+        Ok(())
+    }
+}
+
+fn custom_exec(request: &v1::CustomExecRequest) -> Result<(), String> {
+    let texts = request.environment.iter().chain(&request.user).chain(&request.working_dir);
+    if texts.map(|text| text.len() + 1).sum::<usize>() > JOB_FILE_BYTES_MAX {
+        return Err(format!("env, user and workdir exceed {JOB_FILE_BYTES_MAX} bytes"));
+    }
+    command(request.exec.as_ref().map_or(&[], |exec| &exec.command))
+}
+
 /// Whether an agent may send such a frame during a session.
 pub(super) fn comes_from_agents(frame: &v1::SessionFrame) -> bool {
     matches!(
@@ -237,6 +264,7 @@ pub(super) fn comes_from_agents(frame: &v1::SessionFrame) -> bool {
                 | Frame::Opened(_)
                 | Frame::File(_)
                 | Frame::Found(_)
+                | Frame::Volumes(_)
                 | Frame::Exit(_)
                 | Frame::Error(_)
         )

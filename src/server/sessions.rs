@@ -117,7 +117,10 @@ enum RelayError {
 fn from_leader(status: &Status, node: &NodeName) -> RelayError {
     let message = status.message().to_owned();
     RelayError::Final(match status.code() {
-        Code::InvalidArgument => SessionError::Invalid(message),
+        // This server has made the same checks.
+        Code::InvalidArgument => SessionError::Invalid(format!(
+            "the leader does not support this request ({message}); upgrade all servers"
+        )),
         Code::NotFound => SessionError::NotFound(message),
         Code::Aborted => SessionError::NotConnected { node: node.clone() },
         Code::DeadlineExceeded => SessionError::TooSlow { node: node.clone() },
@@ -207,9 +210,8 @@ impl Inner {
         let id = AllocId(request.alloc);
         // The request concerns the node itself, and the hub knows whether that is connected.
         let of_node = match &request.kind {
-            Some(v1::session_request::Kind::Find(_)) => true,
             Some(v1::session_request::Kind::Logs(logs)) => logs.forgotten,
-            _ => false,
+            _ => request.alloc == 0,
         };
         let place = self.consensus.views().borrow().state.alloc(id).map(|known| known.node.clone());
         match place {

@@ -39,6 +39,7 @@ pub mod server;
 pub mod time;
 pub mod usage;
 pub mod variable;
+pub mod volume;
 mod workflow_file;
 pub mod zk;
 

@@ -390,6 +390,23 @@ pub struct Exec {
     pub columns: Option<u32>,
     /// Height of the terminal in lines.
     pub rows: Option<u32>,
+    /// Environment variables as NAME=VALUE, one parameter each.
+    pub env: Vec<String>,
+    /// USER or USER:GROUP, as names or numbers [default: the task's].
+    pub user: Option<String>,
+    /// The working directory [default: the task's].
+    pub workdir: Option<String>,
+}
+
+/// The replica whose settings a new container gets.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(default)]
+pub struct ExecReplica {
+    /// The job's project [default: default].
+    pub project: Option<String>,
+    /// The replica's number [default: the first running one].
+    pub index: Option<u32>,
 }
 
 /// Reading files of a task.

@@ -9,13 +9,13 @@ use rustix::process::Signal;
 use crate::support::docker::{IMAGE, docker_at, make_image};
 use crate::support::{Cluster, LONG, Process, wait_until};
 
-struct Engine {
+pub struct Engine {
     directory: tempfile::TempDir,
     process: Option<Process>,
 }
 
 impl Engine {
-    fn start() -> Self {
+    pub fn start() -> Self {
         let directory = tempfile::Builder::new().prefix("orch-engine-").tempdir().unwrap();
         let mut engine = Self { directory, process: None };
         engine.up();
@@ -26,7 +26,7 @@ impl Engine {
         self.directory.path().join(name)
     }
 
-    fn socket(&self) -> PathBuf {
+    pub fn socket(&self) -> PathBuf {
         self.path("socket")
     }
 

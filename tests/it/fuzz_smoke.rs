@@ -122,6 +122,16 @@ fn outputs_of_steps() {
 }
 
 #[test]
+fn saved_volumes() {
+    use orch::archive::volume::{VolumeOrigin, write};
+    let (directory, mut tar, mut file) = (tempfile::tempdir().unwrap(), Vec::new(), Vec::new());
+    std::fs::write(directory.path().join("long".repeat(40)), "rows").unwrap();
+    orch::archive::pack(directory.path(), "volume".as_ref(), &mut tar).unwrap();
+    write(&VolumeOrigin { project: "a".into(), name: "b".into() }, &tar[..], &mut file).unwrap();
+    feed(&[tar, file], readers::volume::feed);
+}
+
+#[test]
 fn crontabs() {
     let user =
         "# Backup\nCRON_TZ=Asia/Tokyo\n30 2 1,15 * mon-fri a%b\n@reboot x\n0~9 22-2 * * * y\n";

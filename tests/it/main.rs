@@ -55,5 +55,6 @@ mod survival;
 mod traffic;
 mod trouble;
 mod upgrades;
+mod volumes;
 mod workflows;
 mod zookeeper;

@@ -164,12 +164,21 @@ impl Client {
     /// Starts a command on a terminal, and returns its input and output.
     pub(super) async fn terminal(&self, exec: &str) -> Result<TokioIo<Upgraded>, RuntimeError> {
         let body = json!({ "Detach": false, "Tty": true }).to_string();
+        self.upgrade(&format!("/exec/{exec}/start"), body).await
+    }
+
+    /// Sends a request whose connection becomes a stream of bytes in both directions.
+    pub(super) async fn upgrade(
+        &self,
+        path: &str,
+        body: String,
+    ) -> Result<TokioIo<Upgraded>, RuntimeError> {
         let request = Request::builder()
             .method(Method::POST)
             .header(CONTENT_TYPE, "application/json")
             .header(CONNECTION, "Upgrade")
             .header(UPGRADE, "tcp");
-        let answer = self.send(request, &format!("/exec/{exec}/start"), body).await?;
+        let answer = self.send(request, path, body).await?;
         let upgraded = hyper::upgrade::on(answer).await;
         upgraded.map(TokioIo::new).map_err(|error| unavailable(&error))
     }
@@ -177,6 +186,16 @@ impl Client {
     pub(super) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, RuntimeError> {
         let answer = self.send(Request::builder(), path, String::new()).await?;
         serde_json::from_slice(&body(answer).await?).map_err(|error| unreadable(&error))
+    }
+
+    /// Sends a request, and waits for the end of its response.
+    pub(super) async fn call(
+        &self,
+        method: Method,
+        path: &str,
+        text: String,
+    ) -> Result<(), RuntimeError> {
+        body(self.send(Request::builder().method(method), path, text).await?).await.map(drop)
     }
 
     /// Sends a request, and turns error responses into errors.

@@ -301,7 +301,7 @@ static LOOKS: Semaphore = Semaphore::const_new(64);
 
 /// Checks the host paths on a separate thread, which a file system that does not answer can block
 /// forever.
-async fn checked_body(
+pub(super) async fn checked_body(
     engine: &Engine,
     order: &TaskOrder,
     allowed: &Allowed,

@@ -65,17 +65,17 @@ pub(crate) struct EngineFacts {
 /// The host's Docker engine as a runtime.
 #[derive(Debug, Clone)]
 pub(crate) struct Docker {
-    engine: Client,
-    settings: Settings,
-    networks: Arc<Networks>,
-    files: Arc<ConfigFiles>,
+    pub(super) engine: Client,
+    pub(super) settings: Settings,
+    pub(super) networks: Arc<Networks>,
+    pub(super) files: Arc<ConfigFiles>,
 }
 
 /// Settings of the runtime.
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
     socket: Option<String>,
-    allowed: Allowed,
+    pub(super) allowed: Allowed,
     credentials: NodeCredentials,
     dns: Option<Dns>,
 }
@@ -124,7 +124,7 @@ impl Docker {
     }
 
     /// Tells the DNS server which networks the engine has.
-    async fn tell_networks(&self) {
+    pub(super) async fn tell_networks(&self) {
         if let Some(dns) = &self.settings.dns {
             dns.set_bridge(networks::bridge(&self.engine).await);
         }
@@ -136,6 +136,7 @@ impl Docker {
         size: bool,
     ) -> Result<Vec<(Found, Option<i64>)>, RuntimeError> {
         let list = self.engine.list(true, size, &owned_by(owner, &[])).await?;
+        super::temporary::remove_abandoned(&self.engine, &list).await;
         let found = list.into_iter().filter_map(|container| {
             let labels = container.labels?;
             let key = key_of(|label| labels.get(label))?;

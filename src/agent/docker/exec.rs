@@ -7,7 +7,7 @@ use bollard::exec::{CreateExecOptions, ResizeExecOptions, StartExecResults};
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use rustix::process::{Pid, Signal};
-use tokio::io::{AsyncWrite, AsyncWriteExt as _};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::mpsc;
 use tokio_util::io::ReaderStream;
 
@@ -62,24 +62,25 @@ async fn signal(engine: &Engine, id: &str, signal: Signal) -> bool {
         && rustix::process::kill_process(pid, signal).is_err()
 }
 
-type Output = BoxStream<'static, Result<ExecOutput, RuntimeError>>;
-type Input = Pin<Box<dyn AsyncWrite + Send>>;
+pub(super) type Output = BoxStream<'static, Result<ExecOutput, RuntimeError>>;
+pub(super) type Input = Pin<Box<dyn AsyncWrite + Send>>;
 
-/// Starts a command, and returns its output and input.
-async fn start(engine: &Engine, id: &str, tty: bool) -> Result<(Output, Input), RuntimeError> {
-    if tty {
-        let (from, to) = tokio::io::split(engine.terminal(id).await?);
-        let printed = ReaderStream::new(from).map(|bytes| match bytes {
-            Ok(bytes) => Ok(ExecOutput::Stdout(bytes)),
-            Err(error) => Err(RuntimeError::Unavailable(error.to_string())),
-        });
-        return Ok((printed.boxed(), Box::pin(to)));
-    }
-    let StartExecResults::Attached { output, input } =
-        engine.start_exec(id, None).await.map_err(error)?
-    else {
-        return Err(RuntimeError::Failed("the engine did not attach to the command".to_owned()));
-    };
+/// The output and input of a terminal.
+pub(super) fn terminal_streams(
+    terminal: impl AsyncRead + AsyncWrite + Send + 'static,
+) -> (Output, Input) {
+    let (from, to) = tokio::io::split(terminal);
+    let printed = ReaderStream::new(from).map(|bytes| match bytes {
+        Ok(bytes) => Ok(ExecOutput::Stdout(bytes)),
+        Err(error) => Err(RuntimeError::Unavailable(error.to_string())),
+    });
+    (printed.boxed(), Box::pin(to))
+}
+
+/// The output of a command without a terminal.
+pub(super) fn demultiplexed(
+    output: BoxStream<'static, Result<LogOutput, bollard::errors::Error>>,
+) -> Output {
     let printed = output.map(|item| {
         Ok(match item.map_err(error)? {
             LogOutput::StdErr { message } => ExecOutput::Stderr(message),
@@ -88,7 +89,20 @@ async fn start(engine: &Engine, id: &str, tty: bool) -> Result<(Output, Input), 
             | LogOutput::StdIn { message } => ExecOutput::Stdout(message),
         })
     });
-    Ok((printed.boxed(), input))
+    printed.boxed()
+}
+
+/// Starts a command, and returns its output and input.
+async fn start(engine: &Engine, id: &str, tty: bool) -> Result<(Output, Input), RuntimeError> {
+    if tty {
+        return Ok(terminal_streams(engine.terminal(id).await?));
+    }
+    let StartExecResults::Attached { output, input } =
+        engine.start_exec(id, None).await.map_err(error)?
+    else {
+        return Err(RuntimeError::Failed("the engine did not attach to the command".to_owned()));
+    };
+    Ok((demultiplexed(output), input))
 }
 
 /// Runs a command in a container and returns its exit code.
@@ -96,7 +110,7 @@ pub(super) async fn run(
     engine: &Engine,
     handle: &str,
     order: ExecOrder,
-    mut input: mpsc::Receiver<ExecInput>,
+    input: mpsc::Receiver<ExecInput>,
     output: mpsc::Sender<ExecOutput>,
 ) -> Result<i32, RuntimeError> {
     if order.check
@@ -117,20 +131,45 @@ pub(super) async fn run(
         attach_stderr: Some(true),
         tty: Some(order.tty),
         cmd: Some(order.command.clone()),
+        env: Some(
+            order.environment.iter().map(|(name, value)| format!("{name}={value}")).collect(),
+        ),
+        user: order.user.clone(),
+        working_dir: order.working_dir.clone(),
         ..CreateExecOptions::default()
     };
     let id = engine.create_exec(handle, options).await.map_err(error)?.id;
     let checks = order.check.then(|| handle.to_owned());
     // Before it is started: a caller that waits no longer may leave at any moment from here on.
     let mut running = Running { engine, id, ended: false, checks };
-    let (mut stream, stdin) = start(engine, &running.id, order.tty).await?;
-    let resize = |columns: u16, rows: u16| {
-        let size = ResizeExecOptions { width: columns, height: rows };
-        engine.resize_exec(&running.id, size)
+    let id = running.id.as_str();
+    let streams = start(engine, id, order.tty).await?;
+    let resize = |width, height| async move {
+        let _ = engine.resize_exec(id, ResizeExecOptions { width, height }).await;
     };
+    let send_signal = |number| async move {
+        if let Some(number) = Signal::from_named_raw(number) {
+            signal(engine, id, number).await;
+        }
+    };
+    relay(&order, streams, (input, &output), resize, send_signal).await?;
+    let inspected = engine.inspect_exec(&running.id).await.map_err(error)?;
+    running.ended = inspected.running != Some(true);
+    let code = inspected.exit_code.unwrap_or_default();
+    Ok(i32::try_from(code).unwrap_or(i32::MAX))
+}
+
+/// Relays between a session and a command, until the output of the command ends.
+pub(super) async fn relay<R: Future<Output = ()>, S: Future<Output = ()>>(
+    order: &ExecOrder,
+    (mut stream, stdin): (Output, Input),
+    (mut input, output): (mpsc::Receiver<ExecInput>, &mpsc::Sender<ExecOutput>),
+    resize: impl Fn(u16, u16) -> R,
+    signal: impl Fn(i32) -> S,
+) -> Result<(), RuntimeError> {
     if order.tty && order.columns > 0 && order.rows > 0 {
         // Too early for some engines; the next resize will work.
-        let _ = resize(order.columns, order.rows).await;
+        resize(order.columns, order.rows).await;
     }
     let feed = async {
         let mut stdin = Some(stdin);
@@ -143,19 +182,19 @@ pub(super) async fn run(
                         stdin = None;
                     }
                 }
+                // The engine would end the output of a terminal with its input: send Ctrl-D.
+                ExecInput::StdinEnd if order.tty => {
+                    if let Some(open) = &mut stdin {
+                        let _ = open.write_all(&[4]).await;
+                    }
+                }
                 ExecInput::StdinEnd => {
                     if let Some(mut open) = stdin.take() {
                         let _ = open.shutdown().await;
                     }
                 }
-                ExecInput::Resize { columns, rows } => {
-                    let _ = resize(columns, rows).await;
-                }
-                ExecInput::Signal(number) => {
-                    if let Some(number) = Signal::from_named_raw(number) {
-                        signal(engine, &running.id, number).await;
-                    }
-                }
+                ExecInput::Resize { columns, rows } => resize(columns, rows).await,
+                ExecInput::Signal(number) => signal(number).await,
             }
         }
     };
@@ -172,11 +211,5 @@ pub(super) async fn run(
         () = feed => false,
         () = output.closed() => false,
     };
-    if !to_end {
-        return Err(RuntimeError::Cancelled);
-    }
-    let inspected = engine.inspect_exec(&running.id).await.map_err(error)?;
-    running.ended = inspected.running != Some(true);
-    let code = inspected.exit_code.unwrap_or_default();
-    Ok(i32::try_from(code).unwrap_or(i32::MAX))
+    if to_end { Ok(()) } else { Err(RuntimeError::Cancelled) }
 }

@@ -64,11 +64,22 @@ pub(super) async fn add(engine: &Engine, handle: &str, file: &Path) -> Result<()
     let unreadable =
         |error: std::io::Error| RuntimeError::Failed(format!("{}: {error}", file.display()));
     let opened = tokio::fs::File::open(file).await.map_err(unreadable)?;
-    let body = bollard::body_try_stream(tokio_util::io::ReaderStream::new(opened));
-    let options = UploadToContainerOptionsBuilder::new().path(&into).build();
+    unpack(engine, handle, &into, opened).await
+}
+
+/// Unpacks a tar file, which may be compressed, into a directory of a container.
+pub(super) async fn unpack(
+    engine: &Engine,
+    handle: &str,
+    into: &str,
+    file: tokio::fs::File,
+) -> Result<(), RuntimeError> {
+    let chunks = tokio_util::io::ReaderStream::with_capacity(file, SESSION_PIECE_BYTES);
+    let body = bollard::body_try_stream(chunks);
+    let options = UploadToContainerOptionsBuilder::new().path(into).build();
     let engine = engine.with_timeout(UPLOAD_LIMIT);
     let sent = engine.upload_to_container(handle, Some(options), body).await;
-    sent.map_err(|error| failed(&into, error))
+    sent.map_err(|error| failed(into, error))
 }
 
 /// The metadata of a file in a container.

@@ -14,11 +14,15 @@ mod exec;
 mod files;
 mod logs;
 mod networks;
+mod one_off;
 mod options;
 mod owners;
+mod temporary;
 mod reuse;
 mod subpaths;
 mod usage;
+mod volumes;
 
 pub(super) use credentials::credentials_in;
 pub(super) use engine::{Docker, EngineFacts, Settings};
+pub(super) use volumes::VolumeOperation;

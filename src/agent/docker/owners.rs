@@ -1,19 +1,32 @@
 //! Labels volumes and networks with the project that owns them, and refuses those that exist without
 //! that label: the cluster knows who owns a name, but not what else is in the engine.
 
+use std::collections::BTreeMap;
+
 use bollard::models::VolumeCreateRequest;
 use serde_json::Value;
 
 use super::client::Client as Engine;
-use super::engine::error;
+use super::engine::{LABEL_CLUSTER, LABEL_NODE, error};
 use super::reuse;
-use crate::agent::order::TaskOrder;
+use crate::agent::order::{Owner, TaskOrder};
 use crate::agent::runtime::RuntimeError;
 use crate::model::job::{MountOptions, VolumeSource};
 use crate::model::name::ProjectName;
 use crate::model::ownership::{ClusterName, NameKind};
 
-const LABEL_PROJECT: &str = "orch.project";
+pub(super) const LABEL_PROJECT: &str = "orch.project";
+/// The project whose job created a volume. It need not own the name, and gets no rights by this.
+pub(super) const LABEL_CREATOR: &str = "orch.creator";
+
+/// The labels by which a named volume is listed when its job is gone.
+pub(super) fn volume_labels(owner: &Owner, project: &str) -> BTreeMap<String, String> {
+    BTreeMap::from([
+        (LABEL_CLUSTER.to_owned(), owner.cluster_label()),
+        (LABEL_NODE.to_owned(), owner.node.to_string()),
+        (LABEL_CREATOR.to_owned(), project.to_owned()),
+    ])
+}
 
 fn owner<'o>(order: &'o TaskOrder, name: &ClusterName) -> Option<&'o ProjectName> {
     order.owners.iter().find(|(owned, _)| owned == name).map(|(_, owner)| owner)
@@ -46,8 +59,7 @@ pub(super) fn check(
     }
 }
 
-/// Checks the named volumes of a task, and makes those that need a label. The engine makes the
-/// others with the container.
+/// Checks the named volumes of a task, and creates those that are missing.
 pub(super) async fn prepare_volumes(
     engine: &Engine,
     order: &TaskOrder,
@@ -57,7 +69,6 @@ pub(super) async fn prepare_volumes(
         let VolumeSource::Named(text) = &volume.source else { continue };
         let how = order.spec.options.mounts.get(&volume.target).unwrap_or(&usual);
         let name = ClusterName::new(NameKind::Volume, text);
-        let label = label(order, &name);
         let has_settings = how.driver.is_some() || !how.driver_opts.is_empty();
         let creator = has_settings.then(|| reuse::creator_labels(order)).into_iter().flatten();
         let path = format!("/volumes/{text}");
@@ -70,13 +81,15 @@ pub(super) async fn prepare_volumes(
                     order.owner.node
                 )));
             }
-            Err(RuntimeError::NotFound(_)) if label.is_none() && !has_settings => continue,
             Err(RuntimeError::NotFound(_)) => {
+                let labels = volume_labels(&order.owner, order.job.project.as_str());
                 let request = VolumeCreateRequest {
                     name: Some(text.clone()),
                     driver: how.driver.clone(),
                     driver_opts: Some(how.driver_opts.clone().into_iter().collect()),
-                    labels: Some(label.into_iter().chain(creator).collect()),
+                    labels: Some(
+                        labels.into_iter().chain(label(order, &name)).chain(creator).collect(),
+                    ),
                     ..VolumeCreateRequest::default()
                 };
                 // Another task may have been faster.

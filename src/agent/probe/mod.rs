@@ -7,6 +7,7 @@
 
 mod ask;
 mod schedule;
+mod suspension;
 mod verdict;
 
 use std::collections::BTreeMap;
@@ -19,6 +20,7 @@ use tokio::sync::mpsc;
 
 use self::ask::Trouble;
 use self::schedule::Schedule;
+pub(super) use self::suspension::Suspension;
 use self::verdict::Verdict;
 use super::converge::{self, CheckKind};
 use super::keeper::Event;
@@ -101,10 +103,14 @@ async fn one(
     findings: mpsc::Sender<(usize, converge::Finding)>,
 ) {
     let mut schedule = Schedule::new(check.clone(), target.running_for);
+    let suspensions = suspension::count_of(target.key.alloc);
+    let mut suspended = suspensions.subscribe();
     loop {
+        drop(suspended.wait_for(|count| *count == 0).await);
         let began = tokio::time::Instant::now();
         let outcome = match ask::ask(target, &check).await {
             Ok(()) => Ok(()),
+            Err(_) if suspended.has_changed().unwrap_or_default() => continue,
             Err(Trouble::Task(message)) => Err(message),
             Err(Trouble::Runtime) => {
                 tokio::time::sleep(check.interval.as_duration()).await;

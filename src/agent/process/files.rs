@@ -33,6 +33,9 @@ pub(super) struct Surroundings {
     /// A JSON file in memory with further variables, which must not be on disk.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) secrets: Option<PathBuf>,
+    /// Variables of `orch exec --env`, which replace all others.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) overrides: BTreeMap<String, String>,
     pub(super) working_dir: PathBuf,
     /// The numbers of user and group.
     pub(super) ids: Option<(u32, u32)>,
@@ -51,6 +54,7 @@ impl Surroundings {
         let secrets = self.secrets.as_ref().and_then(|path| std::fs::read(path).ok());
         let secrets = secrets.and_then(|json| serde_json::from_slice(&json).ok());
         command.envs::<BTreeMap<String, String>, _, _>(secrets.unwrap_or_default());
+        command.envs(&self.overrides);
         Some(command)
     }
 

@@ -60,14 +60,14 @@ pub(crate) struct Process {
 
 /// Looks up the IDs of a task's `user` and `group_add`, possibly at a directory service; none if it
 /// has neither.
-async fn ids_of(spec: &TaskSpec) -> Result<Option<user::Ids>, String> {
-    let (user, groups) = (spec.user.clone(), spec.options.group_add.clone());
+async fn ids_of(name: Option<&str>, groups: &[String]) -> Result<Option<user::Ids>, String> {
+    let (user, groups) = (name.map(str::to_owned), groups.to_vec());
     let found = tokio::task::spawn_blocking(move || user::ids(user.as_deref(), &groups));
     match tokio::time::timeout(USER_LIMIT, found).await {
         Ok(found) => found.map_err(|error| error.to_string())?,
         Err(_) => Err(format!(
             "the lookup of user {:?} timed out after {}s; check /etc/nsswitch.conf",
-            spec.user.as_deref().unwrap_or_default(),
+            name.unwrap_or_default(),
             USER_LIMIT.as_secs()
         )),
     }
@@ -134,6 +134,7 @@ impl Process {
                 words,
                 environment,
                 secrets: order.secrets.environment.clone(),
+                overrides: BTreeMap::new(),
                 working_dir: spec.working_dir.clone().map_or_else(|| dir.sandbox(), PathBuf::from),
                 ids: ids.as_ref().map(|ids| (ids.uid, ids.gid)),
                 groups: ids.map(|ids| ids.groups).unwrap_or_default(),
@@ -158,7 +159,8 @@ impl Process {
         if let Some(held) = host_ports::held(order) {
             return Err(held);
         }
-        let ids = ids_of(&order.spec).await.map_err(RuntimeError::Failed)?;
+        let ids = ids_of(order.spec.user.as_deref(), &order.spec.options.group_add).await;
+        let ids = ids.map_err(RuntimeError::Failed)?;
         let job = self.job(order, ids, &dir).map_err(RuntimeError::Failed)?;
         make_dirs(&dir, &job).and_then(|()| write_config(&dir, &job, &order.spec)).map_err(
             |error| RuntimeError::Failed(format!("{} can't be created: {error}", dir.0.display())),
@@ -609,7 +611,20 @@ impl Runtime for Process {
             let dir = self.task_dir(key);
             let job = read_job(&dir)
                 .ok_or_else(|| RuntimeError::NotFound(format!("task {key} not found")))?;
-            let command = Surroundings { words: order.command.clone(), ..job.command };
+            let (words, overrides) = (order.command.clone(), order.environment.clone());
+            let mut command = Surroundings { words, overrides, ..job.command };
+            if let Some(user) = &order.user
+                && let Some(ids) = ids_of(Some(user), &[]).await.map_err(RuntimeError::Refused)?
+            {
+                (command.ids, command.groups) = (Some((ids.uid, ids.gid)), ids.groups);
+            }
+            if let Some(path) = &order.working_dir {
+                command.working_dir.push(path);
+                // The error of the start would name the program instead.
+                if !tokio::fs::metadata(&command.working_dir).await.is_ok_and(|at| at.is_dir()) {
+                    return Err(RuntimeError::Refused(format!("{path} is not a directory")));
+                }
+            }
             exec::run(&self.program, &dir, command, &order, input, output).await
         }
         .boxed()

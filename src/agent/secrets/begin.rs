@@ -118,7 +118,7 @@ impl Secrets {
         Ok(order)
     }
 
-    fn give(
+    pub(super) fn give(
         &self,
         order: &mut TaskOrder,
         secrets: &TaskSecrets,

@@ -7,6 +7,7 @@ mod ask;
 mod attend;
 mod begin;
 mod memory;
+mod one_off;
 
 use std::path::PathBuf;
 
@@ -37,7 +38,8 @@ impl Secrets {
 
     /// Removes the secrets of all tasks but these.
     pub(super) fn keep_only(&self, tasks: &[TaskKey]) {
-        self.memory.keep_only(tasks);
+        let one_offs = one_off::in_use();
+        self.memory.keep_only(&[tasks, &one_offs].concat());
     }
 
     fn dir(&self, key: &TaskKey) -> PathBuf {

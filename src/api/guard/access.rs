@@ -164,6 +164,9 @@ async fn name(
         Some(job(context, request, of).await?.name.to_string())
     } else if route.starts_with("/v1/runs/{id}") {
         segment(request).await?.rsplit_once('.').map(|(job, _)| job.to_owned())
+    } else if route.starts_with("/v1/volumes") {
+        // All jobs of a project share its volumes.
+        None
     } else if route.contains('{') {
         Some(segment(request).await?)
     } else if of == Of::List && LISTS_OF_A_JOB.contains(&route) {

@@ -66,7 +66,7 @@ pub(crate) async fn prepare(
     };
     let limit = submission.timeout.map_or(std::time::Duration::MAX, Millis::as_duration);
     tokio::select! {
-        ended = tokio::time::timeout(limit, all_ended(&jobs, context)) => {
+        ended = tokio::time::timeout(limit, all_ended(&jobs, false, context)) => {
             ended.map_err(|_| unfinished(Exit::FAILED, "timed out"))?.map(drop)
         }
         _ = tokio::signal::ctrl_c() => Err(unfinished(Exit::INTERRUPTED, "interrupted")),

@@ -43,6 +43,16 @@ pub const REPORTS_BYTES: usize = 2 << 20;
 pub const AGENT_SESSIONS_MAX: usize = 256;
 /// Open sessions through one server.
 pub const SERVER_SESSIONS_MAX: usize = 1024;
+/// Commands in new containers, saves and restores of volumes at a time on one node.
+pub const NODE_TEMPORARY_CONTAINERS_MAX: usize = 32;
+/// Commands in new containers, saves and restores of one project at a time on one node.
+pub const PROJECT_TEMPORARY_CONTAINERS_MAX: usize = 8;
+/// Volumes that one node lists.
+pub const NODE_VOLUMES_MAX: usize = 10_000;
+/// Time without progress after which the transfer of a volume fails.
+pub const VOLUME_STALL_MS: u64 = 60_000;
+/// Disk space that the file of `orch volume restore` must leave free on the node.
+pub const VOLUME_RESTORE_FREE_BYTES: u64 = 256 << 20;
 /// Queued frames of a session, in each direction. Internal.
 pub const SESSION_QUEUE_MAX: usize = 64;
 /// Containers that an agent starts or stops at the same time.

@@ -18,6 +18,7 @@ pub mod promql;
 pub mod session;
 pub mod snapshot;
 pub mod step_outputs;
+pub mod volume;
 pub mod zookeeper_log;
 pub mod zookeeper_message;
 pub mod zookeeper_snapshot;

@@ -1,5 +1,6 @@
 //! Seeing inside what runs: its output, a terminal in it, its files, its ports, what it uses.
 
+mod commands;
 mod ended;
 mod files;
 mod logs;

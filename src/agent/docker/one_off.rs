@@ -1,0 +1,159 @@
+//! Runs a command in a new container of a task, and removes the container.
+
+use std::time::Duration;
+
+use bollard::models::{EndpointSettings, HealthConfig, HostConfigLogConfig, NetworkingConfig};
+use bollard::query_parameters::AttachContainerOptionsBuilder;
+use http::Method;
+use serde_json::Value;
+use tokio::sync::mpsc;
+
+use super::engine::{Docker, error};
+use super::exec::{self, Input, Output};
+use super::temporary::{Cleanup, TemporaryContainer};
+use super::{config_files, create, networks, owners};
+use crate::agent::fetch::never_pulled;
+use crate::agent::locks;
+use crate::agent::order::TaskOrder;
+use crate::agent::runtime::{ExecInput, ExecOrder, ExecOutput, Runtime as _, RuntimeError};
+use crate::model::job::{PullPolicy, TaskRuntime};
+
+/// Interval of inspections between the end of the output and the exit.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+impl Docker {
+    /// Returns the exit code. `replica` is the container whose image is used, if it still exists.
+    /// Ends early when the receiver of `output` is dropped.
+    pub(crate) async fn run_one_off(
+        &self,
+        (order, replica): (&TaskOrder, Option<&str>),
+        command: &ExecOrder,
+        input: mpsc::Receiver<ExecInput>,
+        output: mpsc::Sender<ExecOutput>,
+    ) -> Result<i32, RuntimeError> {
+        let ready = async { (self.image_for(order, replica).await, locks::for_start(order).await) };
+        let (image, locks) = tokio::select! {
+            ready = ready => ready,
+            () = output.closed() => return Err(RuntimeError::Cancelled),
+        };
+        let container = TemporaryContainer::new(order.container_name(), Cleanup::default());
+        let run = async {
+            self.create_one_off(&container, order, image?, command).await?;
+            // Before the start, so that no output is missed.
+            let streams = self.attach(&container.name, command).await?;
+            self.engine.start_container(&container.name, None).await.map_err(error)?;
+            drop(locks);
+            tokio::select! {
+                code = self.relay(&container.name, command, streams, input, &output) => code,
+                () = output.closed() => Err(RuntimeError::Cancelled),
+            }
+        };
+        let code = run.await;
+        if let Err(error) = container.remove(&self.engine).await {
+            tracing::warn!(job = %order.job, %error, "can't remove the container of a command yet");
+        }
+        code
+    }
+
+    /// The ID of the replica's image; without one, sees to it that the node has the task's image.
+    async fn image_for(
+        &self,
+        order: &TaskOrder,
+        replica: Option<&str>,
+    ) -> Result<Option<String>, RuntimeError> {
+        if let Some(id) = replica {
+            match self.engine.get::<Value>(&format!("/containers/{id}/json")).await {
+                Err(RuntimeError::NotFound(_)) => {}
+                found => return Ok(found?["Image"].as_str().map(str::to_owned)),
+            }
+        }
+        if let TaskRuntime::Docker { image, pull, .. } = &order.spec.runtime
+            && !self.has_image(image).await?
+        {
+            match pull {
+                PullPolicy::Never => return Err(never_pulled(image)),
+                PullPolicy::Missing | PullPolicy::Always => self.pull(&order.spec).await?,
+            }
+        }
+        Ok(None)
+    }
+
+    async fn create_one_off(
+        &self,
+        container: &TemporaryContainer,
+        order: &TaskOrder,
+        image: Option<String>,
+        command: &ExecOrder,
+    ) -> Result<(), RuntimeError> {
+        let engine = &self.engine;
+        let mut body = create::checked_body(engine, order, &self.settings.allowed).await?;
+        body.image = image.or(body.image);
+        body.tty = Some(command.tty);
+        body.open_stdin = Some(command.stdin);
+        body.stdin_once = Some(command.stdin);
+        body.healthcheck =
+            Some(HealthConfig { test: Some(vec!["NONE".to_owned()]), ..HealthConfig::default() });
+        let host = body.host_config.get_or_insert_default();
+        // The output may be the dump of a database.
+        host.log_config = Some(HostConfigLogConfig { typ: Some("none".to_owned()), config: None });
+        owners::prepare_volumes(engine, order).await?;
+        let _files = self.files.write(order).await?;
+        let (joined, _networks) = self.networks.prepare(engine, order).await?;
+        // Without the service's names and address, it gets none of its traffic.
+        let mut joined = joined.into_iter().map(|(name, _)| (name, EndpointSettings::default()));
+        if let Some(first) = joined.next() {
+            // The engine's DNS server answers for host names too.
+            body.hostname = None;
+            host.network_mode = Some(first.0.clone());
+            body.networking_config =
+                Some(NetworkingConfig { endpoints_config: Some([first].into()) });
+            self.tell_networks().await;
+        }
+        container.create(engine, &order.owner, body).await?;
+        for network in joined {
+            networks::connect(engine, &container.name, network).await?;
+        }
+        Ok(())
+    }
+
+    async fn attach(&self, id: &str, command: &ExecOrder) -> Result<(Output, Input), RuntimeError> {
+        let stdin = command.stdin;
+        if command.tty {
+            let path = format!("/containers/{id}/attach?stream=1&stdout=1&stderr=1&stdin={stdin}");
+            return Ok(exec::terminal_streams(self.engine.upgrade(&path, String::new()).await?));
+        }
+        let options = AttachContainerOptionsBuilder::new().stream(true);
+        let options = options.stdin(stdin).stdout(true).stderr(true).build();
+        let attached = self.engine.attach_container(id, Some(options)).await.map_err(error)?;
+        Ok((exec::demultiplexed(attached.output), attached.input))
+    }
+
+    async fn relay(
+        &self,
+        id: &str,
+        command: &ExecOrder,
+        streams: (Output, Input),
+        input: mpsc::Receiver<ExecInput>,
+        output: &mpsc::Sender<ExecOutput>,
+    ) -> Result<i32, RuntimeError> {
+        let engine = &self.engine;
+        let resize = |columns, rows| async move {
+            let path = format!("/containers/{id}/resize?w={columns}&h={rows}");
+            let _ = engine.call(Method::POST, &path, String::new()).await;
+        };
+        let signal = |number: i32| async move {
+            let _ = config_files::signal(engine, id, &number.to_string()).await;
+        };
+        exec::relay(command, streams, (input, output), resize, signal).await?;
+        loop {
+            let state = engine.inspect(id).await?.state.unwrap_or_default();
+            if state.running != Some(true) {
+                return Ok(state
+                    .exit_code
+                    .and_then(|code| code.try_into().ok())
+                    .unwrap_or(i32::MAX));
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! Lists volumes with their labels, sizes and use. The server decides whose they are.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, Shared};
+use serde_json::Value;
+use tokio::sync::Mutex;
+
+use super::VolumeOperation;
+use crate::agent::docker::client::Client as Engine;
+use crate::agent::docker::engine::{LABEL_CLUSTER, LABEL_JOB, LABEL_NODE};
+use crate::agent::docker::owners::{LABEL_CREATOR, LABEL_PROJECT};
+use crate::agent::runtime::RuntimeError;
+use crate::limits::NODE_VOLUMES_MAX;
+use crate::rpc::v1::EngineVolume;
+
+/// How long a listing waits for sizes. The measurement continues for the next listing.
+const SIZES_TIMEOUT: Duration = Duration::from_secs(5);
+/// Older engines refuse a measurement during that of another client.
+const SIZES_ATTEMPTS: u32 = 10;
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+
+type Sizes = Arc<BTreeMap<String, u64>>;
+type Measurement = Shared<BoxFuture<'static, Sizes>>;
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+async fn measure(engine: Engine) -> Sizes {
+    for _ in 0..SIZES_ATTEMPTS {
+        match engine.get::<Value>("/system/df?type=volume").await {
+            Ok(usage) => {
+                let sizes = items(&usage["Volumes"]).filter_map(|one| {
+                    Some((one["Name"].as_str()?.to_owned(), one["UsageData"]["Size"].as_u64()?))
+                });
+                return Arc::new(sizes.collect());
+            }
+            Err(RuntimeError::Unavailable(_)) => break,
+            Err(_) => tokio::time::sleep(RETRY_DELAY).await,
+        }
+    }
+    Sizes::default()
+}
+
+/// The engine walks all files for this, so one measurement runs at a time.
+async fn sizes(engine: &Engine) -> Sizes {
+    /// The newest measurement, and the result of the one before.
+    static LAST: Mutex<Option<(Measurement, Sizes)>> = Mutex::const_new(None);
+    let mut last = LAST.lock().await;
+    let begin = |before| {
+        (
+            tokio::spawn(measure(engine.clone())).map(Result::unwrap_or_default).boxed().shared(),
+            before,
+        )
+    };
+    let next = match last.take() {
+        Some(known) => known.0.clone().now_or_never().map_or(known, begin),
+        None => begin(Sizes::default()),
+    };
+    let (measurement, before) = last.insert(next).clone();
+    drop(last);
+    tokio::time::timeout(SIZES_TIMEOUT, measurement).await.unwrap_or(before)
+}
+
+/// Whether the engine has chosen the name, for a volume that goes with its container.
+fn is_generated(name: &str) -> bool {
+    name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
+impl VolumeOperation {
+    /// The volume with its name; all if that is empty.
+    pub(crate) async fn list(&self, with_sizes: bool) -> Result<Vec<EngineVolume>, RuntimeError> {
+        let engine = self.engine();
+        let found: Vec<Value> = match self.name.as_str() {
+            "" => items(&engine.get::<Value>("/volumes").await?["Volumes"]).cloned().collect(),
+            _ => self.inspect().await?.into_iter().collect(),
+        };
+        let mut volumes: Vec<_> = found.iter().filter_map(|one| self.describe(one)).collect();
+        if volumes.len() > NODE_VOLUMES_MAX {
+            return Err(RuntimeError::Refused(format!(
+                "the engine has more than {NODE_VOLUMES_MAX} volumes; remove some with docker volume rm"
+            )));
+        }
+        if volumes.is_empty() {
+            return Ok(volumes);
+        }
+        let running: Value = engine.get("/containers/json").await?;
+        let mounts = items(&running).flat_map(|container| items(&container["Mounts"]));
+        let mounted: BTreeSet<_> = mounts.filter_map(|mount| mount["Name"].as_str()).collect();
+        let sizes = if with_sizes { sizes(engine).await } else { Sizes::default() };
+        for volume in &mut volumes {
+            volume.mounted = mounted.contains(volume.name.as_str());
+            volume.size = sizes.get(&volume.name).copied();
+        }
+        Ok(volumes)
+    }
+
+    fn describe(&self, volume: &Value) -> Option<EngineVolume> {
+        let label = |key: &str| volume["Labels"][key].as_str().unwrap_or_default().to_owned();
+        let has_options = volume["Options"].as_object().is_some_and(|all| !all.is_empty());
+        Some(EngineVolume {
+            name: volume["Name"].as_str().filter(|name| !is_generated(name))?.to_owned(),
+            of_cluster: label(LABEL_CLUSTER) == self.owner.cluster_label(),
+            node: label(LABEL_NODE),
+            owner: label(LABEL_PROJECT),
+            creator: label(LABEL_CREATOR),
+            job: label(LABEL_JOB),
+            replica: label("orch.replica").parse().ok(),
+            target: label("orch.target"),
+            has_driver: volume["Driver"] != "local" || has_options,
+            mounted: false,
+            size: None,
+        })
+    }
+}

@@ -1,0 +1,13 @@
+//! Lists, saves, restores and removes the engine's volumes for `orch volume`.
+//!
+//! Never opens a volume's directory, which an agent in a container or without root can't reach: the
+//! engine copies files from and to a container that mounts the volume, and is never started.
+//!
+//! Start at [`VolumeOperation`].
+
+mod list;
+mod operation;
+mod restore;
+mod save;
+
+pub(crate) use self::operation::VolumeOperation;

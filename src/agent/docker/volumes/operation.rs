@@ -1,0 +1,147 @@
+//! What all operations on a volume need: its lock, its containers, and a container that mounts it.
+
+use bollard::models::{
+    ContainerCreateBody, ContainerSummary, HostConfig, Mount, MountType, MountVolumeOptions,
+};
+use http::Method;
+use serde_json::Value;
+use tokio::sync::OwnedRwLockWriteGuard;
+
+use crate::agent::docker::client::Client as Engine;
+use crate::agent::docker::create;
+use crate::agent::docker::engine::{Docker, LABEL_JOB};
+use crate::agent::docker::temporary::{Cleanup, TemporaryContainer, name_of};
+use crate::agent::kept::Output;
+use crate::agent::locks::{self, LockKey};
+use crate::agent::order::Owner;
+use crate::agent::runtime::RuntimeError;
+use crate::agent::view::View;
+use crate::archive::volume::DIRECTORY;
+use crate::clock::SharedClock;
+
+/// The size of a tar archive without entries, which is all zeros.
+const EMPTY_TAR_BYTES: usize = 1024;
+
+/// An operation on a volume. Its futures clean up at their end, so they must not be dropped.
+#[derive(Debug)]
+pub(crate) struct VolumeOperation {
+    pub(crate) docker: Docker,
+    pub(crate) owner: Owner,
+    pub(crate) name: String,
+    pub(crate) project: String,
+    /// The agent's tasks when it began.
+    pub(crate) tasks: Vec<View>,
+    pub(crate) output: Option<Output>,
+    pub(crate) clock: SharedClock,
+}
+
+impl VolumeOperation {
+    pub(super) fn engine(&self) -> &Engine {
+        &self.docker.engine
+    }
+
+    pub(super) async fn inspect(&self) -> Result<Option<Value>, RuntimeError> {
+        match self.engine().get(&format!("/volumes/{}", self.name)).await {
+            Err(RuntimeError::NotFound(_)) => Ok(None),
+            found => found.map(Some),
+        }
+    }
+
+    /// Waits for other operations and for starts of containers, and delays further ones.
+    pub(super) async fn lock(&self) -> Result<Vec<OwnedRwLockWriteGuard<()>>, RuntimeError> {
+        let mut guards = vec![locks::exclusive(LockKey::Volume(self.name.clone())).await];
+        let volume = self.inspect().await?.unwrap_or_default();
+        if let Some(job) = volume["Labels"][LABEL_JOB].as_str() {
+            guards.push(locks::exclusive(LockKey::Job(job.to_owned())).await);
+        }
+        Ok(guards)
+    }
+
+    /// The containers that mount it; with `all`, also stopped ones.
+    pub(super) async fn containers(
+        &self,
+        all: bool,
+    ) -> Result<Vec<ContainerSummary>, RuntimeError> {
+        self.engine().list(all, false, &[("volume".to_owned(), vec![self.name.clone()])]).await
+    }
+
+    pub(super) fn task_of(&self, container: &ContainerSummary) -> Option<&View> {
+        self.tasks.iter().find(|task| task.handle == container.id)
+    }
+
+    /// Refuses a volume with any containers but those of ended allocations, which it returns.
+    pub(crate) async fn check_unused(&self) -> Result<Vec<&View>, RuntimeError> {
+        let ended = |container: &ContainerSummary| {
+            self.task_of(container).filter(|task| task.over && !task.running).ok_or_else(|| {
+                RuntimeError::Refused(format!(
+                    "volume {} is in use by container {} on {}; stop and remove that first",
+                    self.name,
+                    name_of(container),
+                    self.owner.node
+                ))
+            })
+        };
+        self.containers(true).await?.iter().map(ended).collect()
+    }
+
+    /// Removes the volume, unless it is in use.
+    pub(crate) async fn remove(&self) -> Result<(), RuntimeError> {
+        let _lock = self.lock().await?;
+        self.remove_locked().await
+    }
+
+    /// The engine keeps a volume as long as a container has it, even one that has ended.
+    pub(super) async fn remove_locked(&self) -> Result<(), RuntimeError> {
+        for task in self.check_unused().await? {
+            if let Some(output) = &self.output {
+                output.end(task).await;
+            }
+            match create::remove(self.engine(), task.handle.as_deref().unwrap_or_default()).await {
+                Ok(()) | Err(RuntimeError::NotFound(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        self.engine().call(Method::DELETE, &format!("/volumes/{}", self.name), String::new()).await
+    }
+
+    /// Creates a container of an empty image that mounts `source`, or else a temporary volume.
+    pub(super) async fn mount(
+        &self,
+        source: Option<&str>,
+        cleanup: Cleanup,
+    ) -> Result<TemporaryContainer, RuntimeError> {
+        let name = format!("orch-volume-{:016x}", self.clock.random());
+        let mount = Mount {
+            target: Some(format!("/{DIRECTORY}")),
+            source: source.map(str::to_owned),
+            typ: Some(MountType::VOLUME),
+            volume_options: Some(MountVolumeOptions {
+                no_copy: Some(true),
+                ..MountVolumeOptions::default()
+            }),
+            ..Mount::default()
+        };
+        let body = ContainerCreateBody {
+            image: Some(name.clone()),
+            cmd: Some(vec!["none".to_owned()]),
+            host_config: Some(HostConfig {
+                mounts: Some(vec![mount]),
+                network_mode: Some("none".to_owned()),
+                ..HostConfig::default()
+            }),
+            ..ContainerCreateBody::default()
+        };
+        let import = format!("/images/create?fromSrc=-&repo={name}");
+        let container =
+            TemporaryContainer::new(name.clone(), Cleanup { image: Some(name), ..cleanup });
+        let create = async {
+            self.engine().call(Method::POST, &import, "\0".repeat(EMPTY_TAR_BYTES)).await?;
+            container.create(self.engine(), &self.owner, body).await
+        };
+        if let Err(error) = create.await {
+            let _ = container.remove(self.engine()).await;
+            return Err(error);
+        }
+        Ok(container)
+    }
+}

@@ -1,0 +1,49 @@
+//! Locks by name, which keep containers from starting on a volume while it is saved, restored or
+//! removed. They belong to the process, since they outlive a connection to the engine.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+
+use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock};
+
+use super::order::TaskOrder;
+use crate::model::job::VolumeSource;
+
+/// What is locked. Several locks are taken in this order.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum LockKey {
+    Volume(String),
+    /// The anonymous volumes of a job.
+    Job(String),
+    /// The pause of a container.
+    Container(String),
+}
+
+static LOCKS: Mutex<BTreeMap<LockKey, Weak<RwLock<()>>>> = Mutex::new(BTreeMap::new());
+
+fn lock_of(key: LockKey) -> Arc<RwLock<()>> {
+    let mut locks = LOCKS.lock().unwrap_or_else(PoisonError::into_inner);
+    locks.retain(|_, lock| lock.strong_count() > 0);
+    let lock = locks.get(&key).and_then(Weak::upgrade).unwrap_or_default();
+    locks.insert(key, Arc::downgrade(&lock));
+    lock
+}
+
+pub(super) async fn exclusive(key: LockKey) -> OwnedRwLockWriteGuard<()> {
+    lock_of(key).write_owned().await
+}
+
+/// Shared locks on all volumes of a task, to be held until its container has started.
+pub(super) async fn for_start(order: &TaskOrder) -> Vec<OwnedRwLockReadGuard<()>> {
+    let mut keys = BTreeSet::from([LockKey::Job(order.job.to_string())]);
+    for mount in &order.spec.volumes {
+        if let VolumeSource::Named(name) = &mount.source {
+            keys.insert(LockKey::Volume(name.clone()));
+        }
+    }
+    let mut guards = Vec::new();
+    for key in keys {
+        guards.push(lock_of(key).read_owned().await);
+    }
+    guards
+}

@@ -1,0 +1,182 @@
+//! `GET /v1/jobs/{name}/exec`: runs a command in a new container of a job's current version.
+//!
+//! The container is not an allocation, and reserves nothing. Its agent gets all that it needs with
+//! the session, so that the job need not run.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use axum::extract::{FromRequestParts, State};
+use axum::http::request::Parts;
+use axum::response::Response;
+use serde_json::json;
+
+use super::audit;
+use super::context::{Context, blocking, project};
+use super::error::Problem;
+use super::exec::{check_options, parse, request_of, task_of};
+use super::extract::{Segment, names};
+use super::guard::Caller;
+use super::socket::{self, Upgrade};
+use super::view::allocation::ExecExit;
+use super::view::problem::ProblemDetails;
+use super::view::query::{Exec, ExecReplica};
+use crate::model::access::{self, Permission, Verb};
+use crate::model::allocation::{AllocStatus, Allocation, Grant};
+use crate::model::job::{JobKind, TaskRuntime, TaskSpec};
+use crate::model::name::{AllocId, JobId, JobName};
+use crate::model::node::NodeState;
+use crate::model::project::ProjectState;
+use crate::model::secret::SecretId;
+use crate::planner::scheduler::refusal_when_empty;
+use crate::rpc;
+use crate::rpc::v1::session_frame::Frame;
+use crate::rpc::v1::session_request::Kind;
+use crate::rpc::v1::{OneOffRequest, SecretValue, SessionFrame, SessionRequest};
+use crate::state::{Job, State as ClusterState};
+
+/// The query; `command` and `env` may be repeated.
+#[derive(Debug)]
+pub(super) struct OneOffParams(Exec, ExecReplica);
+
+impl<S: Send + Sync> FromRequestParts<S> for OneOffParams {
+    type Rejection = Problem;
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
+        let known = [names::<Exec>(), names::<ExecReplica>()].concat();
+        parse(parts, &known).map(|(exec, replica)| Self(exec, replica))
+    }
+}
+
+/// Runs a command in a new container with the settings of a replica, on its node, and removes the
+/// container. The WebSocket is that of `/v1/allocations/{id}/exec`.
+#[utoipa::path(
+    get, path = "/v1/jobs/{name}/exec", tag = "jobs",
+    params(("name" = String, Path, description = "Job name"), ExecReplica, Exec),
+    responses((status = 101, body = ExecExit, description = "A WebSocket"), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+)]
+pub(super) async fn exec_new(
+    State(context): State<Context>,
+    caller: Caller,
+    Segment(name): Segment<JobName>,
+    OneOffParams(query, wanted): OneOffParams,
+    upgrade: Upgrade,
+) -> Result<Response, Problem> {
+    let upgrade = socket::wanted(upgrade)?;
+    let id = JobId { project: project(wanted.project.as_deref())?, name };
+    let state = context.newest().await?.state;
+    let missing = || Problem::not_found("job", &id);
+    let job = state.job(&id).filter(|job| !job.purged).ok_or_else(missing)?;
+    check_job(&state, &id, job)?;
+    let alloc = replica(&state, &id, job, wanted.index)?;
+    let task = task_of(&state, &alloc, query.task.as_deref())?;
+    let assignment = state.assignment(&alloc).ok_or_else(missing)?;
+    let spec = assignment.spec.tasks.iter().find(|spec| spec.name.as_str() == task);
+    let spec = spec.ok_or_else(missing)?;
+    check_task(&alloc, spec)?;
+    if !job.active() {
+        // Its secrets and powers are in reach again, as after `orch restart`.
+        let control = Permission::new(Verb::Control, access::Kind::Job);
+        caller.needs_on(control, Some(&id.project), Some(id.name.as_str()))?;
+        let (state, spec) = (state.clone(), job.spec().clone());
+        blocking(&context, move || state.check_job(&spec)).await??;
+    }
+    check_options(&context, &caller, &state, (&alloc, &task), &query).await?;
+    let slot = context.stream_slot()?;
+    let taken: BTreeSet<_> = spec.options.secrets.names().collect();
+    audit::describe(json!({ "node": alloc.node, "secrets": taken }));
+    let mut secrets = Vec::new();
+    for name in taken {
+        let secret = SecretId { project: id.project.clone(), name: name.clone() };
+        let value = context.vault.open(&secret, state.secrets().newest(&secret)?).await?;
+        secrets.push(SecretValue { name: name.to_string(), value: value.to_vec().into() });
+    }
+    let assignment = rpc::pack(&assignment).map_err(|error| Problem::internal(error.0))?.into();
+    let kind = Some(Kind::OneOff(OneOffRequest { command: Some(request_of(query)), assignment }));
+    let request = SessionRequest { node: alloc.node.to_string(), alloc: 0, task, kind };
+    let session = context.agents.open_session(request).await?;
+    for secret in secrets {
+        // If the agent has ended the session, its error follows.
+        let _ = session.to.send(SessionFrame { frame: Some(Frame::Secret(secret)) }).await;
+    }
+    Ok(socket::serve(&context, upgrade, session, slot))
+}
+
+fn check_job(state: &ClusterState, id: &JobId, job: &Job) -> Result<(), Problem> {
+    let project = &id.project;
+    if state.projects().get(project).is_some_and(|one| one.state != ProjectState::Active) {
+        return Err(Problem::conflict(format!(
+            "project {project} is not active, and gets no new containers; see: orch project status \
+             {project}"
+        )));
+    }
+    if job.spec().kind == JobKind::Workflow {
+        return Err(Problem::conflict(format!(
+            "job {id} has runs instead of replicas; start one with: orch runs start {id}"
+        )));
+    }
+    Ok(())
+}
+
+fn check_task(alloc: &Allocation, task: &TaskSpec) -> Result<(), Problem> {
+    let why = if task.runtime == TaskRuntime::Process {
+        "is a process, and has no container; remove --new".to_owned()
+    } else if alloc.ended() && (task.resources.gpu > 0 || task.options.secrets.identity) {
+        let what = if task.resources.gpu > 0 { "GPUs" } else { "an identity" };
+        format!("has {what} only while a replica is placed; first: orch restart {}", alloc.job)
+    } else {
+        return Ok(());
+    };
+    Err(Problem::conflict(format!("task {} {why}", task.name)))
+}
+
+/// The allocation that the container is modelled on. If the current version has none, it is made up
+/// for a node of an earlier version or of the job's group.
+fn replica(
+    state: &ClusterState,
+    id: &JobId,
+    job: &Job,
+    index: Option<u32>,
+) -> Result<Allocation, Problem> {
+    let (spec, group_node) = (job.spec(), state.group_node(id, job.spec()));
+    let home = |index: u32| job.homes.get(&index).filter(|_| spec.has_local_data()).or(group_node);
+    let is_current = |alloc: &Allocation| alloc.job == *id && job.runs_current(alloc.version);
+    let index_of = |alloc: &Allocation| if alloc.job == *id { alloc.index } else { 0 };
+    let group = spec.placement.together.iter().flat_map(|name| state.group(&id.project, name));
+    let candidates = state.allocs_of(id).chain(group.flat_map(|(other, _)| state.live_of(other)));
+    let candidates = candidates.filter_map(|alloc| {
+        let (node, own) = (state.node(&alloc.node)?, index_of(alloc));
+        let is_live = is_current(alloc) && !alloc.ended();
+        let is_suitable = || {
+            home(own).is_none_or(|home| *home == alloc.node)
+                && refusal_when_empty(state, spec, node).is_none()
+        };
+        let is_running = is_live && alloc.status == AllocStatus::Running;
+        let rank = (node.state == NodeState::Ready, is_running, is_live, is_current(alloc));
+        (index.is_none_or(|index| index == own) && (is_live || is_suitable()))
+            .then_some(((rank, Reverse(own), alloc.id), alloc))
+    });
+    let Some((_, found)) = candidates.max_by_key(|(rank, _)| *rank) else {
+        let name = index.map_or_else(|| id.to_string(), |index| format!("{id}.{index}"));
+        return Err(Problem::conflict(format!(
+            "{name} has not been placed on a node that can run it now; see: orch status {id}"
+        )));
+    };
+    let mut alloc = (**found).clone();
+    if !is_current(found) {
+        alloc = Allocation {
+            id: AllocId(0),
+            job: id.clone(),
+            version: job.current().version,
+            index: index_of(found),
+            grant: Grant::default(),
+            own_spec: None,
+            status: AllocStatus::Complete,
+            ..alloc
+        };
+    }
+    if alloc.ended() {
+        alloc.grant.isolated_as =
+            state.projects().get(&id.project).and_then(|one| one.isolated_as());
+    }
+    Ok(alloc)
+}

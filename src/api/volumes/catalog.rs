@@ -1,0 +1,201 @@
+//! Decides from the state and a volume's labels which project it belongs to, and which jobs use it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crate::api::context::{Context, blocking};
+use crate::api::error::Problem;
+use crate::api::guard::Caller;
+use crate::model::access::{Kind, Permission, Verb};
+use crate::model::job::{JobKind, JobSpec, VolumeSource};
+use crate::model::name::{JobId, NodeName, ProjectName};
+use crate::model::ownership::{ClusterName, NameKind};
+use crate::model::project::ISOLATED_VOLUME;
+use crate::rpc::v1::EngineVolume;
+use crate::state::State;
+use crate::view::volume::{VolumeRow, is_called, isolated_parts};
+
+/// What jobs say of a named volume.
+#[derive(Debug, Default)]
+struct Declaration {
+    jobs: BTreeSet<JobId>,
+    has_driver: bool,
+}
+
+/// The named volumes of the kept versions of all jobs, by their name in the engine.
+#[derive(Debug)]
+pub(super) struct Catalog {
+    pub(super) state: Arc<State>,
+    declared: BTreeMap<String, Declaration>,
+}
+
+/// The names in the engine of a job's named volumes, each with whether it has a driver or options.
+fn volumes_of<'s>(
+    state: &State,
+    spec: &'s JobSpec,
+) -> impl Iterator<Item = (String, bool)> + use<'s> {
+    let is_isolated = state.projects().get(&spec.project).is_some_and(|one| one.settings.isolate);
+    let mounts = spec.all_tasks().flat_map(|task| task.volumes.iter().map(move |one| (task, one)));
+    mounts.filter_map(move |(task, mount)| {
+        let VolumeSource::Named(name) = &mount.source else { return None };
+        let how = task.options.mounts.get(&mount.target).cloned().unwrap_or_default();
+        let name = match is_isolated && !how.external {
+            true => format!("{ISOLATED_VOLUME}{}.{name}", spec.project),
+            false => name.clone(),
+        };
+        Some((name, how.driver.is_some_and(|one| one != "local") || !how.driver_opts.is_empty()))
+    })
+}
+
+/// Whether a caller could give any name to a project.
+pub(super) fn may_claim(caller: &Caller) -> bool {
+    caller.may(Permission::new(Verb::Write, Kind::Project), None)
+}
+
+impl Catalog {
+    pub(super) async fn read(context: &Context) -> Result<Self, Problem> {
+        let state = context.newest().await?.state;
+        blocking(context, move || {
+            let mut declared = BTreeMap::<_, Declaration>::new();
+            for (id, job) in state.jobs() {
+                for (name, has_driver) in
+                    job.versions.iter().flat_map(|one| volumes_of(&state, &one.spec))
+                {
+                    let declaration = declared.entry(name).or_default();
+                    declaration.jobs.insert(id.clone());
+                    declaration.has_driver = has_driver;
+                }
+            }
+            Self { state, declared }
+        })
+        .await
+    }
+
+    fn jobs(&self, name: &str) -> impl Iterator<Item = &JobId> + use<'_> {
+        self.declared.get(name).into_iter().flat_map(|one| &one.jobs)
+    }
+
+    pub(super) fn has_driver(&self, name: &str) -> bool {
+        self.declared.get(name).is_some_and(|one| one.has_driver)
+    }
+
+    /// Whether a job of the project has the name, or the project has claimed it.
+    pub(super) fn is_known_to(&self, name: &str, project: &ProjectName) -> bool {
+        match self.state.ownership().is_active() && isolated_parts(name).is_none() {
+            true => self.owner(name).as_ref() == Some(project),
+            false => self.jobs(name).any(|job| job.project == *project),
+        }
+    }
+
+    /// The name in the engine of what a project's files call `typed`.
+    pub(super) fn resolve(&self, typed: &str, project: &ProjectName) -> String {
+        let mut names = std::iter::once(typed).chain(self.declared.keys().map(String::as_str));
+        let found = names.find(|name| {
+            is_called(name, project.as_str(), typed) && self.is_known_to(name, project)
+        });
+        found.unwrap_or(typed).to_owned()
+    }
+
+    /// The project that owns a name.
+    pub(super) fn owner(&self, name: &str) -> Option<ProjectName> {
+        match isolated_parts(name) {
+            Some((project, _)) => project.parse().ok(),
+            None => Some(
+                self.state
+                    .ownership()
+                    .get(&ClusterName::new(NameKind::Volume, name))?
+                    .owner
+                    .clone(),
+            ),
+        }
+    }
+
+    /// The project of a volume; none if it is not the cluster's, or hidden from the caller.
+    pub(super) fn project_of(&self, volume: &EngineVolume, caller: &Caller) -> Option<ProjectName> {
+        let label = |text: &str| text.parse().ok().filter(|_| volume.of_cluster);
+        if !volume.job.is_empty() {
+            return label(&volume.owner);
+        }
+        let (ownership, name) = (self.state.ownership(), &volume.name);
+        // As for tasks, owning a name gives no access to a volume that was made for others.
+        let is_included = ownership
+            .get(&ClusterName::new(NameKind::Volume, name))
+            .is_none_or(|claim| claim.includes_existing || claim.owner.as_str() == volume.owner);
+        let owner = self.owner(name).filter(|_| is_included);
+        if owner.is_some() || (ownership.is_active() && !may_claim(caller)) {
+            return owner;
+        }
+        let creator = label(&volume.creator);
+        let mut projects = self.jobs(name).map(|job| &job.project);
+        let first = self.jobs(name).next().map(|job| job.project.clone());
+        if projects.any(|one| Some(one) == creator.as_ref()) { creator } else { first.or(creator) }
+    }
+
+    /// The jobs that have a volume on a node, each with whether it needs it now.
+    pub(super) fn users(&self, volume: &EngineVolume, node: &NodeName) -> Vec<(JobId, bool)> {
+        let state = &self.state;
+        let anonymous: Option<JobId> = volume.job.parse().ok();
+        let mounts = |spec: &JobSpec, index: u32| match anonymous {
+            Some(_) => volume.replica == Some(index),
+            None => volumes_of(state, spec).any(|(name, _)| name == volume.name),
+        };
+        let user = |id: &JobId| {
+            let job = state.job(id)?;
+            let allocs = state.allocs_on(node).filter(|alloc| {
+                alloc.job == *id && state.spec_of(alloc).is_some_and(|one| mounts(one, alloc.index))
+            });
+            // Between two attempts, a replica has no allocation.
+            let restarts = job.active() && job.spec().kind != JobKind::Workflow;
+            let homes = job
+                .homes
+                .iter()
+                .filter(|(index, home)| *home == node && mounts(job.spec(), **index));
+            let homes = homes.map(|(index, _)| restarts && *index < job.replicas());
+            let needs = allocs.map(|alloc| !alloc.ended()).chain(homes).max();
+            Some((id.clone(), needs.or(anonymous.as_ref().map(|_| false))?))
+        };
+        anonymous.iter().chain(self.jobs(&volume.name)).filter_map(user).collect()
+    }
+
+    /// The nodes on which jobs have the named volumes that are `wanted`, by name and project.
+    pub(super) fn nodes_with(
+        &self,
+        wanted: impl Fn(&str, &ProjectName) -> bool,
+    ) -> BTreeSet<&NodeName> {
+        let mut nodes = BTreeSet::new();
+        for (id, job) in self.state.jobs() {
+            if volumes_of(&self.state, job.spec()).any(|(name, _)| wanted(&name, &id.project)) {
+                nodes.extend(job.homes.values().chain(self.state.live_of(id).map(|one| &one.node)));
+            }
+        }
+        nodes
+    }
+
+    pub(super) fn row(
+        &self,
+        volume: EngineVolume,
+        node: &NodeName,
+        project: &ProjectName,
+        caller: &Caller,
+    ) -> Option<VolumeRow> {
+        let users = self.users(&volume, node);
+        // Several agents may share an engine.
+        let is_elsewhere = volume.of_cluster
+            && volume.node.parse().is_ok_and(|own| own != *node && self.state.node(&own).is_some());
+        if is_elsewhere && (users.is_empty() || !volume.job.is_empty()) {
+            return None;
+        }
+        let read = Permission::new(Verb::Read, Kind::Job);
+        let visible = users.iter().filter(|(job, _)| caller.may(read, Some(&job.project)));
+        Some(VolumeRow {
+            name: volume.name,
+            project: project.to_string(),
+            node: node.to_string(),
+            size: volume.size,
+            used_by: visible.map(|(job, _)| job.to_string()).collect(),
+            in_use: volume.mounted || users.iter().any(|(_, needs)| *needs),
+            replica: volume.replica,
+            target: Some(volume.target).filter(|target| !target.is_empty()),
+        })
+    }
+}
