@@ -48,6 +48,7 @@ impl Session {
 
     async fn save(&self, operation: VolumeOperation, live: bool) -> Result<(), Failure> {
         let permit = ContainerPermit::acquire(&operation.project)?;
+        operation.check_engine().await?;
         let (output, mut chunks) = mpsc::channel(1);
         let saving = detached(async move {
             let _permit = permit;
@@ -69,6 +70,7 @@ impl Session {
         incoming: &mut Streaming<SessionFrame>,
     ) -> Result<(), Failure> {
         let permit = ContainerPermit::acquire(&operation.project)?;
+        operation.check_engine().await?;
         operation.check_unused().await?;
         self.send(Frame::Opened(Opened {})).await?;
         let file = receive(directory, incoming).await.map_err(|error| {

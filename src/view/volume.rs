@@ -62,6 +62,9 @@ pub struct VolumeRestored {
     pub node: String,
     /// Whether the node had the volume before.
     pub replaced: bool,
+    /// Set if jobs will continue to use the volume of this name on another node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 /// Listing volumes.

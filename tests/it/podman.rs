@@ -86,6 +86,9 @@ fn podman_does_what_the_docker_engine_does() {
     let rows = cluster.wait_healthy("web", 2);
     cluster.orch(&["logs", "web"]).ok().says(&["hello"]);
     cluster.orch(&["exec", "web", "--", "echo", "inside"]).ok().says(&["inside"]);
+    let restore = "/v1/volumes/data/archive?node=n1&dry_run=true";
+    let refused = cluster.http("s1").json("PUT", restore, &().into());
+    assert!(refused.text().contains("runs Podman"), "{}", refused.text());
     // One that ends is started again, in the container that it had.
     let id = rows[0]["container_id"].as_str().unwrap().to_owned();
     podman.call(&["kill", &id]);

@@ -95,6 +95,17 @@ impl VolumeTarget {
         Err(Problem::conflict(format!("volume {name} on {node} is in use by {by}")))
     }
 
+    /// A restore moves no replica.
+    fn placement_warning(&self) -> Option<String> {
+        let nodes = self.catalog.nodes_with(|name, _| name == self.volume.name);
+        let other = nodes.first().filter(|_| !nodes.contains(&self.node.name))?;
+        Some(format!(
+            "the jobs of volume {} stay with their data on {other} until they are purged; see: orch \
+             help volumes",
+            self.volume.name
+        ))
+    }
+
     /// A restore must not take a name from another project, or get around the quota of volumes.
     fn check_new(&self, caller: &Caller) -> Result<(), Problem> {
         let (name, project) = (&self.volume.name, &self.project);
@@ -193,11 +204,11 @@ pub(crate) async fn restore_volume(
     }
     let opened = open(&context, &target.node, target.request(VolumeAction::Restore)).await?;
     let (session, Frame::Opened(_)) = opened else { return Err(unexpected()) };
-    let node = target.node.name.to_string();
+    let (node, warning) = (target.node.name.to_string(), target.placement_warning());
     // It has a copy of the state, and an upload can take hours.
     drop(target);
     if !query.dry_run {
         files::upload(&context, session, body).await?;
     }
-    Ok(Json(VolumeRestored { name, project: project.to_string(), node, replaced }))
+    Ok(Json(VolumeRestored { name, project: project.to_string(), node, replaced, warning }))
 }

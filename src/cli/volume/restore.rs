@@ -11,6 +11,7 @@ use crate::archive::volume::{VolumeOrigin, verify};
 use crate::cli::client::Call;
 use crate::cli::context::Context;
 use crate::cli::failure::Failure;
+use crate::cli::output::warn;
 use crate::view::node::NodeRow;
 use crate::view::volume::{RestoreVolume, VolumeRestored, is_called};
 
@@ -53,6 +54,7 @@ pub(super) async fn run(
     // During a large upload, a refusal would only be seen as a closed connection.
     context.client.send(call(true)).await?;
     let restored: VolumeRestored = context.client.json(call(false).file(file)).await?;
+    restored.warning.iter().for_each(|text| warn(text));
     context.output.value(&restored, || {
         let how = if restored.replaced { "its old contents were replaced" } else { "new there" };
         format!("restored volume {} on {node} from {shown} ({how})", restored.name)

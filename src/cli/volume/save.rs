@@ -119,7 +119,7 @@ async fn to_file<'v>(
     let directory = directory.unwrap_or(Path::new("."));
     let partial =
         tempfile::Builder::new().prefix("volume-").suffix(".partial").tempfile_in(directory);
-    let mut partial = partial.map_err(|error| failed(error.kind().into()))?;
+    let mut partial = partial.map_err(failed)?;
     download(volume, live, context, |chunk| partial.write_all(chunk).map_err(failed)).await?;
     let finish = || {
         partial.as_file().sync_all()?;

@@ -10,6 +10,7 @@ mod output;
 mod requests;
 mod routes;
 mod streams;
+mod volumes;
 mod work;
 
 use std::path::Path;

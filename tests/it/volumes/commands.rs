@@ -1,5 +1,8 @@
 //! Saving, restoring and removing a volume: what is kept, who may, and what a failure leaves.
 
+use std::os::fd::AsRawFd as _;
+use std::os::unix::net::UnixListener;
+
 use crate::support::Cluster;
 use crate::support::docker::{Volumes, inspect, need_image};
 use crate::support::shell::Shell;
@@ -30,6 +33,10 @@ fn a_volume_comes_back_as_it_was_and_only_for_its_project() {
     .ok();
     let files = "orch exec shop/db -- sh -c 'stat -c \"%N %f %u %g %h\" . .??* *; cat .db'";
     let before = run(files).ok().stdout;
+    // Databases have sockets among their files, which no archive can hold.
+    let directory = run("docker volume inspect -f '{{.Mountpoint}}' shop_KEY").ok().stdout;
+    let directory = std::fs::File::open(directory.trim()).unwrap();
+    UnixListener::bind(format!("/proc/self/fd/{}/socket", directory.as_raw_fd())).unwrap();
     let row = &run("orch volume ls -o json").ok().json()[0];
     assert_eq!([&row["project"], &row["node"], &row["used_by"][0]], ["shop", "n1", "shop/db"]);
     run("orch volume save KEY db.tgz; tar tf db.tgz").ok().says(&["volume/.db"]);

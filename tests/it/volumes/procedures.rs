@@ -39,9 +39,10 @@ fn databases_move_to_another_node_and_are_backed_up() {
     }
 
     cluster.agent("n2", &["--docker-socket", &socket.display().to_string()]);
-    write_files(block("placement:").trim(), block("deploy:").trim());
+    let inline = |key: &str| page.split('`').find(|text| text.starts_with(key)).unwrap();
+    write_files(inline("placement:"), inline("deploy:"));
     let (copy, start) = block("orch run db.yaml").trim().rsplit_once('\n').unwrap();
-    shell.run(copy).ok();
+    shell.run(copy).ok().says(&["stay with their data on n1"]);
     assert_eq!(docker_at(Some(&socket), &["images", "--all", "--quiet"]).unwrap(), "");
     make_image(Some(&socket)).unwrap();
     shell.run(start).ok();

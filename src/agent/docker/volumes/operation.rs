@@ -8,13 +8,12 @@ use serde_json::Value;
 use tokio::sync::OwnedRwLockWriteGuard;
 
 use crate::agent::docker::client::Client as Engine;
-use crate::agent::docker::create;
 use crate::agent::docker::engine::{Docker, LABEL_JOB};
 use crate::agent::docker::temporary::{Cleanup, TemporaryContainer, name_of};
 use crate::agent::kept::Output;
 use crate::agent::locks::{self, LockKey};
 use crate::agent::order::Owner;
-use crate::agent::runtime::RuntimeError;
+use crate::agent::runtime::{Runtime as _, RuntimeError};
 use crate::agent::view::View;
 use crate::archive::volume::DIRECTORY;
 use crate::clock::SharedClock;
@@ -45,6 +44,20 @@ impl VolumeOperation {
             Err(RuntimeError::NotFound(_)) => Ok(None),
             found => found.map(Some),
         }
+    }
+
+    /// Refuses Podman, whose archives of a stopped container don't reach into its volumes as Docker's
+    /// do: a restore could leave the volume empty.
+    pub(crate) async fn check_engine(&self) -> Result<(), RuntimeError> {
+        let version: Value = self.engine().get("/version").await?;
+        if version["Components"][0]["Name"].as_str().is_some_and(|name| name.contains("Podman")) {
+            return Err(RuntimeError::Refused(format!(
+                "node {} runs Podman, whose volumes can't be saved or restored; use podman volume \
+                 export and import there",
+                self.owner.node
+            )));
+        }
+        Ok(())
     }
 
     /// Waits for other operations and for starts of containers, and delays further ones.
@@ -96,7 +109,7 @@ impl VolumeOperation {
             if let Some(output) = &self.output {
                 output.end(task).await;
             }
-            match create::remove(self.engine(), task.handle.as_deref().unwrap_or_default()).await {
+            match self.docker.remove(&task.key, task.handle.as_deref().unwrap_or_default()).await {
                 Ok(()) | Err(RuntimeError::NotFound(_)) => {}
                 Err(error) => return Err(error),
             }
