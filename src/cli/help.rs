@@ -82,7 +82,9 @@ pub(super) struct HelpArgs {
 /// The text of `orch --help`.
 pub(super) fn overview(command: &Command) -> String {
     let about = command.get_about().map(ToString::to_string).unwrap_or_default();
-    let mut text = format!("{about}\n\nUsage: orch COMMAND [OPTIONS]\n\n{EXAMPLES}");
+    let mut text = format!(
+        "{about}\n\nUsage: orch COMMAND [OPTIONS]    (list them with orch COMMAND --help)\n\n{EXAMPLES}"
+    );
     for (group, verbs) in GROUPS {
         let _ = write!(text, "\n{group}:\n");
         for verb in verbs.iter().filter_map(|verb| command.find_subcommand(verb)) {
@@ -92,7 +94,7 @@ pub(super) fn overview(command: &Command) -> String {
     }
     let _ = write!(
         text,
-        "\n{}\nOptions of a command: orch COMMAND --help\n\
+        "\n{}\n\
          Everywhere: --addr URL,… (or ORCH_ADDR), --context NAME, -o json|yaml|wide, --stale, \
          --version\n",
         textwrap::fill(&format!("Also: {}", OTHERS.join(", ")), usize::from(COLUMNS_MAX))

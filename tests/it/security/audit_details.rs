@@ -20,6 +20,7 @@ const WITHOUT: &[&str] = &[
     "POST /v1/zk/imports/{name}/rows",
     "POST /v1/zk/imports/{name}/transactions",
     "PUT /v1/allocations/{id}/files",
+    "PUT /v1/volumes/{name}/archive",
     "PUT /v1/zk/node",
     // They need a provider, containers, a hook's secret, or a program.
     "POST /v1/hooks/{name}",
