@@ -11,7 +11,8 @@ priority: 50                   # 1 to 100; jobs with a higher one are placed fir
 labels: { team: storefront }   # any keys and values; the job's only container has them too
 # depends_on: { db: healthy }  # jobs that have to be started, healthy or completed before this one
                                # starts; a list: started. PROJECT/JOB for one of another project.
-                               # Long form: { db: { condition: healthy, required: false } }
+                               # Long form: { db: { condition: healthy, required: false,
+                               # restart: true } }; restart: after each update of db
 
 # --- job type ---------------------------------------------------------------------------------
 replicas: 3                    # service: number of replicas to keep running
@@ -136,6 +137,7 @@ healthcheck:                   # liveness: a task that fails it is restarted [no
   # tcp: http                  # or: this port must accept a connection
   # grpc: shop.Cart            # or: gRPC health check of this service, "" for the whole server
   # command: ["/bin/check"]    # or: runs in the task, must exit with 0
+  # image: true                # or: the image's HEALTHCHECK, with its times as the defaults
   interval: 5s                 # from the end of one check to the start of the next [5s]
   timeout: 2s                  # a check that takes longer has failed [2s]
   retries: 3                   # consecutive failures until the task counts as failing [3]

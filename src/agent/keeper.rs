@@ -5,15 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::{Semaphore, mpsc, oneshot, watch};
+use tokio::sync::{Notify, Semaphore, mpsc, oneshot, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
+use super::cleanup::{self, Cleanup};
 use super::converge::{self, Action, CheckKind, Converge};
 use super::docker::{self, EngineFacts};
 use super::error::AgentError;
-use super::fetch::Fetch;
+use super::images::Fetch;
 use super::journal::Journal;
 use super::kept::Output;
 use super::link::{self, ToLink};
@@ -22,7 +23,6 @@ use super::measure::{Measure, Target};
 use super::meter::{Meter, Sample};
 use super::names::Names;
 use super::order::{Owner, TaskKey};
-use super::probe;
 use super::runtime::{Condition, Found, Runtime, RuntimeError};
 use super::runtimes::Runtimes;
 use super::secrets::Secrets;
@@ -34,15 +34,16 @@ use super::{earlier, facts, names};
 use crate::ground::{Ground, Offload};
 use crate::limits::{AGENT_QUEUE_MAX, AGENT_STARTS_AT_ONCE};
 use crate::model::agent::Config;
-use crate::model::allocation::Assignment;
+use crate::model::image::{ImageLookup, ImageQuery};
 use crate::model::job::TaskSpec;
 use crate::model::name::{AllocId, JobId, TaskName};
 use crate::model::node::NodeSpec;
-use crate::model::time::{Millis, Timestamp};
+use crate::model::time::Timestamp;
 use crate::network::dns::Dns;
 
 mod engine_access;
 mod looks;
+mod probes;
 mod refresh;
 mod reload;
 mod saves;
@@ -91,7 +92,9 @@ pub(super) enum Event {
     /// A successor needs its images on this node.
     Fetch(Fetch),
     /// They are here, or can't be had.
-    Fetched { job: JobId, version: u64, images: Result<Vec<String>, RuntimeError> },
+    Fetched { job: JobId, version: u64, images: Result<(), RuntimeError> },
+    /// A session asks what an image name stands for.
+    LookUpImage(AllocId, Box<ImageQuery>, oneshot::Sender<Result<ImageLookup, RuntimeError>>),
     /// A session asks for a task of an allocation, or for all of them.
     Lookup { alloc: AllocId, task: Option<TaskName>, reply: oneshot::Sender<Vec<View>> },
     /// A session asks whether the agent does not know yet what runs.
@@ -228,7 +231,11 @@ async fn keep(
     if let Some(names) = &runtimes.names {
         tracker.spawn(names.follow(&ground, &store, line.known_servers()));
     }
+    let cleanup = Arc::new(Notify::new());
     if runtimes.here {
+        let (owner, servers, wake) = (owner_watch.clone(), line.members(), cleanup.clone());
+        let task = Cleanup { ground: ground.clone(), events: events.clone(), owner, servers, wake };
+        tracker.spawn(until(down.clone(), task.run()));
         let measure = Measure {
             node: config.name.clone(),
             ground: ground.clone(),
@@ -270,7 +277,8 @@ async fn keep(
         probes: BTreeMap::new(),
         strays: BTreeSet::new(),
         fetching: BTreeSet::new(),
-        images: BTreeMap::new(),
+        fetched: BTreeMap::new(),
+        cleanup,
         list_at: None,
         starts: Arc::new(Semaphore::new(AGENT_STARTS_AT_ONCE)),
         jobs: TaskTracker::new(),
@@ -333,8 +341,10 @@ struct Keeper {
     strays: BTreeSet<String>,
     /// Versions of jobs whose images are being fetched.
     fetching: BTreeSet<(JobId, u64)>,
-    /// Images that were fetched for successors, and when.
-    images: BTreeMap<String, Instant>,
+    /// Those whose images were fetched, and when.
+    fetched: BTreeMap<(JobId, u64), Instant>,
+    /// Wakes the removal of unused images and volumes.
+    cleanup: Arc<Notify>,
     /// When to list the runtimes again that need it.
     list_at: Option<Instant>,
     starts: Arc<Semaphore>,
@@ -440,6 +450,7 @@ impl Keeper {
         let owner = self.owner.borrow().clone();
         if let (Some(owner), Some(docker)) = (owner, self.runtimes.get("docker").cloned()) {
             let _ = docker.list(&owner).await;
+            let _ = cleanup::remove_all_volumes(&*docker, &owner).await;
         }
         let _ = self.to_link.send(ToLink::Goodbye).await;
         let _ = tokio::time::timeout(Duration::from_secs(2), line).await;
@@ -473,8 +484,13 @@ impl Keeper {
             Event::Work(converge::Event::Sync(_) | converge::Event::Orders { .. })
                 if self.ending.is_some() => {}
             Event::Work(event) => {
-                if let converge::Event::Started { key, .. } = &event {
-                    self.calls.remove(key);
+                match &event {
+                    converge::Event::Started { key, .. } => drop(self.calls.remove(key)),
+                    converge::Event::Orders { forget, .. } if forget.is_empty() => {}
+                    converge::Event::Orders { .. }
+                    | converge::Event::Sync(_)
+                    | converge::Event::Removed { .. } => self.cleanup.notify_one(),
+                    _ => {}
                 }
                 self.work(event).await;
             }
@@ -529,6 +545,7 @@ impl Keeper {
                 let _ = reply.send(self.runtimes.get("docker").cloned());
             }
             Event::Fetch(fetch) => self.fetch(fetch),
+            Event::LookUpImage(alloc, query, reply) => self.look_up_image(alloc, query, reply),
             Event::Fetched { job, version, images } => self.fetched(job, version, images).await,
             Event::StartTook(millis) => {
                 let _ = self.to_link.send(ToLink::StartTook(millis)).await;
@@ -701,38 +718,6 @@ impl Keeper {
             }
             Some(Event::StrayDone(found.handle))
         });
-    }
-
-    fn probe(
-        &mut self,
-        key: TaskKey,
-        run: u64,
-        kind: CheckKind,
-        assignment: &Assignment,
-        handle: String,
-    ) {
-        let Some(spec) = assignment.spec.tasks.iter().find(|task| task.name == key.task) else {
-            return;
-        };
-        let checks = probe::checks(spec, kind);
-        let task = self.converge.allocs().get(&key.alloc);
-        let task = task.and_then(|alloc| alloc.tasks.get(&key.task));
-        let started_at = task.and_then(|task| task.started_at());
-        let adopted = task.is_some_and(|task| task.is_adopted());
-        let target = probe::Target {
-            key: key.clone(),
-            run,
-            handle,
-            // A check may use the port of another task of the job.
-            ports: assignment.grant.ports.clone(),
-            addresses: probe::addresses(&assignment.spec),
-            bind_address: self.config.bind_address,
-            own_address: self.config.address.parse().ok().filter(|_| adopted),
-            runtime: self.runtimes.get(spec.runtime.word()).cloned(),
-            running_for: started_at.map_or(Millis(0), |at| self.time.now().since(at)),
-        };
-        let watching = tokio::spawn(probe::watch(target, kind, checks, self.events.clone()));
-        self.probes.insert((key, kind), AbortOnDropHandle::new(watching));
     }
 
     fn spawn(&self, job: impl Future<Output = Option<Event>> + Send + 'static) {

@@ -13,7 +13,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status, Streaming};
 
 use super::converge;
-use super::fetch::Fetch;
+use super::images::Fetch;
 use super::keeper::Event;
 use super::kept::Output;
 use super::order::Owner;
@@ -651,7 +651,8 @@ impl Line {
                 let job = fetch.job.parse().map_err(|error| format!("unknown job: {error}"))?;
                 let spec = rpc::unpack(&fetch.spec)
                     .map_err(|error| format!("can't decode a job's images ({error})"))?;
-                let fetch = Fetch { job, version: fetch.version, spec: Box::new(spec) };
+                let choices = rpc::unpack(&fetch.choices).unwrap_or_default();
+                let fetch = Fetch { job, version: fetch.version, spec: Box::new(spec), choices };
                 self.incoming.push_back(Event::Fetch(fetch));
             }
         }

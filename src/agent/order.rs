@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::secrets::SecretsOrder;
 use crate::model::allocation::Assignment;
-use crate::model::job::{LegacyEnvironment, Protocol, TaskRuntime, TaskSpec};
+use crate::model::image::ImageChoice;
+use crate::model::job::{JobKind, LegacyEnvironment, Protocol, TaskRuntime, TaskSpec};
 use crate::model::marathon::{LABEL_ID, instance_id, task_id};
 use crate::model::name::ProjectName;
 use crate::model::name::{AllocId, JobId, NodeName, PortName, TaskName};
@@ -128,6 +129,25 @@ pub struct TaskOrder {
     pub secrets: SecretsOrder,
     /// The volumes and networks that must have been made for their owner.
     pub owners: Vec<(ClusterName, ProjectName)>,
+    /// The cluster's choice of its image.
+    pub image_choice: Option<ImageChoice>,
+    /// The ID of its image; none: what the name stands for.
+    pub image_id: Option<String>,
+    /// What its anonymous volumes belong to.
+    pub volumes_of: VolumeScope,
+    /// The anonymous volumes of allocations up to this one were purged.
+    pub purged_up_to: Option<AllocId>,
+}
+
+/// What the anonymous volumes of a task belong to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum VolumeScope {
+    /// They end with its container.
+    Container,
+    /// The next container of the replica gets them.
+    Replica,
+    /// The job's next container on this node gets them, whatever its replica number.
+    Node,
 }
 
 /// What a step of a run has beside other tasks.
@@ -180,6 +200,11 @@ impl TaskOrder {
             .take(spec.resources.gpu as usize)
             .collect::<Vec<_>>();
         let ports = published(assignment, &spec);
+        let volumes_of = match assignment.spec.kind {
+            _ if !spec.is_compose() || assignment.grant.attempt.is_some() => VolumeScope::Container,
+            JobKind::System => VolumeScope::Node,
+            _ => VolumeScope::Replica,
+        };
         let mut order = Self {
             key: TaskKey { alloc: assignment.id, task: task.clone() },
             owner: owner.clone(),
@@ -195,6 +220,10 @@ impl TaskOrder {
             step: None,
             secrets: SecretsOrder::default(),
             owners: assignment.owners.clone(),
+            image_choice: assignment.grant.images.get(task).cloned(),
+            image_id: None,
+            volumes_of,
+            purged_up_to: assignment.grant.purged_up_to,
         };
         order.environment = environment(&order, assignment, address);
         Some(order)

@@ -143,7 +143,8 @@ fn text_bytes(report: &AllocReport) -> usize {
     let of_task = |task: &TaskState| {
         let checks = task.liveness.iter().chain(&task.readiness);
         let said: usize = checks.map(|result| result.message.len()).sum();
-        task.error.len() + task.output_tail.len() + said
+        let volumes = task.image.iter().flat_map(|image| &image.config.volumes);
+        task.error.len() + task.output_tail.len() + said + volumes.map(String::len).sum::<usize>()
     };
     report.message.len() + report.tasks.values().map(of_task).sum::<usize>()
 }

@@ -17,10 +17,11 @@ use super::meter::Sample;
 use super::order::{Owner, TaskKey, TaskOrder};
 use crate::archive::pattern::PathPattern;
 use crate::limits::OUTPUT_TAIL_BYTES_MAX;
-use crate::model::job::TaskSpec;
+use crate::model::image::Image;
+use crate::model::job::{HealthCheck, TaskSpec};
 use crate::model::pattern::Pattern;
 use crate::model::time::Timestamp;
-use crate::rpc::v1::{FileInfo, FoundContainer};
+use crate::rpc::v1::{FileInfo, FoundContainer, RemovableReply, RemovableRequest};
 
 /// Why an operation of a runtime failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -288,11 +289,36 @@ pub trait Runtime: std::any::Any + Send + Sync + std::fmt::Debug {
     /// Finds the running containers of these Mesos tasks.
     fn find<'a>(&'a self, mesos_tasks: &'a [String]) -> Answer<'a, Vec<FoundContainer>>;
 
-    /// Whether the node has the image.
-    fn has_image<'a>(&'a self, image: &'a str) -> Answer<'a, bool>;
+    /// The image that the node has under a name, digest or ID. Its digest is that in the repository
+    /// of `name`.
+    fn image<'a>(&'a self, _name: &'a str, _reference: &'a str) -> Answer<'a, Option<Image>> {
+        Box::pin(async { Ok(None) })
+    }
 
-    /// Pulls the task's image.
-    fn pull<'a>(&'a self, task: &'a TaskSpec) -> Answer<'a, ()>;
+    /// Pulls a name or digest with the task's credentials.
+    fn pull<'a>(&'a self, _: &'a TaskSpec, _reference: &'a str) -> Answer<'a, ()> {
+        Box::pin(async { Ok(()) })
+    }
+
+    /// The digest that the registry has for the task's image; none if only a pull can show that.
+    fn registry_digest<'a>(&'a self, _: &'a TaskSpec) -> Answer<'a, Option<String>> {
+        Box::pin(async { Ok(None) })
+    }
+
+    /// The health check that the image of a container declares.
+    fn image_check<'a>(&'a self, _handle: &'a str) -> Answer<'a, Option<HealthCheck>> {
+        Box::pin(async { Ok(None) })
+    }
+
+    /// The owner's anonymous volumes, and if the disk is too full, the images that it has pulled.
+    fn cleanup_candidates<'a>(&'a self, _: &'a Owner) -> Answer<'a, RemovableRequest> {
+        Box::pin(async { Ok(RemovableRequest::default()) })
+    }
+
+    /// Removes those of them that no container uses; images only until the disk has enough space.
+    fn clean_up(&self, _: RemovableReply) -> Answer<'_, ()> {
+        Box::pin(async { Ok(()) })
+    }
 
     /// Creates and starts the task, replacing its previous container or process; returns the new
     /// handle. With `reuse`, starts the existing container with that handle, or a new one if it no

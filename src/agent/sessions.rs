@@ -24,6 +24,7 @@ use crate::limits::{
 use crate::model::name::{AllocId, TaskName};
 use crate::model::pattern::Pattern;
 use crate::model::time::Millis;
+use crate::rpc;
 use crate::rpc::v1::agents_client::AgentsClient;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
@@ -131,6 +132,9 @@ impl Session {
             _ => {}
         }
         let alloc = AllocId(request.alloc);
+        if let Some(Kind::Image(query)) = request.kind {
+            return self.look_up_image(alloc, &query).await.map(|()| 0);
+        }
         let task = match request.task.as_str() {
             "" => None,
             name => Some(name.parse::<TaskName>().map_err(|error| {
@@ -174,9 +178,10 @@ impl Session {
             Some(Kind::CustomExec(exec)) => self.exec(&views, exec, incoming).await,
             Some(Kind::Files(files)) => self.files(&views, files, incoming).await.map(|()| 0),
             Some(Kind::Forward(to)) => self.forward(&views, &to, incoming).await.map(|()| 0),
-            Some(Kind::Find(_) | Kind::Logs(_) | Kind::OneOff(_) | Kind::Volume(_)) | None => {
-                Err(Failure("refused", "unknown session request".to_owned()))
-            }
+            Some(
+                Kind::Find(_) | Kind::Image(_) | Kind::Logs(_) | Kind::OneOff(_) | Kind::Volume(_),
+            )
+            | None => Err(Failure("refused", "unknown session request".to_owned())),
         }
     }
 
@@ -194,6 +199,19 @@ impl Session {
         let containers = runtime.find(mesos_tasks).await?;
         let frame = Frame::Found(FoundContainers { containers });
         let frame = SessionFrame { frame: Some(frame) };
+        self.frames.send(frame).await.map_err(|_| stops())
+    }
+
+    /// Answers what an image name stands for.
+    async fn look_up_image(&self, alloc: AllocId, query: &[u8]) -> Result<(), Failure> {
+        let invalid = |error| Failure("refused", format!("invalid query for an image: {error}"));
+        let stops = || Failure("unreachable", "the agent is stopping".to_owned());
+        let (reply, answer) = oneshot::channel();
+        let event = Event::LookUpImage(alloc, rpc::unpack(query).map_err(invalid)?, reply);
+        self.caught_up().await;
+        self.events.send(event).await.map_err(|_| stops())?;
+        let found = rpc::pack(&answer.await.map_err(|_| stops())??).map_err(invalid)?;
+        let frame = SessionFrame { frame: Some(Frame::Stdout(found.into())) };
         self.frames.send(frame).await.map_err(|_| stops())
     }
 

@@ -6,11 +6,12 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
 
 use super::converge;
-use super::fetch::never_pulled;
+use super::images::ImageResolver;
 use super::keeper::Event;
 use super::order::TaskOrder;
 use super::runtime::{Runtime, RuntimeError};
-use crate::model::job::{PullPolicy, TaskRuntime};
+use crate::model::image::{Image, ImageChoice};
+use crate::model::job::PullPolicy;
 
 /// One start of a task.
 pub(super) struct Start {
@@ -24,32 +25,35 @@ pub(super) struct Start {
 }
 
 impl Start {
-    /// Starts the task, in its existing container if possible; returns its handle.
-    pub(super) async fn carry_out(&self, reuse: Option<&str>) -> Result<String, RuntimeError> {
-        let policy = match &self.order.spec.runtime {
-            TaskRuntime::Docker { pull, .. } => *pull,
-            TaskRuntime::Process => PullPolicy::Never,
-        };
+    /// Starts the task, in its existing container if possible; returns its handle. Ends as cancelled
+    /// if the cluster has yet to choose its image.
+    pub(super) async fn carry_out(mut self, reuse: Option<&str>) -> Result<String, RuntimeError> {
+        if let Some(ImageChoice::Pinned(pinned)) = &self.order.image_choice {
+            self.order.image_id = Some(pinned.id.clone());
+        }
         // A newly pulled image needs a new container, and so does another environment.
-        let is_same = self.order.spec.options.secrets.environment.is_empty();
-        let reuse = reuse.filter(|_| policy != PullPolicy::Always && is_same);
-        if policy == PullPolicy::Always && !self.fetched {
-            self.pull().await?;
-        }
-        match self.start(reuse).await {
-            // Checking for the image first would cost a call for each start.
-            Err(RuntimeError::ImageMissing(_)) if policy == PullPolicy::Missing => {
-                self.pull().await?;
-                self.start(None).await
+        let spec = &self.order.spec;
+        let pulls =
+            matches!(spec.image(), Some((_, PullPolicy::Always))) && self.order.image_id.is_none();
+        if reuse.is_some() && !pulls && spec.options.secrets.environment.is_empty() {
+            match self.start(reuse).await {
+                Err(RuntimeError::ImageMissing(_)) => {}
+                other => return other,
             }
-            Err(RuntimeError::ImageMissing(text)) if policy == PullPolicy::Never => {
-                Err(match &self.order.spec.runtime {
-                    TaskRuntime::Docker { image, .. } => never_pulled(image),
-                    TaskRuntime::Process => RuntimeError::Failed(text),
-                })
-            }
-            other => other,
         }
+        let image = self.call.run_until_cancelled(self.resolve()).await;
+        if let Some(image) = image.unwrap_or(Err(RuntimeError::Cancelled))? {
+            self.order.image_id = Some(image.reference.id.clone());
+            if let Some(choice) = &self.order.image_choice {
+                let (key, image) = (self.order.key.clone(), Box::new(image.bounded()));
+                let _ =
+                    self.events.send(Event::Work(converge::Event::Resolved { key, image })).await;
+                if matches!(choice, ImageChoice::Resolve(_)) {
+                    return Err(RuntimeError::Cancelled);
+                }
+            }
+        }
+        self.start(None).await
     }
 
     async fn start(&self, reuse: Option<&str>) -> Result<String, RuntimeError> {
@@ -64,12 +68,16 @@ impl Start {
         started
     }
 
-    async fn pull(&self) -> Result<(), RuntimeError> {
-        let key = self.order.key.clone();
-        let _ = self.events.send(Event::Work(converge::Event::Pulling { key })).await;
-        tokio::select! {
-            pulled = self.runtime.pull(&self.order.spec) => pulled,
-            () = self.call.cancelled() => Err(RuntimeError::Cancelled),
-        }
+    async fn resolve(&self) -> Result<Option<Image>, RuntimeError> {
+        let on_pull = || {
+            let key = self.order.key.clone();
+            // It only changes what users see.
+            let _ = self.events.try_send(Event::Work(converge::Event::Pulling { key }));
+        };
+        let Some(mut resolver) = ImageResolver::new(&*self.runtime, &self.order.spec) else {
+            return Ok(None);
+        };
+        (resolver.fetched, resolver.on_pull) = (self.fetched, &on_pull);
+        resolver.resolve(self.order.image_choice.as_ref()).await.map(Some)
     }
 }

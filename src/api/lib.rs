@@ -49,6 +49,7 @@ mod from_state;
 mod gauges;
 mod guard;
 mod history;
+mod images;
 mod jobs;
 mod lines;
 mod live;

@@ -168,7 +168,10 @@ fn replica(
             job: id.clone(),
             version: job.current().version,
             index: index_of(found),
-            grant: Grant::default(),
+            grant: Grant {
+                images: state.image_choices(job, job.current().version, &found.node),
+                ..Grant::default()
+            },
             own_spec: None,
             status: AllocStatus::Complete,
             ..alloc

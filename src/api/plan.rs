@@ -8,12 +8,13 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 
 use super::admission::check_jobs;
-use super::context::{Context, Indexed, project};
+use super::context::{Context, Indexed, blocking, project};
 use super::error::Problem;
 use super::extract::Params;
 use super::from_state::job::{changes, unplaced, warnings};
 use super::from_state::workflow_warnings;
 use super::guard::Caller;
+use super::images::{self, ImageChanges};
 use super::projects::change::check_exists;
 use super::submit::JobFile;
 use super::view::job_file;
@@ -25,13 +26,14 @@ use crate::ground::work::Cancellation;
 use crate::limits::PLAN_ROUNDS_MAX;
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::allocation::{AllocReport, AllocStatus, Allocation, Health, TaskState};
+use crate::model::dependency::needed_first_of;
 use crate::model::job::{JobSpec, Promotion};
 use crate::model::name::JobId;
 use crate::model::rules::Verdict;
 use crate::model::time::{Millis, Timestamp};
 use crate::planner::{GROUP_WAIT, Inputs, Scope, plan};
 use crate::state::rules::RuleChange;
-use crate::state::{Command, Reply, Stamp, State as ClusterState, format};
+use crate::state::{Command, Job, Reply, Stamp, State as ClusterState, format};
 
 /// Plans a job file: returns what submitting it would change, and changes nothing.
 #[utoipa::path(
@@ -57,14 +59,22 @@ pub(super) async fn plan_jobs(
     let view = context.view(query.consistency).await?;
     let now = context.clock.now();
     let timeout = ("the plan", "plan fewer jobs or replicas at once");
-    work::read(&context.work.dry_runs, timeout, move |cancellation| {
-        let cancellation = cancellation.clone();
-        let mut copy = Copy { state: (*view.state).clone(), now, cancellation };
-        let jobs =
-            specs.iter().map(|spec| copy.plan_job(spec, &specs)).collect::<Result<_, _>>()?;
-        Ok(Indexed(view.applied_index, PlanReply { jobs }).into_response())
-    })
-    .await
+    let changes = images::changes(&context, &view.state, &specs, query.pull).await?;
+    let state = (*view.state).clone();
+    let planned = work::read(&context.work.dry_runs, timeout, move |cancellation| {
+        let mut copy = Copy { state, now, cancellation: cancellation.clone() };
+        Ok((copy.plan_file(&specs, &changes)?, specs))
+    });
+    let (mut jobs, specs) = planned.await?;
+    let nodes = jobs.iter().map(|plan| plan.placements.first()?.node.parse().ok());
+    let placed: Vec<_> = specs.iter().zip(nodes).collect();
+    for (plan, warnings) in
+        jobs.iter_mut().zip(images::warnings(&context, &view.state, &placed).await)
+    {
+        plan.warnings.extend(warnings);
+    }
+    blocking(&context, move || Indexed(view.applied_index, PlanReply { jobs }).into_response())
+        .await
 }
 
 /// A copy of the state that the plan is applied to.
@@ -81,11 +91,36 @@ impl Copy {
         Ok(self.state.apply_wholly(stamp, &command.into()).reply?)
     }
 
-    fn plan_job(&mut self, spec: &JobSpec, file: &[JobSpec]) -> Result<JobPlan, Problem> {
+    /// Plans the jobs in the order of their submission; returns them in that of the file.
+    fn plan_file(
+        &mut self,
+        file: &[JobSpec],
+        images: &[ImageChanges],
+    ) -> Result<Vec<JobPlan>, Problem> {
+        let (original, order) = (self.state.clone(), needed_first_of(file));
+        let mut jobs: Vec<_> = file.iter().zip(images).enumerate().collect();
+        jobs.sort_by_key(|(_, (spec, _))| order.get(&spec.id()).copied());
+        let mut plans = BTreeMap::new();
+        for (index, (spec, images)) in jobs {
+            let mut plan =
+                self.plan_job(&images.applied_to(spec.clone()), file, original.job(&spec.id()))?;
+            plan.changes.extend(images.changes.clone());
+            plan.warnings.extend(images.warnings.clone());
+            plans.insert(index, plan);
+        }
+        Ok(plans.into_values().collect())
+    }
+
+    /// `before` is the job before any of the file was planned, which may have restarted it.
+    fn plan_job(
+        &mut self,
+        spec: &JobSpec,
+        file: &[JobSpec],
+        before: Option<&Arc<Job>>,
+    ) -> Result<JobPlan, Problem> {
         let id = spec.id();
         let mut said = workflow_warnings::warnings(&self.state, spec, file);
         let spec = format::stored(spec.clone(), self.state.format());
-        let before = self.state.job(&id).cloned();
         let spec = Arc::new(spec);
         said.extend(warnings(&self.state, &spec));
         for scan in self.state.scans_for(&spec) {
@@ -98,18 +133,21 @@ impl Copy {
             }
         }
         let reply = self.apply(Command::SubmitJob { spec: spec.clone(), if_version: None })?;
-        let Reply::Job { version, changed } = reply else {
+        let Reply::Job { version, .. } = reply else {
             return Err(Problem::internal("unexpected reply from the state machine (bug)"));
         };
         let action = match &before {
             None => "create",
-            Some(_) if !changed => "none",
+            Some(job) if job.current().version == version => "none",
             Some(job) if !job.active() => "start",
             Some(_) => "update",
         };
         // With what its project has filled in.
         let spec = self.state.job(&id).map_or(spec, |job| job.spec().clone());
-        let in_place = self.state.job(&id).is_some_and(|job| job.current().runs_as < version);
+        let in_place = self.state.job(&id).is_some_and(|job| {
+            job.current().runs_as < version
+                && before.is_some_and(|before| job.current().runs_as <= before.current().version)
+        });
         if spec.placement.together.is_some() {
             self.now = self.now + GROUP_WAIT;
         }
@@ -301,9 +339,9 @@ mod tests {
         let spec = read("job: web\nimage: nginx:1\n", Format::Yaml).unwrap().remove(0);
         let (state, cancellation) = (ClusterState::default(), Cancellation::default());
         let mut copy = Copy { state, now: Timestamp(1), cancellation };
-        assert_eq!(copy.plan_job(&spec, &[]).unwrap().action, "create");
+        assert_eq!(copy.plan_job(&spec, &[], None).unwrap().action, "create");
         copy.cancellation.cancel();
         assert_eq!(copy.run(&spec).err().unwrap().code, "timeout");
-        assert_eq!(copy.plan_job(&spec, &[]).err().unwrap().code, "timeout");
+        assert_eq!(copy.plan_job(&spec, &[], None).err().unwrap().code, "timeout");
     }
 }

@@ -13,6 +13,7 @@ use super::extract::{IdempotencyKey, Params, WholeBody, media_type, unsupported}
 use super::from_state::job::warnings;
 use super::from_state::workflow_warnings;
 use super::guard::Caller;
+use super::images::{self, ImageChanges};
 use super::projects::change::check_exists;
 use super::view::job::{SubmitReply, SubmittedJob};
 use super::view::problem::ProblemDetails;
@@ -164,12 +165,18 @@ pub(super) async fn submit_jobs(
         });
         jobs = checked.await??;
     }
+    let images = match query.pull || jobs.iter().any(JobSpec::is_compose) {
+        true => {
+            images::changes(&context, &context.newest().await?.state, &jobs, query.pull).await?
+        }
+        false => vec![ImageChanges::default(); jobs.len()],
+    };
     let order = needed_first_of(&jobs);
     let mut jobs: Vec<_> = jobs.into_iter().enumerate().collect();
     jobs.sort_by_key(|(_, spec)| order.get(&spec.id()).copied());
     let mut submitted = Vec::with_capacity(jobs.len());
     for (i, spec) in jobs {
-        let spec = Arc::new(stored(&context, spec).await?);
+        let spec = Arc::new(images[i].applied_to(stored(&context, spec).await?));
         let key = key.as_ref().map(|key| if several { key_of_part(key, i) } else { key.clone() });
         let command = Command::SubmitJob { spec: spec.clone(), if_version: query.if_version };
         let outcome = context.propose(key, command).await.map_err(|mut problem| {
@@ -189,7 +196,12 @@ pub(super) async fn submit_jobs(
             job: spec.name.to_string(),
             version,
             changed,
-            warnings: [of_workflows[i].clone(), warn(&context, spec, bytes).await?].concat(),
+            warnings: [
+                of_workflows[i].clone(),
+                images[i].warnings.clone(),
+                warn(&context, spec, bytes).await?,
+            ]
+            .concat(),
         };
         submitted.push((i, job));
     }
@@ -200,7 +212,7 @@ pub(super) async fn submit_jobs(
 
 /// The job in the format of the cluster, which only the newest state tells for certain.
 pub(super) async fn stored(context: &Context, spec: JobSpec) -> Result<JobSpec, Problem> {
-    if spec.workflow.is_none() && spec == spec.clone().in_format_1() {
+    if spec.workflow.is_none() && !spec.is_compose() && spec == spec.clone().in_format_1() {
         return Ok(spec);
     }
     Ok(format::stored(spec, context.newest().await?.state.format()))

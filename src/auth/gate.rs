@@ -67,6 +67,7 @@ const METHODS: &[(&str, Who)] = &[
     ("/orch.v1.Agents/Session", Who::Only(MemberRole::Agent)),
     ("/orch.v1.Agents/Relay", Who::Only(MemberRole::Server)),
     ("/orch.v1.Agents/Usage", Who::Only(MemberRole::Server)),
+    ("/orch.v1.Agents/Removable", Who::Only(MemberRole::Agent)),
 ];
 
 /// A refused call, for the audit log.

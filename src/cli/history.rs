@@ -7,6 +7,7 @@ use super::context::Context;
 use super::failure::{Exit, Outcome};
 use super::output::Output;
 use super::plan::change_line;
+use super::status::image_line;
 use super::target::{JobRef, ProjectFlag};
 use super::words::{age, printable};
 use crate::view::job::JobVersionRow;
@@ -59,6 +60,7 @@ fn describe(version: &JobVersionRow, output: &Output) -> String {
     } else if version.was_healthy {
         text.push_str("  was healthy\n");
     }
+    text.extend(version.images.iter().map(|image| format!("  {}", image_line(image))));
     for change in &version.changes {
         text.push_str(&format!("  {}\n", change_line(change)));
     }

@@ -17,6 +17,8 @@ use crate::view::job::FieldChange;
 use crate::view::plan::{JobPlan, PlanReply};
 use crate::view::query::PlanQuery;
 
+mod secrets;
+
 /// Flags of `orch plan`.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -31,6 +33,9 @@ pub(super) struct PlanArgs {
     project: ProjectFlag,
     #[command(flatten)]
     compose: ComposeFlags,
+    /// Show what orch run --pull would change
+    #[arg(long)]
+    pull: bool,
 }
 
 pub(super) async fn run(args: PlanArgs, context: &Context) -> Outcome {
@@ -41,7 +46,10 @@ pub(super) async fn run(args: PlanArgs, context: &Context) -> Outcome {
     }
     let mut plans = Vec::new();
     for file in &files {
-        plans.extend(ask(file, &args.project, context).await?);
+        plans.extend(ask(file, &args.project, args.pull, context).await?);
+    }
+    if let Some(application) = &application {
+        secrets::add_changes(&mut plans, application, context).await;
     }
     context.output.value(&plans, || {
         let texts: Vec<_> = plans.iter().map(|plan| describe(plan, &context.output)).collect();
@@ -55,9 +63,10 @@ pub(super) async fn run(args: PlanArgs, context: &Context) -> Outcome {
 pub(super) async fn ask(
     file: &JobFile,
     project: &ProjectFlag,
+    pull: bool,
     context: &Context,
 ) -> Result<Vec<JobPlan>, Failure> {
-    let query = PlanQuery { project: project.name(), consistency: context.consistency };
+    let query = PlanQuery { pull, project: project.name(), consistency: context.consistency };
     let call = Call::new(reqwest::Method::POST, ["plan"])
         .query(&query)
         .body(file.text.clone(), file.format.content_type());

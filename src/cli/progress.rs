@@ -38,12 +38,14 @@ pub(super) struct Goal {
     /// Only the number of replicas was changed: if the deployment had failed before, healthy
     /// replicas of all versions count.
     pub(super) scaled: bool,
+    /// Whether to give up if a job that it depends on does not exist.
+    pub(super) needs_existing: bool,
 }
 
 impl Goal {
     /// Waits until the version is up or needs intervention.
     pub(super) fn new(id: JobId, version: u64) -> Self {
-        Self { id, version, deployment: None, patient: false, scaled: false }
+        Self { id, version, deployment: None, patient: false, scaled: false, needs_existing: false }
     }
 
     /// Keeps following the deployment of the version, even if scaling the job gives it a newer
@@ -57,6 +59,28 @@ impl Goal {
             self.deployment = own.map(|own| own.id.clone());
         }
     }
+}
+
+/// Adds the jobs that are restarted after those of the goals.
+pub(super) async fn add_dependents(
+    goals: &mut Vec<Goal>,
+    context: &Context,
+) -> Result<(), Failure> {
+    let (given, mut next) = (goals.len(), 0);
+    while let Some(goal) = goals.get_mut(next) {
+        let (status, project) = (fetch(&goal.id, context).await?, goal.id.project.clone());
+        if next >= given {
+            goal.version = status.row.version;
+        }
+        for name in status.restarts_jobs.iter().filter_map(|name| name.parse().ok()) {
+            let id = JobId { project: project.clone(), name };
+            if goals.iter().all(|goal| goal.id != id) {
+                goals.push(Goal::new(id, 0));
+            }
+        }
+        next += 1;
+    }
+    Ok(())
 }
 
 /// Waits until each job is up or has failed, the timeout expires, or the user interrupts.

@@ -10,6 +10,7 @@ use super::progress::{self, Goal};
 use super::target::{JobRef, ProjectFlag};
 use super::words::job_name;
 use crate::model::name::JobId;
+use crate::model::time::Millis;
 use crate::view::deployment::RollbackRequest;
 use crate::view::job::JobChanged;
 use crate::view::query::ProjectWrite;
@@ -29,9 +30,8 @@ pub(super) struct RollbackArgs {
     /// The version to roll back to [default: the last healthy one that differs]
     #[arg(long, value_name = "VERSION")]
     to: Option<u64>,
-    /// Don't wait until it is up
-    #[arg(long, short)]
-    detach: bool,
+    #[command(flatten)]
+    wait: WaitFlags,
 }
 
 /// Flags of `orch restart`.
@@ -39,16 +39,25 @@ pub(super) struct RollbackArgs {
 #[command(after_help = "Examples:
   orch restart web             replace all replicas, a few at a time
   orch restart web --detach    without waiting
-Also starts a stopped job, and replicas that gave up.")]
+Also starts a stopped job, and replicas that gave up. Image names are resolved again.")]
 pub(super) struct RestartArgs {
     /// The job
     #[arg(value_name = "JOB")]
     job: JobRef,
     #[command(flatten)]
     project: ProjectFlag,
+    #[command(flatten)]
+    wait: WaitFlags,
+}
+
+#[derive(Debug, Args)]
+struct WaitFlags {
     /// Don't wait until it is up
     #[arg(long, short)]
     detach: bool,
+    /// Stop waiting after this time, for example 5m; the job continues
+    #[arg(long, value_name = "DURATION", conflicts_with = "detach")]
+    timeout: Option<Millis>,
 }
 
 pub(super) async fn rollback(args: RollbackArgs, context: &Context) -> Outcome {
@@ -62,7 +71,7 @@ pub(super) async fn rollback(args: RollbackArgs, context: &Context) -> Outcome {
         Some(to) => format!("is rolling back to version {to}"),
         None => "is rolling back to its last healthy version".to_owned(),
     };
-    follow(id, changed, &back, args.detach, context).await
+    follow(id, changed, &back, args.wait, context).await
 }
 
 pub(super) async fn restart(args: RestartArgs, context: &Context) -> Outcome {
@@ -71,14 +80,14 @@ pub(super) async fn restart(args: RestartArgs, context: &Context) -> Outcome {
         .query(&ProjectWrite { project: Some(id.project.to_string()) })
         .hint("orch status");
     let changed: JobChanged = context.client.json(call).await?;
-    follow(id, changed, "is restarting", args.detach, context).await
+    follow(id, changed, "is restarting", args.wait, context).await
 }
 
 async fn follow(
     id: JobId,
     changed: JobChanged,
     what: &str,
-    detach: bool,
+    WaitFlags { detach, timeout }: WaitFlags,
     context: &Context,
 ) -> Outcome {
     let (name, version) = (job_name(&changed.project, &changed.job), changed.version);
@@ -89,8 +98,9 @@ async fn follow(
         })?;
         return Ok(Exit::DONE);
     }
-    let goals = [Goal::new(id, version)];
-    let verdicts = progress::wait(&goals, None, context).await?;
+    let mut goals = vec![Goal { needs_existing: true, ..Goal::new(id, version) }];
+    progress::add_dependents(&mut goals, context).await?;
+    let verdicts = progress::wait(&goals, timeout, context).await?;
     let exit = progress::report(&goals, &verdicts, context)?;
     if !context.output.for_people() {
         context.output.value(&changed, String::new)?;

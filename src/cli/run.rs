@@ -54,6 +54,9 @@ pub(super) struct RunArgs {
     /// Print the job files that would be submitted, with values of variables and files
     #[arg(long, conflicts_with_all = ["detach", "timeout", "if_version", "remove_orphans"])]
     dry_run: bool,
+    /// Resolve image names again, at their registry, and update the jobs whose image has changed
+    #[arg(long, conflicts_with = "dry_run")]
+    pull: bool,
     /// A value for an input of the workflow; repeat for more
     #[arg(long = "input", short = 'i', value_name = "NAME=VALUE")]
     inputs: Vec<Pair>,
@@ -154,6 +157,7 @@ pub(super) async fn run(args: RunArgs, context: &Context) -> Outcome {
     if args.detach {
         rows.extend(submitted.into_iter().map(|job| RunRow::new(job, "submitted")));
     } else if !goals.is_empty() {
+        progress::add_dependents(&mut goals, context).await?;
         let verdicts = progress::wait(&goals, args.timeout, context).await?;
         outcome = progress::report(&goals, &verdicts, context)?;
         for ((job, goal), verdict) in submitted.iter().zip(&goals).zip(&verdicts) {
@@ -258,7 +262,8 @@ async fn submit(
     args: &RunArgs,
     context: &Context,
 ) -> Result<Vec<SubmittedJob>, Failure> {
-    let query = Submit { if_version: args.if_version, project: args.project.name() };
+    let query =
+        Submit { pull: args.pull, if_version: args.if_version, project: args.project.name() };
     let call = Call::new(reqwest::Method::POST, ["jobs"])
         .query(&query)
         .body(file.text.clone(), file.format.content_type());

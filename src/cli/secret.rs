@@ -205,10 +205,19 @@ fn typed(id: &SecretId, bytes: &mut Vec<u8>) -> std::io::Result<usize> {
     read
 }
 
-async fn get(id: &SecretId, version: Option<u64>, context: &Context) -> Result<(), Failure> {
+/// Reads a value.
+pub(super) async fn read(
+    id: &SecretId,
+    version: Option<u64>,
+    context: &Context,
+) -> Result<bytes::Bytes, Failure> {
     let query = ReadSecret { project: Some(id.project.to_string()), version };
     let response = context.client.send(call(Method::GET, id).query(&query)).await?;
-    let bytes = response.bytes().await.map_err(|error| Failure::failed(root_cause(&error)))?;
+    response.bytes().await.map_err(|error| Failure::failed(root_cause(&error)))
+}
+
+async fn get(id: &SecretId, version: Option<u64>, context: &Context) -> Result<(), Failure> {
+    let bytes = read(id, version, context).await?;
     if context.output.for_people() {
         return context.output.content(&bytes);
     }

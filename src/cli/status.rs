@@ -12,9 +12,10 @@ use super::output::{Cell, Output};
 use super::target::{JobRef, ProjectFlag};
 use super::words::{age, copy_name, count, first_line, job_name, or_dash, printable, until};
 use super::{project, ps, runs};
+use crate::model::image::short;
 use crate::model::name::JobId;
 use crate::view::allocation::{AllocationRow, CheckRow};
-use crate::view::job::{Failure as CopyFailure, JobRow, JobStatus, Unplaced};
+use crate::view::job::{Failure as CopyFailure, JobRow, JobStatus, PinnedImage, Unplaced};
 use crate::view::marathon::MarathonStatus;
 use crate::view::next_step::{NextStep, next_steps, told};
 use crate::view::project::ExceptionRow;
@@ -138,6 +139,14 @@ pub(super) async fn fetch(job: &JobId, context: &Context) -> Result<JobStatus, F
     context.client.json(call).await
 }
 
+/// What an image name stands for, in a line.
+pub(super) fn image_line(image: &PinnedImage) -> String {
+    let digest = image.digest.iter().map(|digest| format!("digest {}", short(digest)));
+    let ids = image.local_ids.iter().map(|id| format!("local ID {}", short(id)));
+    let all: Vec<_> = digest.chain(ids).collect();
+    printable(&format!("image: {} ({})", image.name, all.join(", "))) + "\n"
+}
+
 /// A job as text: state and reason, deployment, replicas, checks, and suggested commands.
 pub(super) fn describe(status: &JobStatus, output: &Output) -> String {
     let row = &status.row;
@@ -163,6 +172,11 @@ pub(super) fn describe(status: &JobStatus, output: &Output) -> String {
         }
     }
     text.push_str(&limits(&status.spec));
+    text.extend(status.images.iter().map(image_line));
+    let blocked = status.blocked_by.iter().map(|other| &other.message);
+    for warning in blocked.chain(&status.warnings) {
+        text.push_str(&format!("warning: {}\n", printable(warning)));
+    }
     if !status.unmet.is_empty() {
         text.push_str("not honoured as it was sent to Marathon:\n");
         status.unmet.iter().for_each(|one| text.push_str(&format!("  {}\n", printable(one))));

@@ -64,6 +64,11 @@ pub(super) fn judge(goal: &Goal, status: &JobStatus, context: &Context) -> Verdi
         "complete" => return Verdict::Up("complete".to_owned()),
         _ => {}
     }
+    if let Some(other) =
+        status.blocked_by.as_ref().filter(|other| other.exists || goal.needs_existing)
+    {
+        return Verdict::Failed(format!("waiting for another job: {}", printable(&other.message)));
+    }
     if counted && row.healthy >= row.desired {
         return Verdict::Up(format!("up: {} of {} {}", row.healthy, row.desired, well(status)));
     }
@@ -133,6 +138,7 @@ fn under_way(
         return Verdict::Failed(reasons(status, context));
     }
     let waits = deployment.waits.as_ref();
+    // Servers of older releases have no `blocked_by`.
     if let Some(what) = waits.map(|waits| &waits.what)
         && what.starts_with("another job: ")
         && what.ends_with(" has failed")
@@ -153,11 +159,14 @@ fn under_way(
 
 /// What a replica that is up is: `healthy` only if something checks that.
 fn well(status: &JobStatus) -> &'static str {
-    let checked =
-        |task: &Value| ["healthcheck", "readiness"].iter().any(|key| task.get(*key).is_some());
+    let checked = |task: &Value| {
+        let mut checks = ["healthcheck", "readiness"].iter().filter_map(|key| task.get(*key));
+        checks.any(|check| check.get("disable").or(check.get("image")).is_none())
+    };
+    let by_image = status.images.iter().any(|image| image.checked);
     let tasks = status.spec.get("tasks").and_then(Value::as_object);
     let tasks = tasks.into_iter().flat_map(|tasks| tasks.values());
-    if tasks.chain([&status.spec]).any(checked) { "healthy" } else { "running" }
+    if by_image || tasks.chain([&status.spec]).any(checked) { "healthy" } else { "running" }
 }
 
 fn is_failing(status: &JobStatus) -> bool {
@@ -205,7 +214,14 @@ fn taken_back(failed: &DeploymentRow, status: &JobStatus, context: &Context) -> 
     let failures: String = failed.failures.iter().map(why).collect();
     let version = back.from.unwrap_or(back.version);
     let (ready, desired) = (row.up_to_date, row.desired);
+    // A revert has no deadline.
+    let fails_too =
+        status.failures.iter().any(|one| one.version == back.version && one.state == "failed");
     match back.status.as_str() {
+        "running" if fails_too && ready == 0 => Verdict::Failed(format!(
+            "{reason}\nthe revert does not help: version {version} fails too\n{}",
+            reasons(status, context)
+        )),
         "running" | "paused" => Verdict::Waiting(format!(
             "failed: {reason}; version {version}: {ready} of {desired} ready"
         )),

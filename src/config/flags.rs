@@ -369,6 +369,12 @@ pub struct NodeFlags {
     /// most a tenth of the disk
     #[arg(long, env = "ORCH_LOGS_SIZE", value_name = "SIZE", default_value = "1Gi")]
     pub logs_size: Bytes,
+    /// Remove unused images that this agent has pulled while the engine's disk is fuller than this;
+    /// 100: never
+    #[arg(long, env = "ORCH_IMAGE_GC_THRESHOLD", value_name = "PERCENT")]
+    #[arg(default_value_t = agent::Config::IMAGE_GC_THRESHOLD)]
+    #[arg(value_parser = clap::value_parser!(u8).range(0..=100))]
+    pub image_gc_threshold: u8,
     /// Domain of Marathon's apps in Mesos-DNS, which goes on working, for example marathon.mesos
     #[arg(long, env = "ORCH_LEGACY_DOMAIN", value_name = "DOMAIN")]
     pub legacy_domain: Option<agent::LegacyDomain>,
@@ -513,6 +519,7 @@ impl NodeFlags {
             },
             logs_keep: self.logs_keep,
             logs_size: self.logs_size.0,
+            image_gc_threshold: self.image_gc_threshold,
             legacy_domain: self.legacy_domain.clone().unwrap_or_default(),
             stop_work_on_exit: false,
             insecure: false,

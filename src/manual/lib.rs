@@ -42,6 +42,7 @@ pub const PAGES: &[Page] = pages![
     "jobs"
     "compose"
     "deployments"
+    "images"
     "workflows"
     "configuration"
     "secrets"

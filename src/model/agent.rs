@@ -57,6 +57,8 @@ pub struct Config {
     pub logs_keep: Millis,
     /// How many compressed bytes of it.
     pub logs_size: u64,
+    /// Unused images are removed while the engine's disk is fuller than this, in percent.
+    pub image_gc_threshold: u8,
     /// The domain of Marathon's apps that goes on working; empty: none.
     pub legacy_domain: LegacyDomain,
     /// Stops and removes all tasks on exit, and says goodbye: for temporary clusters. Otherwise
@@ -69,6 +71,8 @@ impl Config {
     pub const LOGS_KEEP: Millis = Millis(7 * 24 * 60 * 60 * 1000);
     /// The default of `logs_size`.
     pub const LOGS_SIZE: u64 = 1 << 30;
+    /// The default of `image_gc_threshold`.
+    pub const IMAGE_GC_THRESHOLD: u8 = 85;
 
     /// Settings for a cluster on a single machine.
     pub fn new(name: NodeName, data_dir: PathBuf, servers: Vec<String>) -> Self {
@@ -95,6 +99,7 @@ impl Config {
             dns: DnsChoice::None,
             logs_keep: Self::LOGS_KEEP,
             logs_size: Self::LOGS_SIZE,
+            image_gc_threshold: Self::IMAGE_GC_THRESHOLD,
             legacy_domain: LegacyDomain::default(),
             stop_work_on_exit: false,
         }

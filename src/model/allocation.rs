@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::image::{Image, ImageChoice};
 use super::job::{JobSpec, Protocol};
 use super::name::ProjectName;
 use super::name::{AllocId, JobId, NodeName, PortName, TaskName};
@@ -188,6 +189,12 @@ pub struct Grant {
     /// The user of its processes, if its project was isolated when it was placed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub isolated_as: Option<u32>,
+    /// The image of each container; empty before format 3.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub images: BTreeMap<TaskName, ImageChoice>,
+    /// The anonymous volumes that allocations of the job up to this one have made were purged.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub purged_up_to: Option<AllocId>,
 }
 
 /// The desired state of an allocation.
@@ -332,6 +339,9 @@ pub struct TaskState {
     /// The container ID, or `pid:N` for a process.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub container_id: Option<String>,
+    /// Its image; only reported for a task in [`Grant::images`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub image: Option<Box<Image>>,
     /// The last start.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub started_at: Option<Timestamp>,

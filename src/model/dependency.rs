@@ -19,6 +19,9 @@ pub struct Dependency {
     /// It counts only if it exists.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub optional: bool,
+    /// When a deployment replaces its replicas, those of this job are replaced afterwards.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub restart: bool,
 }
 
 /// How far a job has to be for those that depend on it.

@@ -44,6 +44,11 @@ impl HealthCheck {
         }
     }
 
+    /// A check with the default times of Docker and Compose.
+    pub fn of_engine(probe: Probe) -> Self {
+        Self { interval: Millis::from_secs(30), timeout: Millis::from_secs(30), ..Self::new(probe) }
+    }
+
     /// 5 seconds.
     pub const fn interval_default() -> Millis {
         Millis::from_secs(5)
@@ -93,4 +98,38 @@ pub enum Probe {
         /// The port's name.
         port: PortName,
     },
+}
+
+/// The `HEALTHCHECK` of a task's image as its liveness check, with the settings that replace the
+/// image's.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
+#[serde(default)]
+pub struct ImageCheck {
+    /// As in [`HealthCheck`], like the other fields.
+    pub interval: Option<Millis>,
+    /// The timeout.
+    pub timeout: Option<Millis>,
+    /// The failures until it fails.
+    pub retries: Option<u32>,
+    /// The successes until it passes.
+    pub successes: Option<u32>,
+    /// The time in which failures are ignored.
+    pub start_period: Option<Millis>,
+    /// The interval during that time.
+    pub start_interval: Option<Millis>,
+}
+
+impl ImageCheck {
+    /// The image's check with these settings.
+    pub fn applied_to(&self, check: HealthCheck) -> HealthCheck {
+        HealthCheck {
+            probe: check.probe,
+            interval: self.interval.unwrap_or(check.interval),
+            timeout: self.timeout.unwrap_or(check.timeout),
+            retries: self.retries.unwrap_or(check.retries),
+            successes: self.successes.unwrap_or(check.successes),
+            start_period: self.start_period.unwrap_or(check.start_period),
+            start_interval: self.start_interval.or(check.start_interval),
+        }
+    }
 }

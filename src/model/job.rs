@@ -14,6 +14,7 @@ pub use super::container::{ConfigFile, Logging, MountOptions, SharedNetwork, Sub
 use super::dependency::Dependency;
 use super::expose::Exposed;
 pub use super::health::{HealthCheck, Probe};
+use super::image::ImageUpdate;
 use super::name::{GroupName, JobId, JobName, PortName, ProjectName, TaskName};
 pub use super::options::{Device, MetricsSource, NetworkMode, OutputKept, TaskOptions, Ulimit};
 pub use super::policy::{
@@ -77,6 +78,9 @@ pub struct JobSpec {
     /// In a submission, never stored: its sender may use volumes and networks that exist already.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub adopts_existing: bool,
+    /// In a submission, never stored: what has changed about its images.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub image_update: Option<Box<ImageUpdate>>,
 }
 
 impl JobSpec {
@@ -100,6 +104,7 @@ impl JobSpec {
             expose: BTreeMap::new(),
             workflow: None,
             adopts_existing: false,
+            image_update: None,
         }
     }
 
@@ -120,6 +125,11 @@ impl JobSpec {
             VolumeSource::Tmpfs | VolumeSource::Own => false,
         };
         self.tasks.iter().any(|task| task.volumes.iter().any(|mount| is_data(task, mount)))
+    }
+
+    /// Whether it is a service of a Compose file.
+    pub fn is_compose(&self) -> bool {
+        self.tasks.iter().any(TaskSpec::is_compose)
     }
 
     /// Whether it has an address of its own in a network.
@@ -161,6 +171,9 @@ impl JobSpec {
     /// Whether a server of release 0.2.0 would drop a part of it.
     pub fn needs_format_3(&self) -> bool {
         self.adopts_existing
+            || self.image_update.is_some()
+            || self.depends_on.iter().any(|needed| needed.restart)
+            || self.all_tasks().any(|task| task.options.image_check.is_some())
             || self.has_zero_reservation()
             || self.all_tasks().any(|task| task.options.key_of_format_3().is_some())
             || self.on_failure().is_some_and(|notice| notice.secret.is_some() || notice.local)
@@ -457,6 +470,36 @@ impl TaskSpec {
             || checks.any(|check| check.start_interval.is_some())
     }
 
+    /// Whether it is the container of a Compose service.
+    pub fn is_compose(&self) -> bool {
+        self.legacy_environment == Some(LegacyEnvironment::Compose) && self.image().is_some()
+    }
+
+    /// The name of its image, and when that is pulled; none for a process.
+    pub fn image(&self) -> Option<(&str, PullPolicy)> {
+        match &self.runtime {
+            TaskRuntime::Docker { image, pull, .. } => Some((image, *pull)),
+            TaskRuntime::Process => None,
+        }
+    }
+
+    /// Those of the volumes that its image declares at which it mounts nothing.
+    pub fn unmounted<'t>(&'t self, declared: &'t [String]) -> impl Iterator<Item = &'t str> {
+        let is_free = |path: &&str| {
+            self.volumes.iter().all(|mount| mount.target.trim_end_matches('/') != *path)
+        };
+        declared.iter().map(String::as_str).filter(is_free)
+    }
+
+    /// The paths of its volumes without a name: its own, and those that its image declares.
+    pub fn anonymous_volumes<'t>(
+        &'t self,
+        declared: &'t [String],
+    ) -> impl Iterator<Item = &'t str> {
+        let own = self.volumes.iter().filter(|mount| mount.source == VolumeSource::Own);
+        own.map(|mount| mount.target.trim_end_matches('/')).chain(self.unmounted(declared))
+    }
+
     /// Whether its ports are those of the host.
     pub fn is_on_host_network(&self) -> bool {
         self.runtime == TaskRuntime::Process || self.options.network == NetworkMode::Host
@@ -604,7 +647,8 @@ pub enum VolumeSource {
     Named(String),
     /// A tmpfs.
     Tmpfs,
-    /// A new volume of the engine, which is removed with the task.
+    /// A new volume of the engine, which is removed with the task; that of a Compose service with
+    /// its job.
     Own,
 }
 

@@ -21,6 +21,7 @@ mod env_file;
 pub mod expose;
 pub mod expression;
 pub mod health;
+pub mod image;
 pub mod issuer;
 pub mod job;
 pub mod job_file;

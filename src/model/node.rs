@@ -60,6 +60,15 @@ impl NodeSpec {
 
     /// Whether its agent labels volumes and networks with their owner.
     pub fn labels_owners(&self) -> bool {
+        self.is_from_0_3()
+    }
+
+    /// Whether its agent reports images, runs their checks and keeps anonymous volumes.
+    pub fn inspects_images(&self) -> bool {
+        self.is_from_0_3()
+    }
+
+    fn is_from_0_3(&self) -> bool {
         !["0.1.", "0.2."].iter().any(|release| self.version.starts_with(release))
     }
 
@@ -73,7 +82,7 @@ impl NodeSpec {
         if !self.attributes.contains_key(Self::OPTIONS) {
             return Some((option, "a newer agent"));
         }
-        if let Some(option) = task.options.key_of_format_3().filter(|_| !self.labels_owners()) {
+        if let Some(option) = task.options.key_of_format_3().filter(|_| !self.is_from_0_3()) {
             return Some((option, "a newer agent"));
         }
         let (key, _) = task.options.access()?;

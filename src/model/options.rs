@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::configuration::Templates;
 use super::container::{ConfigFile, Logging, MountOptions, SharedNetwork};
-use super::health::HealthCheck;
+use super::health::{HealthCheck, ImageCheck};
 use super::name::{NetworkName, PortName};
 use super::secret::TaskSecrets;
 use super::time::Millis;
@@ -66,6 +66,9 @@ pub struct TaskOptions {
     /// Further liveness checks; all must pass.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub healthchecks: Vec<HealthCheck>,
+    /// Containers: the check of their image counts, if it has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub image_check: Option<ImageCheck>,
     /// Further readiness checks; all must pass.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub readiness: Vec<HealthCheck>,

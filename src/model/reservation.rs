@@ -2,18 +2,11 @@
 //!
 //! The reader of job files writes that as a reservation of zero, which a file can't state itself.
 
-use super::job::{JobSpec, LegacyEnvironment, TaskSpec};
+use super::job::JobSpec;
 use super::resources::ResourceRequest;
 
 /// The CPU weight that engines give a container by default.
 const ENGINE_CPU_WEIGHT: u64 = 1024;
-
-impl TaskSpec {
-    /// Whether it has the defaults of Compose instead of those of job files.
-    pub fn has_compose_defaults(&self) -> bool {
-        self.legacy_environment == Some(LegacyEnvironment::Compose)
-    }
-}
 
 impl JobSpec {
     /// Whether a task reserves no CPU or no memory.
@@ -40,7 +33,7 @@ impl JobSpec {
     /// in the job, since agents of all releases otherwise derive the weight from the reservation.
     pub fn use_engine_cpu_weight(&mut self) {
         self.each_part(|part| {
-            for task in part.tasks.iter_mut().filter(|task| task.has_compose_defaults()) {
+            for task in part.tasks.iter_mut().filter(|task| task.is_compose()) {
                 if task.resources.cpu_weight() < ENGINE_CPU_WEIGHT {
                     task.options.cpu_shares.get_or_insert(ENGINE_CPU_WEIGHT);
                 }

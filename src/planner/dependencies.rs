@@ -1,26 +1,83 @@
 //! What a job waits for before its current version starts: the jobs that it depends on.
 
+use std::collections::BTreeSet;
+
 use crate::model::allocation::{AllocStatus, Allocation};
 use crate::model::dependency::{Condition, Dependency};
 use crate::model::deployment::DeploymentStatus;
 use crate::model::job::{JobKind, JobSpec, UpdateStrategy};
+use crate::model::name::JobId;
 use crate::model::time::Timestamp;
 use crate::state::{Job, JobOutcome, State};
 
 /// Why a job has to wait for another one, as a clause: `db is not healthy yet (1 of 3 replicas
 /// ready)`. None if it may start, or has started: then it goes on whatever happens to the others.
 pub fn waits_for(state: &State, job: &Job) -> Option<String> {
+    pending(state, job).next().map(|(_, why)| why)
+}
+
+/// The dependencies that a job waits for, each with the reason.
+fn pending<'s>(state: &'s State, job: &'s Job) -> impl Iterator<Item = (&'s Dependency, String)> {
     let spec = job.spec();
-    if spec.depends_on.is_empty() || begun(state, job).is_some() {
-        return None;
-    }
+    let waits = !spec.depends_on.is_empty() && begun(state, job).is_none();
     // In Marathon, dependencies ordered only what one deployment changed.
-    let counts = |needed: &&Dependency| {
-        !needed.optional
-            || job.plan().is_none()
-            || state.marathon().holder(&needed.job) == job.plan()
+    let counts = move |needed: &&Dependency| {
+        waits
+            && (!needed.optional
+                || job.plan().is_none()
+                || state.marathon().holder(&needed.job) == job.plan())
     };
-    spec.depends_on.iter().filter(counts).find_map(|needed| unmet(state, spec, needed))
+    let all = spec.depends_on.iter().filter(counts);
+    all.filter_map(|needed| Some((needed, unmet(state, spec, needed)?)))
+}
+
+/// Why a dependency will not be met without an operator.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Blocker {
+    /// There is no such job.
+    Missing,
+    /// The job is stopped.
+    Stopped,
+    /// It has no replicas.
+    ScaledToZero,
+    /// The job or its deployment has failed.
+    Failed,
+    /// It has to complete, but is not a batch job.
+    NeverCompletes,
+}
+
+/// The job that keeps this one from starting until an operator acts, directly or through others. A
+/// missing one comes last, since it may be submitted in a moment.
+pub fn blocked_by<'s>(state: &'s State, job: &'s Job) -> Option<(&'s JobId, Blocker)> {
+    let (mut seen, mut open, mut missing) = (BTreeSet::new(), vec![job], None);
+    while let Some(job) = open.pop() {
+        for (needed, _) in pending(state, job) {
+            let Some(other) = state.job(&needed.job) else {
+                missing.get_or_insert((&needed.job, Blocker::Missing));
+                continue;
+            };
+            if let Some(blocker) = blocker(state, other, needed.until) {
+                return Some((&needed.job, blocker));
+            }
+            // What the jobs of another project depend on is not shown to this one.
+            if needed.job.project == job.spec().project && seen.insert(&needed.job) {
+                open.push(other);
+            }
+        }
+    }
+    missing
+}
+
+fn blocker(state: &State, job: &Job, until: Condition) -> Option<Blocker> {
+    let latest = state.latest_deployment(job).filter(|latest| job.runs_current(latest.version));
+    match job.spec().kind {
+        _ if job.outcome == Some(JobOutcome::Failed) => Some(Blocker::Failed),
+        _ if job.stopped => Some(Blocker::Stopped),
+        JobKind::Batch { .. } => None,
+        _ if until == Condition::Completed => Some(Blocker::NeverCompletes),
+        JobKind::Service { replicas: 0 } => Some(Blocker::ScaledToZero),
+        _ => (latest?.status == DeploymentStatus::Failed).then_some(Blocker::Failed),
+    }
 }
 
 /// When the first replica of the current version was placed.
@@ -61,6 +118,15 @@ pub fn unmet(state: &State, spec: &JobSpec, needed: &Dependency) -> Option<Strin
             });
         }
         (None, Condition::Started | Condition::Healthy) => {}
+    }
+    // A job that restarts to learn the new addresses must not find old ones.
+    let is_old =
+        |alloc: &Allocation| !job.runs_current(alloc.version) && alloc.disconnected_at.is_none();
+    let is_active = state.latest_deployment(job).is_some_and(|latest| latest.active());
+    if needed.restart
+        && state.live_of(&needed.job).any(|alloc| is_old(alloc) && (is_active || !alloc.wanted()))
+    {
+        return Some(format!("{name} is being updated"));
     }
     // While it is updated, its old replicas are about to stop. Who waits for a canary's promotion may
     // wait for days.

@@ -9,6 +9,7 @@ use crate::model::allocation::{
     AllocReport, AllocStatus, Allocation, Health, StopReason, TaskState,
 };
 use crate::model::deployment::{Deployment, DeploymentId, DeploymentStatus};
+use crate::model::image::Image;
 use crate::model::job::{
     JobKind, JobSpec, PortSpec, Promotion, Protocol, PullPolicy, TaskRuntime, TaskSpec,
     UpdateOrder, UpdatePolicy, UpdateStrategy,
@@ -21,6 +22,7 @@ use crate::state::{AllocMove, Reply, Stamp, State};
 mod batch;
 mod dependencies;
 mod deployments;
+mod images;
 mod placement;
 mod property;
 mod sets;
@@ -43,6 +45,8 @@ struct Cluster {
     successors: Successors,
     /// Nodes that can't fetch images.
     cut_off: BTreeSet<NodeName>,
+    /// What all image names stand for on each node.
+    images: BTreeMap<NodeName, Image>,
 }
 
 impl Cluster {
@@ -57,6 +61,7 @@ impl Cluster {
             rebooted: BTreeSet::new(),
             successors: Successors::default(),
             cut_off: BTreeSet::new(),
+            images: BTreeMap::new(),
         };
         for i in 0..nodes {
             let mut node = Node::example(&format!("n{i}"));
@@ -181,8 +186,9 @@ impl Cluster {
             // What fails at once never began.
             let began = status != AllocStatus::Failed || alloc.status != AllocStatus::Pending;
             let started_at = ran_on.or(Some(self.now)).filter(|_| began);
-            let task = TaskState { started_at, ..TaskState::default() };
-            let spec = self.state.job(&alloc.job).map(|job| job.spec().clone());
+            let image = self.images.get(&alloc.node).cloned().map(Box::new);
+            let task = TaskState { started_at, image, ..TaskState::default() };
+            let spec = self.state.spec_of(alloc);
             let name = spec.map_or_else(|| "web".parse().unwrap(), |s| s.tasks[0].name.clone());
             let report = AllocReport {
                 id: alloc.id,
@@ -254,7 +260,7 @@ impl Cluster {
             // What came back with a lost node may stand beside its replacement for a while.
             let returned = |a: &Allocation| a.notes.iter().any(|n| n.text.starts_with("lost"));
             let wanted = self.state.allocs_of(id).filter(|alloc| alloc.wanted());
-            for alloc in wanted.filter(|alloc| !returned(alloc)) {
+            for alloc in wanted.filter(|alloc| !returned(alloc) && alloc.grant.attempt.is_none()) {
                 let runs_as = job.version(alloc.version).map(|version| version.runs_as);
                 places.entry((alloc.index, runs_as)).or_default().push(alloc);
             }

@@ -13,9 +13,9 @@ use tonic::{Request, Response, Status, Streaming};
 use super::handle::Inner;
 use super::hub::{Attach, Heard, HubEvent};
 use super::line::{self, Reader};
-use super::{checks, sessions};
+use super::{checks, removable, sessions};
 use crate::auth::members::Caller;
-use crate::consensus::{Leadership, ProposeError};
+use crate::consensus::{Consistency, Leadership, ProposeError};
 use crate::limits::{AGENT_HELLO_WAIT_MS, AGENT_QUEUE_MAX};
 use crate::model::node::{NodeSpec, NodeState};
 use crate::rpc::v1;
@@ -216,6 +216,20 @@ impl v1::agents_server::Agents for Agents {
             }
         };
         Ok(Response::new(self.inner.usage_here(node.as_ref()).into()))
+    }
+
+    async fn removable(
+        &self,
+        request: Request<v1::RemovableRequest>,
+    ) -> Result<Response<v1::RemovableReply>, Status> {
+        let (consensus, request) = (&self.inner.consensus, request.into_inner());
+        let view = consensus.read(Consistency::Linearizable).await;
+        let state = view.map_err(|error| Status::unavailable(error.to_string()))?.state;
+        if request.cluster_id != state.cluster_id() {
+            return Err(Status::permission_denied("this server belongs to another cluster"));
+        }
+        let reply = consensus.ground().offload.run(move || removable::select(&state, request));
+        reply.await.map(Response::new).map_err(|_| stopping())
     }
 
     type RelayStream = Answers<v1::SessionFrame>;

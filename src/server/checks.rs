@@ -158,6 +158,9 @@ pub(super) fn reports(message: &v1::Reports) -> Result<Vec<(AllocReport, usize)>
 /// A message if the request is not valid or exceeds a limit.
 pub(super) fn session_request(request: &v1::SessionRequest) -> Result<NodeName, String> {
     let node = request.node.parse().map_err(|error| format!("node {:?}: {error}", request.node))?;
+    if let Some(v1::session_request::Kind::Image(_)) = &request.kind {
+        return Ok(node);
+    }
     let find = match &request.kind {
         Some(v1::session_request::Kind::Find(find)) => Some(find),
         _ => None,
@@ -181,7 +184,7 @@ pub(super) fn session_request(request: &v1::SessionRequest) -> Result<NodeName, 
         return Err(format!("the task name exceeds {NAME_CHARS_MAX} characters"));
     }
     match &request.kind {
-        Some(v1::session_request::Kind::Find(_)) => Ok(node),
+        Some(v1::session_request::Kind::Find(_) | v1::session_request::Kind::Image(_)) => Ok(node),
         None => Err("missing session type (logs, exec, files or forward)".into()),
         Some(v1::session_request::Kind::Logs(logs)) => match logs.tail {
             Some(lines) if lines > LOG_TAIL_LINES_MAX => {

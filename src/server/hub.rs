@@ -432,15 +432,16 @@ impl Hub {
             let _ = self.fetched.try_send(Fetched { on, outcome: Ok(()) });
             return;
         }
-        let job = view.state.job(&on.job);
-        let Some(version) = job.and_then(|job| job.version(on.version)) else { return };
-        match rpc::pack(&*version.spec) {
-            Ok(spec) => {
-                let (job, version) = (on.job.to_string(), on.version);
+        let Some(job) = view.state.job(&on.job) else { return };
+        let Some(version) = job.version(on.version) else { return };
+        let choices = view.state.image_choices(job, on.version, &on.node);
+        match rpc::pack(&*version.spec).and_then(|spec| Ok((spec, rpc::pack(&choices)?))) {
+            Ok((spec, choices)) => {
                 line.send(Message::FetchImages(v1::FetchImages {
-                    job,
-                    version,
+                    job: on.job.to_string(),
+                    version: on.version,
                     spec: spec.into(),
+                    choices: choices.into(),
                 }));
             }
             Err(error) => tracing::error!(job = %on.job, %error, "can't encode its images"),

@@ -36,6 +36,7 @@ mod outside;
 mod planners;
 mod proxies;
 mod rebalance;
+mod removable;
 mod scans;
 mod scope;
 pub mod secrets;

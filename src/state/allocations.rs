@@ -322,6 +322,8 @@ impl Change<'_> {
                 gpus: row.gpus,
                 generation: self.stamp.index,
                 isolated_as: self.state.isolated_as(&row.job),
+                images: self.state.image_choices(&job, row.version, &row.node),
+                purged_up_to: self.state.purged_up_to(&row.job),
                 ..Grant::default()
             },
             reserved,
@@ -552,7 +554,9 @@ impl Change<'_> {
         {
             alloc.began_at = Some(at);
             self.keep_home(&alloc);
+            spec.iter().for_each(|spec| self.record_volume_node(&alloc, spec));
         }
+        spec.iter().for_each(|spec| self.pin_images(&mut alloc, spec));
         self.state.put_alloc(alloc);
         self.emit_alloc(id, change, &message);
         self.follow_batch(id);
@@ -676,6 +680,7 @@ fn bounded(task: &TaskState) -> TaskState {
     };
     TaskState {
         outputs,
+        image: task.image.clone().map(|image| Box::new(image.bounded())),
         error: cut(&task.error, MESSAGE_BYTES_MAX),
         output_tail: cut_front(&task.output_tail, OUTPUT_TAIL_BYTES_MAX),
         ..task.clone()

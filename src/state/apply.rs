@@ -297,7 +297,8 @@ impl Change<'_> {
                 Ok(Reply::Done)
             }
             Command::SubmitJob { spec, if_version } => self.submit_job(spec, *if_version),
-            Command::StopJob { job, purge } => self.stop_job(job, *purge),
+            Command::StopJob { job, purge: true } => self.purge_job(job),
+            Command::StopJob { job, purge: false } => self.stop_job(job, false),
             Command::ScaleJob { job, replicas } => self.scale_job(job, *replicas),
             Command::RegisterNode { spec } => self.register_node(spec),
             Command::SetNodeState { node, agent_id, state, reason } => {

@@ -23,6 +23,8 @@ pub(crate) enum JobAction {
     RestartProcesses,
     /// Does what it says for a change of this secret.
     SecretChanged(SecretId),
+    /// Restarts it after a job that it depends on.
+    DependencyChanged,
     /// Pauses, resumes or cancels its runs.
     Control { verb: Verb, by: String },
     /// Completes it, if enough runs have succeeded.
@@ -83,13 +85,14 @@ impl Change<'_> {
         // Nothing refuses to stop a job that exists.
         match action {
             JobAction::Stop if job.active() => drop(self.stop_job(id, false)),
-            JobAction::Purge => drop(self.stop_job(id, true)),
+            JobAction::Purge => drop(self.purge_job(id)),
             JobAction::StopAllocs if project == Some(ProjectState::Paused) => {
                 self.each_alloc(&self.live_ids(id), &AllocAction::Stop(StopReason::ProjectPaused));
             }
             JobAction::Stop | JobAction::StopAllocs => {}
             JobAction::RestartProcesses => self.restart_processes_of(id),
             JobAction::SecretChanged(secret) => self.follow_secret(id, secret),
+            JobAction::DependencyChanged => self.follow_dependency(id),
             JobAction::Control { verb, by } => return self.control_job(id, *verb, by),
             JobAction::EndIfComplete => self.end_if_complete(id),
             JobAction::Forget => self.forget_job(id),

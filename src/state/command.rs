@@ -64,6 +64,11 @@ impl Request {
                 reservation: None,
                 ..(**change).clone()
             }))?,
+            // And against the images of its own time.
+            Command::SubmitJob { spec, if_version } if spec.image_update.is_some() => {
+                let spec = Arc::new(JobSpec { image_update: None, ..(**spec).clone() });
+                codec::to_bytes(&Command::SubmitJob { spec, if_version: *if_version })?
+            }
             _ => codec::to_bytes(&command)?,
         };
         let fingerprint = xxh3_64(&bytes);

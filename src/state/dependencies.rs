@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use imbl::OrdSet;
 
-use super::{Change, Job, Rejected, RejectedCode, State, cost};
+use super::backlog::FollowUp;
+use super::bulk::JobAction;
+use super::{Change, Job, JobChange, Rejected, RejectedCode, State, cost};
 use crate::limits::CHECK_WORK_MS;
 use crate::model::configuration::Paths;
 use crate::model::dependency::{as_arrows, circle, has_circle};
@@ -17,6 +19,21 @@ impl State {
     /// The jobs that need this one: they depend on it, or run with it.
     pub fn needed_by(&self, id: &JobId) -> impl Iterator<Item = &JobId> + use<'_> {
         self.needed_by.get(id).into_iter().flatten()
+    }
+
+    /// The jobs that are restarted after an update of this one.
+    pub fn restarted_after<'s>(&'s self, id: &'s JobId) -> impl Iterator<Item = &'s JobId> {
+        self.needed_by(id).filter(move |other| {
+            self.jobs.get(*other).is_some_and(|job| {
+                job.active()
+                    && matches!(job.spec().kind, JobKind::Service { .. } | JobKind::System)
+                    && job
+                        .spec()
+                        .depends_on
+                        .iter()
+                        .any(|needed| needed.restart && needed.job == *id)
+            })
+        })
     }
 
     /// The job that has to end before a stopped one may: it depends on it, and is stopping too.
@@ -116,6 +133,28 @@ impl State {
 }
 
 impl Change<'_> {
+    /// Gives the jobs that ask for it a new version, which waits for the update of this one.
+    pub(super) fn restart_dependents(&mut self, id: &JobId) {
+        if self.state.is_format_2() {
+            return;
+        }
+        self.work.add_each(self.state.needed_by(id).count(), cost::LOOKUP);
+        let jobs: Vec<JobId> = self.state.restarted_after(id).cloned().collect();
+        if !jobs.is_empty() {
+            self.later(FollowUp::Jobs(jobs, JobAction::DependencyChanged));
+        }
+    }
+
+    /// Restarts a job, unless its current version has yet to start.
+    pub(super) fn follow_dependency(&mut self, id: &JobId) {
+        let Ok(mut job) = self.known_job(id) else { return };
+        self.count_allocs_of(id);
+        if job.active() && self.state.live_of(id).any(|alloc| job.runs_current(alloc.version)) {
+            let spec = job.spec().clone();
+            self.push_version(id, &mut job, spec, JobChange::DependencyChanged, None);
+        }
+    }
+
     /// Refuses a job that would wait for itself.
     pub(super) fn check_needs(&self, spec: &JobSpec) -> Result<(), Rejected> {
         let id = spec.id();

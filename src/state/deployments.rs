@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use super::jobs::Back;
 use super::{
-    Change, DeploymentChange, Event, Job, JobChange, Rejected, RejectedCode, Reply, State,
+    Change, DeploymentChange, Event, Job, JobChange, Rejected, RejectedCode, Reply, State, cost,
 };
 use crate::limits::{DEPLOYMENTS_KEPT_PER_JOB, MESSAGE_BYTES_MAX};
 use crate::model::deployment::{Deployment, DeploymentId, DeploymentStatus};
 use crate::model::job::{JobKind, UpdateStrategy};
 use crate::model::name::{JobId, NodeName};
+use crate::model::secret::SecretId;
 
 impl State {
     /// A deployment.
@@ -279,6 +280,17 @@ impl Change<'_> {
         let (deployment, job) = self.active_deployment(id)?;
         let back = deployment.from.filter(|_| revert).filter(|from| !job.runs_current(*from));
         let mut why = reason[..reason.floor_char_boundary(MESSAGE_BYTES_MAX)].to_owned();
+        let secret = back.and_then(|from| self.secret_changed_since(&job, from));
+        let back = back.filter(|from| secret.is_none() || self.revert_may_help(&job, *from));
+        if let Some((secret, version)) = secret {
+            let (name, project) = (&secret.name, &secret.project);
+            let verb = if back.is_some() { "does not bring back" } else { "can't help without" };
+            why.push_str(&format!(
+                "; a revert {verb} the earlier value of secret {name}; write a working one, for \
+                 example: orch secret get {name} -p {project} --version {version} | orch secret put \
+                 {name} -p {project}"
+            ));
+        }
         match back {
             Some(from) => why.push_str(&format!("; going back to version {from}")),
             None if revert && deployment.from.is_none() => {
@@ -303,6 +315,31 @@ impl Change<'_> {
         let back = Some(Back { to: from, reverts: Some(id) });
         self.push_version(&job_id, &mut job, Arc::new(spec), JobChange::Reverted, back);
         Ok(Reply::Done)
+    }
+
+    /// A secret that a version takes and that was written since, with the number of its earlier value.
+    fn secret_changed_since(&self, job: &Job, version: u64) -> Option<(SecretId, u64)> {
+        let known = job.version(version).filter(|_| !self.state.is_format_2())?;
+        // A version that a revert has made runs replicas from before.
+        let since = job.version(known.runs_as).unwrap_or(known).at;
+        self.work.add_each(known.spec.secrets().count(), cost::LOOKUP);
+        known.spec.secrets().find_map(|name| {
+            let id = SecretId { project: known.spec.project.clone(), name: name.clone() };
+            let newer = self.state.secrets.get(&id)?.iter().find(|value| value.at > since)?;
+            (newer.version > 1).then(|| (id, newer.version - 1))
+        })
+    }
+
+    /// Whether a version still has replicas, or differs from the current one in more than secrets.
+    fn revert_may_help(&self, job: &Job, to: u64) -> bool {
+        let id = job.spec().id();
+        self.count_allocs_of(&id);
+        let mut later = job.versions.iter().filter(|known| known.version > to);
+        later.any(|known| !matches!(known.change, JobChange::SecretChanged | JobChange::Scaled))
+            || self
+                .state
+                .live_of(&id)
+                .any(|alloc| alloc.wanted() && job.runs_alike(alloc.version, to))
     }
 
     /// A stopped job has no active deployment.

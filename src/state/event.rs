@@ -308,6 +308,22 @@ pub enum JobChange {
     /// A secret that it takes has changed, and its replicas are replaced.
     #[serde(rename = "secret_changed")]
     SecretChanged,
+    /// The name of one of its images stands for another image.
+    #[serde(rename = "image_changed")]
+    ImageChanged,
+    /// A job that it depends on with `restart` was updated.
+    #[serde(rename = "dependency_changed")]
+    DependencyChanged,
+}
+
+impl JobChange {
+    /// Whether all replicas are replaced, even if the specification is the same.
+    pub(crate) fn replaces_replicas(self) -> bool {
+        matches!(
+            self,
+            Self::Restarted | Self::SecretChanged | Self::ImageChanged | Self::DependencyChanged
+        )
+    }
 }
 
 /// A change of a deployment.

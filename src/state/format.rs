@@ -32,7 +32,8 @@ pub const SECOND: u32 = 2;
 /// reservations of layers; snapshots with each version of a workflow once; owners of names, the
 /// permissions `engine:job` and `overcommit:job`, the rule `forbid`, and webhooks from secrets;
 /// issuers with `groups_separator`; restores without the tokens of another cluster's servers; cluster
-/// time that can be set; workflows with cleanup steps, strict needs, and batch jobs that take turns.
+/// time that can be set; workflows with cleanup steps, strict needs, and batch jobs that take turns;
+/// pinned images, their checks and anonymous volumes; restarts after a dependency.
 pub const THIRD: u32 = 3;
 /// The newest format that this release supports.
 pub const FORMAT: u32 = THIRD;
@@ -47,6 +48,10 @@ pub fn release(version: String, format: u32) -> String {
 pub fn stored(mut job: JobSpec, format: u32) -> JobSpec {
     if let Some(workflow) = job.workflow.as_mut().filter(|_| format < THIRD) {
         Arc::make_mut(workflow).drop_notes();
+    }
+    if format < THIRD && job.is_compose() {
+        job.depends_on.iter_mut().for_each(|needed| needed.restart = false);
+        job.tasks.iter_mut().for_each(|task| task.options.image_check = None);
     }
     if format < THIRD {
         job.reserve_defaults();
@@ -81,6 +86,14 @@ impl Command {
             Self::ChangeVariable(change) if change.reservation.is_some() => THIRD,
             Self::ChangeRuns(change)
                 if matches!(**change, RunChange::Control { verb: Verb::CancelNow, .. }) =>
+            {
+                THIRD
+            }
+            Self::ReportAllocs { reports, .. }
+                if reports
+                    .iter()
+                    .flat_map(|one| one.tasks.values())
+                    .any(|task| task.image.is_some()) =>
             {
                 THIRD
             }

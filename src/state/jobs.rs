@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::backlog::FollowUp;
 use super::bulk::{AllocAction, JobAction};
 use super::exposed::routes;
+use super::images::ImagePins;
 use super::ownership::Exceptions;
 use super::projects::Origin;
 use super::{Change, Event, JobChange, Rejected, RejectedCode, Reply, State, cost};
@@ -41,6 +42,15 @@ pub struct Job {
     /// The node with the data of each replica, if the job has named volumes.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub homes: OrdMap<u32, NodeName>,
+    /// The node with the anonymous volumes of each replica of a Compose service.
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    pub volume_nodes: OrdMap<u32, NodeName>,
+    /// The last node on which a replica had to leave those, until the job is restarted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub volumes_left_on: Option<NodeName>,
+    /// What the image names of its versions stand for, by their `runs_as`.
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    pub images: OrdMap<u64, ImagePins>,
     /// The version with which a batch job was last started again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub begun: Option<u64>,
@@ -224,6 +234,7 @@ impl State {
             let Some(goes) = free.clone().find(spare).or_else(|| free.next()) else { break };
             job.versions.remove(goes);
         }
+        job.prune_pins();
     }
 }
 
@@ -260,7 +271,14 @@ impl Change<'_> {
             };
             return Err(Rejected::new(RejectedCode::Conflict, message));
         }
-        self.store_job(&self.accept(spec, Origin::New)?, None)
+        let Some(update) = &spec.image_update else {
+            return self.store_job(&self.accept(spec, Origin::New)?, None);
+        };
+        let spec = Arc::new(JobSpec { image_update: None, ..(**spec).clone() });
+        let change = if update.replace { JobChange::ImageChanged } else { JobChange::Updated };
+        let reply = self.store_job_as(&self.accept(&spec, Origin::New)?, None, change)?;
+        self.update_images(&id, update);
+        Ok(reply)
     }
 
     /// Creates a job, or a new version of it, that its project has accepted.
@@ -268,6 +286,15 @@ impl Change<'_> {
         &mut self,
         spec: &Arc<JobSpec>,
         marathon: Option<Arc<Declaration>>,
+    ) -> Result<Reply, Rejected> {
+        self.store_job_as(spec, marathon, JobChange::Updated)
+    }
+
+    fn store_job_as(
+        &mut self,
+        spec: &Arc<JobSpec>,
+        marathon: Option<Arc<Declaration>>,
+        change: JobChange,
     ) -> Result<Reply, Rejected> {
         let (id, at) = (spec.id(), self.stamp.at);
         self.check_needs(spec)?;
@@ -290,6 +317,9 @@ impl Change<'_> {
                 stable: None,
                 deployments: Vec::new(),
                 homes: OrdMap::new(),
+                volume_nodes: OrdMap::new(),
+                volumes_left_on: None,
+                images: OrdMap::new(),
                 begun: None,
                 stopped: false,
                 purged: false,
@@ -308,11 +338,11 @@ impl Change<'_> {
         };
         let version_now = known.current().version;
         let spec = self.state.with_owned_replicas(spec);
-        if known.active() && *known.spec() == spec {
+        if known.active() && *known.spec() == spec && change == JobChange::Updated {
             return Ok(Reply::Job { version: version_now, changed: false });
         }
         let mut job = (*known).clone();
-        self.push_declared(&id, &mut job, (spec, marathon), JobChange::Updated, None);
+        self.push_declared(&id, &mut job, (spec, marathon), change, None);
         Ok(Reply::Job { version: version_now + 1, changed: true })
     }
 
@@ -366,19 +396,24 @@ impl Change<'_> {
             self.count_allocs_of(id);
         }
         // A batch job that is submitted again runs again, and so does a stopped job.
-        let anew =
-            !job.active() || matches!(change, JobChange::Restarted | JobChange::SecretChanged);
+        let anew = !job.active() || change.replaces_replicas();
         // If replicas of an earlier version still run, a rollback to it only replaces the others.
         let mut newest = job.versions.iter().rev().take(compared);
         let same = match back {
             Some(back) => job.version(back.to),
-            None => newest.find(|known| known.spec.runs_the_same_as(&spec)),
+            None => newest
+                .find(|known| known.spec.runs_the_same_as(&spec))
+                .filter(|known| self.may_share_pins(id, job, known, change)),
         };
         // Runs from before the last start of a batch job don't count.
         let is_batch = matches!(spec.kind, JobKind::Batch { .. });
         let same = same.filter(|known| !is_batch || job.begun <= Some(known.version));
         let runs_as = same.filter(|_| !anew).map_or(version, |known| known.runs_as);
         let at = self.stamp.at;
+        // A batch job that only runs again has not changed.
+        let is_replaced = runs_as != job.current().runs_as
+            && (!is_batch || change.replaces_replicas() || !job.spec().runs_the_same_as(&spec));
+        job.inherit_pins(runs_as, change, back.map(|back| back.to));
         if !job.active() {
             // A stopped version is not one to revert to.
             job.stable = None;
@@ -426,6 +461,9 @@ impl Change<'_> {
             self.tell_anew(id, "how it is to end has changed", false);
         } else if other_files {
             self.tell_anew(id, "its configuration has changed", false);
+        }
+        if is_replaced {
+            self.restart_dependents(id);
         }
         // The new version may need fewer runs than have succeeded.
         self.end_if_complete(id);
@@ -479,6 +517,7 @@ impl Change<'_> {
         if !job.active() {
             spec = self.accept_again(&spec)?;
         }
+        job.volumes_left_on = None;
         self.push_version(id, &mut job, spec, JobChange::Restarted, None);
         Ok(Reply::Job { version: version + 1, changed: true })
     }
@@ -542,6 +581,12 @@ impl Change<'_> {
         live.sort_unstable();
         self.each_alloc(&live, &AllocAction::Stop(StopReason::JobStopped));
         Ok(Reply::Job { version, changed })
+    }
+
+    /// Stops a job, and has it removed with its anonymous volumes.
+    pub(super) fn purge_job(&mut self, id: &JobId) -> Result<Reply, Rejected> {
+        self.purge_volumes(id);
+        self.stop_job(id, true)
     }
 
     /// Records the outcome of a batch job.

@@ -11,6 +11,7 @@ use orch_model::{self as model, limits};
 pub mod access;
 mod adoptions;
 mod allocations;
+mod anonymous_volumes;
 mod apply;
 mod backlog;
 mod bulk;
@@ -24,6 +25,7 @@ mod endpoints;
 pub mod event;
 mod exposed;
 pub mod format;
+pub mod images;
 mod jobs;
 pub mod marathon;
 mod moves;
@@ -109,6 +111,8 @@ pub struct State {
     /// By the ID of their request.
     parts: OrdMap<u64, Parts>,
     retired_servers: OrdMap<u64, ServerName>,
+    /// Purged Compose services, each with the last allocation of that time.
+    purges: OrdMap<JobId, AllocId>,
     zk: Tree,
     zk_imports: OrdMap<String, Arc<ZkImport>>,
     access: Access,

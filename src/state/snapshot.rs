@@ -28,7 +28,7 @@ use crate::limits::SNAPSHOT_ROW_BYTES_MAX;
 use crate::model::allocation::Allocation;
 use crate::model::deployment::Deployment;
 use crate::model::job::JobSpec;
-use crate::model::name::{JobId, ProjectName, ServerName};
+use crate::model::name::{AllocId, JobId, ProjectName, ServerName};
 use crate::model::node::Node;
 use crate::model::time::Timestamp;
 use crate::model::variable::{Layer, Variable, VariableKey, VariablePath};
@@ -109,6 +109,7 @@ enum RowRef<'s> {
     Reservation(&'s Reservation),
     Ownership(OwnershipRow),
     TimeSet(TimeSet),
+    Purge(&'s JobId, AllocId),
 }
 
 #[derive(Deserialize)]
@@ -159,6 +160,7 @@ enum Row {
     Reservation(Reservation),
     Ownership(OwnershipRow),
     TimeSet(TimeSet),
+    Purge(JobId, AllocId),
 }
 
 /// What earlier rows have, and later ones leave out from format 3 on.
@@ -308,6 +310,9 @@ fn write_rows(state: &State, with_nodes: bool, out: &mut impl Write) -> Result<(
     if state.time_set != TimeSet::default() {
         put(RowRef::TimeSet(state.time_set))?;
     }
+    for (job, alloc) in &state.purges {
+        put(RowRef::Purge(job, *alloc))?;
+    }
     znodes::write_all(state, with_nodes, |row| put(RowRef::Zk(row)))?;
     let before_end = rows;
     let bytes = codec::to_bytes(&RowRef::End { rows: before_end })?;
@@ -415,6 +420,7 @@ fn put_row(state: &mut State, row: Row, shared: &mut Shared) -> Result<(), Snaps
             state.put_alloc(Allocation { own_spec: Some(spec), ..alloc });
         }
         Row::TimeSet(set) => state.time_set = set,
+        Row::Purge(job, alloc) => drop(state.purges.insert(job, alloc)),
         Row::Remainder(remainder) => state.backlog.push_back(remainder),
         Row::Reservation(reservation) => state.variables.reservations.push_back(reservation),
         Row::Variable((project, path), variable) => {

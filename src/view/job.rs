@@ -85,6 +85,44 @@ pub struct JobStatus {
     /// Fields of its app or pod in Marathon's API that are not honoured as they were sent.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unmet: Vec<String>,
+    /// What the image names of its current version stand for.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub images: Vec<PinnedImage>,
+    /// What may not work as expected, for example a volume that is not kept.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+    /// The job that keeps it from starting until an operator acts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub blocked_by: Option<BlockingJob>,
+    /// The jobs of its project that are restarted after each of its updates.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub restarts_jobs: Vec<String>,
+}
+
+/// What an image name stands for in a version.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct PinnedImage {
+    /// The name in the job file.
+    pub name: String,
+    /// The digest in its registry.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub digest: Option<String>,
+    /// The IDs of images that were built or loaded on nodes; at most 5.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub local_ids: Vec<String>,
+    /// Whether its `HEALTHCHECK` is run.
+    pub checked: bool,
+}
+
+/// A job that another one depends on, directly or not, and that needs an operator.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct BlockingJob {
+    /// The job, as `orch status` takes it.
+    pub job: String,
+    /// Whether it exists.
+    pub exists: bool,
+    /// What is wrong with it, and the remedy.
+    pub message: String,
 }
 
 /// A port that proxies pass on.
@@ -205,7 +243,8 @@ pub struct JobVersionRow {
     pub version: u64,
     /// When it was created.
     pub at: Time,
-    /// What created it: `created`, `updated`, `scaled`, `reverted`, `rolled back`, `restarted`.
+    /// What created it: `created`, `updated`, `scaled`, `reverted`, `rolled back`, `restarted`,
+    /// `configured`, `secret changed`, `image changed`, `dependency changed`.
     pub change: String,
     /// Whether it is the current version.
     pub current: bool,
@@ -220,6 +259,9 @@ pub struct JobVersionRow {
     pub deployment: Option<VersionDeployment>,
     /// The changes since the previous version; empty for the oldest version kept.
     pub changes: Vec<FieldChange>,
+    /// What its image names stand for.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub images: Vec<PinnedImage>,
 }
 
 /// The deployment of a version.

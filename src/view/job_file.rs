@@ -10,6 +10,7 @@ use super::workflow_file;
 use crate::model::configuration::{OnChange, Source, Template};
 use crate::model::dependency::{Condition, Dependency};
 use crate::model::expose::{Balance, Exposed, Mode, ServicePort};
+use crate::model::health::ImageCheck;
 use crate::model::job::{
     ConfigFile, DisconnectPolicy, HealthCheck, JobKind, JobSpec, NetworkMode, PortSpec, Probe,
     Promotion, Protocol, PullPolicy, ReschedulePolicy, RestartPolicy, SharedNetwork, Subnet,
@@ -202,8 +203,7 @@ pub(super) fn task(task: &TaskSpec, labels: BTreeMap<&str, &str>) -> Map<String,
     put_unless_empty(&mut map, "cap_drop", json!(task.cap_drop));
     put_unless_empty(&mut map, "read_only", json!(task.read_only));
     options(&mut map, &task.options);
-    let further = &task.options.healthchecks;
-    put_unless_empty(&mut map, "healthcheck", checks(task.healthcheck.as_ref(), further));
+    put_unless_empty(&mut map, "healthcheck", liveness(task));
     let further = &task.options.readiness;
     put_unless_empty(&mut map, "readiness", checks(task.readiness.as_ref(), further));
     put_unless_empty(&mut map, "labels", json!(labels));
@@ -464,6 +464,32 @@ fn checks(first: Option<&HealthCheck>, further: &[HealthCheck]) -> Value {
     }
 }
 
+/// A Compose service has the check of its image, unless it says otherwise.
+fn liveness(task: &TaskSpec) -> Value {
+    let Some(check) = &task.options.image_check else {
+        return match &task.healthcheck {
+            None if task.is_compose() => json!({ "disable": true }),
+            first => checks(first.as_ref(), &task.options.healthchecks),
+        };
+    };
+    if task.is_compose() && *check == ImageCheck::default() {
+        return Value::Null;
+    }
+    let mut map = Map::new();
+    put(&mut map, "image", json!(true));
+    for (key, time) in [
+        ("interval", check.interval),
+        ("timeout", check.timeout),
+        ("start_period", check.start_period),
+        ("start_interval", check.start_interval),
+    ] {
+        put_unless_empty(&mut map, key, time.map_or(Value::Null, duration));
+    }
+    put_unless_empty(&mut map, "retries", json!(check.retries));
+    put_unless_empty(&mut map, "successes", json!(check.successes));
+    Value::Object(map)
+}
+
 fn healthcheck(check: &HealthCheck) -> Value {
     let mut map = Map::new();
     match &check.probe {
@@ -497,16 +523,23 @@ fn healthcheck(check: &HealthCheck) -> Value {
 
 /// Compose's short form, if it says as much.
 fn depends_on(spec: &JobSpec) -> Value {
-    let plain = |needed: &Dependency| needed.until == Condition::default() && !needed.optional;
+    let plain = |needed: &Dependency| {
+        needed.until == Condition::default() && !needed.optional && !needed.restart
+    };
     let name = |job: &JobId| job.from_within(&spec.project);
     if spec.depends_on.iter().all(plain) {
         return spec.depends_on.iter().map(|needed| name(&needed.job)).collect();
     }
     let entry = |needed: &Dependency| {
-        let how = match needed.optional {
-            true => json!({ "condition": needed.until.word(), "required": false }),
-            false => json!(needed.until.word()),
-        };
+        let mut long = Map::new();
+        put(&mut long, "condition", json!(needed.until.word()));
+        if needed.optional {
+            put(&mut long, "required", json!(false));
+        }
+        if needed.restart {
+            put(&mut long, "restart", json!(true));
+        }
+        let how = if long.len() > 1 { Value::Object(long) } else { json!(needed.until.word()) };
         (name(&needed.job), how)
     };
     Value::Object(spec.depends_on.iter().map(entry).collect())

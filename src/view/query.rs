@@ -263,6 +263,9 @@ pub struct ListVariables {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct Submit {
+    /// Resolve image names again, at their registry, and replace the replicas whose image has changed.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub pull: bool,
     /// Only if this is the job's current version; 0: only if the job does not exist. Requires a job
     /// file with one job.
     pub if_version: Option<u64>,
@@ -275,6 +278,9 @@ pub struct Submit {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct PlanQuery {
+    /// Resolve image names again, at their registry, and replace the replicas whose image has changed.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub pull: bool,
     /// The project of jobs that name none [default: default].
     pub project: Option<String>,
     /// `linearizable` or `stale` [default: linearizable].

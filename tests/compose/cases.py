@@ -160,7 +160,7 @@ def merged() -> Iterator[Files]:
         pairs += [(values[0], later) for later in ("null", "!reset null", f"!override {values[1]}")]
         for earlier, later in pairs:
             yield application(f"{key}: {earlier}", {"compose.override.yaml": service(f"{key}: {later}")})
-        for earlier, later in zip(values, values[1:]):
+        for earlier, later in itertools.pairwise(values):
             extends = f"extends: {{ file: sub/base.yaml, service: a }}, {key}: {later}"
             yield application(extends, {"sub/base.yaml": service(f"{key}: {earlier}")})
         for value in values:

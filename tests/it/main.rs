@@ -27,6 +27,7 @@ mod examples;
 mod faults;
 mod fuzz_smoke;
 mod history;
+mod images;
 mod inside;
 mod job_options;
 mod jobs;

@@ -14,7 +14,7 @@ use crate::support::{Cluster, LONG, LoopbackAddress, Process, wait_until};
 /// `s:ecret`, as `htpasswd -B` writes it.
 const USERS: &str = "me:$2y$05$FX6abMMYRVqCR2kFOTta8uhSxYKagtNIsGupv2YdaVv8ab2gsa.i6\n";
 
-struct Registry {
+pub(crate) struct Registry {
     address: String,
     directory: tempfile::TempDir,
     _process: Process,
@@ -22,7 +22,7 @@ struct Registry {
 
 impl Registry {
     /// With one image in it, `private:1`.
-    fn start() -> Self {
+    pub(crate) fn start() -> Self {
         let directory = tempfile::Builder::new().prefix("orch-registry-").tempdir().unwrap();
         let address = LoopbackAddress::next().port(5000).to_string();
         let path = |name: &str| directory.path().join(name);
@@ -52,13 +52,19 @@ impl Registry {
         wait_until("the registry to take a login", LONG, || docker(&log_in));
         let image = registry.image();
         docker(&["tag", need_image(), &image]).unwrap();
-        docker(&["--config", &login, "push", &image]).unwrap();
+        registry.push();
         registry.forget();
         registry
     }
 
-    fn image(&self) -> String {
+    pub(crate) fn image(&self) -> String {
         format!("{}/team/private:1", self.address)
+    }
+
+    /// Uploads what the engine has under the name of its image.
+    pub(crate) fn push(&self) {
+        let login = self.directory.path().join("login").display().to_string();
+        docker(&["--config", &login, "push", &self.image()]).unwrap();
     }
 
     /// So that it has to be fetched.
@@ -67,7 +73,7 @@ impl Registry {
     }
 
     /// What `docker login` wrote.
-    fn login(&self) -> String {
+    pub(crate) fn login(&self) -> String {
         self.directory.path().join("login/config.json").display().to_string()
     }
 }

@@ -178,7 +178,7 @@ impl Fleet {
             ..Config::new(host_name(number as u64), node.dir.clone(), servers.collect())
         };
         let ground = cluster.kernel.ground(node.host);
-        let runtimes = Runtimes::elsewhere(vec![node.machine.runtime(ground.clock.clone())]);
+        let runtimes = Runtimes::elsewhere(node.machine.runtimes(&ground.clock));
         cluster.trace.say(format_args!("n{} starts", number + 1));
         let stop = CancellationToken::new();
         let access = cluster.access.clone();

@@ -12,6 +12,7 @@ use orch::agent::runtime::{
 };
 use orch::agent::{Owner, Sample, TaskKey, TaskOrder};
 use orch::clock::{self, SharedClock};
+use orch::model::image::{Image, ImageRef};
 use orch::model::job::TaskSpec;
 use orch::model::name::JobId;
 use orch::model::time::Timestamp;
@@ -56,6 +57,9 @@ pub struct Task {
     pub job: JobId,
     /// Which one.
     pub index: u32,
+    /// The ID of a container's image.
+    pub image: Option<String>,
+    runtime: &'static str,
     owner: Owner,
     handle: String,
     /// As the host's clock told it.
@@ -84,8 +88,10 @@ impl Machine {
     }
 
     /// What an agent on it is given.
-    pub fn runtime(&self, clock: SharedClock) -> Arc<dyn Runtime> {
-        Arc::new(Engine { machine: self.clone(), clock })
+    pub fn runtimes(&self, clock: &SharedClock) -> Vec<Arc<dyn Runtime>> {
+        let engine =
+            |word| Arc::new(Engine { word, machine: self.clone(), clock: clock.clone() }) as _;
+        vec![engine("process"), engine("docker")]
     }
 
     /// From here on nothing fails by chance.
@@ -157,6 +163,8 @@ impl Tasks {
         let task = Task {
             job: order.job.clone(),
             index: order.index,
+            image: order.image_id.clone(),
+            runtime: order.spec.runtime.word(),
             owner: order.owner.clone(),
             handle: handle.clone(),
             started_at,
@@ -179,6 +187,7 @@ impl Tasks {
 /// The engine of a machine.
 #[derive(Debug)]
 struct Engine {
+    word: &'static str,
     machine: Machine,
     clock: SharedClock,
 }
@@ -196,7 +205,7 @@ fn refused<'a, T: Send + 'a>() -> Answer<'a, T> {
 
 impl Runtime for Engine {
     fn word(&self) -> &'static str {
-        "process"
+        self.word
     }
 
     fn list<'a>(&'a self, owner: &'a Owner) -> Answer<'a, Vec<Found>> {
@@ -204,7 +213,10 @@ impl Runtime for Engine {
             sleep(up_to(30)).await;
             let now = scene(|scene| scene.now);
             let tasks = self.machine.lock();
-            let own = tasks.known.iter().filter(|(_, task)| task.owner == *owner);
+            let own = tasks
+                .known
+                .iter()
+                .filter(|(_, task)| task.owner == *owner && task.runtime == self.word);
             let found = own.map(|(key, task)| Found {
                 key: key.clone(),
                 handle: task.handle.clone(),
@@ -226,7 +238,10 @@ impl Runtime for Engine {
                 let now = scene(|scene| scene.now);
                 let ended: Vec<(TaskKey, String)> = {
                     let tasks = self.machine.lock();
-                    let own = tasks.known.iter().filter(|(_, task)| task.owner == *owner);
+                    let own = tasks
+                        .known
+                        .iter()
+                        .filter(|(_, task)| task.owner == *owner && task.runtime == self.word);
                     let ended = own.filter(|(_, task)| task.exit(now).is_some());
                     ended.map(|(key, task)| (key.clone(), task.handle.clone())).collect()
                 };
@@ -244,16 +259,23 @@ impl Runtime for Engine {
         Box::pin(async { Ok(Vec::new()) })
     }
 
-    fn has_image<'a>(&'a self, _image: &'a str) -> Answer<'a, bool> {
-        Box::pin(async {
-            sleep(up_to(200)).await;
-            Ok(up_to(10) < Duration::from_millis(5))
+    /// A name stands for another image each time.
+    fn image<'a>(&'a self, name: &'a str, reference: &'a str) -> Answer<'a, Option<Image>> {
+        Box::pin(async move {
+            sleep(up_to(50)).await;
+            let id = if reference == name {
+                format!("sha256:{:064x}", clock::random())
+            } else {
+                reference.to_owned()
+            };
+            let reference = ImageRef { digest: Some(id.clone()), id };
+            Ok(Some(Image { reference, ..Image::default() }))
         })
     }
 
-    fn pull<'a>(&'a self, _task: &'a TaskSpec) -> Answer<'a, ()> {
+    fn pull<'a>(&'a self, _: &'a TaskSpec, _: &'a str) -> Answer<'a, ()> {
         Box::pin(async {
-            sleep(up_to(3000)).await;
+            sleep(up_to(500)).await;
             match up_to(10) < Duration::from_millis(1) {
                 true => Err(RuntimeError::Failed("the registry does not answer".to_owned())),
                 false => Ok(()),

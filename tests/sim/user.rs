@@ -166,7 +166,7 @@ pub fn version(job: u64, good: bool) -> Wish {
     let word = if good { "serve" } else { FAILS };
     let port = if is_fixed(job) { json!({ "host": 8080 }) } else { json!("auto") };
     let replace_after = if below(3) == 0 { millis(10_000) } else { "0s".to_owned() };
-    let body = json!({
+    let mut body = json!({
         "job": job_id(job).name.to_string(),
         "replicas": replicas(job),
         "command": [word, below(1000).to_string()],
@@ -180,6 +180,9 @@ pub fn version(job: u64, good: bool) -> Wish {
         "update": update(job),
         "disconnect": { "replace_after": replace_after },
     });
+    if job < 2 {
+        body["image"] = json!("app:latest");
+    }
     Wish { method: "POST", path: "/v1/jobs".to_owned(), body }
 }
 

@@ -6,7 +6,7 @@ use super::machine::Converge;
 use super::task::{Op, Seen, Task};
 use crate::agent::order::TaskKey;
 use crate::agent::runtime::{Condition, Exit, RuntimeError};
-use crate::model::allocation::TaskPhase;
+use crate::model::allocation::{Health, TaskPhase};
 use crate::model::job::RestartPolicy;
 use crate::model::resources::Bytes;
 use crate::model::time::{Millis, Timestamp};
@@ -21,6 +21,16 @@ impl Converge {
                 self.with(&key, |task, _| {
                     if task.op == Some(Op::Start) {
                         task.state.phase = TaskPhase::Pulling;
+                    }
+                });
+            }
+            Event::Resolved { key, image } => {
+                self.with(&key, |task, _| task.state.image = Some(image));
+            }
+            Event::Unchecked { key, run } => {
+                self.with(&key, |task, _| {
+                    if task.run == run && task.seen == Seen::Running {
+                        task.health = Health::Healthy;
                     }
                 });
             }

@@ -6,11 +6,13 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::account::delay_at_most;
+use super::start_order::Startup;
 use super::task::Task;
 use crate::limits::{MESSAGE_BYTES_MAX, OUTPUT_TAIL_BYTES_MAX};
 use crate::model::allocation::{
     AllocReport, AllocStatus, Assignment, Health, TaskPhase, TaskState,
 };
+use crate::model::image::ImageChoice;
 use crate::model::job::{JobKind, TaskSpec};
 use crate::model::name::TaskName;
 use crate::model::time::{Millis, Timestamp};
@@ -59,6 +61,8 @@ pub(crate) struct Alloc {
     /// Its last report may not have reached the leader.
     #[serde(skip)]
     pub(super) say_again: bool,
+    #[serde(skip)]
+    pub(super) startup: Startup,
 }
 
 impl Alloc {
@@ -81,12 +85,14 @@ impl Alloc {
             cut_off: false,
             reported: None,
             say_again: false,
+            startup: Startup::default(),
         }
     }
 
     /// See [`Converge::clock_set`](super::Converge::clock_set).
     pub(super) fn clock_set(&mut self, by: i64) {
         self.ended_at = self.ended_at.moved(by);
+        self.startup.clock_set(by);
         self.left_at = self.left_at.map(|at| at.moved(by));
         self.unheard_since = self.unheard_since.map(|at| at.moved(by));
         self.tasks.values_mut().for_each(|task| task.clock_set(by));
@@ -123,6 +129,14 @@ impl Alloc {
         self.is_batch() || self.assignment.spec.disconnect.stop_after.is_some()
     }
 
+    /// Whether it has reported an image, and waits for the cluster's choice.
+    pub(super) fn awaits_image(&self) -> bool {
+        self.assignment.grant.images.iter().any(|(name, choice)| {
+            matches!(choice, ImageChoice::Resolve(_))
+                && self.tasks.get(name).is_some_and(|task| task.state.image.is_some())
+        })
+    }
+
     /// Whether its tasks should run.
     pub(super) fn wanted(&self) -> bool {
         !self.gone
@@ -133,7 +147,7 @@ impl Alloc {
     }
 
     /// Whether it can receive traffic.
-    fn ready(&self) -> bool {
+    pub(super) fn ready(&self) -> bool {
         self.wanted()
             && self.status() == AllocStatus::Running
             && self.tasks.values().all(Task::ready)
@@ -236,6 +250,12 @@ impl Alloc {
         }
         if self.only_cut_off() && self.outcome.is_none() {
             return self.cut_off_message();
+        }
+        if let Some((job, _)) = self.startup.waits_for.as_ref().filter(|_| self.down()) {
+            return format!(
+                "waiting for {} to start first",
+                job.from_within(&self.assignment.spec.project)
+            );
         }
         let alone = self.tasks.len() == 1;
         for (name, task) in &self.tasks {

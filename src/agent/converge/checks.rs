@@ -46,6 +46,8 @@ impl Converge {
     ) {
         let task = self.allocs.get(&key.alloc).and_then(|alloc| alloc.tasks.get(&key.task));
         let up = task.is_some_and(|task| self.up.contains(task.runtime));
+        let is_compose =
+            self.allocs.get(&key.alloc).is_some_and(|alloc| alloc.assignment.spec.is_compose());
         self.with(key, |task, _| {
             if task.run != run || task.seen != Seen::Running || task.kill.is_some() {
                 return;
@@ -54,8 +56,9 @@ impl Converge {
                 (CheckKind::Liveness, Finding::Passes) => task.health = Health::Healthy,
                 (CheckKind::Liveness, Finding::Fails(reason)) => {
                     // An adopted task that never passed may listen on another port than the one
-                    // checked.
-                    let known = !task.is_adopted() || task.health == Health::Healthy;
+                    // checked. Compose files leave out `start_period`, since Compose never kills.
+                    task.has_passed |= task.health == Health::Healthy;
+                    let known = task.has_passed || !(task.is_adopted() || is_compose);
                     task.health = Health::Unhealthy;
                     // If the runtime is unavailable, the check may fail although the task is
                     // healthy. It is repeated when the runtime answers.
@@ -119,6 +122,7 @@ impl Task {
     /// Resets the results of its checks, at a start or an exit.
     pub(super) fn forget_checks(&mut self) {
         self.health = Health::Unknown;
+        self.has_passed = false;
         self.state.liveness = None;
         self.state.readiness = None;
         self.tellings = Tellings::default();

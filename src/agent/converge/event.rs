@@ -6,6 +6,7 @@ use std::sync::Arc;
 use crate::agent::order::TaskKey;
 use crate::agent::runtime::{Condition, Found, RuntimeError};
 use crate::model::allocation::{AllocReport, Assignment};
+use crate::model::image::Image;
 use crate::model::name::AllocId;
 use crate::model::time::Millis;
 
@@ -18,6 +19,8 @@ pub(crate) enum Event {
     Orders { run: Vec<Assignment>, stop: Vec<StopOrder>, forget: Vec<AllocId> },
     /// The task's image is being pulled.
     Pulling { key: TaskKey },
+    /// The node has the image of a task that is being started.
+    Resolved { key: TaskKey, image: Box<Image> },
     /// A start has finished.
     Started { key: TaskKey, result: Result<String, RuntimeError> },
     /// A stop has finished.
@@ -38,6 +41,8 @@ pub(crate) enum Event {
     Away { runtime: &'static str },
     /// The result of a check, for the task's `run`-th run.
     Checked { key: TaskKey, run: u64, kind: CheckKind, finding: Finding },
+    /// The image of a task has no check, for the task's `run`-th run.
+    Unchecked { key: TaskKey, run: u64 },
     /// A task has exceeded its disk limit.
     OverDisk { key: TaskKey, used: u64, limit: u64 },
     /// A step of a run has given no sign of life for that long.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::alloc::Alloc;
 use super::event::{Action, Event, Everything, StopOrder};
+use super::start_order::Startup;
 use super::task::{Seen, Situation, Task};
 use super::unknown::Unknown;
 use crate::agent::order::TaskKey;
@@ -59,6 +60,7 @@ impl Converge {
         for alloc in known.values_mut() {
             alloc.unheard_since.get_or_insert(now);
             alloc.none_later_than(now);
+            alloc.startup = Startup::recovering();
         }
         Self {
             allocs: known,
@@ -165,13 +167,15 @@ impl Converge {
             .map(|at| at.max(now))
     }
 
-    /// Until when the allocation's tasks are not started, for lack of contact with the leader.
+    /// Until when the allocation's tasks are not started: they wait for the leader, or for other jobs.
     fn held_until(&self, alloc: &Alloc) -> Timestamp {
-        match self.synced {
+        let for_leader = match self.synced {
+            _ if alloc.awaits_image() => Timestamp(u64::MAX),
             true => Timestamp(0),
             false if alloc.needs_word() => Timestamp(u64::MAX),
             false => self.held_until,
-        }
+        };
+        alloc.startup.waits_for.as_ref().map_or(for_leader, |(_, until)| for_leader.max(*until))
     }
 
     fn due(&self, now: Timestamp) -> Vec<AllocId> {
@@ -330,6 +334,7 @@ impl Converge {
                 if back {
                     // Run 0 does not exist: this restarts the checks.
                     task.probed = task.probed.map(|_| 0);
+                    alloc.startup = Startup::recovering();
                 }
                 // A listing that is older than the last operation is outdated.
                 if task.op.is_none() && task.sequence <= since {
@@ -384,6 +389,7 @@ impl Converge {
     // --- what follows ---
 
     fn settle(&mut self, now: Timestamp, actions: &mut Vec<Action>) {
+        self.order_starts(now);
         for id in std::mem::take(&mut self.touched) {
             let held = self.allocs.get(&id).is_some_and(|alloc| now < self.held_until(alloc));
             let Some(alloc) = self.allocs.get_mut(&id) else { continue };

@@ -7,8 +7,8 @@
 //!
 //! Start at `Converge::handle` in `machine`, then `Task::decide` in `task`; `account` interprets
 //! results, `checks` reacts to health checks, `away` handles lost contact with the servers, `ended`
-//! deletes ended allocations, and `unknown` answers stop orders for allocations that the agent does
-//! not know.
+//! deletes ended allocations, `start_order` delays starts after a reboot, and `unknown` answers stop
+//! orders for allocations that the agent does not know.
 
 mod account;
 mod alloc;
@@ -17,6 +17,7 @@ mod checks;
 mod ended;
 mod event;
 mod machine;
+mod start_order;
 mod task;
 mod unknown;
 

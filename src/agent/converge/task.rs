@@ -81,6 +81,9 @@ pub(crate) struct Task {
     pub(super) runtime: RuntimeWord,
     stop_grace: Millis,
     pub(super) has_check: bool,
+    /// Its liveness check had passed in this run before it failed.
+    #[serde(default)]
+    pub(super) has_passed: bool,
     #[serde(default)]
     pub(super) has_readiness: bool,
     /// The container ID, or `pid:N`.
@@ -145,7 +148,8 @@ impl Task {
             warning: String::new(),
             runtime,
             stop_grace: spec.stop_grace,
-            has_check: spec.healthcheck.is_some(),
+            has_check: spec.healthcheck.is_some() || spec.options.image_check.is_some(),
+            has_passed: false,
             has_readiness: spec.readiness.is_some(),
             handle: None,
             adopted: None,

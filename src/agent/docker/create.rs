@@ -1,56 +1,48 @@
-//! Creates, starts and removes containers, and pulls their images.
+//! Creates, starts and removes containers.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bollard::auth::DockerCredentials;
 use bollard::models::{
-    ContainerCreateBody, DeviceRequest, HostConfig, HostConfigLogConfig, Mount, MountBindOptions,
-    MountType, MountVolumeOptions, MountVolumeOptionsDriverConfig, NetworkingConfig, PortBinding,
+    ContainerCreateBody, DeviceRequest, HealthConfig, HostConfig, HostConfigLogConfig, Mount,
+    MountBindOptions, MountType, MountVolumeOptions, MountVolumeOptionsDriverConfig,
+    NetworkingConfig, PortBinding,
 };
-use bollard::query_parameters::{
-    CreateContainerOptionsBuilder, CreateImageOptionsBuilder, RemoveContainerOptionsBuilder,
-};
-use futures::StreamExt as _;
+use bollard::query_parameters::{CreateContainerOptionsBuilder, RemoveContainerOptionsBuilder};
 use tokio::sync::Semaphore;
 
+use super::anonymous::AnonymousVolumes;
 use super::client::Client as Engine;
 use super::config_files::{self, ConfigFiles};
-use super::credentials::{HUB, NodeCredentials};
 use super::engine::{
     LABEL_ALLOC, LABEL_CLUSTER, LABEL_GENERATION, LABEL_JOB, LABEL_NODE, LABEL_TASK, error,
 };
 use super::files;
+use super::images;
 use super::networks::{self, Networks};
 use super::options::{self, Allowed};
 use super::owners;
 use super::subpaths;
 use crate::agent::host_ports;
-use crate::agent::order::{StepOrder, TaskOrder, check_addresses};
+use crate::agent::order::{StepOrder, TaskOrder, VolumeScope, check_addresses};
 use crate::agent::runtime::RuntimeError;
 use crate::agent::volumes::checked_path;
-use crate::model::job::{
-    MountOptions, NetworkMode, TaskRuntime, TaskSpec, VolumeMount, VolumeSource,
-};
+use crate::model::job::{MountOptions, NetworkMode, TaskRuntime, VolumeMount, VolumeSource};
 
 /// Timeout for checking the host paths of a task's volumes.
 const PATHS_LIMIT: Duration = Duration::from_secs(10);
 /// Log rotation of a container.
 const LOG_FILE_SIZE: &str = "10m";
 const LOG_FILES: &str = "3";
-/// Maximum length of a registry's own error text in messages.
-const PULL_CAUSE_SHOWN: usize = 120;
 
-/// Creates and starts the task's container.
-///
-/// Takes two calls to the engine, unless the task's previous container still has the name and has
-/// to be removed first.
+/// Creates and starts the task's container, in place of its previous one.
 pub(super) async fn start(
     engine: &Engine,
     order: &TaskOrder,
     allowed: &Allowed,
     networks: &Networks,
     config: &ConfigFiles,
+    anonymous: &AnonymousVolumes,
 ) -> Result<String, RuntimeError> {
     let name = order.container_name();
     if order.spec.is_on_host_network()
@@ -62,6 +54,10 @@ pub(super) async fn start(
     let mut body = checked_body(engine, order, allowed).await?;
     owners::prepare_volumes(engine, order).await?;
     subpaths::apply(engine, order, allowed, &mut body.host_config).await?;
+    let (reference, image) = images::for_container(engine, order).await?;
+    body.image = Some(reference);
+    anonymous.attach(engine, order, &image.config.volumes, &mut body).await?;
+    let with_volumes = order.volumes_of == VolumeScope::Container;
     let kept = config.write(order).await?;
     let (joined, turn) = networks.prepare(engine, order).await?;
     let mut joined = joined.into_iter();
@@ -74,7 +70,7 @@ pub(super) async fn start(
     let options = || Some(CreateContainerOptionsBuilder::new().name(&name).build());
     let created = match engine.create_container(options(), body.clone()).await {
         Err(e) if is_taken(&e) && is_own(engine, &name, order).await => {
-            remove(engine, &name).await?;
+            remove(engine, &name, with_volumes).await?;
             engine.create_container(options(), body).await
         }
         other => other,
@@ -88,9 +84,13 @@ pub(super) async fn start(
         tracing::warn!(task = %order.key, warning, "the Docker engine warns about a new container");
     }
     let id = created.id;
+    if let Err(failed) = images::check_container(engine, &id, &image.reference.id).await {
+        let _ = remove(engine, &id, with_volumes).await;
+        return Err(failed);
+    }
     for network in joined {
         if let Err(failed) = networks::connect(engine, &id, network).await {
-            let _ = remove(engine, &id).await;
+            let _ = remove(engine, &id, with_volumes).await;
             return Err(failed);
         }
     }
@@ -98,14 +98,14 @@ pub(super) async fn start(
     if let Some(file) = order.step.as_ref().and_then(|step| step.files.as_ref())
         && let Err(failed) = files::add(engine, &id, file).await
     {
-        let _ = remove(engine, &id).await;
+        let _ = remove(engine, &id, with_volumes).await;
         return Err(failed);
     }
     match engine.start_container(&id, None).await.map_err(error) {
         Ok(()) => Ok(id),
         Err(failed) => {
             // A container that can't start is useless, but keeps its name and perhaps its ports.
-            let _ = remove(engine, &id).await;
+            let _ = remove(engine, &id, with_volumes).await;
             Err(match failed {
                 // The engine also responds with 404 if the command is not in the image.
                 RuntimeError::NotFound(text) | RuntimeError::ImageMissing(text) => {
@@ -135,9 +135,13 @@ pub(super) async fn has_its_paths(
     let mut asked = checked_body(engine, order, allowed).await?.host_config;
     subpaths::apply(engine, order, allowed, &mut asked).await?;
     let Ok(known) = engine.inspect(container).await else { return Ok(false) };
-    let sources = |config: Option<HostConfig>| -> Vec<Option<String>> {
+    let sources = |config: Option<HostConfig>| -> Vec<String> {
         let mounts = config.and_then(|config| config.mounts).unwrap_or_default();
-        mounts.into_iter().map(|mount| mount.source).collect()
+        mounts
+            .into_iter()
+            .filter_map(|mount| mount.source)
+            .filter(|source| source.starts_with('/'))
+            .collect()
     };
     Ok(sources(asked) == sources(known.host_config))
 }
@@ -147,10 +151,14 @@ fn has_paths(order: &TaskOrder) -> bool {
     order.spec.volumes.iter().any(is_path)
 }
 
-/// Removes a container, running or not, with its anonymous volumes.
-pub(super) async fn remove(engine: &Engine, container: &str) -> Result<(), RuntimeError> {
+/// Removes a container, running or not; with `volumes`, also those that the engine has made for it.
+pub(super) async fn remove(
+    engine: &Engine,
+    container: &str,
+    volumes: bool,
+) -> Result<(), RuntimeError> {
     engine.check_ended(container);
-    let options = RemoveContainerOptionsBuilder::new().force(true).v(true).build();
+    let options = RemoveContainerOptionsBuilder::new().force(true).v(volumes).build();
     match engine.remove_container(container, Some(options)).await {
         // It is already being removed.
         Err(e) if is_conflict(&e) => Ok(()),
@@ -178,121 +186,6 @@ fn is_taken(error: &bollard::errors::Error) -> bool {
 fn is_conflict(error: &bollard::errors::Error) -> bool {
     use bollard::errors::Error::DockerResponseServerError;
     matches!(error, DockerResponseServerError { status_code: 409, .. })
-}
-
-/// Pulls the task's image.
-pub(super) async fn pull(
-    engine: &Engine,
-    own: &NodeCredentials,
-    task: &TaskSpec,
-) -> Result<(), RuntimeError> {
-    let TaskRuntime::Docker { image, registry, .. } = &task.runtime else {
-        return Err(RuntimeError::Failed("the task has no image".to_owned()));
-    };
-    // Without a tag, the engine would pull all tags.
-    let reference =
-        if has_tag_or_digest(image) { image.clone() } else { format!("{image}:latest") };
-    let (credentials, unknown) = match registry {
-        Some(auth) => {
-            let credentials = DockerCredentials {
-                username: Some(auth.username.clone()),
-                password: Some(auth.password.clone()),
-                serveraddress: Some(registry_of(image).to_owned()),
-                ..DockerCredentials::default()
-            };
-            (Some(credentials), None)
-        }
-        // Without credentials, the image may still be public.
-        None => match own.of(registry_of(image)).await {
-            Ok(credentials) => (credentials, None),
-            Err(why) => (None, Some(why)),
-        },
-    };
-    let options = CreateImageOptionsBuilder::new().from_image(&reference).build();
-    let mut progress = std::pin::pin!(engine.create_image(Some(options), None, credentials));
-    let failed = |text: String| {
-        let problem = pull_problem(&reference, &text);
-        RuntimeError::Failed(match &unknown {
-            Some(why) => format!("{problem}; the node's registry credentials can't be read: {why}"),
-            None => problem,
-        })
-    };
-    while let Some(step) = progress.next().await {
-        match step {
-            Ok(info) => {
-                if let Some(message) = info.error_detail.and_then(|detail| detail.message) {
-                    return Err(failed(message));
-                }
-            }
-            Err(e) => {
-                // If the registry does not answer, only this pull fails. An unavailable engine is
-                // noticed elsewhere.
-                return Err(failed(error(e).to_string()));
-            }
-        }
-    }
-    Ok(())
-}
-
-/// Explains a failed pull in one sentence. Engines and registries describe the same few causes in
-/// many ways, and have no error codes for them.
-fn pull_problem(image: &str, text: &str) -> String {
-    const ABSENT: &str = "does not exist in its registry; check its name and tag";
-    const REASONS: [(&[&str], &str); 7] = [
-        (&["no matching manifest"], "has no variant for this node's architecture"),
-        (&["manifest unknown", "name unknown", "not found: manifest", "manifest for "], ABSENT),
-        (
-            &["no basic auth", "unauthorized", "denied", "authentication required"],
-            "needs credentials, or does not exist; set registry in the job file, or run docker login on \
-             the node",
-        ),
-        (
-            &["toomanyrequests", "too many requests"],
-            "can't be pulled: the registry's rate limit is exceeded",
-        ),
-        (&["no space left"], "does not fit on this node's disk"),
-        (
-            &[
-                "no such host",
-                "connection refused",
-                "i/o timeout",
-                "timeout exceeded",
-                "deadline exceeded",
-                "unreachable",
-                "dial tcp",
-                "lookup ",
-            ],
-            "can't be pulled: its registry does not answer",
-        ),
-        // From engines with containerd's image store.
-        (&[": not found"], ABSENT),
-    ];
-    let lower = text.to_ascii_lowercase();
-    let known = REASONS.iter().find(|(marks, _)| marks.iter().any(|mark| lower.contains(mark)));
-    // The last part of an error chain is closest to the cause.
-    let cause = text.rsplit(": ").next().unwrap_or(text).trim();
-    let shown = &cause[..cause.floor_char_boundary(PULL_CAUSE_SHOWN)];
-    match known {
-        Some((_, reason)) => format!("image {image} {reason} ({shown})"),
-        None => {
-            let text = text.trim();
-            format!("image {image}: {}", &text[..text.floor_char_boundary(2 * PULL_CAUSE_SHOWN)])
-        }
-    }
-}
-
-fn has_tag_or_digest(image: &str) -> bool {
-    let name = image.rsplit('/').next().unwrap_or(image);
-    image.contains('@') || name.contains(':')
-}
-
-/// The registry of an image, as the engine names it.
-pub(super) fn registry_of(image: &str) -> &str {
-    match image.split_once('/') {
-        Some(("docker.io" | "index.docker.io", _)) => HUB,
-        Some((host, _)) if host.contains(['.', ':']) || host == "localhost" => host,
-        _ => HUB,
-    }
 }
 
 /// Limits concurrent checks of host paths: each may block its thread forever, and the agent needs
@@ -375,7 +268,7 @@ fn body(
         memory,
         // The limit of memory and swap together: equal to the memory limit, so that there is no
         // swap. Compose leaves it to the engine.
-        memory_swap: memory.filter(|_| !spec.has_compose_defaults()),
+        memory_swap: memory.filter(|_| !spec.is_compose()),
         // The kernel's minimum is 0.01 cores.
         nano_cpus: spec
             .resources
@@ -413,6 +306,10 @@ fn body(
         labels: Some(labels.collect()),
         user: spec.user.clone(),
         working_dir: spec.working_dir.clone(),
+        // The service has replaced or disabled the check of its image.
+        healthcheck: (spec.is_compose() && spec.options.image_check.is_none()).then(|| {
+            HealthConfig { test: Some(vec!["NONE".to_owned()]), ..HealthConfig::default() }
+        }),
         stop_signal: spec.stop_signal.clone(),
         // Applies if somebody stops the container by hand.
         stop_timeout: Some(amount(spec.stop_grace.0.div_ceil(1000))),
@@ -479,50 +376,4 @@ fn mount_options(how: &MountOptions) -> (Option<MountBindOptions>, Option<MountV
         ..MountVolumeOptions::default()
     });
     (bind, volume)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn why_an_image_could_not_be_fetched_is_said_shortly() {
-        for (text, said) in [
-            (
-                "manifest for localhost:5000/a:1 not found: manifest unknown: manifest unknown",
-                "image a:1 does not exist in its registry; check its name and tag (manifest \
-                 unknown)",
-            ),
-            (
-                "Get \"https://r.example.com/v2/\": dial tcp: lookup r.example.com on 10.0.0.2:53: \
-                 no such host",
-                "image a:1 can't be pulled: its registry does not answer (no such host)",
-            ),
-            (
-                "pull access denied for a, repository does not exist or may require 'docker \
-                 login': denied: requested access to the resource is denied",
-                "image a:1 needs credentials, or does not exist; set registry in the job file, or run \
-                 docker login on the node (requested access to the resource is denied)",
-            ),
-            (
-                "failed to resolve reference \"docker.io/library/a:1\": docker.io/library/a:1: not found",
-                "image a:1 does not exist in its registry; check its name and tag (not found)",
-            ),
-            ("something new", "image a:1: something new"),
-        ] {
-            assert_eq!(pull_problem("a:1", text), said);
-        }
-        assert!(pull_problem("a:1", &"é: ".repeat(10_000)).len() < 400);
-    }
-
-    #[test]
-    fn images_are_asked_for_by_tag_and_registry() {
-        assert!(has_tag_or_digest("nginx:1.27"));
-        assert!(has_tag_or_digest("reg.example.com:5000/a/b@sha256:0"));
-        assert!(!has_tag_or_digest("reg.example.com:5000/a/b"));
-        assert_eq!(registry_of("reg.example.com:5000/a/b"), "reg.example.com:5000");
-        assert_eq!(registry_of("library/nginx"), "https://index.docker.io/v1/");
-        assert_eq!(registry_of("nginx"), "https://index.docker.io/v1/");
-        assert_eq!(registry_of("docker.io/library/nginx"), "https://index.docker.io/v1/");
-    }
 }

@@ -16,7 +16,7 @@ use serde::Deserialize;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 
-use super::create::registry_of;
+use super::registry::registry_of;
 use crate::limits::DOCKER_CONFIG_BYTES_MAX;
 use crate::model::job::RegistryAuth;
 

@@ -13,12 +13,14 @@ use bollard::query_parameters::{EventsOptionsBuilder, StopContainerOptionsBuilde
 use futures::{FutureExt as _, StreamExt as _};
 use tokio::sync::mpsc;
 
+use super::anonymous::AnonymousVolumes;
 use super::client::Client;
 use super::config_files::ConfigFiles;
 use super::credentials::NodeCredentials;
 use super::networks::{self, Networks};
 use super::options::Allowed;
-use super::{adopt, create, exec, files, logs, usage};
+use super::pulled::PulledImages;
+use super::{adopt, create, exec, files, images, logs, registry, usage};
 use crate::agent::log_files::LogFiles;
 use crate::agent::meter::Sample;
 use crate::agent::order::{Owner, TaskKey, TaskOrder};
@@ -28,10 +30,11 @@ use crate::agent::runtime::{
 };
 use crate::archive::pattern::PathPattern;
 use crate::model::agent::Config;
-use crate::model::job::TaskSpec;
+use crate::model::image::Image;
+use crate::model::job::{HealthCheck, TaskSpec};
 use crate::model::time::Timestamp;
 use crate::network::dns::Dns;
-use crate::rpc::v1::{FileInfo, FoundContainer};
+use crate::rpc::v1::{FileInfo, FoundContainer, RemovableReply, RemovableRequest};
 
 /// Exit code after SIGKILL.
 const KILLED: i32 = 137;
@@ -69,6 +72,8 @@ pub(crate) struct Docker {
     pub(super) settings: Settings,
     pub(super) networks: Arc<Networks>,
     pub(super) files: Arc<ConfigFiles>,
+    pulled: Arc<PulledImages>,
+    pub(super) anonymous: Arc<AnonymousVolumes>,
 }
 
 /// Settings of the runtime.
@@ -78,6 +83,8 @@ pub(crate) struct Settings {
     pub(super) allowed: Allowed,
     credentials: NodeCredentials,
     dns: Option<Dns>,
+    data_dir: PathBuf,
+    image_gc_threshold: u8,
 }
 
 impl Settings {
@@ -85,6 +92,8 @@ impl Settings {
     pub(crate) fn of(config: &Config, dns: Option<Dns>) -> Self {
         Self {
             dns,
+            data_dir: config.data_dir.clone(),
+            image_gc_threshold: config.image_gc_threshold,
             socket: config.docker_socket.clone(),
             allowed: Allowed::by(config),
             credentials: NodeCredentials(config.docker_config.clone()),
@@ -118,7 +127,9 @@ impl Docker {
         let networks = Arc::new(Networks::default());
         networks.may_exist();
         let files = Arc::new(ConfigFiles::in_directory(settings.allowed.config_dir.clone()));
-        let this = Self { engine, settings, networks, files };
+        let pulled = Arc::new(PulledImages::open(&settings.data_dir, settings.image_gc_threshold));
+        let anonymous = Arc::new(AnonymousVolumes::open(&settings.data_dir));
+        let this = Self { engine, settings, networks, files, pulled, anonymous };
         this.tell_networks().await;
         Ok((this, facts))
     }
@@ -213,6 +224,7 @@ impl Runtime for Docker {
 
     fn list<'a>(&'a self, owner: &'a Owner) -> Answer<'a, Vec<Found>> {
         async {
+            self.anonymous.adopt_unlabelled(&self.engine, owner).await?;
             // A listing follows the end of containers.
             self.networks.tidy(&self.engine, owner).await;
             self.files.tidy(&self.engine, owner).await;
@@ -270,19 +282,51 @@ impl Runtime for Docker {
         adopt::find(&self.engine, mesos_tasks).boxed()
     }
 
-    fn has_image<'a>(&'a self, image: &'a str) -> Answer<'a, bool> {
+    fn image<'a>(&'a self, name: &'a str, reference: &'a str) -> Answer<'a, Option<Image>> {
         async move {
-            match self.engine.inspect_image(image).await.map_err(error) {
-                Ok(_) => Ok(true),
-                Err(RuntimeError::ImageMissing(_) | RuntimeError::NotFound(_)) => Ok(false),
-                Err(error) => Err(error),
+            let mut image = images::inspect(&self.engine, name, reference).await?;
+            // In containerd's image store, the digest is the ID, and a local build has one too.
+            if let Some(Image { reference: found, .. }) = &mut image
+                && found.digest.as_ref() == Some(&found.id)
+                && !self.pulled.contains(&found.id).await
+            {
+                found.digest = None;
             }
+            Ok(image)
         }
         .boxed()
     }
 
-    fn pull<'a>(&'a self, task: &'a TaskSpec) -> Answer<'a, ()> {
-        create::pull(&self.engine, &self.settings.credentials, task).boxed()
+    fn pull<'a>(&'a self, task: &'a TaskSpec, reference: &'a str) -> Answer<'a, ()> {
+        let pull = registry::pull(&self.engine, &self.settings.credentials, task, reference);
+        self.pulled.record(&self.engine, reference, pull).boxed()
+    }
+
+    fn registry_digest<'a>(&'a self, task: &'a TaskSpec) -> Answer<'a, Option<String>> {
+        registry::digest(&self.engine, &self.settings.credentials, task).map(Ok).boxed()
+    }
+
+    fn image_check<'a>(&'a self, handle: &'a str) -> Answer<'a, Option<HealthCheck>> {
+        images::health_check(&self.engine, handle).boxed()
+    }
+
+    fn cleanup_candidates<'a>(&'a self, owner: &'a Owner) -> Answer<'a, RemovableRequest> {
+        async {
+            let volumes = self.anonymous.list(&self.engine, owner).await?;
+            let images = self.pulled.candidates(&self.engine).await?;
+            Ok(RemovableRequest { cluster_id: owner.cluster_id, images, volumes })
+        }
+        .boxed()
+    }
+
+    fn clean_up(&self, removable: RemovableReply) -> Answer<'_, ()> {
+        async move {
+            for name in &removable.volumes {
+                self.anonymous.remove(&self.engine, name).await;
+            }
+            self.pulled.remove(&self.engine, &removable.images).await
+        }
+        .boxed()
     }
 
     fn start<'a>(&'a self, order: &'a TaskOrder, reuse: Option<&'a str>) -> Answer<'a, String> {
@@ -299,7 +343,9 @@ impl Runtime for Docker {
                 }
             }
             let (engine, allowed) = (&self.engine, &self.settings.allowed);
-            let started = create::start(engine, order, allowed, &self.networks, &self.files).await;
+            let started =
+                create::start(engine, order, allowed, &self.networks, &self.files, &self.anonymous)
+                    .await;
             if !order.spec.options.networks.is_empty() {
                 self.tell_networks().await;
             }
@@ -332,7 +378,11 @@ impl Runtime for Docker {
     }
 
     fn remove<'a>(&'a self, _: &'a TaskKey, handle: &'a str) -> Answer<'a, ()> {
-        create::remove(&self.engine, handle).boxed()
+        async move {
+            let keeps = self.anonymous.are_at_risk(&self.engine, handle).await?;
+            create::remove(&self.engine, handle, !keeps).await
+        }
+        .boxed()
     }
 
     fn inspect<'a>(&'a self, _: &'a TaskKey, handle: &'a str) -> Answer<'a, Condition> {

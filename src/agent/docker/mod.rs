@@ -1,10 +1,15 @@
 //! Runs tasks as containers of the Docker engine. The only place that names bollard.
 //!
-//! Keeps no state: a container's labels say which task it belongs to.
+//! Labels say which task a container or volume belongs to; `records` has what can't get one.
 //!
 //! Start at `engine::Docker`.
 
 mod adopt;
+mod anonymous;
+mod images;
+mod pulled;
+mod records;
+mod registry;
 mod client;
 mod config_files;
 mod create;

@@ -125,7 +125,7 @@ async fn create(
     });
     if let Some((name, found)) = &existing {
         owners::check(order, owned, found)?;
-        let is_of_project = order.spec.has_compose_defaults() && shared.name.is_none();
+        let is_of_project = order.spec.is_compose() && shared.name.is_none();
         let exact = is_of_project || reuse::is_from_own_file(order, found);
         match reuse::network_difference(shared, found, exact) {
             None => return Ok(name.clone()),

@@ -11,12 +11,11 @@ use tokio::sync::mpsc;
 use super::engine::{Docker, error};
 use super::exec::{self, Input, Output};
 use super::temporary::{Cleanup, TemporaryContainer};
-use super::{config_files, create, networks, owners};
-use crate::agent::fetch::never_pulled;
+use super::{config_files, create, networks, owners, subpaths};
+use crate::agent::images::ImageResolver;
 use crate::agent::locks;
 use crate::agent::order::TaskOrder;
-use crate::agent::runtime::{ExecInput, ExecOrder, ExecOutput, Runtime as _, RuntimeError};
-use crate::model::job::{PullPolicy, TaskRuntime};
+use crate::agent::runtime::{ExecInput, ExecOrder, ExecOutput, RuntimeError};
 
 /// Interval of inspections between the end of the output and the exit.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -55,7 +54,7 @@ impl Docker {
         code
     }
 
-    /// The ID of the replica's image; without one, sees to it that the node has the task's image.
+    /// The ID of the replica's image; without a container, that of its version.
     async fn image_for(
         &self,
         order: &TaskOrder,
@@ -67,15 +66,8 @@ impl Docker {
                 found => return Ok(found?["Image"].as_str().map(str::to_owned)),
             }
         }
-        if let TaskRuntime::Docker { image, pull, .. } = &order.spec.runtime
-            && !self.has_image(image).await?
-        {
-            match pull {
-                PullPolicy::Never => return Err(never_pulled(image)),
-                PullPolicy::Missing | PullPolicy::Always => self.pull(&order.spec).await?,
-            }
-        }
-        Ok(None)
+        let Some(resolver) = ImageResolver::new(self, &order.spec) else { return Ok(None) };
+        Ok(Some(resolver.resolve(order.image_choice.as_ref()).await?.reference.id))
     }
 
     async fn create_one_off(
@@ -87,6 +79,8 @@ impl Docker {
     ) -> Result<(), RuntimeError> {
         let engine = &self.engine;
         let mut body = create::checked_body(engine, order, &self.settings.allowed).await?;
+        owners::prepare_volumes(engine, order).await?;
+        subpaths::apply(engine, order, &self.settings.allowed, &mut body.host_config).await?;
         body.image = image.or(body.image);
         body.tty = Some(command.tty);
         body.open_stdin = Some(command.stdin);
@@ -96,7 +90,6 @@ impl Docker {
         let host = body.host_config.get_or_insert_default();
         // The output may be the dump of a database.
         host.log_config = Some(HostConfigLogConfig { typ: Some("none".to_owned()), config: None });
-        owners::prepare_volumes(engine, order).await?;
         let _files = self.files.write(order).await?;
         let (joined, _networks) = self.networks.prepare(engine, order).await?;
         // Without the service's names and address, it gets none of its traffic.

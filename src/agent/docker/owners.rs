@@ -100,7 +100,7 @@ pub(super) async fn prepare_volumes(
         };
         check(order, &name, &found)?;
         // In a job file, another mount of the job may state the settings.
-        let exact = order.spec.has_compose_defaults() && reuse::is_from_own_file(order, &found);
+        let exact = order.spec.is_compose() && reuse::is_from_own_file(order, &found);
         if let Some(setting) = reuse::volume_difference(how, &found, exact) {
             return Err(RuntimeError::Failed(format!(
                 "volume {text} exists on {} with another value of {setting}, which can't be changed; \

@@ -36,7 +36,7 @@ pub(super) fn creator(found: &Value) -> Option<JobId> {
 /// Whether it was made for this task, or for another service of its Compose file.
 pub(super) fn is_from_own_file(order: &TaskOrder, found: &Value) -> bool {
     let is_task = found["Labels"][LABEL_TASK] == order.key.task.as_str();
-    creator(found).is_some_and(|job| match order.spec.has_compose_defaults() {
+    creator(found).is_some_and(|job| match order.spec.is_compose() {
         true => job.project == order.job.project,
         false => job == order.job && is_task,
     })

@@ -48,7 +48,7 @@ impl Cleanup {
             }
         }
         unpaused?;
-        match create::remove(engine, container).await {
+        match create::remove(engine, container, true).await {
             Ok(()) | Err(RuntimeError::NotFound(_)) => {}
             Err(error) => return Err(error),
         }

@@ -2,19 +2,20 @@
 
 use std::time::Duration;
 
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::{Event, Keeper, gone};
-use crate::agent::fetch::Fetch;
+use crate::agent::images::{self, Fetch};
 use crate::agent::link::ToLink;
 use crate::agent::order::{TaskKey, TaskOrder};
 use crate::agent::runtime::RuntimeError;
 use crate::agent::start::Start;
 use crate::agent::{converge, names};
 use crate::model::allocation::Assignment;
-use crate::model::job::TaskRuntime;
-use crate::model::name::JobId;
+use crate::model::image::{ImageLookup, ImageQuery};
+use crate::model::name::{AllocId, JobId};
 use crate::rpc::v1::ImagesFetched;
 
 /// So long an image that was fetched for a successor is not pulled again for its start.
@@ -35,11 +36,10 @@ impl Keeper {
         let runtime =
             order.as_ref().and_then(|order| self.runtimes.get(order.spec.runtime.word())).cloned();
         let (starts, events) = (self.starts.clone(), self.events.clone());
-        let fetched = match order.as_ref().map(|order| &order.spec.runtime) {
-            Some(TaskRuntime::Docker { image, .. }) => self.images.get(image),
-            Some(TaskRuntime::Process) | None => None,
-        };
-        let fetched = fetched.is_some_and(|at| at.elapsed() < FETCHED_LASTS);
+        let fetched = self.fetched.get(&(assignment.spec.id(), assignment.version));
+        let fetched = fetched.is_some_and(|at| at.elapsed() < FETCHED_LASTS)
+            && reuse.is_none()
+            && order.as_ref().is_some_and(|order| order.spec.options.secrets.registry.is_none());
         let takes = |order: &TaskOrder| !order.spec.options.secrets.is_empty();
         let secrets = self.secrets.clone().filter(|_| order.as_ref().is_some_and(takes));
         self.spawn(async move {
@@ -80,6 +80,29 @@ impl Keeper {
         });
     }
 
+    /// Answers what an image name stands for. Credentials in a secret are those of `alloc`.
+    pub(super) fn look_up_image(
+        &self,
+        alloc: AllocId,
+        mut query: Box<ImageQuery>,
+        mut reply: oneshot::Sender<Result<ImageLookup, RuntimeError>>,
+    ) {
+        let (runtime, secrets) = (self.runtimes.get("docker").cloned(), self.secrets.clone());
+        let lookup = async move {
+            if let Some(secrets) = secrets.filter(|_| query.options.is_some()) {
+                secrets.add_credentials(alloc, &mut query.task).await?;
+            }
+            images::lookup(&*runtime.ok_or_else(gone)?, &query).await
+        };
+        self.spawn(async move {
+            tokio::select! {
+                found = lookup => drop(reply.send(found)),
+                () = reply.closed() => {}
+            }
+            None
+        });
+    }
+
     pub(super) fn fetch(&mut self, fetch: Fetch) {
         // The leader asks again while it has no answer.
         if !self.fetching.insert((fetch.job.clone(), fetch.version)) {
@@ -88,7 +111,7 @@ impl Keeper {
         let runtime = self.runtimes.get("docker").cloned();
         self.spawn(async move {
             let images = match runtime {
-                Some(runtime) => fetch.carry_out(&runtime).await,
+                Some(runtime) => fetch.carry_out(&*runtime).await,
                 None => Err(gone()),
             };
             Some(Event::Fetched { job: fetch.job, version: fetch.version, images })
@@ -99,14 +122,14 @@ impl Keeper {
         &mut self,
         job: JobId,
         version: u64,
-        images: Result<Vec<String>, RuntimeError>,
+        images: Result<(), RuntimeError>,
     ) {
         self.fetching.remove(&(job.clone(), version));
         let error = match images {
-            Ok(images) => {
+            Ok(()) => {
                 tracing::info!(%job, version, "its images are here");
-                self.images.retain(|_, at| at.elapsed() < FETCHED_LASTS);
-                self.images.extend(images.into_iter().map(|image| (image, Instant::now())));
+                self.fetched.retain(|_, at| at.elapsed() < FETCHED_LASTS);
+                self.fetched.insert((job.clone(), version), Instant::now());
                 String::new()
             }
             Err(error) => {

@@ -6,6 +6,7 @@
 //! counts results, `verdict` combines them, `ask` runs one check.
 
 mod ask;
+mod image;
 mod schedule;
 mod suspension;
 mod verdict;
@@ -19,6 +20,7 @@ use futures::stream::FuturesUnordered;
 use tokio::sync::mpsc;
 
 use self::ask::Trouble;
+pub(super) use self::image::watch_image;
 use self::schedule::Schedule;
 pub(super) use self::suspension::Suspension;
 use self::verdict::Verdict;

@@ -519,14 +519,6 @@ impl Runtime for Process {
         async { Ok(Vec::new()) }.boxed()
     }
 
-    fn has_image<'a>(&'a self, _: &'a str) -> Answer<'a, bool> {
-        async { Ok(false) }.boxed()
-    }
-
-    fn pull<'a>(&'a self, _: &'a TaskSpec) -> Answer<'a, ()> {
-        async { Ok(()) }.boxed()
-    }
-
     fn start<'a>(&'a self, order: &'a TaskOrder, _: Option<&'a str>) -> Answer<'a, String> {
         self.start_task(order).boxed()
     }

@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
 use super::Secrets;
 use crate::agent::measure::ranked;
 use crate::agent::order::TaskKey;
 use crate::agent::runtime::RuntimeError;
+use crate::agent::server_channel;
 use crate::limits::{RPC_MESSAGE_BYTES_MAX, SECRET_BYTES_MAX, TASK_SECRETS_MAX};
-use crate::net;
 use crate::rpc::v1::secrets_client::SecretsClient;
 use crate::rpc::v1::{JobIdentity, SecretValues, TaskOfAlloc};
 
@@ -55,13 +55,8 @@ impl Secrets {
     }
 
     async fn connect(&self, server: &str) -> Result<SecretsClient<Channel>, Status> {
-        let text =
-            if server.contains("://") { server.to_owned() } else { format!("http://{server}") };
-        let away = |error: &dyn std::fmt::Display| Status::unavailable(error.to_string());
-        let endpoint = Endpoint::from_shared(text).map_err(|error| away(&error))?;
-        let channel = net::connected(&self.ground.members, &endpoint, LIMIT).await;
+        let channel = server_channel::connect(&self.ground, server, LIMIT).await?;
         let most = TASK_SECRETS_MAX * SECRET_BYTES_MAX + RPC_MESSAGE_BYTES_MAX;
-        Ok(SecretsClient::new(channel.map_err(|error| away(&error))?)
-            .max_decoding_message_size(most))
+        Ok(SecretsClient::new(channel).max_decoding_message_size(most))
     }
 }

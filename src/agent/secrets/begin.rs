@@ -12,9 +12,10 @@ use prost::Message;
 use super::Secrets;
 use super::memory::write;
 use crate::agent::docker::credentials_in;
-use crate::agent::order::TaskOrder;
+use crate::agent::order::{TaskKey, TaskOrder};
 use crate::agent::runtime::RuntimeError;
-use crate::model::job::{ConfigFile, RegistryAuth, TaskRuntime};
+use crate::model::job::{ConfigFile, RegistryAuth, TaskRuntime, TaskSpec};
+use crate::model::name::AllocId;
 use crate::model::secret::{
     AUTHORITIES_FILE, DIRECTORY, SecretFile, SecretName, TOKEN_FILE, TaskSecrets,
 };
@@ -99,7 +100,35 @@ pub(super) fn write_identity(dir: &Path, identity: &JobIdentity) -> io::Result<(
     write(&dir.join(IDENTITY), &identity.encode_to_vec())
 }
 
+/// Gives a task the credentials for its registry, if they are in a secret.
+fn set_credentials(task: &mut TaskSpec, values: &SecretValues) -> io::Result<()> {
+    if let (Some(secret), TaskRuntime::Docker { image, registry, .. }) =
+        (&task.options.secrets.registry, &mut task.runtime)
+    {
+        let (name, text) = (&secret.name, text(values, &secret.name)?);
+        *registry = Some(match secret.username.clone() {
+            Some(username) => RegistryAuth { username, password: text },
+            None => credentials_in(&text, image)
+                .map_err(|why| io::Error::other(format!("{name} {why}")))?,
+        });
+    }
+    Ok(())
+}
+
 impl Secrets {
+    /// Gives a task the credentials for its registry from the secrets of a running allocation.
+    pub(crate) async fn add_credentials(
+        &self,
+        alloc: AllocId,
+        task: &mut TaskSpec,
+    ) -> Result<(), RuntimeError> {
+        if task.options.secrets.registry.is_none() {
+            return Ok(());
+        }
+        let values = self.values(&TaskKey { alloc, task: task.name.clone() }).await?;
+        set_credentials(task, &values).map_err(|why| RuntimeError::Failed(format!("secret {why}")))
+    }
+
     /// The order with its secrets.
     pub(crate) async fn begin(&self, mut order: TaskOrder) -> Result<TaskOrder, RuntimeError> {
         let (secrets, dir) = (order.spec.options.secrets.clone(), self.dir(&order.key));
@@ -168,16 +197,7 @@ impl Secrets {
             write(&dir.join(ENVIRONMENT), &serde_json::to_vec(&variables)?)?;
             given.environment = Some(dir.join(ENVIRONMENT));
         }
-        if let (Some(secret), TaskRuntime::Docker { image, registry, .. }) =
-            (&secrets.registry, &mut order.spec.runtime)
-        {
-            let (name, text) = (&secret.name, text(values, &secret.name)?);
-            *registry = Some(match secret.username.clone() {
-                Some(username) => RegistryAuth { username, password: text },
-                None => credentials_in(&text, image)
-                    .map_err(|why| io::Error::other(format!("{name} {why}")))?,
-            });
-        }
+        set_credentials(&mut order.spec, values)?;
         write(&dir.join(VALUES), &values.encode_to_vec())?;
         order.secrets = given;
         Ok(())

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::allocation::{self, Entry, Rows};
 use super::deployment;
+use super::image;
 use super::run;
 use super::sentence::Subject;
 use super::unplaced::port_owner;
@@ -16,12 +17,12 @@ use crate::model::name::JobId;
 use crate::model::quota::Held;
 use crate::model::run::RunStatus;
 use crate::model::time::Timestamp;
-use crate::planner::dependencies::waits_for;
+use crate::planner::dependencies::{Blocker, blocked_by, waits_for};
 use crate::planner::scheduler::{Explanation, explain, explain_replica, refusal_when_empty};
 use crate::state::{Job, JobChange, JobOutcome, State};
 use crate::view::job::{
-    ExposedPort, Failure, FieldChange, JobRow, JobStatus, JobVersionRow, Refusal, Unplaced,
-    VersionDeployment,
+    BlockingJob, ExposedPort, Failure, FieldChange, JobRow, JobStatus, JobVersionRow, Refusal,
+    Unplaced, VersionDeployment,
 };
 use crate::view::job_file;
 
@@ -259,7 +260,32 @@ pub(crate) fn status(state: &State, now: Timestamp, id: &JobId, job: &Job) -> Jo
         runs: runs.map(|one| run::row(state, now, one)).collect(),
         schedules: run::schedules(state, now, id, job),
         unmet: job.current().marathon.as_ref().map(|known| known.unmet.clone()).unwrap_or_default(),
+        images: image::pinned(job, job.current().version),
+        warnings: image::warnings(state, job),
+        blocked_by: blocking_job(state, job),
+        restarts_jobs: state
+            .restarted_after(id)
+            .filter(|other| other.project == id.project)
+            .map(|other| other.name.to_string())
+            .collect(),
     }
+}
+
+fn blocking_job(state: &State, job: &Job) -> Option<BlockingJob> {
+    let (id, blocker) = blocked_by(state, job).filter(|_| job.active())?;
+    let name = id.from_within(&job.spec().project);
+    let message = match blocker {
+        Blocker::Missing => format!("there is no job {name}; submit it with: orch run FILE"),
+        Blocker::Stopped => format!("{name} is stopped; start it with: orch restart {id}"),
+        Blocker::ScaledToZero => {
+            format!("{name} has no replicas; start one with: orch scale {id}=1")
+        }
+        Blocker::Failed => format!("{name} has failed; see: orch status {id}"),
+        Blocker::NeverCompletes => {
+            format!("{name} is not a batch job and never completes; wait for healthy instead")
+        }
+    };
+    Some(BlockingJob { job: id.to_string(), exists: blocker != Blocker::Missing, message })
 }
 
 /// Where the ports of a job are found on proxies.
@@ -445,6 +471,10 @@ pub(crate) fn warnings(state: &State, spec: &JobSpec) -> Vec<String> {
     warnings.extend(never_fits(state, spec));
     warnings.extend(state.at_rest(&spec.project).map(|why| why.to_string()));
     warnings.extend(above_quota(state, spec));
+    if spec.is_compose() && state.format() < crate::state::format::THIRD {
+        let what = "new images under the same name, their checks, and restart under depends_on";
+        warnings.push(format!("{what} have no effect until all servers are upgraded"));
+    }
     warnings
 }
 
@@ -520,6 +550,7 @@ pub(crate) fn versions(state: &State, job: &Job) -> Vec<JobVersionRow> {
             changes: before
                 .replace(&version.spec)
                 .map_or_else(Vec::new, |before| changes(before, &version.spec)),
+            images: image::pinned(job, version.version),
         })
         .collect();
     rows.reverse();
@@ -564,5 +595,7 @@ pub(super) fn change_word(change: JobChange) -> &'static str {
         JobChange::Restarted => "restarted",
         JobChange::Configured => "configured",
         JobChange::SecretChanged => "secret changed",
+        JobChange::ImageChanged => "image changed",
+        JobChange::DependencyChanged => "dependency changed",
     }
 }

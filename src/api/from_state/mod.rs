@@ -7,6 +7,7 @@ mod drain;
 pub(super) mod endpoint;
 pub(super) mod event;
 pub(super) mod graph;
+pub(super) mod image;
 pub(super) mod job;
 pub(super) mod node;
 pub(super) mod ownership;

@@ -164,6 +164,8 @@ impl Catalog {
     ) -> BTreeSet<&NodeName> {
         let mut nodes = BTreeSet::new();
         for (id, job) in self.state.jobs() {
+            // Anonymous volumes have no name in the state.
+            nodes.extend(job.volume_nodes.values().filter(|_| wanted("", &id.project)));
             if volumes_of(&self.state, job.spec()).any(|(name, _)| wanted(&name, &id.project)) {
                 nodes.extend(job.homes.values().chain(self.state.live_of(id).map(|one| &one.node)));
             }

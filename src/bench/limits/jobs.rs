@@ -42,6 +42,7 @@ pub(super) const CASES: &[Case] = &[
                 job: job(&format!("j{number}")),
                 until: Condition::Healthy,
                 optional: false,
+                restart: false,
             };
             submit(JobSpec { depends_on: numbers.map(one).collect(), ..named(&small, name) })
         };

@@ -190,6 +190,7 @@ fn apps(cluster: &Cluster, version: u64) -> Command {
             job: job(&format!("a{other}")),
             until: Condition::Healthy,
             optional: true,
+            restart: false,
         };
         let depends_on = (app_number.saturating_sub(10)..app_number).map(need).collect();
         let spec = JobSpec { depends_on, ..named(&app, &format!("a{app_number}")) };

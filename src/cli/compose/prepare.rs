@@ -43,7 +43,7 @@ pub(crate) async fn prepare(
         }
         // Nothing is stopped for jobs that the cluster would refuse.
         for file in submission.files {
-            plan::ask(file, submission.project, context).await?;
+            plan::ask(file, submission.project, false, context).await?;
         }
     }
     build::build_all(application).await?;

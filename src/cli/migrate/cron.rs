@@ -219,6 +219,7 @@ async fn submit(mut report: Report, now: jiff::Timestamp, context: &Context) -> 
     for job in &report.translation.jobs {
         // An existing job with the same content may be stopped: submitting it starts it again.
         let query = Submit {
+            pull: false,
             if_version: (!report.results.contains_key(&job.id)).then_some(0),
             project: Some(job.spec.project.to_string()),
         };

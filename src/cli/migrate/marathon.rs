@@ -445,8 +445,11 @@ async fn submit_one(row: &Row, context: &Context) -> Result<Became, Failure> {
         return Ok(Became::Adopted(reply.adopted.len()));
     }
     // An existing job with the same content may be stopped: submitting it starts it again.
-    let query =
-        Submit { if_version: (!known).then_some(0), project: Some(job.spec.project.to_string()) };
+    let query = Submit {
+        pull: false,
+        if_version: (!known).then_some(0),
+        project: Some(job.spec.project.to_string()),
+    };
     let call =
         Call::new(Method::POST, ["jobs"]).query(&query).body(job.file.clone(), "application/yaml");
     let reply: SubmitReply = context.client.json(call).await?;

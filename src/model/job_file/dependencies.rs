@@ -75,8 +75,8 @@ impl Reader<'_> {
             for (name, _, item) in fields.each() {
                 let job = self.job(&item, name, report);
                 let how = how(&item, report);
-                if let (Some(job), Some((until, optional))) = (job, how) {
-                    found.push(Dependency { job, until, optional });
+                if let (Some(job), Some(How { until, optional, restart })) = (job, how) {
+                    found.push(Dependency { job, until, optional, restart });
                 }
             }
         } else {
@@ -84,7 +84,8 @@ impl Reader<'_> {
             for item in items {
                 let Some(text) = item.text(report, "the name of a job") else { continue };
                 if let Some(job) = self.job(&item, &text, report) {
-                    found.push(Dependency { job, until: Condition::default(), optional: false });
+                    let How { until, optional, restart } = How::default();
+                    found.push(Dependency { job, until, optional, restart });
                 }
             }
         }
@@ -95,10 +96,18 @@ impl Reader<'_> {
     }
 }
 
+/// A dependency without its job.
+#[derive(Default)]
+struct How {
+    until: Condition,
+    optional: bool,
+    restart: bool,
+}
+
 /// Reads `healthy`, or Compose's `{ condition: service_healthy, required: false }`.
-fn how(item: &Item<'_>, report: &mut Report) -> Option<(Condition, bool)> {
+fn how(item: &Item<'_>, report: &mut Report) -> Option<How> {
     match &item.node.value {
-        Value::Null => Some((Condition::default(), false)),
+        Value::Null => Some(How::default()),
         Value::Map(_) => {
             let fields = item.fields(report, "a map")?;
             fields.check_keys(report, keys::DEPENDENCY, &[]);
@@ -107,9 +116,10 @@ fn how(item: &Item<'_>, report: &mut Report) -> Option<(Condition, bool)> {
                 None => Condition::default(),
             };
             let required = fields.get("required").map(|item| item.truth(report));
-            Some((until, required.flatten() == Some(false)))
+            let restart = fields.get("restart").and_then(|item| item.truth(report)) == Some(true);
+            Some(How { until, optional: required.flatten() == Some(false), restart })
         }
-        _ => Some((condition(item, report)?, false)),
+        _ => Some(How { until: condition(item, report)?, ..How::default() }),
     }
 }
 

@@ -5,14 +5,13 @@ use super::reader::{Fields, Item, Report};
 use super::task::words;
 use super::tree::Value;
 use crate::limits::{CHECK_RETRIES_MAX, CHECKS_MAX, JOB_DELAY_MS_MAX};
+use crate::model::health::ImageCheck;
 use crate::model::job::{HealthCheck, PortSpec, Probe, Protocol};
 use crate::model::name::PortName;
 use crate::model::problem::nearest;
 use crate::model::time::Millis;
 
 const KINDS: [&str; 5] = ["http", "tcp", "grpc", "command", "test"];
-/// Compose's default for the interval and timeout of a check.
-const COMPOSE_TIME: Millis = Millis::from_secs(30);
 const DAY: Millis = Millis(JOB_DELAY_MS_MAX);
 
 /// Reads a check, or a list of checks that all must pass; without those that are disabled or not
@@ -25,33 +24,53 @@ pub(super) fn read(item: &Item<'_>, ports: &[PortSpec], report: &mut Report) -> 
     items.iter().filter_map(|item| one(item, ports, report)).collect()
 }
 
+/// Reads `healthcheck: { image: true }`, which is the default of a Compose service; none if the task
+/// has another check.
+pub(super) fn of_image(
+    task: &Fields<'_>,
+    process: bool,
+    report: &mut Report,
+) -> Option<ImageCheck> {
+    let Some(item) = task.get("healthcheck") else {
+        let is_compose =
+            task.get("legacy_environment").is_some_and(|item| item.whole() == "compose");
+        return (is_compose && !process).then(ImageCheck::default);
+    };
+    item.node.get("image")?;
+    let fields = item.fields(report, "a map")?;
+    fields.check_keys(report, keys::HEALTHCHECK, &[]);
+    let image = fields.get("image")?;
+    if process {
+        image.wrong(report, "needs a task with an image; use http, tcp, grpc or command");
+    } else if image.truth(report) == Some(false) {
+        image.wrong(report, "must be true; for no check, use disable: true");
+    }
+    for other in KINDS.iter().chain(&["port", "disable"]).filter_map(|key| fields.get(key)) {
+        other.wrong(report, "conflicts with image; keep one of them");
+    }
+    Some(settings(&fields, report))
+}
+
+/// Reads the times and thresholds that are set.
+fn settings(fields: &Fields<'_>, report: &mut Report) -> ImageCheck {
+    let mut duration =
+        |key: &str, least: u64| fields.get(key)?.duration(report, Millis(least)..=DAY);
+    let (interval, timeout) = (duration("interval", 100), duration("timeout", 1));
+    let (start_period, start_interval) =
+        (duration("start_period", 0), duration("start_interval", 50));
+    let mut count = |key: &str| fields.get(key)?.number_u32(report, 1..=CHECK_RETRIES_MAX);
+    let (retries, successes) = (count("retries"), count("successes"));
+    ImageCheck { interval, timeout, retries, successes, start_period, start_interval }
+}
+
 fn one(item: &Item<'_>, ports: &[PortSpec], report: &mut Report) -> Option<HealthCheck> {
     let fields = item.fields(report, "a map, for example { http: /health, interval: 5s }")?;
     fields.check_keys(report, keys::HEALTHCHECK, &[]);
-    let mut duration = |key: &str, least: u64, default: Millis| {
-        fields
-            .get(key)
-            .and_then(|item| item.duration(report, Millis(least)..=DAY))
-            .unwrap_or(default)
-    };
-    // A check in Compose's form gets Compose's default times.
-    let (interval, timeout) = match fields.get("test") {
-        Some(_) => (COMPOSE_TIME, COMPOSE_TIME),
-        None => (HealthCheck::interval_default(), HealthCheck::timeout_default()),
-    };
-    let interval = duration("interval", 100, interval);
-    let timeout = duration("timeout", 1, timeout);
-    let start_period = duration("start_period", 0, Millis(0));
-    let start_interval =
-        fields.get("start_interval").map(|_| duration("start_interval", 50, interval));
-    let mut count = |key: &str, default: u32| {
-        fields
-            .get(key)
-            .and_then(|item| item.number_u32(report, 1..=CHECK_RETRIES_MAX))
-            .unwrap_or(default)
-    };
-    let retries = count("retries", HealthCheck::retries_default());
-    let successes = count("successes", HealthCheck::successes_default());
+    if let Some(image) = fields.get("image") {
+        image.wrong(report, "must be the only check under healthcheck; move it there");
+        return None;
+    }
+    let settings = settings(&fields, report);
     let disabled = fields.get("disable").and_then(|item| item.truth(report)).unwrap_or(false);
 
     let given: Vec<_> = KINDS.iter().filter_map(|key| Some((*key, fields.get(key)?))).collect();
@@ -97,7 +116,9 @@ fn one(item: &Item<'_>, ports: &[PortSpec], report: &mut Report) -> Option<Healt
     if disabled {
         return None;
     }
-    Some(HealthCheck { probe, interval, timeout, retries, successes, start_period, start_interval })
+    let defaults =
+        if *kind == "test" { HealthCheck::of_engine(probe) } else { HealthCheck::new(probe) };
+    Some(settings.applied_to(defaults))
 }
 
 fn http(

@@ -486,6 +486,7 @@ pub(super) const HEALTHCHECK: &[Key] = &[
     key("grpc", "a gRPC service, \"\" for the whole server; its health check must return SERVING"),
     key("command", "a command that runs in the task; it must exit with 0"),
     key("test", "Compose's forms: [CMD, …], [CMD-SHELL, …], a shell command, or NONE"),
+    key("image", "true: the image's HEALTHCHECK, whose times are the defaults"),
     key("disable", "true disables the check"),
     key("port", "http and grpc only: the port name [default: the task's only TCP port]"),
     key("interval", "time from the end of one check to the start of the next [default: 5s]"),
@@ -527,6 +528,7 @@ pub(super) const PLACEMENT: &[Key] = &[
 pub(super) const DEPENDENCY: &[Key] = &[
     key("condition", "how far it has to be: started, healthy or completed [default: started]"),
     key("required", "false: it counts only if it exists [default: true]"),
+    key("restart", "true: restart this job after each update of that one [default: false]"),
 ];
 
 /// Keys of a network in `networks`.

@@ -84,12 +84,14 @@ pub(super) fn read(name: TaskName, fields: &Fields<'_>, report: &mut Report) -> 
     };
     let ports = fields.get("ports").map(|item| ports::read(&item, listener, report));
     let ports::Ports { list: ports, addresses, further_addresses } = ports.unwrap_or_default();
+    let image_check = health::of_image(fields, process, report);
     let mut checks = |key: &str| {
         let checks = fields.get(key).map(|item| health::read(&item, &ports, report));
         let mut checks = checks.unwrap_or_default().into_iter();
         (checks.next(), checks.collect::<Vec<_>>())
     };
-    let (healthcheck, healthchecks) = checks("healthcheck");
+    let (healthcheck, healthchecks) =
+        if image_check.is_some() { (None, Vec::new()) } else { checks("healthcheck") };
     let (readiness, further_readiness) = checks("readiness");
     let metrics = fields.get("metrics").and_then(|item| history::metrics(&item, &ports, report));
     let (cap_add, cap_drop) = capabilities(fields, report);
@@ -101,6 +103,7 @@ pub(super) fn read(name: TaskName, fields: &Fields<'_>, report: &mut Report) -> 
         addresses,
         further_addresses,
         healthchecks,
+        image_check,
         readiness: further_readiness,
         tmpfs: volumes.tmpfs,
         mounts: volumes.options,

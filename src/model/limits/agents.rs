@@ -68,7 +68,7 @@ pub const CHECK_OUTPUT_BYTES_MAX: usize = 256;
 /// Bytes of the reply to a gRPC health check.
 pub const CHECK_ANSWER_BYTES_MAX: usize = 16 << 10;
 /// Reports that an allocation sends without delay after a quiet period. Internal.
-pub const REPORT_BURST: u32 = 5;
+pub const REPORT_BURST: u32 = 8;
 /// Interval of its reports after that, in milliseconds. Internal.
 pub const REPORT_PACE_MS: u64 = 1000;
 /// Bytes of a regular expression that filters log lines.
@@ -101,6 +101,20 @@ pub const SESSION_FRAME_BYTES: usize = 64 << 10;
 pub const ARTIFACTS_LISTED_MAX: usize = 10_000;
 /// Bytes of their paths. Internal.
 pub const ARTIFACT_LIST_BYTES_MAX: usize = 2 << 20;
+
+// --- images ---
+
+/// `VOLUME`s of an image that `orch status` names.
+pub const IMAGE_VOLUMES_SHOWN_MAX: usize = 8;
+/// Bytes of the path of each. Internal.
+pub const IMAGE_VOLUME_BYTES_MAX: usize = 128;
+/// Nodes of a job that a submission asks whether an image has changed.
+pub const IMAGE_QUERY_NODES_MAX: usize = 32;
+/// How long it waits for all their answers, in milliseconds.
+pub const IMAGE_QUERY_TIMEOUT_MS: u64 = 12_000;
+/// Purged Compose services that the cluster remembers, so that a node that was disconnected still
+/// removes their anonymous volumes.
+pub const PURGES_KEPT: usize = 10_000;
 
 // --- kept output ---
 

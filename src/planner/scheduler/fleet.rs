@@ -146,7 +146,7 @@ impl<'s> Fleet<'s> {
                 Some(refusal) => Err(refused(Some(Box::new(refusal)))),
             };
         }
-        for wish in [ask.wish(), ask.prepared.on].into_iter().flatten() {
+        for wish in [ask.wish(), ask.volume_node(state), ask.prepared.on].into_iter().flatten() {
             let Some(node) = state.node(wish) else { continue };
             let used = self.uses.entry(wish).or_insert_with(|| state.node_use(wish));
             let later = self.later.get(wish);

@@ -122,6 +122,18 @@ impl<'s> Ask<'s> {
         state.job(self.id)?.homes.get(&self.index)
     }
 
+    /// The node with its anonymous volumes, which is chosen whenever it can take the replica.
+    fn volume_node(&self, state: &'s State) -> Option<&'s NodeName> {
+        if !self.spec.is_compose() || self.moved().is_some() {
+            return None;
+        }
+        // A replica that release 0.2.0 has started has not reported whether it has any.
+        let unknown = self.previous.filter(|previous| {
+            previous.began_at.is_some() && previous.tasks.values().all(|task| task.image.is_none())
+        });
+        state.volume_node(self.id, self.spec, self.index).or(unknown.map(|previous| &previous.node))
+    }
+
     /// Whether all other replicas of the job would be refused for the same reasons.
     pub(crate) fn is_like_others(&self, state: &'s State) -> bool {
         // A replacement only differs from an additional replica if there is a limit per node.

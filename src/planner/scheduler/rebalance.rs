@@ -132,6 +132,7 @@ fn is_calm(state: &State, now: Timestamp, id: &JobId, job: &Job) -> bool {
     job.active()
         && service
         && !spec.has_local_data()
+        && job.volume_nodes.is_empty()
         && spec.placement.together.is_none()
         && !spec.placement.limits_values()
         && !deploys

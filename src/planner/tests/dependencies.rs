@@ -11,7 +11,7 @@ fn id(name: &str) -> JobId {
 }
 
 fn after(mut spec: JobSpec, needed: &str, until: Condition) -> JobSpec {
-    spec.depends_on.push(Dependency { job: id(needed), until, optional: false });
+    spec.depends_on.push(Dependency { job: id(needed), until, optional: false, restart: false });
     spec
 }
 

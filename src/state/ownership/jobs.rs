@@ -100,7 +100,7 @@ impl State {
         Arc::make_mut(spec).each_part(|part| {
             for task in &mut part.tasks {
                 let has_no_limit = task.resources.names_no_memory()
-                    || (task.has_compose_defaults() && task.resources.memory.is_none());
+                    || (task.is_compose() && task.resources.memory.is_none());
                 if task.runtime != TaskRuntime::Process && has_no_limit {
                     let reserved = task.resources.reserved().memory;
                     let request = std::mem::take(&mut task.resources);

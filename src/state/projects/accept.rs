@@ -143,7 +143,7 @@ impl State {
     /// A project's quota and defaults count by reservations, so that Compose services have those of
     /// job files there.
     fn fill_compose_defaults(&self, spec: &mut Arc<JobSpec>) {
-        if self.is_format_2() || !spec.all_tasks().any(|task| task.has_compose_defaults()) {
+        if self.is_format_2() || !spec.all_tasks().any(|task| task.is_compose()) {
             return;
         }
         let settings = self.projects.get(&spec.project).map(|project| &project.settings);

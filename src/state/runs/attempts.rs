@@ -17,6 +17,7 @@ use crate::model::time::Millis;
 use crate::model::work;
 use crate::model::workflow::{Action, Failure, Step, TaskStep};
 use crate::state::apply::Change;
+use crate::state::images::ImagePins;
 use crate::state::{AllocChange, Placement, Rejected, RejectedCode, State, cost};
 
 /// Earlier attempts that may have left a checkpoint.
@@ -117,6 +118,12 @@ impl Change<'_> {
                 generation: self.stamp.index,
                 attempt: Some(Arc::new(attempt)),
                 isolated_as: self.state.isolated_as(&row.job),
+                images: self.state.choices_by(
+                    &run.steps[usize::from(step)].images,
+                    &spec,
+                    &row.node,
+                    None,
+                ),
                 ..Grant::default()
             },
             reserved,
@@ -154,6 +161,14 @@ impl Change<'_> {
         self.note(&mut run, label, "started", "", &text);
         self.keep(run);
         Some(alloc)
+    }
+
+    /// Records what the image names of a step stand for.
+    pub(crate) fn put_step_pins(&mut self, id: &RunId, step: usize, pins: ImagePins) {
+        let Some(mut run) = self.run(id) else { return };
+        let Some(state) = run.steps.get_mut(step) else { return };
+        Arc::make_mut(state).images = pins;
+        self.keep(run);
     }
 
     /// What a step runs: with its configuration as it is now, and only with allowed images.

@@ -116,6 +116,8 @@ impl Change<'_> {
         (state.status, state.began_at, state.ended_at) =
             (StepStatus::Running, Some(self.stamp.at), None);
         state.rounds += 1;
+        // The image may be what was repaired.
+        state.images = Default::default();
         state.reason.clear();
         self.later(FollowUp::Advance(run.id.clone()));
     }

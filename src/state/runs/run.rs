@@ -16,6 +16,7 @@ use crate::model::time::Timestamp;
 use crate::model::work;
 use crate::model::workflow::{Action, Need, Overlap, Until, Workflow};
 use crate::state::codec;
+use crate::state::images::ImagePins;
 
 /// The values that every run may have for free, in cells.
 const SMALL_VALUE_CELLS: u64 = 8;
@@ -150,6 +151,9 @@ pub struct StepState {
     /// Its gate was rejected in some round, so that only an answer can pass it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub was_rejected: bool,
+    /// What its image names stand for, in all cells and attempts of this round.
+    #[serde(default, skip_serializing_if = "ImagePins::is_empty")]
+    pub images: ImagePins,
     /// Its cells, as far as they could start.
     #[serde(skip)]
     pub cells: OrdMap<u32, Arc<Cell>>,

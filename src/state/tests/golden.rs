@@ -215,7 +215,12 @@ fn options_are_read_back_and_need_format_2() {
         dns_opt: vec!["ndots:1".into()],
         extra_hosts: vec!["db:10.0.0.5".into()],
     };
-    spec.depends_on = vec![Dependency { job: id("db"), until: Condition::Healthy, optional: true }];
+    spec.depends_on = vec![Dependency {
+        job: id("db"),
+        until: Condition::Healthy,
+        optional: true,
+        restart: false,
+    }];
     spec.placement.with = vec![id("db")];
     let command = Command::SubmitJob { spec: Arc::new(spec), if_version: None };
     assert_eq!(command.format(), 2);

@@ -240,6 +240,13 @@ type Answers<T> = std::pin::Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>
 
 #[tonic::async_trait]
 impl Agents for Service {
+    async fn removable(
+        &self,
+        _: Request<orch::rpc::v1::RemovableRequest>,
+    ) -> Result<Response<orch::rpc::v1::RemovableReply>, Status> {
+        Ok(Response::new(Default::default()))
+    }
+
     async fn usage(
         &self,
         _: Request<orch::rpc::v1::UsageRequest>,

@@ -126,8 +126,9 @@ pub fn remove_work_of(addresses: &[String]) {
     }
 }
 
-/// Removes the networks that the agent with this data directory has created, once its work is removed.
-/// An engine has addresses for about 30, and keeps them when it is restarted.
+/// Removes the networks and anonymous volumes that the agent with this data directory has created,
+/// once its work is removed. An engine has addresses for about 30 networks, and keeps them when it is
+/// restarted.
 pub fn remove_networks_of(data_dir: &Path) {
     let identity = std::fs::read(data_dir.join("identity.json")).unwrap_or_default();
     let identity: Value = serde_json::from_slice(&identity).unwrap_or_default();
@@ -136,6 +137,10 @@ pub fn remove_networks_of(data_dir: &Path) {
     for id in docker(&["network", "ls", "--quiet", "--filter", &filter]).unwrap_or_default().lines()
     {
         let _ = docker(&["network", "rm", id]);
+    }
+    let list = ["volume", "ls", "--quiet", "--filter", &filter, "--filter", "label=orch.target"];
+    for name in docker(&list).unwrap_or_default().lines() {
+        let _ = docker(&["volume", "rm", name]);
     }
 }
 

@@ -7,6 +7,7 @@
 mod address;
 mod cluster;
 mod command_line;
+pub mod built_image;
 pub mod shell;
 pub mod docker;
 mod http;

@@ -1,6 +1,7 @@
 //! A restarted agent: what it recorded, what still runs, and the time until a leader is connected.
 
 use super::*;
+use crate::model::dependency::{self, Dependency};
 
 /// A batch job's only run.
 fn once() -> Assignment {
@@ -70,4 +71,36 @@ fn an_agent_without_memory_adopts_what_is_assigned_and_ends_the_rest() {
     let state = bench.report(1).tasks.values().next().unwrap();
     assert_eq!(state.container_id.as_deref(), Some("one"));
     assert_eq!((state.phase, bench.world.started), (TaskPhase::Running, 0));
+}
+
+#[test]
+fn after_a_reboot_a_task_waits_for_its_dependency_but_not_for_ever() {
+    let (mut db, mut web) = (service(1, 1), service(2, 1));
+    let spec = Arc::make_mut(&mut db.spec);
+    (spec.name, spec.tasks[0].readiness) = ("db".parse().unwrap(), Some(check()));
+    let needed = Dependency {
+        job: spec.id(),
+        until: dependency::Condition::Healthy,
+        optional: false,
+        restart: false,
+    };
+    Arc::make_mut(&mut web.spec).depends_on.push(needed);
+    for gets_ready in [true, false] {
+        let mut bench = synced();
+        bench.order(vec![db.clone(), web.clone()], Vec::new());
+        bench.settle();
+        bench.hear(checked_event(1, CheckKind::Readiness, Finding::Passes));
+        bench.world.tasks.values_mut().for_each(|task| task.1 = Some(exit(255)));
+        bench.restart();
+        bench.list();
+        bench.pass(60_000);
+        assert!(bench.runs(&key(1, "web")) && !bench.runs(&key(2, "web")));
+        assert_eq!(bench.report(2).message, "waiting for db to start first");
+        match gets_ready {
+            true => bench.hear(checked_event(2, CheckKind::Readiness, Finding::Passes)),
+            false => bench.pass(db.spec.update.deadline.0),
+        }
+        bench.settle();
+        assert!(bench.runs(&key(2, "web")));
+    }
 }

@@ -10,6 +10,7 @@ use serde_json::Value;
 use tokio::sync::Mutex;
 
 use super::VolumeOperation;
+use crate::agent::docker::anonymous::{LABEL_REPLICA, LABEL_TARGET, is_generated};
 use crate::agent::docker::client::Client as Engine;
 use crate::agent::docker::engine::{LABEL_CLUSTER, LABEL_JOB, LABEL_NODE};
 use crate::agent::docker::owners::{LABEL_CREATOR, LABEL_PROJECT};
@@ -66,11 +67,6 @@ async fn sizes(engine: &Engine) -> Sizes {
     tokio::time::timeout(SIZES_TIMEOUT, measurement).await.unwrap_or(before)
 }
 
-/// Whether the engine has chosen the name, for a volume that goes with its container.
-fn is_generated(name: &str) -> bool {
-    name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit())
-}
-
 impl VolumeOperation {
     /// The volume with its name; all if that is empty.
     pub(crate) async fn list(&self, with_sizes: bool) -> Result<Vec<EngineVolume>, RuntimeError> {
@@ -79,7 +75,10 @@ impl VolumeOperation {
             "" => items(&engine.get::<Value>("/volumes").await?["Volumes"]).cloned().collect(),
             _ => self.inspect().await?.into_iter().collect(),
         };
-        let mut volumes: Vec<_> = found.iter().filter_map(|one| self.describe(one)).collect();
+        let mut volumes = Vec::new();
+        for one in found {
+            volumes.extend(self.describe(&self.docker.anonymous.with_labels(one).await));
+        }
         if volumes.len() > NODE_VOLUMES_MAX {
             return Err(RuntimeError::Refused(format!(
                 "the engine has more than {NODE_VOLUMES_MAX} volumes; remove some with docker volume rm"
@@ -103,14 +102,18 @@ impl VolumeOperation {
         let label = |key: &str| volume["Labels"][key].as_str().unwrap_or_default().to_owned();
         let has_options = volume["Options"].as_object().is_some_and(|all| !all.is_empty());
         Some(EngineVolume {
-            name: volume["Name"].as_str().filter(|name| !is_generated(name))?.to_owned(),
+            name: volume["Name"]
+                .as_str()
+                .filter(|name| !is_generated(name) || !label(LABEL_JOB).is_empty())?
+                .to_owned(),
             of_cluster: label(LABEL_CLUSTER) == self.owner.cluster_label(),
             node: label(LABEL_NODE),
             owner: label(LABEL_PROJECT),
             creator: label(LABEL_CREATOR),
-            job: label(LABEL_JOB),
-            replica: label("orch.replica").parse().ok(),
-            target: label("orch.target"),
+            // A named volume may have the label of the job that made it.
+            job: if label(LABEL_TARGET).is_empty() { String::new() } else { label(LABEL_JOB) },
+            replica: label(LABEL_REPLICA).parse().ok(),
+            target: label(LABEL_TARGET),
             has_driver: volume["Driver"] != "local" || has_options,
             mounted: false,
             size: None,

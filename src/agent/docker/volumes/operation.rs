@@ -42,7 +42,7 @@ impl VolumeOperation {
     pub(super) async fn inspect(&self) -> Result<Option<Value>, RuntimeError> {
         match self.engine().get(&format!("/volumes/{}", self.name)).await {
             Err(RuntimeError::NotFound(_)) => Ok(None),
-            found => found.map(Some),
+            found => Ok(Some(self.docker.anonymous.with_labels(found?).await)),
         }
     }
 

@@ -357,6 +357,15 @@ export interface components {
             /** @description `user:ISSUER/NAME`, `group:ISSUER/NAME`, `token:NAME` or `job:NAME`. */
             subject: string;
         };
+        /** @description A job that another one depends on, directly or not, and that needs an operator. */
+        BlockingJob: {
+            /** @description Whether it exists. */
+            exists: boolean;
+            /** @description The job, as `orch status` takes it. */
+            job: string;
+            /** @description What is wrong with it, and the remedy. */
+            message: string;
+        };
         /** @description Whether the caller may do something. */
         CanReply: {
             /** @description The answer. */
@@ -1147,14 +1156,19 @@ export interface components {
              *     all.
              */
             allocations: components["schemas"]["AllocationRow"][];
+            blocked_by?: components["schemas"]["BlockingJob"] | null;
             /** @description Its latest deployments, newest first. */
             deployments?: components["schemas"]["DeploymentRow"][];
             /** @description How its ports are reached through proxies. */
             exposed?: components["schemas"]["ExposedPort"][];
             /** @description The last failure of each failing replica; at most 50. */
             failures: components["schemas"]["Failure"][];
+            /** @description What the image names of its current version stand for. */
+            images?: components["schemas"]["PinnedImage"][];
             /** @description Whether it is deleted once its allocations have ended. */
             purged: boolean;
+            /** @description The jobs of its project that are restarted after each of its updates. */
+            restarts_jobs?: string[];
             /** @description The last runs of a workflow, newest first. */
             runs?: components["schemas"]["RunRow"][];
             /** @description When a workflow runs next. */
@@ -1166,18 +1180,25 @@ export interface components {
             /** @description Fields of its app or pod in Marathon's API that are not honoured as they were sent. */
             unmet?: string[];
             unplaced?: components["schemas"]["Unplaced"] | null;
+            /** @description What may not work as expected, for example a volume that is not kept. */
+            warnings?: string[];
         };
         /** @description A version of a job. */
         JobVersionRow: {
             /** @description When it was created. */
             at: components["schemas"]["Time"];
-            /** @description What created it: `created`, `updated`, `scaled`, `reverted`, `rolled back`, `restarted`. */
+            /**
+             * @description What created it: `created`, `updated`, `scaled`, `reverted`, `rolled back`, `restarted`,
+             *     `configured`, `secret changed`, `image changed`, `dependency changed`.
+             */
             change: string;
             /** @description The changes since the previous version; empty for the oldest version kept. */
             changes: components["schemas"]["FieldChange"][];
             /** @description Whether it is the current version. */
             current: boolean;
             deployment?: components["schemas"]["VersionDeployment"] | null;
+            /** @description What its image names stand for. */
+            images?: components["schemas"]["PinnedImage"][];
             /**
              * Format: int64
              * @description The first version that runs identical replicas, if that is another one.
@@ -1944,13 +1965,18 @@ export interface components {
             items: {
                 /** @description When it was created. */
                 at: components["schemas"]["Time"];
-                /** @description What created it: `created`, `updated`, `scaled`, `reverted`, `rolled back`, `restarted`. */
+                /**
+                 * @description What created it: `created`, `updated`, `scaled`, `reverted`, `rolled back`, `restarted`,
+                 *     `configured`, `secret changed`, `image changed`, `dependency changed`.
+                 */
                 change: string;
                 /** @description The changes since the previous version; empty for the oldest version kept. */
                 changes: components["schemas"]["FieldChange"][];
                 /** @description Whether it is the current version. */
                 current: boolean;
                 deployment?: components["schemas"]["VersionDeployment"] | null;
+                /** @description What its image names stand for. */
+                images?: components["schemas"]["PinnedImage"][];
                 /**
                  * Format: int64
                  * @description The first version that runs identical replicas, if that is another one.
@@ -2529,6 +2555,17 @@ export interface components {
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
             next_cursor?: string | null;
+        };
+        /** @description What an image name stands for in a version. */
+        PinnedImage: {
+            /** @description Whether its `HEALTHCHECK` is run. */
+            checked: boolean;
+            /** @description The digest in its registry. */
+            digest?: string | null;
+            /** @description The IDs of images that were built or loaded on nodes; at most 5. */
+            local_ids?: string[];
+            /** @description The name in the job file. */
+            name: string;
         };
         /** @description The plan of a job file. */
         PlanReply: {
@@ -3580,6 +3617,15 @@ export interface components {
             /** @description The new leader [default: the most up-to-date server]. */
             to?: string | null;
         };
+        /** @description A node whose volumes are missing from a list. */
+        UnansweredNode: {
+            /** @description Whether jobs are known to have volumes there that belong in the list. */
+            has_data: boolean;
+            /** @description The node. */
+            node: string;
+            /** @description Why it did not answer. */
+            reason: string;
+        };
         /** @description Why replicas of a job are not placed. */
         Unplaced: {
             /** @description The explanation in one sentence. */
@@ -3694,6 +3740,53 @@ export interface components {
          * @enum {string}
          */
         ViewName: "overview" | "jobs" | "job" | "nodes" | "node" | "map" | "imports" | "runs" | "run" | "projects" | "project";
+        /** @description The volumes of some nodes. */
+        VolumePage: {
+            /** @description The volumes. A page without any need not be the last. */
+            items: components["schemas"]["VolumeRow"][];
+            /** @description The `?cursor=` of the next page; absent on the last page. */
+            next_cursor?: string | null;
+            /** @description The nodes of this page that did not answer. */
+            unanswered: components["schemas"]["UnansweredNode"][];
+        };
+        /** @description The outcome of a restore. */
+        VolumeRestored: {
+            /** @description The volume's name in the engine. */
+            name: string;
+            /** @description Its node. */
+            node: string;
+            /** @description Its project. */
+            project: string;
+            /** @description Whether the node had the volume before. */
+            replaced: boolean;
+            /** @description Set if jobs will continue to use the volume of this name on another node. */
+            warning?: string | null;
+        };
+        /** @description A volume on one node. */
+        VolumeRow: {
+            /** @description Whether a container mounts it, or a job that is not stopped needs it. */
+            in_use: boolean;
+            /** @description Its name in the engine. */
+            name: string;
+            /** @description Its node. */
+            node: string;
+            /** @description Its project. */
+            project: string;
+            /**
+             * Format: int32
+             * @description Of an anonymous volume: the number of its replica.
+             */
+            replica?: number | null;
+            /**
+             * Format: int64
+             * @description Bytes of its files; null if they were not measured.
+             */
+            size?: number | null;
+            /** @description Of an anonymous volume: its path in the container. */
+            target?: string | null;
+            /** @description The jobs that have it on this node, also stopped ones. */
+            used_by: string[];
+        };
         /** @description A job with replicas that are not placed. */
         WaitingJob: {
             /** @description Its name in the project. */

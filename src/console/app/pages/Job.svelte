@@ -99,6 +99,9 @@
       <p class="quiet">
         {status.type} job, version {status.version}, changed {age(now.ms, status.changed_at)} ago
       </p>
+      {#each status.warnings ?? [] as warning, index (index)}
+        <p>Warning: {warning}</p>
+      {/each}
       {#each view.data?.next_steps ?? [] as step (step.command)}
         <p class="row"><Command text={step.command} /> <span class="quiet">{step.why}</span></p>
       {/each}

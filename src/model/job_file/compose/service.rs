@@ -125,9 +125,9 @@ pub(super) fn job(
     environment::write(&service, &mut job, report);
     environment::note_numbers(&service, notes);
     job.text("legacy_environment", entry.at, "compose");
-    healthcheck(&service, &mut job, notes);
+    healthcheck(&service, &mut job);
     labels(&service, &mut job);
-    depends_on(&service, &mut job, notes, report);
+    depends_on(&service, &mut job, report);
     deploy::write(&service, &mut job, notes, report);
     network::write(&service, &mut job, notes, report);
     storage::volumes(&service, &mut job, notes, report);
@@ -145,14 +145,18 @@ pub(super) fn is_empty(item: &Item<'_>) -> bool {
 }
 
 /// Without a test, Compose has the engine run the image's own check with other times.
-fn healthcheck(service: &Service<'_>, job: &mut Writer, notes: &mut Notes) {
-    let Service { name, fields, .. } = service;
-    let Some(item) = fields.get("healthcheck") else { return };
+fn healthcheck(service: &Service<'_>, job: &mut Writer) {
+    let Some(item) = service.fields.get("healthcheck") else { return };
     let is_off = item.node.get("disable").is_some_and(is_yes);
-    if item.node.get("test").is_some() || is_off {
+    if item.node.get("test").is_some() || is_off || !matches!(item.node.value, Value::Map(_)) {
         return job.copy("healthcheck", Some(item));
     }
-    notes.add(name, "healthcheck without test has no effect: orch does not run the image's own");
+    let mut check = Writer::at(item.at());
+    check
+        .entries
+        .extend(item.node.entries().iter().filter(|entry| entry.key != "disable").cloned());
+    check.put("image", Node::new(item.at(), Value::Bool(true)));
+    job.put("healthcheck", check.node());
 }
 
 /// Writes those of the service and of `deploy`: a job has both.
@@ -176,8 +180,8 @@ fn labels(service: &Service<'_>, job: &mut Writer) {
     job.put("labels", labels.node());
 }
 
-fn depends_on(service: &Service<'_>, job: &mut Writer, notes: &mut Notes, report: &mut Report) {
-    let Service { whole, name, fields } = service;
+fn depends_on(service: &Service<'_>, job: &mut Writer, report: &mut Report) {
+    let Service { whole, fields, .. } = service;
     let Some(item) = fields.get("depends_on") else { return };
     let list = as_map(item.node.clone());
     let mut needed = Writer::at(item.at());
@@ -194,13 +198,7 @@ fn depends_on(service: &Service<'_>, job: &mut Writer, notes: &mut Notes, report
             }
             continue;
         }
-        let mut value = entry.value.clone();
-        if value.take("restart").as_ref().is_some_and(is_yes) {
-            notes.add(
-                name,
-                "restart under depends_on has no effect: orch restarts what fails itself",
-            );
-        }
+        let value = entry.value.clone();
         needed.entries.push(Entry { key: whole.name_of(&entry.key), at: entry.at, value });
     }
     if matches!(list.value, Value::Map(_)) {

@@ -1,0 +1,94 @@
+//! Removes the anonymous volumes of purged jobs, and unused images while the disk is too full.
+//!
+//! Never removes anything without a server's answer: the agent does not know the cluster's jobs.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{Notify, mpsc, oneshot, watch};
+use tokio::time::{sleep, timeout};
+
+use super::keeper::Event;
+use super::measure::ranked;
+use super::order::Owner;
+use super::runtime::{Runtime, RuntimeError};
+use super::server_channel;
+use crate::ground::Ground;
+use crate::rpc::v1::agents_client::AgentsClient;
+use crate::rpc::v1::{RemovableReply, RemovableRequest};
+
+/// Time between two rounds if no allocation is removed.
+const INTERVAL: Duration = Duration::from_secs(120);
+/// Delay after a wake-up, so that one round follows many removals.
+const BATCH_DELAY: Duration = Duration::from_secs(1);
+/// The pause after a round, as a multiple of its duration, so that busy servers are asked less.
+const PAUSE_FACTOR: u32 = 10;
+/// Timeout for one server.
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The background task.
+pub(super) struct Cleanup {
+    pub(super) ground: Ground,
+    pub(super) events: mpsc::Sender<Event>,
+    pub(super) owner: watch::Receiver<Option<Owner>>,
+    pub(super) servers: watch::Receiver<Vec<String>>,
+    /// Notified when something may have become unused.
+    pub(super) wake: Arc<Notify>,
+}
+
+impl Cleanup {
+    /// Runs until it is dropped.
+    pub(super) async fn run(self) {
+        loop {
+            let _ = timeout(INTERVAL, self.wake.notified()).await;
+            sleep(BATCH_DELAY).await;
+            let began = tokio::time::Instant::now();
+            if let Err(error) = self.round().await {
+                tracing::debug!(%error, "can't remove unused images and volumes");
+            }
+            sleep(INTERVAL.min(began.elapsed() * PAUSE_FACTOR)).await;
+        }
+    }
+
+    async fn round(&self) -> Result<(), RuntimeError> {
+        let (reply, answer) = oneshot::channel();
+        let _ = self.events.send(Event::Containers { reply }).await;
+        let owner = self.owner.borrow().clone();
+        let (Ok(Some(runtime)), Some(owner)) = (answer.await, owner) else { return Ok(()) };
+        let own = runtime.cleanup_candidates(&owner).await?;
+        if own.images.is_empty() && own.volumes.is_empty() {
+            return Ok(());
+        }
+        let mut removable = self.ask(&owner, &own).await?;
+        removable.volumes.retain(|name| own.volumes.iter().any(|volume| volume.name == *name));
+        runtime.clean_up(removable).await
+    }
+
+    async fn ask(
+        &self,
+        owner: &Owner,
+        own: &RemovableRequest,
+    ) -> Result<RemovableReply, RuntimeError> {
+        let servers = ranked(owner.node.as_str(), &self.servers.borrow());
+        for server in servers {
+            let call = async {
+                let channel = server_channel::connect(&self.ground, &server, CALL_TIMEOUT).await?;
+                AgentsClient::new(channel).removable(own.clone()).await
+            };
+            if let Ok(Ok(reply)) = timeout(CALL_TIMEOUT, call).await {
+                return Ok(reply.into_inner());
+            }
+        }
+        Err(RuntimeError::Unavailable("no server answers".to_owned()))
+    }
+}
+
+/// Removes all anonymous volumes of a temporary cluster that ends.
+pub(super) async fn remove_all_volumes(
+    runtime: &dyn Runtime,
+    owner: &Owner,
+) -> Result<(), RuntimeError> {
+    let own = runtime.cleanup_candidates(owner).await?.volumes;
+    let volumes = own.into_iter().map(|volume| volume.name).collect();
+    runtime.clean_up(RemovableReply { volumes, images: Vec::new() }).await
+}

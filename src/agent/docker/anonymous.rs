@@ -1,0 +1,272 @@
+//! Passes the anonymous volumes of a Compose service on from container to container.
+//!
+//! The agent makes them itself, with labels that name the replica and the path, so that they outlast
+//! containers and the data directory. Those that the engine has made for a container of release
+//! 0.2.0 can't get labels, and are listed in a file.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use bollard::models::{ContainerCreateBody, Mount, MountType, VolumeCreateRequest};
+use bollard::query_parameters::{ListVolumesOptionsBuilder, RemoveVolumeOptions};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use tokio::sync::OnceCell;
+
+use super::client::Client as Engine;
+use super::engine::{
+    LABEL_ALLOC, LABEL_CLUSTER, LABEL_JOB, LABEL_NODE, LABEL_TASK, error, owned_by,
+};
+use super::images::texts;
+use super::owners::LABEL_PROJECT;
+use super::records::RecordFile;
+use crate::agent::order::{Owner, TaskOrder, VolumeScope};
+use crate::agent::runtime::RuntimeError;
+use crate::model::job_file::compose::LABEL as LABEL_SERVICE;
+use crate::model::name::{AllocId, JobId};
+use crate::rpc::v1::AnonymousVolume;
+
+pub(super) const LABEL_REPLICA: &str = "orch.replica";
+pub(super) const LABEL_TARGET: &str = "orch.target";
+
+/// A volume with the labels that it has, or would have.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+struct VolumeRecord {
+    name: String,
+    labels: BTreeMap<String, String>,
+}
+
+impl VolumeRecord {
+    fn has(&self, (key, value): &(&str, String)) -> bool {
+        self.labels.get(*key) == Some(value)
+    }
+
+    /// The allocation for which it was made.
+    fn alloc(&self) -> Option<AllocId> {
+        self.labels.get(LABEL_ALLOC)?.parse().ok()
+    }
+}
+
+/// The anonymous volumes of this node.
+#[derive(Debug)]
+pub(super) struct AnonymousVolumes {
+    unlabelled: RecordFile<VolumeRecord>,
+    /// Set when the existing containers were searched for unlabelled volumes.
+    searched: OnceCell<()>,
+}
+
+impl AnonymousVolumes {
+    pub(super) fn open(data_dir: &Path) -> Self {
+        let unlabelled = RecordFile::open(data_dir.join("anonymous-volumes.json"));
+        Self { unlabelled, searched: OnceCell::new() }
+    }
+
+    /// Mounts the replica's volumes in a new container, and makes those that it lacks. `declared` are
+    /// those of the image.
+    pub(super) async fn attach(
+        &self,
+        engine: &Engine,
+        order: &TaskOrder,
+        declared: &[String],
+        body: &mut ContainerCreateBody,
+    ) -> Result<(), RuntimeError> {
+        let targets: Vec<&str> = order.spec.anonymous_volumes(declared).collect();
+        if order.volumes_of == VolumeScope::Container || targets.is_empty() {
+            return Ok(());
+        }
+        let mut known = self.all(engine, &order.owner).await?;
+        known.retain(|volume| volume.alloc() > order.purged_up_to);
+        if order.volumes_of == VolumeScope::Replica {
+            known.retain(|volume| volume.has(&(LABEL_REPLICA, order.index.to_string())));
+        }
+        let mounts = body.host_config.get_or_insert_default().mounts.get_or_insert_default();
+        for (number, target) in targets.into_iter().enumerate() {
+            let is_there = |mount: &Mount| {
+                mount.target.as_ref().is_some_and(|own| own.trim_end_matches('/') == target)
+            };
+            if !mounts.iter().any(is_there) {
+                let (target, typ) = (Some(target.to_owned()), Some(MountType::VOLUME));
+                mounts.push(Mount { target, typ, ..Mount::default() });
+            }
+            let Some(mount) =
+                mounts.iter_mut().find(|mount| is_there(mount) && mount.source.is_none())
+            else {
+                continue;
+            };
+            let identity = [
+                (LABEL_JOB, order.job.to_string()),
+                (LABEL_TASK, order.key.task.to_string()),
+                (LABEL_TARGET, target.to_owned()),
+            ];
+            let own = known.iter().filter(|volume| identity.iter().all(|label| volume.has(label)));
+            mount.source = Some(match own.max_by_key(|volume| volume.alloc()) {
+                Some(volume) => volume.name.clone(),
+                None => create(engine, order, number, identity).await?,
+            });
+        }
+        Ok(())
+    }
+
+    /// The volumes, as a server is asked about them.
+    pub(super) async fn list(
+        &self,
+        engine: &Engine,
+        owner: &Owner,
+    ) -> Result<Vec<AnonymousVolume>, RuntimeError> {
+        let row = |volume: VolumeRecord| {
+            let (job, alloc) = (volume.labels.get(LABEL_JOB)?.clone(), volume.alloc()?.0);
+            Some(AnonymousVolume { name: volume.name, job, alloc })
+        };
+        Ok(self.all(engine, owner).await?.into_iter().filter_map(row).collect())
+    }
+
+    /// Removes a volume, unless a container still has it.
+    pub(super) async fn remove(&self, engine: &Engine, name: &str) {
+        match engine.remove_volume(name, None::<RemoveVolumeOptions>).await.map_err(error) {
+            Ok(()) | Err(RuntimeError::NotFound(_)) => {
+                tracing::info!(name, "removed an anonymous volume of a purged job");
+                self.unlabelled.update(|all| all.retain(|volume| volume.name != name)).await;
+            }
+            Err(error) => tracing::debug!(name, %error, "can't remove an anonymous volume yet"),
+        }
+    }
+
+    async fn all(&self, engine: &Engine, owner: &Owner) -> Result<Vec<VolumeRecord>, RuntimeError> {
+        let filters = [("label", vec![LABEL_TARGET])].into_iter().collect();
+        let options = ListVolumesOptionsBuilder::new().filters(&filters).build();
+        let listed = engine.list_volumes(Some(options)).await.map_err(error)?.volumes;
+        let mut all = self.unlabelled.read(<[_]>::to_vec).await;
+        all.extend(listed.into_iter().flatten().map(|volume| VolumeRecord {
+            name: volume.name,
+            labels: volume.labels.into_iter().collect(),
+        }));
+        all.retain(|volume| labels_of(owner).iter().all(|label| volume.has(label)));
+        Ok(all)
+    }
+
+    /// Records the unlabelled volumes, once, before any container is replaced or removed.
+    pub(super) async fn adopt_unlabelled(
+        &self,
+        engine: &Engine,
+        owner: &Owner,
+    ) -> Result<(), RuntimeError> {
+        let search = async || {
+            let mut found = Vec::new();
+            for container in engine.list(true, false, &owned_by(owner, &[])).await? {
+                let is_service =
+                    container.labels.is_some_and(|all| all.contains_key(LABEL_SERVICE));
+                if let Some(id) = container.id.filter(|_| is_service) {
+                    found.extend(made_by_engine(&inspect(engine, &id).await?));
+                }
+            }
+            let add = |all: &mut Vec<VolumeRecord>| {
+                found.retain(|volume| !all.contains(volume));
+                all.extend(found);
+            };
+            self.unlabelled.update(add).await;
+            Ok(())
+        };
+        self.searched.get_or_try_init(search).await.copied()
+    }
+
+    /// The engine's description of a volume, with the labels that are recorded for it.
+    pub(super) async fn with_labels(&self, mut volume: Value) -> Value {
+        let labels = |all: &[VolumeRecord]| {
+            Some(all.iter().find(|known| volume["Name"] == known.name)?.labels.clone())
+        };
+        if let Some(labels) = self.unlabelled.read(labels).await {
+            volume["Labels"] = labels.into_iter().collect();
+        }
+        volume
+    }
+
+    /// Whether a container has a volume that the engine would remove with it, and must not.
+    pub(super) async fn are_at_risk(
+        &self,
+        engine: &Engine,
+        container: &str,
+    ) -> Result<bool, RuntimeError> {
+        let unlabelled = self.unlabelled.read(<[_]>::to_vec).await;
+        if unlabelled.is_empty() {
+            return Ok(false);
+        }
+        let container = inspect(engine, container).await?;
+        Ok(mounts(&container)
+            .any(|mount| unlabelled.iter().any(|volume| mount["Name"] == volume.name)))
+    }
+}
+
+/// Whether the engine has chosen the name of a volume.
+pub(super) fn is_generated(name: &str) -> bool {
+    name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
+fn labels_of(owner: &Owner) -> [(&'static str, String); 2] {
+    [(LABEL_CLUSTER, owner.cluster_label()), (LABEL_NODE, owner.node.to_string())]
+}
+
+async fn create(
+    engine: &Engine,
+    order: &TaskOrder,
+    number: usize,
+    identity: [(&str, String); 3],
+) -> Result<String, RuntimeError> {
+    let name = format!("{}-{number}", order.container_name());
+    let origin = [
+        (LABEL_REPLICA, order.index.to_string()),
+        (LABEL_PROJECT, order.job.project.to_string()),
+        (LABEL_ALLOC, order.key.alloc.to_string()),
+    ];
+    let labels: Vec<_> =
+        identity.into_iter().chain(origin).chain(labels_of(&order.owner)).collect();
+    let request = VolumeCreateRequest {
+        name: Some(name.clone()),
+        labels: Some(
+            labels.iter().map(|(key, value)| ((*key).to_owned(), value.clone())).collect(),
+        ),
+        ..VolumeCreateRequest::default()
+    };
+    // The engine returns a volume that has the name already.
+    let created = engine.create_volume(request).await.map_err(error)?;
+    match labels.iter().all(|(key, value)| created.labels.get(*key) == Some(value)) {
+        true => Ok(name),
+        false => {
+            Err(RuntimeError::Failed(format!("volume {name} exists, and belongs to another task")))
+        }
+    }
+}
+
+/// Null for a container that does not exist.
+async fn inspect(engine: &Engine, container: &str) -> Result<Value, RuntimeError> {
+    match engine.get(&format!("/containers/{container}/json")).await {
+        Err(RuntimeError::NotFound(_)) => Ok(Value::Null),
+        found => found,
+    }
+}
+
+fn mounts(part: &Value) -> impl Iterator<Item = &Value> {
+    part["Mounts"].as_array().into_iter().flatten()
+}
+
+/// The volumes of a container that have one of the engine's random names, and were not asked for by it.
+fn made_by_engine(container: &Value) -> Vec<VolumeRecord> {
+    let config = &container["Config"];
+    let record = |mount: &Value| {
+        let name = mount["Name"].as_str().filter(|name| {
+            is_generated(name)
+                && mounts(&container["HostConfig"]).all(|asked| asked["Source"] != *name)
+        })?;
+        let replica = texts(&config["Env"]).find_map(|line| line.strip_prefix("ORCH_INDEX="));
+        let job = config["Labels"][LABEL_JOB].as_str()?.parse::<JobId>().ok()?;
+        let own = [
+            (LABEL_REPLICA, replica),
+            (LABEL_PROJECT, Some(job.project.as_str())),
+            (LABEL_TARGET, mount["Destination"].as_str()),
+        ];
+        let copied = [LABEL_CLUSTER, LABEL_NODE, LABEL_JOB, LABEL_TASK, LABEL_ALLOC];
+        let labels = copied.map(|key| (key, config["Labels"][key].as_str())).into_iter().chain(own);
+        let labels = labels.map(|(key, value)| Some((key.to_owned(), value?.to_owned())));
+        Some(VolumeRecord { name: name.to_owned(), labels: labels.collect::<Option<_>>()? })
+    };
+    mounts(container).filter_map(record).collect()
+}

@@ -1,0 +1,143 @@
+//! Records the images that this agent has pulled, and removes them when the disk is too full.
+//!
+//! Never removes an image that was there before its pull, that has a tag which the agent did not
+//! pull, or that any container uses.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use bollard::query_parameters::RemoveImageOptionsBuilder;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::client::Client as Engine;
+use super::engine::error;
+use super::images::{self, texts};
+use super::records::RecordFile;
+use crate::agent::runtime::RuntimeError;
+use crate::model::image::normalized;
+use crate::rpc::v1::PulledImage;
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+struct PullRecord {
+    id: String,
+    /// The normalized names under which it was pulled.
+    names: BTreeSet<String>,
+    /// The engine did not have it before.
+    is_own: bool,
+}
+
+/// The pulled images, oldest first.
+#[derive(Debug)]
+pub(super) struct PulledImages {
+    records: RecordFile<PullRecord>,
+    /// In percent of the disk.
+    threshold: u8,
+}
+
+impl PulledImages {
+    pub(super) fn open(data_dir: &Path, threshold: u8) -> Self {
+        let records = RecordFile::open(data_dir.join("images.json"));
+        Self { records, threshold }
+    }
+
+    /// Whether the image came from a registry.
+    pub(super) async fn contains(&self, id: &str) -> bool {
+        self.records.read(|all| all.iter().any(|record| record.id == id)).await
+    }
+
+    /// Runs a pull, and records its image.
+    pub(super) async fn record(
+        &self,
+        engine: &Engine,
+        reference: &str,
+        pull: impl Future<Output = Result<(), RuntimeError>>,
+    ) -> Result<(), RuntimeError> {
+        let before: Vec<Value> = engine.get("/images/json?all=true").await?;
+        let exists = |id: &str| before.iter().any(|image| image["Id"] == id);
+        self.records.update(|all| all.retain(|record| exists(&record.id))).await;
+        pull.await?;
+        let Some(image) = images::inspect(engine, reference, reference).await? else {
+            return Ok(());
+        };
+        let id = image.reference.id;
+        let add = |all: &mut Vec<PullRecord>| {
+            let known = all.iter().position(|record| record.id == id).map(|at| all.remove(at));
+            let is_own = !exists(&id);
+            let mut record = known.unwrap_or(PullRecord { id, names: BTreeSet::new(), is_own });
+            record.names.insert(normalized(reference));
+            record.is_own |= is_own;
+            all.push(record);
+        };
+        self.records.update(add).await;
+        Ok(())
+    }
+
+    /// The images that could be removed, oldest first; none while the disk has enough space.
+    pub(super) async fn candidates(
+        &self,
+        engine: &Engine,
+    ) -> Result<Vec<PulledImage>, RuntimeError> {
+        let mut records = self.records.read(<[_]>::to_vec).await;
+        records.retain(|record| record.is_own);
+        if records.is_empty() || !self.is_too_full(engine).await? {
+            return Ok(Vec::new());
+        }
+        let images: Vec<Value> = engine.get("/images/json").await?;
+        let containers: Vec<Value> = engine.get("/containers/json?all=true").await?;
+        let candidate = |PullRecord { id, names, .. }| {
+            let image = images.iter().find(|image| image["Id"] == id)?;
+            let names_in = |key| texts(&image[key]).filter(|name| !name.starts_with("<none>"));
+            let is_free = names_in("RepoTags").all(|tag| names.contains(&normalized(tag)))
+                && containers.iter().all(|container| container["ImageID"] != id);
+            let names = names_in("RepoTags").chain(names_in("RepoDigests")).map(str::to_owned);
+            is_free.then(|| PulledImage { names: names.collect(), id })
+        };
+        Ok(records.into_iter().filter_map(candidate).collect())
+    }
+
+    /// Removes those of the images that still are candidates, until the disk has enough space.
+    pub(super) async fn remove(&self, engine: &Engine, ids: &[String]) -> Result<(), RuntimeError> {
+        if ids.is_empty() {
+            return Ok(());
+        }
+        for image in self.candidates(engine).await?.iter().filter(|image| ids.contains(&image.id)) {
+            match remove_image(engine, image).await {
+                Ok(()) => {
+                    tracing::info!(id = image.id, names = ?image.names, "removed an unused image");
+                    self.records.update(|all| all.retain(|record| record.id != image.id)).await;
+                }
+                Err(error) => {
+                    tracing::debug!(id = image.id, %error, "can't remove an unused image")
+                }
+            }
+            if !self.is_too_full(engine).await? {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// False if the agent can't see the engine's directory.
+    async fn is_too_full(&self, engine: &Engine) -> Result<bool, RuntimeError> {
+        let info: Value = engine.get("/info").await?;
+        let root = Path::new(info["DockerRootDir"].as_str().unwrap_or_default());
+        Ok(rustix::fs::statvfs(root).is_ok_and(|disk| {
+            // As `df` counts: without the blocks that are reserved for root.
+            let used = u128::from(disk.f_blocks.saturating_sub(disk.f_bfree));
+            used * 100 > (used + u128::from(disk.f_bavail)) * u128::from(self.threshold)
+        }))
+    }
+}
+
+/// Without force, which would untag an image in use, the engine only takes one name at a time.
+async fn remove_image(engine: &Engine, image: &PulledImage) -> Result<(), RuntimeError> {
+    for name in image.names.iter().chain([&image.id]) {
+        let found = images::inspect(engine, name, name).await?;
+        if found.is_some_and(|found| found.reference.id == image.id) {
+            let options = RemoveImageOptionsBuilder::new().noprune(true).build();
+            engine.remove_image(name, Some(options), None).await.map_err(error)?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,194 @@
+//! Has the engine pull images, and ask registries for digests.
+
+use bollard::auth::DockerCredentials;
+use bollard::query_parameters::CreateImageOptionsBuilder;
+use futures::StreamExt as _;
+
+use super::client::Client as Engine;
+use super::credentials::{HUB, NodeCredentials};
+use super::engine::error;
+use crate::agent::runtime::RuntimeError;
+use crate::model::job::{TaskRuntime, TaskSpec};
+
+/// Maximum length of a registry's own error text in messages.
+const PULL_CAUSE_SHOWN: usize = 120;
+
+/// The credentials of the task, or else of the node; the error is why those can't be read.
+async fn credentials(
+    own: &NodeCredentials,
+    task: &TaskSpec,
+) -> Result<Option<DockerCredentials>, String> {
+    match &task.runtime {
+        TaskRuntime::Docker { image, registry: Some(auth), .. } => Ok(Some(DockerCredentials {
+            username: Some(auth.username.clone()),
+            password: Some(auth.password.clone()),
+            serveraddress: Some(registry_of(image).to_owned()),
+            ..DockerCredentials::default()
+        })),
+        TaskRuntime::Docker { image, .. } => own.of(registry_of(image)).await,
+        TaskRuntime::Process => Ok(None),
+    }
+}
+
+/// Without a tag, the engine would pull all tags.
+fn with_tag(image: &str) -> String {
+    if has_tag_or_digest(image) { image.to_owned() } else { format!("{image}:latest") }
+}
+
+/// The digest of the task's image in its registry. None after any error: Podman lacks this call, and
+/// a pull explains the others.
+pub(super) async fn digest(
+    engine: &Engine,
+    own: &NodeCredentials,
+    task: &TaskSpec,
+) -> Option<String> {
+    let (name, credentials) = (with_tag(task.image()?.0), credentials(own, task).await);
+    let found = engine.inspect_registry_image(&name, credentials.unwrap_or_default()).await;
+    found.ok()?.descriptor.digest
+}
+
+/// Pulls a name or digest with the task's credentials.
+pub(super) async fn pull(
+    engine: &Engine,
+    own: &NodeCredentials,
+    task: &TaskSpec,
+    reference: &str,
+) -> Result<(), RuntimeError> {
+    let reference = with_tag(reference);
+    // Without credentials, the image may still be public.
+    let (credentials, unknown) = match credentials(own, task).await {
+        Ok(credentials) => (credentials, None),
+        Err(why) => (None, Some(why)),
+    };
+    let options = CreateImageOptionsBuilder::new().from_image(&reference).build();
+    let mut progress = std::pin::pin!(engine.create_image(Some(options), None, credentials));
+    let failed = |text: String| {
+        let problem = pull_problem(&reference, &text);
+        RuntimeError::Failed(match &unknown {
+            Some(why) => format!("{problem}; the node's registry credentials can't be read: {why}"),
+            None => problem,
+        })
+    };
+    while let Some(step) = progress.next().await {
+        match step {
+            Ok(info) => {
+                if let Some(message) = info.error_detail.and_then(|detail| detail.message) {
+                    return Err(failed(message));
+                }
+            }
+            Err(e) => {
+                // If the registry does not answer, only this pull fails. An unavailable engine is
+                // noticed elsewhere.
+                return Err(failed(error(e).to_string()));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Explains a failed pull in one sentence. Engines and registries describe the same few causes in
+/// many ways, and have no error codes for them.
+fn pull_problem(image: &str, text: &str) -> String {
+    const ABSENT: &str = "does not exist in its registry; check its name and tag";
+    const REASONS: [(&[&str], &str); 7] = [
+        (&["no matching manifest"], "has no variant for this node's architecture"),
+        (&["manifest unknown", "name unknown", "not found: manifest", "manifest for "], ABSENT),
+        (
+            &["no basic auth", "unauthorized", "denied", "authentication required"],
+            "needs credentials, or does not exist; set registry in the job file, or run docker login on \
+             the node",
+        ),
+        (
+            &["toomanyrequests", "too many requests"],
+            "can't be pulled: the registry's rate limit is exceeded",
+        ),
+        (&["no space left"], "does not fit on this node's disk"),
+        (
+            &[
+                "no such host",
+                "connection refused",
+                "i/o timeout",
+                "timeout exceeded",
+                "deadline exceeded",
+                "unreachable",
+                "dial tcp",
+                "lookup ",
+            ],
+            "can't be pulled: its registry does not answer",
+        ),
+        // From engines with containerd's image store.
+        (&[": not found"], ABSENT),
+    ];
+    let lower = text.to_ascii_lowercase();
+    let known = REASONS.iter().find(|(marks, _)| marks.iter().any(|mark| lower.contains(mark)));
+    // The last part of an error chain is closest to the cause.
+    let cause = text.rsplit(": ").next().unwrap_or(text).trim();
+    let shown = &cause[..cause.floor_char_boundary(PULL_CAUSE_SHOWN)];
+    match known {
+        Some((_, reason)) => format!("image {image} {reason} ({shown})"),
+        None => {
+            let text = text.trim();
+            format!("image {image}: {}", &text[..text.floor_char_boundary(2 * PULL_CAUSE_SHOWN)])
+        }
+    }
+}
+
+fn has_tag_or_digest(image: &str) -> bool {
+    let name = image.rsplit('/').next().unwrap_or(image);
+    image.contains('@') || name.contains(':')
+}
+
+/// The registry of an image, as the engine names it.
+pub(super) fn registry_of(image: &str) -> &str {
+    match image.split_once('/') {
+        Some(("docker.io" | "index.docker.io", _)) => HUB,
+        Some((host, _)) if host.contains(['.', ':']) || host == "localhost" => host,
+        _ => HUB,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn why_an_image_could_not_be_fetched_is_said_shortly() {
+        for (text, said) in [
+            (
+                "manifest for localhost:5000/a:1 not found: manifest unknown: manifest unknown",
+                "image a:1 does not exist in its registry; check its name and tag (manifest \
+                 unknown)",
+            ),
+            (
+                "Get \"https://r.example.com/v2/\": dial tcp: lookup r.example.com on 10.0.0.2:53: \
+                 no such host",
+                "image a:1 can't be pulled: its registry does not answer (no such host)",
+            ),
+            (
+                "pull access denied for a, repository does not exist or may require 'docker \
+                 login': denied: requested access to the resource is denied",
+                "image a:1 needs credentials, or does not exist; set registry in the job file, or run \
+                 docker login on the node (requested access to the resource is denied)",
+            ),
+            (
+                "failed to resolve reference \"docker.io/library/a:1\": docker.io/library/a:1: not found",
+                "image a:1 does not exist in its registry; check its name and tag (not found)",
+            ),
+            ("something new", "image a:1: something new"),
+        ] {
+            assert_eq!(pull_problem("a:1", text), said);
+        }
+        assert!(pull_problem("a:1", &"é: ".repeat(10_000)).len() < 400);
+    }
+
+    #[test]
+    fn images_are_asked_for_by_tag_and_registry() {
+        assert!(has_tag_or_digest("nginx:1.27"));
+        assert!(has_tag_or_digest("reg.example.com:5000/a/b@sha256:0"));
+        assert!(!has_tag_or_digest("reg.example.com:5000/a/b"));
+        assert_eq!(registry_of("reg.example.com:5000/a/b"), "reg.example.com:5000");
+        assert_eq!(registry_of("library/nginx"), "https://index.docker.io/v1/");
+        assert_eq!(registry_of("nginx"), "https://index.docker.io/v1/");
+        assert_eq!(registry_of("docker.io/library/nginx"), "https://index.docker.io/v1/");
+    }
+}

@@ -1,0 +1,32 @@
+//! Fetches the images of a job before a replica is assigned, so that its predecessor can run until
+//! then.
+
+use std::collections::BTreeMap;
+
+use super::ImageResolver;
+use crate::agent::runtime::{Runtime, RuntimeError};
+use crate::model::image::ImageChoice;
+use crate::model::job::JobSpec;
+use crate::model::name::{JobId, TaskName};
+
+/// The images of a version that a successor needs.
+#[derive(Debug, Clone)]
+pub(crate) struct Fetch {
+    pub(crate) job: JobId,
+    pub(crate) version: u64,
+    pub(crate) spec: Box<JobSpec>,
+    pub(crate) choices: BTreeMap<TaskName, ImageChoice>,
+}
+
+impl Fetch {
+    /// Fetches what the node lacks.
+    pub(crate) async fn carry_out(&self, runtime: &dyn Runtime) -> Result<(), RuntimeError> {
+        // A node gets credentials in a secret only with a replica.
+        for task in self.spec.tasks.iter().filter(|task| task.options.secrets.registry.is_none()) {
+            if let Some(resolver) = ImageResolver::new(runtime, task) {
+                resolver.resolve(self.choices.get(&task.name)).await?;
+            }
+        }
+        Ok(())
+    }
+}

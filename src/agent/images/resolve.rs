@@ -1,0 +1,204 @@
+//! Resolves the image name of a task, and pulls the image if its policy or the cluster asks for that.
+
+use crate::agent::runtime::{Runtime, RuntimeError};
+use crate::model::image::{
+    Image, ImageChoice, ImageLookup, ImageQuery, ImageRef, ResolveOptions, names_registry,
+    with_digest,
+};
+use crate::model::job::{PullPolicy, TaskSpec};
+
+/// Whether the registry is asked what a name stands for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum RegistryUse {
+    /// The node's image counts.
+    None,
+    /// Without an answer, the node's image counts.
+    Optional,
+    /// Nothing else counts.
+    Required,
+}
+
+fn registry_use(
+    name: &str,
+    policy: PullPolicy,
+    local: &ImageRef,
+    options: &ResolveOptions,
+) -> RegistryUse {
+    let differs = options.previous.as_ref().is_some_and(|previous| !previous.is_same(local));
+    match (policy, &local.digest) {
+        (PullPolicy::Never, _) => RegistryUse::None,
+        (PullPolicy::Always, _) => RegistryUse::Required,
+        (_, Some(_)) if options.pull => RegistryUse::Required,
+        (_, Some(_)) if differs => RegistryUse::Optional,
+        // A stranger may have the short name of a local build in the default registry.
+        (_, None) if options.pull && names_registry(name) => RegistryUse::Optional,
+        _ => RegistryUse::None,
+    }
+}
+
+/// Gets the image of one task.
+pub(crate) struct ImageResolver<'r> {
+    runtime: &'r dyn Runtime,
+    task: &'r TaskSpec,
+    name: &'r str,
+    policy: PullPolicy,
+    /// Its name has just been resolved for this version, so that the registry is not asked again.
+    pub(crate) fetched: bool,
+    /// Called before each pull.
+    pub(crate) on_pull: &'r (dyn Fn() + Sync),
+}
+
+impl<'r> ImageResolver<'r> {
+    /// None for a task without an image.
+    pub(crate) fn new(runtime: &'r dyn Runtime, task: &'r TaskSpec) -> Option<Self> {
+        let (name, policy) = task.image()?;
+        Some(Self { runtime, task, name, policy, fetched: false, on_pull: &|| () })
+    }
+
+    /// The image to run, which is on the node then.
+    pub(crate) async fn resolve(
+        &self,
+        choice: Option<&ImageChoice>,
+    ) -> Result<Image, RuntimeError> {
+        match choice {
+            Some(ImageChoice::Pinned(pinned)) => self.pinned(pinned).await,
+            Some(ImageChoice::Resolve(options)) => self.by_name(options).await,
+            Some(ImageChoice::Unpinned) | None => self.by_name(&ResolveOptions::default()).await,
+        }
+    }
+
+    async fn by_name(&self, options: &ResolveOptions) -> Result<Image, RuntimeError> {
+        if let Some(id) = &options.preferred
+            && let Some(image) = self.local(id).await?
+        {
+            return Ok(image);
+        }
+        let Some(local) = self.local(self.name).await? else { return self.pull(self.name).await };
+        match registry_use(self.name, self.policy, &local.reference, options) {
+            _ if self.fetched => Ok(local),
+            RegistryUse::None => Ok(local),
+            RegistryUse::Optional => Ok(self.pull(self.name).await.unwrap_or(local)),
+            RegistryUse::Required => self.pull(self.name).await,
+        }
+    }
+
+    async fn pinned(&self, pinned: &ImageRef) -> Result<Image, RuntimeError> {
+        if let Some(image) = self.local(&pinned.id).await? {
+            return Ok(image);
+        }
+        let failed = |why: &dyn std::fmt::Display| {
+            RuntimeError::Failed(format!(
+                "this version runs {} as {}: {why}; to run what the name stands for now, use orch restart",
+                self.name,
+                pinned.short()
+            ))
+        };
+        let Some(digest) = &pinned.digest else {
+            return Err(failed(&"that image was removed from this node"));
+        };
+        let reference = with_digest(self.name, digest);
+        if let Some(image) = self.local(&reference).await? {
+            return Ok(image);
+        }
+        self.pull(&reference).await.map_err(|error| match error {
+            RuntimeError::Failed(why) => failed(&why),
+            other => other,
+        })
+    }
+
+    async fn local(&self, reference: &str) -> Result<Option<Image>, RuntimeError> {
+        let mut image = self.runtime.image(self.name, reference).await?;
+        if let Some(image) = image.as_mut().filter(|_| self.policy == PullPolicy::Never) {
+            // No other node could pull it.
+            image.reference.digest = None;
+        }
+        Ok(image)
+    }
+
+    async fn pull(&self, reference: &str) -> Result<Image, RuntimeError> {
+        let failed = |why| RuntimeError::Failed(format!("image {reference} {why}"));
+        if self.policy == PullPolicy::Never {
+            return Err(failed("is not on this node, and its pull_policy is never"));
+        }
+        (self.on_pull)();
+        self.runtime.pull(self.task, reference).await?;
+        self.local(reference).await?.ok_or_else(|| failed("was removed right after its pull"))
+    }
+
+    /// What the registry has under the name; without a download, if the engine can do that.
+    async fn remote(&self) -> Result<ImageRef, RuntimeError> {
+        let Some(digest) = self.runtime.registry_digest(self.task).await? else {
+            return Ok(self.pull(self.name).await?.reference);
+        };
+        let local = self.local(&with_digest(self.name, &digest)).await?;
+        let id = local.map(|image| image.reference.id).unwrap_or_default();
+        Ok(ImageRef { id, digest: Some(digest) })
+    }
+}
+
+/// Answers what the image name of a task stands for now.
+pub(crate) async fn lookup(
+    runtime: &dyn Runtime,
+    query: &ImageQuery,
+) -> Result<ImageLookup, RuntimeError> {
+    let Some(resolver) = ImageResolver::new(runtime, &query.task) else {
+        return Ok(ImageLookup::Unknown);
+    };
+    let ImageResolver { name, policy, .. } = resolver;
+    let local = resolver.local(name).await?.map(Image::bounded);
+    let Some(options) = query.options.as_ref().filter(|_| policy != PullPolicy::Never) else {
+        return Ok(local.map_or(ImageLookup::Unknown, ImageLookup::Local));
+    };
+    let Some(local) = local else {
+        return match options.pull || policy == PullPolicy::Always {
+            true => resolver.remote().await.map(ImageLookup::Remote),
+            false => Ok(ImageLookup::Unknown),
+        };
+    };
+    Ok(match registry_use(name, policy, &local.reference, options) {
+        RegistryUse::None => ImageLookup::Local(local),
+        RegistryUse::Required => ImageLookup::Remote(resolver.remote().await?),
+        RegistryUse::Optional if options.pull => {
+            resolver.remote().await.map_or(ImageLookup::Local(local), ImageLookup::Remote)
+        }
+        RegistryUse::Optional => match resolver.remote().await?.is_same(&local.reference) {
+            true => ImageLookup::Local(local),
+            false => ImageLookup::Unknown,
+        },
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_registry_is_only_asked_where_it_can_know_better() {
+        use PullPolicy::{Always, Missing, Never};
+        let image = |id: &str, digest: Option<&str>| ImageRef {
+            id: id.into(),
+            digest: digest.map(Into::into),
+        };
+        let (built, pulled) = (image("1", None), image("2", Some("b")));
+        let plain = ResolveOptions::default();
+        let pull = ResolveOptions { pull: true, ..plain.clone() };
+        let after = |image| ResolveOptions { previous: Some(image), ..plain.clone() };
+        for (name, policy, local, options, expected) in [
+            ("app", Missing, &pulled, &plain, RegistryUse::None),
+            ("app", Missing, &pulled, &pull, RegistryUse::Required),
+            ("app", Always, &built, &plain, RegistryUse::Required),
+            ("app", Never, &pulled, &pull, RegistryUse::None),
+            ("shop/app", Missing, &built, &pull, RegistryUse::None),
+            ("r.example.org/app", Missing, &built, &pull, RegistryUse::Optional),
+            ("app", Missing, &pulled, &after(image("3", Some("c"))), RegistryUse::Optional),
+            ("app", Missing, &pulled, &after(image("3", Some("b"))), RegistryUse::None),
+            ("app", Missing, &built, &after(image("3", Some("c"))), RegistryUse::None),
+        ] {
+            assert_eq!(
+                registry_use(name, policy, local, options),
+                expected,
+                "{local:?} {options:?}"
+            );
+        }
+    }
+}

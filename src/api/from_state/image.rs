@@ -1,0 +1,103 @@
+//! Describes the images of a job, and warns of what they declare.
+
+use std::collections::BTreeSet;
+
+use crate::model::dependency::Condition;
+use crate::model::image::ImageConfig;
+use crate::model::job::{JobKind, JobSpec, TaskSpec, UpdateOrder};
+use crate::state::{Job, State};
+use crate::view::job::PinnedImage;
+
+/// IDs of local images that are shown for one name.
+const IDS_SHOWN: usize = 5;
+
+/// What the image names of a version stand for.
+pub(super) fn pinned(job: &Job, version: u64) -> Vec<PinnedImage> {
+    let row = |task: &TaskSpec| {
+        let (name, _) = task.image()?;
+        let pin = job.pins_of(version)?.get(name)?;
+        Some(PinnedImage {
+            name: name.to_owned(),
+            digest: pin.shared().and_then(|image| image.digest.clone()),
+            local_ids: pin.local_ids().take(IDS_SHOWN).cloned().collect(),
+            checked: task.options.image_check.is_some() && pin.config.has_check,
+        })
+    };
+    let mut rows: Vec<_> = job.spec_of(version).tasks.iter().filter_map(row).collect();
+    rows.dedup();
+    rows
+}
+
+/// The warnings for the status of a job.
+pub(super) fn warnings(state: &State, job: &Job) -> Vec<String> {
+    let spec = job.spec();
+    let of_task = |task: &TaskSpec| Some(of_config(spec, task, &job.pin(task.image()?.0)?.config));
+    let mut warnings: Vec<_> = spec.tasks.iter().filter_map(of_task).flatten().collect();
+    warnings.extend(job.volumes_left_on.iter().map(|node| {
+        format!(
+            "a replica had to leave {node} and runs without its anonymous volumes, which stay there; \
+             see: orch help volumes"
+        )
+    }));
+    warnings.extend(unchecked_dependencies(state, spec));
+    warnings.extend(old_agents(state, spec));
+    warnings
+}
+
+/// The warnings for a task whose image declares this.
+pub(crate) fn of_config(spec: &JobSpec, task: &TaskSpec, config: &ImageConfig) -> Vec<String> {
+    let name = task.image().map_or("", |(name, _)| name);
+    let mut warnings = Vec::new();
+    if !task.is_compose() {
+        warnings.extend(task.unmounted(&config.volumes).map(|path| {
+            format!(
+                "image {name} declares a volume at {path}, which is not kept when a replica is \
+                 replaced; to keep it, add it under volumes with a name: \"NAME:{path}\""
+            )
+        }));
+        if task.options.image_check.is_some() && !config.has_check {
+            warnings.push(format!("image {name} has no HEALTHCHECK, so that nothing is checked"));
+        }
+    } else if matches!(spec.kind, JobKind::Service { .. })
+        && spec.order() == UpdateOrder::StartFirst
+    {
+        warnings.extend(task.anonymous_volumes(&config.volumes).map(|path| {
+            format!(
+                "with order: start-first, two containers use the volume at {path} during an update; \
+                 for a database, use stop-first"
+            )
+        }));
+    }
+    warnings
+}
+
+fn unchecked_dependencies(state: &State, spec: &JobSpec) -> Vec<String> {
+    let is_unchecked = |job: &Job| {
+        job.spec().tasks.iter().all(|task| task.healthcheck.is_none() && task.readiness.is_none())
+            && matches!(&pinned(job, job.current().version)[..], [only] if !only.checked)
+    };
+    let needed = spec.depends_on.iter().filter(|needed| {
+        spec.is_compose()
+            && needed.until == Condition::Healthy
+            && needed.job.project == spec.project
+            && state.job(&needed.job).is_some_and(|job| is_unchecked(job))
+    });
+    let warning = |name| {
+        format!("{name} has no health check, so that service_healthy only waits for its start")
+    };
+    needed.map(|needed| warning(&needed.job.name)).collect()
+}
+
+fn old_agents(state: &State, spec: &JobSpec) -> Option<String> {
+    if !spec.is_compose() && spec.tasks.iter().all(|task| task.options.image_check.is_none()) {
+        return None;
+    }
+    let id = spec.id();
+    let nodes: BTreeSet<_> = state.live_of(&id).map(|alloc| &alloc.node).collect();
+    let old = nodes
+        .into_iter()
+        .find(|name| state.node(name).is_some_and(|node| !node.inspects_images()))?;
+    Some(format!(
+        "the agent of {old} is too old to keep anonymous volumes and to run the image's check; upgrade it"
+    ))
+}

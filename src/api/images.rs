@@ -1,0 +1,269 @@
+//! Asks nodes what the image names of submitted jobs stand for now.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use tokio::time::{Instant, timeout_at};
+
+use super::context::Context;
+use super::error::Problem;
+use super::from_state::image::of_config;
+use super::view::job::FieldChange;
+use crate::limits::{IMAGE_QUERY_NODES_MAX, IMAGE_QUERY_TIMEOUT_MS};
+use crate::model::deployment::DeploymentStatus;
+use crate::model::image::{ImageLookup, ImageQuery, ImageRef, ImageUpdate, ResolveOptions};
+use crate::model::job::{JobSpec, PullPolicy, TaskRuntime, TaskSpec};
+use crate::model::name::{AllocId, NodeName};
+use crate::model::node::NodeState;
+use crate::rpc;
+use crate::rpc::v1::SessionRequest;
+use crate::rpc::v1::session_frame::Frame;
+use crate::rpc::v1::session_request::Kind;
+use crate::state::{Job, State, format};
+
+/// Queries of one request that are in flight.
+const QUERIES_AT_ONCE: usize = 32;
+/// Timeout for the queries that only lead to warnings.
+const WARNINGS_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// What was found out about the images of one job.
+#[derive(Debug, Clone, Default)]
+pub(super) struct ImageChanges {
+    update: ImageUpdate,
+    /// The names that stand for another image.
+    pub(super) changes: Vec<FieldChange>,
+    pub(super) warnings: Vec<String>,
+}
+
+impl ImageChanges {
+    /// The job as it is submitted.
+    pub(super) fn applied_to(&self, spec: JobSpec) -> JobSpec {
+        let has_effect = self.update.replace || self.update.pull;
+        JobSpec { image_update: has_effect.then(|| self.update.clone().into()), ..spec }
+    }
+
+    fn add(&mut self, query: &NodeQuery, lookup: ImageLookup) {
+        let name = query.name();
+        let now = match &lookup {
+            ImageLookup::Unknown => return,
+            ImageLookup::Local(image) => &image.reference,
+            ImageLookup::Remote(reference) => reference,
+        };
+        if query.pinned.as_ref().is_some_and(|pinned| pinned.is_same(now)) {
+            return;
+        }
+        self.update.replace = true;
+        let field = format!("image {name}");
+        if self.changes.iter().all(|change| change.field != field) {
+            let before = query.pinned.as_ref().map_or("unknown", ImageRef::short);
+            self.changes.push(FieldChange {
+                field,
+                before: Some(before.into()),
+                after: Some(now.short().into()),
+            });
+        }
+        if let ImageLookup::Local(image) = lookup
+            && image.reference.is_valid()
+        {
+            self.update.found.push((name.to_owned(), query.node.clone(), image.bounded()));
+        }
+    }
+}
+
+/// A query to one node about one task.
+struct NodeQuery {
+    /// The index of the job in its file.
+    job: usize,
+    node: NodeName,
+    /// The allocation whose secrets have the credentials.
+    alloc: Option<AllocId>,
+    query: ImageQuery,
+    /// What the job runs there; none if that is not known.
+    pinned: Option<ImageRef>,
+}
+
+impl NodeQuery {
+    /// A query without credentials, for which no registry is asked.
+    fn new(job: usize, node: &NodeName, task: &TaskSpec) -> Self {
+        let (image, pull) = task.image().unwrap_or_default();
+        let runtime = TaskRuntime::Docker { image: image.to_owned(), pull, registry: None };
+        let query = ImageQuery { task: TaskSpec::new(task.name.clone(), runtime), options: None };
+        Self { job, node: node.clone(), alloc: None, query, pinned: None }
+    }
+
+    fn name(&self) -> &str {
+        self.query.task.image().map_or("", |(name, _)| name)
+    }
+
+    async fn send(&self, context: &Context) -> Result<ImageLookup, String> {
+        let query = rpc::pack(&self.query).map_err(|error| error.to_string())?;
+        let request = SessionRequest {
+            node: self.node.to_string(),
+            alloc: self.alloc.map_or(0, |alloc| alloc.0),
+            task: String::new(),
+            kind: Some(Kind::Image(query.into())),
+        };
+        let mut session =
+            context.agents.open_session(request).await.map_err(|error| error.to_string())?;
+        match session.from.recv().await.and_then(|frame| frame.frame) {
+            Some(Frame::Stdout(bytes)) => rpc::unpack(&bytes).map_err(|error| error.to_string()),
+            Some(Frame::Error(error)) => Err(error.message),
+            _ => Err("no response from its agent".to_owned()),
+        }
+    }
+}
+
+async fn send_all(
+    context: &Context,
+    queries: Vec<NodeQuery>,
+    timeout: Duration,
+) -> Vec<(NodeQuery, Result<ImageLookup, String>)> {
+    let deadline = Instant::now() + timeout;
+    let send = |query: NodeQuery| async move {
+        let answer = match Instant::now() < deadline {
+            true => timeout_at(deadline, query.send(context)).await.ok(),
+            false => None,
+        };
+        (query, answer.unwrap_or_else(|| Err("timed out".to_owned())))
+    };
+    futures::stream::iter(queries).map(send).buffered(QUERIES_AT_ONCE).collect().await
+}
+
+/// Finds the changed images of Compose services, and with `pull` those of all jobs.
+///
+/// # Errors
+/// With `pull`, if a node or registry does not answer.
+pub(super) async fn changes(
+    context: &Context,
+    state: &State,
+    jobs: &[JobSpec],
+    pull: bool,
+) -> Result<Vec<ImageChanges>, Problem> {
+    let mut all = vec![ImageChanges::default(); jobs.len()];
+    if state.format() < format::THIRD {
+        let refusal = "--pull needs all servers to be upgraded; until then, use orch restart";
+        return if pull { Err(Problem::invalid(refusal)) } else { Ok(all) };
+    }
+    let mut queries = Vec::new();
+    for (index, (spec, found)) in jobs.iter().zip(&mut all).enumerate() {
+        if pull && spec.workflow.is_some() {
+            let remedy = "each run resolves its names again, and pulls with pull_policy: always";
+            found.warnings.push(format!("--pull has no effect on {}: {remedy}", spec.id()));
+        }
+        found.update.pull = pull && spec.tasks.iter().any(|task| task.image().is_some());
+        // Any other version resolves its names when it starts.
+        let job = state.job(&spec.id()).filter(|job| job.active() && (pull || spec.is_compose()));
+        if let Some(job) = job {
+            queries.extend(queries_for(state, job, (index, spec), found));
+        }
+    }
+    let timeout = Duration::from_millis(IMAGE_QUERY_TIMEOUT_MS);
+    for (query, answer) in send_all(context, queries, timeout).await {
+        let (found, id) = (&mut all[query.job], jobs[query.job].id());
+        match answer {
+            Ok(lookup) => found.add(&query, lookup),
+            Err(why) => {
+                let (name, node) = (query.name(), &query.node);
+                let what = format!(
+                    "job {id}: can't check on {node} whether image {name} has changed: {why}"
+                );
+                if pull {
+                    return Err(Problem::invalid(format!("{what}; nothing was changed")));
+                }
+                found.warnings.push(format!("{what}; if it has: orch restart {id}"));
+            }
+        }
+    }
+    Ok(all)
+}
+
+/// The queries to the nodes of a job's replicas, or of its last one.
+fn queries_for(
+    state: &State,
+    job: &Job,
+    (index, spec): (usize, &JobSpec),
+    found: &mut ImageChanges,
+) -> Vec<NodeQuery> {
+    let id = spec.id();
+    let mut nodes = BTreeMap::new();
+    for alloc in state.live_of(&id).chain(state.newest_of(&id).take(1)) {
+        let Some(node) = state.node(&alloc.node).filter(|node| node.state == NodeState::Ready)
+        else {
+            continue;
+        };
+        if node.inspects_images() && nodes.len() < IMAGE_QUERY_NODES_MAX {
+            nodes.entry(&alloc.node).or_insert(alloc);
+        } else if !node.inspects_images() && found.warnings.is_empty() {
+            found.warnings.push(format!(
+                "job {id}: the agent of {} is too old to check whether an image has changed; if it \
+                 has: orch restart {id}",
+                node.name
+            ));
+        }
+    }
+    let has_failed = state
+        .latest_deployment(job)
+        .is_some_and(|latest| latest.status == DeploymentStatus::Failed);
+    let mut queries = Vec::new();
+    for task in &spec.tasks {
+        let Some((name, policy)) = task.image().filter(|(name, _)| !name.contains('@')) else {
+            continue;
+        };
+        let is_same = |own: &TaskSpec| {
+            own.runtime == task.runtime && own.options.secrets == task.options.secrets
+        };
+        if !job.spec().tasks.iter().any(is_same) {
+            continue;
+        }
+        let pin = job.pin(name);
+        // The registry has the same answer for all.
+        let asks_registry = pin.is_some_and(|pin| pin.local_ids().next().is_none())
+            && (found.update.pull || policy == PullPolicy::Always);
+        for (node, alloc) in nodes.iter().take(if asks_registry { 1 } else { nodes.len() }) {
+            let pinned = pin.and_then(|pin| pin.on(node));
+            let has_started = alloc.began_at.is_some() && job.runs_current(alloc.version);
+            // It has yet to resolve the name, unless it has failed for lack of the image.
+            if pinned.is_none() && !has_started && !has_failed {
+                continue;
+            }
+            let mut query =
+                NodeQuery { alloc: Some(alloc.id), pinned, ..NodeQuery::new(index, node, task) };
+            let previous = pin.and_then(|pin| pin.resolved_elsewhere(node)).cloned();
+            query.query.options =
+                Some(ResolveOptions { pull: found.update.pull, previous, preferred: None });
+            query.query.task.runtime = task.runtime.clone();
+            query.query.task.options.secrets.registry.clone_from(&task.options.secrets.registry);
+            queries.push(query);
+        }
+    }
+    queries
+}
+
+/// For each job, the warnings about what its images declare. An image that the job has not run yet
+/// is looked for on the given node; none is pulled for that.
+pub(super) async fn warnings(
+    context: &Context,
+    state: &State,
+    jobs: &[(&JobSpec, Option<NodeName>)],
+) -> Vec<Vec<String>> {
+    let (mut all, mut queries) = (vec![Vec::new(); jobs.len()], Vec::new());
+    for (index, (spec, node)) in jobs.iter().enumerate() {
+        let job = state.job(&spec.id());
+        for task in &spec.tasks {
+            let Some((name, _)) = task.image() else { continue };
+            match job.and_then(|job| job.last_pin(name)) {
+                Some(pin) => all[index].extend(of_config(spec, task, &pin.config)),
+                None => queries.extend(node.iter().map(|node| NodeQuery::new(index, node, task))),
+            }
+        }
+    }
+    for (query, answer) in send_all(context, queries, WARNINGS_TIMEOUT).await {
+        let spec = jobs[query.job].0;
+        let task = spec.tasks.iter().find(|task| task.name == query.query.task.name);
+        if let (Some(task), Ok(ImageLookup::Local(image))) = (task, answer) {
+            all[query.job].extend(of_config(spec, task, &image.config));
+        }
+    }
+    all
+}

@@ -1,0 +1,70 @@
+//! The anonymous volumes of Compose services: on which nodes they are, and which were purged.
+//!
+//! Agents remove one only if a purge is recorded here. That a job is missing is no reason: it may
+//! have expired, or an older snapshot may have been restored.
+
+use std::sync::Arc;
+
+use super::{Change, State, cost};
+use crate::limits::PURGES_KEPT;
+use crate::model::allocation::{Allocation, Desired};
+use crate::model::job::{JobKind, JobSpec, TaskSpec};
+use crate::model::name::{AllocId, JobId, NodeName};
+
+impl State {
+    /// The anonymous volumes that allocations of a job up to this one have made were purged.
+    pub fn purged_up_to(&self, job: &JobId) -> Option<AllocId> {
+        self.purges.get(job).copied()
+    }
+
+    /// The node with the anonymous volumes of a replica, or else of another job of its group.
+    pub fn volume_node(&self, id: &JobId, spec: &JobSpec, index: u32) -> Option<&NodeName> {
+        self.jobs.get(id)?.volume_nodes.get(&index).or_else(|| {
+            let group = (id.project.clone(), spec.placement.together.clone()?);
+            let mut members = self.groups.get(&group)?.iter().filter_map(|id| self.jobs.get(id));
+            members.find_map(|job| job.volume_nodes.values().next())
+        })
+    }
+}
+
+impl Change<'_> {
+    /// Records the node of a replica that has started with anonymous volumes.
+    pub(super) fn record_volume_node(&mut self, alloc: &Allocation, spec: &JobSpec) {
+        let has_volumes = |task: &TaskSpec| {
+            let image = alloc.tasks.get(&task.name).and_then(|task| task.image.as_ref());
+            task.is_compose()
+                && image.is_some_and(|image| {
+                    task.anonymous_volumes(&image.config.volumes).next().is_some()
+                })
+        };
+        let is_replica = spec.kind != JobKind::System && alloc.grant.attempt.is_none();
+        if !is_replica || alloc.desired != Desired::Run || !spec.tasks.iter().any(has_volumes) {
+            return;
+        }
+        let Ok(mut job) = self.known_job(&alloc.job) else { return };
+        self.work.add(cost::JOB);
+        let before = job.volume_nodes.insert(alloc.index, alloc.node.clone());
+        if let Some(before) = before.filter(|before| *before != alloc.node) {
+            job.volumes_left_on = Some(before);
+        }
+        self.state.put_job(alloc.job.clone(), Arc::new(job));
+    }
+
+    /// Has agents remove the anonymous volumes of a job.
+    pub(super) fn purge_volumes(&mut self, id: &JobId) {
+        let Ok(mut job) = self.known_job(id) else { return };
+        if self.state.is_format_2() || !job.versions.iter().any(|known| known.spec.is_compose()) {
+            return;
+        }
+        self.work.add(cost::JOB);
+        (job.volume_nodes, job.volumes_left_on) = Default::default();
+        self.state.put_job(id.clone(), Arc::new(job));
+        let purges = &mut self.state.purges;
+        purges.insert(id.clone(), AllocId(self.state.next_alloc));
+        if purges.len() > PURGES_KEPT {
+            self.work.add_each(purges.len(), cost::SCAN);
+            let oldest = purges.iter().min_by_key(|(_, alloc)| **alloc).map(|(id, _)| id.clone());
+            oldest.and_then(|id| purges.remove(&id));
+        }
+    }
+}

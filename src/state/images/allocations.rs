@@ -1,0 +1,105 @@
+//! Chooses the images of allocations, and pins those that agents report.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::ImagePins;
+use crate::model::allocation::Allocation;
+use crate::model::image::ImageChoice;
+use crate::model::job::{JobSpec, TaskSpec};
+use crate::model::name::{NodeName, TaskName};
+use crate::model::run::RunId;
+use crate::state::{Change, Job, State, cost};
+
+impl State {
+    /// The images of a new allocation of a version.
+    pub fn image_choices(
+        &self,
+        job: &Job,
+        version: u64,
+        node: &NodeName,
+    ) -> BTreeMap<TaskName, ImageChoice> {
+        let none = ImagePins::default();
+        self.choices_by(
+            job.pins_of(version).unwrap_or(&none),
+            job.spec_of(version),
+            node,
+            Some(job),
+        )
+    }
+
+    /// The same by these pins; `job` has those of earlier versions.
+    pub(crate) fn choices_by(
+        &self,
+        pins: &ImagePins,
+        spec: &JobSpec,
+        node: &NodeName,
+        job: Option<&Job>,
+    ) -> BTreeMap<TaskName, ImageChoice> {
+        let choice = |task: &TaskSpec| {
+            let image = task.image().filter(|_| !self.is_format_2())?;
+            let previous = job.and_then(|job| job.last_pin(image.0));
+            Some((task.name.clone(), pins.choice(image, node, previous)))
+        };
+        spec.tasks.iter().filter_map(choice).collect()
+    }
+
+    fn pins_of_alloc(&self, alloc: &Allocation) -> Option<&ImagePins> {
+        match step_of(alloc) {
+            Some((run, step)) => Some(&self.runs.get(&run)?.steps.get(step)?.images),
+            None => self.jobs.get(&alloc.job)?.pins_of(alloc.version),
+        }
+    }
+}
+
+fn step_of(alloc: &Allocation) -> Option<(RunId, usize)> {
+    let step = alloc.grant.attempt.as_ref()?.step;
+    Some((RunId { job: alloc.job.clone(), number: alloc.index }, step.into()))
+}
+
+impl Change<'_> {
+    /// Records the images that an agent has reported, and answers tasks that wait for the choice.
+    pub(crate) fn pin_images(&mut self, alloc: &mut Allocation, spec: &JobSpec) {
+        if alloc.grant.images.is_empty() {
+            return;
+        }
+        self.work.add_each(spec.tasks.len(), 2 * cost::LOOKUP);
+        let mut pins = self.state.pins_of_alloc(alloc).cloned().unwrap_or_default();
+        let (is_wanted, mut has_changed) = (alloc.wanted(), false);
+        for task in &spec.tasks {
+            let reported = alloc.tasks.get(&task.name).and_then(|task| task.image.as_deref());
+            let choice = alloc.grant.images.get_mut(&task.name);
+            let (Some((name, _)), Some(image), Some(choice)) = (task.image(), reported, choice)
+            else {
+                continue;
+            };
+            let mut pinned = pins.get(name).and_then(|pin| pin.on(&alloc.node));
+            // Of a name that is resolved at each start, a revert needs the last image that worked.
+            let replaces = *choice == ImageChoice::Unpinned && alloc.ready && !pins.reverted;
+            let is_new =
+                pinned.as_ref().is_none_or(|pinned| replaces && !pinned.is_same(&image.reference));
+            if is_new && image.reference.is_valid() {
+                pins.set(name, &alloc.node, image);
+                (pinned, has_changed) = (Some(image.reference.clone()), true);
+            }
+            if is_wanted && matches!(choice, ImageChoice::Resolve(_)) {
+                *choice = pinned.map_or(ImageChoice::Unpinned, ImageChoice::Pinned);
+                alloc.grant.generation = self.stamp.index;
+            }
+        }
+        if has_changed {
+            self.put_pins(alloc, pins);
+        }
+    }
+
+    fn put_pins(&mut self, alloc: &Allocation, pins: ImagePins) {
+        self.work.add(cost::JOB);
+        if let Some((run, step)) = step_of(alloc) {
+            return self.put_step_pins(&run, step, pins);
+        }
+        let Ok(mut job) = self.known_job(&alloc.job) else { return };
+        let Some(runs_as) = job.version(alloc.version).map(|known| known.runs_as) else { return };
+        job.images.insert(runs_as, pins);
+        self.state.put_job(alloc.job.clone(), Arc::new(job));
+    }
+}

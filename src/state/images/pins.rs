@@ -1,0 +1,118 @@
+//! What image names stand for.
+
+use imbl::{OrdMap, Vector};
+use serde::{Deserialize, Serialize};
+
+use crate::model::image::{Image, ImageChoice, ImageConfig, ImageRef, ResolveOptions};
+use crate::model::job::PullPolicy;
+use crate::model::name::NodeName;
+
+/// The newest IDs among which that of another node is searched before it is added.
+const IDS_COMPARED: usize = 16;
+
+/// What one name stands for.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
+#[serde(default)]
+pub struct ImagePin {
+    /// The image from a registry, for all nodes that have none of their own, and the node that
+    /// resolved it.
+    shared: Option<(ImageRef, NodeName)>,
+    /// The IDs of images without a digest.
+    ids: Vector<String>,
+    /// The nodes that have one of those, with its index.
+    nodes: OrdMap<NodeName, usize>,
+    /// What the last image declares.
+    pub config: ImageConfig,
+}
+
+impl ImagePin {
+    /// The image for a node; none if that has to resolve the name itself.
+    pub fn on(&self, node: &NodeName) -> Option<ImageRef> {
+        match self.nodes.get(node).and_then(|index| self.ids.get(*index)) {
+            Some(id) => Some(ImageRef { id: id.clone(), digest: None }),
+            None => self.shared().cloned(),
+        }
+    }
+
+    /// The image from a registry.
+    pub fn shared(&self) -> Option<&ImageRef> {
+        self.shared.as_ref().map(|(image, _)| image)
+    }
+
+    /// The same, unless this node has resolved it: others may have an older one under its name.
+    pub fn resolved_elsewhere(&self, node: &NodeName) -> Option<&ImageRef> {
+        self.shared.as_ref().filter(|(_, by)| by != node).map(|(image, _)| image)
+    }
+
+    /// The IDs of the images that are pinned for single nodes.
+    pub fn local_ids(&self) -> impl Iterator<Item = &String> {
+        self.ids.iter()
+    }
+}
+
+/// The pins of a version or step.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
+#[serde(default)]
+pub struct ImagePins {
+    names: OrdMap<String, ImagePin>,
+    /// Nodes ask the registry when they resolve a name.
+    pub(super) pull: bool,
+    /// The job has returned to this version, so that the pins also hold with `pull_policy: always`.
+    pub(super) reverted: bool,
+}
+
+impl ImagePins {
+    /// Whether no name has been resolved.
+    pub fn is_empty(&self) -> bool {
+        self.names.is_empty()
+    }
+
+    /// The pin of a name.
+    pub fn get(&self, name: &str) -> Option<&ImagePin> {
+        self.names.get(name)
+    }
+
+    /// All pins.
+    pub fn all(&self) -> impl Iterator<Item = &ImagePin> {
+        self.names.values()
+    }
+
+    /// Pins an image: for all nodes if it has a digest, otherwise for this one.
+    pub(super) fn set(&mut self, name: &str, node: &NodeName, image: &Image) {
+        let pin = self.names.entry(name.to_owned()).or_default();
+        pin.config = image.config.clone();
+        if image.reference.digest.is_some() {
+            pin.shared = Some((image.reference.clone(), node.clone()));
+            pin.nodes.remove(node);
+            return;
+        }
+        let id = &image.reference.id;
+        let known =
+            (0..pin.ids.len()).rev().take(IDS_COMPARED).find(|index| pin.ids[*index] == *id);
+        pin.nodes.insert(node.clone(), known.unwrap_or(pin.ids.len()));
+        if known.is_none() {
+            pin.ids.push_back(id.clone());
+        }
+    }
+
+    /// Which image a new allocation runs. `previous` is the pin of an earlier version.
+    pub(crate) fn choice(
+        &self,
+        (name, policy): (&str, PullPolicy),
+        node: &NodeName,
+        previous: Option<&ImagePin>,
+    ) -> ImageChoice {
+        if name.contains('@') || (policy == PullPolicy::Always && !self.reverted) {
+            return ImageChoice::Unpinned;
+        }
+        let pin = self.get(name);
+        match pin.and_then(|pin| pin.on(node)) {
+            Some(image) => ImageChoice::Pinned(image),
+            None => ImageChoice::Resolve(ResolveOptions {
+                pull: self.pull,
+                preferred: pin.and_then(|pin| pin.ids.front().cloned()),
+                previous: previous.and_then(|pin| pin.resolved_elsewhere(node)).cloned(),
+            }),
+        }
+    }
+}

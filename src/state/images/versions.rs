@@ -1,0 +1,82 @@
+//! Which images a new version of a job keeps, and which names it resolves again.
+
+use std::sync::Arc;
+
+use super::{ImagePin, ImagePins};
+use crate::model::image::ImageUpdate;
+use crate::model::name::JobId;
+use crate::state::{Change, Job, JobChange, JobVersion, cost};
+
+impl Job {
+    /// The pins of a version; none until a name was resolved.
+    pub fn pins_of(&self, version: u64) -> Option<&ImagePins> {
+        self.images.get(&self.version(version)?.runs_as)
+    }
+
+    /// The pin of a name in the current version.
+    pub fn pin(&self, name: &str) -> Option<&ImagePin> {
+        self.images.get(&self.current().runs_as)?.get(name)
+    }
+
+    /// The pin of a name in the newest version that has one.
+    pub fn last_pin(&self, name: &str) -> Option<&ImagePin> {
+        self.versions.iter().rev().find_map(|known| self.images.get(&known.runs_as)?.get(name))
+    }
+
+    /// Gives the next version the images of `back`. If orch has made it by itself, it gets those of
+    /// the current one: only a user's command brings in new code.
+    pub(crate) fn inherit_pins(&mut self, runs_as: u64, change: JobChange, back: Option<u64>) {
+        let is_automatic = matches!(
+            change,
+            JobChange::Configured | JobChange::SecretChanged | JobChange::DependencyChanged
+        );
+        let from = back.or(is_automatic.then(|| self.current().version));
+        if let Some(mut pins) = from.and_then(|from| self.pins_of(from)).cloned() {
+            pins.reverted |= back.is_some();
+            self.images.insert(runs_as, pins);
+        }
+    }
+
+    /// Removes the pins of versions that are no longer kept.
+    pub(crate) fn prune_pins(&mut self) {
+        for runs_as in self.images.clone().keys() {
+            if self.versions.iter().all(|known| known.runs_as != *runs_as) {
+                self.images.remove(runs_as);
+            }
+        }
+    }
+}
+
+impl Change<'_> {
+    /// Whether a version with the specification of an earlier one can count as the same. Otherwise
+    /// it would get images that the job has left behind.
+    pub(crate) fn may_share_pins(
+        &self,
+        id: &JobId,
+        job: &Job,
+        earlier: &JobVersion,
+        change: JobChange,
+    ) -> bool {
+        if job.runs_current(earlier.version) || !job.images.contains_key(&earlier.runs_as) {
+            return true;
+        }
+        self.count_allocs_of(id);
+        let mut live = self.state.live_of(id);
+        change == JobChange::Updated
+            && live.any(|alloc| alloc.wanted() && job.runs_alike(alloc.version, earlier.version))
+    }
+
+    /// Records what a submission has found out about the images of the current version.
+    pub(crate) fn update_images(&mut self, id: &JobId, update: &ImageUpdate) {
+        let Ok(mut job) = self.known_job(id) else { return };
+        self.work.add(cost::JOB);
+        self.work.add_each(update.found.len(), cost::ROW);
+        let runs_as = job.current().runs_as;
+        let pins = job.images.entry(runs_as).or_default();
+        pins.pull |= update.pull;
+        for (name, node, image) in update.found.iter().filter(|_| update.replace) {
+            pins.set(name, node, image);
+        }
+        self.state.put_job(id.clone(), Arc::new(job));
+    }
+}

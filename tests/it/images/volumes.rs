@@ -1,0 +1,114 @@
+//! The anonymous volumes of Compose services.
+
+use serde_json::Value;
+
+use super::{compose, container, containers, run, shell};
+use crate::support::built_image::BuiltImage;
+use crate::support::docker::{docker, inspect};
+use crate::support::{Cluster, LONG, wait_until};
+
+const CHECK: &str = "HEALTHCHECK --interval=1s CMD true";
+
+fn wait_for_removal(container: &Value) {
+    let mounts = container["Mounts"].as_array().unwrap();
+    assert!(!mounts.is_empty());
+    for name in mounts.iter().map(|mount| mount["Name"].as_str().unwrap()) {
+        wait_until("the volume to be removed", LONG, || {
+            docker(&["volume", "inspect", name]).map_or(Ok(()), Err)
+        });
+    }
+}
+
+#[test]
+fn each_replica_keeps_them_until_a_purge() {
+    let image = BuiltImage::with_stop_signal("SIGUSR1");
+    let cluster = Cluster::single("docker");
+    image.build(&["VOLUME /data", CHECK]);
+    let file = |value: u32| {
+        compose(
+            &cluster,
+            &format!(
+                "  cache:
+    image: '{}'
+    command: [sh, -c, 'trap \"echo stopped >>/data/n; exit\" USR1; touch /up; sleep 1000 & wait']
+    healthcheck: {{ test: test -e /up }}
+    deploy: {{ replicas: 2, update_config: {{ parallelism: 2 }} }}
+    network_mode: none
+    volumes: [/own/]
+    environment: {{ A: {value} }}
+",
+                image.name
+            ),
+        )
+    };
+    run(&cluster, &file(1)).ok();
+    for replica in ["cache.0", "cache.1"] {
+        shell(&cluster, replica, &format!("echo {replica} | tee /data/n /own/n"));
+    }
+    cluster.orch(&["restart", "cache"]).ok();
+    run(&cluster, &file(2)).ok();
+    let before = containers(&cluster, "cache", 2);
+    cluster.orch(&["stop", "cache", "--wait"]).ok();
+    // As the agent does after an hour.
+    docker(&["rm", "--volumes", before[0]["Id"].as_str().unwrap()]).unwrap();
+    run(&cluster, &file(2)).ok();
+    for replica in ["cache.0", "cache.1"] {
+        let expected = format!("{replica} {replica} stopped stopped stopped");
+        assert_eq!(shell(&cluster, replica, "echo $(cat /own/n /data/n)"), expected);
+    }
+
+    // The new job gets nothing, even if the old one is still stopping.
+    cluster.orch(&["stop", "cache", "--purge"]).ok();
+    run(&cluster, &file(2)).ok();
+    assert_eq!(shell(&cluster, "cache.0", "find /data /own -type f"), "");
+    let after = containers(&cluster, "cache", 2);
+    cluster.orch(&["stop", "cache", "--purge"]).ok();
+    before.iter().chain(&after).for_each(wait_for_removal);
+}
+
+#[test]
+fn those_of_an_older_agent_are_kept_and_a_node_learns_of_a_purge_later() {
+    let image = BuiltImage::unique();
+    let mut cluster = Cluster::start(1);
+    cluster.agent("n1", &["--runtime", "docker"]);
+    image.build(&["VOLUME /data", CHECK]);
+    let file =
+        compose(&cluster, &format!("  db: {{ image: '{}', network_mode: none }}\n", image.name));
+    let snapshot = cluster.path().join("empty.snap").display().to_string();
+    cluster.orch(&["snapshot", "save", &snapshot, "--project", "default"]).ok();
+    run(&cluster, &file).ok();
+
+    // Release 0.2.0 had the engine make the volume.
+    let own = container(&cluster, "db");
+    cluster.stop("n1");
+    docker(&["rm", "--force", own["Id"].as_str().unwrap()]).unwrap();
+    docker(&["volume", "rm", own["Mounts"][0]["Name"].as_str().unwrap()]).unwrap();
+    let labels = own["Config"]["Labels"].as_object().unwrap().iter();
+    let labels = labels.map(|(key, value)| format!("--label={key}={}", value.as_str().unwrap()));
+    let environment = own["Config"]["Env"].as_array().unwrap().iter();
+    let environment = environment.map(|line| format!("--env={}", line.as_str().unwrap()));
+    let flags: Vec<String> = labels.chain(environment).collect();
+    let mut arguments =
+        vec!["run", "--detach", "--network=none", "--name", own["Name"].as_str().unwrap()];
+    arguments.extend(flags.iter().chain([&image.name]).map(String::as_str));
+    let id = docker(&arguments).unwrap();
+    docker(&["exec", &id, "touch", "/data/old"]).unwrap();
+    let old = inspect(&id);
+
+    cluster.start_member("n1");
+    // The snapshot lacks the job, which is no reason to remove its data.
+    cluster.orch(&["snapshot", "restore", &snapshot, "--project", "default", "--yes"]).ok();
+    wait_until("the container to be removed", LONG, || {
+        docker(&["inspect", &id]).map_or(Ok(()), Err)
+    });
+    cluster.restart("n1");
+    run(&cluster, &file).ok();
+    assert_eq!(shell(&cluster, "db", "ls /data"), "old");
+    cluster.orch(&["volume", "ls"]).ok().says(&[old["Mounts"][0]["Name"].as_str().unwrap()]);
+
+    cluster.orch(&["stop", "db", "--wait"]).ok();
+    cluster.stop("n1");
+    cluster.orch(&["stop", "db", "--purge", "--wait"]).ok();
+    cluster.start_member("n1");
+    wait_for_removal(&old);
+}

@@ -1,0 +1,53 @@
+//! An image that a test builds again and again under the same name.
+
+use std::cell::RefCell;
+
+use super::LoopbackAddress;
+use super::docker::{docker, need_image};
+
+/// All its builds are removed at the end: declare it before the cluster.
+pub struct BuiltImage {
+    /// Its name.
+    pub name: String,
+    /// The container from which it is made.
+    source: String,
+    ids: RefCell<Vec<String>>,
+}
+
+impl BuiltImage {
+    /// With a name that no other test has.
+    pub fn unique() -> Self {
+        Self::with_stop_signal("SIGKILL")
+    }
+
+    /// The same with this `STOPSIGNAL`.
+    pub fn with_stop_signal(signal: &str) -> Self {
+        Self::new(format!("{}:9/built:latest", LoopbackAddress::next()), signal)
+    }
+
+    /// With this name and `STOPSIGNAL`.
+    pub fn new(name: String, signal: &str) -> Self {
+        let source =
+            docker(&["create", "--stop-signal", signal, need_image(), "sleep", "1000"]).unwrap();
+        Self { name, source, ids: RefCell::default() }
+    }
+
+    /// Gives the name to a new image with these lines of a Dockerfile; returns its ID.
+    pub fn build(&self, lines: &[&str]) -> String {
+        let mut arguments = vec!["commit"];
+        arguments.extend(lines.iter().flat_map(|line| ["--change", line]));
+        arguments.extend([self.source.as_str(), &self.name]);
+        let id = docker(&arguments).unwrap();
+        self.ids.borrow_mut().push(id.clone());
+        id
+    }
+}
+
+impl Drop for BuiltImage {
+    fn drop(&mut self) {
+        let _ = docker(&["rm", &self.source]);
+        for id in self.ids.take() {
+            let _ = docker(&["rmi", "--force", "--no-prune", &id]);
+        }
+    }
+}
