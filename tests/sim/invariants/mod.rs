@@ -6,6 +6,7 @@ mod capacity;
 mod copies;
 mod doubles;
 pub mod formats;
+mod images;
 mod jobs;
 mod leaders;
 mod places;
@@ -64,6 +65,7 @@ impl Invariants {
     /// That runs on the machines: by node, the allocation and what runs of it. How many rightly
     /// stand beside another.
     pub fn runs(&self, running: &[(String, AllocId, Task)]) -> u64 {
+        images::check(&self.jobs, running);
         doubles::check(&self.jobs, running)
     }
 

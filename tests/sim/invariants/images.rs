@@ -1,0 +1,27 @@
+//! All containers of a version run the same image, although its name stands for another one on each
+//! node and at each moment: otherwise replicas would answer differently.
+
+use std::collections::BTreeMap;
+
+use orch::model::name::AllocId;
+
+use super::jobs::Jobs;
+use crate::machine::Task;
+
+/// `running`: by node, the allocation and what runs of it.
+pub fn check(jobs: &Jobs, running: &[(String, AllocId, Task)]) {
+    let Some(state) = jobs.state() else { return };
+    let mut images = BTreeMap::new();
+    for (node, id, task) in running {
+        // Before format 3, nothing is pinned.
+        let alloc = state.alloc(*id).filter(|alloc| !alloc.grant.images.is_empty());
+        let version = alloc.and_then(|alloc| state.job(&alloc.job)?.version(alloc.version));
+        if let Some(version) = version {
+            let first = *images.entry((&task.job, version.runs_as)).or_insert(&task.image);
+            assert!(
+                first.is_some() && *first == task.image,
+                "{id} on {node} has another image: {alloc:#?}"
+            );
+        }
+    }
+}
