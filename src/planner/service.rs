@@ -473,6 +473,8 @@ impl<'s> Turn<'_, 's> {
         let Some(back) = back.filter(|back| !self.job.runs_current(*back)) else { return current };
         let gone = place.leaving.iter().copied().chain(place.last()).max_by_key(|a| a.id);
         let goes_on = match self.mode {
+            // It may have stopped for a version that was superseded by one that can't start yet.
+            _ if self.waits => false,
             // The old version would be replaced at once.
             Mode::Roll | Mode::Switched { .. } => true,
             Mode::Keep => {

@@ -34,7 +34,7 @@ impl Cluster {
         }
     }
 
-    fn run(&mut self, text: &str) {
+    fn run_file(&mut self, text: &str) {
         read(text, Format::Yaml).unwrap().into_iter().for_each(|spec| self.submit(spec));
         self.live_through(Millis::from_secs(10));
     }
@@ -66,18 +66,18 @@ const WEB: &str = "job: web\nimage: a\nreplicas: 3\n";
 #[test]
 fn all_nodes_run_the_first_digest_until_a_user_asks_for_a_new_version() {
     let mut cluster = Cluster::with_images("123", true);
-    cluster.run(WEB);
+    cluster.run_file(WEB);
     assert_eq!(cluster.pinned("web"), "111");
     cluster.tag("444", true);
-    cluster.run(&WEB.replace('3', "4"));
+    cluster.run_file(&WEB.replace('3', "4"));
     assert_eq!(cluster.pinned("web"), "1111");
     cluster.command(Command::RestartJob { job: id("web") });
     assert_eq!(cluster.pinned("web"), "4444");
     cluster.command(Command::RollbackJob { job: id("web"), to: Some(1) });
     assert_eq!(cluster.pinned("web"), "1111");
     // A file that comes back does not bring its old image.
-    cluster.run(&format!("{WEB}command: x\n"));
-    cluster.run(WEB);
+    cluster.run_file(&format!("{WEB}command: x\n"));
+    cluster.run_file(WEB);
     assert_eq!(cluster.pinned("web"), "444");
     for _ in 0..30 {
         cluster.command(Command::RestartJob { job: id("web") });
@@ -89,16 +89,16 @@ fn all_nodes_run_the_first_digest_until_a_user_asks_for_a_new_version() {
 #[test]
 fn an_image_without_a_digest_is_pinned_for_each_node() {
     let mut cluster = Cluster::with_images("123", false);
-    cluster.run(WEB);
+    cluster.run_file(WEB);
     cluster.tag("444", false);
-    cluster.run(&WEB.replace('3', "6"));
+    cluster.run_file(&WEB.replace('3', "6"));
     assert_eq!(cluster.pinned("web"), "112233");
 }
 
 #[test]
 fn pull_policy_always_is_only_pinned_by_a_revert() {
     let mut cluster = Cluster::with_images("1", true);
-    cluster.run(&format!("{WEB}pull_policy: always\n"));
+    cluster.run_file(&format!("{WEB}pull_policy: always\n"));
     cluster.tag("2", true);
     cluster.command(Command::RestartJob { job: id("web") });
     assert_eq!(cluster.pinned("web"), "---");
@@ -109,7 +109,7 @@ fn pull_policy_always_is_only_pinned_by_a_revert() {
 #[test]
 fn the_cells_of_a_step_share_an_image_and_each_run_resolves_it_again() {
     let mut cluster = Cluster::with_images("123", true);
-    cluster.run("job: web\nsteps: { a: { image: a, matrix: { i: [1, 2, 3] } } }\n");
+    cluster.run_file("job: web\nsteps: { a: { image: a, matrix: { i: [1, 2, 3] } } }\n");
     for (digits, expected) in [("123", "111"), ("444", "111444")] {
         cluster.tag(digits, true);
         let (inputs, trigger, by) = Default::default();
@@ -128,13 +128,13 @@ fn a_group_returns_to_its_anonymous_volumes_unless_their_node_is_lost() {
         )
     };
     let shop = service("app", "tmpfs: /data") + &service("db", "");
-    cluster.run(&shop);
+    cluster.run_file(&shop);
     assert_eq!(cluster.running("db")[0].node, name("n0"));
     cluster.command(Command::StopJob { job: id("app"), purge: false });
     cluster.command(Command::StopJob { job: id("db"), purge: false });
     // The scheduler prefers the fuller node.
-    cluster.run(&format!("{WEB}placement: {{ require: [node.name == n1] }}\n"));
-    cluster.run(&shop);
+    cluster.run_file(&format!("{WEB}placement: {{ require: [node.name == n1] }}\n"));
+    cluster.run_file(&shop);
     assert_eq!(cluster.running("db")[0].node, name("n0"));
     cluster.silent.insert(name("n0"));
     cluster.live_through(Millis::from_secs(60));
@@ -158,7 +158,7 @@ job: web\nimage: a\nreplicas: 1\ndepends_on: { app: { restart: true } }\n";
 #[test]
 fn dependents_restart_with_their_own_image_when_all_old_replicas_have_ended() {
     let mut cluster = Cluster::with_images("1", true);
-    cluster.run(CHAIN);
+    cluster.run_file(CHAIN);
     cluster.command(Command::ScaleJob { job: id("db"), replicas: 3 });
     assert_eq!(cluster.version("app"), 1);
     cluster.tag("2", true);
@@ -176,7 +176,7 @@ fn dependents_restart_with_their_own_image_when_all_old_replicas_have_ended() {
 #[test]
 fn a_job_that_needs_an_operator_is_found_through_others() {
     let mut cluster = Cluster::with_images("1", true);
-    cluster.run(&CHAIN.replace('2', "0"));
+    cluster.run_file(&CHAIN.replace('2', "0"));
     let blocker = |cluster: &Cluster| {
         let found = blocked_by(&cluster.state, cluster.state.job(&id("web")).unwrap());
         found.map(|(job, blocker)| (job.clone(), blocker))
@@ -191,4 +191,17 @@ fn a_job_that_needs_an_operator_is_found_through_others() {
     let deployment = cluster.deployment("db").id;
     cluster.apply(Command::FailDeployment { deployment, reason: String::new(), revert: true });
     assert_eq!(blocker(&cluster), Some((id("db"), Blocker::Failed)));
+}
+
+#[test]
+fn a_replica_that_stopped_for_an_update_runs_again_while_the_next_one_waits() {
+    let mut cluster = Cluster::with_images("1", true);
+    let web = "job: web\nimage: a\nreplicas: 1\nupdate: { order: stop-first }\n";
+    cluster.run_file(web);
+    cluster.apply(Command::RestartJob { job: id("web") });
+    while !cluster.running("web").is_empty() {
+        assert!(cluster.step(|_| AllocStatus::Running));
+    }
+    cluster.run_file(&format!("{web}command: x\ndepends_on: {{ migrate: completed }}\n"));
+    assert_eq!(cluster.running("web")[0].version, 1);
 }
