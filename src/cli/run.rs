@@ -161,7 +161,10 @@ pub(super) async fn run(args: RunArgs, context: &Context) -> Outcome {
         let verdicts = progress::wait(&goals, args.timeout, context).await?;
         outcome = progress::report(&goals, &verdicts, context)?;
         for ((job, goal), verdict) in submitted.iter().zip(&goals).zip(&verdicts) {
-            if !job.changed && matches!(verdict, Verdict::Failed(_)) {
+            if !job.changed
+                && matches!(verdict, Verdict::Failed(_))
+                && fetch(&goal.id, context).await.is_ok_and(|status| status.blocked_by.is_none())
+            {
                 note(&format!("  the job file is unchanged; retry with: orch restart {}", goal.id));
             }
         }

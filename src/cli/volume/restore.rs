@@ -44,6 +44,12 @@ pub(super) async fn run(
             let project = scope.project.name().unwrap_or_else(|| origin.project.clone());
             // In a new cluster, only the file knows that `data` is `shop_data`.
             let is_same = project == origin.project && is_called(&origin.name, &project, &name);
+            if !is_same && name != origin.name && scope.node.is_none() {
+                return Err(Failure::usage(format!(
+                    "there is no volume {name}, and the file is of {}; to create it, add --node {node}",
+                    origin.name
+                )));
+            }
             (if is_same { origin.name } else { name }, project, node)
         }
     };

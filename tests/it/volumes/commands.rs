@@ -62,6 +62,7 @@ fn a_volume_comes_back_as_it_was_and_only_for_its_project() {
     let refused = cluster.http("s1").json("PUT", &route, &"no archive".into());
     assert!(refused.text().contains("nothing was changed"), "{}", refused.text());
     run("orch volume save KEY - --live | tar tz").ok().says(&["volume/later"]);
+    run("orch volume restore typo_KEY db.tgz").code(2).says(&["to create it, add --node n1"]);
     run("orch volume restore KEY db.tgz").ok().says(&["replaced"]);
     run("orch logs shop/db").ok().says(&["up"]);
     run("orch restart shop/db").ok();
