@@ -134,6 +134,7 @@ fn options_are_read_back_and_need_format_2() {
         .with_memory(Some(64 << 20), Some(128 << 20));
     let address = "127.0.0.1".parse().unwrap();
     task.options = TaskOptions {
+        image_check: None,
         further_addresses: Default::default(),
         templates: Default::default(),
         cpu_shares: Some(300),
