@@ -522,7 +522,7 @@ mod tests {
         for line in [
             "orch",
             "orch statsu",
-            "orch run",
+            "orch run --pull --dry-run",
             "orch scale web",
             "orch stop",
             "orch stop web --all",

@@ -4,6 +4,7 @@ use super::upkeep::name;
 use super::*;
 use crate::model::image::{ImageChoice, ImageConfig, ImageRef};
 use crate::model::job_file::{Format, read};
+use crate::model::node::NodeSpec;
 use crate::planner::dependencies::{Blocker, blocked_by};
 use crate::state::format::THIRD;
 use crate::state::runs::RunChange;
@@ -21,6 +22,12 @@ impl Cluster {
     fn with_images(digits: &str, pulled: bool) -> Self {
         let mut cluster = Self::new(digits.len() as u32);
         cluster.apply(Command::RaiseFormat { format: THIRD });
+        for node in cluster.state.clone().nodes() {
+            let mut spec = node.spec.clone();
+            spec.attributes.insert(NodeSpec::OPTIONS.into(), "yes".into());
+            spec.version = "0.3.0".into();
+            cluster.apply(Command::RegisterNode { spec });
+        }
         cluster.tag(digits, pulled);
         cluster
     }
@@ -132,8 +139,8 @@ fn a_group_returns_to_its_anonymous_volumes_unless_their_node_is_lost() {
     assert_eq!(cluster.running("db")[0].node, name("n0"));
     cluster.command(Command::StopJob { job: id("app"), purge: false });
     cluster.command(Command::StopJob { job: id("db"), purge: false });
-    // The scheduler prefers the fuller node.
-    cluster.run_file(&format!("{WEB}placement: {{ require: [node.name == n1] }}\n"));
+    // Replicas that reserve nothing prefer the emptier node.
+    cluster.run_file(&format!("{WEB}placement: {{ require: [node.name == n0] }}\n"));
     cluster.run_file(&shop);
     assert_eq!(cluster.running("db")[0].node, name("n0"));
     cluster.silent.insert(name("n0"));

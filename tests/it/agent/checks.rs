@@ -325,6 +325,8 @@ async fn a_crash_loop_reports_at_a_pace_and_says_the_truth_last() {
     assert_eq!(report.message, "gave up after 60 restarts within 5m: exit code 7");
     assert_eq!(report.tasks.values().next().unwrap().restarts, 60);
     // A burst, one each second, and the last; without a pace there would be three each restart.
-    let most = 5 + usize::try_from(began.elapsed().as_secs()).unwrap() + 2;
+    let most = orch::limits::REPORT_BURST as usize
+        + usize::try_from(began.elapsed().as_secs()).unwrap()
+        + 2;
     assert!(leader.said(1) <= most, "{} reports, {most} at most", leader.said(1));
 }

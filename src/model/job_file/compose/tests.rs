@@ -227,7 +227,8 @@ fn restarts_and_dependencies_follow_what_a_service_is_for() {
     assert_eq!((db.restart.attempts, db.reschedule.attempts), (0, Some(0)));
     assert!(job(&found, "init").restart.until_success);
     assert!(found.names.len() == 5 && found.jobs.len() == 4);
-    assert!(found.notes.iter().any(|note| note.contains("restart under depends_on")));
+    let restarting = found.jobs.iter().flat_map(|job| &job.depends_on).filter(|one| one.restart);
+    assert!(restarting.map(|one| one.job.name.as_str()).eq(["db"]));
     let text = "services:\n  a: { image: x, depends_on: [b] }\n  b: { image: x, profiles: [p] }\n";
     assert!(problems(text)[0].contains("is in a profile that is not active"));
 }

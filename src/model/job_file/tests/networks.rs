@@ -85,7 +85,7 @@ fn jobs_that_are_needed_are_named_in_compose_s_forms() {
         ("placement: { with: [ a ] }", "placement.with[0]: names a itself"),
         ("depends_on: { db: heathy }", "did you mean \"healthy\"?"),
         ("depends_on: [ x/y/z ]", "\"x/y/z\" is not the name of a job"),
-        ("depends_on: { db: { restart: true } }", "unknown key \"restart\""),
+        ("depends_on: { db: { reload: true } }", "unknown key \"reload\""),
     ] {
         let found = problem(keys);
         assert!(found.contains(said), "{keys}: {found}");
