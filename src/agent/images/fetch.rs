@@ -1,4 +1,4 @@
-//! Fetches the images of a job before a replica is assigned, so that its predecessor can run until
+//! Fetches the images of a job before a replica is assigned, so that the old replica can run until
 //! then.
 
 use std::collections::BTreeMap;
@@ -9,7 +9,7 @@ use crate::model::image::ImageChoice;
 use crate::model::job::JobSpec;
 use crate::model::name::{JobId, TaskName};
 
-/// The images of a version that a successor needs.
+/// The images of a version that a replacement needs.
 #[derive(Debug, Clone)]
 pub(crate) struct Fetch {
     pub(crate) job: JobId,
