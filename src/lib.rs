@@ -2,8 +2,7 @@
 //! them.
 //!
 //! Each module is a package of its own in a directory beside this file, so that a change only
-//! recompiles what it touches. Listed from bottom to top: a package builds only on those above it.
-//! `README.md` beside this file describes the architecture.
+//! recompiles what it touches. `README.md` beside this file describes the architecture.
 
 // Limits used by all packages.
 pub use orch_model::limits;
@@ -13,6 +12,7 @@ pub use orch_console as console;
 pub use orch_manual as manual;
 
 // Core: deterministic logic without I/O.
+pub use orch_jobfile as jobfile;
 pub use orch_jute as jute;
 pub use orch_model as model;
 pub use orch_planner as planner;
@@ -26,7 +26,7 @@ pub use orch_marathon as marathon;
 pub use orch_agent as agent;
 pub use orch_auth as auth;
 pub use orch_consensus as consensus;
-pub use orch_ground::{self as ground, archive, clock, fault, net, observe};
+pub use orch_env::{self as env, archive, clock, fault, net, observe};
 pub use orch_network as network;
 pub use orch_rpc as rpc;
 pub use orch_series as series;

@@ -1,4 +1,4 @@
-//! The files of the log: their names, and which there are.
+//! Names and lists the files of the log.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};

@@ -5,7 +5,7 @@
 //! Start at `log` for how rows get into the files, at `chain` for their format, at `verify` for the
 //! reader that `orch audit verify` and the fuzz target share.
 
-use orch_ground::{clock, disk, fault, observe};
+use orch_env::{clock, disk, fault, observe};
 use orch_model::limits;
 use orch_view as view;
 
@@ -15,11 +15,11 @@ mod log;
 mod refusals;
 mod search;
 mod tail;
-mod tidy;
+mod sanitize;
 mod verify;
 mod writer;
 
 pub use self::files::FILES;
 pub use self::log::AuditLog;
-pub use self::tail::Tail;
-pub use self::verify::{Checked, Fault, check, verify};
+pub use self::tail::AuditTail;
+pub use self::verify::{ChainFault, FileReport, check, verify};

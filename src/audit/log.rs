@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::sync::{mpsc, oneshot};
 
+use super::sanitize::sanitize;
 use super::search::search;
-use super::tidy::tidy;
-use super::writer::Writer;
+use super::writer::AuditWriter;
 use crate::clock::SharedClock;
 use crate::limits::AUDIT_QUEUE_MAX;
 use crate::observe::metrics::Metrics;
@@ -28,29 +28,29 @@ const REFUSED: [u16; 3] = [401, 403, 429];
 
 /// A server's audit log. Clones share it.
 #[derive(Debug, Clone)]
-pub struct AuditLog(Arc<Shared>);
+pub struct AuditLog(Arc<Inner>);
 
 #[derive(Debug)]
-struct Shared {
+struct Inner {
     dir: PathBuf,
     server: String,
     clock: SharedClock,
-    queue: mpsc::Sender<Order>,
-    /// Rows that found no place in the queue.
+    queue: mpsc::Sender<WriterCommand>,
+    /// The number of rows dropped because the queue was full.
     dropped: Arc<AtomicU64>,
 }
 
-/// What the thread gets to do.
+/// A command for the writer thread.
 #[derive(Debug)]
-pub(crate) enum Order {
-    /// Write this, and tell when it is in the file, or lost.
-    Write(Entry, Option<oneshot::Sender<()>>),
+pub(crate) enum WriterCommand {
+    /// Write the entry, and signal when it is in the file or lost.
+    Write(QueuedRow, Option<oneshot::Sender<()>>),
     /// Sync and end.
     Stop(oneshot::Sender<()>),
 }
 
 #[derive(Debug)]
-pub(crate) enum Entry {
+pub(crate) enum QueuedRow {
     /// JSON without number and hash.
     Row(Vec<u8>),
     /// May be combined with others.
@@ -71,13 +71,13 @@ impl AuditLog {
         let (queue, orders) = mpsc::channel(AUDIT_QUEUE_MAX);
         let dropped = Arc::new(AtomicU64::new(0));
         let writer =
-            Writer::new(dir.clone(), server.clone(), clock.clone(), dropped.clone(), metrics);
+            AuditWriter::new(dir.clone(), server.clone(), clock.clone(), dropped.clone(), metrics);
         // Of its own, so that it outlives the tasks of the process.
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
         std::thread::Builder::new()
             .name("audit".to_owned())
             .spawn(move || runtime.block_on(writer.run(orders)))?;
-        Ok(Self(Arc::new(Shared { dir, server, clock, queue, dropped })))
+        Ok(Self(Arc::new(Inner { dir, server, clock, queue, dropped })))
     }
 
     /// An empty row for a request of the REST API.
@@ -90,17 +90,17 @@ impl AuditLog {
         self.0.row(CALL)
     }
 
-    /// Writes a row. Returns when it is in the file, or counted among those that can't be written.
+    /// Writes a row. Returns when it is in the file, or counted as lost.
     pub async fn record(&self, row: AuditRow) {
         let (done, written) = oneshot::channel();
-        if self.0.queue.send(Order::Write(entry(row), Some(done))).await.is_ok() {
+        if self.0.queue.send(WriterCommand::Write(entry(row), Some(done))).await.is_ok() {
             let _ = written.await;
         }
     }
 
-    /// Writes a row soon.
-    pub fn tell(&self, row: AuditRow) {
-        if self.0.queue.try_send(Order::Write(entry(row), None)).is_err() {
+    /// Queues a row without waiting for the write.
+    pub fn enqueue(&self, row: AuditRow) {
+        if self.0.queue.try_send(WriterCommand::Write(entry(row), None)).is_err() {
             self.0.dropped.fetch_add(1, Ordering::Relaxed);
         }
     }
@@ -120,28 +120,25 @@ impl AuditLog {
     /// Syncs what was written, and ends the thread. Later rows are lost.
     pub async fn stop(&self) {
         let (done, stopped) = oneshot::channel();
-        if self.0.queue.send(Order::Stop(done)).await.is_ok() {
+        if self.0.queue.send(WriterCommand::Stop(done)).await.is_ok() {
             let _ = stopped.await;
         }
     }
 }
 
-impl Shared {
+impl Inner {
     fn row(&self, kind: &str) -> AuditRow {
         let (at, server) = (self.clock.now().into(), self.server.clone());
         AuditRow { at, server, kind: kind.to_owned(), ..AuditRow::default() }
     }
 }
 
-fn entry(mut row: AuditRow) -> Entry {
-    tidy(&mut row);
+fn entry(mut row: AuditRow) -> QueuedRow {
+    sanitize(&mut row);
     // Hosts without a certificate can call too, so that every failed call counts as refused.
     let refused = row.status.is_some_and(|status| REFUSED.contains(&status))
         || (row.kind == CALL && row.code.is_some());
-    match refused {
-        true => Entry::Refused(Box::new(row)),
-        false => Entry::Row(json(&row)),
-    }
+    if refused { QueuedRow::Refused(Box::new(row)) } else { QueuedRow::Row(json(&row)) }
 }
 
 /// The row without number and hash.

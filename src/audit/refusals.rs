@@ -9,20 +9,20 @@ use crate::limits::{AUDIT_REFUSALS_EACH, AUDIT_REFUSALS_MS, AUDIT_REFUSERS_MAX};
 use crate::view::audit::AuditRow;
 
 /// Address, caller and error code.
-type Reason = (Option<String>, Option<String>, Option<String>);
+type RefusalKey = (Option<String>, Option<String>, Option<String>);
 
 /// The refused requests since `begin`.
 #[derive(Debug, Default)]
-pub(crate) struct Refusals {
+pub(crate) struct RefusalAggregator {
     begin: Option<Duration>,
-    known: BTreeMap<Reason, Seen>,
-    /// Of further addresses.
+    known: BTreeMap<RefusalKey, RefusalGroup>,
+    /// The combined row for addresses beyond the limit.
     others: Option<AuditRow>,
 }
 
 #[derive(Debug, Default)]
-struct Seen {
-    /// Those with a row of their own.
+struct RefusalGroup {
+    /// The number of requests that got a row of their own.
     written: u64,
     /// One row for the others.
     combined: Option<AuditRow>,
@@ -39,7 +39,7 @@ fn combine(combined: &mut Option<AuditRow>, row: AuditRow) {
     }
 }
 
-impl Refusals {
+impl RefusalAggregator {
     /// Takes a refused request; returns it if it gets a row of its own.
     pub(crate) fn take(&mut self, row: AuditRow, now: Duration) -> Option<AuditRow> {
         self.begin.get_or_insert(now);
@@ -60,8 +60,8 @@ impl Refusals {
         None
     }
 
-    /// The combined rows, once their time has passed, or `now` is none.
-    pub(crate) fn due(&mut self, now: Option<Duration>) -> Vec<AuditRow> {
+    /// Takes the combined rows once their interval has passed, or at once if `now` is none.
+    pub(crate) fn take_due(&mut self, now: Option<Duration>) -> Vec<AuditRow> {
         let Some(begin) = self.begin else { return Vec::new() };
         let time = Duration::from_millis(fault::number("AUDIT_REFUSALS_MS", AUDIT_REFUSALS_MS));
         if now.is_some_and(|now| now < begin + time) {
@@ -81,7 +81,7 @@ mod tests {
 
     #[test]
     fn refusals_that_repeat_are_one_row_with_a_count() {
-        let mut refusals = Refusals::default();
+        let mut refusals = RefusalAggregator::default();
         let row = |from: usize, at: u64| AuditRow {
             from: Some(from.to_string()),
             at: Time(Timestamp(at)),
@@ -95,13 +95,13 @@ mod tests {
         let written = (1..further).filter(|from| refusals.take(row(*from, 99), now).is_some());
         assert_eq!(written.count(), AUDIT_REFUSERS_MAX - 1);
 
-        assert_eq!(refusals.due(Some(now)), []);
-        let due = refusals.due(Some(now + Duration::from_millis(AUDIT_REFUSALS_MS)));
+        assert_eq!(refusals.take_due(Some(now)), []);
+        let due = refusals.take_due(Some(now + Duration::from_millis(AUDIT_REFUSALS_MS)));
         let counts: Vec<_> = due.iter().map(|row| (row.from.clone(), row.count)).collect();
         assert_eq!(counts, [(Some("0".to_owned()), Some(3)), (None, Some(10))]);
         assert_eq!((due[0].at.0.0, due[0].until), (each, Some(Time(Timestamp(each + 2)))));
         // The next ones begin anew.
-        assert_eq!(refusals.due(None), []);
+        assert_eq!(refusals.take_due(None), []);
         assert!(refusals.take(row(0, 1), now).is_some());
     }
 }

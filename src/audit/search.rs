@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use super::chain::Line;
+use super::chain::ParsedRow;
 use super::files::{list, read};
 use super::log::FILE;
 use crate::limits::{AUDIT_ANSWER_BYTES_MAX, AUDIT_ROWS, AUDIT_ROWS_MAX};
@@ -29,13 +29,13 @@ pub(crate) fn search(
             if is_cancelled() {
                 return Err(io::ErrorKind::Interrupted.into());
             }
-            let Some(Line { row, .. }) = Line::read(line) else { continue };
+            let Some(ParsedRow { row, .. }) = ParsedRow::parse(line) else { continue };
             if row.kind == FILE {
                 // All rows of the files before this one are older.
                 older = query.since.is_none_or(|since| row.at >= since);
                 continue;
             }
-            if !fits(&row, query) {
+            if !matches_query(&row, query) {
                 continue;
             }
             bytes += line.len() + 1;
@@ -56,7 +56,7 @@ pub(crate) fn search(
     Ok(text)
 }
 
-fn fits(row: &AuditRow, query: &ReadAudit) -> bool {
+fn matches_query(row: &AuditRow, query: &ReadAudit) -> bool {
     let ReadAudit { who, what, since, limit: _ } = query;
     let is = |name: &str| {
         // `n1` finds `agent n1` too.

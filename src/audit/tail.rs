@@ -1,12 +1,12 @@
-//! Reads the rows that a receiver has not got yet. The files are the queue, so that nothing is lost
-//! while the receiver or this server is down.
+//! Reads the rows that are not delivered to a receiver yet. The files are the queue, so that
+//! nothing is lost while the receiver or this server is down.
 
 use std::fs::File;
 use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
-use super::chain::{Line, last_row};
+use super::chain::{ParsedRow, last_row};
 use super::files::list;
 use crate::disk::replace;
 
@@ -15,7 +15,7 @@ const BATCH_BYTES: u64 = 1 << 20;
 
 /// A receiver's position in the log.
 #[derive(Debug, Clone)]
-pub struct Tail {
+pub struct AuditTail {
     dir: PathBuf,
     /// The file that keeps the position.
     mark: PathBuf,
@@ -23,8 +23,8 @@ pub struct Tail {
     at: (u64, u64),
 }
 
-impl Tail {
-    /// Continues where `mark` says; without it, at the oldest row in `dir`.
+impl AuditTail {
+    /// Resumes at the position saved in `mark`; without one, at the oldest row in `dir`.
     pub fn open(dir: PathBuf, mark: PathBuf) -> Self {
         let text = std::fs::read_to_string(&mark).unwrap_or_default();
         let numbers = text.trim().split_once(' ');
@@ -71,7 +71,7 @@ impl Tail {
     /// A file can't be read.
     pub fn unread(&self) -> io::Result<Option<RangeInclusive<u64>>> {
         let next = self.clone().read()?;
-        let Some(first) = next.iter().find_map(|line| Line::read(line.as_bytes())) else {
+        let Some(first) = next.iter().find_map(|line| ParsedRow::parse(line.as_bytes())) else {
             return Ok(None);
         };
         for (_, path) in list(&self.dir)?.into_iter().rev() {
@@ -85,11 +85,11 @@ impl Tail {
         Ok(None)
     }
 
-    /// Notes that the receiver has all that was read.
+    /// Saves the position, once everything that was read is delivered.
     ///
     /// # Errors
     /// The position can't be written.
-    pub fn delivered(&self) -> io::Result<()> {
+    pub fn mark_delivered(&self) -> io::Result<()> {
         replace(&self.mark, format!("{} {}\n", self.at.0, self.at.1).as_bytes())
     }
 }
@@ -102,12 +102,12 @@ mod tests {
     #[test]
     fn what_was_not_delivered_is_read_again() {
         let dir = tempfile::tempdir().unwrap();
-        let open = || Tail::open(dir.path().to_owned(), dir.path().join("mark"));
+        let open = || AuditTail::open(dir.path().to_owned(), dir.path().join("mark"));
         std::fs::write(path(dir.path(), 1), "{\"a\":1}\n{\"to\n{\"a\":2}\n{\"a\"").unwrap();
         let mut tail = open();
         assert_eq!(tail.read().unwrap(), ["{\"a\":1}", "{\"a\":2}"]);
         assert_eq!((tail.read().unwrap().len(), open().read().unwrap().len()), (0, 2));
-        tail.delivered().unwrap();
+        tail.mark_delivered().unwrap();
         std::fs::write(path(dir.path(), 2), "{\"a\":3}\n").unwrap();
         assert_eq!(open().read().unwrap(), ["{\"a\":3}"]);
     }

@@ -1,5 +1,5 @@
-//! Checks files without a server: for each, from when to when it is whole, or the first place where
-//! it is not.
+//! Verifies files without a server: for each, the time range in which it is intact, or its first
+//! fault.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read as _};
@@ -7,30 +7,30 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
-use super::chain::{Line, Link, digest, last_row, of_hex};
+use super::chain::{ChainLink, ParsedRow, digest, from_hex, last_row};
 use super::files::{FILES, list, number, read};
 use super::log::{FILE, TORN};
 use crate::limits::{AUDIT_FILE_BYTES, AUDIT_FILES_MAX};
 use crate::view::time::Time;
 
-/// Bytes of a line, or of what a killed server left of some. Internal.
+/// Bytes of a line, or of the torn lines that a killed server left. Internal.
 const LINES_BYTES_MAX: usize = 2 * AUDIT_FILE_BYTES as usize;
 
-/// The first place where a file is not whole.
+/// The first position at which a file is not intact.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Fault {
+pub struct ChainFault {
     /// Its line, from 1 on.
     pub line: u64,
     /// What is wrong.
     pub what: String,
 }
 
-/// What is known of a file.
+/// The result of verifying a file.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
-pub struct Checked {
+pub struct FileReport {
     /// Its path.
     pub file: String,
-    /// Rows that are whole, from the beginning of the file on.
+    /// The number of intact rows from the beginning of the file.
     pub rows: u64,
     /// The number of the first of them.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -41,13 +41,13 @@ pub struct Checked {
     /// The time of the last of them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub to: Option<Time>,
-    /// Where it is not whole.
+    /// The first fault, if there is one.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub fault: Option<Fault>,
+    pub fault: Option<ChainFault>,
     /// The file ends in a row that is still being written, or was when the server was killed.
     pub unfinished: bool,
     #[serde(skip)]
-    link: Option<Link>,
+    link: Option<ChainLink>,
     /// How many files its server keeps.
     #[serde(skip)]
     keeps: Option<u64>,
@@ -58,12 +58,13 @@ pub struct Checked {
 ///
 /// # Errors
 /// A path, and why it can't be read.
-pub fn verify(paths: &[PathBuf]) -> Result<Vec<Checked>, (PathBuf, io::Error)> {
+pub fn verify(paths: &[PathBuf]) -> Result<Vec<FileReport>, (PathBuf, io::Error)> {
     let mut files = Vec::new();
     for path in paths {
-        match path.is_dir() {
-            true => files.extend(files_in(path).map_err(|error| (path.clone(), error))?),
-            false => files.push(path.clone()),
+        if path.is_dir() {
+            files.extend(files_in(path).map_err(|error| (path.clone(), error))?)
+        } else {
+            files.push(path.clone())
         }
     }
     let numbers =
@@ -95,14 +96,15 @@ pub fn verify(paths: &[PathBuf]) -> Result<Vec<Checked>, (PathBuf, io::Error)> {
     // The newest of several files has no row for a moment.
     let older = all.len().saturating_sub(1).max(1);
     for file in all.iter_mut().take(older).filter(|file| file.rows == 0 && !file.unfinished) {
-        file.fault.get_or_insert_with(|| Fault { line: 1, what: "the file is empty".to_owned() });
+        file.fault
+            .get_or_insert_with(|| ChainFault { line: 1, what: "the file is empty".to_owned() });
     }
     Ok(all)
 }
 
 /// Finds rows that are missing before the first file. `oldest` and `newest` are the numbers of the
 /// files; with `is_log`, they are all that there are.
-fn check_start(all: &mut [Checked], (oldest, newest): (u64, u64), is_log: bool) {
+fn check_start(all: &mut [FileReport], (oldest, newest): (u64, u64), is_log: bool) {
     let keeps = all.iter().rev().find_map(|file| file.keeps).unwrap_or(AUDIT_FILES_MAX);
     let is_rotated = oldest > 1 && (!is_log || (oldest - 1).saturating_add(keeps) <= newest);
     let Some(first) = all.first_mut().filter(|_| !is_rotated) else { return };
@@ -111,7 +113,7 @@ fn check_start(all: &mut [Checked], (oldest, newest): (u64, u64), is_log: bool) 
             "the start of the log is missing: it begins with row {row}, and rotation has not deleted \
              all before it"
         );
-        first.fault = Some(Fault { line: 1, what });
+        first.fault = Some(ChainFault { line: 1, what });
     }
 }
 
@@ -125,30 +127,30 @@ fn files_in(dir: &Path) -> io::Result<Vec<PathBuf>> {
 ///
 /// # Errors
 /// It can't be read.
-pub fn check(input: impl BufRead) -> io::Result<Checked> {
+pub fn check(input: impl BufRead) -> io::Result<FileReport> {
     check_after(input, None)
 }
 
 /// Checks one file, which continues after the row `before`.
-fn check_after(mut input: impl BufRead, before: Option<Link>) -> io::Result<Checked> {
-    let mut checked = Checked::default();
-    let mut last: Option<Link> = None;
+fn check_after(mut input: impl BufRead, before: Option<ChainLink>) -> io::Result<FileReport> {
+    let mut checked = FileReport::default();
+    let mut last: Option<ChainLink> = None;
     // Lines that are no rows, and where they begin.
     let (mut torn, mut torn_at) = (Vec::new(), 0);
     let mut text = Vec::new();
     for line in 1.. {
         text.clear();
-        let most = LINES_BYTES_MAX - torn.len();
-        input.by_ref().take(most as u64).read_until(b'\n', &mut text)?;
+        let max_bytes = LINES_BYTES_MAX - torn.len();
+        input.by_ref().take(max_bytes as u64).read_until(b'\n', &mut text)?;
         let Some(whole) = text.strip_suffix(b"\n") else {
             checked.unfinished = !text.is_empty();
-            if text.len() == most {
+            if text.len() == max_bytes {
                 torn_at = if torn.is_empty() { line } else { torn_at };
                 torn.append(&mut text);
             }
             break;
         };
-        let Some(row) = Line::read(whole) else {
+        let Some(row) = ParsedRow::parse(whole) else {
             torn_at = if torn.is_empty() { line } else { torn_at };
             torn.extend_from_slice(&text);
             continue;
@@ -161,13 +163,15 @@ fn check_after(mut input: impl BufRead, before: Option<Link>) -> io::Result<Chec
             Some(last) => follows(last, &row).map(|()| last),
             None => begins(&row, before),
         };
-        let fits =
-            fits.and_then(|last| match digest(&last.hash, &torn, row.body) == row.link.hash {
-                true => Ok(()),
-                false => Err(changed(&row)),
-            });
+        let fits = fits.and_then(|last| {
+            if digest(&last.hash, &torn, row.body) == row.link.hash {
+                Ok(())
+            } else {
+                Err(changed(&row))
+            }
+        });
         if let Err(what) = fits {
-            checked.fault = Some(Fault { line, what });
+            checked.fault = Some(ChainFault { line, what });
             return Ok(checked);
         }
         torn.clear();
@@ -179,7 +183,7 @@ fn check_after(mut input: impl BufRead, before: Option<Link>) -> io::Result<Chec
         checked.to = Some(row.row.at);
     }
     if !torn.is_empty() {
-        checked.fault = Some(Fault { line: torn_at, what: NO_ROW.to_owned() });
+        checked.fault = Some(ChainFault { line: torn_at, what: NO_ROW.to_owned() });
     }
     checked.link = last;
     Ok(checked)
@@ -187,19 +191,19 @@ fn check_after(mut input: impl BufRead, before: Option<Link>) -> io::Result<Chec
 
 const NO_ROW: &str = "not a row of the audit log";
 
-fn changed(row: &Line<'_>) -> String {
+fn changed(row: &ParsedRow<'_>) -> String {
     format!("hash mismatch: row {} or the one before it was changed", row.link.number)
 }
 
 /// The row before the first one of a file, as that one names it.
-fn previous(first: &Line<'_>) -> Option<Link> {
-    let hash = of_hex(first.row.previous.as_deref()?)?;
+fn previous(first: &ParsedRow<'_>) -> Option<ChainLink> {
+    let hash = from_hex(first.row.previous.as_deref()?)?;
     let number = first.link.number.checked_sub(1)?;
-    (first.row.kind == FILE).then_some(Link { number, hash })
+    (first.row.kind == FILE).then_some(ChainLink { number, hash })
 }
 
 /// The row before the first one of a file, if that continues after `before`.
-fn begins(first: &Line<'_>, before: Option<Link>) -> Result<Link, String> {
+fn begins(first: &ParsedRow<'_>, before: Option<ChainLink>) -> Result<ChainLink, String> {
     let number = first.link.number;
     let Some(previous) = previous(first) else {
         return Err(format!("the beginning of the file is missing: it begins with row {number}"));
@@ -213,7 +217,7 @@ fn begins(first: &Line<'_>, before: Option<Link>) -> Result<Link, String> {
     Ok(previous)
 }
 
-fn follows(before: Link, row: &Line<'_>) -> Result<(), String> {
+fn follows(before: ChainLink, row: &ParsedRow<'_>) -> Result<(), String> {
     let (before, number) = (before.number, row.link.number);
     match number.checked_sub(before) {
         Some(1) => Ok(()),

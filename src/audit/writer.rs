@@ -1,5 +1,5 @@
-//! The thread that writes the files. What is on disk decides where it goes on, so that it can begin
-//! again after any failure.
+//! The thread that writes the files. It resumes from the contents of the disk, so that it can
+//! recover from any failure.
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
@@ -14,10 +14,10 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::MissedTickBehavior;
 
-use super::chain::{Link, hex, last_row};
+use super::chain::{ChainLink, hex, last_row};
 use super::files::{list, path};
-use super::log::{ALTERED, Entry, FILE, LOST, Order, TORN, json};
-use super::refusals::Refusals;
+use super::log::{ALTERED, FILE, LOST, QueuedRow, TORN, WriterCommand, json};
+use super::refusals::RefusalAggregator;
 use crate::clock::SharedClock;
 use crate::disk::sync_directory;
 use crate::fault;
@@ -26,60 +26,60 @@ use crate::observe::metrics::Metrics;
 use crate::view::audit::AuditRow;
 use crate::view::time::Time;
 
-mod altered;
+mod tampering;
 
 /// The label of rows that are lost here, and not on the way to a receiver.
 const DESTINATION: &str = "file";
 /// Interval between two syncs, and between attempts to write after a failure.
-const SYNC: Duration = Duration::from_secs(1);
+const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 
-pub(crate) struct Writer {
+pub(crate) struct AuditWriter {
     dir: PathBuf,
     server: String,
     clock: SharedClock,
-    /// Rows that found no place in the queue.
+    /// The number of rows dropped because the queue was full.
     dropped: Arc<AtomicU64>,
-    /// Bytes from which on a file is followed by the next.
+    /// The size in bytes at which a file is rotated.
     file_bytes: u64,
     files_max: u64,
     /// The last row that was written.
-    link: Link,
+    link: ChainLink,
     /// The number of the file that has it.
     written: u64,
-    open: Option<Open>,
+    open: Option<ActiveFile>,
     /// The sizes of the files before that, by number.
     closed: BTreeMap<u64, u64>,
-    /// What other programs have done to files, for the next rows.
+    /// Changes of the files by other programs, to be reported in the next rows.
     altered: Vec<String>,
     metrics: Metrics,
-    refusals: Refusals,
-    lost: Option<Lost>,
+    refusals: RefusalAggregator,
+    lost: Option<LostRows>,
     /// When to try again after a failure.
-    again: Option<Duration>,
-    /// What was written since the last sync.
+    retry_at: Option<Duration>,
+    /// The files written since the last sync.
     unsynced: Vec<Arc<File>>,
     syncing: Option<JoinHandle<()>>,
 }
 
 /// The file that is being written.
-struct Open {
+struct ActiveFile {
     number: u64,
     file: Arc<File>,
     bytes: u64,
     lines: u64,
-    /// What a killed server left behind the last row.
+    /// The torn write that a killed server left after the last row.
     torn: Vec<u8>,
 }
 
 /// Rows that were not written.
-struct Lost {
+struct LostRows {
     count: u64,
     from: Time,
     until: Time,
     why: String,
 }
 
-impl Writer {
+impl AuditWriter {
     pub(crate) fn new(
         dir: PathBuf,
         server: String,
@@ -95,23 +95,23 @@ impl Writer {
             dropped,
             file_bytes: fault::number("AUDIT_FILE_BYTES", AUDIT_FILE_BYTES),
             files_max: fault::number("AUDIT_FILES_MAX", AUDIT_FILES_MAX).max(1),
-            link: Link::default(),
+            link: ChainLink::default(),
             written: 0,
             open: None,
             closed: BTreeMap::new(),
             altered: Vec::new(),
             metrics,
-            refusals: Refusals::default(),
+            refusals: RefusalAggregator::default(),
             lost: None,
-            again: None,
+            retry_at: None,
             unsynced: Vec::new(),
             syncing: None,
         }
     }
 
     /// Runs until it is stopped, or no handle is left.
-    pub(crate) async fn run(mut self, mut orders: mpsc::Receiver<Order>) {
-        let mut tick = tokio::time::interval(SYNC);
+    pub(crate) async fn run(mut self, mut orders: mpsc::Receiver<WriterCommand>) {
+        let mut tick = tokio::time::interval(SYNC_INTERVAL);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut batch = Vec::new();
         loop {
@@ -119,15 +119,15 @@ impl Writer {
                 received = orders.recv_many(&mut batch, AUDIT_QUEUE_MAX) => received,
                 _ = tick.tick() => {
                     self.check_closed();
-                    let due = self.refusals.due(Some(self.clock.uptime()));
+                    let due = self.refusals.take_due(Some(self.clock.uptime()));
                     self.write(due.iter().map(json).collect());
                     self.sync();
                     continue;
                 }
             };
-            let stopped = self.carry_out(&mut batch);
+            let stopped = self.write_batch(&mut batch);
             if stopped.is_some() || received == 0 {
-                let due = self.refusals.due(None);
+                let due = self.refusals.take_due(None);
                 self.write(due.iter().map(json).collect());
                 self.last_sync().await;
                 if let Some(stopped) = stopped {
@@ -138,20 +138,20 @@ impl Writer {
         }
     }
 
-    /// Writes everything that has gathered at once.
-    fn carry_out(&mut self, batch: &mut Vec<Order>) -> Option<oneshot::Sender<()>> {
+    /// Writes a batch of queued rows at once.
+    fn write_batch(&mut self, batch: &mut Vec<WriterCommand>) -> Option<oneshot::Sender<()>> {
         let (mut rows, mut waiting, mut stopped) = (Vec::new(), Vec::new(), None);
         let now = self.clock.uptime();
         for order in batch.drain(..) {
             match order {
-                Order::Write(entry, done) => {
+                WriterCommand::Write(entry, done) => {
                     rows.extend(match entry {
-                        Entry::Row(row) => Some(row),
-                        Entry::Refused(row) => self.refusals.take(*row, now).as_ref().map(json),
+                        QueuedRow::Row(row) => Some(row),
+                        QueuedRow::Refused(row) => self.refusals.take(*row, now).as_ref().map(json),
                     });
                     waiting.extend(done);
                 }
-                Order::Stop(done) => stopped = Some(done),
+                WriterCommand::Stop(done) => stopped = Some(done),
             }
         }
         self.write(rows);
@@ -166,7 +166,7 @@ impl Writer {
     fn write(&mut self, rows: Vec<Vec<u8>>) {
         let dropped = self.dropped.swap(0, Ordering::Relaxed);
         if dropped > 0 {
-            self.lose(dropped, "more requests at a time than could be written");
+            self.record_loss(dropped, "more requests at a time than could be written");
         }
         self.check_open();
         if rows.is_empty() && self.lost.is_none() && self.altered.is_empty() {
@@ -174,39 +174,39 @@ impl Writer {
         }
         let now = self.clock.uptime();
         let count = rows.len() as u64;
-        if self.again.is_some_and(|again| now < again) {
-            self.lose(count, "");
+        if self.retry_at.is_some_and(|again| now < again) {
+            self.record_loss(count, "");
             return;
         }
         match self.try_write(&rows) {
             Ok(()) => {
                 let lost = self.lost.take();
-                if self.again.take().is_some() {
+                if self.retry_at.take().is_some() {
                     let lost = lost.map_or(0, |lost| lost.count);
                     tracing::info!(lost, "the audit log can be written again");
                 }
             }
             Err(error) => {
-                if self.again.is_none() {
+                if self.retry_at.is_none() {
                     let dir = self.dir.display();
                     tracing::error!(
                         "can't write the audit log in {dir}: {error}; requests are served without it \
                          until that works again"
                     );
                 }
-                self.again = Some(now + SYNC);
-                self.lose(count, &error.to_string());
+                self.retry_at = Some(now + SYNC_INTERVAL);
+                self.record_loss(count, &error.to_string());
             }
         }
     }
 
-    fn lose(&mut self, count: u64, why: &str) {
+    fn record_loss(&mut self, count: u64, why: &str) {
         if count == 0 {
             return;
         }
         self.metrics.audit_lost.with_label_values(&[DESTINATION]).inc_by(count);
         let now = Time(self.clock.now());
-        let new = || Lost { count: 0, from: now, until: now, why: why.to_owned() };
+        let new = || LostRows { count: 0, from: now, until: now, why: why.to_owned() };
         let lost = self.lost.get_or_insert_with(new);
         lost.count += count;
         lost.until = now;
@@ -215,7 +215,7 @@ impl Writer {
     fn try_write(&mut self, rows: &[Vec<u8>]) -> io::Result<()> {
         let mut open = match self.open.take() {
             Some(open) => open,
-            None => self.find()?,
+            None => self.open_active()?,
         };
         if open.bytes >= self.file_bytes {
             open = self.create(open.number + 1)?;
@@ -272,8 +272,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Opens the newest file behind its last row, or the next one.
-    fn find(&mut self) -> io::Result<Open> {
+    /// Opens the newest file to append after its last row, or creates the next one.
+    fn open_active(&mut self) -> io::Result<ActiveFile> {
         self.create_dir()?;
         let mut next = 1;
         for (number, path) in list(&self.dir)?.into_iter().rev() {
@@ -296,9 +296,9 @@ impl Writer {
             if is_newest && (number != self.written || self.altered.is_empty()) {
                 let file = Arc::new(File::options().read(true).append(true).open(&path)?);
                 let torn = text.get(end..).unwrap_or_default().to_vec();
-                self.note_closed(number)?;
+                self.record_closed_sizes(number)?;
                 let (bytes, lines) = (text.len() as u64, lines(&text));
-                return Ok(Open { number, file, bytes, lines, torn });
+                return Ok(ActiveFile { number, file, bytes, lines, torn });
             }
             break;
         }
@@ -310,9 +310,9 @@ impl Writer {
         DirBuilder::new().recursive(true).mode(0o700).create(&self.dir)
     }
 
-    /// Begins a file, and removes the oldest ones. By their numbers, so that `verify` knows which
-    /// have to be there.
-    fn create(&mut self, number: u64) -> io::Result<Open> {
+    /// Creates a file, and removes the oldest ones. They are selected by number, so that `verify`
+    /// knows which must exist.
+    fn create(&mut self, number: u64) -> io::Result<ActiveFile> {
         let created = create_file(&path(&self.dir, number));
         // Also after a failure: the disk may be full.
         for (old, path) in list(&self.dir)? {
@@ -322,12 +322,12 @@ impl Writer {
             }
         }
         let file = Arc::new(created?);
-        self.note_closed(number)?;
+        self.record_closed_sizes(number)?;
         self.unsynced.push(file.clone());
-        Ok(Open { number, file, bytes: 0, lines: 0, torn: Vec::new() })
+        Ok(ActiveFile { number, file, bytes: 0, lines: 0, torn: Vec::new() })
     }
 
-    /// Syncs in the background, unless that is still going on.
+    /// Syncs in the background, unless a sync is still in progress.
     fn sync(&mut self) {
         if self.unsynced.is_empty() || self.syncing.as_ref().is_some_and(|last| !last.is_finished())
         {

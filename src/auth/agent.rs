@@ -1,4 +1,5 @@
-//! The membership of agents and proxies: joins with a token, keeps its certificate, and renews it all the time.
+//! The membership of agents and proxies: joins with a token, stores the certificate, and renews it
+//! periodically.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -16,12 +17,12 @@ use crate::model::access::MemberId;
 use crate::net::SharedNet;
 
 /// Interval of renewals. Certificates are valid much longer: an agent may be cut off meanwhile.
-pub fn renew_every() -> Duration {
+pub fn renewal_interval() -> Duration {
     Duration::from_millis(fault::number("CERTIFICATE_RENEW_MS", CERTIFICATE_RENEW_MS))
 }
 
-/// The credentials in the data directory of an agent or proxy; in a new one, those that its join token
-/// buys.
+/// The credentials in the data directory of an agent or proxy; in a new directory, those obtained
+/// with its join token.
 ///
 /// # Errors
 /// See [`JoinError`].
@@ -33,7 +34,7 @@ pub async fn join_as(
     clock: &SharedClock,
 ) -> Result<Credentials, JoinError> {
     let known = read_member(dir)?;
-    let known = known.map(|(chain, key)| Credentials::of_chain(chain, &key, clock.clone()));
+    let known = known.map(|(chain, key)| Credentials::from_chain(chain, &key, clock.clone()));
     let known = known.transpose()?;
     let Some(token) = &config.token else {
         let servers = || config.servers.join(",");
@@ -50,10 +51,10 @@ pub async fn join_as(
     }
     let key = MemberKey::generate()?;
     let joining = join::admit(net, &config.servers, token, &member, &key, clock);
-    match (join::within(valid.is_some(), joining).await, valid) {
+    match (join::with_rejoin_timeout(valid.is_some(), joining).await, valid) {
         (Ok(chain), _) => {
             write_member(dir, &chain, &key, used)?;
-            Ok(Credentials::of_chain(chain, &key, clock.clone())?)
+            Ok(Credentials::from_chain(chain, &key, clock.clone())?)
         }
         (Err(error), Some(known)) => {
             tracing::warn!("{member} goes on with the certificate that it has: {error}");
@@ -63,8 +64,8 @@ pub async fn join_as(
     }
 }
 
-/// Renews the certificate again and again, until cancelled.
-pub async fn keep_renewed(
+/// Renews the certificate periodically, until cancelled.
+pub async fn renewal_loop(
     credentials: Credentials,
     dir: PathBuf,
     members: SharedNet,
@@ -73,14 +74,14 @@ pub async fn keep_renewed(
 ) {
     let mut failed = false;
     loop {
-        let every = renew_every();
+        let every = renewal_interval();
         // Not all agents at once.
         let part = clock.random() % 1000;
         tokio::time::sleep(every / 2 + every.mul_f64(part as f64 / 2000.0)).await;
         let renewed = async {
             let key = MemberKey::generate().map_err(|error| error.to_string())?;
             let chain = join::renew(&members, &servers(), &key).await?;
-            let new = Credentials::of_chain(chain.clone(), &key, clock.clone())
+            let new = Credentials::from_chain(chain.clone(), &key, clock.clone())
                 .map_err(|error| error.to_string())?;
             credentials.replace(&new);
             let token = joined_with(&dir);

@@ -1,4 +1,8 @@
 //! The cluster's certificate authority: signs certificates for its members.
+//!
+//! Certificates last 30 days and are renewed every hour. Revocation is a number in the state, so
+//! they need not be short-lived, and an agent may be cut off for weeks. The hour bounds how long
+//! members take to follow a new authority, which the previous one has signed too.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -12,7 +16,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use x509_parser::oid_registry::OID_X509_EXT_AUTHORITY_KEY_IDENTIFIER;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
-use super::identity::Identity;
+use super::identity::MemberIdentity;
 use super::keyring::{Keyring, KeyringError, random};
 use super::secret::digest;
 use crate::fault;
@@ -20,10 +24,10 @@ use crate::limits::{AUTHORITY_MS, CERTIFICATE_MS};
 use crate::model::access::{self, Digest, MemberRole};
 use crate::model::time::Timestamp;
 
-/// What the authority's key is sealed for.
+/// The purpose for which the authority's key is sealed.
 const PURPOSE: &str = "certificate authority";
 /// Certificates are valid from a while before they were signed, since clocks differ.
-const BEFORE_MS: u64 = 60 * 60 * 1000;
+const BACKDATE_MS: u64 = 60 * 60 * 1000;
 /// The longest common name (RFC 5280, A.1). Clients read host names from the alternative names.
 const COMMON_NAME_BYTES: usize = 64;
 
@@ -44,15 +48,15 @@ pub fn certificate_ms() -> u64 {
 }
 
 /// An authority that can sign.
-pub struct Authority {
+pub struct CertificateAuthority {
     key: KeyPair,
     certificate: CertificateDer<'static>,
-    /// The same, signed by its predecessor.
-    crossed: Option<CertificateDer<'static>>,
+    /// The same, cross-signed by the previous authority.
+    cross_signed: Option<CertificateDer<'static>>,
     created_at: Timestamp,
 }
 
-impl std::fmt::Debug for Authority {
+impl std::fmt::Debug for CertificateAuthority {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_tuple("Authority").field(&self.fingerprint()).finish()
     }
@@ -74,40 +78,42 @@ fn serial() -> Result<SerialNumber, KeyringError> {
 fn new_key() -> Result<KeyPair, AuthorityError> {
     /// What PKCS #8 has before such a key (RFC 8410).
     const HEAD: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
-    Ok(match crate::clock::is_seeded() {
-        true => KeyPair::try_from([HEAD, &random::<32>()?].concat())?,
-        false => KeyPair::generate()?,
+    Ok(if crate::clock::is_seeded() {
+        KeyPair::try_from([HEAD, &random::<32>()?].concat())?
+    } else {
+        KeyPair::generate()?
     })
 }
 
-impl Authority {
+impl CertificateAuthority {
     /// A new authority for a new cluster.
     ///
     /// # Errors
     /// See [`AuthorityError`].
-    pub fn found(now: Timestamp) -> Result<Self, AuthorityError> {
+    pub fn generate(now: Timestamp) -> Result<Self, AuthorityError> {
         let key = new_key()?;
         let certificate = ca_params(&key, now)?.self_signed(&key)?.der().clone();
-        Ok(Self { key, certificate, crossed: None, created_at: now })
+        Ok(Self { key, certificate, cross_signed: None, created_at: now })
     }
 
-    /// A new authority that takes over from this one, which signs it too: whoever only knows this
-    /// one accepts the other's certificates.
+    /// A new authority that replaces this one and is cross-signed by it, so that members that only
+    /// trust this one accept the new one's certificates.
     ///
     /// # Errors
     /// See [`AuthorityError`].
-    pub fn succeed(&self, now: Timestamp) -> Result<Self, AuthorityError> {
-        // Their creation tells authorities apart. This one may be dated by a clock that was ahead.
+    pub fn rotate(&self, now: Timestamp) -> Result<Self, AuthorityError> {
+        // The creation time identifies an authority. This one may be dated by a clock that was
+        // ahead.
         let now = Timestamp(now.0 + u64::from(now == self.created_at));
         let key = new_key()?;
         let params = ca_params(&key, now)?;
         let certificate = params.self_signed(&key)?.der().clone();
-        let crossed = self.cross(params, &key)?;
-        Ok(Self { key, certificate, crossed: Some(crossed), created_at: now })
+        let crossed = self.cross_sign(params, &key)?;
+        Ok(Self { key, certificate, cross_signed: Some(crossed), created_at: now })
     }
 
-    /// Signs the certificate of its successor.
-    fn cross(
+    /// Cross-signs the certificate of the next authority.
+    fn cross_sign(
         &self,
         mut params: CertificateParams,
         key: &KeyPair,
@@ -124,7 +130,7 @@ impl Authority {
     pub fn sealed(&self, keyring: &Keyring) -> Result<access::Authority, AuthorityError> {
         Ok(access::Authority {
             certificate: self.certificate.to_vec(),
-            crossed: self.crossed.as_ref().map(|crossed| crossed.to_vec()).unwrap_or_default(),
+            crossed: self.cross_signed.as_ref().map(|crossed| crossed.to_vec()).unwrap_or_default(),
             sealed_key: keyring.seal(PURPOSE, self.key.serialized_der())?,
             created_at: self.created_at,
             trusted_until: None,
@@ -141,7 +147,7 @@ impl Authority {
         Ok(Self {
             key: KeyPair::try_from(key.as_slice())?,
             certificate: sealed.certificate.clone().into(),
-            crossed: crossed.map(|crossed| crossed.clone().into()),
+            cross_signed: crossed.map(|crossed| crossed.clone().into()),
             created_at: sealed.created_at,
         })
     }
@@ -155,8 +161,7 @@ impl Authority {
         Ok(Issuer::from_ca_cert_der(&self.certificate, &self.key)?)
     }
 
-    /// Signs a certificate for a public key with which a proxy shows itself as a host. It makes nobody a
-    /// member.
+    /// Signs a certificate with which a proxy serves a host name. It grants no membership.
     ///
     /// # Errors
     /// The key or the name is invalid.
@@ -185,7 +190,7 @@ impl Authority {
         params.serial_number = Some(serial()?);
         // Also adds the subject key identifier.
         params.is_ca = IsCa::ExplicitNoCa;
-        params.not_before = date(now.0.saturating_sub(BEFORE_MS)).into();
+        params.not_before = date(now.0.saturating_sub(BACKDATE_MS)).into();
         params.not_after = date(now.0.saturating_add(certificate_ms())).into();
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
@@ -201,13 +206,13 @@ impl Authority {
     pub fn sign(
         &self,
         public_key: &[u8],
-        identity: &Identity,
+        identity: &MemberIdentity,
         names: &[String],
         now: Timestamp,
     ) -> Result<CertificateDer<'static>, AuthorityError> {
         let public_key = SubjectPublicKeyInfo::from_der(public_key)?;
         let role = identity.member.role;
-        let mut all = vec![Identity::role_name(role).to_owned()];
+        let mut all = vec![MemberIdentity::role_name(role).to_owned()];
         all.extend(names.iter().filter(|name| !name.is_empty()).cloned());
         all.dedup();
         let mut params = self.params(all, &identity.member.name, now)?;
@@ -222,22 +227,22 @@ impl Authority {
     }
 }
 
-/// The trusted authorities, newest first, with crossed certificates that strict clients accept: those
-/// of release 0.2.0 have no authority key identifier, and are signed again.
-pub fn with_strict_crossings(
+/// The trusted authorities, newest first, with cross-signed certificates that strict clients
+/// accept: those of release 0.2.0 have no authority key identifier, and are signed again.
+pub fn with_strict_cross_signatures(
     mut trusted: Vec<access::Authority>,
     keyring: &Keyring,
 ) -> Vec<access::Authority> {
     for at in 1..trusted.len() {
         // Without the predecessor's key, the stored one still serves all other clients.
-        if let Some(crossed) = crossed_again(&trusted[at - 1], &trusted[at], keyring) {
+        if let Some(crossed) = cross_sign_again(&trusted[at - 1], &trusted[at], keyring) {
             trusted[at - 1].crossed = crossed.to_vec();
         }
     }
     trusted
 }
 
-fn crossed_again(
+fn cross_sign_again(
     new: &access::Authority,
     old: &access::Authority,
     keyring: &Keyring,
@@ -246,11 +251,14 @@ fn crossed_again(
     let (_, predecessor) = X509Certificate::from_der(&old.certificate).ok()?;
     let identifier = stored.get_extension_unique(&OID_X509_EXT_AUTHORITY_KEY_IDENTIFIER).ok()?;
     (identifier.is_none() && stored.issuer() == predecessor.subject()).then_some(())?;
-    let (new, old) = (Authority::open(new, keyring).ok()?, Authority::open(old, keyring).ok()?);
+    let (new, old) = (
+        CertificateAuthority::open(new, keyring).ok()?,
+        CertificateAuthority::open(old, keyring).ok()?,
+    );
     let mut params = ca_params(&new.key, new.created_at).ok()?;
     params.not_before = stored.validity().not_before.to_datetime();
     params.not_after = stored.validity().not_after.to_datetime();
-    old.cross(params, &new.key).ok()
+    old.cross_sign(params, &new.key).ok()
 }
 
 fn ca_params(key: &KeyPair, now: Timestamp) -> Result<CertificateParams, AuthorityError> {
@@ -263,7 +271,7 @@ fn ca_params(key: &KeyPair, now: Timestamp) -> Result<CertificateParams, Authori
     params.serial_number = Some(serial()?);
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::DigitalSignature];
-    params.not_before = date(now.0.saturating_sub(BEFORE_MS)).into();
+    params.not_before = date(now.0.saturating_sub(BACKDATE_MS)).into();
     params.not_after = date(now.0.saturating_add(AUTHORITY_MS)).into();
     Ok(params)
 }
@@ -289,7 +297,7 @@ impl MemberKey {
     /// Reads a key from its PKCS #8 encoding.
     ///
     /// # Errors
-    /// It is none.
+    /// The encoding is not valid.
     pub fn from_der(der: &[u8]) -> Result<Self, AuthorityError> {
         Ok(Self(KeyPair::try_from(der)?))
     }
@@ -305,15 +313,15 @@ impl MemberKey {
     }
 }
 
-/// The chain that a member shows: its certificate, then those that lead from the authority to its
-/// predecessors, as long as these are trusted, and the authorities themselves, by which a host with
-/// a join token recognizes the cluster. `trusted` has the one that signs first.
+/// The chain that a member presents: its certificate, the cross-signed certificates that lead to
+/// earlier authorities as long as these are trusted, and the authorities themselves, by which a
+/// host with a join token recognizes the cluster. The signing authority is first in `trusted`.
 pub fn chain(
     own: CertificateDer<'static>,
     trusted: &[access::Authority],
 ) -> Vec<CertificateDer<'static>> {
     let mut chain = vec![own];
-    // The oldest has nobody left who would need its crossed certificate.
+    // No trusted authority is older than the oldest, so its crossed certificate is not needed.
     for authority in trusted.split_last().map_or(&[][..], |(_, newer)| newer) {
         if !authority.crossed.is_empty() {
             chain.push(authority.crossed.clone().into());

@@ -1,5 +1,5 @@
-//! The claims of a token and of UserInfo: the user and the groups in them, in the shapes that
-//! providers send, and what a refusal says of them.
+//! The claims of a token and of UserInfo: extracts the user and the groups from the forms that
+//! providers send, and describes the claims in refusals.
 //!
 //! Never shows the value of a claim that the issuer's settings don't name.
 
@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value};
 
-use crate::model::issuer::{Provider, User};
+use crate::model::issuer::{OidcProvider, User};
 use crate::model::name::IssuerName;
 use crate::model::role::{is_plain, matches};
 
@@ -18,7 +18,7 @@ const VALUE_CHARS: usize = 100;
 /// Levels of nested claims that a message names.
 const LEVELS: usize = 3;
 /// Claims of the protocol, which a message names last.
-const USUAL: [&str; 14] = [
+const STANDARD_CLAIMS: [&str; 14] = [
     "acr",
     "amr",
     "at_hash",
@@ -35,11 +35,11 @@ const USUAL: [&str; 14] = [
     "sid",
 ];
 
-/// What an issuer says of a user.
+/// An issuer's claims about a user.
 #[derive(Debug, Clone)]
 pub struct Claims {
     token: Value,
-    /// Counts for the claims that the token lacks.
+    /// The fallback for claims that the token lacks.
     user_info: Value,
 }
 
@@ -49,7 +49,7 @@ impl From<Map<String, Value>> for Claims {
     }
 }
 
-/// A text from outside for a message: on one line, in quotes, and shortened.
+/// Formats an untrusted text for a message: on one line, in quotes, and shortened.
 pub fn quoted(text: &str) -> String {
     format!("{:?}", shortened(text, VALUE_CHARS))
 }
@@ -62,7 +62,7 @@ pub(super) fn shortened(text: &str, chars: usize) -> String {
 }
 
 /// The first items for a message, and how many follow.
-pub fn listed(items: impl IntoIterator<Item = String>) -> String {
+pub fn format_list(items: impl IntoIterator<Item = String>) -> String {
     let mut items = items.into_iter();
     let Some(mut text) = items.next() else { return "nothing".to_owned() };
     while let Some(item) = items.next() {
@@ -101,7 +101,8 @@ fn found_in<'v>(claims: &'v Value, name: &str) -> Vec<&'v Value> {
     if found.is_empty() { claims.pointer(name).into_iter().collect() } else { found }
 }
 
-/// A value as texts. Those of an object are its keys, unless a key's value denies it.
+/// A value as strings. For an object these are its keys, except those whose value is null, false or
+/// 0.
 fn texts_of(value: &Value) -> Vec<String> {
     match value {
         Value::String(text) => vec![text.clone()],
@@ -149,7 +150,7 @@ impl Claims {
     }
 
     /// Whether a claim that the settings name has no value.
-    pub fn lacks_any(&self, provider: &Provider) -> bool {
+    pub fn lacks_any(&self, provider: &OidcProvider) -> bool {
         let named = [&provider.user_claim, &provider.groups_claim].into_iter();
         named.chain(provider.require.keys()).any(|name| self.values(name).is_empty())
     }
@@ -173,8 +174,10 @@ impl Claims {
         add_paths(&self.token, "", LEVELS, &mut all);
         add_paths(&self.user_info, "", LEVELS, &mut all);
         let mut all = Vec::from_iter(all);
-        all.sort_by_key(|name| (USUAL.contains(&name.as_str()), name.matches('.').count()));
-        format!("claims received: {}", listed(all))
+        all.sort_by_key(|name| {
+            (STANDARD_CLAIMS.contains(&name.as_str()), name.matches('.').count())
+        });
+        format!("claims received: {}", format_list(all))
     }
 
     /// Whether the provider has a claim, but only refers to it: Entra ID does beyond 200 groups.
@@ -187,12 +190,12 @@ impl Claims {
         self.values(name).is_empty() && (refers(&self.token) || refers(&self.user_info))
     }
 
-    /// What a claim has or why it has nothing, as a part of a message.
+    /// The value of a claim, or why it has none, as a part of a message.
     pub fn describe(&self, name: &str) -> String {
         let texts = self.texts(name);
         let has_come = |claims| !found_in(claims, name).is_empty();
         if !texts.is_empty() {
-            format!("claim {name} has {}", listed(texts.iter().map(|text| quoted(text))))
+            format!("claim {name} has {}", format_list(texts.iter().map(|text| quoted(text))))
         } else if self.is_left_out(name) {
             format!("claim {name} was left out by the provider for its size")
         } else if has_come(&self.token) || has_come(&self.user_info) {
@@ -206,7 +209,7 @@ impl Claims {
     ///
     /// # Errors
     /// What is wrong, as the end of a sentence about the token.
-    pub fn user(&self, issuer: &IssuerName, provider: &Provider) -> Result<User, String> {
+    pub fn user(&self, issuer: &IssuerName, provider: &OidcProvider) -> Result<User, String> {
         let came = |claim| format!("{}; {}", self.describe(claim), self.names());
         for (claim, pattern) in &provider.require {
             if !self.texts(claim).iter().any(|value| matches(pattern, value)) {

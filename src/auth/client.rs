@@ -19,7 +19,7 @@ use super::authority::to_pem;
 use super::credentials::{CredentialsError, provider, verifier};
 use super::members::server_name;
 
-/// A text without a certificate.
+/// Why a text has no usable certificates.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AuthoritiesError {
     /// It has none.
@@ -50,7 +50,6 @@ impl Authorities {
         Ok(Self(certificates))
     }
 
-    /// The certificates.
     pub fn certificates(&self) -> &[CertificateDer<'static>] {
         &self.0
     }
@@ -71,8 +70,8 @@ impl Authorities {
 /// The certificates can't be used.
 pub fn config(authorities: Option<&Authorities>) -> Result<ClientConfig, CredentialsError> {
     let judge = match authorities {
-        Some(authorities) => Judge::Cluster(verifier(&authorities.0)?, authorities.clone()),
-        None => Judge::Host(OnceLock::new()),
+        Some(authorities) => TrustRoots::Cluster(verifier(&authorities.0)?, authorities.clone()),
+        None => TrustRoots::Host(OnceLock::new()),
     };
     let provider = provider();
     let algorithms = provider.signature_verification_algorithms;
@@ -80,21 +79,21 @@ pub fn config(authorities: Option<&Authorities>) -> Result<ClientConfig, Credent
         .with_safe_default_protocol_versions()
         .map_err(CredentialsError::new)?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(Verifier { judge, algorithms }))
+        .with_custom_certificate_verifier(Arc::new(ApiServerVerifier { roots: judge, algorithms }))
         .with_no_client_auth();
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     Ok(config)
 }
 
 #[derive(Debug)]
-enum Judge {
+enum TrustRoots {
     Cluster(Arc<dyn ServerCertVerifier>, Authorities),
     Host(OnceLock<Result<HostVerifier, TlsError>>),
 }
 
 #[derive(Debug)]
-struct Verifier {
-    judge: Judge,
+struct ApiServerVerifier {
+    roots: TrustRoots,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
@@ -123,7 +122,7 @@ fn verify_trusted(
     Ok(ServerCertVerified::assertion())
 }
 
-impl ServerCertVerifier for Verifier {
+impl ServerCertVerifier for ApiServerVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -132,12 +131,12 @@ impl ServerCertVerifier for Verifier {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, TlsError> {
-        let cluster = match &self.judge {
-            Judge::Cluster(_, trusted) if trusted.0.iter().any(|one| one == end_entity) => {
+        let cluster = match &self.roots {
+            TrustRoots::Cluster(_, trusted) if trusted.0.iter().any(|one| one == end_entity) => {
                 return verify_trusted(end_entity, name, now);
             }
-            Judge::Cluster(cluster, _) => cluster,
-            Judge::Host(host) => {
+            TrustRoots::Cluster(cluster, _) => cluster,
+            TrustRoots::Host(host) => {
                 let host = host.get_or_init(|| HostVerifier::new(provider()));
                 let host = host.as_ref().map_err(Clone::clone)?;
                 return host.verify_server_cert(end_entity, intermediates, name, ocsp, now);
@@ -188,10 +187,10 @@ mod tests {
     use tokio_rustls::{TlsAcceptor, TlsConnector};
 
     use super::*;
-    use crate::authority::{Authority, MemberKey};
+    use crate::authority::{CertificateAuthority, MemberKey};
     use crate::clock::{Clock as _, SystemClock};
     use crate::credentials::Credentials;
-    use crate::identity::Identity;
+    use crate::identity::MemberIdentity;
     use crate::keyring::Keyring;
     use crate::model::access::MemberRole;
     use crate::web::{WebCertificate, acceptor};
@@ -199,11 +198,11 @@ mod tests {
     /// An authority's text, and an acceptor with a certificate that it has signed.
     fn cluster(role: MemberRole) -> (String, TlsAcceptor) {
         let now = SystemClock.now();
-        let authority = Authority::found(now).unwrap();
+        let authority = CertificateAuthority::generate(now).unwrap();
         let sealed = authority.sealed(&Keyring::create().unwrap()).unwrap();
         let key = MemberKey::generate().unwrap();
         let names = ["s1.example".to_owned()];
-        let identity = Identity::new(role, "s1", 1);
+        let identity = MemberIdentity::new(role, "s1", 1);
         let own = authority.sign(&key.public(), &identity, &names, now).unwrap();
         let text = to_pem(&sealed.certificate);
         let credentials = Credentials::new(own, &key, &[sealed], SystemClock::shared()).unwrap();

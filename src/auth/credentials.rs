@@ -1,4 +1,5 @@
-//! What a running member shows and whom it trusts. Renewals replace both while connections go on.
+//! The certificate of a running member and the authorities that it trusts. Renewals replace both
+//! while connections continue.
 
 use std::sync::{Arc, PoisonError, RwLock};
 
@@ -16,7 +17,7 @@ use rustls::{
 };
 
 use super::authority::{MemberKey, chain};
-use super::identity::{Identity, is_root, validity, written};
+use super::identity::{MemberIdentity, format_time, is_root, validity};
 use crate::clock::SharedClock;
 use crate::model::access;
 use crate::model::time::Timestamp;
@@ -36,17 +37,17 @@ fn unusable(error: impl ToString) -> CredentialsError {
     CredentialsError::new(error)
 }
 
-/// The process's clock, by which certificates are judged.
+/// The process's clock, against which certificates are validated.
 #[derive(Debug, Clone)]
-pub(super) struct Time(pub(super) SharedClock);
+pub(super) struct TlsClock(pub(super) SharedClock);
 
-impl Time {
+impl TlsClock {
     pub(super) fn now(&self) -> UnixTime {
         UnixTime::since_unix_epoch(std::time::Duration::from_millis(self.0.now().0))
     }
 }
 
-impl TimeProvider for Time {
+impl TimeProvider for TlsClock {
     fn current_time(&self) -> Option<UnixTime> {
         Some(self.now())
     }
@@ -56,40 +57,40 @@ pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
-/// The certificates of a member, and what follows from them.
+/// The certificates of a member, and the TLS configuration built from them.
 #[derive(Debug)]
-struct Live {
-    identity: Identity,
-    ends: Timestamp,
-    begins: Timestamp,
+struct CurrentCredentials {
+    identity: MemberIdentity,
+    not_after: Timestamp,
+    not_before: Timestamp,
     own: Arc<CertifiedKey>,
     client: Arc<ClientConfig>,
     server: Arc<ServerConfig>,
-    judge: Arc<dyn ClientCertVerifier>,
+    client_verifier: Arc<dyn ClientCertVerifier>,
     trusted: Vec<CertificateDer<'static>>,
 }
 
 /// Shared by everything that opens or accepts connections.
 #[derive(Debug, Clone)]
 pub struct Credentials {
-    live: Arc<RwLock<Arc<Live>>>,
+    live: Arc<RwLock<Arc<CurrentCredentials>>>,
     clock: SharedClock,
 }
 
-/// Whose certificate a connection has shown.
+/// The result of verifying the certificate that a connection has presented.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Shown {
-    /// None.
+pub enum PresentedCertificate {
+    /// No certificate.
     Nothing,
-    /// One of this cluster.
-    Member(Identity),
-    /// One that is refused, and why.
+    /// A valid certificate of this cluster.
+    Member(MemberIdentity),
+    /// A refused certificate, with the reason.
     Refused(String),
 }
 
 impl Credentials {
-    /// The credentials of a member with this certificate, which trusts `authorities`, the one that
-    /// signs first.
+    /// The credentials of a member with this certificate, which trusts `authorities`; the signing
+    /// authority is first.
     ///
     /// # Errors
     /// The certificates can't be used.
@@ -99,14 +100,14 @@ impl Credentials {
         authorities: &[access::Authority],
         clock: SharedClock,
     ) -> Result<Self, CredentialsError> {
-        Self::of_chain(chain(own, authorities), key, clock)
+        Self::from_chain(chain(own, authorities), key, clock)
     }
 
     /// The same for a member that was given its chain, which includes the trusted authorities.
     ///
     /// # Errors
     /// The certificates can't be used.
-    pub fn of_chain(
+    pub fn from_chain(
         chain: Vec<CertificateDer<'static>>,
         key: &MemberKey,
         clock: SharedClock,
@@ -122,19 +123,19 @@ impl Credentials {
         *self.live.write().unwrap_or_else(PoisonError::into_inner) = other;
     }
 
-    fn live(&self) -> Arc<Live> {
+    fn live(&self) -> Arc<CurrentCredentials> {
         self.live.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Who this process is.
-    pub fn identity(&self) -> Identity {
+    /// The identity of this process.
+    pub fn identity(&self) -> MemberIdentity {
         self.live().identity.clone()
     }
 
     /// From when to when its certificate is valid.
     pub fn validity(&self) -> (Timestamp, Timestamp) {
         let live = self.live();
-        (live.begins, live.ends)
+        (live.not_before, live.not_after)
     }
 
     /// The certificates of the trusted authorities.
@@ -154,17 +155,23 @@ impl Credentials {
         self.live().own.clone()
     }
 
-    /// Judges the certificates that the other side of a connection has shown.
-    pub(super) fn judge(&self, shown: Option<&[CertificateDer<'_>]>) -> Shown {
+    /// Verifies the certificates that the peer of a connection has presented.
+    pub(super) fn verify_peer(&self, shown: Option<&[CertificateDer<'_>]>) -> PresentedCertificate {
         let Some((own, between)) = shown.and_then(<[_]>::split_first) else {
-            return Shown::Nothing;
+            return PresentedCertificate::Nothing;
         };
-        let Some(identity) = Identity::of(own) else {
-            return Shown::Refused("the certificate is not one of an orch cluster".to_owned());
+        let Some(identity) = MemberIdentity::of(own) else {
+            return PresentedCertificate::Refused(
+                "the certificate is not one of an orch cluster".to_owned(),
+            );
         };
         let member = &identity.member;
-        match self.live().judge.verify_client_cert(own, between, Time(self.clock.clone()).now()) {
-            Ok(_) => Shown::Member(identity),
+        match self.live().client_verifier.verify_client_cert(
+            own,
+            between,
+            TlsClock(self.clock.clone()).now(),
+        ) {
+            Ok(_) => PresentedCertificate::Member(identity),
             Err(rustls::Error::InvalidCertificate(
                 CertificateError::ExpiredContext { .. }
                 | CertificateError::NotValidYetContext { .. }
@@ -172,17 +179,17 @@ impl Credentials {
                 | CertificateError::NotValidYet,
             )) => {
                 let (from, to) = validity(own).unwrap_or_default();
-                Shown::Refused(format!(
+                PresentedCertificate::Refused(format!(
                     "the certificate of {member} is valid from {} to {}, and this server's clock \
                      says {}; set the clocks, or join again with a new token: orch token join \
                      --role {}",
-                    written(from),
-                    written(to),
-                    written(self.clock.now()),
+                    format_time(from),
+                    format_time(to),
+                    format_time(self.clock.now()),
                     member.role,
                 ))
             }
-            Err(_) => Shown::Refused(format!(
+            Err(_) => PresentedCertificate::Refused(format!(
                 "the certificate of {member} was signed by another cluster, or by an authority \
                  that was replaced; join with a new token: orch token join --role {}",
                 member.role
@@ -212,15 +219,15 @@ fn live(
     key: &MemberKey,
     trusted: Vec<CertificateDer<'static>>,
     clock: &SharedClock,
-) -> Result<Live, CredentialsError> {
+) -> Result<CurrentCredentials, CredentialsError> {
     let own = chain.first().ok_or_else(|| unusable("there is none"))?;
-    let identity = Identity::of(own).ok_or_else(|| unusable("it names no member"))?;
+    let identity = MemberIdentity::of(own).ok_or_else(|| unusable("it names no member"))?;
     let (begins, ends) = validity(own).ok_or_else(|| unusable("it can't be read"))?;
     let provider = provider();
     let signing = provider.key_provider.load_private_key(key.private()).map_err(unusable)?;
     let certified = Arc::new(CertifiedKey::new(chain, signing));
     certified.keys_match().map_err(unusable)?;
-    let time = Arc::new(Time(clock.clone()));
+    let time = Arc::new(TlsClock(clock.clone()));
     let versions = [&rustls::version::TLS13];
 
     let mut client = ClientConfig::builder_with_details(provider.clone(), time.clone())
@@ -240,29 +247,29 @@ fn live(
     let mut server = ServerConfig::builder_with_details(provider, time)
         .with_protocol_versions(&versions)
         .map_err(unusable)?
-        .with_client_cert_verifier(Arc::new(Noted(judge.clone())))
+        .with_client_cert_verifier(Arc::new(DeferredVerifier(judge.clone())))
         .with_cert_resolver(Arc::new(rustls::sign::SingleCertAndKey::from(certified.clone())));
     // A resumed session would bring back an old certificate without a look at it.
     server.session_storage = Arc::new(NoServerSessionStorage {});
     server.send_tls13_tickets = 0;
-    Ok(Live {
+    Ok(CurrentCredentials {
         identity,
-        begins,
-        ends,
+        not_before: begins,
+        not_after: ends,
         own: certified,
         client: Arc::new(client),
         server: Arc::new(server),
-        judge,
+        client_verifier: judge,
         trusted,
     })
 }
 
-/// Lets every client finish its handshake: its certificate is judged right after it, so that one
-/// that is refused is told why. Whether it has the certificate's key is checked here.
+/// Lets every client finish its handshake: its certificate is verified right after it, so that a
+/// refused client gets the reason. Possession of the certificate's key is checked here.
 #[derive(Debug)]
-struct Noted(Arc<dyn ClientCertVerifier>);
+struct DeferredVerifier(Arc<dyn ClientCertVerifier>);
 
-impl ClientCertVerifier for Noted {
+impl ClientCertVerifier for DeferredVerifier {
     fn client_auth_mandatory(&self) -> bool {
         false
     }

@@ -1,4 +1,4 @@
-//! Who may call what over gRPC: one table for all methods, checked before any service sees the
+//! Authorization of gRPC calls: one table for all methods, checked before any service sees the
 //! request.
 
 use std::fmt;
@@ -11,111 +11,111 @@ use tonic::Status;
 use tonic::body::Body;
 use tower::{Layer, Service};
 
-use super::credentials::Shown;
-use super::identity::Identity;
-use super::members::Caller;
+use super::credentials::PresentedCertificate;
+use super::identity::MemberIdentity;
+use super::members::GrpcCaller;
 use crate::model::access::MemberRole;
 use crate::rpc::RETIRED;
 
-/// Who may call a method.
+/// The callers that may use a method.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Who {
+enum AllowedCallers {
     /// Also a host that is not a member yet.
     Anybody,
     /// Members of any role.
     Members,
     /// Members of this role.
     Only(MemberRole),
-    /// Those that measure: agents and proxies.
+    /// Members that send measurements: agents and proxies.
     Measuring,
 }
 
 /// Every method of `proto/orch.proto`.
-const METHODS: &[(&str, Who)] = &[
-    ("/orch.v1.Raft/Vote", Who::Only(MemberRole::Server)),
-    ("/orch.v1.Raft/PreVote", Who::Only(MemberRole::Server)),
-    ("/orch.v1.Raft/Append", Who::Only(MemberRole::Server)),
-    ("/orch.v1.Raft/Snapshot", Who::Only(MemberRole::Server)),
-    ("/orch.v1.Raft/TransferLeader", Who::Only(MemberRole::Server)),
-    ("/orch.v1.Cluster/Join", Who::Only(MemberRole::Server)),
-    ("/orch.v1.Cluster/Propose", Who::Only(MemberRole::Server)),
-    ("/orch.v1.Cluster/ReadIndex", Who::Only(MemberRole::Server)),
-    ("/orch.v1.Cluster/Ask", Who::Only(MemberRole::Server)),
-    ("/orch.v1.Cluster/Status", Who::Only(MemberRole::Server)),
-    ("/orch.v1.Cluster/RemoveServer", Who::Only(MemberRole::Server)),
-    ("/orch.v1.Cluster/TransferLeadership", Who::Only(MemberRole::Server)),
-    ("/orch.v1.ZooKeeper/TouchSessions", Who::Only(MemberRole::Server)),
-    ("/orch.v1.Admission/Admit", Who::Anybody),
-    ("/orch.v1.Admission/Renew", Who::Members),
-    ("/orch.v1.Admission/Keys", Who::Only(MemberRole::Server)),
-    ("/orch.v1.Endpoints/Follow", Who::Members),
-    ("/orch.v1.Proxies/Certificates", Who::Only(MemberRole::Proxy)),
-    ("/orch.v1.Proxies/Certify", Who::Only(MemberRole::Proxy)),
-    ("/orch.v1.Proxies/Report", Who::Only(MemberRole::Proxy)),
-    ("/orch.v1.Files/Keep", Who::Only(MemberRole::Agent)),
-    ("/orch.v1.Files/Fetch", Who::Only(MemberRole::Agent)),
-    ("/orch.v1.FileCopies/Locate", Who::Only(MemberRole::Server)),
-    ("/orch.v1.FileCopies/List", Who::Only(MemberRole::Server)),
-    ("/orch.v1.FileCopies/Read", Who::Only(MemberRole::Server)),
-    ("/orch.v1.FileCopies/Replicate", Who::Only(MemberRole::Server)),
-    ("/orch.v1.Secrets/Open", Who::Only(MemberRole::Agent)),
-    ("/orch.v1.Secrets/Identify", Who::Only(MemberRole::Agent)),
-    ("/orch.v1.Secrets/Exchange", Who::Only(MemberRole::Server)),
-    ("/orch.v1.History/Push", Who::Measuring),
-    ("/orch.v1.History/Select", Who::Only(MemberRole::Server)),
-    ("/orch.v1.Agents/Attach", Who::Only(MemberRole::Agent)),
-    ("/orch.v1.Agents/Session", Who::Only(MemberRole::Agent)),
-    ("/orch.v1.Agents/Relay", Who::Only(MemberRole::Server)),
-    ("/orch.v1.Agents/Usage", Who::Only(MemberRole::Server)),
-    ("/orch.v1.Agents/Removable", Who::Only(MemberRole::Agent)),
+const METHODS: &[(&str, AllowedCallers)] = &[
+    ("/orch.v1.Raft/Vote", AllowedCallers::Only(MemberRole::Server)),
+    ("/orch.v1.Raft/PreVote", AllowedCallers::Only(MemberRole::Server)),
+    ("/orch.v1.Raft/Append", AllowedCallers::Only(MemberRole::Server)),
+    ("/orch.v1.Raft/Snapshot", AllowedCallers::Only(MemberRole::Server)),
+    ("/orch.v1.Raft/TransferLeader", AllowedCallers::Only(MemberRole::Server)),
+    ("/orch.v1.Cluster/Join", AllowedCallers::Only(MemberRole::Server)),
+    ("/orch.v1.Cluster/Propose", AllowedCallers::Only(MemberRole::Server)),
+    ("/orch.v1.Cluster/ReadIndex", AllowedCallers::Only(MemberRole::Server)),
+    ("/orch.v1.Cluster/Ask", AllowedCallers::Only(MemberRole::Server)),
+    ("/orch.v1.Cluster/Status", AllowedCallers::Only(MemberRole::Server)),
+    ("/orch.v1.Cluster/RemoveServer", AllowedCallers::Only(MemberRole::Server)),
+    ("/orch.v1.Cluster/TransferLeadership", AllowedCallers::Only(MemberRole::Server)),
+    ("/orch.v1.ZooKeeper/TouchSessions", AllowedCallers::Only(MemberRole::Server)),
+    ("/orch.v1.Admission/Admit", AllowedCallers::Anybody),
+    ("/orch.v1.Admission/Renew", AllowedCallers::Members),
+    ("/orch.v1.Admission/Keys", AllowedCallers::Only(MemberRole::Server)),
+    ("/orch.v1.Endpoints/Follow", AllowedCallers::Members),
+    ("/orch.v1.Proxies/Certificates", AllowedCallers::Only(MemberRole::Proxy)),
+    ("/orch.v1.Proxies/Certify", AllowedCallers::Only(MemberRole::Proxy)),
+    ("/orch.v1.Proxies/Report", AllowedCallers::Only(MemberRole::Proxy)),
+    ("/orch.v1.Files/Keep", AllowedCallers::Only(MemberRole::Agent)),
+    ("/orch.v1.Files/Fetch", AllowedCallers::Only(MemberRole::Agent)),
+    ("/orch.v1.FileCopies/Locate", AllowedCallers::Only(MemberRole::Server)),
+    ("/orch.v1.FileCopies/List", AllowedCallers::Only(MemberRole::Server)),
+    ("/orch.v1.FileCopies/Read", AllowedCallers::Only(MemberRole::Server)),
+    ("/orch.v1.FileCopies/Replicate", AllowedCallers::Only(MemberRole::Server)),
+    ("/orch.v1.Secrets/Open", AllowedCallers::Only(MemberRole::Agent)),
+    ("/orch.v1.Secrets/Identify", AllowedCallers::Only(MemberRole::Agent)),
+    ("/orch.v1.Secrets/Exchange", AllowedCallers::Only(MemberRole::Server)),
+    ("/orch.v1.History/Push", AllowedCallers::Measuring),
+    ("/orch.v1.History/Select", AllowedCallers::Only(MemberRole::Server)),
+    ("/orch.v1.Agents/Attach", AllowedCallers::Only(MemberRole::Agent)),
+    ("/orch.v1.Agents/Session", AllowedCallers::Only(MemberRole::Agent)),
+    ("/orch.v1.Agents/Relay", AllowedCallers::Only(MemberRole::Server)),
+    ("/orch.v1.Agents/Usage", AllowedCallers::Only(MemberRole::Server)),
+    ("/orch.v1.Agents/Removable", AllowedCallers::Only(MemberRole::Agent)),
 ];
 
 /// A refused call, for the audit log.
 #[derive(Debug, Clone)]
-pub struct Refusal {
-    /// Who called.
-    pub caller: Caller,
+pub struct RefusedCall {
+    pub caller: GrpcCaller,
     /// The method's path.
     pub method: String,
     /// Why it was refused.
     pub why: String,
 }
 
-/// How a secure server judges calls.
-pub struct Rules {
+/// How a secure server authorizes calls.
+pub struct GateRules {
     /// Accept calls without TLS, while a cluster becomes secure.
     pub accept_insecure: bool,
     /// Whether a member's certificate was revoked.
-    pub revoked: Box<dyn Fn(&Identity) -> bool + Send + Sync>,
-    /// Notes refused calls.
-    pub note: Box<dyn Fn(Refusal) + Send + Sync>,
+    pub revoked: Box<dyn Fn(&MemberIdentity) -> bool + Send + Sync>,
+    /// Records refused calls.
+    pub on_refusal: Box<dyn Fn(RefusedCall) + Send + Sync>,
 }
 
-impl fmt::Debug for Rules {
+impl fmt::Debug for GateRules {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Rules").field("accept_insecure", &self.accept_insecure).finish()
     }
 }
 
-impl Rules {
+impl GateRules {
     #[allow(clippy::result_large_err, reason = "tonic's type")]
-    fn check(&self, caller: &Caller, method: &str) -> Result<(), Status> {
+    fn check(&self, caller: &GrpcCaller, method: &str) -> Result<(), Status> {
         let denied = |why: &str| Err(Status::permission_denied(why));
-        let Some(shown) = &caller.shown else {
-            return match self.accept_insecure {
-                true => Ok(()),
-                false => denied(
+        let Some(shown) = &caller.certificate else {
+            return if self.accept_insecure {
+                Ok(())
+            } else {
+                denied(
                     "this server only accepts members with a certificate; start with a join token \
                      instead of --insecure: orch token join prints the command",
-                ),
+                )
             };
         };
         let who = METHODS.iter().find(|(known, _)| *known == method).map(|(_, who)| *who);
         let identity = match (who, shown) {
-            (Some(Who::Anybody), _) => return Ok(()),
-            (_, Shown::Member(identity)) => identity,
-            (_, Shown::Refused(why)) => return denied(why),
-            (_, Shown::Nothing) => {
+            (Some(AllowedCallers::Anybody), _) => return Ok(()),
+            (_, PresentedCertificate::Member(identity)) => identity,
+            (_, PresentedCertificate::Refused(why)) => return denied(why),
+            (_, PresentedCertificate::Nothing) => {
                 return denied("no certificate; a join token buys one: orch token join");
             }
         };
@@ -133,11 +133,11 @@ impl Rules {
             return Err(status);
         }
         match who {
-            Some(Who::Members | Who::Anybody) => Ok(()),
-            Some(Who::Only(role)) if role == member.role => Ok(()),
-            Some(Who::Measuring) if member.role != MemberRole::Server => Ok(()),
-            Some(Who::Measuring) => denied("servers measure nothing themselves"),
-            Some(Who::Only(role)) => denied(&format!(
+            Some(AllowedCallers::Members | AllowedCallers::Anybody) => Ok(()),
+            Some(AllowedCallers::Only(role)) if role == member.role => Ok(()),
+            Some(AllowedCallers::Measuring) if member.role != MemberRole::Server => Ok(()),
+            Some(AllowedCallers::Measuring) => denied("servers measure nothing themselves"),
+            Some(AllowedCallers::Only(role)) => denied(&format!(
                 "{method} is for the role {role}, and this is the certificate of {member}"
             )),
             None => denied(&format!("{method} is not known here; upgrade this server")),
@@ -147,24 +147,24 @@ impl Rules {
 
 /// Checks each call before its service. Without rules, everything passes.
 #[derive(Debug, Clone, Default)]
-pub struct Gate(pub Option<Arc<Rules>>);
+pub struct GateLayer(pub Option<Arc<GateRules>>);
 
-impl<S> Layer<S> for Gate {
-    type Service = Gated<S>;
+impl<S> Layer<S> for GateLayer {
+    type Service = GateService<S>;
 
-    fn layer(&self, inner: S) -> Gated<S> {
-        Gated { gate: self.clone(), inner }
+    fn layer(&self, inner: S) -> GateService<S> {
+        GateService { gate: self.clone(), inner }
     }
 }
 
-/// A service behind a [`Gate`].
+/// A service behind a [`GateLayer`].
 #[derive(Debug, Clone)]
-pub struct Gated<S> {
-    gate: Gate,
+pub struct GateService<S> {
+    gate: GateLayer,
     inner: S,
 }
 
-impl<S, B> Service<Request<B>> for Gated<S>
+impl<S, B> Service<Request<B>> for GateService<S>
 where
     S: Service<Request<B>, Response = Response<Body>>,
 {
@@ -179,7 +179,7 @@ where
     fn call(&mut self, request: Request<B>) -> Self::Future {
         let Some(rules) = &self.gate.0 else { return Either::Left(self.inner.call(request)) };
         let method = request.uri().path();
-        let checked = match request.extensions().get::<Caller>() {
+        let checked = match request.extensions().get::<GrpcCaller>() {
             Some(caller) => rules.check(caller, method).map_err(|status| (caller.clone(), status)),
             // Connections without one don't exist in a secure server.
             None => return Either::Right(ready(Ok(Status::internal("no caller").into_http()))),
@@ -188,7 +188,11 @@ where
             Ok(()) => Either::Left(self.inner.call(request)),
             Err((caller, status)) => {
                 let method = method.to_owned();
-                (rules.note)(Refusal { caller, method, why: status.message().to_owned() });
+                (rules.on_refusal)(RefusedCall {
+                    caller,
+                    method,
+                    why: status.message().to_owned(),
+                });
                 Either::Right(ready(Ok(status.into_http())))
             }
         }
@@ -199,13 +203,13 @@ where
 mod tests {
     use super::*;
 
-    fn rules(accept_insecure: bool) -> Rules {
-        let revoked = Box::new(|identity: &Identity| identity.issue < 5);
-        Rules { accept_insecure, revoked, note: Box::new(|_| {}) }
+    fn rules(accept_insecure: bool) -> GateRules {
+        let revoked = Box::new(|identity: &MemberIdentity| identity.issue < 5);
+        GateRules { accept_insecure, revoked, on_refusal: Box::new(|_| {}) }
     }
 
-    fn caller(shown: Option<Shown>) -> Caller {
-        Caller { from: "127.0.0.1:1".parse().unwrap(), shown }
+    fn caller(shown: Option<PresentedCertificate>) -> GrpcCaller {
+        GrpcCaller { from: "127.0.0.1:1".parse().unwrap(), certificate: shown }
     }
 
     /// A method that is added to the protocol has to be added to the table.
@@ -229,22 +233,24 @@ mod tests {
     #[test]
     fn a_certificate_s_role_decides_what_it_may_call() {
         let rules = rules(false);
-        let member = |role, issue| caller(Some(Shown::Member(Identity::new(role, "x", issue))));
+        let member = |role, issue| {
+            caller(Some(PresentedCertificate::Member(MemberIdentity::new(role, "x", issue))))
+        };
         let (agent, server) = (member(MemberRole::Agent, 5), member(MemberRole::Server, 5));
         let proxy = member(MemberRole::Proxy, 5);
         let revoked = member(MemberRole::Agent, 4);
-        let (nothing, clear) = (caller(Some(Shown::Nothing)), caller(None));
+        let (nothing, clear) = (caller(Some(PresentedCertificate::Nothing)), caller(None));
         for (method, who) in METHODS {
             let asks = |caller| rules.check(caller, method).is_ok();
-            let only = |role| *who == Who::Only(role);
+            let only = |role| *who == AllowedCallers::Only(role);
             let [for_servers, for_agents, for_proxies] =
                 [MemberRole::Server, MemberRole::Agent, MemberRole::Proxy].map(only);
-            let measuring = *who == Who::Measuring;
+            let measuring = *who == AllowedCallers::Measuring;
             assert_eq!(asks(&agent), !for_servers && !for_proxies, "{method}");
             assert_eq!(asks(&proxy), !for_servers && !for_agents, "{method}");
             assert_eq!(asks(&server), !for_agents && !for_proxies && !measuring, "{method}");
-            assert_eq!(asks(&nothing), *who == Who::Anybody, "{method}");
-            assert_eq!(asks(&revoked), *who == Who::Anybody, "{method}");
+            assert_eq!(asks(&nothing), *who == AllowedCallers::Anybody, "{method}");
+            assert_eq!(asks(&revoked), *who == AllowedCallers::Anybody, "{method}");
             assert!(!asks(&clear), "{method}");
         }
         assert!(rules.check(&server, "/orch.v1.Raft/New").is_err());
@@ -253,7 +259,7 @@ mod tests {
     #[test]
     fn clear_text_passes_only_while_the_cluster_becomes_secure() {
         assert!(rules(true).check(&caller(None), "/orch.v1.Raft/Vote").is_ok());
-        let nothing = caller(Some(Shown::Nothing));
+        let nothing = caller(Some(PresentedCertificate::Nothing));
         assert!(rules(true).check(&nothing, "/orch.v1.Raft/Vote").is_err());
     }
 }

@@ -9,20 +9,18 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 use crate::model::access::{MemberId, MemberRole};
 use crate::model::time::Timestamp;
 
-/// What the URI with the identity begins with.
+/// The scheme of the URI that holds the identity.
 const SCHEME: &str = "orch://";
 
-/// A member, and by which admission.
+/// A member, and the admission that its certificate belongs to.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Identity {
-    /// The member.
+pub struct MemberIdentity {
     pub member: MemberId,
     /// The number of its admission.
     pub issue: u64,
 }
 
-impl Identity {
-    /// An identity of its parts.
+impl MemberIdentity {
     pub fn new(role: MemberRole, name: impl Into<String>, issue: u64) -> Self {
         Self { member: MemberId { role, name: name.into() }, issue }
     }
@@ -54,8 +52,8 @@ impl Identity {
     }
 }
 
-/// A time for people, for example `2026-12-21T10:00:00Z`.
-pub(super) fn written(at: Timestamp) -> String {
+/// Formats a time for messages, for example `2026-12-21T10:00:00Z`.
+pub(super) fn format_time(at: Timestamp) -> String {
     let seconds = i64::try_from(at.0 / 1000).unwrap_or(i64::MAX);
     jiff::Timestamp::from_second(seconds).unwrap_or(jiff::Timestamp::MAX).to_string()
 }
@@ -71,8 +69,8 @@ pub(super) fn is_root(certificate: &CertificateDer<'_>) -> bool {
 pub fn authority_warning(certificate: &[u8], now: Timestamp) -> Option<String> {
     let (begins, ends) = validity(&certificate.into())?;
     let what = match (now < begins, now >= ends) {
-        (true, _) => format!("is not valid before {}", written(begins)),
-        (_, true) => format!("has expired at {}", written(ends)),
+        (true, _) => format!("is not valid before {}", format_time(begins)),
+        (_, true) => format!("has expired at {}", format_time(ends)),
         _ => return None,
     };
     Some(format!("the certificate authority {what}, so that clients such as curl refuse it"))

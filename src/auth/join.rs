@@ -1,39 +1,39 @@
 //! How a host becomes a member, and stays one: with a join token at first, with its certificate
 //! from then on.
 
-use std::error::Error as _;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use orch_env::retry::Backoff;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::verify_tls13_signature;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, DigitallySignedStruct, SignatureScheme};
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::TlsConnector;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use super::authority::{AuthorityError, MemberKey};
-use super::credentials::{CredentialsError, Time, provider, verifier};
+use super::credentials::{CredentialsError, TlsClock, provider, verifier};
 use super::keyring::{Keyring, KeyringError};
-use super::members::{explained, server_name};
+use super::members::{server_name, with_remedy};
 use super::secret::{JoinSecret, digest};
 use crate::clock::SharedClock;
 use crate::model::access::{self, Digest, MemberId};
-use crate::net::{self, Connection, Listener, Net, SharedNet, silence};
+use crate::net::{Connection, DialError, Listener, MemberClient, Net, SharedNet, timeout_error};
 use crate::rpc;
 use crate::rpc::v1::admission_client::AdmissionClient;
 use crate::rpc::v1::{AdmitRequest, KeysRequest, RenewRequest};
 
-const CONNECT_LIMIT: Duration = Duration::from_secs(5);
-const ANSWER_LIMIT: Duration = Duration::from_secs(20);
-const PAUSE_MIN: Duration = Duration::from_millis(200);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
+const RETRY_DELAY_MIN: Duration = Duration::from_millis(200);
 /// Internal.
-const PAUSE_MAX: Duration = Duration::from_secs(5);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
 
 /// Why a host can't be a member.
 #[derive(Debug, thiserror::Error)]
@@ -41,9 +41,7 @@ pub enum JoinError {
     /// The cluster refuses it until an operator acts.
     #[error("{server} refused to admit {member}: {why}")]
     Refused {
-        /// The server.
         server: String,
-        /// The member.
         member: MemberId,
         /// Its reason.
         why: String,
@@ -57,7 +55,7 @@ pub enum JoinError {
     NoToken(String, access::MemberRole),
     /// No server has answered a member that was given a new token.
     #[error("no server answered the new join token in time")]
-    Late,
+    RejoinTimeout,
     /// A certificate could not be made.
     #[error(transparent)]
     Authority(#[from] AuthorityError),
@@ -72,7 +70,7 @@ pub enum JoinError {
         /// The cause.
         error: KeyringError,
     },
-    /// A server that has had a keyring has none.
+    /// The keyring of a server that had one is missing.
     #[error(
         "the keyring {0} is missing; copy it from another server, or if it is lost: orch help secrets"
     )]
@@ -96,73 +94,61 @@ pub enum JoinError {
 }
 
 /// Why one attempt failed.
-enum Failed {
+enum JoinAttemptError {
     /// Another server, or a later attempt, may succeed.
-    Now(String),
-    /// No attempt will.
-    ForGood(String),
+    Transient(String),
+    /// No attempt will succeed.
+    Permanent(String),
 }
 
-impl From<Status> for Failed {
+impl From<Status> for JoinAttemptError {
     fn from(status: Status) -> Self {
         match status.code() {
             Code::PermissionDenied
             | Code::InvalidArgument
             | Code::AlreadyExists
-            | Code::Unimplemented => Self::ForGood(status.message().to_owned()),
-            _ => Self::Now(status.message().to_owned()),
+            | Code::Unimplemented => Self::Permanent(status.message().to_owned()),
+            _ => Self::Transient(status.message().to_owned()),
         }
     }
 }
 
-async fn client(net: &SharedNet, addr: &str) -> Result<AdmissionClient<Channel>, Failed> {
-    let endpoint = Endpoint::from_shared(format!("http://{addr}"))
-        .map_err(|error| Failed::ForGood(format!("invalid address {addr:?}: {error}")))?
-        .timeout(ANSWER_LIMIT);
-    let channel = net::connected(net, &endpoint, CONNECT_LIMIT).await.map_err(|error| {
-        let mut cause: &dyn std::error::Error = &error;
-        while let Some(deeper) = cause.source() {
-            cause = deeper;
+async fn client(net: &SharedNet, addr: &str) -> Result<AdmissionClient<Channel>, JoinAttemptError> {
+    let client = MemberClient::new(net, CONNECT_TIMEOUT).request_timeout(RESPONSE_TIMEOUT);
+    let channel = client.connect(addr).await.map_err(|error| match error {
+        DialError::Unreachable(why) => JoinAttemptError::Transient(why),
+        DialError::Address { .. } | DialError::Denied(_) => {
+            JoinAttemptError::Permanent(error.to_string())
         }
-        let mut link = error.source();
-        while let Some(found) = link {
-            let kind = found.downcast_ref::<io::Error>().map(io::Error::kind);
-            if kind == Some(io::ErrorKind::PermissionDenied) {
-                return Failed::ForGood(found.to_string());
-            }
-            link = found.source();
-        }
-        Failed::Now(cause.to_string())
     })?;
     Ok(AdmissionClient::new(channel))
 }
 
-/// Asks the servers in turn, with growing pauses, until one answers or refuses for good.
-async fn ask<T>(
+/// Tries the servers in turn, with exponential backoff, until one answers or refuses permanently.
+async fn try_servers<T>(
     servers: &[String],
     member: &MemberId,
-    attempt: impl AsyncFn(&str) -> Result<T, Failed>,
+    attempt: impl AsyncFn(&str) -> Result<T, JoinAttemptError>,
 ) -> Result<T, JoinError> {
-    let mut pause = PAUSE_MIN;
-    let mut told = String::new();
+    let mut backoff = Backoff::new(RETRY_DELAY_MIN, RETRY_DELAY_MAX);
+    let mut last_logged = String::new();
     loop {
         for server in servers {
             match attempt(server).await {
                 Ok(answer) => return Ok(answer),
-                Err(Failed::ForGood(why)) => {
+                Err(JoinAttemptError::Permanent(why)) => {
                     let (server, member) = (server.clone(), member.clone());
                     return Err(JoinError::Refused { server, member, why });
                 }
-                Err(Failed::Now(why)) => {
-                    if told != why {
+                Err(JoinAttemptError::Transient(why)) => {
+                    if last_logged != why {
                         tracing::warn!(server, why, "joining the cluster: retrying");
-                        told = why;
+                        last_logged = why;
                     }
                 }
             }
         }
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(PAUSE_MAX);
+        backoff.wait().await;
     }
 }
 
@@ -170,17 +156,19 @@ fn certificates(chain: Vec<bytes::Bytes>) -> Vec<CertificateDer<'static>> {
     chain.into_iter().map(|der| CertificateDer::from(der.to_vec())).collect()
 }
 
-/// How long a member waits that was given a new token: after a power cut, all servers may.
-const AGAIN_LIMIT: Duration = Duration::from_secs(10);
+/// Timeout for a member to join again with a new token: after a power failure, all servers may be
+/// waiting like this.
+const REJOIN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Waits for a host to join: without end, unless it is a member already.
-pub(super) async fn within<T>(
+/// Waits for a host to join: without a timeout, unless it is a member already.
+pub(super) async fn with_rejoin_timeout<T>(
     is_member: bool,
     joining: impl Future<Output = Result<T, JoinError>>,
 ) -> Result<T, JoinError> {
-    match is_member {
-        true => timeout(AGAIN_LIMIT, joining).await.unwrap_or(Err(JoinError::Late)),
-        false => joining.await,
+    if is_member {
+        timeout(REJOIN_TIMEOUT, joining).await.unwrap_or(Err(JoinError::RejoinTimeout))
+    } else {
+        joining.await
     }
 }
 
@@ -205,7 +193,7 @@ pub async fn admit(
         name: member.name.clone(),
         public_key: key.public().into(),
     };
-    let admitted = ask(servers, member, async |server| {
+    let admitted = try_servers(servers, member, async |server| {
         Ok(client(&net, server).await?.admit(request.clone()).await?.into_inner())
     });
     Ok(certificates(admitted.await?.chain))
@@ -228,7 +216,9 @@ pub async fn renew(
         };
         match renewed.await {
             Ok(reply) => return Ok(certificates(reply.chain)),
-            Err(Failed::Now(error) | Failed::ForGood(error)) => why = format!("{server}: {error}"),
+            Err(JoinAttemptError::Transient(error) | JoinAttemptError::Permanent(error)) => {
+                why = format!("{server}: {error}")
+            }
         }
     }
     Err(why)
@@ -238,12 +228,12 @@ pub async fn renew(
 ///
 /// # Errors
 /// The cluster refuses it.
-pub async fn keys(
+pub async fn fetch_keys(
     members: &SharedNet,
     servers: &[String],
     member: &MemberId,
 ) -> Result<(Keyring, Vec<access::Authority>), JoinError> {
-    let reply = ask(servers, member, async |server| {
+    let reply = try_servers(servers, member, async |server| {
         Ok(client(members, server).await?.keys(KeysRequest {}).await?.into_inner())
     });
     let reply = reply.await?;
@@ -279,7 +269,7 @@ impl Net for TokenNet {
     ) -> BoxFuture<'static, io::Result<Connection>> {
         let connecting = self.net.connect(addr, within);
         let config =
-            ClientConfig::builder_with_details(provider(), Arc::new(Time(self.clock.clone())));
+            ClientConfig::builder_with_details(provider(), Arc::new(TlsClock(self.clock.clone())));
         let verifier = Arc::new(TokenVerifier { authority: self.authority });
         Box::pin(async move {
             let end = Instant::now() + within;
@@ -297,18 +287,18 @@ impl Net for TokenNet {
                     Ok(stream)
                 }
                 Ok(Err(error)) => {
-                    let foreign = error.to_string().contains(FOREIGN);
-                    let error = explained(error);
+                    let foreign = error.to_string().contains(WRONG_CLUSTER);
+                    let error = with_remedy(error);
                     let kind = if foreign { io::ErrorKind::PermissionDenied } else { error.kind() };
                     Err(io::Error::new(kind, error.to_string()))
                 }
-                Err(_) => Err(silence(within)),
+                Err(_) => Err(timeout_error(within)),
             }
         })
     }
 }
 
-const FOREIGN: &str = "the join token is for another cluster than this server's";
+const WRONG_CLUSTER: &str = "the join token is for another cluster than this server's";
 
 /// Accepts a server whose certificate comes from the authority that a join token names.
 #[derive(Debug)]
@@ -326,7 +316,7 @@ impl ServerCertVerifier for TokenVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
         let root = intermediates.iter().find(|certificate| digest(certificate) == self.authority);
-        let root = root.ok_or_else(|| rustls::Error::General(FOREIGN.to_owned()))?;
+        let root = root.ok_or_else(|| rustls::Error::General(WRONG_CLUSTER.to_owned()))?;
         let verifier = verifier(&[root.clone().into_owned()])
             .map_err(|error| rustls::Error::General(error.to_string()))?;
         verifier.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now)

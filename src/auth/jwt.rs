@@ -1,6 +1,10 @@
-//! JWTs of issuers (RFC 7519): their signatures by public keys, and for whom and when they are valid.
+//! JWTs of issuers (RFC 7519): verifies their signatures with public keys, and their audience and
+//! validity period.
 //!
 //! The key decides which algorithms are possible, never the token alone; there are no shared keys.
+//!
+//! Uses ring directly: the JWT libraries need as much code to use ring and orch's clock, or bring
+//! dozens of crates.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -8,9 +12,9 @@ use ring::signature::{self as ring_signature, RsaPublicKeyComponents, UnparsedPu
 use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value};
 
-use super::claims::{Claims, listed, quoted};
+use super::claims::{Claims, format_list, quoted};
 use crate::limits::{ISSUER_CLAIMS_BYTES_MAX, JWT_BYTES_MAX};
-use crate::model::issuer::Provider;
+use crate::model::issuer::OidcProvider;
 use crate::model::time::Timestamp;
 
 /// How far the clocks of issuer and server may differ, in milliseconds.
@@ -23,12 +27,12 @@ const ALGORITHMS: [&str; 10] =
 /// The public keys of an issuer (RFC 7517).
 #[derive(Debug, Clone, Default, Deserialize)]
 pub struct KeySet {
-    #[serde(deserialize_with = "understood")]
-    keys: Vec<Key>,
+    #[serde(deserialize_with = "supported_keys")]
+    keys: Vec<Jwk>,
 }
 
 /// Skips the entries that are not understood (RFC 7517, 5).
-fn understood<'d, D: Deserializer<'d>>(from: D) -> Result<Vec<Key>, D::Error> {
+fn supported_keys<'d, D: Deserializer<'d>>(from: D) -> Result<Vec<Jwk>, D::Error> {
     let key = |mut entry: Value| {
         entry.as_object_mut()?.retain(|_, field| !field.is_null());
         serde_json::from_value(entry).ok()
@@ -38,7 +42,7 @@ fn understood<'d, D: Deserializer<'d>>(from: D) -> Result<Vec<Key>, D::Error> {
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
-struct Key {
+struct Jwk {
     kty: String,
     kid: Option<String>,
     alg: Option<String>,
@@ -51,7 +55,7 @@ struct Key {
 }
 
 #[derive(Debug, Deserialize)]
-struct Header {
+struct JwtHeader {
     alg: String,
     kid: Option<String>,
     crit: Option<Value>,
@@ -59,7 +63,7 @@ struct Header {
 
 /// A JWT whose signature is not checked yet.
 pub struct Jwt<'t> {
-    header: Header,
+    header: JwtHeader,
     claims: Map<String, Value>,
     signed: &'t str,
     signature: Vec<u8>,
@@ -75,7 +79,7 @@ fn bytes(text: &str) -> Option<Vec<u8>> {
     URL_SAFE_NO_PAD.decode(text.trim_end_matches('=')).ok()
 }
 
-impl Key {
+impl Jwk {
     fn has_signed(&self, jwt: &Jwt<'_>) -> Option<()> {
         use ring_signature as with;
         let (algorithm, message) = (jwt.header.alg.as_str(), jwt.signed.as_bytes());
@@ -120,15 +124,15 @@ impl KeySet {
 impl<'t> Jwt<'t> {
     /// Reads a token; none if the text is no signed JWT.
     pub fn parse(text: &'t str) -> Option<Self> {
-        (text.len() <= JWT_BYTES_MAX).then_some(text).and_then(Self::of_issuer)
+        (text.len() <= JWT_BYTES_MAX).then_some(text).and_then(Self::parse_from_issuer)
     }
 
     /// The same for one in an issuer's answer, which may be larger.
-    pub fn of_issuer(text: &'t str) -> Option<Self> {
+    pub fn parse_from_issuer(text: &'t str) -> Option<Self> {
         let (signed, signature) =
             text.rsplit_once('.').filter(|_| text.len() <= ISSUER_CLAIMS_BYTES_MAX)?;
         let (header, claims) = signed.split_once('.')?;
-        let header: Header = serde_json::from_slice(&bytes(header)?).ok()?;
+        let header: JwtHeader = serde_json::from_slice(&bytes(header)?).ok()?;
         let claims = serde_json::from_slice(&bytes(claims)?).ok()?;
         // No extension is understood.
         header.crit.is_none().then_some(())?;
@@ -140,7 +144,6 @@ impl<'t> Jwt<'t> {
         self.claims.get(name)?.as_str()
     }
 
-    /// Its claims.
     pub fn claims(&self) -> Claims {
         self.claims.clone().into()
     }
@@ -179,7 +182,7 @@ impl<'t> Jwt<'t> {
     /// What is wrong, as the end of a sentence about the token.
     pub fn valid_until(
         &self,
-        provider: &Provider,
+        provider: &OidcProvider,
         audience: &str,
         now: Timestamp,
     ) -> Result<Timestamp, String> {
@@ -188,7 +191,7 @@ impl<'t> Jwt<'t> {
             return Err(format!("is not of {}: claim iss is {}", provider.url, quoted(issuer)));
         }
         if !self.is_for(audience) {
-            let came = listed(self.audiences().iter().map(|one| quoted(one)));
+            let came = format_list(self.audiences().iter().map(|one| quoted(one)));
             return Err(format!("is not for the audience {audience}: claim aud has {came}"));
         }
         let end = self.time("exp").ok_or("has no claim exp")?;
@@ -240,7 +243,7 @@ mod tests {
 
     #[test]
     fn each_claim_is_checked() {
-        let provider = Provider {
+        let provider = OidcProvider {
             url: "https://id.example".into(),
             authorities: None,
             client_id: None,

@@ -1,5 +1,5 @@
-//! The keyring: the keys that seal what the replicated state must not show. Every server has it in a
-//! file; it is in no log and no snapshot.
+//! The keyring: the keys that seal confidential data in the replicated state. Every server has it
+//! in a file; it is in no log and no snapshot.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -84,10 +84,10 @@ impl Keyring {
     /// # Errors
     /// The operating system has no random numbers.
     pub fn create() -> Result<Self, KeyringError> {
-        Ok(Self::of_key(Zeroizing::new(random()?)))
+        Ok(Self::from_key(Zeroizing::new(random()?)))
     }
 
-    pub(super) fn of_key(key: Zeroizing<[u8; KEY_BYTES]>) -> Self {
+    pub(super) fn from_key(key: Zeroizing<[u8; KEY_BYTES]>) -> Self {
         Self(vec![(id(&key), key)])
     }
 
@@ -185,7 +185,7 @@ impl Keyring {
         Ok([&id[..], &nonce, &sealed].concat())
     }
 
-    /// Opens what [`Keyring::seal`] returned.
+    /// Opens the output of [`Keyring::seal`].
     ///
     /// # Errors
     /// The key is missing, or the bytes are damaged.

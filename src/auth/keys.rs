@@ -9,7 +9,7 @@ use zeroize::Zeroizing;
 
 use super::join::JoinError;
 use super::keyring::{Keyring, KeyringError};
-use super::passphrase::{Lock, is_locked};
+use super::passphrase::{PassphraseKey, is_locked};
 use super::store::{read, write};
 use crate::model::access::KeyId;
 
@@ -27,12 +27,12 @@ pub struct KeyFiles {
 
 /// The keyring of a running server. Empty in a cluster that has sealed nothing yet.
 #[derive(Debug)]
-pub struct Keys {
+pub struct KeyStore {
     path: PathBuf,
-    lock: Option<Lock>,
+    lock: Option<PassphraseKey>,
     keyring: ArcSwap<Keyring>,
     /// Held while the file is written.
-    turn: Mutex<()>,
+    write_lock: Mutex<()>,
 }
 
 /// Reads a keyring's file, with a passphrase if it is sealed.
@@ -41,13 +41,15 @@ pub struct Keys {
 /// The text is not a keyring, or the passphrase is missing or wrong.
 pub fn parse(text: &str, passphrase: Option<&[u8]>) -> Result<Keyring, KeyringError> {
     match passphrase {
-        Some(passphrase) if is_locked(text) => Lock::of(text, passphrase)?.open(text),
+        Some(passphrase) if is_locked(text) => {
+            PassphraseKey::from_file(text, passphrase)?.open(text)
+        }
         None if is_locked(text) => Err(KeyringError::Locked),
         _ => Keyring::parse(text),
     }
 }
 
-impl Keys {
+impl KeyStore {
     /// Reads the file, if there is one. With a passphrase, seals one that is in clear text.
     ///
     /// # Errors
@@ -63,8 +65,8 @@ impl Keys {
                 let path = file.display().to_string();
                 let passphrase = std::fs::read(file).map(Zeroizing::new);
                 let passphrase = passphrase.map_err(|error| JoinError::File { path, error })?;
-                let known = sealed.map(|text| Lock::of(text, &passphrase));
-                Some(known.unwrap_or_else(|| Lock::new(&passphrase)).map_err(wrong)?)
+                let known = sealed.map(|text| PassphraseKey::from_file(text, &passphrase));
+                Some(known.unwrap_or_else(|| PassphraseKey::new(&passphrase)).map_err(wrong)?)
             }
             None => None,
         };
@@ -74,8 +76,12 @@ impl Keys {
             (None, _) => Keyring::default(),
         };
         let is_bare = lock.is_some() && text.is_some() && sealed.is_none();
-        let keys =
-            Self { path, lock, keyring: ArcSwap::from_pointee(keyring), turn: Mutex::new(()) };
+        let keys = Self {
+            path,
+            lock,
+            keyring: ArcSwap::from_pointee(keyring),
+            write_lock: Mutex::new(()),
+        };
         if is_bare {
             keys.write(&keys.keyring())?;
         }
@@ -100,7 +106,7 @@ impl Keys {
         self.change(|keyring| keyring.add(other))
     }
 
-    /// Has this key seal from now on.
+    /// Makes this the sealing key.
     ///
     /// # Errors
     /// It lacks the key, or the file can't be written.
@@ -112,10 +118,10 @@ impl Keys {
         &self,
         change: impl FnOnce(&mut Keyring) -> Result<(), KeyringError>,
     ) -> Result<(), JoinError> {
-        let _turn = self.turn.lock().unwrap_or_else(PoisonError::into_inner);
+        let _turn = self.write_lock.lock().unwrap_or_else(PoisonError::into_inner);
         let before = self.keyring();
         let mut keyring = (*before).clone();
-        change(&mut keyring).map_err(|error| self.wrong(error))?;
+        change(&mut keyring).map_err(|error| self.keyring_error(error))?;
         if keyring.ids() != before.ids() {
             self.write(&keyring)?;
             self.keyring.store(Arc::new(keyring));
@@ -125,13 +131,13 @@ impl Keys {
 
     fn write(&self, keyring: &Keyring) -> Result<(), JoinError> {
         let text = match &self.lock {
-            Some(lock) => lock.seal(keyring).map_err(|error| self.wrong(error))?.into(),
+            Some(lock) => lock.seal(keyring).map_err(|error| self.keyring_error(error))?.into(),
             None => keyring.to_text(),
         };
         write(&self.path, text.as_bytes())
     }
 
-    pub(super) fn wrong(&self, error: KeyringError) -> JoinError {
+    pub(super) fn keyring_error(&self, error: KeyringError) -> JoinError {
         JoinError::Keyring { path: self.path.display().to_string(), error }
     }
 }
@@ -147,7 +153,7 @@ mod tests {
             let file = dir.path().join("passphrase");
             passphrase.inspect(|text| std::fs::write(&file, text).unwrap());
             let files = KeyFiles { keyring: None, passphrase: passphrase.map(|_| file) };
-            Keys::open(&files, dir.path()).map_err(|error| error.to_string())
+            KeyStore::open(&files, dir.path()).map_err(|error| error.to_string())
         };
         let keyring = Keyring::create().unwrap();
         open(None).unwrap().add(&keyring).unwrap();

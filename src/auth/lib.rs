@@ -1,10 +1,10 @@
-//! Certificates and secrets: the cluster's authority, what members show each other, TLS on every
-//! connection, the secrets of tokens, the keyring, and what issuers sign.
+//! Certificates and secrets: the cluster's authority, certificates of members, TLS on every
+//! connection, the secrets of tokens, the keyring, and tokens of issuers.
 //!
-//! Start at `authority` for who signs, at `credentials` for what a running process uses. Knows
-//! nothing of the replicated state.
+//! Start at `authority` for signing, at `credentials` for the certificates of a running process.
+//! Knows nothing of the replicated state.
 
-use orch_ground::{clock, disk, fault, net};
+use orch_env::{clock, disk, fault, net};
 use orch_model::{self as model, limits};
 use orch_rpc as rpc;
 
@@ -15,8 +15,8 @@ pub mod client;
 pub mod config;
 pub mod credentials;
 pub mod gate;
-mod hooks;
-pub mod hosts;
+mod webhook_secrets;
+pub mod host_certs;
 pub mod identity;
 pub mod join;
 pub mod jwt;
@@ -25,7 +25,7 @@ pub mod keys;
 pub mod members;
 pub mod oauth;
 mod passphrase;
-pub mod people;
+pub mod client_certs;
 pub mod sealed;
 pub mod secret;
 pub mod session;

@@ -1,4 +1,7 @@
 //! Connections between members: mutual TLS 1.3 on both sides.
+//!
+//! Every client may finish its handshake, and its certificate is checked right after it. So a
+//! refused member gets the reason, which a TLS alert can't carry.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -19,16 +22,16 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tonic::transport::server::Connected;
 
-use super::credentials::{Credentials, Shown};
-use super::identity::{Identity, validity};
+use super::credentials::{Credentials, PresentedCertificate};
+use super::identity::{MemberIdentity, validity};
 use super::sniff::sniff;
-use crate::limits::{HANDSHAKE_WAIT_MS, HANDSHAKES_MAX};
+use crate::limits::{HANDSHAKE_TIMEOUT_MS, HANDSHAKES_MAX};
 use crate::model::access::{MemberId, MemberRole};
 use crate::model::time::Timestamp;
-use crate::net::{Connection, Listener, Net, SharedNet, silence};
+use crate::net::{Connection, Listener, Net, SharedNet, timeout_error};
 
 /// Delay after an error of the listener, such as too many open files.
-const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Connects to servers of the cluster, and only to those.
 #[derive(Debug, Clone)]
@@ -36,13 +39,13 @@ pub struct MemberNet {
     net: SharedNet,
     credentials: Credentials,
     /// Also connect to servers that still run with `--insecure`.
-    also_clear: bool,
+    allow_plaintext: bool,
 }
 
 impl MemberNet {
     /// Encrypts the connections of `net`.
     pub fn shared(net: SharedNet, credentials: Credentials, also_clear: bool) -> SharedNet {
-        Arc::new(Self { net, credentials, also_clear })
+        Arc::new(Self { net, credentials, allow_plaintext: also_clear })
     }
 }
 
@@ -67,25 +70,25 @@ impl Net for MemberNet {
                     let stream: Connection = Box::new(stream);
                     Ok(stream)
                 }
-                Ok(Err(error)) if this.also_clear && speaks_no_tls(&error) => {
+                Ok(Err(error)) if this.allow_plaintext && speaks_no_tls(&error) => {
                     this.net.connect(addr, end - Instant::now()).await
                 }
-                Ok(Err(error)) => Err(explained(error)),
-                Err(_) => Err(silence(within)),
+                Ok(Err(error)) => Err(with_remedy(error)),
+                Err(_) => Err(timeout_error(within)),
             }
         })
     }
 }
 
 pub(super) fn server_name() -> io::Result<ServerName<'static>> {
-    ServerName::try_from(Identity::role_name(MemberRole::Server)).map_err(io::Error::other)
+    ServerName::try_from(MemberIdentity::role_name(MemberRole::Server)).map_err(io::Error::other)
 }
 
 fn tls_error(error: &io::Error) -> Option<&TlsError> {
     error.get_ref().and_then(|error| error.downcast_ref())
 }
 
-/// Whether the other side answered a TLS handshake as one does that speaks clear text.
+/// Whether the peer answered a TLS handshake like a server without TLS.
 fn speaks_no_tls(error: &io::Error) -> bool {
     match tls_error(error) {
         Some(error) => matches!(error, TlsError::InvalidMessage(_)),
@@ -98,8 +101,8 @@ fn speaks_no_tls(error: &io::Error) -> bool {
     }
 }
 
-/// The error of a failed handshake, with what to do.
-pub(super) fn explained(error: io::Error) -> io::Error {
+/// Adds the remedy to the error of a failed handshake.
+pub(super) fn with_remedy(error: io::Error) -> io::Error {
     let why = match tls_error(&error) {
         Some(TlsError::InvalidCertificate(
             CertificateError::ExpiredContext { .. } | CertificateError::NotValidYetContext { .. },
@@ -117,20 +120,19 @@ pub(super) fn explained(error: io::Error) -> io::Error {
     io::Error::new(error.kind(), why)
 }
 
-/// Who is at the other end of a connection to this server.
+/// The peer of a connection to this server.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Caller {
-    /// The address.
+pub struct GrpcCaller {
     pub from: SocketAddr,
     /// The certificate; none without TLS.
-    pub shown: Option<Shown>,
+    pub certificate: Option<PresentedCertificate>,
 }
 
-impl Caller {
+impl GrpcCaller {
     /// The member, if its certificate is accepted.
-    pub fn identity(&self) -> Option<&Identity> {
-        match &self.shown {
-            Some(Shown::Member(identity)) => Some(identity),
+    pub fn identity(&self) -> Option<&MemberIdentity> {
+        match &self.certificate {
+            Some(PresentedCertificate::Member(identity)) => Some(identity),
             _ => None,
         }
     }
@@ -138,38 +140,39 @@ impl Caller {
 
 /// The open connections of members, to end those whose certificate is revoked.
 #[derive(Debug, Clone, Default)]
-pub struct Connections(Arc<Mutex<Table>>);
+pub struct MemberConnections(Arc<Mutex<ConnectionTable>>);
 
 #[derive(Debug, Default)]
-struct Table {
+struct ConnectionTable {
     last: u64,
-    open: BTreeMap<u64, Open>,
-    /// The admission and the end of each member's newest certificate.
+    open: BTreeMap<u64, OpenConnection>,
+    /// The admission number and the expiry of each member's newest certificate.
     expiries: BTreeMap<MemberId, (u64, Timestamp)>,
 }
 
 #[derive(Debug)]
-struct Open {
-    identity: Identity,
-    shown: Vec<CertificateDer<'static>>,
-    over: CancellationToken,
+struct OpenConnection {
+    identity: MemberIdentity,
+    chain: Vec<CertificateDer<'static>>,
+    closed: CancellationToken,
 }
 
-impl Connections {
+impl MemberConnections {
     /// Ends the connections of the members that `refused` names, and of those whose certificate
     /// `credentials` would not accept any more.
-    pub fn end(&self, credentials: &Credentials, refused: impl Fn(&Identity) -> bool) {
+    pub fn end(&self, credentials: &Credentials, refused: impl Fn(&MemberIdentity) -> bool) {
         let table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        for Open { identity, shown, over } in table.open.values() {
-            let accepted = || matches!(credentials.judge(Some(shown)), Shown::Member(_));
+        for OpenConnection { identity, chain: shown, closed: over } in table.open.values() {
+            let accepted =
+                || matches!(credentials.verify_peer(Some(shown)), PresentedCertificate::Member(_));
             if refused(identity) || !accepted() {
                 over.cancel();
             }
         }
     }
 
-    /// Notes a certificate that a member has shown, or was given.
-    pub fn note(&self, identity: &Identity, chain: &[CertificateDer<'_>]) {
+    /// Records a certificate that a member has presented, or was issued.
+    pub fn record_certificate(&self, identity: &MemberIdentity, chain: &[CertificateDer<'_>]) {
         let Some((_, ends)) = chain.first().and_then(validity) else { return };
         let mut table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let newest = table.expiries.entry(identity.member.clone()).or_default();
@@ -178,32 +181,40 @@ impl Connections {
 
     /// When the newest certificate of each member expires, also of those that are not connected any
     /// more.
-    pub fn expiries(&self) -> Vec<(Identity, Timestamp)> {
+    pub fn expiries(&self) -> Vec<(MemberIdentity, Timestamp)> {
         let table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let all = table.expiries.clone().into_iter();
-        all.map(|(member, (issue, ends))| (Identity { member, issue }, ends)).collect()
+        all.map(|(member, (issue, ends))| (MemberIdentity { member, issue }, ends)).collect()
     }
 
-    fn add(&self, identity: Identity, shown: Vec<CertificateDer<'static>>) -> Slot {
-        self.note(&identity, &shown);
+    fn add(
+        &self,
+        identity: MemberIdentity,
+        shown: Vec<CertificateDer<'static>>,
+    ) -> ConnectionGuard {
+        self.record_certificate(&identity, &shown);
         let over = CancellationToken::new();
         let mut table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         table.last += 1;
         let number = table.last;
-        table.open.insert(number, Open { identity, shown, over: over.clone() });
-        Slot { number, connections: self.clone(), over: Box::pin(over.cancelled_owned()) }
+        table.open.insert(number, OpenConnection { identity, chain: shown, closed: over.clone() });
+        ConnectionGuard {
+            number,
+            connections: self.clone(),
+            closed: Box::pin(over.cancelled_owned()),
+        }
     }
 }
 
-/// A row of [`Connections`], removed when dropped.
+/// An entry of [`MemberConnections`], removed when dropped.
 #[derive(Debug)]
-struct Slot {
+struct ConnectionGuard {
     number: u64,
-    connections: Connections,
-    over: Pin<Box<WaitForCancellationFutureOwned>>,
+    connections: MemberConnections,
+    closed: Pin<Box<WaitForCancellationFutureOwned>>,
 }
 
-impl Drop for Slot {
+impl Drop for ConnectionGuard {
     fn drop(&mut self) {
         let mut table = self.connections.0.lock().unwrap_or_else(PoisonError::into_inner);
         table.open.remove(&self.number);
@@ -211,12 +222,12 @@ impl Drop for Slot {
 }
 
 /// Incoming connections for a gRPC server, after their handshakes. An error does not end the
-/// listener. Clear text is accepted too, since `gate` answers it with what is wrong.
+/// listener. Clear text is accepted too, since `gate` answers it with an explanation.
 pub fn incoming(
     listener: Listener,
     credentials: Credentials,
-    connections: Connections,
-) -> impl Stream<Item = io::Result<Served>> {
+    connections: MemberConnections,
+) -> impl Stream<Item = io::Result<MemberStream>> {
     let (ready, queue) = mpsc::channel(HANDSHAKES_MAX);
     tokio::spawn(accept(listener, credentials, connections, ready));
     futures::stream::unfold(queue, |mut queue| async {
@@ -227,10 +238,10 @@ pub fn incoming(
 async fn accept(
     mut listener: Listener,
     credentials: Credentials,
-    connections: Connections,
-    ready: mpsc::Sender<Served>,
+    connections: MemberConnections,
+    ready: mpsc::Sender<MemberStream>,
 ) {
-    let room = Arc::new(Semaphore::new(HANDSHAKES_MAX));
+    let handshake_permits = Arc::new(Semaphore::new(HANDSHAKES_MAX));
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
@@ -240,15 +251,15 @@ async fn accept(
             Ok(accepted) => accepted,
             Err(error) => {
                 tracing::warn!(%error, "can't accept a connection");
-                tokio::time::sleep(ACCEPT_AGAIN).await;
+                tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                 continue;
             }
         };
-        let Ok(permit) = room.clone().acquire_owned().await else { return };
+        let Ok(permit) = handshake_permits.clone().acquire_owned().await else { return };
         let (credentials, connections, ready) =
             (credentials.clone(), connections.clone(), ready.clone());
         tokio::spawn(async move {
-            let limit = Duration::from_millis(HANDSHAKE_WAIT_MS);
+            let limit = Duration::from_millis(HANDSHAKE_TIMEOUT_MS);
             let served = timeout(limit, handshake(stream, from, &credentials, &connections)).await;
             drop(permit);
             match served {
@@ -266,48 +277,48 @@ async fn handshake(
     stream: Connection,
     from: SocketAddr,
     credentials: &Credentials,
-    connections: &Connections,
-) -> io::Result<Served> {
+    connections: &MemberConnections,
+) -> io::Result<MemberStream> {
     let (tls, stream) = sniff(stream).await?;
     if !tls {
-        let caller = Caller { from, shown: None };
-        return Ok(Served { stream: Box::new(stream), caller, slot: None });
+        let caller = GrpcCaller { from, certificate: None };
+        return Ok(MemberStream { stream: Box::new(stream), caller, guard: None });
     }
     let stream = TlsAcceptor::from(credentials.server()).accept(stream).await?;
     let chain = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
-    let shown = credentials.judge(Some(&chain));
+    let shown = credentials.verify_peer(Some(&chain));
     let slot = match &shown {
-        Shown::Member(identity) => Some(connections.add(identity.clone(), chain)),
-        Shown::Nothing | Shown::Refused(_) => None,
+        PresentedCertificate::Member(identity) => Some(connections.add(identity.clone(), chain)),
+        PresentedCertificate::Nothing | PresentedCertificate::Refused(_) => None,
     };
-    let caller = Caller { from, shown: Some(shown) };
-    Ok(Served { stream: Box::new(stream), caller, slot })
+    let caller = GrpcCaller { from, certificate: Some(shown) };
+    Ok(MemberStream { stream: Box::new(stream), caller, guard: slot })
 }
 
-/// A connection to a gRPC server, whose requests carry its [`Caller`].
+/// A connection to a gRPC server, whose requests carry its [`GrpcCaller`].
 #[derive(Debug)]
-pub struct Served {
+pub struct MemberStream {
     stream: Connection,
-    caller: Caller,
-    slot: Option<Slot>,
+    caller: GrpcCaller,
+    guard: Option<ConnectionGuard>,
 }
 
-impl Connected for Served {
-    type ConnectInfo = Caller;
+impl Connected for MemberStream {
+    type ConnectInfo = GrpcCaller;
 
-    fn connect_info(&self) -> Caller {
+    fn connect_info(&self) -> GrpcCaller {
         self.caller.clone()
     }
 }
 
-impl AsyncRead for Served {
+impl AsyncRead for MemberStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if let Some(slot) = &mut self.slot
-            && slot.over.as_mut().poll(cx).is_ready()
+        if let Some(slot) = &mut self.guard
+            && slot.closed.as_mut().poll(cx).is_ready()
         {
             return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
         }
@@ -315,7 +326,7 @@ impl AsyncRead for Served {
     }
 }
 
-impl AsyncWrite for Served {
+impl AsyncWrite for MemberStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,

@@ -42,14 +42,14 @@ impl OauthError {
     }
 
     /// The error in a header `WWW-Authenticate` (RFC 6750, 3).
-    pub fn of_challenge(header: &str) -> Option<Self> {
+    pub fn from_challenge(header: &str) -> Option<Self> {
         let field = |start| Some(header.split_once(start)?.1.split('"').next()?.to_owned());
         let description = field("error_description=\"").unwrap_or_default();
         Some(Self { code: field("error=\"")?, description, interval: None })
     }
 
     /// Removes a secret of the request, which some providers repeat.
-    pub fn hide(&mut self, secret: &str) {
+    pub fn redact(&mut self, secret: &str) {
         for text in [&mut self.code, &mut self.description].into_iter() {
             // A short one is a part of ordinary words.
             if secret.len() >= 8 {
@@ -63,9 +63,10 @@ impl fmt::Display for OauthError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?}", shortened(&self.code, CODE_CHARS))?;
         let description = Vec::from_iter(self.description.split_whitespace()).join(" ");
-        match description.is_empty() {
-            true => Ok(()),
-            false => write!(f, ": {:?}", shortened(&description, DESCRIPTION_CHARS)),
+        if description.is_empty() {
+            Ok(())
+        } else {
+            write!(f, ": {:?}", shortened(&description, DESCRIPTION_CHARS))
         }
     }
 }
@@ -74,9 +75,9 @@ impl fmt::Display for OauthError {
 pub struct DeviceCodes {
     /// The secret with which tokens are asked for.
     pub device_code: String,
-    /// What the user enters.
+    /// The code that the user enters.
     pub user_code: String,
-    /// Where.
+    /// The page on which the user enters it.
     pub url: String,
     /// The same with the code filled in.
     pub url_with_code: Option<String>,

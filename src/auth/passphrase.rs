@@ -14,9 +14,9 @@ const HEAD: &str = "orch sealed keyring 1";
 /// What OWASP recommends for SHA-256.
 const ROUNDS: NonZeroU32 = NonZeroU32::new(600_000).unwrap();
 
-/// The key of a passphrase.
+/// The key derived from a passphrase.
 #[derive(Debug)]
-pub(super) struct Lock {
+pub(super) struct PassphraseKey {
     salt: Vec<u8>,
     key: Keyring,
 }
@@ -31,18 +31,18 @@ fn line(text: &str, number: usize) -> Result<Vec<u8>, KeyringError> {
     line.and_then(|line| STANDARD.decode(line).ok()).ok_or(KeyringError::Damaged)
 }
 
-impl Lock {
+impl PassphraseKey {
     /// For a new file.
     pub(super) fn new(passphrase: &[u8]) -> Result<Self, KeyringError> {
-        Self::with(random::<16>()?.to_vec(), passphrase)
+        Self::derive(random::<16>()?.to_vec(), passphrase)
     }
 
     /// For a file that exists.
-    pub(super) fn of(text: &str, passphrase: &[u8]) -> Result<Self, KeyringError> {
-        Self::with(line(text, 1)?, passphrase)
+    pub(super) fn from_file(text: &str, passphrase: &[u8]) -> Result<Self, KeyringError> {
+        Self::derive(line(text, 1)?, passphrase)
     }
 
-    fn with(salt: Vec<u8>, passphrase: &[u8]) -> Result<Self, KeyringError> {
+    fn derive(salt: Vec<u8>, passphrase: &[u8]) -> Result<Self, KeyringError> {
         // Editors add line ends and byte order marks.
         let passphrase =
             passphrase.strip_prefix(b"\xef\xbb\xbf").unwrap_or(passphrase).trim_ascii();
@@ -51,7 +51,7 @@ impl Lock {
         }
         let mut key = Zeroizing::new([0; KEY_BYTES]);
         derive(PBKDF2_HMAC_SHA256, ROUNDS, &salt, passphrase, &mut *key);
-        Ok(Self { salt, key: Keyring::of_key(key) })
+        Ok(Self { salt, key: Keyring::from_key(key) })
     }
 
     pub(super) fn seal(&self, keyring: &Keyring) -> Result<String, KeyringError> {

@@ -1,4 +1,4 @@
-//! What a keyring does for secrets and jobs: envelope encryption of values, and the tokens of jobs.
+//! Uses of the keyring for secrets and jobs: envelope encryption of values, and job tokens.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -11,20 +11,20 @@ use crate::model::name::{AllocId, IssuerName};
 use crate::model::secret::{SecretId, SecretVersion};
 use crate::model::time::Timestamp;
 
-/// What the tokens of jobs begin with.
-pub const JOB_TOKEN: &str = "orchjob.";
+/// The prefix of job tokens.
+pub const JOB_TOKEN_PREFIX: &str = "orchjob.";
 
 /// A ciphertext opens only as this version of this secret.
 fn purpose(id: &SecretId, version: u64) -> String {
     format!("secret {} {} {version}", id.project, id.name)
 }
 
-/// What the token of a job says.
+/// The claims of a job token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct JobPass {
+pub struct JobTokenClaims {
     /// The replica that got it.
     pub alloc: AllocId,
-    /// When it ends, in log time: it must not come back when cluster time is set back.
+    /// When it expires, in log time: it must not become valid again when cluster time is set back.
     pub expires_at: Timestamp,
 }
 
@@ -41,7 +41,7 @@ impl Keyring {
     ) -> Result<(Vec<u8>, Vec<u8>), KeyringError> {
         let (own, purpose) = (Zeroizing::new(random()?), purpose(id, version));
         let key = self.seal(&purpose, &*own)?;
-        Ok((key, Self::of_key(own).seal(&purpose, value)?))
+        Ok((key, Self::from_key(own).seal(&purpose, value)?))
     }
 
     /// The value of a version.
@@ -56,7 +56,7 @@ impl Keyring {
         let purpose = purpose(id, version.version);
         let own = self.open(&purpose, &version.key)?;
         let own = own.as_slice().try_into().map_err(|_| KeyringError::Damaged)?;
-        Self::of_key(Zeroizing::new(own)).open(&purpose, &version.data)
+        Self::from_key(Zeroizing::new(own)).open(&purpose, &version.data)
     }
 
     /// The key of a version, sealed by the key that seals now.
@@ -89,22 +89,28 @@ impl Keyring {
     }
 
     /// A token for a job, always of the same length. Nothing of it is stored.
-    pub fn job_token(&self, cluster_id: u64, pass: JobPass) -> Option<String> {
+    pub fn job_token(&self, cluster_id: u64, pass: JobTokenClaims) -> Option<String> {
         let id = *self.ids().first()?;
         let mut bytes = [id, pass.alloc.0.to_be_bytes(), pass.expires_at.0.to_be_bytes()].concat();
         bytes.extend(hmac::sign(&self.job_key(cluster_id, &id)?, &bytes).as_ref());
-        Some(format!("{JOB_TOKEN}{}", URL_SAFE_NO_PAD.encode(bytes)))
+        Some(format!("{JOB_TOKEN_PREFIX}{}", URL_SAFE_NO_PAD.encode(bytes)))
     }
 
-    /// What a token says, if a server of this cluster has made it with one of `keys`.
-    pub fn job_pass(&self, cluster_id: u64, token: &[u8], keys: &[KeyId]) -> Option<JobPass> {
-        let bytes = URL_SAFE_NO_PAD.decode(token.strip_prefix(JOB_TOKEN.as_bytes())?).ok()?;
+    /// The claims of a token, if a server of this cluster has issued it with one of `keys`.
+    pub fn verify_job_token(
+        &self,
+        cluster_id: u64,
+        token: &[u8],
+        keys: &[KeyId],
+    ) -> Option<JobTokenClaims> {
+        let bytes =
+            URL_SAFE_NO_PAD.decode(token.strip_prefix(JOB_TOKEN_PREFIX.as_bytes())?).ok()?;
         let (said, signature) = bytes.split_at_checked(24)?;
         let ([id, alloc, end], _) = said.as_chunks::<8>() else { return None };
         let key = self.job_key(cluster_id, id).filter(|_| keys.contains(id))?;
         hmac::verify(&key, said, signature).ok()?;
         let (alloc, end) = (u64::from_be_bytes(*alloc), u64::from_be_bytes(*end));
-        Some(JobPass { alloc: AllocId(alloc), expires_at: Timestamp(end) })
+        Some(JobTokenClaims { alloc: AllocId(alloc), expires_at: Timestamp(end) })
     }
 
     fn job_key(&self, cluster_id: u64, id: &KeyId) -> Option<hmac::Key> {
@@ -142,16 +148,17 @@ mod tests {
     #[test]
     fn the_token_of_a_job_can_not_be_changed() {
         let keyring = Keyring::create().unwrap();
-        let (pass, ids) = (JobPass { alloc: AllocId(7), expires_at: Timestamp(9) }, keyring.ids());
+        let (pass, ids) =
+            (JobTokenClaims { alloc: AllocId(7), expires_at: Timestamp(9) }, keyring.ids());
         let token = keyring.job_token(1, pass).unwrap().into_bytes();
-        assert_eq!(keyring.job_pass(1, &token, &ids), Some(pass));
-        assert_eq!(keyring.job_pass(2, &token, &ids), None);
-        assert_eq!(keyring.job_pass(1, &token, &[]), None);
+        assert_eq!(keyring.verify_job_token(1, &token, &ids), Some(pass));
+        assert_eq!(keyring.verify_job_token(2, &token, &ids), None);
+        assert_eq!(keyring.verify_job_token(1, &token, &[]), None);
         for at in 0..token.len() {
             let mut changed = token.clone();
             changed[at] = if token[at] == b'A' { b'Q' } else { b'A' };
-            assert_eq!(keyring.job_pass(1, &changed, &ids), None, "{at}");
-            assert_eq!(keyring.job_pass(1, &token[..at], &ids), None, "{at}");
+            assert_eq!(keyring.verify_job_token(1, &changed, &ids), None, "{at}");
+            assert_eq!(keyring.verify_job_token(1, &token[..at], &ids), None, "{at}");
         }
     }
 }

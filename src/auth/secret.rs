@@ -9,10 +9,10 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use super::keyring::KeyringError;
 use crate::model::access::Digest;
 
-/// What API tokens begin with, so that people and scanners recognize them.
-const API: &str = "orch_";
-/// What join tokens begin with.
-const JOIN: &str = "orchjoin";
+/// The prefix of API tokens, so that people and scanners recognize them.
+const API_PREFIX: &str = "orch_";
+/// The prefix of join tokens.
+const JOIN_PREFIX: &str = "orchjoin";
 
 /// The SHA-256 digest.
 pub fn digest(bytes: &[u8]) -> Digest {
@@ -35,7 +35,7 @@ pub fn random() -> Result<String, KeyringError> {
 /// # Errors
 /// The operating system has no random numbers.
 pub fn api_secret() -> Result<String, KeyringError> {
-    Ok(format!("{API}{}", random()?))
+    Ok(format!("{API_PREFIX}{}", random()?))
 }
 
 /// A join token as people copy it: which cluster it is for, and its secret.
@@ -43,7 +43,7 @@ pub fn api_secret() -> Result<String, KeyringError> {
 pub struct JoinSecret {
     /// The digest of the certificate of an authority of the cluster.
     pub authority: Digest,
-    /// What the cluster knows the digest of.
+    /// The secret, of which the cluster only stores the digest.
     pub secret: String,
 }
 
@@ -59,7 +59,7 @@ impl JoinSecret {
 
 impl fmt::Display for JoinSecret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{JOIN}.{}.{}", URL_SAFE_NO_PAD.encode(self.authority.0), self.secret)
+        write!(f, "{JOIN_PREFIX}.{}.{}", URL_SAFE_NO_PAD.encode(self.authority.0), self.secret)
     }
 }
 
@@ -86,7 +86,7 @@ impl FromStr for JoinSecret {
             URL_SAFE_NO_PAD.decode(text?).ok()?.try_into().ok()
         };
         match (head, decode(authority), secret, decode(secret), parts.next()) {
-            (Some(JOIN), Some(authority), Some(secret), Some(_), None) => {
+            (Some(JOIN_PREFIX), Some(authority), Some(secret), Some(_), None) => {
                 Ok(Self { authority: Digest(authority), secret: secret.to_owned() })
             }
             _ => Err(JoinSecretError),

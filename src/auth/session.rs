@@ -12,41 +12,42 @@ use super::keyring::KeyringError;
 
 /// Only accepted by browsers over TLS, for this host alone.
 pub const COOKIE: &str = "__Host-orch";
-/// The header with the other half.
+/// The header that carries the other half.
 pub const HEADER: &str = "orch-session";
-/// WebSockets of browsers have no headers of their own but this protocol, behind which the half follows.
+/// Browsers can't set headers on WebSockets, so the half is sent as a second protocol after this
+/// one.
 pub const PROTOCOL: &str = "orch";
 
-/// What a request brings.
+/// The session credentials in a request.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Brought<'a> {
+pub struct SessionCredentials<'a> {
     /// The header `Cookie`.
     pub cookies: &'a str,
     /// The header [`HEADER`].
-    pub shown: Option<&'a str>,
+    pub header: Option<&'a str>,
     /// The header `Sec-WebSocket-Protocol`.
     pub protocols: Option<&'a str>,
 }
 
-impl Brought<'_> {
+impl SessionCredentials<'_> {
     /// The secret of the token; none without a session, or with only a part of one.
     pub fn secret(&self) -> Option<Vec<u8>> {
         let mut cookies = self.cookies.split(';');
         let kept =
             cookies.find_map(|cookie| cookie.trim().strip_prefix(COOKIE)?.strip_prefix('='))?;
-        let shown = match self.shown {
+        let shown = match self.header {
             Some(shown) => shown,
             None => self.protocols?.strip_prefix(PROTOCOL)?.strip_prefix(',')?.trim(),
         };
-        whole([kept, shown])
+        combine_halves([kept, shown])
     }
 }
 
-/// Two texts of which neither tells anything about a secret, while both together are the secret.
+/// Splits a secret into two texts, neither of which reveals anything about it alone.
 ///
 /// # Errors
 /// The operating system has no random numbers.
-pub fn halves(secret: &[u8]) -> Result<[String; 2], KeyringError> {
+pub fn split_secret(secret: &[u8]) -> Result<[String; 2], KeyringError> {
     let mut pad = vec![0; secret.len()];
     SystemRandom::new().fill(&mut pad).map_err(|_| KeyringError::Random)?;
     let other: Vec<u8> = pad.iter().zip(secret).map(|(pad, byte)| pad ^ byte).collect();
@@ -54,7 +55,7 @@ pub fn halves(secret: &[u8]) -> Result<[String; 2], KeyringError> {
 }
 
 /// The secret of two such texts; none if they can't belong together.
-fn whole(halves: [&str; 2]) -> Option<Vec<u8>> {
+fn combine_halves(halves: [&str; 2]) -> Option<Vec<u8>> {
     let [one, other] = halves.map(|half| URL_SAFE_NO_PAD.decode(half).ok());
     let (one, other) = (one?, other?);
     (one.len() == other.len()).then(|| one.iter().zip(other).map(|(one, two)| one ^ two).collect())
@@ -66,24 +67,30 @@ mod tests {
 
     #[test]
     fn two_halves_are_a_secret_and_one_is_not() {
-        let [one, other] = halves(b"orch_secret").unwrap();
-        assert_eq!(whole([&one, &other]).as_deref(), Some(&b"orch_secret"[..]));
-        assert_ne!(halves(b"orch_secret").unwrap()[0], one);
-        assert_eq!(whole([&one, "AAAA"]), None);
-        assert_eq!(whole([&one, "no base64!"]), None);
+        let [one, other] = split_secret(b"orch_secret").unwrap();
+        assert_eq!(combine_halves([&one, &other]).as_deref(), Some(&b"orch_secret"[..]));
+        assert_ne!(split_secret(b"orch_secret").unwrap()[0], one);
+        assert_eq!(combine_halves([&one, "AAAA"]), None);
+        assert_eq!(combine_halves([&one, "no base64!"]), None);
     }
 
     #[test]
     fn a_session_has_a_cookie_and_a_header_or_protocol() {
-        let [kept, shown] = halves(b"orch_x").unwrap();
+        let [kept, shown] = split_secret(b"orch_x").unwrap();
         let cookies = &format!("a=b; {COOKIE}={kept}; c=d");
         let protocols = &format!("{PROTOCOL}, {shown}");
         let wanted = Some(b"orch_x".to_vec());
-        let none = Brought::default();
-        assert_eq!(Brought { cookies, shown: Some(&shown), ..none }.secret(), wanted);
-        assert_eq!(Brought { cookies, protocols: Some(protocols), ..none }.secret(), wanted);
-        assert_eq!(Brought { cookies, ..none }.secret(), None);
-        assert_eq!(Brought { protocols: Some(protocols), ..none }.secret(), None);
-        assert_eq!(Brought { cookies: COOKIE, shown: Some(&shown), ..none }.secret(), None);
+        let none = SessionCredentials::default();
+        assert_eq!(SessionCredentials { cookies, header: Some(&shown), ..none }.secret(), wanted);
+        assert_eq!(
+            SessionCredentials { cookies, protocols: Some(protocols), ..none }.secret(),
+            wanted
+        );
+        assert_eq!(SessionCredentials { cookies, ..none }.secret(), None);
+        assert_eq!(SessionCredentials { protocols: Some(protocols), ..none }.secret(), None);
+        assert_eq!(
+            SessionCredentials { cookies: COOKIE, header: Some(&shown), ..none }.secret(),
+            None
+        );
     }
 }

@@ -1,5 +1,7 @@
-//! A server's means to sign: the keyring and the authorities, which it keeps on disk too. So it has a
-//! certificate of its own before it can read the cluster's state.
+//! Signs certificates on a server, with the keyring and the authorities, which are stored on disk
+//! too. So a server has a certificate of its own before it can read the cluster's state.
+//!
+//! It signs its own at each start, so that it is valid however long the cluster was down.
 
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -7,16 +9,16 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use rustls::pki_types::CertificateDer;
 use zeroize::Zeroizing;
 
-use super::authority::{Authority, MemberKey, chain, with_strict_crossings};
+use super::authority::{CertificateAuthority, MemberKey, chain, with_strict_cross_signatures};
 use super::config::Config;
 use super::credentials::Credentials;
-use super::identity::Identity;
+use super::identity::MemberIdentity;
 use super::join::{self, JoinError};
 use super::keyring::{Keyring, KeyringError};
-use super::keys::Keys;
+use super::keys::KeyStore;
 use super::members::MemberNet;
 use super::secret::{JoinSecret, api_secret, digest};
-use super::store::{Kept, ServerFiles};
+use super::store::{ServerFiles, SignerState};
 use crate::clock::SharedClock;
 use crate::model::access::{self, Digest, MemberId, MemberRole};
 use crate::net::SharedNet;
@@ -27,20 +29,20 @@ pub struct Signer {
     name: String,
     names: Vec<String>,
     files: ServerFiles,
-    keys: Arc<Keys>,
-    kept: Mutex<Kept>,
+    keys: Arc<KeyStore>,
+    state: Mutex<SignerState>,
     clock: SharedClock,
 }
 
 impl Signer {
-    /// Opens what the data directory has. Without it, joins the cluster as the settings say, or
-    /// makes an authority for a new one.
+    /// Opens the signer in the data directory. If there is none, joins the cluster as configured,
+    /// or creates an authority for a new one.
     ///
     /// # Errors
     /// See [`JoinError`].
     pub async fn open(
         config: &Config,
-        keys: Arc<Keys>,
+        keys: Arc<KeyStore>,
         dir: &Path,
         name: &str,
         net: &SharedNet,
@@ -48,15 +50,15 @@ impl Signer {
     ) -> Result<Self, JoinError> {
         let files = ServerFiles::new(dir);
         let has_keys = || !keys.keyring().ids().is_empty();
-        let kept = match (files.kept()?, &config.token) {
-            (Some(kept), token) if !is_new(&kept, token.as_ref(), config) => kept,
+        let kept = match (files.read_signer_state()?, &config.token) {
+            (Some(kept), token) if !has_new_token(&kept, token.as_ref(), config) => kept,
             (kept, Some(token)) if !config.servers.is_empty() => {
                 let joining = join_as_server(config, token, name, net, clock);
-                match (join::within(kept.is_some(), joining).await, kept) {
+                match (join::with_rejoin_timeout(kept.is_some(), joining).await, kept) {
                     (Ok((keyring, kept)), _) => {
                         keys.add(&keyring)?;
                         keyring.ids().first().map(|first| keys.seal_with(first)).transpose()?;
-                        files.write_kept(&kept)?;
+                        files.write_signer_state(&kept)?;
                         kept
                     }
                     (Err(error), Some(kept)) if has_keys() => {
@@ -73,13 +75,15 @@ impl Signer {
             _ => {
                 // Anybody could get the keys of a cluster without certificates.
                 if !has_keys() || config.accept_insecure {
-                    let new = Keyring::create().map_err(|error| keys.wrong(error))?;
+                    let new = Keyring::create().map_err(|error| keys.keyring_error(error))?;
                     keys.add(&new)?;
                     new.ids().first().map(|first| keys.seal_with(first)).transpose()?;
                 }
-                let authority = Authority::found(clock.now())?.sealed(&keys.keyring())?;
-                let kept = Kept { issue: 0, authorities: vec![authority], joined_with: None };
-                files.write_kept(&kept)?;
+                let authority =
+                    CertificateAuthority::generate(clock.now())?.sealed(&keys.keyring())?;
+                let kept =
+                    SignerState { issue: 0, authorities: vec![authority], joined_with: None };
+                files.write_signer_state(&kept)?;
                 kept
             }
         };
@@ -87,67 +91,70 @@ impl Signer {
             return Err(JoinError::NoKeyring(keys.path().display().to_string()));
         }
         let (name, names) = (name.to_owned(), config.names.clone());
-        Ok(Self { name, names, files, keys, kept: Mutex::new(kept), clock: clock.clone() })
+        Ok(Self { name, names, files, keys, state: Mutex::new(kept), clock: clock.clone() })
     }
 
-    fn kept(&self) -> MutexGuard<'_, Kept> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_state(&self) -> MutexGuard<'_, SignerState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn keyring(&self) -> Arc<Keyring> {
         self.keys.keyring()
     }
 
-    /// The authorities that it knows, the one that signs first.
+    /// The known authorities; the signing one is first.
     pub fn authorities(&self) -> Vec<access::Authority> {
-        self.kept().authorities.clone()
+        self.lock_state().authorities.clone()
     }
 
     /// The digest of the certificate of the authority that signs.
     pub fn fingerprint(&self) -> Digest {
-        let kept = self.kept();
+        let kept = self.lock_state();
         kept.authorities.first().map(|one| digest(&one.certificate)).unwrap_or_default()
     }
 
-    /// Takes over the authorities of the cluster's state. Says whether they were others.
+    /// Adopts the authorities of the cluster's state. Returns whether they have changed.
     ///
     /// # Errors
     /// They can't be written to disk.
-    pub fn follow(&self, authorities: Vec<access::Authority>) -> Result<bool, JoinError> {
-        let mut kept = self.kept();
+    pub fn update_authorities(
+        &self,
+        authorities: Vec<access::Authority>,
+    ) -> Result<bool, JoinError> {
+        let mut kept = self.lock_state();
         if kept.authorities == authorities || authorities.is_empty() {
             return Ok(false);
         }
-        let now = Kept { authorities, ..kept.clone() };
-        self.files.write_kept(&now)?;
+        let now = SignerState { authorities, ..kept.clone() };
+        self.files.write_signer_state(&now)?;
         *kept = now;
         Ok(true)
     }
 
-    /// Forgets an authority that the cluster did not take.
+    /// Discards an authority that the cluster has refused.
     ///
     /// # Errors
     /// The file can't be removed.
-    pub fn forget(&self) -> Result<(), JoinError> {
-        self.files.remove_kept()
+    pub fn discard_authority(&self) -> Result<(), JoinError> {
+        self.files.remove_signer_state()
     }
 
-    fn authority(&self) -> Result<(Authority, Vec<access::Authority>), JoinError> {
-        let authorities = with_strict_crossings(self.authorities(), &self.keyring());
+    fn authority(&self) -> Result<(CertificateAuthority, Vec<access::Authority>), JoinError> {
+        let authorities = with_strict_cross_signatures(self.authorities(), &self.keyring());
         let first = authorities.first().ok_or_else(|| JoinError::Damaged {
             path: "the list of authorities".to_owned(),
             why: "it is empty".to_owned(),
         })?;
-        Ok((Authority::open(first, &self.keyring())?, authorities))
+        Ok((CertificateAuthority::open(first, &self.keyring())?, authorities))
     }
 
     /// New credentials for this server.
     ///
     /// # Errors
     /// They can't be signed.
-    pub fn own(&self) -> Result<Credentials, JoinError> {
-        let issue = self.kept().issue;
-        let identity = Identity::new(MemberRole::Server, self.name.clone(), issue);
+    pub fn own_credentials(&self) -> Result<Credentials, JoinError> {
+        let issue = self.lock_state().issue;
+        let identity = MemberIdentity::new(MemberRole::Server, self.name.clone(), issue);
         self.credentials(&identity, &self.names)
     }
 
@@ -155,11 +162,19 @@ impl Signer {
     ///
     /// # Errors
     /// They can't be signed.
-    pub fn hosted(&self, member: &MemberId, issue: u64) -> Result<Credentials, JoinError> {
-        self.credentials(&Identity::new(member.role, member.name.clone(), issue), &[])
+    pub fn hosted_credentials(
+        &self,
+        member: &MemberId,
+        issue: u64,
+    ) -> Result<Credentials, JoinError> {
+        self.credentials(&MemberIdentity::new(member.role, member.name.clone(), issue), &[])
     }
 
-    fn credentials(&self, identity: &Identity, names: &[String]) -> Result<Credentials, JoinError> {
+    fn credentials(
+        &self,
+        identity: &MemberIdentity,
+        names: &[String],
+    ) -> Result<Credentials, JoinError> {
         let (authority, authorities) = self.authority()?;
         let key = MemberKey::generate()?;
         let own = authority.sign(&key.public(), identity, names, self.clock.now())?;
@@ -173,7 +188,7 @@ impl Signer {
     pub fn sign(
         &self,
         public_key: &[u8],
-        identity: &Identity,
+        identity: &MemberIdentity,
     ) -> Result<Vec<CertificateDer<'static>>, JoinError> {
         let (authority, authorities) = self.authority()?;
         let own = authority.sign(public_key, identity, &[], self.clock.now())?;
@@ -202,7 +217,7 @@ impl Signer {
         self.keyring().seal(purpose, plain)
     }
 
-    /// Opens what was sealed for a purpose.
+    /// Opens data that was sealed for a purpose.
     ///
     /// # Errors
     /// The keyring lacks the key.
@@ -214,13 +229,13 @@ impl Signer {
         self.keyring().open(purpose, sealed)
     }
 
-    /// A new authority in place of the one that signs, and when that was created.
+    /// The signing authority, and a new one to replace it.
     ///
     /// # Errors
-    /// It can't be made.
-    pub fn successor(&self) -> Result<(access::Authority, access::Authority), JoinError> {
+    /// The new one can't be created.
+    pub fn next_authority(&self) -> Result<(access::Authority, access::Authority), JoinError> {
         let (authority, authorities) = self.authority()?;
-        let new = authority.succeed(self.clock.now())?.sealed(&self.keyring())?;
+        let new = authority.rotate(self.clock.now())?.sealed(&self.keyring())?;
         let old = authorities.into_iter().next().unwrap_or_else(|| new.clone());
         Ok((old, new))
     }
@@ -252,7 +267,7 @@ impl Signer {
 
 /// Whether a server that is a member was given another join token than the one that it has used: its
 /// authority may have ended while it was down.
-fn is_new(kept: &Kept, token: Option<&JoinSecret>, config: &Config) -> bool {
+fn has_new_token(kept: &SignerState, token: Option<&JoinSecret>, config: &Config) -> bool {
     let given = token.map(|token| digest(token.secret.as_bytes()));
     given.is_some() && given != kept.joined_with && !config.servers.is_empty()
 }
@@ -263,14 +278,14 @@ async fn join_as_server(
     name: &str,
     net: &SharedNet,
     clock: &SharedClock,
-) -> Result<(Keyring, Kept), JoinError> {
+) -> Result<(Keyring, SignerState), JoinError> {
     let member = MemberId { role: MemberRole::Server, name: name.to_owned() };
     let key = MemberKey::generate()?;
     let chain = join::admit(net, &config.servers, token, &member, &key, clock).await?;
-    let credentials = Credentials::of_chain(chain, &key, clock.clone())?;
+    let credentials = Credentials::from_chain(chain, &key, clock.clone())?;
     let issue = credentials.identity().issue;
     let members = MemberNet::shared(net.clone(), credentials, false);
-    let (keyring, authorities) = join::keys(&members, &config.servers, &member).await?;
+    let (keyring, authorities) = join::fetch_keys(&members, &config.servers, &member).await?;
     let joined_with = Some(digest(token.secret.as_bytes()));
-    Ok((keyring, Kept { issue, authorities, joined_with }))
+    Ok((keyring, SignerState { issue, authorities, joined_with }))
 }

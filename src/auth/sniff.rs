@@ -1,4 +1,4 @@
-//! Tells TLS from clear text by the first byte of a connection, which is not lost.
+//! Distinguishes TLS from clear text by the first byte of a connection, without consuming it.
 
 use std::io;
 use std::pin::Pin;
@@ -13,21 +13,21 @@ const HANDSHAKE: u8 = 0x16;
 
 /// A connection of which the first byte was read already.
 #[derive(Debug)]
-pub struct Sniffed {
+pub struct SniffedStream {
     first: Option<u8>,
     rest: Connection,
 }
 
-/// Reads the first byte of a connection. Says whether it begins as TLS does.
+/// Reads the first byte of a connection. Returns whether it starts a TLS handshake.
 ///
 /// # Errors
 /// The connection failed, or ended before its first byte.
-pub async fn sniff(mut connection: Connection) -> io::Result<(bool, Sniffed)> {
+pub async fn sniff(mut connection: Connection) -> io::Result<(bool, SniffedStream)> {
     let first = connection.read_u8().await?;
-    Ok((first == HANDSHAKE, Sniffed { first: Some(first), rest: connection }))
+    Ok((first == HANDSHAKE, SniffedStream { first: Some(first), rest: connection }))
 }
 
-impl AsyncRead for Sniffed {
+impl AsyncRead for SniffedStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -43,7 +43,7 @@ impl AsyncRead for Sniffed {
     }
 }
 
-impl AsyncWrite for Sniffed {
+impl AsyncWrite for SniffedStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,

@@ -16,7 +16,7 @@ use crate::rpc;
 
 /// An agent's key and certificates.
 const MEMBER: &str = "member.pem";
-/// What a server needs to sign, but for the keyring.
+/// The data that a server needs to sign, except for the keyring.
 const SIGNER: &str = "signer";
 /// The certificates of the authorities, for clients.
 const AUTHORITIES: &str = "ca.pem";
@@ -45,7 +45,8 @@ pub(super) fn write(path: &Path, bytes: &[u8]) -> Result<(), JoinError> {
     replace(path, bytes).map_err(file_error(path))
 }
 
-/// What the line before an agent's key begins with: the digest of the join token that it used.
+/// The prefix of the line before an agent's key, which has the digest of the join token that it
+/// used.
 const JOINED_WITH: &str = "joined with ";
 
 /// The digest of the join token with which the agent of a data directory was admitted.
@@ -87,13 +88,13 @@ pub fn write_member(
     write(&dir.join(MEMBER), text.as_bytes())
 }
 
-/// What a server keeps beside the keyring, so that it can sign its own certificate before it has
-/// read the cluster's state.
+/// The data that a server stores beside the keyring, so that it can sign its own certificate before
+/// it has read the cluster's state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Kept {
+pub(super) struct SignerState {
     /// The number of its admission.
     pub(super) issue: u64,
-    /// The authorities, the one that signs first.
+    /// The authorities; the signing one is first.
     pub(super) authorities: Vec<Authority>,
     /// The digest of the join token that it used.
     pub(super) joined_with: Option<Digest>,
@@ -110,7 +111,7 @@ impl ServerFiles {
         Self { dir: dir.to_owned() }
     }
 
-    pub(super) fn kept(&self) -> Result<Option<Kept>, JoinError> {
+    pub(super) fn read_signer_state(&self) -> Result<Option<SignerState>, JoinError> {
         let path = self.dir.join(SIGNER);
         let Some(bytes) = read(&path)? else { return Ok(None) };
         rpc::unpack(&bytes).map(Some).map_err(|error| JoinError::Damaged {
@@ -119,8 +120,8 @@ impl ServerFiles {
         })
     }
 
-    /// Writes what the server keeps, and the authorities' certificates for its users.
-    pub(super) fn write_kept(&self, kept: &Kept) -> Result<(), JoinError> {
+    /// Writes the signer's state, and the authorities' certificates for the server's users.
+    pub(super) fn write_signer_state(&self, kept: &SignerState) -> Result<(), JoinError> {
         let bytes = rpc::pack(kept).map_err(|error| JoinError::Damaged {
             path: self.dir.join(SIGNER).display().to_string(),
             why: error.to_string(),
@@ -130,8 +131,8 @@ impl ServerFiles {
         write(&self.dir.join(AUTHORITIES), texts.collect::<String>().as_bytes())
     }
 
-    /// Undoes the foundation of an authority that the cluster has no use for.
-    pub(super) fn remove_kept(&self) -> Result<(), JoinError> {
+    /// Removes a newly created authority that the cluster does not use.
+    pub(super) fn remove_signer_state(&self) -> Result<(), JoinError> {
         let path = self.dir.join(SIGNER);
         fs::remove_file(&path).map_err(file_error(&path))
     }
@@ -149,7 +150,7 @@ impl ServerFiles {
 
 /// How the command line on a server's host reaches its API without any setting.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Local {
+pub struct LocalAccess {
     /// The API's address.
     pub address: String,
     /// The secret of the server's own token.
@@ -159,9 +160,9 @@ pub struct Local {
 }
 
 /// Reads it from a server's data directory; none if that is not readable for this user.
-pub fn local(dir: &Path) -> Option<Local> {
+pub fn local(dir: &Path) -> Option<LocalAccess> {
     let text = |name| fs::read_to_string(dir.join(name)).ok().map(|text| text.trim().to_owned());
-    Some(Local {
+    Some(LocalAccess {
         address: text(ADDRESS)?,
         secret: text(ADMIN)?,
         authorities: dir.join(AUTHORITIES),

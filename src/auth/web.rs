@@ -14,16 +14,16 @@ use tokio_rustls::TlsAcceptor;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
+use super::client_certs::AnyClientVerifier;
 use super::config::WebFiles;
 use super::credentials::{Credentials, provider};
-use super::people::AnyClient;
 
 /// Interval at which the files are checked for changes.
-const LOOK_AGAIN: Duration = Duration::from_secs(5);
+const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A certificate and key that can't be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum PairError {
+pub enum KeyPairError {
     /// A file can't be used.
     #[error("{path}: {reason}")]
     File {
@@ -32,7 +32,7 @@ pub enum PairError {
         /// The cause.
         reason: String,
     },
-    /// The two don't fit.
+    /// The key does not match the certificate.
     #[error("{cert} and {key} can't be used together: {reason}")]
     Pair {
         /// The certificate's path.
@@ -44,20 +44,20 @@ pub enum PairError {
     },
 }
 
-fn bad(path: &Path, reason: impl ToString) -> PairError {
-    PairError::File { path: path.display().to_string(), reason: reason.to_string() }
+fn file_error(path: &Path, reason: impl ToString) -> KeyPairError {
+    KeyPairError::File { path: path.display().to_string(), reason: reason.to_string() }
 }
 
 /// Reads the certificates of a PEM file.
 ///
 /// # Errors
 /// There are none.
-pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, PairError> {
-    let read = CertificateDer::pem_file_iter(path).map_err(|error| bad(path, error))?;
+pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, KeyPairError> {
+    let read = CertificateDer::pem_file_iter(path).map_err(|error| file_error(path, error))?;
     let certificates: Result<Vec<_>, _> = read.collect();
-    let certificates = certificates.map_err(|error| bad(path, error))?;
+    let certificates = certificates.map_err(|error| file_error(path, error))?;
     if certificates.is_empty() {
-        return Err(bad(path, "the file has no certificate"));
+        return Err(file_error(path, "the file has no certificate"));
     }
     Ok(certificates)
 }
@@ -65,11 +65,12 @@ pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, PairErr
 /// Reads a certificate and its key.
 ///
 /// # Errors
-/// See [`PairError`].
-pub fn pair(files: &WebFiles) -> Result<CertifiedKey, PairError> {
+/// See [`KeyPairError`].
+pub fn pair(files: &WebFiles) -> Result<CertifiedKey, KeyPairError> {
     let chain = certificates(&files.cert)?;
-    let key = PrivateKeyDer::from_pem_file(&files.key).map_err(|error| bad(&files.key, error))?;
-    let together = |reason: String| PairError::Pair {
+    let key =
+        PrivateKeyDer::from_pem_file(&files.key).map_err(|error| file_error(&files.key, error))?;
+    let together = |reason: String| KeyPairError::Pair {
         cert: files.cert.display().to_string(),
         key: files.key.display().to_string(),
         reason,
@@ -84,16 +85,16 @@ pub fn pair(files: &WebFiles) -> Result<CertifiedKey, PairError> {
     Ok(certified)
 }
 
-/// A certificate from files, with what it is for.
+/// A certificate from files, with the names that it covers.
 #[derive(Debug)]
-pub struct Own {
+pub struct FileCertificate {
     pair: Arc<CertifiedKey>,
     names: Vec<String>,
     has_address: bool,
 }
 
-impl Own {
-    fn read(files: &WebFiles) -> Result<Arc<Self>, PairError> {
+impl FileCertificate {
+    fn read(files: &WebFiles) -> Result<Arc<Self>, KeyPairError> {
         let pair = Arc::new(pair(files)?);
         let (mut names, mut has_address) = (Vec::new(), false);
         let leaf = pair.cert.first().and_then(|der| X509Certificate::from_der(der).ok());
@@ -124,7 +125,7 @@ impl Own {
 pub struct WebCertificate {
     member: Credentials,
     /// For the names in it; the cluster's is for all others, such as the command line on this host.
-    own: Option<RwLock<Arc<Own>>>,
+    own: Option<RwLock<Arc<FileCertificate>>>,
 }
 
 impl WebCertificate {
@@ -132,12 +133,12 @@ impl WebCertificate {
     ///
     /// # Errors
     /// The files can't be used.
-    pub fn new(files: Option<&WebFiles>, member: Credentials) -> Result<Arc<Self>, PairError> {
-        let own = files.map(Own::read).transpose()?.map(RwLock::new);
+    pub fn new(files: Option<&WebFiles>, member: Credentials) -> Result<Arc<Self>, KeyPairError> {
+        let own = files.map(FileCertificate::read).transpose()?.map(RwLock::new);
         Ok(Arc::new(Self { member, own }))
     }
 
-    fn own(&self) -> Option<Arc<Own>> {
+    fn own(&self) -> Option<Arc<FileCertificate>> {
         let own = self.own.as_ref()?;
         Some(own.read().unwrap_or_else(PoisonError::into_inner).clone())
     }
@@ -154,17 +155,17 @@ impl WebCertificate {
 
     /// Reads the files again when they change, until cancelled. If they can't be used, the last
     /// good certificate stays.
-    pub async fn follow(self: Arc<Self>, files: WebFiles) {
+    pub async fn watch_files(self: Arc<Self>, files: WebFiles) {
         let Some(current) = &self.own else { return };
-        let mut seen = changed(&files);
+        let mut seen = modified_times(&files);
         loop {
-            tokio::time::sleep(LOOK_AGAIN).await;
-            let now = changed(&files);
+            tokio::time::sleep(RELOAD_INTERVAL).await;
+            let now = modified_times(&files);
             if now == seen {
                 continue;
             }
             seen = now;
-            match Own::read(&files) {
+            match FileCertificate::read(&files) {
                 Ok(own) => {
                     *current.write().unwrap_or_else(PoisonError::into_inner) = own;
                     tracing::info!(cert = %files.cert.display(), "reloaded the certificate");
@@ -177,7 +178,7 @@ impl WebCertificate {
     }
 }
 
-fn changed(files: &WebFiles) -> [Option<SystemTime>; 2] {
+fn modified_times(files: &WebFiles) -> [Option<SystemTime>; 2] {
     [&files.cert, &files.key].map(|path| std::fs::metadata(path).and_then(|of| of.modified()).ok())
 }
 
@@ -188,7 +189,7 @@ impl ResolvesServerCert for WebCertificate {
     }
 }
 
-/// The TLS acceptor of the API; with `asks`, clients may show a certificate.
+/// The TLS acceptor of the API; with `asks`, clients may present a certificate.
 ///
 /// # Errors
 /// Never with this build's TLS library.
@@ -196,9 +197,10 @@ pub fn acceptor(
     certificate: Arc<WebCertificate>,
     asks: bool,
 ) -> Result<TlsAcceptor, rustls::Error> {
-    let clients = match asks {
-        true => Arc::new(AnyClient(provider().signature_verification_algorithms)),
-        false => WebPkiClientVerifier::no_client_auth(),
+    let clients = if asks {
+        Arc::new(AnyClientVerifier(provider().signature_verification_algorithms))
+    } else {
+        WebPkiClientVerifier::no_client_auth()
     };
     let mut config = ServerConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()?

@@ -2,13 +2,13 @@
 
 use super::*;
 use crate::clock::SystemClock;
-use crate::tail::Tail;
-use crate::verify::{Checked, verify};
+use crate::tail::AuditTail;
+use crate::verify::{FileReport, verify};
 use crate::view::audit::ReadAudit;
 
-fn writer(dir: &Path) -> Writer {
+fn writer(dir: &Path) -> AuditWriter {
     let (server, clock) = ("s1".to_owned(), SystemClock::shared());
-    Writer::new(dir.to_owned(), server, clock, Arc::default(), Metrics::new().unwrap())
+    AuditWriter::new(dir.to_owned(), server, clock, Arc::default(), Metrics::new().unwrap())
 }
 
 fn rows(count: usize) -> Vec<Vec<u8>> {
@@ -16,7 +16,7 @@ fn rows(count: usize) -> Vec<Vec<u8>> {
     (0..count).map(|at| json(&row(at))).collect()
 }
 
-fn checked(dir: &Path) -> Vec<Checked> {
+fn checked(dir: &Path) -> Vec<FileReport> {
     verify(&[dir.to_owned()]).unwrap()
 }
 
@@ -46,7 +46,7 @@ fn found(dir: &Path) -> Vec<AuditRow> {
 fn files_rotate_and_the_chain_goes_through_all_of_them() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path().join("audit");
-    let mut log = Writer { file_bytes: 1500, files_max: 3, ..writer(&dir) };
+    let mut log = AuditWriter { file_bytes: 1500, files_max: 3, ..writer(&dir) };
     for _ in 0..20 {
         log.write(rows(2));
     }
@@ -55,7 +55,7 @@ fn files_rotate_and_the_chain_goes_through_all_of_them() {
     assert!(all.iter().all(|file| file.fault.is_none() && file.rows > 2), "{all:?}");
     // What was rotated away is no gap, and a new process continues the file.
     drop(log);
-    let mut log = Writer { file_bytes: 1 << 20, ..writer(&dir) };
+    let mut log = AuditWriter { file_bytes: 1 << 20, ..writer(&dir) };
     log.write(rows(1));
     let again = checked(&dir);
     assert_eq!(again.last().unwrap().rows, all.last().unwrap().rows + 1);
@@ -70,7 +70,7 @@ fn files_rotate_and_the_chain_goes_through_all_of_them() {
 fn each_kind_of_damage_is_found_at_its_place() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
-    let mut log = Writer { file_bytes: 1, ..writer(dir) };
+    let mut log = AuditWriter { file_bytes: 1, ..writer(dir) };
     for _ in 0..3 {
         log.write(rows(4));
     }
@@ -148,7 +148,7 @@ fn rows_that_cannot_be_written_are_counted_in_the_gap() {
     log.write(rows(3));
     fs::remove_file(&dir).unwrap();
     // The next attempt is due.
-    log.again = Some(Duration::ZERO);
+    log.retry_at = Some(Duration::ZERO);
     log.write(rows(1));
     log.write(rows(1));
     let rows = found(&dir);
@@ -162,7 +162,7 @@ fn kinds(dir: &Path) -> Vec<String> {
     found(dir).into_iter().map(|row| row.kind).filter(|kind| !kind.is_empty()).collect()
 }
 
-fn lost(log: &Writer) -> u64 {
+fn lost(log: &AuditWriter) -> u64 {
     log.metrics.audit_lost.with_label_values(&[DESTINATION]).get()
 }
 
@@ -184,7 +184,8 @@ fn a_file_that_is_taken_away_is_restored_and_receivers_miss_nothing() {
     for take in away {
         let top = tempfile::tempdir().unwrap();
         let dir = top.path().join("audit");
-        let (mut log, mut tail) = (writer(&dir), Tail::open(dir.clone(), top.path().join("mark")));
+        let (mut log, mut tail) =
+            (writer(&dir), AuditTail::open(dir.clone(), top.path().join("mark")));
         log.write(rows(2));
         assert_eq!(tail.read().unwrap().len(), 3);
         log.write(rows(1));
@@ -230,7 +231,7 @@ fn start(row: u64) -> Option<(u64, String)> {
 fn only_rotation_may_delete_the_oldest_file() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
-    let mut log = Writer { file_bytes: 1, files_max: 4, ..writer(dir) };
+    let mut log = AuditWriter { file_bytes: 1, files_max: 4, ..writer(dir) };
     for _ in 0..6 {
         log.write(rows(1));
         log.check_closed();

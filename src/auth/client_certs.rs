@@ -1,5 +1,6 @@
-//! Client certificates of people and programs at the API. TLS only proves that the client has the
-//! certificate's key; the certificate is judged with each request, so that a refusal has a reason.
+//! Client certificates of users and programs at the API. TLS only proves that the client has the
+//! certificate's key; the certificate is verified with each request, so that a refusal has a
+//! reason.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,18 +15,18 @@ use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use super::credentials::provider;
-use crate::model::issuer::{Issuer, Proof, User};
+use crate::model::issuer::{AuthMethod, Issuer, User};
 use crate::model::role::is_plain;
 use crate::model::time::Timestamp;
 
-/// The certificates that a client has shown, its own first.
+/// The certificates that a client has presented, its own first.
 pub type Chain = Arc<[CertificateDer<'static>]>;
 
-/// The user of a chain, and the end of its certificate: the common name is the user's name, the
+/// The user of a chain, and the expiry of its certificate: the common name is the user's name, the
 /// organizations are the groups. None if no issuer has signed it.
 ///
 /// # Errors
-/// One has, and it can't be used; as the end of a sentence about the certificate.
+/// An issuer has signed it, but it can't be used; as the end of a sentence about the certificate.
 pub fn user<'i>(
     chain: &[CertificateDer<'_>],
     issuers: impl Iterator<Item = &'i Arc<Issuer>>,
@@ -37,7 +38,7 @@ pub fn user<'i>(
     let algorithms = provider().signature_verification_algorithms.all;
     let now = UnixTime::since_unix_epoch(Duration::from_millis(now.0));
     for issuer in issuers {
-        let Proof::Certificates(text) = &issuer.proof else { continue };
+        let AuthMethod::Certificates(text) = &issuer.proof else { continue };
         let roots: Vec<_> = CertificateDer::pem_slice_iter(text.as_bytes()).flatten().collect();
         let roots: Vec<_> = roots.iter().flat_map(anchor_from_trusted_cert).collect();
         let usage = KeyUsage::client_auth();
@@ -64,9 +65,9 @@ pub fn user<'i>(
 
 /// Asks for a certificate, and accepts any or none.
 #[derive(Debug)]
-pub(super) struct AnyClient(pub(super) WebPkiSupportedAlgorithms);
+pub(super) struct AnyClientVerifier(pub(super) WebPkiSupportedAlgorithms);
 
-impl ClientCertVerifier for AnyClient {
+impl ClientCertVerifier for AnyClientVerifier {
     fn client_auth_mandatory(&self) -> bool {
         false
     }

@@ -1,16 +1,16 @@
-//! Notices what other programs do to the files. The one that is being written is still open after it
-//! was moved or removed, and is restored from that.
+//! Detects changes of the files by other programs. The active file stays open after it was moved or
+//! removed, and is restored from that descriptor.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Seek as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::sync::Arc;
 
-use super::{Open, Writer, create_file, lines};
+use super::{ActiveFile, AuditWriter, create_file, lines};
 use crate::files::{list, path};
 
-impl Writer {
-    /// Makes sure that the next rows get into a file of the log, behind the last ones.
+impl AuditWriter {
+    /// Ensures that the next rows are appended to a file of the log, after the last ones.
     pub(super) fn check_open(&mut self) {
         let Some(mut open) = self.open.take() else { return };
         let path = path(&self.dir, open.number);
@@ -21,7 +21,7 @@ impl Writer {
             let left = contents(&open.file).map_or(0, |text| lines(&text));
             let how = if held.len() < open.bytes { "truncated" } else { "written to" };
             self.report(format!("{} was {how} by another program", name()));
-            self.lose(open.lines.saturating_sub(left), "cut off by another program");
+            self.record_loss(open.lines.saturating_sub(left), "cut off by another program");
             return;
         }
         let found = fs::metadata(&path);
@@ -29,7 +29,7 @@ impl Writer {
             let how = if held.nlink() == 0 { "removed or replaced" } else { "moved" };
             if let Err(error) = self.restore(&mut open) {
                 self.report(format!("{} was {how}, and can't be restored: {error}", name()));
-                self.lose(open.lines, "their file was moved or removed");
+                self.record_loss(open.lines, "their file was moved or removed");
                 return;
             }
             self.report(format!("{} was {how}, and was restored with all its rows", name()));
@@ -37,8 +37,8 @@ impl Writer {
         self.open = Some(open);
     }
 
-    /// Copies the open file to where it was.
-    fn restore(&mut self, open: &mut Open) -> io::Result<()> {
+    /// Copies the open file back to its path.
+    fn restore(&mut self, open: &mut ActiveFile) -> io::Result<()> {
         self.create_dir()?;
         let path = path(&self.dir, open.number);
         let part = path.with_extension("part");
@@ -61,7 +61,7 @@ impl Writer {
     }
 
     /// Notes the sizes of the files before the one with this number.
-    pub(super) fn note_closed(&mut self, number: u64) -> io::Result<()> {
+    pub(super) fn record_closed_sizes(&mut self, number: u64) -> io::Result<()> {
         for (old, path) in list(&self.dir)?.into_iter().filter(|(old, _)| *old < number) {
             if let Ok(found) = fs::metadata(path) {
                 self.closed.entry(old).or_insert(found.len());

@@ -1,15 +1,17 @@
-//! What a process runs on: the machine's clock, network and threads in production, simulated ones
-//! in simulation.
+//! The environment of a process: the machine's clock, network and threads in production, simulated
+//! ones in simulation.
 
 pub mod archive;
-pub mod awake;
+pub mod suspend;
 pub mod clock;
 pub mod disk;
 pub mod fault;
 pub mod memory;
 pub mod net;
 pub mod observe;
-pub mod program;
+pub mod egress;
+pub mod staged_binaries;
+pub mod retry;
 pub mod work;
 
 use orch_model::{self as model, limits};
@@ -22,7 +24,7 @@ use crate::net::{OsNet, SharedNet};
 
 /// Clock, network and threads, which simulations replace. Clones share them.
 #[derive(Debug, Clone)]
-pub struct Ground {
+pub struct Env {
     /// Time and random numbers.
     pub clock: SharedClock,
     /// Connections to other processes.
@@ -33,7 +35,7 @@ pub struct Ground {
     pub offload: Offload,
 }
 
-impl Ground {
+impl Env {
     /// The real clock, network and threads.
     pub fn machine() -> Self {
         let (clock, net) = (SystemClock::shared(), OsNet::shared());
@@ -79,4 +81,13 @@ impl Offload {
             Self::Inline => tokio::spawn(work),
         }
     }
+}
+
+/// The text of the innermost source of an error.
+pub fn root_cause(error: &dyn std::error::Error) -> String {
+    let mut cause = error;
+    while let Some(next) = cause.source() {
+        cause = next;
+    }
+    cause.to_string()
 }

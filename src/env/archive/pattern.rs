@@ -10,21 +10,20 @@ use std::path::{Path, PathBuf};
 
 use super::{ArchiveError, at};
 
-/// A pattern.
 #[derive(Debug, Clone)]
 pub struct PathPattern {
     text: String,
-    parts: Vec<Part>,
+    parts: Vec<PatternPart>,
 }
 
 #[derive(Debug, Clone)]
-enum Part {
+enum PatternPart {
     Literal(String),
     Wildcard(glob::Pattern),
     AnyDirectories,
 }
 
-impl Part {
+impl PatternPart {
     fn new(text: &str) -> Self {
         match glob::Pattern::new(text) {
             _ if text == "**" => Self::AnyDirectories,
@@ -58,10 +57,10 @@ pub enum Match {
 impl PathPattern {
     /// A part that is not a valid pattern is a name.
     pub fn new(text: &str) -> Self {
-        let mut parts: Vec<_> = text.split('/').map(Part::new).collect();
+        let mut parts: Vec<_> = text.split('/').map(PatternPart::new).collect();
         // An empty directory is no match for `directory/**`.
-        if let Some(last @ Part::AnyDirectories) = parts.last_mut() {
-            *last = Part::new("*");
+        if let Some(last @ PatternPart::AnyDirectories) = parts.last_mut() {
+            *last = PatternPart::new("*");
         }
         Self { text: text.to_owned(), parts }
     }
@@ -73,14 +72,14 @@ impl PathPattern {
 
     /// Whether it has no wildcards.
     pub fn is_literal(&self) -> bool {
-        self.parts.iter().all(|part| matches!(part, Part::Literal(_)))
+        self.parts.iter().all(|part| matches!(part, PatternPart::Literal(_)))
     }
 
     /// The path before the first wildcard.
     pub fn base(&self) -> PathBuf {
         let names = self.parts.iter().map_while(|part| match part {
-            Part::Literal(name) => Some(name),
-            Part::Wildcard(_) | Part::AnyDirectories => None,
+            PatternPart::Literal(name) => Some(name),
+            PatternPart::Wildcard(_) | PatternPart::AnyDirectories => None,
         });
         names.collect()
     }
@@ -95,7 +94,7 @@ impl PathPattern {
                 if !positions.contains(&position) {
                     continue;
                 }
-                if matches!(part, Part::AnyDirectories) {
+                if matches!(part, PatternPart::AnyDirectories) {
                     positions.insert(position + 1);
                     next.insert(position);
                 } else if part.matches(name) {

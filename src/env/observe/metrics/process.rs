@@ -57,15 +57,15 @@ impl ProcessCollector {
         ]
     }
 
-    fn look(&self) {
+    fn refresh(&self) {
         let cpu = clock_gettime(ClockId::ProcessCPUTime);
         let cpu = cpu.tv_sec as f64 + cpu.tv_nsec as f64 / 1e9;
         self.cpu.inc_by((cpu - self.cpu.get()).max(0.0));
-        if let Some((open, most)) = open_files() {
+        if let Some((open, max)) = open_files() {
             self.open_files.set(open);
-            self.open_files_max.set(most);
+            self.open_files_max.set(max);
         }
-        if let Some(stat) = Stat::read() {
+        if let Some(stat) = ProcSelfStat::read() {
             self.virtual_memory.set(stat.virtual_bytes);
             self.resident_memory.set(stat.resident_pages * page_size() as i64);
             self.threads.set(stat.threads);
@@ -79,8 +79,8 @@ impl ProcessCollector {
 /// The number of open file descriptors, and its maximum.
 pub fn open_files() -> Option<(i64, i64)> {
     let open = fs::read_dir("/proc/self/fd").ok()?.count();
-    let most = getrlimit(Resource::Nofile).current.unwrap_or(i64::MAX as u64);
-    Some((open as i64, i64::try_from(most).unwrap_or(i64::MAX)))
+    let max = getrlimit(Resource::Nofile).current.unwrap_or(i64::MAX as u64);
+    Some((open as i64, i64::try_from(max).unwrap_or(i64::MAX)))
 }
 
 impl Collector for ProcessCollector {
@@ -89,20 +89,20 @@ impl Collector for ProcessCollector {
     }
 
     fn collect(&self) -> Vec<MetricFamily> {
-        self.look();
+        self.refresh();
         self.all().into_iter().flat_map(Collector::collect).collect()
     }
 }
 
 /// Fields of `/proc/self/stat`.
-struct Stat {
+struct ProcSelfStat {
     threads: i64,
     started_ticks: i64,
     virtual_bytes: i64,
     resident_pages: i64,
 }
 
-impl Stat {
+impl ProcSelfStat {
     fn read() -> Option<Self> {
         let text = fs::read_to_string("/proc/self/stat").ok()?;
         // The second field is the program's name in parentheses, which may contain any character.

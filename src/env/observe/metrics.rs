@@ -22,18 +22,18 @@ pub use prometheus::Error;
 
 /// The metrics of one process. Clones refer to the same ones.
 #[derive(Debug, Clone)]
-pub struct Metrics(Arc<Values>);
+pub struct Metrics(Arc<MetricValues>);
 
 impl Deref for Metrics {
-    type Target = Values;
-    fn deref(&self) -> &Values {
+    type Target = MetricValues;
+    fn deref(&self) -> &MetricValues {
         &self.0
     }
 }
 
 /// The value of each metric.
 #[derive(Debug)]
-pub struct Values {
+pub struct MetricValues {
     registry: Registry,
     /// Raft term.
     pub raft_term: IntGauge,
@@ -59,6 +59,22 @@ pub struct Values {
     pub zk_watches: IntGauge,
     /// ZooKeeper requests per command.
     pub zk_batch_requests: Histogram,
+    /// ZooKeeper sessions, by state.
+    pub zk_sessions: IntGaugeVec,
+    /// Znodes, by kind.
+    pub zk_znodes: IntGaugeVec,
+    /// Bytes of their paths and data.
+    pub zk_data_bytes: IntGauge,
+    /// 1 for the phase of each migration.
+    pub zk_migration_phase: IntGaugeVec,
+    /// Transactions by which a migration is behind.
+    pub zk_migration_lag: IntGaugeVec,
+    /// Seconds since a migration's last contact with its ensemble.
+    pub zk_migration_last_contact: IntGaugeVec,
+    /// Transactions of a migration whose digest did not match.
+    pub zk_migration_mismatches: IntGaugeVec,
+    /// The sessions that came with a cutover, by state.
+    pub zk_migration_sessions: IntGaugeVec,
     /// Commands applied, by kind.
     pub commands_applied: IntCounterVec,
     /// Duration of one planner pass.
@@ -67,7 +83,7 @@ pub struct Values {
     pub scheduler_pending: IntGaugeVec,
     /// Allocations placed.
     pub scheduler_placed: IntCounter,
-    /// What projects reserve and may reserve.
+    /// The reserved resources and quotas of projects.
     pub project_quota: GaugeVec,
     /// Allocations, by status.
     pub allocations: IntGaugeVec,
@@ -95,8 +111,12 @@ pub struct Values {
     pub certificate_expiry: IntGaugeVec,
     /// Rows of the audit log that are lost, by destination.
     pub audit_lost: IntCounterVec,
-    /// Rows of the audit log that a receiver has not got yet.
+    /// Rows of the audit log that are not delivered to a receiver yet.
     pub audit_undelivered: IntGaugeVec,
+    /// Errors of each controller.
+    pub controller_errors: IntCounterVec,
+    /// When each controller had its last error.
+    pub controller_last_error: IntGaugeVec,
 }
 
 /// From 50 µs to about 7 s, doubling.
@@ -143,7 +163,7 @@ impl Metrics {
             Ok::<_, prometheus::Error>(histogram)
         };
         let sizes = (0..13).map(|i| f64::from(1 << i)).collect::<Vec<f64>>();
-        Ok(Self(Arc::new(Values {
+        Ok(Self(Arc::new(MetricValues {
             raft_term: gauge("orch_raft_term", "Raft's term")?,
             raft_is_leader: gauge(
                 "orch_raft_is_leader",
@@ -189,6 +209,44 @@ impl Metrics {
                 "orch_zk_batch_requests",
                 "Requests of ZooKeeper clients batched into one command",
                 sizes,
+            )?,
+            zk_sessions: gauges(
+                "orch_zk_sessions",
+                "ZooKeeper sessions: active, waiting for their client after a cutover, or revoked by a \
+                 restore. All servers export the same value: use max, not sum",
+                &["state"],
+            )?,
+            zk_znodes: gauges(
+                "orch_zk_znodes",
+                "Znodes: ephemeral, or other. All servers export the same value: use max, not sum",
+                &["kind"],
+            )?,
+            zk_data_bytes: gauge("orch_zk_data_bytes", "Size of the paths and data of all znodes")?,
+            zk_migration_phase: gauges(
+                "orch_zk_migration_phase",
+                "1 for the phase that a migration from ZooKeeper is in",
+                &["migration", "phase"],
+            )?,
+            zk_migration_lag: gauges(
+                "orch_zk_migration_lag_transactions",
+                "Transactions by which the copy is behind its ensemble; absent while that is unknown",
+                &["migration"],
+            )?,
+            zk_migration_last_contact: gauges(
+                "orch_zk_migration_last_contact_seconds",
+                "Time since the ensemble last sent anything, until the cutover",
+                &["migration"],
+            )?,
+            zk_migration_mismatches: gauges(
+                "orch_zk_migration_mismatches",
+                "Transactions whose digest did not match the copy's, since the copy was started",
+                &["migration"],
+            )?,
+            zk_migration_sessions: gauges(
+                "orch_zk_migration_sessions",
+                "Sessions that came with the cutover, until finish: reconnected, waiting, expired or \
+                 ended",
+                &["migration", "state"],
             )?,
             commands_applied: counters(
                 "orch_commands_applied_total",
@@ -258,6 +316,16 @@ impl Metrics {
                 "When a certificate expires, in seconds since 1970. Of agents and proxies, the newest \
                  that this server has seen: use max by (kind, name)",
                 &["kind", "name"],
+            )?,
+            controller_errors: counters(
+                "orch_controller_errors_total",
+                "Errors of this server's background work; `orch status` shows the last one",
+                &["controller"],
+            )?,
+            controller_last_error: gauges(
+                "orch_controller_last_error_timestamp_seconds",
+                "When it had its last error, in seconds since 1970",
+                &["controller"],
             )?,
             audit_lost: counters(
                 "orch_audit_lost_rows_total",

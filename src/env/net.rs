@@ -2,7 +2,8 @@
 //! simulated one in simulation. The command line and health checks open their own.
 
 mod addresses;
-mod names;
+mod members;
+mod resolver;
 
 use std::fmt::Debug;
 use std::io;
@@ -15,23 +16,21 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{Stream, StreamExt as _};
-use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, timeout_at};
-use tonic::codegen::http::Uri;
 use tonic::transport::server::Connected;
-use tonic::transport::{Channel, Endpoint, Error};
 
 pub use addresses::{host_name, own_addresses};
-use names::Names;
+pub use members::{DialError, KeepAlive, MemberClient};
+use resolver::CachingResolver;
 
 /// Delay before the next address of a host is tried in parallel.
-const NEXT_ADDRESS: Duration = Duration::from_millis(250);
+const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(250);
 /// Delay after an error of the listener, such as too many open files.
-const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Interval of keep-alive probes on idle connections.
-const KEEP_ALIVE: Duration = Duration::from_secs(30);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// An ordered byte stream in both directions.
 pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin + Debug + 'static {}
@@ -66,7 +65,7 @@ pub type SharedNet = Arc<dyn Net>;
 /// The operating system's network.
 #[derive(Debug, Clone, Default)]
 pub struct OsNet {
-    names: Names,
+    names: CachingResolver,
 }
 
 impl OsNet {
@@ -79,13 +78,13 @@ impl OsNet {
     ///
     /// # Errors
     /// The name has no address, or the first lookup takes longer than `within`.
-    pub async fn find(&self, addr: &str, within: Duration) -> io::Result<Vec<SocketAddr>> {
-        self.names.find(addr, within).await
+    pub async fn resolve(&self, addr: &str, within: Duration) -> io::Result<Vec<SocketAddr>> {
+        self.names.resolve(addr, within).await
     }
 
     /// The addresses last found for `addr`; empty if it was never resolved.
-    pub fn remembered(&self, addr: &str) -> Vec<SocketAddr> {
-        self.names.remembered(addr)
+    pub fn cached(&self, addr: &str) -> Vec<SocketAddr> {
+        self.names.cached(addr)
     }
 }
 
@@ -105,10 +104,10 @@ impl Net for OsNet {
         let names = self.names.clone();
         Box::pin(async move {
             let end = Instant::now() + within;
-            let addresses = names.find(&addr, within).await?;
+            let addresses = names.resolve(&addr, within).await?;
             let stream = match timeout_at(end, connect_to_any(addresses)).await {
                 Ok(stream) => stream?,
-                Err(_) => return Err(silence(within)),
+                Err(_) => return Err(timeout_error(within)),
             };
             prepare(&stream);
             let stream: Connection = Box::new(stream);
@@ -118,7 +117,7 @@ impl Net for OsNet {
 }
 
 /// The error for a host that did not answer.
-pub fn silence(within: Duration) -> io::Error {
+pub fn timeout_error(within: Duration) -> io::Error {
     let why = format!("no answer for {} ms", within.as_millis());
     io::Error::new(io::ErrorKind::TimedOut, why)
 }
@@ -136,7 +135,7 @@ async fn connect_to_any(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
                 Ok(stream) => return Ok(stream),
                 Err(error) => problem = error,
             },
-            () = tokio::time::sleep(NEXT_ADDRESS), if rest.len() > 0 => {}
+            () = tokio::time::sleep(NEXT_ADDRESS_DELAY), if rest.len() > 0 => {}
         }
         tried.extend(rest.next().map(TcpStream::connect));
     }
@@ -160,37 +159,19 @@ fn prepare(stream: &TcpStream) {
     // sent at once: collecting them would delay each by 40 ms.
     let _ = stream.set_nodelay(true);
     let _ = rustix::net::sockopt::set_socket_keepalive(stream, true);
-    let _ = rustix::net::sockopt::set_tcp_keepidle(stream, KEEP_ALIVE);
-    let _ = rustix::net::sockopt::set_tcp_keepintvl(stream, KEEP_ALIVE);
-}
-
-/// A gRPC channel to `endpoint`. Connects on first use and again when needed; an attempt fails
-/// after `within`.
-pub fn channel(net: &SharedNet, endpoint: &Endpoint, within: Duration) -> Channel {
-    endpoint.connect_with_connector_lazy(connector(net.clone(), within))
-}
-
-/// The same, but connects at once.
-///
-/// # Errors
-/// The connection failed.
-pub async fn connected(
-    net: &SharedNet,
-    endpoint: &Endpoint,
-    within: Duration,
-) -> Result<Channel, Error> {
-    endpoint.connect_with_connector(connector(net.clone(), within)).await
+    let _ = rustix::net::sockopt::set_tcp_keepidle(stream, KEEP_ALIVE_INTERVAL);
+    let _ = rustix::net::sockopt::set_tcp_keepintvl(stream, KEEP_ALIVE_INTERVAL);
 }
 
 /// Incoming connections for a gRPC server. An error does not end the listener.
-pub fn incoming(listener: Listener) -> impl Stream<Item = io::Result<Served>> {
+pub fn incoming(listener: Listener) -> impl Stream<Item = io::Result<GrpcStream>> {
     futures::stream::unfold(listener, |mut listener| async {
         loop {
             match listener.accept().await {
-                Ok((connection, _)) => return Some((Ok(Served(connection)), listener)),
+                Ok((connection, _)) => return Some((Ok(GrpcStream(connection)), listener)),
                 Err(error) => {
                     tracing::warn!(%error, "can't accept a connection");
-                    tokio::time::sleep(ACCEPT_AGAIN).await;
+                    tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                 }
             }
         }
@@ -199,15 +180,15 @@ pub fn incoming(listener: Listener) -> impl Stream<Item = io::Result<Served>> {
 
 /// A connection to a gRPC server.
 #[derive(Debug)]
-pub struct Served(Connection);
+pub struct GrpcStream(Connection);
 
-impl Connected for Served {
+impl Connected for GrpcStream {
     type ConnectInfo = ();
 
     fn connect_info(&self) {}
 }
 
-impl AsyncRead for Served {
+impl AsyncRead for GrpcStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -217,7 +198,7 @@ impl AsyncRead for Served {
     }
 }
 
-impl AsyncWrite for Served {
+impl AsyncWrite for GrpcStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -245,19 +226,4 @@ impl AsyncWrite for Served {
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.0).poll_shutdown(cx)
     }
-}
-
-type Connecting = BoxFuture<'static, io::Result<TokioIo<Connection>>>;
-
-fn connector(
-    net: SharedNet,
-    within: Duration,
-) -> impl tower::Service<Uri, Response = TokioIo<Connection>, Error = io::Error, Future = Connecting>
-+ Send
-+ Clone {
-    tower::service_fn(move |uri: Uri| -> Connecting {
-        let addr = uri.authority().map(ToString::to_string).unwrap_or_default();
-        let connecting = net.connect(addr, within);
-        Box::pin(async move { connecting.await.map(TokioIo::new) })
-    })
 }

@@ -1,4 +1,4 @@
-//! The entries of a tar file that a [`Bundle`](super::bundle::Bundle) has written, read without
+//! The entries of a tar file that a [`TarBundle`](super::bundle::Bundle) has written, read without
 //! their content.
 
 use std::collections::BTreeMap;
@@ -8,15 +8,14 @@ use std::path::PathBuf;
 
 use tar::{Archive, EntryType};
 
-use super::{ArchiveError, Top, link_name, refused};
+use super::{ArchiveError, TopLevel, link_name, refused};
 
 const BLOCK_BYTES: u64 = 512;
 const END_MARKER_BYTES: u64 = 2 * BLOCK_BYTES;
 
-/// What an entry is.
+/// The type and contents of an entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Content {
-    /// A directory.
     Directory,
     /// A file, or a hard link to one.
     File {
@@ -43,7 +42,7 @@ pub fn read(mut file: &File, max: usize) -> Result<Index, ArchiveError> {
     let (mut index, mut files, mut end) = (BTreeMap::new(), 0, 0);
     for entry in Archive::new(file).entries_with_seek().map_err(ArchiveError::Stream)? {
         let entry = entry.map_err(ArchiveError::Stream)?;
-        let name = Top::Keep.place(&entry.path().map_err(ArchiveError::Stream)?)?;
+        let name = TopLevel::Keep.relative_path(&entry.path().map_err(ArchiveError::Stream)?)?;
         let (offset, size) = (entry.raw_file_position(), entry.size());
         end = offset.saturating_add(size).min(length).next_multiple_of(BLOCK_BYTES);
         let content = match entry.header().entry_type() {
@@ -51,7 +50,8 @@ pub fn read(mut file: &File, max: usize) -> Result<Index, ArchiveError> {
             EntryType::Regular => Content::File { offset, size },
             EntryType::Symlink => Content::Symlink(link_name(&entry, &name)?),
             EntryType::Link => {
-                let target = index.get(&Top::Keep.place(&link_name(&entry, &name)?)?).cloned();
+                let target =
+                    index.get(&TopLevel::Keep.relative_path(&link_name(&entry, &name)?)?).cloned();
                 target.ok_or_else(|| refused(&name, "hard link to a missing file"))?
             }
             _ => return Err(refused(&name, "unknown file type")),

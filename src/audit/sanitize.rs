@@ -1,22 +1,22 @@
-//! The last check of a row: no secret and no long text gets into the log, wherever a user has put
-//! one.
+//! Sanitizes a row before it is written: redacts secrets and truncates long texts, in whichever
+//! field a user has put them.
 
 use serde_json::Value;
 
 use crate::limits::{AUDIT_DETAILS_BYTES_MAX, AUDIT_JOBS_MAX, AUDIT_TEXT_CHARS_MAX};
 use crate::view::audit::AuditRow;
 
-/// What the secrets of tokens begin with.
-const SECRETS: [&str; 2] = ["orch_", "orchjoin."];
+/// The prefixes of token secrets.
+const SECRET_PREFIXES: [&str; 2] = ["orch_", "orchjoin."];
 /// Secrets are longer.
 const SECRET_CHARS_MIN: usize = 32;
 
-pub(crate) fn tidy(row: &mut AuditRow) {
+pub(crate) fn sanitize(row: &mut AuditRow) {
     let texts = [Some(&mut row.what), row.who.as_mut(), row.message.as_mut(), row.code.as_mut()];
-    texts.into_iter().flatten().for_each(tidy_text);
+    texts.into_iter().flatten().for_each(sanitize_text);
     let omitted = row.jobs.len().saturating_sub(AUDIT_JOBS_MAX);
     row.jobs.truncate(AUDIT_JOBS_MAX);
-    let mut budget = Budget { bytes: AUDIT_DETAILS_BYTES_MAX, omitted };
+    let mut budget = DetailsBudget { bytes: AUDIT_DETAILS_BYTES_MAX, omitted };
     // The smallest first, so that a long list does not displace a name or a role.
     let mut details: Vec<_> = std::mem::take(&mut row.details).into_iter().collect();
     details.sort_by_cached_key(|(_, value)| value.to_string().len());
@@ -26,9 +26,9 @@ pub(crate) fn tidy(row: &mut AuditRow) {
     }
 }
 
-fn tidy_text(text: &mut String) {
-    if SECRETS.iter().any(|secret| text.contains(secret)) {
-        *text = without_secrets(text);
+fn sanitize_text(text: &mut String) {
+    if SECRET_PREFIXES.iter().any(|secret| text.contains(secret)) {
+        *text = redact_secrets(text);
     }
     if let Some((end, _)) = text.char_indices().nth(AUDIT_TEXT_CHARS_MAX) {
         text.truncate(end);
@@ -36,22 +36,22 @@ fn tidy_text(text: &mut String) {
     }
 }
 
-/// What the details of a row may still take, and how many did not fit.
-struct Budget {
+/// The bytes left for the details of a row, and the number of details that did not fit.
+struct DetailsBudget {
     bytes: usize,
     omitted: usize,
 }
 
-impl Budget {
+impl DetailsBudget {
     fn field(&mut self, (mut name, value): (String, Value)) -> Option<(String, Value)> {
-        tidy_text(&mut name);
+        sanitize_text(&mut name);
         self.take(Value::from(name.as_str()).to_string().len())?;
         Some((name, self.value(value)?))
     }
 
     fn value(&mut self, mut value: Value) -> Option<Value> {
         if let Value::String(text) = &mut value {
-            tidy_text(text);
+            sanitize_text(text);
         }
         match value {
             Value::Array(items) => {
@@ -74,10 +74,10 @@ impl Budget {
     }
 }
 
-fn without_secrets(text: &str) -> String {
+fn redact_secrets(text: &str) -> String {
     let mut shown = String::new();
     let mut rest = text;
-    let next = |text: &str| SECRETS.iter().filter_map(|secret| text.find(secret)).min();
+    let next = |text: &str| SECRET_PREFIXES.iter().filter_map(|secret| text.find(secret)).min();
     while let Some(begin) = next(rest) {
         let (before, from) = rest.split_at(begin);
         let of_secret = |c: char| c.is_ascii_alphanumeric() || "_-.".contains(c);
@@ -99,7 +99,7 @@ mod tests {
         let secret = "x-_4".repeat(11);
         let text = |text: &str| {
             let mut row = AuditRow { what: text.to_owned(), ..AuditRow::default() };
-            tidy(&mut row);
+            sanitize(&mut row);
             row.what
         };
         assert_eq!(
@@ -120,7 +120,7 @@ mod tests {
         });
         let mut row =
             AuditRow { details: serde_json::from_value(details).unwrap(), ..AuditRow::default() };
-        tidy(&mut row);
+        sanitize(&mut row);
         assert_eq!(row.detail_pairs()[1..], ["labels.…=…", "omitted=673", "role=admin"]);
         assert_eq!(row.details["apps"].as_array().unwrap().len(), 1000 - 673);
     }

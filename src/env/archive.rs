@@ -6,6 +6,7 @@
 
 pub mod bundle;
 pub mod checksum;
+pub mod fetched;
 pub mod index;
 pub mod pattern;
 pub mod volume;
@@ -28,12 +29,7 @@ use tar::{Archive, Builder, Entry, EntryType, Header};
 pub enum ArchiveError {
     /// A file or directory could not be read or written.
     #[error("{}: {source}", path.display())]
-    File {
-        /// Its path.
-        path: PathBuf,
-        /// The I/O error.
-        source: io::Error,
-    },
+    File { path: PathBuf, source: io::Error },
     /// The stream is not a tar archive or is incomplete.
     #[error("not a valid tar stream: {0}")]
     Stream(io::Error),
@@ -45,7 +41,6 @@ pub enum ArchiveError {
     Refused {
         /// The entry's name.
         path: PathBuf,
-        /// The reason.
         why: String,
     },
 }
@@ -76,7 +71,7 @@ fn refused(path: &Path, why: impl Into<String>) -> ArchiveError {
 /// A file is unreadable, or writing failed.
 pub fn pack(path: &Path, name: &Path, to: impl Write) -> Result<(), ArchiveError> {
     let broken = Rc::new(Cell::new(false));
-    let mut builder = Builder::new(Unbroken { to, broken: broken.clone() });
+    let mut builder = Builder::new(AbortableWriter { to, broken: broken.clone() });
     builder.follow_symlinks(false);
     builder.sparse(false);
     let packed = append_all(&mut builder, path, name);
@@ -88,12 +83,12 @@ pub fn pack(path: &Path, name: &Path, to: impl Write) -> Result<(), ArchiveError
 }
 
 /// A writer that fails once `broken` is set.
-struct Unbroken<W> {
+struct AbortableWriter<W> {
     to: W,
     broken: Rc<Cell<bool>>,
 }
 
-impl<W: Write> Write for Unbroken<W> {
+impl<W: Write> Write for AbortableWriter<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.broken.get() {
             return Err(io::ErrorKind::BrokenPipe.into());
@@ -112,10 +107,10 @@ fn append_all(
     name: &Path,
 ) -> Result<(), ArchiveError> {
     // Uses a list instead of recursion, because directories may be nested arbitrarily deep.
-    let top = Found { parent: None, path: path.to_owned(), name: name.to_owned() };
+    let top = SourceEntry { parent: None, path: path.to_owned(), name: name.to_owned() };
     let mut waiting = vec![top];
     while let Some(found) = waiting.pop() {
-        let (path, reach) = (&found.path, found.reach());
+        let (path, reach) = (&found.path, found.open_path());
         let data = fs::symlink_metadata(&reach).map_err(at(path));
         match data.and_then(|data| append(builder, &found, &data)) {
             Ok(true) => {}
@@ -130,9 +125,9 @@ fn append_all(
             File::options().read(true).custom_flags(flags.bits().cast_signed()).open(&reach);
         let directory = Rc::new(opened.map_err(at(path))?);
         let mut below = Vec::new();
-        for entry in fs::read_dir(through(&directory)).map_err(at(path))? {
+        for entry in fs::read_dir(fd_path(&directory)).map_err(at(path))? {
             let name = entry.map_err(at(path))?.file_name();
-            below.push(Found {
+            below.push(SourceEntry {
                 parent: Some(directory.clone()),
                 path: path.join(&name),
                 name: found.name.join(&name),
@@ -146,8 +141,8 @@ fn append_all(
 }
 
 /// A file or directory that is to be packed.
-struct Found {
-    /// The open directory that it is in; none: it is the first.
+struct SourceEntry {
+    /// The open directory that contains it; none for the root entry.
     parent: Option<Rc<File>>,
     /// Where it was found, for messages.
     path: PathBuf,
@@ -155,16 +150,16 @@ struct Found {
     name: PathBuf,
 }
 
-/// The path of an open directory. It leads there even if somebody puts a link where it was.
-fn through(directory: &File) -> PathBuf {
+/// The path of an open directory. It stays valid even if the directory is replaced by a link.
+fn fd_path(directory: &File) -> PathBuf {
     PathBuf::from(format!("/proc/self/fd/{}", directory.as_raw_fd()))
 }
 
-impl Found {
+impl SourceEntry {
     /// The path that is opened.
-    fn reach(&self) -> PathBuf {
+    fn open_path(&self) -> PathBuf {
         match (&self.parent, self.path.file_name()) {
-            (Some(parent), Some(name)) => through(parent).join(name),
+            (Some(parent), Some(name)) => fd_path(parent).join(name),
             _ => self.path.clone(),
         }
     }
@@ -173,10 +168,10 @@ impl Found {
 /// Writes one entry. Returns whether it is a directory.
 fn append(
     builder: &mut Builder<impl Write>,
-    found: &Found,
+    found: &SourceEntry,
     data: &Metadata,
 ) -> Result<bool, ArchiveError> {
-    let (path, name, reach) = (&found.path, &found.name, found.reach());
+    let (path, name, reach) = (&found.path, &found.name, found.open_path());
     let kind = data.file_type();
     let mut header = Header::new_gnu();
     header.set_metadata(data);
@@ -196,7 +191,7 @@ fn append(
         let file = open_file(&reach).map_err(at(path))?;
         // The header states this length, so a file that grows or shrinks meanwhile is cut or
         // padded.
-        let exactly = Exactly { file, left: data.len() };
+        let exactly = ExactReader { file, left: data.len() };
         builder.append_data(&mut header, name, exactly).map_err(ArchiveError::Sink)?;
     } else if !(kind.is_socket()
         || kind.is_fifo()
@@ -208,35 +203,32 @@ fn append(
     Ok(false)
 }
 
-/// Opens a file that is one, and no link to another.
+/// Opens a regular file, without following a link.
 ///
 /// # Errors
-/// It is none any more, or can't be read.
+/// It is no longer a regular file, or can't be read.
 pub fn open_file(path: &Path) -> io::Result<File> {
     let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK;
     let file = File::options().read(true).custom_flags(flags.bits().cast_signed()).open(path)?;
-    match file.metadata()?.is_file() {
-        true => Ok(file),
-        false => Err(io::Error::other("not a file any more")),
-    }
+    if file.metadata()?.is_file() { Ok(file) } else { Err(io::Error::other("not a file any more")) }
 }
 
 /// Reads exactly `left` bytes of a file; missing ones are zeros.
-struct Exactly {
+struct ExactReader {
     file: File,
     left: u64,
 }
 
-impl Read for Exactly {
+impl Read for ExactReader {
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
-        let most = usize::try_from(self.left).unwrap_or(usize::MAX).min(bytes.len());
-        let Some(room) = bytes.get_mut(..most).filter(|room| !room.is_empty()) else {
+        let max_len = usize::try_from(self.left).unwrap_or(usize::MAX).min(bytes.len());
+        let Some(window) = bytes.get_mut(..max_len).filter(|window| !window.is_empty()) else {
             return Ok(0);
         };
-        let mut read = self.file.read(room)?;
+        let mut read = self.file.read(window)?;
         if read == 0 {
-            room.fill(0);
-            read = most;
+            window.fill(0);
+            read = max_len;
         }
         self.left -= read as u64;
         Ok(read)
@@ -247,7 +239,7 @@ impl Read for Exactly {
 
 /// How to change the first component of the entries' names.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Top {
+pub enum TopLevel {
     /// Keep it.
     Keep,
     /// Replace it, to copy a file under a new name.
@@ -256,9 +248,9 @@ pub enum Top {
     Drop,
 }
 
-impl Top {
+impl TopLevel {
     /// The entry's path below the destination; empty for the destination itself.
-    fn place(&self, name: &Path) -> Result<PathBuf, ArchiveError> {
+    fn relative_path(&self, name: &Path) -> Result<PathBuf, ArchiveError> {
         let mut parts: Vec<&OsStr> = Vec::new();
         for part in name.components() {
             match part {
@@ -286,44 +278,50 @@ impl Top {
 /// # Errors
 /// The stream is malformed, an entry is refused, or writing failed. Entries extracted before
 /// remain.
-pub fn unpack(from: impl Read, into: &Path, top: &Top) -> Result<(), ArchiveError> {
+pub fn unpack(from: impl Read, into: &Path, top: &TopLevel) -> Result<(), ArchiveError> {
     let mut archive = Archive::new(from);
     for entry in archive.entries().map_err(ArchiveError::Stream)? {
-        let mut entry = entry.map_err(ArchiveError::Stream)?;
-        let name = entry.path().map_err(ArchiveError::Stream)?.into_owned();
-        let place = top.place(&name)?;
-        if place.as_os_str().is_empty() {
-            continue;
-        }
-        let kind = entry.header().entry_type();
-        let target = prepare(into, &place, &name)?;
-        match kind {
-            EntryType::Directory => directory(&target, &entry)?,
-            EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
-                file(&target, &mut entry)?;
-            }
-            EntryType::Symlink => {
-                let to = link_name(&entry, &name)?;
-                make_room(&target)?;
-                std::os::unix::fs::symlink(to, &target).map_err(at(&target))?;
-            }
-            EntryType::Link => {
-                let to = prepare(into, &top.place(&link_name(&entry, &name)?)?, &name)?;
-                let data = fs::symlink_metadata(&to).map_err(at(&to))?;
-                if !data.is_file() {
-                    return Err(refused(
-                        &name,
-                        "hard link to something that is not a regular file",
-                    ));
-                }
-                make_room(&target)?;
-                fs::hard_link(&to, &target).map_err(at(&target))?;
-            }
-            _ => {}
-        }
+        unpack_entry(&mut entry.map_err(ArchiveError::Stream)?, into, top)?;
     }
     // Reads the padding after the end marker, so that the sender can finish.
     io::copy(&mut archive.into_inner(), &mut io::sink()).map_err(ArchiveError::Stream)?;
+    Ok(())
+}
+
+fn unpack_entry(
+    entry: &mut Entry<'_, impl Read>,
+    into: &Path,
+    top: &TopLevel,
+) -> Result<(), ArchiveError> {
+    let name = entry.path().map_err(ArchiveError::Stream)?.into_owned();
+    let place = top.relative_path(&name)?;
+    if place.as_os_str().is_empty() {
+        return Ok(());
+    }
+    let kind = entry.header().entry_type();
+    let target = prepare(into, &place, &name)?;
+    match kind {
+        EntryType::Directory => directory(&target, permissions(entry))?,
+        EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
+            let modified = entry.header().mtime().ok();
+            file(&target, (permissions(entry), modified), entry)?;
+        }
+        EntryType::Symlink => {
+            let to = link_name(entry, &name)?;
+            remove_existing(&target)?;
+            std::os::unix::fs::symlink(to, &target).map_err(at(&target))?;
+        }
+        EntryType::Link => {
+            let to = prepare(into, &top.relative_path(&link_name(entry, &name)?)?, &name)?;
+            let data = fs::symlink_metadata(&to).map_err(at(&to))?;
+            if !data.is_file() {
+                return Err(refused(&name, "hard link to something that is not a regular file"));
+            }
+            remove_existing(&target)?;
+            fs::hard_link(&to, &target).map_err(at(&target))?;
+        }
+        _ => {}
+    }
     Ok(())
 }
 
@@ -354,7 +352,7 @@ fn prepare(into: &Path, place: &Path, name: &Path) -> Result<PathBuf, ArchiveErr
 }
 
 /// Removes an existing file at this path; fails for a directory.
-fn make_room(target: &Path) -> Result<(), ArchiveError> {
+fn remove_existing(target: &Path) -> Result<(), ArchiveError> {
     match fs::symlink_metadata(target) {
         Ok(data) if data.is_dir() => Err(refused(target, "a directory with that name exists")),
         Ok(_) => fs::remove_file(target).map_err(at(target)),
@@ -368,7 +366,7 @@ fn permissions(entry: &Entry<'_, impl Read>) -> Permissions {
     Permissions::from_mode(entry.header().mode().unwrap_or(0o644) & 0o777)
 }
 
-fn directory(target: &Path, entry: &Entry<'_, impl Read>) -> Result<(), ArchiveError> {
+fn directory(target: &Path, permissions: Permissions) -> Result<(), ArchiveError> {
     match fs::symlink_metadata(target) {
         Ok(data) if data.is_dir() => return Ok(()),
         Ok(_) => return Err(refused(target, "exists and is not a directory")),
@@ -377,12 +375,17 @@ fn directory(target: &Path, entry: &Entry<'_, impl Read>) -> Result<(), ArchiveE
     }
     fs::create_dir(target).map_err(at(target))?;
     // The owner needs write access to add the directory's files.
-    let mode = permissions(entry).mode() | 0o700;
+    let mode = permissions.mode() | 0o700;
     fs::set_permissions(target, Permissions::from_mode(mode)).map_err(at(target))
 }
 
-fn file(target: &Path, entry: &mut Entry<'_, impl Read>) -> Result<(), ArchiveError> {
-    make_room(target)?;
+/// Writes a file with its permissions, and its time in seconds since 1970.
+fn file(
+    target: &Path,
+    (permissions, modified): (Permissions, Option<u64>),
+    entry: &mut impl Read,
+) -> Result<(), ArchiveError> {
+    remove_existing(target)?;
     let mut file = File::options().write(true).create_new(true).open(target).map_err(at(target))?;
     let mut piece = vec![0; 64 << 10];
     loop {
@@ -394,12 +397,12 @@ fn file(target: &Path, entry: &mut Entry<'_, impl Read>) -> Result<(), ArchiveEr
         };
         file.write_all(piece.get(..read).unwrap_or_default()).map_err(at(target))?;
     }
-    let modified = entry.header().mtime().unwrap_or_default();
-    if let Some(modified) = SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(modified)) {
+    let modified = modified.map(Duration::from_secs);
+    if let Some(modified) = modified.and_then(|since| SystemTime::UNIX_EPOCH.checked_add(since)) {
         // Some file systems don't store modification times.
         let _ = file.set_modified(modified);
     }
-    file.set_permissions(permissions(entry)).map_err(at(target))
+    file.set_permissions(permissions).map_err(at(target))
 }
 
 fn link_name(entry: &Entry<'_, impl Read>, name: &Path) -> Result<PathBuf, ArchiveError> {
@@ -439,9 +442,11 @@ mod tests {
     fn a_tree_comes_back_as_it_was() {
         let dir = tree();
         let bytes = packed(&dir.path().join("tree"), "tree");
-        for (top, below) in
-            [(Top::Keep, "tree"), (Top::Rename("other".into()), "other"), (Top::Drop, "")]
-        {
+        for (top, below) in [
+            (TopLevel::Keep, "tree"),
+            (TopLevel::Rename("other".into()), "other"),
+            (TopLevel::Drop, ""),
+        ] {
             let into = tempfile::tempdir().unwrap();
             unpack(&bytes[..], into.path(), &top).unwrap();
             // A second time over the first.
@@ -471,12 +476,12 @@ mod tests {
         fs::write(&outside, "untouched").unwrap();
         let into = tempfile::tempdir().unwrap();
         std::os::unix::fs::symlink(&outside, into.path().join("b")).unwrap();
-        unpack(&bytes[..], into.path(), &Top::Rename("b".into())).unwrap();
+        unpack(&bytes[..], into.path(), &TopLevel::Rename("b".into())).unwrap();
         assert!(!into.path().join("b").is_symlink());
         assert_eq!(fs::read_to_string(into.path().join("b")).unwrap(), "first");
         assert_eq!(fs::read_to_string(outside).unwrap(), "untouched");
         fs::create_dir(into.path().join("a")).unwrap();
-        let error = unpack(&bytes[..], into.path(), &Top::Keep).unwrap_err().to_string();
+        let error = unpack(&bytes[..], into.path(), &TopLevel::Keep).unwrap_err().to_string();
         assert!(error.contains("directory"), "{error}");
         let mut bytes = Vec::new();
         let missing = pack(Path::new("/no/such"), Path::new("x"), &mut bytes).unwrap_err();
@@ -531,11 +536,11 @@ mod tests {
                 .concat(),
         ];
         for (number, attack) in attacks.iter().enumerate() {
-            for top in [Top::Keep, Top::Rename("r".into())] {
+            for top in [TopLevel::Keep, TopLevel::Rename("r".into())] {
                 let _ = fs::remove_dir_all(&into);
                 fs::create_dir(&into).unwrap();
                 let outcome = unpack(&attack[..], &into, &top);
-                if top == Top::Keep {
+                if top == TopLevel::Keep {
                     assert!(outcome.is_err(), "attack {number}");
                 }
                 let names: Vec<_> =
@@ -551,7 +556,7 @@ mod tests {
         let dir = tree();
         let bytes = packed(&dir.path().join("tree"), "tree");
         let into = tempfile::tempdir().unwrap();
-        let cut = unpack(&bytes[..bytes.len() / 2], into.path(), &Top::Keep).unwrap_err();
+        let cut = unpack(&bytes[..bytes.len() / 2], into.path(), &TopLevel::Keep).unwrap_err();
         assert!(matches!(cut, ArchiveError::Stream(_)), "{cut}");
     }
 
@@ -589,8 +594,8 @@ mod tests {
 
         #[test]
         fn a_place_is_always_below(name in "[a./]{0,12}") {
-            for top in [Top::Keep, Top::Drop, Top::Rename("x".into())] {
-                if let Ok(place) = top.place(Path::new(&name)) {
+            for top in [TopLevel::Keep, TopLevel::Drop, TopLevel::Rename("x".into())] {
+                if let Ok(place) = top.relative_path(Path::new(&name)) {
                     prop_assert!(place.components().all(|part| matches!(part, Component::Normal(_))));
                 }
             }

@@ -73,7 +73,7 @@ mod tests {
         let private = tempfile::tempdir().unwrap();
         std::fs::set_permissions(private.path(), std::fs::Permissions::from_mode(0o300)).unwrap();
         let as_nobody = || {
-            // Root reads everything; nobody else can become another user, nor has to.
+            // Root reads everything; other users can't switch user, and don't have to.
             let _ = rustix::thread::set_thread_uid(rustix::process::Uid::from_raw(65534));
             assert_eq!(refused(private.path()), io::ErrorKind::PermissionDenied);
             sync_directory(private.path()).unwrap();

@@ -20,19 +20,19 @@ use crate::model::access::Digest;
 /// The file of the running program, even after it was replaced.
 pub const RUNNING: &str = "/proc/self/exe";
 
-/// The programs of a server.
+/// The staged binaries of a server.
 #[derive(Debug, Clone)]
-pub struct Programs {
+pub struct StagedBinaries {
     dir: PathBuf,
 }
 
-impl Programs {
-    /// Those below a data directory.
+impl StagedBinaries {
+    /// The binaries below a data directory.
     pub fn below(data_dir: &Path) -> Self {
         Self { dir: data_dir.join("program") }
     }
 
-    /// Where they are.
+    /// The directory of the binaries.
     pub fn dir(&self) -> &Path {
         &self.dir
     }
@@ -69,15 +69,16 @@ impl Programs {
     /// # Errors
     /// The directory can't be written.
     pub fn accept(&self) -> io::Result<()> {
-        self.note_installed(&own_path()?)?;
+        self.record_installed(&own_path()?)?;
         fs::rename(self.part(), self.next())?;
         disk::sync_directory(&self.dir.join("next"))
     }
 
-    fn note_installed(&self, own: &Path) -> io::Result<()> {
-        let installed = match self.has(own) {
-            true => fs::read_to_string(self.installed())?.lines().next().unwrap_or_default().into(),
-            false => own.to_owned(),
+    fn record_installed(&self, own: &Path) -> io::Result<()> {
+        let installed = if self.has(own) {
+            fs::read_to_string(self.installed())?.lines().next().unwrap_or_default().into()
+        } else {
+            own.to_owned()
         };
         disk::replace(&self.installed(), stamp(&installed)?.as_bytes())
     }
@@ -96,13 +97,13 @@ impl Programs {
         if self.next().canonicalize().is_ok_and(|next| next == own) {
             fs::rename(self.next(), self.started())?;
             disk::sync_directory(&self.dir)?;
-        } else if !self.has(&own) && !self.is_noted(&own)? && self.started().exists() {
+        } else if !self.has(&own) && !self.is_recorded(&own)? && self.started().exists() {
             fs::remove_file(self.started())?;
         }
         Ok(self.has(&own))
     }
 
-    fn is_noted(&self, installed: &Path) -> io::Result<bool> {
+    fn is_recorded(&self, installed: &Path) -> io::Result<bool> {
         Ok(fs::read_to_string(self.installed()).ok() == Some(stamp(installed)?))
     }
 
@@ -116,7 +117,7 @@ impl Programs {
 
     fn preferred_to(&self, own: &Path) -> io::Result<Option<PathBuf>> {
         let Ok(about) = fs::symlink_metadata(self.started()) else { return Ok(None) };
-        if self.has(own) || !self.is_noted(own)? {
+        if self.has(own) || !self.is_recorded(own)? {
             return Ok(None);
         }
         // Otherwise the server's user could have root run anything.
@@ -136,7 +137,7 @@ fn own_path() -> io::Result<PathBuf> {
         .map_or(path.clone(), Into::into))
 }
 
-/// What tells one installed program from another, without reading it.
+/// A fingerprint that distinguishes installed programs without reading them.
 fn stamp(program: &Path) -> io::Result<String> {
     let about = fs::metadata(program)?;
     Ok(format!("{}\n{} {}\n", program.display(), about.len(), about.mtime()))
@@ -168,17 +169,17 @@ mod tests {
     fn a_program_that_has_started_is_preferred_until_another_is_installed() {
         let dir = tempfile::tempdir().unwrap();
         let dir = dir.path().canonicalize().unwrap();
-        let (programs, installed) = (Programs::below(&dir), dir.join("installed-orch"));
+        let (programs, installed) = (StagedBinaries::below(&dir), dir.join("installed-orch"));
         fs::write(&installed, "old").unwrap();
         drop(programs.receive().unwrap());
-        programs.note_installed(&installed).unwrap();
+        programs.record_installed(&installed).unwrap();
         fs::rename(programs.part(), programs.next()).unwrap();
         assert_eq!(programs.preferred_to(&installed).unwrap(), None, "it has never started");
         fs::rename(programs.next(), programs.started()).unwrap();
         assert_eq!(programs.preferred_to(&installed).unwrap(), Some(programs.started()));
         assert_eq!(programs.preferred_to(&programs.started()).unwrap(), None);
         // A second upgrade, received by the program of the first.
-        programs.note_installed(&programs.started()).unwrap();
+        programs.record_installed(&programs.started()).unwrap();
         assert_eq!(programs.preferred_to(&installed).unwrap(), Some(programs.started()));
         fs::write(&installed, "newer").unwrap();
         assert_eq!(programs.preferred_to(&installed).unwrap(), None);

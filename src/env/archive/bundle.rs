@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 
 use tar::{Archive, Builder, EntryType, Header};
 
-use super::{ArchiveError, Top, link_name};
+use super::{ArchiveError, TopLevel, link_name};
 
 /// A tar stream that is put together from others.
-pub struct Bundle<W: Write>(Builder<W>);
+pub struct TarBundle<W: Write>(Builder<W>);
 
-impl<W: Write> Bundle<W> {
+impl<W: Write> TarBundle<W> {
     /// Writes to `to`.
     pub fn new(to: W) -> Self {
         Self(Builder::new(to))
@@ -38,7 +38,8 @@ impl<W: Write> Bundle<W> {
         let mut archive = Archive::new(from);
         for entry in archive.entries().map_err(ArchiveError::Stream)? {
             let mut entry = entry.map_err(ArchiveError::Stream)?;
-            let name = Top::Keep.place(&entry.path().map_err(ArchiveError::Stream)?)?;
+            let name =
+                TopLevel::Keep.relative_path(&entry.path().map_err(ArchiveError::Stream)?)?;
             let Some(path) = place(&name).filter(|path| !path.as_os_str().is_empty()) else {
                 continue;
             };
@@ -54,13 +55,15 @@ impl<W: Write> Bundle<W> {
                     self.0.append_link(&mut header, &path, link_name(&entry, &name)?)
                 }
                 // A hard link's target is named from the top of the stream.
-                EntryType::Link => match place(&Top::Keep.place(&link_name(&entry, &name)?)?) {
-                    Some(target) => self.0.append_link(&mut header, &path, target),
-                    None => {
-                        unresolved.push(path);
-                        Ok(())
+                EntryType::Link => {
+                    match place(&TopLevel::Keep.relative_path(&link_name(&entry, &name)?)?) {
+                        Some(target) => self.0.append_link(&mut header, &path, target),
+                        None => {
+                            unresolved.push(path);
+                            Ok(())
+                        }
                     }
-                },
+                }
                 _ => Ok(()),
             };
             added.map_err(ArchiveError::Sink)?;
@@ -94,7 +97,7 @@ fn header_like(other: &Header) -> Header {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::archive::{Top, pack, unpack};
+    use crate::archive::{TopLevel, pack, unpack};
 
     #[test]
     fn streams_are_put_below_their_directories() {
@@ -105,17 +108,17 @@ mod tests {
         std::os::unix::fs::symlink("a", from.join("b")).unwrap();
         let mut one = Vec::new();
         pack(&from, Path::new("dist"), &mut one).unwrap();
-        let mut bundle = Bundle::new(Vec::new());
+        let mut bundle = TarBundle::new(Vec::new());
         bundle.add(one.as_slice(), Path::new("")).unwrap();
         bundle.add(one.as_slice(), Path::new("test/0")).unwrap();
         let all = bundle.finish().unwrap();
         let into = dir.path().join("into");
         std::fs::create_dir(&into).unwrap();
-        unpack(all.as_slice(), &into, &Top::Keep).unwrap();
+        unpack(all.as_slice(), &into, &TopLevel::Keep).unwrap();
         for place in ["dist/a", "dist/b", "test/0/dist/a"] {
             assert_eq!(std::fs::read(into.join(place)).unwrap(), b"1", "{place}");
         }
-        assert!(Bundle::new(Vec::new()).add(&b"no tar at all"[..], Path::new("")).is_err());
+        assert!(TarBundle::new(Vec::new()).add(&b"no tar at all"[..], Path::new("")).is_err());
     }
 
     #[test]
@@ -130,7 +133,7 @@ mod tests {
         let stream = builder.into_inner().unwrap();
         let add = |wanted: &[&str]| {
             let place = |name: &Path| wanted.iter().find(|one| name == **one).map(PathBuf::from);
-            Bundle::new(Vec::new()).add_selected(stream.as_slice(), place).unwrap()
+            TarBundle::new(Vec::new()).add_selected(stream.as_slice(), place).unwrap()
         };
         assert_eq!(add(&["b"]), [PathBuf::from("b")]);
         assert!(add(&["a", "b"]).is_empty());

@@ -5,7 +5,7 @@ use ring::hmac;
 use super::keyring::KeyringError;
 use super::signer::Signer;
 
-/// What the keyring seals them for.
+/// The purpose for which the keyring seals them.
 const PURPOSE: &str = "webhook";
 
 impl Signer {
@@ -18,7 +18,7 @@ impl Signer {
     }
 
     /// Whether a text is the HMAC-SHA256 of a body, in hexadecimal digits, with a sealed secret.
-    pub fn has_signed(&self, sealed: &[u8], body: &[u8], signature: &str) -> bool {
+    pub fn verify_hook_signature(&self, sealed: &[u8], body: &[u8], signature: &str) -> bool {
         let Ok(secret) = self.open_sealed(PURPOSE, sealed) else { return false };
         let digit = |at: usize| u8::from_str_radix(signature.get(at..at + 2)?, 16).ok();
         let bytes: Option<Vec<u8>> = (0..signature.len()).step_by(2).map(digit).collect();

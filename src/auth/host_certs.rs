@@ -1,4 +1,4 @@
-//! Certificates of host names, as people and authorities hand them over: PEM, with the key in the same
+//! Certificates of host names, as users and authorities provide them: PEM, with the key in the same
 //! text.
 
 use rustls::pki_types::pem::PemObject as _;
@@ -13,26 +13,24 @@ use super::credentials::provider;
 use super::identity::validity;
 use super::keyring::KeyringError;
 use super::signer::Signer;
-use crate::model::certificate::{Bytes, Certificate, Origin};
+use crate::model::certificate::{Certificate, CertificateOrigin, RawBytes};
 use crate::model::expose::HostPattern;
 
-/// What the keys of such certificates are sealed for.
+/// The purpose for which the keys of such certificates are sealed.
 const PURPOSE: &str = "certificate of a service";
 /// The same for an account at an authority.
 const ACCOUNT: &str = "ACME account";
 
-/// What PEM has in both kinds of keys with a passphrase.
+/// The marker in both PEM formats of passphrase-protected keys.
 const ENCRYPTED: &[u8] = b"ENCRYPTED";
 
-/// A text that is no certificate with its key.
+/// Why a text is not a certificate with its key.
 #[derive(Debug, thiserror::Error)]
-pub enum HostError {
-    /// No certificate.
+pub enum HostCertError {
     #[error(
         "there is no certificate in it; use PEM, which begins with -----BEGIN CERTIFICATE-----"
     )]
     NoCertificate,
-    /// No key.
     #[error("there is no private key in it; give the file with the key too")]
     NoKey,
     /// The key needs a passphrase.
@@ -40,13 +38,13 @@ pub enum HostError {
         "the private key is encrypted; write it without a passphrase: openssl pkey -in FILE -out key.pem"
     )]
     Encrypted,
-    /// More than one.
+    /// More than one key.
     #[error("there are {0} private keys in it; add one certificate at a time")]
     Keys(usize),
     /// It can't be read.
     #[error("the certificate can't be read: {0}")]
     Damaged(String),
-    /// The two belong to others.
+    /// The key does not match the certificate.
     #[error("the key does not belong to the certificate")]
     Mismatch,
     /// It has no host name.
@@ -59,7 +57,7 @@ pub enum HostError {
 
 /// A certificate of host names with its chain and key.
 #[derive(Debug)]
-pub struct Pair {
+pub struct HostKeyPair {
     /// The host names that it is for.
     pub hosts: Vec<HostPattern>,
     /// The certificate, then those of its authorities.
@@ -68,30 +66,30 @@ pub struct Pair {
     key: PrivateKeyDer<'static>,
 }
 
-impl Pair {
-    /// Reads PEM with all of it.
+impl HostKeyPair {
+    /// Parses PEM with the certificate, its chain and its key.
     ///
     /// # Errors
-    /// See [`HostError`].
-    pub fn read(pem: &[u8]) -> Result<Self, HostError> {
-        let damaged = |error: &dyn std::fmt::Display| HostError::Damaged(error.to_string());
+    /// See [`HostCertError`].
+    pub fn read(pem: &[u8]) -> Result<Self, HostCertError> {
+        let damaged = |error: &dyn std::fmt::Display| HostCertError::Damaged(error.to_string());
         let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
         let chain = chain.map_err(|error| damaged(&error))?;
-        let first = chain.first().ok_or(HostError::NoCertificate)?;
+        let first = chain.first().ok_or(HostCertError::NoCertificate)?;
         if pem.windows(ENCRYPTED.len()).any(|part| part == ENCRYPTED) {
-            return Err(HostError::Encrypted);
+            return Err(HostCertError::Encrypted);
         }
         let mut keys: Vec<_> = PrivateKeyDer::pem_slice_iter(pem).filter_map(Result::ok).collect();
         let key = match keys.len() {
-            0 | 1 => keys.pop().ok_or(HostError::NoKey)?,
-            more => return Err(HostError::Keys(more)),
+            0 | 1 => keys.pop().ok_or(HostCertError::NoKey)?,
+            more => return Err(HostCertError::Keys(more)),
         };
         let loaded = provider().key_provider.load_private_key(key.clone_key());
         let loaded = loaded.map_err(|error| damaged(&error))?;
         let certified = CertifiedKey::new(chain.clone(), loaded);
         if let Err(Error::InconsistentKeys(InconsistentKeys::KeyMismatch)) = certified.keys_match()
         {
-            return Err(HostError::Mismatch);
+            return Err(HostCertError::Mismatch);
         }
         let (_, leaf) = X509Certificate::from_der(first).map_err(|error| damaged(&error))?;
         let names = leaf.subject_alternative_name().ok().flatten();
@@ -102,7 +100,7 @@ impl Pair {
         });
         let hosts: Vec<_> = hosts.collect();
         if hosts.is_empty() {
-            return Err(HostError::NoHost);
+            return Err(HostCertError::NoHost);
         }
         Ok(Self { hosts, chain, key })
     }
@@ -112,14 +110,18 @@ impl Signer {
     /// Reads a certificate with its chain and key, and seals the key.
     ///
     /// # Errors
-    /// See [`HostError`].
-    pub fn host_certificate(&self, pem: &[u8], origin: Origin) -> Result<Certificate, HostError> {
-        let Pair { hosts, chain, key } = Pair::read(pem)?;
+    /// See [`HostCertError`].
+    pub fn host_certificate(
+        &self,
+        pem: &[u8],
+        origin: CertificateOrigin,
+    ) -> Result<Certificate, HostCertError> {
+        let HostKeyPair { hosts, chain, key } = HostKeyPair::read(pem)?;
         let (valid_from, valid_until) = chain.first().and_then(validity).unwrap_or_default();
         Ok(Certificate {
             hosts,
-            chain: chain.iter().map(|der| Bytes(der.to_vec())).collect(),
-            sealed_key: Bytes(self.seal(PURPOSE, key.secret_der())?),
+            chain: chain.iter().map(|der| RawBytes(der.to_vec())).collect(),
+            sealed_key: RawBytes(self.seal(PURPOSE, key.secret_der())?),
             origin,
             valid_from,
             valid_until,
@@ -138,15 +140,15 @@ impl Signer {
     ///
     /// # Errors
     /// The operating system has no random numbers.
-    pub fn seal_account(&self, account: &[u8]) -> Result<Bytes, KeyringError> {
-        self.seal(ACCOUNT, account).map(Bytes)
+    pub fn seal_account(&self, account: &[u8]) -> Result<RawBytes, KeyringError> {
+        self.seal(ACCOUNT, account).map(RawBytes)
     }
 
     /// Opens an account at an authority.
     ///
     /// # Errors
     /// The keyring lacks the key that has sealed it.
-    pub fn open_account(&self, sealed: &Bytes) -> Result<Zeroizing<Vec<u8>>, KeyringError> {
+    pub fn open_account(&self, sealed: &RawBytes) -> Result<Zeroizing<Vec<u8>>, KeyringError> {
         self.open_sealed(ACCOUNT, &sealed.0)
     }
 }

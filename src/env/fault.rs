@@ -55,7 +55,7 @@ points! {
     /// Before writing a new server's identity.
     IdentityMake = "identity-make",
     /// After passing it to sled.
-    IdentityTold = "identity-told",
+    IdentityWritten = "identity-told",
     /// After flushing sled and syncing its file.
     IdentitySynced = "identity-synced",
     /// After syncing all parent directories.
@@ -235,9 +235,9 @@ pub fn torn(point: Point, bytes: &[u8], write: impl FnOnce(&[u8]) -> std::io::Re
 
 /// Collects points that are reached together later.
 #[derive(Debug, Default)]
-pub struct Later(Vec<Point>);
+pub struct DeferredPoints(Vec<Point>);
 
-impl Later {
+impl DeferredPoints {
     /// Adds a point.
     #[inline]
     pub fn add(&mut self, point: Point) {
