@@ -54,6 +54,14 @@ environment:                   # or a list of KEY=VALUE; variables such as ${A} 
                                # content or secret, which is never shown again; permissions [0444]
 #   /etc/app.yaml: { template: "host: ${{ var.db.host }}", on_change: SIGHUP }
                                # or var; on_change: restart, none or a signal [restart]
+# fetch:                       # files for its directory, $ORCH_SANDBOX: URLs, or this long form
+#   - url: https://example.org/app.tgz   # or http://, or file:///PATH below a --volume-root
+#     sha256: 9f86d081…        # a file with another digest is refused; the node caches this one
+#     extract: true            # tar, zip, gz, bz2 or xz; or executable: true [false]
+#     to: app/                 # path in that directory [the name in the URL]
+#     secret: files-login      # with USER:PASSWORD or a bearer token
+#     cache: true              # the file at this URL never changes [false]
+# scratch: ["work:/work"]      # directories that the tasks of a replica share; also work:/work:ro
 user: "0"                      # name, uid or uid:gid [the image's; for a process, the agent's]
 group_add: [mail]              # further groups of the user
 working_dir: /
@@ -73,7 +81,8 @@ shm_size: 64m                  # size of /dev/shm [64m]
 # security_opt: ["no-new-privileges:true"]       # others need --allow-privileged
 # runtime: runsc               # the engine's runtime [the engine's default]
 # logging: { driver: journald, options: { tag: web } }   # where the engine writes the output
-# network_mode: host           # bridge, host (the network of the node) or none [bridge]
+# network_mode: host           # bridge, host (the network of the node), task:NAME (that of another
+                               # task) or none [bridge]
 # networks: [shop]             # shared with other jobs of the project on the same node, where each
                                # answers to its own name; or { shop: { aliases: [db] } }, also with
                                # address: 10.5.0.7, internal: true (no way out), ipv6: true,
@@ -133,7 +142,8 @@ tmpfs: [/run, "/tmp:size=64m,mode=1777"]   # mounted in memory
 healthcheck:                   # liveness: a task that fails it is restarted [no check]; or a list
                                # of checks, all of which must pass
   http: /                      # GET must return a status from 200 to 399
-  port: http                   # port name, for http and grpc [the task's only TCP port]
+  port: http                   # port name, for http and grpc; or { number: 8081 } for one that is
+                               # not under ports [the task's only TCP port]
   # tcp: http                  # or: this port must accept a connection
   # grpc: shop.Cart            # or: gRPC health check of this service, "" for the whole server
   # command: ["/bin/check"]    # or: runs in the task, must exit with 0
@@ -141,6 +151,7 @@ healthcheck:                   # liveness: a task that fails it is restarted [no
   interval: 5s                 # from the end of one check to the start of the next [5s]
   timeout: 2s                  # a check that takes longer has failed [2s]
   retries: 3                   # consecutive failures until the task counts as failing [3]
+  # unhealthy_after: 1         # until it gets no traffic; then retries may be unlimited [retries]
   successes: 1                 # consecutive successes until it counts as passing [1]
   start_period: 10s            # failures during this time after the start are ignored [0s]
   start_interval: 1s           # longest time between checks meanwhile, until one passes [interval]
@@ -188,6 +199,8 @@ update:                        # when a new version replaces the old one
                                # stop-first: the old one has stopped before the new one starts
                                # [start-first; stop-first with a fixed host port, a named volume or
                                # per: node]
+  # max_unavailable: 25%       # instead of order and max_parallel: replicas that may stop first,
+  # max_surge: 2               # and those that may run beside the old ones [0, 0]
   deadline: 5m                 # the deployment fails after this time without progress [5m]
   auto_revert: true            # revert a failed deployment to the last healthy version [true]
   # canary: 1                  # number of canary replicas; implies strategy: canary
@@ -218,6 +231,7 @@ expose:                        # how ports are reached through orch proxy; the k
     redirect_to_https: false   # true answers requests without TLS with a redirect [false]
     priority: 0                # services with a higher one come first, then longer paths [0]
     # group: external          # only proxies with this --proxy-group; or a list [those without one]
+    # share: shop              # jobs of the project with the same name here share host, path and port
     timeout: 1m                # how long a replica may take until its response begins [1m]
     max_requests: 10000        # at a time on each proxy, which refuses more [10000]
 

@@ -1,5 +1,5 @@
-//! Who may do what: API tokens with roles and permissions, join tokens, members with certificates,
-//! and the authority that signs them. Start at [`ApiToken::allows`].
+//! Access control: API tokens with roles and permissions, join tokens, members with certificates,
+//! and the certificate authority. Start at [`ApiToken::allows`].
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -7,7 +7,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use super::issuer::Holder;
+use super::issuer::TokenHolder;
 use super::name::{ProjectName, TokenName};
 use super::time::Timestamp;
 
@@ -50,7 +50,7 @@ pub struct DigestError;
 /// A text that names none of the known values.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{text:?} is not a valid {what}; use {known}")]
-pub struct WordError {
+pub struct UnknownValueError {
     pub(super) what: &'static str,
     pub(super) text: String,
     pub(super) known: String,
@@ -69,26 +69,26 @@ macro_rules! words {
             pub const ALL: &'static [Self] = &[$(Self::$variant,)*];
 
             /// The word in flags, JSON and messages.
-            pub fn word(self) -> &'static str {
+            pub fn as_str(self) -> &'static str {
                 match self { $(Self::$variant => $word,)* }
             }
         }
 
         impl std::fmt::Display for $name {
             fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                f.pad(self.word())
+                f.pad(self.as_str())
             }
         }
 
         impl std::str::FromStr for $name {
-            type Err = WordError;
-            fn from_str(text: &str) -> Result<Self, WordError> {
+            type Err = UnknownValueError;
+            fn from_str(text: &str) -> Result<Self, UnknownValueError> {
                 match text {
                     $($word => Ok(Self::$variant),)*
                     _ => {
-                        let known: Vec<_> = Self::ALL.iter().map(|value| value.word()).collect();
+                        let known: Vec<_> = Self::ALL.iter().map(|value| value.as_str()).collect();
                         let known = known.join(", ");
-                        Err(WordError { what: $what, text: text.to_owned(), known })
+                        Err(UnknownValueError { what: $what, text: text.to_owned(), known })
                     }
                 }
             }
@@ -191,8 +191,8 @@ words! {
 }
 
 impl Kind {
-    /// Whether it bounds what a project may do.
-    fn is_bound(self) -> bool {
+    /// Whether it restricts what a project may do.
+    fn restricts_project(self) -> bool {
         matches!(self, Self::Project | Self::Policy)
     }
 }
@@ -208,15 +208,15 @@ pub struct Permission {
 }
 
 impl Permission {
-    /// A permission of its parts.
     pub const fn new(verb: Verb, kind: Kind) -> Self {
         Self { verb, kind }
     }
 
-    /// Whether it can be given in one project. A project reads its bounds, and can't change them.
+    /// Whether it can be granted within one project. A project can read its restrictions, but not
+    /// change them.
     pub fn is_in_project(self) -> bool {
         matches!(self.kind, Kind::Job | Kind::Variable | Kind::Secret | Kind::Role | Kind::Metrics)
-            || (self.kind.is_bound() && self.verb == Verb::Read)
+            || (self.kind.restricts_project() && self.verb == Verb::Read)
     }
 
     /// Whether `privileged:job` includes it. Servers know those from format 3 on.
@@ -224,8 +224,8 @@ impl Permission {
         matches!(self.verb, Verb::Engine | Verb::Overcommit)
     }
 
-    /// Every permission that there is.
-    pub fn every() -> impl Iterator<Item = Self> {
+    /// All valid permissions.
+    pub fn all() -> impl Iterator<Item = Self> {
         let verbs = Verb::ALL.iter();
         let all = verbs.flat_map(|verb| Kind::ALL.iter().map(|kind| Self::new(*verb, *kind)));
         all.filter(|permission| permission.exists())
@@ -248,10 +248,10 @@ impl fmt::Display for Permission {
 }
 
 impl FromStr for Permission {
-    type Err = WordError;
+    type Err = UnknownValueError;
     /// Parses `VERB:KIND`; `:job` may be left out.
-    fn from_str(text: &str) -> Result<Self, WordError> {
-        let (verb, kind) = text.split_once(':').unwrap_or((text, Kind::Job.word()));
+    fn from_str(text: &str) -> Result<Self, UnknownValueError> {
+        let (verb, kind) = text.split_once(':').unwrap_or((text, Kind::Job.as_str()));
         let permission = Self { verb: verb.parse()?, kind: kind.parse()? };
         if permission.exists() {
             return Ok(permission);
@@ -259,13 +259,13 @@ impl FromStr for Permission {
         let is_secret = matches!(permission.verb, Verb::Use | Verb::Reveal);
         let kind = if is_secret { Kind::Secret } else { Kind::Job };
         let known = format!("{}:{kind}, or read:{}", permission.verb, permission.kind);
-        Err(WordError { what: "permission", text: text.to_owned(), known })
+        Err(UnknownValueError { what: "permission", text: text.to_owned(), known })
     }
 }
 
 impl TryFrom<String> for Permission {
-    type Error = WordError;
-    fn try_from(text: String) -> Result<Self, WordError> {
+    type Error = UnknownValueError;
+    fn try_from(text: String) -> Result<Self, UnknownValueError> {
         text.parse()
     }
 }
@@ -277,15 +277,15 @@ impl From<Permission> for String {
 }
 
 impl Role {
-    /// Whether the role includes a permission. What gives a task power over its host, and running
-    /// commands in tasks, are in no role but `admin`: tokens get them one by one.
+    /// Whether the role includes a permission. Host access for tasks and running commands in tasks
+    /// are in no role but `admin`: they are granted to tokens individually.
     pub fn allows(self, permission: Permission) -> bool {
         let (verb, kind) = (permission.verb, permission.kind);
         let views = verb == Verb::Read
             && (matches!(
                 kind,
                 Kind::Job | Kind::Node | Kind::Server | Kind::Metrics | Kind::Proxy
-            ) || kind.is_bound());
+            ) || kind.restricts_project());
         match self {
             Self::Viewer => views,
             Self::Operator => {
@@ -310,9 +310,9 @@ impl Role {
 }
 
 /// The name of the token that requests without a token use. It has no secret.
-pub const EVERYBODY: &str = "everybody";
+pub const ANONYMOUS_TOKEN: &str = "everybody";
 
-/// An API token: what the holder of its secret may do.
+/// An API token, with the permissions of its holder.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ApiToken {
     /// Its name, which the audit log shows.
@@ -329,15 +329,15 @@ pub struct ApiToken {
     pub created_at: Timestamp,
     /// The name of the token that created it.
     pub created_by: String,
-    /// When it ends; none: never.
+    /// When it expires; none: never.
     pub expires_at: Option<Timestamp>,
-    /// The user or job for which it stands; its name is then no subject of bindings.
+    /// The user or job that it represents; its name is then not a subject of bindings.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub holder: Option<Holder>,
+    pub holder: Option<TokenHolder>,
 }
 
 impl ApiToken {
-    /// A token without secret, end and permissions.
+    /// A token without a secret, expiry or permissions.
     pub fn named(name: TokenName) -> Self {
         Self {
             name,
@@ -353,16 +353,16 @@ impl ApiToken {
     }
 
     /// Whether it is the `admin.token` of a server. No caller's name has that form.
-    pub fn is_of_a_server(&self) -> bool {
+    pub fn is_server_admin_token(&self) -> bool {
         self.created_by.starts_with("server ")
     }
 
     /// Its name in the audit log.
-    pub fn who(&self) -> String {
+    pub fn audit_name(&self) -> String {
         self.holder.as_ref().map_or_else(|| self.name.to_string(), |one| one.subject().to_string())
     }
 
-    /// Whether it allows something in a project, or in the whole cluster. Ignores its end.
+    /// Whether it grants a permission in a project, or in the whole cluster. Ignores its expiry.
     pub fn allows(&self, permission: Permission, project: Option<&ProjectName>) -> bool {
         let here = match (&self.project, project) {
             (None, _) => true,
@@ -373,33 +373,33 @@ impl ApiToken {
             || self.allow.contains(&permission))
     }
 
-    /// Whether it is over at `now`.
+    /// Whether it has expired at `now`.
     pub fn has_expired(&self, now: Timestamp) -> bool {
         self.expires_at.is_some_and(|end| end <= now)
     }
 }
 
-/// Lets hosts join the cluster, as often as it says.
+/// A token with which hosts join the cluster, optionally a limited number of times.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinToken {
     /// The digest of its secret.
     pub digest: Digest,
-    /// The role of those who join with it.
+    /// The role of members that join with it.
     pub role: MemberRole,
     /// When it was created.
     pub created_at: Timestamp,
-    /// When it ends.
+    /// When it expires.
     pub expires_at: Timestamp,
-    /// How many more can join with it; none: any number.
+    /// The remaining uses; none: unlimited.
     pub uses_left: Option<u32>,
-    /// Whether a rotation has ended it.
+    /// Whether a rotation has revoked it.
     pub ended: bool,
 }
 
 /// A member: its role and name, which its certificate contains.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct MemberId {
-    /// What it does.
+    /// Its role.
     pub role: MemberRole,
     /// The name of the server or node.
     pub name: String,
@@ -423,7 +423,7 @@ pub struct Admission {
     pub valid_from: u64,
 }
 
-/// The ID of a key of the keyring, with which everything that it has sealed begins.
+/// The ID of a key of the keyring; it prefixes all data sealed with that key.
 pub type KeyId = [u8; 8];
 
 /// A certificate authority of the cluster.
@@ -432,7 +432,8 @@ pub struct Authority {
     /// Its certificate (DER), signed by itself.
     #[serde(with = "serde_bytes")]
     pub certificate: Vec<u8>,
-    /// The same, signed by its predecessor, for those who only know that one; may be empty.
+    /// The certificate cross-signed by the previous authority, for clients that only trust that
+    /// one; may be empty.
     #[serde(with = "serde_bytes")]
     pub crossed: Vec<u8>,
     /// Its private key, sealed by the keyring.
@@ -440,7 +441,7 @@ pub struct Authority {
     pub sealed_key: Vec<u8>,
     /// When it was created.
     pub created_at: Timestamp,
-    /// Until when it is trusted beside its successor; none: it is the one that signs.
+    /// Until when it is trusted alongside the next authority; none: it is the signing authority.
     pub trusted_until: Option<Timestamp>,
 }
 
@@ -456,7 +457,7 @@ mod tests {
     use super::*;
 
     fn allowed(role: Role) -> Vec<String> {
-        let every = Permission::every().filter(|permission| role.allows(*permission));
+        let every = Permission::all().filter(|permission| role.allows(*permission));
         every.map(|permission| permission.to_string()).collect()
     }
 

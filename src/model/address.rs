@@ -32,10 +32,9 @@ impl std::str::FromStr for AddressRange {
         let wrong =
             || format!("{text:?} is not valid; use an address or a range such as 10.0.0.0/8");
         let first: IpAddr = address.parse().map_err(|_| wrong())?;
-        let most = if first.is_ipv4() { 32 } else { 128 };
-        let prefix =
-            prefix.map_or(Ok(most), |prefix| prefix.parse::<u32>().map_err(|_| wrong()))?;
-        if prefix > most { Err(wrong()) } else { Ok(Self { first, prefix }) }
+        let max = if first.is_ipv4() { 32 } else { 128 };
+        let prefix = prefix.map_or(Ok(max), |prefix| prefix.parse::<u32>().map_err(|_| wrong()))?;
+        if prefix > max { Err(wrong()) } else { Ok(Self { first, prefix }) }
     }
 }
 

@@ -13,8 +13,8 @@ use crate::model::time::Millis;
 pub struct Config {
     /// The node's name in the cluster.
     pub name: NodeName,
-    /// Whether an operator chose it. Otherwise it is the host's name, and an agent whose data
-    /// directory belongs to a node goes on as that one.
+    /// Whether an operator set the name. Otherwise it is the host's name, and an agent whose data
+    /// directory belongs to a node keeps that node's name.
     pub name_chosen: bool,
     /// Directory for its identity, its assignments and the files of process tasks.
     pub data_dir: PathBuf,
@@ -51,18 +51,20 @@ pub struct Config {
     pub secrets_dir: Option<PathBuf>,
     /// The orch binary that supervises processes [default: this one].
     pub program: Option<PathBuf>,
-    /// Where it answers DNS.
-    pub dns: DnsChoice,
-    /// How long the output of tasks is kept whose job does not say it.
+    /// Where it serves DNS.
+    pub dns: DnsListen,
+    /// How long a task's output is kept if its job does not set it.
     pub logs_keep: Millis,
-    /// How many compressed bytes of it.
+    /// Compressed bytes of output that are kept, if the job does not set it.
     pub logs_size: u64,
+    /// Bytes of fetched files that are kept for later starts.
+    pub fetch_cache_size: u64,
     /// Unused images are removed while the engine's disk is fuller than this, in percent.
     pub image_gc_threshold: u8,
-    /// The domain of Marathon's apps that goes on working; empty: none.
+    /// The Mesos-DNS domain of Marathon's apps that is still served; empty: none.
     pub legacy_domain: LegacyDomain,
-    /// Stops and removes all tasks on exit, and says goodbye: for temporary clusters. Otherwise
-    /// tasks keep running without the agent.
+    /// Stops and removes all tasks on exit, and leaves the cluster: for temporary clusters.
+    /// Otherwise tasks keep running without the agent.
     pub stop_work_on_exit: bool,
 }
 
@@ -71,6 +73,8 @@ impl Config {
     pub const LOGS_KEEP: Millis = Millis(7 * 24 * 60 * 60 * 1000);
     /// The default of `logs_size`.
     pub const LOGS_SIZE: u64 = 1 << 30;
+    /// The default of `fetch_cache_size`.
+    pub const FETCH_CACHE_SIZE: u64 = 2 << 30;
     /// The default of `image_gc_threshold`.
     pub const IMAGE_GC_THRESHOLD: u8 = 85;
 
@@ -96,9 +100,10 @@ impl Config {
             docker_config: None,
             secrets_dir: None,
             program: None,
-            dns: DnsChoice::None,
+            dns: DnsListen::None,
             logs_keep: Self::LOGS_KEEP,
             logs_size: Self::LOGS_SIZE,
+            fetch_cache_size: Self::FETCH_CACHE_SIZE,
             image_gc_threshold: Self::IMAGE_GC_THRESHOLD,
             legacy_domain: LegacyDomain::default(),
             stop_work_on_exit: false,
@@ -109,19 +114,19 @@ impl Config {
 /// The top-level domain of all services.
 pub const DOMAIN: &str = "orch";
 
-/// Where an agent answers DNS.
+/// Where an agent serves DNS.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub enum DnsChoice {
+pub enum DnsListen {
     /// On a loopback address of its own for this host, and on the engine's bridge for containers.
     #[default]
-    Usual,
-    /// Nowhere.
+    Standard,
+    /// DNS is disabled.
     None,
-    /// On these addresses alone.
+    /// Only on these addresses.
     At(Vec<SocketAddr>),
 }
 
-impl std::str::FromStr for DnsChoice {
+impl std::str::FromStr for DnsListen {
     type Err = String;
     fn from_str(text: &str) -> Result<Self, String> {
         if text == "none" {
@@ -159,11 +164,10 @@ impl std::str::FromStr for LegacyDomain {
         };
         let labels: Vec<String> = text.split('.').map(str::to_owned).collect();
         let is_own = labels.last().is_some_and(|last| last == DOMAIN);
-        match text.len() < 200 && !is_own && labels.iter().all(|label| is_label(label)) {
-            true => Ok(Self(labels)),
-            false => {
-                Err("use the domain of Marathon's apps in Mesos-DNS: marathon.mesos".to_owned())
-            }
+        if text.len() < 200 && !is_own && labels.iter().all(|label| is_label(label)) {
+            Ok(Self(labels))
+        } else {
+            Err("use the domain of Marathon's apps in Mesos-DNS: marathon.mesos".to_owned())
         }
     }
 }

@@ -11,7 +11,7 @@ use super::name::ProjectName;
 use super::name::{AllocId, JobId, NodeName, PortName, TaskName};
 use super::ownership::ClusterName;
 use super::resources::Resources;
-use super::run::Attempt;
+use super::run::StepAttempt;
 use super::time::{Millis, Timestamp};
 
 /// A placement of a replica on a node.
@@ -34,7 +34,8 @@ pub struct Allocation {
     /// The host ports that it reserves there.
     #[serde(default)]
     pub reserved_ports: Vec<(u16, Protocol)>,
-    /// What it runs, if that is not in its job's version: a step of a run, whose texts are filled in.
+    /// Its own specification, if it differs from its job's version: a step of a run, with
+    /// expressions evaluated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub own_spec: Option<Arc<JobSpec>>,
     /// Whether it should run or stop.
@@ -95,26 +96,27 @@ impl Allocation {
     }
 
     /// Whether it should run and has not ended.
-    pub fn wanted(&self) -> bool {
+    pub fn is_active(&self) -> bool {
         matches!(self.desired, Desired::Run) && !self.ended()
     }
 
-    /// Whether its agent could not start it because of its placement, so that another one may work.
-    pub fn turned_down(&self) -> bool {
+    /// Whether its agent could not start it because of its placement, so that another placement may
+    /// work.
+    pub fn was_rejected(&self) -> bool {
         self.status == AllocStatus::Stopped && self.desired == Desired::Run
     }
 
     /// Whether it should run, does, and can receive traffic.
     pub fn available(&self) -> bool {
-        self.wanted()
+        self.is_active()
             && self.status == AllocStatus::Running
             && self.ready
             && self.disconnected_at.is_none()
     }
 
     /// Whether it is being moved.
-    pub fn moves(&self, now: Timestamp) -> bool {
-        self.moving.as_ref().is_some_and(|moving| !moving.is_over(now))
+    pub fn is_moving(&self, now: Timestamp) -> bool {
+        self.moving.as_ref().is_some_and(|moving| !moving.has_expired(now))
     }
 
     /// The total number of restarts of its tasks.
@@ -136,16 +138,13 @@ impl Allocation {
 /// An entry in an allocation's history.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Note {
-    /// When.
     pub at: Timestamp,
-    /// What.
     pub text: String,
 }
 
 /// A move to another node, without downtime.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Move {
-    /// The reason.
     pub reason: StopReason,
     /// When it was requested.
     pub since: Timestamp,
@@ -155,13 +154,13 @@ pub struct Move {
 }
 
 impl Move {
-    /// A move that only improves placement is dropped if it could not be made for this long, since
-    /// the chosen node has no free capacity any more.
-    const BETTER_PLACE: Millis = Millis::from_secs(600);
+    /// A move that only improves placement is dropped if it could not be made within this time,
+    /// since the chosen node no longer has free capacity.
+    const REBALANCE_TIMEOUT: Millis = Millis::from_secs(600);
 
-    /// Whether it was dropped.
-    pub fn is_over(&self, now: Timestamp) -> bool {
-        self.reason == StopReason::Rebalanced && now.since(self.since) >= Self::BETTER_PLACE
+    /// Whether it has timed out.
+    pub fn has_expired(&self, now: Timestamp) -> bool {
+        self.reason == StopReason::Rebalanced && now.since(self.since) >= Self::REBALANCE_TIMEOUT
     }
 }
 
@@ -180,19 +179,19 @@ pub struct Grant {
     /// engine can't change labels.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub adopted: BTreeMap<TaskName, String>,
-    /// The ID that an adopted container has as a task of Mesos.
+    /// The Mesos task ID of an adopted container.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mesos_task: Option<String>,
-    /// The attempt at a step that it is, if its job is a workflow; `index` is the run then.
+    /// The step attempt that it runs, if its job is a workflow; `index` is then the run's number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub attempt: Option<Arc<Attempt>>,
+    pub attempt: Option<Arc<StepAttempt>>,
     /// The user of its processes, if its project was isolated when it was placed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub isolated_as: Option<u32>,
     /// The image of each container; empty before format 3.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub images: BTreeMap<TaskName, ImageChoice>,
-    /// The anonymous volumes that allocations of the job up to this one have made were purged.
+    /// The anonymous volumes created by the job's allocations up to this ID were purged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub purged_up_to: Option<AllocId>,
 }
@@ -293,7 +292,7 @@ impl AllocStatus {
     }
 
     /// The status in the API.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Pending => "pending",
             Self::Starting => "starting",
@@ -321,7 +320,7 @@ pub enum Health {
 
 impl Health {
     /// The health in the API.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Unknown => "unknown",
             Self::Healthy => "healthy",
@@ -329,6 +328,11 @@ impl Health {
         }
     }
 }
+
+/// The error prefix of a task that is restarted by its liveness check.
+pub const KILLED_BY_CHECK: &str = "health check failed";
+/// The error prefix of a task that exited successfully by itself.
+pub const EXITED_WITH_0: &str = "exited with code 0";
 
 /// The state of a task, as reported by its agent.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
@@ -353,10 +357,10 @@ pub struct TaskState {
     pub exit_code: Option<i32>,
     /// Killed because it ran out of memory.
     pub oom_killed: bool,
-    /// Steps of a run: stopped because it gave no sign of life.
+    /// Steps of a run: stopped because its heartbeat timed out.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub stalled: bool,
-    /// Steps of a run: what it has written to `$ORCH_OUTPUT`.
+    /// Steps of a run: the outputs written to `$ORCH_OUTPUT`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub outputs: BTreeMap<String, String>,
     /// Restarts since it was placed.
@@ -383,6 +387,9 @@ pub struct CheckResult {
     pub message: String,
     /// Since when it has this result.
     pub since: Timestamp,
+    /// Consecutive failures, of a check with `unhealthy_after` only.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failures: Option<u32>,
 }
 
 /// The phase of a task.

@@ -1,4 +1,4 @@
-//! Certificates with which proxies show themselves as the hosts of services.
+//! TLS certificates that proxies present for the host names of services.
 
 use serde::{Deserialize, Serialize};
 
@@ -12,11 +12,11 @@ pub struct Certificate {
     /// The host names that it is for; the first one names it.
     pub hosts: Vec<HostPattern>,
     /// The certificate, then those of its authorities (DER).
-    pub chain: Vec<Bytes>,
+    pub chain: Vec<RawBytes>,
     /// Its private key (DER), sealed by the keyring.
-    pub sealed_key: Bytes,
+    pub sealed_key: RawBytes,
     /// Where it comes from.
-    pub origin: Origin,
+    pub origin: CertificateOrigin,
     /// From when it is valid.
     pub valid_from: Timestamp,
     /// Until when it is valid.
@@ -30,11 +30,11 @@ impl Certificate {
     }
 }
 
-/// Bytes that are stored as such.
+/// Bytes that are serialized as a byte string.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
-pub struct Bytes(#[serde(with = "serde_bytes")] pub Vec<u8>);
+pub struct RawBytes(#[serde(with = "serde_bytes")] pub Vec<u8>);
 
-impl std::fmt::Debug for Bytes {
+impl std::fmt::Debug for RawBytes {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{} bytes", self.0.len())
     }
@@ -43,16 +43,16 @@ impl std::fmt::Debug for Bytes {
 /// Where a certificate comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Origin {
-    /// An operator has brought it.
+pub enum CertificateOrigin {
+    /// Uploaded by an operator.
     Given,
-    /// An authority has signed it by ACME.
+    /// Issued through ACME.
     Acme,
 }
 
-impl Origin {
-    /// The word in the API.
-    pub fn word(self) -> &'static str {
+impl CertificateOrigin {
+    /// The origin in the API.
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Given => "given",
             Self::Acme => "acme",
@@ -60,24 +60,24 @@ impl Origin {
     }
 }
 
-/// The cluster's account at an authority that speaks ACME.
+/// The cluster's account at an ACME certificate authority.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Account {
+pub struct AcmeAccount {
     /// The authority's directory.
     pub directory: String,
     /// The account with its key, sealed by the keyring.
-    pub sealed: Bytes,
+    pub sealed: RawBytes,
 }
 
 /// Why there is no certificate for a host yet.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Failure {
+pub struct IssuanceFailure {
     /// The host name.
     pub host: HostPattern,
-    /// Attempts that have failed in a row.
+    /// Consecutive failed attempts.
     pub attempts: u32,
-    /// What the authority said last.
+    /// The authority's last error.
     pub reason: String,
-    /// Not tried again before.
+    /// The earliest time of the next attempt.
     pub again_at: Timestamp,
 }

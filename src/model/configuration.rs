@@ -1,38 +1,38 @@
-//! Configuration: the tree of values that layers of variables make together, and the templates by
-//! which tasks take it.
+//! Configuration: the tree of values merged from layers of variables, and the templates through
+//! which tasks read it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
 use super::expression::text::{expressions, fill_text};
-use super::expression::{Metered, Scope, Value};
+use super::expression::{MeteredScope, Scope, Value};
 use super::job::TaskSpec;
 use super::variable::{Variable, VariablePath};
-use super::work::{self, Meter};
+use super::work::{self, WorkMeter};
 use crate::limits::{JOB_CONFIG_BYTES_MAX, MAP_VALUE_BYTES_MAX};
 
-/// The name under which templates find the tree.
+/// The name of the tree in templates.
 pub const ROOT: &str = "var";
 
-/// The work of a part of a variable's path, which may become a map.
+/// The work of one segment of a variable's path, which may become a map.
 const PART_WORK: u64 = 300;
 
-/// Parts of the tree, each with all that is below it.
+/// A set of subtrees of the configuration.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Paths {
+pub struct PathSet {
     /// The whole tree.
     all: bool,
     paths: BTreeSet<VariablePath>,
 }
 
-impl Paths {
+impl PathSet {
     /// The whole tree.
     pub fn all() -> Self {
         Self { all: true, paths: BTreeSet::new() }
     }
 
-    /// What the templates of tasks read.
+    /// The paths that the templates of tasks read.
     pub fn of_tasks<'t>(tasks: impl IntoIterator<Item = &'t TaskSpec>) -> Self {
         let mut paths = Self::default();
         for Templates { environment, files } in
@@ -43,27 +43,26 @@ impl Paths {
         paths
     }
 
-    /// Adds one.
     pub fn insert(&mut self, path: VariablePath) {
         self.paths.insert(path);
     }
 
-    /// Those that are not below another one; none for the whole tree.
+    /// The paths that are not below another one; none for the whole tree.
     pub fn outermost(&self) -> Option<impl Iterator<Item = &VariablePath>> {
         let is_outermost =
             |path: &&VariablePath| !path.ancestors().any(|above| self.paths.contains(above));
         (!self.all).then(|| self.paths.iter().filter(is_outermost))
     }
 
-    /// The same with everything that is below the same keys at the top.
+    /// The paths widened to their top-level keys.
     #[must_use]
-    pub fn tops(&self) -> Self {
+    pub fn top_level(&self) -> Self {
         let tops = self.paths.iter().filter_map(|path| path.parts().next()?.parse().ok());
         Self { all: self.all, paths: tops.collect() }
     }
 
     /// Whether one of them is `path`, is below it, or contains it.
-    pub fn meets(&self, path: &VariablePath) -> bool {
+    pub fn overlaps(&self, path: &VariablePath) -> bool {
         let first = path.first_below();
         let below = first.and_then(|first| self.paths.range::<VariablePath, _>(&first..).next());
         self.all
@@ -72,7 +71,7 @@ impl Paths {
     }
 }
 
-impl FromIterator<VariablePath> for Paths {
+impl FromIterator<VariablePath> for PathSet {
     fn from_iter<I: IntoIterator<Item = VariablePath>>(paths: I) -> Self {
         Self { all: false, paths: paths.into_iter().collect() }
     }
@@ -80,19 +79,19 @@ impl FromIterator<VariablePath> for Paths {
 
 /// The values of several layers, merged.
 #[derive(Debug, Clone, Default)]
-pub struct Tree {
+pub struct ConfigTree {
     top: BTreeMap<String, Value>,
-    /// What the layers so far have locked, with its value there.
+    /// The paths locked by the layers so far, with their values.
     locks: Vec<(VariablePath, Value)>,
 }
 
-impl Tree {
+impl ConfigTree {
     /// Adds the variables of the next lower layer, in the order of their paths. The tree is
     /// incomplete if that exceeds the meter.
     pub fn add<'v>(
         &mut self,
         layer: impl IntoIterator<Item = (&'v VariablePath, &'v Variable)>,
-        meter: &Meter,
+        meter: &WorkMeter,
     ) {
         let mut locked = Vec::new();
         for (path, variable) in layer {
@@ -159,8 +158,8 @@ impl Tree {
         })
     }
 
-    /// A locked variable of which a task has another value than its template makes now.
-    pub fn broken_lock(&self, task: &TaskSpec, meter: &Meter) -> Option<&VariablePath> {
+    /// A locked variable for which a task's value differs from what its template renders now.
+    pub fn violated_lock(&self, task: &TaskSpec, meter: &WorkMeter) -> Option<&VariablePath> {
         let Templates { environment, files } = &task.options.templates;
         let environment = environment.iter().map(|(name, one)| (one, task.environment.get(name)));
         let content = |path| task.options.config.get(path).map(|file| &file.content);
@@ -173,25 +172,25 @@ impl Tree {
             if now.as_ref().ok() == has {
                 return None;
             }
-            let mut read = Paths::default();
+            let mut read = PathSet::default();
             template.add_paths(&mut read);
             meter.add_each(self.locks.len(), PART_WORK);
-            self.locks.iter().map(|(path, _)| path).find(|path| read.meets(path))
+            self.locks.iter().map(|(path, _)| path).find(|path| read.overlaps(path))
         })
     }
 
     /// All values, as one map.
-    pub fn whole(&self) -> Value {
+    pub fn to_value(&self) -> Value {
         Value::Map(self.top.clone())
     }
 }
 
-impl Scope for Tree {
+impl Scope for ConfigTree {
     fn value(&self, name: &str, field: Option<&str>) -> Option<Value> {
         let known = field.and_then(|field| self.top.get_key_value(field));
         (name == ROOT).then(|| match known {
             Some((field, value)) => Value::Map([(field.clone(), value.clone())].into()),
-            None => self.whole(),
+            None => self.to_value(),
         })
     }
 
@@ -220,9 +219,9 @@ fn merge(known: &mut Value, patch: Value) {
     }
 }
 
-/// What a variable at `path` says of `key`, of something in it, or of what contains it; none if it
-/// leaves that alone.
-pub fn concerns(path: &VariablePath, content: &Value, key: &VariablePath) -> Option<Value> {
+/// The part of a variable at `path` that sets `key`, something in it, or something that contains
+/// it; none if the variable does not affect `key`.
+pub fn effect_on(path: &VariablePath, content: &Value, key: &VariablePath) -> Option<Value> {
     if path.parts().zip(key.parts()).any(|(one, other)| one != other) {
         return None;
     }
@@ -244,33 +243,33 @@ pub enum OnChange {
     /// A deployment replaces them.
     #[default]
     Restart,
-    /// Their file is written again, and they get this signal.
+    /// Their file is rewritten, and they get this signal.
     Signal(String),
     /// Nothing: only new replicas have it.
     None,
 }
 
-/// Where a template gets its text.
+/// The source of a template's text.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Source {
+pub enum TemplateSource {
     /// The value at a path; maps and lists as JSON.
     Var(VariablePath),
     /// A text with expressions.
     Template(String),
 }
 
-/// An environment variable or a file that is made of variables.
+/// An environment variable or a file that is rendered from variables.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Template {
-    /// What it is made of.
-    pub source: Source,
-    /// What a change of it does.
+    /// Its source.
+    pub source: TemplateSource,
+    /// The effect of a change.
     #[serde(default)]
     pub on_change: OnChange,
 }
 
-/// The templates of a task. What they made is in its `environment` and `config`.
+/// The templates of a task. Their results are in its `environment` and `config`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(default)]
 pub struct Templates {
@@ -283,36 +282,38 @@ pub struct Templates {
 impl Template {
     fn render(
         &self,
-        tree: &Tree,
-        most: usize,
-        room: &mut usize,
-        meter: &Meter,
+        tree: &ConfigTree,
+        max: usize,
+        bytes_left: &mut usize,
+        meter: &WorkMeter,
     ) -> Result<String, String> {
-        let most = most.min(*room);
+        let max = max.min(*bytes_left);
         let text = match &self.source {
-            Source::Var(path) => tree.get(path).map(ToString::to_string).ok_or_else(|| {
-                format!("variable {path} is not set; set it with: orch var put {path} VALUE")
-            })?,
-            Source::Template(text) => {
-                fill_text(text, &Metered(tree, meter)).map_err(|error| error.to_string())?
+            TemplateSource::Var(path) => {
+                tree.get(path).map(ToString::to_string).ok_or_else(|| {
+                    format!("variable {path} is not set; set it with: orch var put {path} VALUE")
+                })?
+            }
+            TemplateSource::Template(text) => {
+                fill_text(text, &MeteredScope(tree, meter)).map_err(|error| error.to_string())?
             }
         };
         meter.add_each(text.len(), 2);
-        if text.len() > most {
-            return Err(format!("the result has {} bytes; the maximum is {most}", text.len()));
+        if text.len() > max {
+            return Err(format!("the result has {} bytes; the maximum is {max}", text.len()));
         }
         if text.contains('\0') {
             return Err("the result has a NUL byte".to_owned());
         }
-        *room -= text.len();
+        *bytes_left -= text.len();
         Ok(text)
     }
 
-    /// Adds what it reads.
-    fn add_paths(&self, paths: &mut Paths) {
+    /// Adds the paths that it reads.
+    fn add_paths(&self, paths: &mut PathSet) {
         let expressions = match &self.source {
-            Source::Var(path) => return paths.insert(path.clone()),
-            Source::Template(text) => expressions(text),
+            TemplateSource::Var(path) => return paths.insert(path.clone()),
+            TemplateSource::Template(text) => expressions(text),
         };
         paths.all |= expressions.is_err();
         for reference in expressions.iter().flatten().flat_map(|one| one.references()) {
@@ -332,24 +333,24 @@ impl Templates {
     }
 }
 
-/// Makes the environment variables and files of a task from its templates, and takes their size from
-/// `room`.
+/// Renders the environment variables and files of a task from its templates, and subtracts their
+/// size from `bytes_left`.
 ///
 /// # Errors
-/// One has no value; begins with its field.
+/// A template has no value; the message begins with its field.
 pub fn render(
     task: &mut TaskSpec,
-    tree: &Tree,
-    room: &mut usize,
-    meter: &Meter,
+    tree: &ConfigTree,
+    bytes_left: &mut usize,
+    meter: &WorkMeter,
 ) -> Result<(), String> {
     for (name, template) in &task.options.templates.environment {
-        let text = template.render(tree, MAP_VALUE_BYTES_MAX, room, meter);
+        let text = template.render(tree, MAP_VALUE_BYTES_MAX, bytes_left, meter);
         let text = text.map_err(|why| format!("environment.{name}: {why}"))?;
         task.environment.insert(name.clone(), text);
     }
     for (path, template) in &task.options.templates.files {
-        let text = template.render(tree, JOB_CONFIG_BYTES_MAX, room, meter);
+        let text = template.render(tree, JOB_CONFIG_BYTES_MAX, bytes_left, meter);
         let text = text.map_err(|why| format!("config.{path}: {why}"))?;
         if let Some(file) = task.options.config.get_mut(path) {
             file.content = text;
@@ -358,7 +359,7 @@ pub fn render(
     Ok(())
 }
 
-/// Whether two tasks differ at most in what changes without a restart.
+/// Whether two tasks differ only in values that change without a restart.
 pub fn runs_the_same(one: &TaskSpec, other: &TaskSpec) -> bool {
     let without = |task: &TaskSpec| {
         let mut task = task.clone();
@@ -386,8 +387,8 @@ pub fn runs_the_same(one: &TaskSpec, other: &TaskSpec) -> bool {
     one == other || (!templates.is_empty() && may_be_same() && without(one) == without(other))
 }
 
-/// The files of a task that are written again while it runs: path, contents and signal.
-pub fn signalled(task: &TaskSpec) -> impl Iterator<Item = (&str, &str, &str)> {
+/// The files of a task that are rewritten while it runs: path, contents and signal.
+pub fn signalled_files(task: &TaskSpec) -> impl Iterator<Item = (&str, &str, &str)> {
     task.options.templates.files.iter().filter_map(|(path, template)| {
         let OnChange::Signal(signal) = &template.on_change else { return None };
         Some((path.as_str(), task.options.config.get(path)?.content.as_str(), signal.as_str()))
@@ -400,7 +401,7 @@ mod tests {
 
     /// Layers of `PATH=JSON`, where `!` locks; anything that is not JSON is a text.
     fn merged(layers: &[&[&str]]) -> String {
-        let mut tree = Tree::default();
+        let mut tree = ConfigTree::default();
         for layer in layers {
             let one = |line: &&str| {
                 let (path, value) = line.split_once('=').unwrap();
@@ -413,9 +414,9 @@ mod tests {
                 (VariablePath::try_from(path.trim_end_matches('!').to_owned()).unwrap(), variable)
             };
             let layer: BTreeMap<_, _> = layer.iter().map(one).collect();
-            tree.add(&layer, &Meter::unlimited());
+            tree.add(&layer, &WorkMeter::unlimited());
         }
-        tree.whole().to_string()
+        tree.to_value().to_string()
     }
 
     #[test]

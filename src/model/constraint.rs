@@ -11,13 +11,14 @@ use serde::{Deserialize, Serialize};
 use super::node::Node;
 use super::pattern::{Pattern, PatternError};
 
-/// Compiled patterns that a thread keeps: a job's are matched against thousands of nodes in a row.
-const PATTERNS_KEPT: usize = 256;
+/// Compiled patterns that each thread caches: a job's patterns are matched against thousands of
+/// nodes in a row.
+const PATTERN_CACHE_SIZE: usize = 256;
 
 /// The property of a node that a constraint compares.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub enum Subject {
+pub enum NodeProperty {
     /// `node.name`
     Name,
     /// `node.class`
@@ -58,7 +59,7 @@ pub enum Operator {
 #[serde(try_from = "String", into = "String")]
 pub struct Constraint {
     /// The left side.
-    pub subject: Subject,
+    pub subject: NodeProperty,
     /// The operator.
     pub operator: Operator,
     /// The right side; empty for [`Operator::Exists`].
@@ -85,7 +86,7 @@ pub enum ConstraintError {
     Pattern(String, PatternError),
 }
 
-impl FromStr for Subject {
+impl FromStr for NodeProperty {
     type Err = ConstraintError;
     fn from_str(text: &str) -> Result<Self, ConstraintError> {
         let known = match text {
@@ -100,7 +101,7 @@ impl FromStr for Subject {
     }
 }
 
-impl fmt::Display for Subject {
+impl fmt::Display for NodeProperty {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Name => f.pad("node.name"),
@@ -110,20 +111,20 @@ impl fmt::Display for Subject {
     }
 }
 
-impl TryFrom<String> for Subject {
+impl TryFrom<String> for NodeProperty {
     type Error = ConstraintError;
     fn try_from(text: String) -> Result<Self, ConstraintError> {
         text.parse()
     }
 }
 
-impl From<Subject> for String {
-    fn from(subject: Subject) -> String {
+impl From<NodeProperty> for String {
+    fn from(subject: NodeProperty) -> String {
         subject.to_string()
     }
 }
 
-impl Subject {
+impl NodeProperty {
     /// The node's value, if it has one.
     pub fn of<'n>(&self, node: &'n Node) -> Option<&'n str> {
         match self {
@@ -148,7 +149,7 @@ const OPERATORS: [(&str, Operator); 8] = [
 impl FromStr for Constraint {
     type Err = ConstraintError;
     fn from_str(text: &str) -> Result<Self, ConstraintError> {
-        let rule = Self::unchecked(text)?;
+        let rule = Self::parse_unchecked(text)?;
         if rule.has_pattern() {
             // Alone first: its own parentheses have to be balanced.
             let checked = Pattern::new(&rule.value, false).and_then(|_| matches(&rule.value, ""));
@@ -159,14 +160,14 @@ impl FromStr for Constraint {
 }
 
 impl Constraint {
-    /// Reads one without compiling its regular expression, which can take milliseconds.
-    pub(crate) fn unchecked(text: &str) -> Result<Self, ConstraintError> {
+    /// Parses a constraint without compiling its regular expression, which can take milliseconds.
+    pub fn parse_unchecked(text: &str) -> Result<Self, ConstraintError> {
         let text = text.trim();
         let end = text
             .find(|c: char| c.is_whitespace() || matches!(c, '=' | '!' | '<' | '>'))
             .unwrap_or(text.len());
         let (subject, rest) = text.split_at(end);
-        let subject: Subject = subject.parse()?;
+        let subject: NodeProperty = subject.parse()?;
         let rest = rest.trim();
         if rest.is_empty() {
             return Ok(Self { subject, operator: Operator::Exists, value: String::new() });
@@ -208,7 +209,7 @@ impl fmt::Display for Constraint {
 impl TryFrom<String> for Constraint {
     type Error = ConstraintError;
     fn try_from(text: String) -> Result<Self, ConstraintError> {
-        Self::unchecked(&text)
+        Self::parse_unchecked(&text)
     }
 }
 
@@ -226,7 +227,25 @@ impl Constraint {
 
     /// Whether `node` meets the constraint.
     pub fn holds(&self, node: &Node) -> bool {
-        let value = self.subject.of(node);
+        self.holds_for(self.subject.of(node))
+    }
+
+    /// Like [`Self::holds`], for a job from Marathon, where `hostname` also matches the node's
+    /// address.
+    pub fn holds_in_marathon(&self, node: &Node) -> bool {
+        let by_address = || self.holds_for(Some(&node.address));
+        match (&self.subject, self.operator) {
+            (NodeProperty::Attribute(name), operator) if name == "hostname" => match operator {
+                Operator::NotEqual | Operator::NotIn | Operator::NotMatches => {
+                    self.holds(node) && by_address()
+                }
+                _ => self.holds(node) || by_address(),
+            },
+            _ => self.holds(node),
+        }
+    }
+
+    fn holds_for(&self, value: Option<&str>) -> bool {
         let listed = |value: &str| self.value.split(',').any(|item| item.trim() == value);
         match (self.operator, value) {
             (Operator::NotEqual | Operator::NotIn | Operator::NotMatches, None) => true,
@@ -253,13 +272,13 @@ fn matches(pattern: &str, value: &str) -> Result<bool, PatternError> {
     }
     COMPILED.with_borrow_mut(|compiled| {
         if let Some(known) = compiled.get(pattern) {
-            return Ok(known.is_in(value.as_bytes()));
+            return Ok(known.is_match(value.as_bytes()));
         }
         let whole = Pattern::new(&format!("^(?:{pattern})$"), false)?;
-        if compiled.len() >= PATTERNS_KEPT {
+        if compiled.len() >= PATTERN_CACHE_SIZE {
             compiled.pop_first();
         }
-        Ok(compiled.entry(pattern.to_owned()).or_insert(whole).is_in(value.as_bytes()))
+        Ok(compiled.entry(pattern.to_owned()).or_insert(whole).is_match(value.as_bytes()))
     })
 }
 

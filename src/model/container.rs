@@ -1,13 +1,16 @@
-//! Containers: what they mount, which networks they share, and what they have of the host.
+//! Container settings: mounts, shared networks, files and logging.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-fn is_not(value: &bool) -> bool {
+fn is_false(value: &bool) -> bool {
     !value
 }
+
+/// The label with the name of a job's service in a Compose file.
+pub const COMPOSE_SERVICE_LABEL: &str = "compose.service";
 
 /// A network of the engine that tasks of several jobs on a node share.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
@@ -19,17 +22,17 @@ pub struct SharedNetwork {
     /// Its name in the engine [default: made of those of the project and the network].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// One that exists in the engine already, by its name there.
+    /// The name of a network that already exists in the engine.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub external: Option<String>,
     /// The task's own address in it [default: chosen by the engine].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub address: Option<IpAddr>,
-    /// Whether it has no way out.
-    #[serde(skip_serializing_if = "is_not")]
+    /// Whether it has no external connectivity.
+    #[serde(skip_serializing_if = "is_false")]
     pub internal: bool,
     /// Whether it has IPv6 addresses too.
-    #[serde(skip_serializing_if = "is_not")]
+    #[serde(skip_serializing_if = "is_false")]
     pub ipv6: bool,
     /// Options of the engine's driver.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -40,7 +43,7 @@ pub struct SharedNetwork {
 }
 
 impl SharedNetwork {
-    /// How the network is made, without its name and without what a task is in it.
+    /// The settings for creating the network, without its name and the task's own settings.
     #[must_use]
     pub fn settings(&self) -> Self {
         Self { aliases: Vec::new(), name: None, external: None, address: None, ..self.clone() }
@@ -67,7 +70,7 @@ pub struct Subnet {
     /// The engine's own address in it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub gateway: Option<String>,
-    /// The part of it from which containers get theirs.
+    /// The range from which containers get their addresses.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ip_range: Option<String>,
 }
@@ -76,20 +79,21 @@ pub struct Subnet {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(default)]
 pub struct MountOptions {
-    /// Host paths: a missing directory is created if it lies below this one, which exists.
+    /// Host paths: a missing directory is created if it is below this existing one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub create: Option<String>,
-    /// Host paths: how mounts below it spread, for example `rslave`.
+    /// Host paths: the mount propagation, for example `rslave`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub propagation: Option<String>,
-    /// Named volumes: whether a new one stays empty instead of having what the image has there.
-    #[serde(skip_serializing_if = "is_not")]
+    /// Named volumes: whether a new one stays empty instead of getting the image's files at that
+    /// path.
+    #[serde(skip_serializing_if = "is_false")]
     pub no_copy: bool,
     /// Named volumes: the part of them that is mounted, as a relative path.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub subpath: Option<String>,
     /// Named volumes: whether it has to exist already.
-    #[serde(skip_serializing_if = "is_not")]
+    #[serde(skip_serializing_if = "is_false")]
     pub external: bool,
     /// Named volumes: the engine's driver that makes them.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -105,18 +109,18 @@ pub struct ConfigFile {
     /// The contents.
     pub content: String,
     /// Whether they are in Base64.
-    #[serde(default, skip_serializing_if = "is_not")]
+    #[serde(default, skip_serializing_if = "is_false")]
     pub base64: bool,
     /// Whether they are never shown again.
-    #[serde(default, skip_serializing_if = "is_not")]
+    #[serde(default, skip_serializing_if = "is_false")]
     pub secret: bool,
     /// The permissions.
     #[serde(default = "ConfigFile::mode_default")]
     pub mode: u32,
-    /// The number of its user.
+    /// The owner's user ID.
     #[serde(default)]
     pub uid: u32,
-    /// The number of its group.
+    /// The owner's group ID.
     #[serde(default)]
     pub gid: u32,
 }

@@ -8,15 +8,15 @@ use serde::{Deserialize, Serialize};
 use super::job::JobSpec;
 use super::name::JobId;
 
-/// What a job waits for before it starts.
+/// A job that another job waits for before it starts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Dependency {
     /// The other job.
     pub job: JobId,
-    /// How far it has to be.
+    /// The state that it has to reach.
     #[serde(default)]
-    pub until: Condition,
-    /// It counts only if it exists.
+    pub until: DependencyCondition,
+    /// It is ignored if the job does not exist.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub optional: bool,
     /// When a deployment replaces its replicas, those of this job are replaced afterwards.
@@ -24,10 +24,10 @@ pub struct Dependency {
     pub restart: bool,
 }
 
-/// How far a job has to be for those that depend on it.
+/// The state that a job has to reach before its dependents start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(rename_all = "lowercase")]
-pub enum Condition {
+pub enum DependencyCondition {
     /// One of its replicas runs.
     #[default]
     Started,
@@ -37,9 +37,9 @@ pub enum Condition {
     Completed,
 }
 
-impl Condition {
+impl DependencyCondition {
     /// The condition in job files.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Started => "started",
             Self::Healthy => "healthy",
@@ -48,15 +48,14 @@ impl Condition {
     }
 }
 
-impl fmt::Display for Condition {
+impl fmt::Display for DependencyCondition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.word())
+        f.pad(self.as_str())
     }
 }
 
-/// Finds a circle that `from` is part of, such as `web, db, web`, if each job needs what `needs`
-/// returns.
-pub fn circle<I: IntoIterator<Item = JobId>>(
+/// Finds a cycle through `from`, such as `web, db, web`; `needs` returns the dependencies of a job.
+pub fn find_cycle<I: IntoIterator<Item = JobId>>(
     from: &JobId,
     needs: impl Fn(&JobId) -> I,
 ) -> Option<Vec<JobId>> {
@@ -80,8 +79,8 @@ pub fn circle<I: IntoIterator<Item = JobId>>(
     None
 }
 
-/// Whether any circle can be reached from these jobs. Visits each job once.
-pub fn has_circle<I: IntoIterator<Item = JobId>>(
+/// Whether any cycle is reachable from these jobs. Visits each job once.
+pub fn has_cycle<I: IntoIterator<Item = JobId>>(
     jobs: &[JobId],
     needs: impl Fn(&JobId) -> I,
 ) -> bool {
@@ -109,8 +108,8 @@ pub fn has_circle<I: IntoIterator<Item = JobId>>(
     false
 }
 
-/// Sorts jobs so that each comes after those that it needs. Others keep their order.
-pub fn needed_first<I: IntoIterator<Item = JobId>>(
+/// Sorts jobs topologically, dependencies first. Unrelated jobs keep their order.
+pub fn topological_order<I: IntoIterator<Item = JobId>>(
     jobs: &[JobId],
     needs: impl Fn(&JobId) -> I,
 ) -> Vec<JobId> {
@@ -137,20 +136,22 @@ pub fn needed_first<I: IntoIterator<Item = JobId>>(
     sorted
 }
 
-/// The place of each job if all are sorted by [`needed_first`].
-pub fn needed_first_of<'s>(specs: impl IntoIterator<Item = &'s JobSpec>) -> BTreeMap<JobId, usize> {
+/// The index of each job in the [`topological_order`] of all.
+pub fn topological_ranks<'s>(
+    specs: impl IntoIterator<Item = &'s JobSpec>,
+) -> BTreeMap<JobId, usize> {
     let mut ids = Vec::new();
     let mut needs: BTreeMap<JobId, Vec<JobId>> = BTreeMap::new();
     for spec in specs {
         ids.push(spec.id());
         needs.insert(spec.id(), spec.needs().cloned().collect());
     }
-    let sorted = needed_first(&ids, |job| needs.get(job).cloned().unwrap_or_default());
+    let sorted = topological_order(&ids, |job| needs.get(job).cloned().unwrap_or_default());
     sorted.into_iter().zip(0..).collect()
 }
 
-/// Shows a circle: `web -> db -> web`.
-pub fn as_arrows(circle: &[JobId]) -> String {
+/// Formats a cycle: `web -> db -> web`.
+pub fn format_cycle(circle: &[JobId]) -> String {
     circle.iter().map(ToString::to_string).collect::<Vec<_>>().join(" -> ")
 }
 
@@ -172,11 +173,11 @@ mod tests {
             };
             needs.split_whitespace().map(|name| name.parse().unwrap()).collect()
         };
-        let found = |name: &str| circle(&name.parse().unwrap(), needs);
-        assert_eq!(as_arrows(&found("web").unwrap()), "web -> db -> shop/queue -> web");
-        assert_eq!(as_arrows(&found("x").unwrap()), "x -> cache -> x");
+        let found = |name: &str| find_cycle(&name.parse().unwrap(), needs);
+        assert_eq!(format_cycle(&found("web").unwrap()), "web -> db -> shop/queue -> web");
+        assert_eq!(format_cycle(&found("x").unwrap()), "x -> cache -> x");
         assert_eq!(found("disk"), None);
-        assert!(has_circle(&["db".parse().unwrap()], needs));
+        assert!(has_cycle(&["db".parse().unwrap()], needs));
     }
 
     #[test]
@@ -188,7 +189,7 @@ mod tests {
             let number: usize = id.name.as_str()[1..].parse().unwrap();
             (number.saturating_sub(3)..number).map(job)
         };
-        assert!(!has_circle(&(0..1000).rev().map(job).collect::<Vec<_>>(), needs));
+        assert!(!has_cycle(&(0..1000).rev().map(job).collect::<Vec<_>>(), needs));
         assert_eq!(visits.get(), 1000);
     }
 
@@ -206,7 +207,8 @@ mod tests {
             needs.split_whitespace().map(|name| name.parse().unwrap()).collect()
         };
         let jobs = ["other", "web", "api", "db", "cache"].map(|job| job.parse().unwrap());
-        let sorted: Vec<_> = needed_first(&jobs, needs).iter().map(ToString::to_string).collect();
+        let sorted: Vec<_> =
+            topological_order(&jobs, needs).iter().map(ToString::to_string).collect();
         assert_eq!(sorted, ["other", "db", "api", "cache", "web"]);
     }
 }

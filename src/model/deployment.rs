@@ -93,7 +93,7 @@ pub enum DeploymentStatus {
 
 impl DeploymentStatus {
     /// The status in the API.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Running => "running",
             Self::Paused => "paused",

@@ -9,56 +9,64 @@ use super::name::GroupName;
 use super::time::Millis;
 use crate::limits::{EXPOSED_PATH_BYTES_MAX, HOST_NAME_BYTES_MAX, SERVICE_PORTS};
 
-/// The ports at which proxies find a service by its host name.
-pub const NAMED_PORTS: [u16; 2] = [80, 443];
+/// The ports on which proxies route by host name.
+pub const HOST_ROUTED_PORTS: [u16; 2] = [80, 443];
 
 /// How a port of a job is reached through proxies.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Exposed {
-    /// What is passed on.
+pub struct ExposeSpec {
+    /// Whether TCP connections or HTTP requests are proxied.
     #[serde(default)]
     pub mode: Mode,
-    /// HTTP: the host names at which it is found; with a path and without one: any.
+    /// HTTP: the host names that are routed to it; any, if it has only paths.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hosts: Vec<HostPattern>,
-    /// HTTP: what the paths begin with; none: any.
+    /// HTTP: the path prefixes; none: any.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub paths: Vec<PathPrefix>,
     /// A port of its own on all proxies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub port: Option<ServicePort>,
-    /// Which replica gets a request or a connection.
+    /// The load balancing algorithm.
     #[serde(default)]
     pub balance: Balance,
-    /// HTTP: whether a client stays with the replica that it had first.
+    /// HTTP: whether a client sticks to its first replica.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub sticky: bool,
-    /// HTTP: whether requests without TLS are sent to `https:`.
+    /// HTTP: whether requests without TLS are redirected to `https:`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub redirect_to_https: bool,
-    /// HTTP: among services that a request fits, those with a higher one come first, then longer paths.
+    /// HTTP: among the services that match a request, a higher priority wins, then a longer path.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub priority: u32,
     /// The groups of proxies that serve it. Proxies without a group serve everything.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<GroupName>,
-    /// HTTP: how long a replica may take until its response begins.
-    #[serde(default = "Exposed::timeout_default")]
+    /// HTTP: the timeout for the start of a replica's response.
+    #[serde(default = "ExposeSpec::timeout_default")]
     pub timeout: Millis,
-    /// Requests or connections at a time that each proxy passes on; it refuses more.
-    #[serde(default = "Exposed::max_requests_default")]
+    /// Concurrent requests or connections that each proxy forwards; it refuses more.
+    #[serde(default = "ExposeSpec::max_requests_default")]
     pub max_requests: u32,
-    /// Set for proxies, never stored: without `hosts`, it does not answer for a host name that only
-    /// other projects have routes on.
+    /// Set for proxies, never stored: without `hosts`, it does not match a host name on which only
+    /// other projects have routes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub confined: bool,
+    /// Jobs of a project with the same name here may have the same host names and ports; proxies
+    /// balance over the replicas of all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub share: Option<GroupName>,
+    /// It takes over a route of another job once that is released; of several that wait, the lowest
+    /// number wins. Set by Marathon's API, which never refuses an app for its labels.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub standby: Option<u64>,
 }
 
 fn is_zero(number: &u32) -> bool {
     *number == 0
 }
 
-impl Exposed {
+impl ExposeSpec {
     /// One minute.
     pub const fn timeout_default() -> Millis {
         Millis::from_secs(60)
@@ -84,25 +92,40 @@ impl Exposed {
             timeout: Self::timeout_default(),
             max_requests: Self::max_requests_default(),
             confined: false,
+            share: None,
+            standby: None,
         }
     }
 
-    /// Whether it is found by host name or path, at ports 80 and 443.
-    pub fn is_named(&self) -> bool {
+    /// Whether it is routed by host name or path, on ports 80 and 443.
+    pub fn is_routed_by_name(&self) -> bool {
         self.mode == Mode::Http
             && (!self.hosts.is_empty() || !self.paths.is_empty() || self.port.is_none())
     }
 
     /// Whether a proxy of these groups serves it; without groups, it serves all.
-    pub fn is_for(&self, groups: &[GroupName]) -> bool {
+    pub fn is_served_by(&self, groups: &[GroupName]) -> bool {
         groups.is_empty() || self.groups.iter().any(|group| groups.contains(group))
     }
 
-    /// The places that it takes on proxies, which no other service can have.
-    pub fn places(&self) -> impl Iterator<Item = Place> {
-        let port = self.port.and_then(ServicePort::number).map(Place::Port);
+    /// Whether a route is among its [routes](Self::route_keys).
+    pub fn has_route(&self, place: &RouteKey) -> bool {
+        match place {
+            RouteKey::Port(port) => self.port.and_then(ServicePort::number) == Some(*port),
+            RouteKey::Name { host, path } => {
+                let is_whole = self.paths.is_empty() && *path == PathPrefix::default();
+                self.is_routed_by_name()
+                    && host.as_ref().map_or(self.hosts.is_empty(), |host| self.hosts.contains(host))
+                    && (is_whole || self.paths.contains(path))
+            }
+        }
+    }
+
+    /// The routes that it claims on proxies, which no other service can have.
+    pub fn route_keys(&self) -> impl Iterator<Item = RouteKey> {
+        let port = self.port.and_then(ServicePort::number).map(RouteKey::Port);
         let (mut hosts, mut paths) = (Vec::new(), Vec::new());
-        if self.is_named() {
+        if self.is_routed_by_name() {
             hosts.extend(self.hosts.iter().cloned().map(Some));
             paths.extend(self.paths.iter().cloned());
             if hosts.is_empty() {
@@ -113,28 +136,28 @@ impl Exposed {
             }
         }
         let named = hosts.into_iter().flat_map(move |host| {
-            let place = move |path: PathPrefix| Place::Name { host: host.clone(), path };
+            let place = move |path: PathPrefix| RouteKey::Name { host: host.clone(), path };
             paths.clone().into_iter().map(place)
         });
         port.into_iter().chain(named)
     }
 }
 
-/// What only one service can have on proxies.
+/// A port or a host name and path on proxies, which only one service can have.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Place {
+pub enum RouteKey {
     /// A port of its own.
     Port(u16),
     /// A host name with a path.
     Name {
         /// The host name; none: any.
         host: Option<HostPattern>,
-        /// What the path begins with.
+        /// The path prefix.
         path: PathPrefix,
     },
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for RouteKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Port(port) => write!(f, "port {port}"),
@@ -152,10 +175,10 @@ macro_rules! words {
 
         impl $name {
             /// All values with their words in job files.
-            pub const WORDS: &'static [(&'static str, Self)] = &[$(($word, Self::$variant),)*];
+            pub const NAMES: &'static [(&'static str, Self)] = &[$(($word, Self::$variant),)*];
 
             /// The word in job files.
-            pub fn word(self) -> &'static str {
+            pub fn as_str(self) -> &'static str {
                 match self { $(Self::$variant => $word,)* }
             }
         }
@@ -192,7 +215,7 @@ words! {
 pub enum ServicePort {
     /// As the job says.
     Fixed(u16),
-    /// Chosen when the job is submitted; 0 until then.
+    /// Allocated when the job is submitted; 0 until then.
     Chosen(u16),
 }
 
@@ -204,13 +227,13 @@ impl ServicePort {
         }
     }
 
-    /// Whether a port could have been chosen.
-    pub fn can_be_chosen(port: u16) -> bool {
+    /// Whether a port is in the range for automatic allocation.
+    pub fn is_in_auto_range(port: u16) -> bool {
         SERVICE_PORTS.contains(&port)
     }
 }
 
-/// A text that is no host name.
+/// A text that is not a host name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum HostError {
     /// It has a character that host names don't have.
@@ -218,13 +241,13 @@ pub enum HostError {
         "{0:?} is not a host name; use letters, digits, - and dots, for example shop.example.org; \
          *.example.org stands for any name before the first dot"
     )]
-    Text(String),
+    InvalidCharacter(String),
     /// It has letters beyond ASCII.
     #[error("{0:?} has letters beyond a-z; write it as browsers send it, beginning with xn--")]
-    Foreign(String),
+    NonAscii(String),
     /// It has a port or a path.
     #[error("{0:?} is more than a host name; set path and port beside it")]
-    More(String),
+    HasPortOrPath(String),
 }
 
 /// A host name, or `*.` and a domain.
@@ -238,7 +261,7 @@ impl HostPattern {
         &self.0
     }
 
-    /// The domain, if any name in it is meant.
+    /// The domain, if this is a wildcard.
     pub fn domain(&self) -> Option<&str> {
         self.0.strip_prefix("*.")
     }
@@ -249,10 +272,10 @@ impl FromStr for HostPattern {
     fn from_str(text: &str) -> Result<Self, HostError> {
         let name = text.strip_suffix('.').unwrap_or(text).to_ascii_lowercase();
         if !name.is_ascii() {
-            return Err(HostError::Foreign(text.to_owned()));
+            return Err(HostError::NonAscii(text.to_owned()));
         }
         if name.contains([':', '/']) {
-            return Err(HostError::More(text.to_owned()));
+            return Err(HostError::HasPortOrPath(text.to_owned()));
         }
         let label = |label: &str| {
             let inner = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';
@@ -263,13 +286,13 @@ impl FromStr for HostPattern {
         };
         let rest = name.strip_prefix("*.").unwrap_or(&name);
         if name.len() > HOST_NAME_BYTES_MAX || !rest.split('.').all(label) {
-            return Err(HostError::Text(text.to_owned()));
+            return Err(HostError::InvalidCharacter(text.to_owned()));
         }
         Ok(Self(name))
     }
 }
 
-/// A text that is no path.
+/// A text that is not a path.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{0:?} is not a path; use one that begins with /, without ? and #, of at most \
@@ -277,8 +300,8 @@ impl FromStr for HostPattern {
 )]
 pub struct PathError(String);
 
-/// What a path begins with, in whole segments: `/cart` is for `/cart` and `/cart/1`, not for `/carts`.
-/// `/cart*` is for these too.
+/// A path prefix, in whole segments: `/cart` matches `/cart` and `/cart/1`, but not `/carts`.
+/// `/cart*` matches that too.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct PathPrefix(String);
@@ -290,13 +313,13 @@ impl Default for PathPrefix {
 }
 
 impl PathPrefix {
-    /// Without a slash at the end, unless it is one.
+    /// Without a trailing slash, unless it is `/`.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
     /// Whether a path begins with it.
-    pub fn fits(&self, path: &str) -> bool {
+    pub fn matches(&self, path: &str) -> bool {
         let own = self.0.as_str();
         if let Some(own) = own.strip_suffix('*') {
             return path.starts_with(own);
@@ -367,11 +390,11 @@ mod tests {
     #[test]
     fn paths_match_whole_segments() {
         let cart: PathPrefix = "/cart/".parse().unwrap();
-        assert!(cart.fits("/cart") && cart.fits("/cart/") && cart.fits("/cart/1"));
-        assert!(!cart.fits("/carts") && !cart.fits("/") && !cart.fits("/Cart"));
-        assert!(PathPrefix::default().fits("/x") && PathPrefix::default().fits(""));
+        assert!(cart.matches("/cart") && cart.matches("/cart/") && cart.matches("/cart/1"));
+        assert!(!cart.matches("/carts") && !cart.matches("/") && !cart.matches("/Cart"));
+        assert!(PathPrefix::default().matches("/x") && PathPrefix::default().matches(""));
         let open: PathPrefix = "/cart*".parse().unwrap();
-        assert!(open.fits("/carts/1") && !open.fits("/car"));
+        assert!(open.matches("/carts/1") && !open.matches("/car"));
         for bad in ["", "cart", "/a?b", "/a#b", "/a b", "/ä"] {
             assert!(bad.parse::<PathPrefix>().is_err(), "{bad}");
         }
@@ -379,16 +402,22 @@ mod tests {
 
     #[test]
     fn each_host_with_each_path_is_a_place() {
-        let mut http = Exposed::new(Mode::Http);
-        let places =
-            |exposed: &Exposed| exposed.places().map(|place| place.to_string()).collect::<Vec<_>>();
+        let mut http = ExposeSpec::new(Mode::Http);
+        let places = |exposed: &ExposeSpec| {
+            exposed.route_keys().map(|place| place.to_string()).collect::<Vec<_>>()
+        };
         assert_eq!(places(&http), ["path / of any host"]);
         http.port = Some(ServicePort::Chosen(10_000));
         assert_eq!(places(&http), ["port 10000"]);
         http.hosts = vec!["a.b".parse().unwrap(), "c".parse().unwrap()];
         http.paths = vec!["/x".parse().unwrap()];
         assert_eq!(places(&http), ["port 10000", "a.b/x", "c/x"]);
-        let tcp = Exposed { port: Some(ServicePort::Chosen(0)), ..Exposed::new(Mode::Tcp) };
+        assert!(
+            http.route_keys()
+                .all(|place| http.has_route(&place)
+                    && !ExposeSpec::new(Mode::Http).has_route(&place))
+        );
+        let tcp = ExposeSpec { port: Some(ServicePort::Chosen(0)), ..ExposeSpec::new(Mode::Tcp) };
         assert!(places(&tcp).is_empty());
     }
 }

@@ -1,5 +1,8 @@
 //! Health checks: the probes that an agent runs for liveness and readiness.
 
+use std::fmt;
+use std::str::FromStr;
+
 use serde::{Deserialize, Serialize};
 
 use super::name::PortName;
@@ -28,9 +31,26 @@ pub struct HealthCheck {
     /// The longest time between checks during it, until one passes [default: as afterwards].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start_interval: Option<Millis>,
+    /// Liveness: the number of consecutive failures from which the task is unhealthy and receives no
+    /// traffic, though it is not restarted yet [default: `retries`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unhealthy_after: Option<u32>,
 }
 
 impl HealthCheck {
+    /// The `retries` of a check that never restarts its task.
+    pub const UNLIMITED: u32 = u32::MAX;
+
+    /// Whether it probes a port that the job does not declare.
+    pub fn has_unpublished_port(&self) -> bool {
+        matches!(self.probe.port(), Some(CheckPort::Number(_)))
+    }
+
+    /// Whether release 0.2.0 would drop a part of it, or could not read it.
+    pub fn needs_format_3(&self) -> bool {
+        self.unhealthy_after.is_some() || self.has_unpublished_port()
+    }
+
     /// A check with default times and thresholds.
     pub const fn new(probe: Probe) -> Self {
         Self {
@@ -41,11 +61,12 @@ impl HealthCheck {
             successes: Self::successes_default(),
             start_period: Millis(0),
             start_interval: None,
+            unhealthy_after: None,
         }
     }
 
     /// A check with the default times of Docker and Compose.
-    pub fn of_engine(probe: Probe) -> Self {
+    pub fn with_docker_defaults(probe: Probe) -> Self {
         Self { interval: Millis::from_secs(30), timeout: Millis::from_secs(30), ..Self::new(probe) }
     }
 
@@ -78,13 +99,13 @@ pub enum Probe {
     Http {
         /// The path with its query.
         path: String,
-        /// The port's name.
-        port: PortName,
+        /// The port.
+        port: CheckPort,
     },
     /// The port has to accept a connection.
     Tcp {
-        /// The port's name.
-        port: PortName,
+        /// The port.
+        port: CheckPort,
     },
     /// A command in the task has to exit with 0.
     Command {
@@ -95,9 +116,45 @@ pub enum Probe {
     Grpc {
         /// The service to check; empty: the whole server.
         service: String,
-        /// The port's name.
-        port: PortName,
+        /// The port.
+        port: CheckPort,
     },
+}
+
+impl Probe {
+    /// The port that it connects to.
+    pub fn port(&self) -> Option<&CheckPort> {
+        match self {
+            Self::Http { port, .. } | Self::Tcp { port } | Self::Grpc { port, .. } => Some(port),
+            Self::Command { .. } => None,
+        }
+    }
+}
+
+/// The port that a probe connects to.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum CheckPort {
+    /// One that the job declares.
+    Named(PortName),
+    /// Any port in the task's own network.
+    Number(u16),
+}
+
+impl FromStr for CheckPort {
+    type Err = <PortName as FromStr>::Err;
+    fn from_str(name: &str) -> Result<Self, Self::Err> {
+        name.parse().map(Self::Named)
+    }
+}
+
+impl fmt::Display for CheckPort {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Named(name) => write!(f, "{name}"),
+            Self::Number(number) => write!(f, "{number}"),
+        }
+    }
 }
 
 /// The `HEALTHCHECK` of a task's image as its liveness check, with the settings that replace the
@@ -130,6 +187,7 @@ impl ImageCheck {
             successes: self.successes.unwrap_or(check.successes),
             start_period: self.start_period.unwrap_or(check.start_period),
             start_interval: self.start_interval.or(check.start_interval),
+            unhealthy_after: check.unhealthy_after,
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Images: what a name stands for on a node, and which one a task has to run.
+//! Images: how a name resolves on a node, and which image a task has to run.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,7 +6,7 @@ use super::job::TaskSpec;
 use super::name::NodeName;
 use crate::limits::{IMAGE_VOLUME_BYTES_MAX, IMAGE_VOLUMES_SHOWN_MAX};
 
-/// Identifies an image, whatever happens to its name.
+/// Identifies an image independently of its name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 pub struct ImageRef {
     /// The engine's ID, `sha256:…`. It differs between architectures.
@@ -44,7 +44,7 @@ pub fn short(hash: &str) -> &str {
     &digits[..digits.floor_char_boundary(12)]
 }
 
-/// What an image declares beside its files.
+/// The metadata that an image declares.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(default)]
 pub struct ImageConfig {
@@ -59,15 +59,15 @@ pub struct ImageConfig {
 /// An image on a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 pub struct Image {
-    /// Which one it is.
+    /// Its identity.
     pub reference: ImageRef,
-    /// What it declares.
+    /// Its metadata.
     #[serde(default)]
     pub config: ImageConfig,
 }
 
 impl Image {
-    /// The image within the limits of a report.
+    /// The image truncated to the limits of a report.
     #[must_use]
     pub fn bounded(mut self) -> Self {
         self.config.volumes.retain(|path| path.len() <= IMAGE_VOLUME_BYTES_MAX);
@@ -83,36 +83,36 @@ impl Image {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ImageChoice {
-    /// The agent reports what the name stands for, and waits for the cluster's choice.
+    /// The agent resolves the name, reports the result, and waits for the cluster's choice.
     Resolve(ResolveOptions),
     /// This one.
     Pinned(ImageRef),
-    /// What the name stands for at each start.
+    /// The name is resolved at each start.
     Unpinned,
 }
 
-/// How a node finds out what a name stands for.
+/// How a node resolves an image name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(default)]
 pub struct ResolveOptions {
-    /// The registry is asked even if the node has an image of that name.
+    /// The registry is queried even if the node has an image of that name.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub pull: bool,
     /// The ID that another node runs for this version; it is taken if this node has it too.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub preferred: Option<String>,
-    /// What another node has resolved for the job before. If this node has something else, that may
-    /// be older, and the registry decides.
+    /// The image that another node resolved for the job earlier. If this node has a different one,
+    /// that may be older, and the registry decides.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub previous: Option<ImageRef>,
 }
 
-/// Asks a node what the image name of a task stands for now.
+/// A request to a node to resolve the image name of a task.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImageQuery {
     /// The task; only its name, image and credentials count.
     pub task: TaskSpec,
-    /// When its registry is asked; none: never.
+    /// When its registry is queried; none: never.
     pub options: Option<ResolveOptions>,
 }
 
@@ -128,15 +128,15 @@ pub enum ImageLookup {
     Remote(ImageRef),
 }
 
-/// What a submission changes about a job's images.
+/// The changes that a submission makes to a job's images.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(default)]
 pub struct ImageUpdate {
-    /// A name stands for another image now, so that all replicas are replaced.
+    /// A name now resolves to another image, so that all replicas are replaced.
     pub replace: bool,
-    /// Nodes ask the registry when they resolve a name.
+    /// Nodes query the registry when they resolve a name.
     pub pull: bool,
-    /// Names with the nodes on which they stand for another image, and that image.
+    /// Names with the nodes on which they resolve to another image, and that image.
     pub found: Vec<(String, NodeName, Image)>,
 }
 

@@ -1,4 +1,4 @@
-//! Issuers: systems outside the cluster that vouch for people and programs.
+//! Issuers: external identity providers that authenticate people and programs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,33 +13,33 @@ use super::time::{Millis, Timestamp};
 pub struct Issuer {
     /// Its name in subjects.
     pub name: IssuerName,
-    /// How it vouches.
-    pub proof: Proof,
+    /// How it authenticates.
+    pub proof: AuthMethod,
     /// When it was last written.
     pub changed_at: Timestamp,
     /// The caller that wrote it.
     pub changed_by: String,
 }
 
-/// How an issuer vouches.
+/// How an issuer authenticates users.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Proof {
+pub enum AuthMethod {
     /// With JWTs, as a provider of OpenID Connect.
-    Oidc(Box<Provider>),
+    Oidc(Box<OidcProvider>),
     /// With client certificates of these authorities (PEM).
     Certificates(String),
 }
 
-/// A provider of OpenID Connect.
+/// An OpenID Connect provider.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Provider {
+pub struct OidcProvider {
     /// The claim `iss` of its tokens, below which its discovery document is.
     pub url: String,
     /// The authorities of its web server (PEM); none: those that a server's host trusts.
     pub authorities: Option<String>,
-    /// orch's ID there; none: people can't log in.
+    /// orch's client ID; none: people can't log in.
     pub client_id: Option<String>,
-    /// orch's secret there, sealed by the keyring; empty for a public client.
+    /// orch's client secret, sealed by the keyring; empty for a public client.
     #[serde(with = "serde_bytes")]
     pub client_secret: Vec<u8>,
     /// The scopes that a login asks for.
@@ -50,7 +50,7 @@ pub struct Provider {
     pub user_claim: String,
     /// The claim with the user's groups.
     pub groups_claim: String,
-    /// What separates groups in one text; none: a text is one group.
+    /// The separator of groups in one string; none: a string is one group.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub groups_separator: Option<String>,
     /// Claims that each token must have, each with a pattern.
@@ -59,8 +59,8 @@ pub struct Provider {
     pub ttl: Millis,
 }
 
-impl Provider {
-    /// Whether the names of its users are email addresses, in which case makes no difference.
+impl OidcProvider {
+    /// Whether its user names are email addresses, which are case-insensitive.
     pub fn names_by_email(&self) -> bool {
         let key = self.user_claim.rsplit(['/', '.']).next().unwrap_or_default();
         ["email", "emails", "emailaddress", "mail", "upn"].contains(&key)
@@ -69,36 +69,36 @@ impl Provider {
 
 impl Issuer {
     /// Its settings, if it is a provider of OpenID Connect.
-    pub fn provider(&self) -> Option<&Provider> {
+    pub fn provider(&self) -> Option<&OidcProvider> {
         match &self.proof {
-            Proof::Oidc(provider) => Some(provider),
-            Proof::Certificates(_) => None,
+            AuthMethod::Oidc(provider) => Some(provider),
+            AuthMethod::Certificates(_) => None,
         }
     }
 }
 
-/// A person or program for which an issuer has vouched.
+/// A person or program that an issuer has authenticated.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct User {
     /// The issuer.
     pub issuer: IssuerName,
-    /// The name there.
+    /// The user's name at the issuer.
     pub name: String,
-    /// The groups there.
+    /// The user's groups at the issuer.
     pub groups: BTreeSet<String>,
 }
 
 /// The holder of a token that has no permissions of its own, only those of its bindings.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Holder {
-    /// One that an issuer has named.
+pub enum TokenHolder {
+    /// A user authenticated by an issuer.
     User(User),
     /// A replica of a job.
     Job(JobId, AllocId),
 }
 
-impl Holder {
-    /// The subject that is this holder alone.
+impl TokenHolder {
+    /// The subject that matches only this holder.
     pub fn subject(&self) -> Subject {
         match self {
             Self::User(user) => Subject::User(user.issuer.clone(), user.name.clone()),

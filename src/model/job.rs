@@ -1,6 +1,6 @@
 //! Job specifications: a job, its tasks, and its placement and update policies.
 //!
-//! These types are validated and complete; `job_file` reads what users write.
+//! These types are validated and complete; `jobfile` reads what users write.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,22 +9,24 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::configuration::{OnChange, runs_the_same};
-use super::constraint::{Constraint, Subject};
+use super::constraint::{Constraint, NodeProperty};
 pub use super::container::{ConfigFile, Logging, MountOptions, SharedNetwork, Subnet};
 use super::dependency::Dependency;
-use super::expose::Exposed;
-pub use super::health::{HealthCheck, Probe};
+use super::expose::ExposeSpec;
+use super::fetch::MESOS_SANDBOX;
+pub use super::health::{CheckPort, HealthCheck, Probe};
 use super::image::ImageUpdate;
-use super::name::{GroupName, JobId, JobName, PortName, ProjectName, TaskName};
-pub use super::options::{Device, MetricsSource, NetworkMode, OutputKept, TaskOptions, Ulimit};
-pub use super::policy::{
-    DisconnectPolicy, Promotion, ReschedulePolicy, RestartPolicy, UpdateOrder, UpdatePolicy,
-    UpdateStrategy,
+pub use super::lifecycle::{
+    CountOrPercent, DisconnectPolicy, Promotion, ReschedulePolicy, RestartPolicy, UpdateLimits,
+    UpdateOrder, UpdatePolicy, UpdateStrategy,
 };
+use super::name::{GroupName, JobId, JobName, PortName, ProjectName, TaskName};
+pub use super::options::{Device, LogRetention, MetricsSource, NetworkMode, TaskOptions, Ulimit};
 use super::resources::{ResourceRequest, Resources};
 use super::secret::SecretName;
 use super::time::Millis;
-use super::workflow::{Action, Notice, Workflow};
+use super::workflow::{StepAction, WebhookTarget, Workflow};
+use crate::limits::CHECK_RETRIES_MAX;
 
 /// The specification of a job, in one version.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -71,14 +73,14 @@ pub struct JobSpec {
     pub depends_on: Vec<Dependency>,
     /// How its ports are reached through proxies.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub expose: BTreeMap<PortName, Exposed>,
+    pub expose: BTreeMap<PortName, ExposeSpec>,
     /// The steps of a workflow, which has no tasks of its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub workflow: Option<Arc<Workflow>>,
     /// In a submission, never stored: its sender may use volumes and networks that exist already.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub adopts_existing: bool,
-    /// In a submission, never stored: what has changed about its images.
+    /// In a submission, never stored: the changes to its images.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image_update: Option<Box<ImageUpdate>>,
 }
@@ -146,15 +148,58 @@ impl JobSpec {
             || self.ports().any(|port| port.host.is_some())
             || self.kind == JobKind::System
             || self.has_fixed_address();
-        match self.update.order {
-            Some(order) => order,
-            None if unique => UpdateOrder::StopFirst,
-            None => UpdateOrder::StartFirst,
+        match (self.update.limits, self.update.order) {
+            (Some(limits), _) if limits.max_surge.is_zero() => UpdateOrder::StopFirst,
+            (None, Some(order)) => order,
+            (None, None) if unique => UpdateOrder::StopFirst,
+            _ => UpdateOrder::StartFirst,
+        }
+    }
+
+    /// How many of `replicas` may be unavailable during a planned change, and how many more may
+    /// run.
+    pub fn unavailable_and_surge(&self, replicas: u32) -> (u32, u32) {
+        match (self.update.limits, self.order()) {
+            (Some(limits), _) => limits.of(replicas),
+            (None, UpdateOrder::StartFirst) => (0, self.update.max_parallel),
+            (None, UpdateOrder::StopFirst) => (self.update.max_parallel, 0),
+        }
+    }
+
+    /// How many of `replicas` are replaced at a time in the job's [order](Self::order).
+    pub fn max_parallel(&self, replicas: u32) -> u32 {
+        match self.unavailable_and_surge(replicas) {
+            (unavailable, 0) => unavailable,
+            (_, surge) => surge,
+        }
+    }
+
+    /// Whether it came from Marathon or through its API.
+    pub fn is_from_marathon(&self) -> bool {
+        self.tasks.iter().any(TaskSpec::is_from_marathon)
+    }
+
+    /// Converts it to the job that release 0.2.0 made of the same app.
+    pub fn translate_for_format_2(&mut self) {
+        if let (Some(_), JobKind::Service { replicas }) = (self.update.limits, self.kind) {
+            let (order, max_parallel) = (Some(self.order()), self.max_parallel(replicas));
+            self.update = UpdatePolicy { order, max_parallel, limits: None, ..self.update.clone() };
+        }
+        self.expose.values_mut().for_each(|exposed| exposed.share = None);
+        for task in &mut self.tasks {
+            for check in task.healthcheck.iter_mut().chain(&mut task.options.healthchecks) {
+                check.unhealthy_after = None;
+                check.retries = check.retries.min(CHECK_RETRIES_MAX);
+            }
+            if task.names_mesos_sandbox() {
+                let (source, target) = (VolumeSource::Tmpfs, MESOS_SANDBOX.to_owned());
+                task.volumes.push(VolumeMount { source, target, read_only: false });
+            }
         }
     }
 
     /// Whether a server of release 0.1.0 would drop a part of it.
-    pub fn is_newer(&self) -> bool {
+    pub fn needs_format_2(&self) -> bool {
         !self.depends_on.is_empty()
             || self.workflow.is_some()
             || !self.expose.is_empty()
@@ -165,7 +210,7 @@ impl JobSpec {
             || self.placement.has_patterns()
             || self.reschedule.factor.is_some()
             || self.restart.until_success
-            || self.tasks.iter().any(TaskSpec::is_newer)
+            || self.tasks.iter().any(TaskSpec::needs_format_2)
     }
 
     /// Whether a server of release 0.2.0 would drop a part of it.
@@ -176,12 +221,16 @@ impl JobSpec {
             || self.all_tasks().any(|task| task.options.image_check.is_some())
             || self.has_zero_reservation()
             || self.all_tasks().any(|task| task.options.key_of_format_3().is_some())
+            || self.all_tasks().flat_map(TaskSpec::checks).any(HealthCheck::needs_format_3)
+            || self.all_tasks().any(TaskSpec::is_process_with_volumes)
+            || self.update.limits.is_some()
+            || self.expose.values().any(|one| one.share.is_some() || one.standby.is_some())
             || self.on_failure().is_some_and(|notice| notice.secret.is_some() || notice.local)
             || self.workflow.as_ref().is_some_and(|workflow| workflow.needs_format_3())
     }
 
-    /// What is notified of a failed run.
-    pub fn on_failure(&self) -> Option<&Notice> {
+    /// The webhook that is notified of a failed run.
+    pub fn on_failure(&self) -> Option<&WebhookTarget> {
         self.workflow.as_ref()?.on_failure.as_ref()
     }
 
@@ -209,7 +258,7 @@ impl JobSpec {
     }
 
     /// The default of `min_healthy`. Without a check, a container that exits at once counts as
-    /// ready until then. After one second it is clear which it is, before an old replica is stopped
+    /// ready until it does. One second is enough to detect that, before an old replica is stopped
     /// for it.
     pub fn min_healthy_default(&self) -> Millis {
         let checked = |task: &TaskSpec| task.healthcheck.is_some() || task.readiness.is_some();
@@ -234,7 +283,7 @@ impl JobSpec {
         self.tasks.iter().map(|task| task.resources.cpu_milli).sum()
     }
 
-    /// The job itself, and the batch jobs that its steps are.
+    /// The job itself, and the batch jobs of its steps.
     pub fn parts(&self) -> impl Iterator<Item = &JobSpec> {
         let steps = self.workflow.iter().flat_map(|workflow| workflow.tasks());
         std::iter::once(self).chain(steps.map(|step| &**step))
@@ -245,7 +294,7 @@ impl JobSpec {
         change(self);
         for step in self.workflow.iter_mut().flat_map(|workflow| &mut Arc::make_mut(workflow).steps)
         {
-            if let Action::Task(task) = &mut step.action {
+            if let StepAction::Task(task) = &mut step.action {
                 change(Arc::make_mut(&mut task.spec));
             }
         }
@@ -264,18 +313,18 @@ impl JobSpec {
         })
     }
 
-    /// Whether a task takes something from variables.
+    /// Whether a task has templates that read variables.
     pub fn has_templates(&self) -> bool {
         self.all_tasks().any(|task| !task.options.templates.is_empty())
     }
 
-    /// The secrets that its tasks and its webhook take; one that is used twice is named twice.
+    /// The secrets that its tasks and its webhook use, with duplicates.
     pub fn secrets(&self) -> impl Iterator<Item = &SecretName> {
         let webhook = self.on_failure().and_then(|notice| notice.secret.as_ref());
         self.all_tasks().flat_map(|task| task.options.secrets.names()).chain(webhook)
     }
 
-    /// The most that happens to its running replicas when a secret changes.
+    /// The most disruptive effect on its running replicas when a secret changes.
     pub fn on_change_of(&self, secret: &SecretName) -> Option<&OnChange> {
         let uses = self.tasks.iter().flat_map(|task| task.options.secrets.uses());
         let ways = uses.filter(|one| one.name == *secret).map(|one| &one.on_change);
@@ -330,7 +379,7 @@ pub enum JobKind {
     },
     /// Runs one replica on every node that fits.
     System,
-    /// Runs steps that need each other, again and again.
+    /// Runs steps that depend on each other, once for each run.
     Workflow,
 }
 
@@ -353,7 +402,7 @@ impl JobKind {
     }
 
     /// The type in the API.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Service { .. } => "service",
             Self::Batch { .. } => "batch",
@@ -365,7 +414,7 @@ impl JobKind {
 
 impl fmt::Display for JobKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.word())
+        f.pad(self.as_str())
     }
 }
 
@@ -461,13 +510,24 @@ impl TaskSpec {
     }
 
     /// Whether a server of release 0.1.0 would drop a part of it.
-    fn is_newer(&self) -> bool {
+    fn needs_format_2(&self) -> bool {
         let mut checks = self.healthcheck.iter().chain(&self.readiness);
         !self.options.is_empty()
-            || self.resources.is_newer()
+            || self.resources.needs_format_2()
             || self.volumes.iter().any(|mount| mount.source == VolumeSource::Own)
             || self.legacy_environment == Some(LegacyEnvironment::Compose)
             || checks.any(|check| check.start_interval.is_some())
+    }
+
+    /// All its checks, of liveness and readiness.
+    pub fn checks(&self) -> impl Iterator<Item = &HealthCheck> {
+        let further = self.options.healthchecks.iter().chain(&self.options.readiness);
+        self.healthcheck.iter().chain(&self.readiness).chain(further)
+    }
+
+    /// Whether it expects what Marathon gave its tasks.
+    pub fn is_from_marathon(&self) -> bool {
+        self.legacy_environment == Some(LegacyEnvironment::Marathon)
     }
 
     /// Whether it is the container of a Compose service.
@@ -483,7 +543,7 @@ impl TaskSpec {
         }
     }
 
-    /// Those of the volumes that its image declares at which it mounts nothing.
+    /// The volumes declared by its image at which it mounts nothing.
     pub fn unmounted<'t>(&'t self, declared: &'t [String]) -> impl Iterator<Item = &'t str> {
         let is_free = |path: &&str| {
             self.volumes.iter().all(|mount| mount.target.trim_end_matches('/') != *path)
@@ -532,7 +592,7 @@ pub enum TaskRuntime {
 
 impl TaskRuntime {
     /// The runtime's name in the list of nodes.
-    pub fn word(&self) -> &'static str {
+    pub fn as_str(&self) -> &'static str {
         match self {
             Self::Docker { .. } => "docker",
             Self::Process => "process",
@@ -546,7 +606,7 @@ impl TaskRuntime {
 pub enum LegacyEnvironment {
     /// `PORT0`, `PORTS` and `PORT_<NAME>` with host ports, and `MESOS_TASK_ID`.
     Marathon,
-    /// None, and no `PORT` of orch either, which programs take for theirs.
+    /// None, and no `PORT` from orch either, which programs would mistake for their own setting.
     Compose,
 }
 
@@ -626,11 +686,11 @@ pub struct VolumeMount {
     pub read_only: bool,
 }
 
-/// Files of the host that say where it is, and nothing else.
+/// Files of the host that only reveal its time zone.
 const PUBLIC_FILES: [&str; 2] = ["/etc/localtime", "/etc/timezone"];
 
 impl VolumeMount {
-    /// Whether every node allows it: to read the host's time zone.
+    /// Whether every node allows it: read access to the host's time zone.
     pub fn is_public(&self) -> bool {
         let VolumeSource::Path(path) = &self.source else { return false };
         self.read_only && PUBLIC_FILES.contains(&path.as_str())
@@ -664,16 +724,16 @@ pub struct Placement {
     pub prefer: Vec<Preference>,
     /// Replicas are spread evenly over the values of each subject.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub spread: Vec<Subject>,
+    pub spread: Vec<NodeProperty>,
     /// The maximum number of replicas on one node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_per_node: Option<u32>,
     /// The maximum number of replicas on all nodes with the same value of a subject.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub max_per: BTreeMap<Subject, u32>,
+    pub max_per: BTreeMap<NodeProperty, u32>,
     /// All replicas are on nodes with the same value of each subject.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub same: Vec<Subject>,
+    pub same: Vec<NodeProperty>,
     /// Only nodes with a replica of each of these jobs are used.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub with: Vec<JobId>,

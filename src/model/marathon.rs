@@ -1,5 +1,5 @@
-//! What Marathon's API needs beside jobs: definitions as they were sent, groups, deployment plans,
-//! and IDs in Marathon's form.
+//! The state that Marathon's API needs in addition to jobs: definitions as they were sent, groups,
+//! deployment plans, and IDs in Marathon's form.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -37,16 +37,16 @@ pub struct Config {
 /// Type of a definition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Kind {
+pub enum DefinitionKind {
     /// A single task.
     App,
     /// Several tasks that run together.
     Pod,
 }
 
-impl Kind {
+impl DefinitionKind {
     /// The name shown to users.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::App => "app",
             Self::Pod => "pod",
@@ -59,7 +59,7 @@ impl Kind {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Declaration {
     /// App or pod.
-    pub kind: Kind,
+    pub kind: DefinitionKind,
     /// A JSON object: the fields as they were sent, and defaults. Without the number of instances,
     /// which is that of the job.
     pub json: Arc<str>,
@@ -86,9 +86,9 @@ pub struct Group {
     pub json: String,
 }
 
-/// What Marathon calls a deployment: one change of any number of apps, pods and groups.
+/// A deployment in Marathon's sense: one change of any number of apps, pods and groups.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Plan {
+pub struct DeploymentPlan {
     /// Numbered from 1 without gaps.
     pub number: u64,
     /// The version of all that it changes.
@@ -102,23 +102,23 @@ pub struct Plan {
     /// The address of its client.
     pub client: String,
     /// Its steps. Those of jobs follow their `depends_on`, by which the planners start them.
-    pub steps: Vec<Vec<Action>>,
+    pub steps: Vec<Vec<PlanAction>>,
 }
 
-impl Plan {
+impl DeploymentPlan {
     /// The actions of all steps.
-    pub fn actions(&self) -> impl Iterator<Item = &Action> {
+    pub fn actions(&self) -> impl Iterator<Item = &PlanAction> {
         self.steps.iter().flatten()
     }
 }
 
-/// What a plan does to an app or pod.
+/// The action of a plan on one app or pod.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Action {
+pub struct PlanAction {
     /// The action.
-    pub verb: Verb,
+    pub verb: ActionKind,
     /// App or pod.
-    pub kind: Kind,
+    pub kind: DefinitionKind,
     /// Its id.
     pub id: String,
     /// Its job.
@@ -128,7 +128,7 @@ pub struct Action {
 /// Marathon's actions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Verb {
+pub enum ActionKind {
     /// Creates it, without instances.
     Start,
     /// Changes the number of its instances.
@@ -139,9 +139,9 @@ pub enum Verb {
     Stop,
 }
 
-/// A version of a job, apart from the job: a plan keeps it for its rollback.
+/// An earlier version of a job, which a plan keeps for its rollback.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Former {
+pub struct FormerVersion {
     /// The job.
     pub spec: Arc<JobSpec>,
     /// The same as an app or pod.
@@ -150,7 +150,7 @@ pub struct Former {
 
 /// The last request without a token that a server has reported.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Anonymous {
+pub struct AnonymousRequest {
     /// When it came.
     pub at: Timestamp,
     /// Its method and path.
@@ -164,7 +164,7 @@ pub fn safe_path(id: &str) -> String {
     id.trim_matches('/').replace('/', "_")
 }
 
-/// A UUID that is the same on every server; `series` keeps those of different things apart.
+/// A UUID that is the same on every server; `series` separates those of different kinds of objects.
 pub fn uuid(series: u64, number: u64) -> String {
     // The finalizer of SplitMix64, so that neighbours differ in their first digits too.
     let mut bits = series ^ number.wrapping_mul(0x9e37_79b9_7f4a_7c15);
@@ -176,15 +176,16 @@ pub fn uuid(series: u64, number: u64) -> String {
     format!("{first:08x}-{second:04x}-4{third:03x}-8{high:03x}-{low:012x}")
 }
 
-/// The ID of the instance that an allocation is. Its last digits are the allocation's number.
+/// The instance ID of an allocation. Its last digits are the allocation's number.
 pub fn instance_id(id: &str, alloc: AllocId) -> String {
     format!("{}.instance-{}", safe_path(id), uuid(0, alloc.0))
 }
 
 /// The ID of an instance's task. That of an app has the name of its job, those of a pod their own.
-pub fn task_id(instance: &str, job: &JobName, task: &TaskName) -> String {
+/// The last number counts its starts.
+pub fn task_id(instance: &str, job: &JobName, task: &TaskName, restarts: u32) -> String {
     let container = if task.as_str() == job.as_str() { "_app" } else { task.as_str() };
-    format!("{instance}.{container}.1")
+    format!("{instance}.{container}.{}", u64::from(restarts) + 1)
 }
 
 #[cfg(test)]
@@ -194,7 +195,7 @@ mod tests {
     #[test]
     fn ids_have_the_form_of_marathon() {
         let instance = instance_id("/shop/web.v2", AllocId(17));
-        let id = task_id(&instance, &"web".parse().unwrap(), &"web".parse().unwrap());
+        let id = task_id(&instance, &"web".parse().unwrap(), &"web".parse().unwrap(), 0);
         let form =
             r"^shop_web\.v2\.instance-[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-8000-0{10}11\._app\.1$";
         assert!(regex::Regex::new(form).unwrap().is_match(&id), "{id}");

@@ -22,18 +22,18 @@ pub enum NameError {
     },
     /// It has an invalid character.
     #[error(
-        "invalid character {character:?} at position {place}; names use a-z, 0-9 and -, \
+        "invalid character {character:?} at position {position}; names use a-z, 0-9 and -, \
          and start and end with a letter or digit"
     )]
     Character {
         /// The character.
         character: char,
         /// Its position, from 1.
-        place: usize,
+        position: usize,
     },
 }
 
-fn check(text: &str) -> Result<(), NameError> {
+fn validate(text: &str) -> Result<(), NameError> {
     if text.is_empty() {
         return Err(NameError::Empty);
     }
@@ -45,7 +45,7 @@ fn check(text: &str) -> Result<(), NameError> {
         let inner = i > 0 && i + 1 < count;
         let ok = matches!(character, 'a'..='z' | '0'..='9') || (inner && character == '-');
         if !ok {
-            return Err(NameError::Character { character, place: i + 1 });
+            return Err(NameError::Character { character, position: i + 1 });
         }
     }
     Ok(())
@@ -68,7 +68,7 @@ macro_rules! names {
         impl FromStr for $name {
             type Err = NameError;
             fn from_str(text: &str) -> Result<Self, NameError> {
-                check(text)?;
+                validate(text)?;
                 Ok(Self(text.into()))
             }
         }
@@ -128,7 +128,7 @@ names! {
 }
 
 impl PolicyName {
-    /// A name before all others.
+    /// A name that sorts before all others.
     pub fn first() -> Self {
         Self("0".into())
     }
@@ -161,27 +161,29 @@ impl fmt::Display for JobId {
 }
 
 impl JobId {
-    /// An ID before all others of a project.
+    /// An ID that sorts before all others of a project.
     pub fn first_of(project: &ProjectName) -> Self {
         Self { project: project.clone(), name: JobName("0".into()) }
     }
 
-    /// Reads a job as another one of `project` names it: `name`, or `project/name`.
+    /// Parses a job's ID relative to `project`: `name`, or `project/name`.
     ///
     /// # Errors
     /// One of the names is not valid.
-    pub fn seen_from(project: &ProjectName, text: &str) -> Result<Self, NameError> {
-        match text.contains('/') {
-            true => text.parse(),
-            false => Ok(Self { project: project.clone(), name: text.parse()? }),
+    pub fn parse_relative(project: &ProjectName, text: &str) -> Result<Self, NameError> {
+        if text.contains('/') {
+            text.parse()
+        } else {
+            Ok(Self { project: project.clone(), name: text.parse()? })
         }
     }
 
-    /// The job as others of `project` name it.
-    pub fn from_within(&self, project: &ProjectName) -> String {
-        match self.project == *project {
-            true => self.name.to_string(),
-            false => format!("{}/{}", self.project, self.name),
+    /// Formats the ID relative to `project`.
+    pub fn relative_to(&self, project: &ProjectName) -> String {
+        if self.project == *project {
+            self.name.to_string()
+        } else {
+            format!("{}/{}", self.project, self.name)
         }
     }
 }
@@ -232,9 +234,9 @@ mod tests {
     fn names_are_checked() {
         assert!("web-1".parse::<JobName>().is_ok());
         assert_eq!("".parse::<JobName>(), Err(NameError::Empty));
-        assert!(matches!("-web".parse::<JobName>(), Err(NameError::Character { place: 1, .. })));
-        assert!(matches!("web-".parse::<JobName>(), Err(NameError::Character { place: 4, .. })));
-        assert!(matches!("Web".parse::<JobName>(), Err(NameError::Character { place: 1, .. })));
+        assert!(matches!("-web".parse::<JobName>(), Err(NameError::Character { position: 1, .. })));
+        assert!(matches!("web-".parse::<JobName>(), Err(NameError::Character { position: 4, .. })));
+        assert!(matches!("Web".parse::<JobName>(), Err(NameError::Character { position: 1, .. })));
         assert_eq!("x".repeat(64).parse::<JobName>(), Err(NameError::TooLong { got: 64 }));
     }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::job::{LegacyEnvironment, TaskSpec, VolumeSource};
+use super::job::{HealthCheck, LegacyEnvironment, TaskSpec, VolumeSource};
 use super::name::NodeName;
 use super::resources::Resources;
 use super::time::{Millis, Timestamp};
@@ -50,8 +50,8 @@ impl NodeSpec {
     /// ignore them.
     pub const OPTIONS: &str = "task.options";
 
-    /// Where published ports are reached: an IP address, if the agent knows it.
-    pub fn reached_at(&self) -> &str {
+    /// The address of published ports: an IP address, if the agent knows it.
+    pub fn advertised_address(&self) -> &str {
         match self.address.parse::<std::net::IpAddr>() {
             Ok(_) => &self.address,
             Err(_) => self.attributes.get(Self::IP).unwrap_or(&self.address),
@@ -60,20 +60,35 @@ impl NodeSpec {
 
     /// Whether its agent labels volumes and networks with their owner.
     pub fn labels_owners(&self) -> bool {
-        self.is_from_0_3()
+        self.is_at_least_0_3()
     }
 
     /// Whether its agent reports images, runs their checks and keeps anonymous volumes.
     pub fn inspects_images(&self) -> bool {
-        self.is_from_0_3()
+        self.is_at_least_0_3()
     }
 
-    fn is_from_0_3(&self) -> bool {
+    fn is_at_least_0_3(&self) -> bool {
         !["0.1.", "0.2."].iter().any(|release| self.version.starts_with(release))
     }
 
     /// The first option of a task that the node can't fulfill, and what it lacks.
-    pub fn lacks(&self, task: &TaskSpec) -> Option<(&'static str, &'static str)> {
+    pub fn unsupported_option(&self, task: &TaskSpec) -> Option<(&'static str, &'static str)> {
+        // Marathon's apps ran without `unhealthy_after` on such a node before.
+        let is_newer = |check: &HealthCheck| {
+            check.has_unpublished_port()
+                || (check.unhealthy_after.is_some() && !task.is_from_marathon())
+        };
+        if !self.is_at_least_0_3() {
+            let newer = [
+                (task.checks().any(is_newer), "healthcheck"),
+                (task.is_process_with_volumes(), "volumes"),
+                (task.names_mesos_sandbox(), "sandbox"),
+            ];
+            if let Some((_, key)) = newer.into_iter().find(|(is_set, _)| *is_set) {
+                return Some((key, "a newer agent"));
+            }
+        }
         let has_own = task.volumes.iter().any(|volume| volume.source == VolumeSource::Own);
         let has_own = has_own.then_some("volume of its own");
         let is_compose = task.legacy_environment == Some(LegacyEnvironment::Compose);
@@ -82,10 +97,10 @@ impl NodeSpec {
         if !self.attributes.contains_key(Self::OPTIONS) {
             return Some((option, "a newer agent"));
         }
-        if let Some(option) = task.options.key_of_format_3().filter(|_| !self.is_from_0_3()) {
+        if let Some(option) = task.options.key_of_format_3().filter(|_| !self.is_at_least_0_3()) {
             return Some((option, "a newer agent"));
         }
-        let (key, _) = task.options.access()?;
+        let (key, _) = task.options.host_access()?;
         let allows = self.attributes.contains_key(Self::PRIVILEGED);
         (!allows).then_some((key, "--allow-privileged"))
     }
@@ -142,13 +157,13 @@ pub enum NodeState {
     Ready,
     /// Its agent sent no heartbeat for the node timeout: its allocations are replaced.
     Lost,
-    /// Its agent said goodbye: like lost, but no reason for an alert.
+    /// Its agent left gracefully: like lost, but no reason for an alert.
     Left,
 }
 
 impl NodeState {
     /// The state in the API.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Ready => "ready",
             Self::Lost => "lost",
@@ -169,7 +184,7 @@ pub struct Drain {
 
 impl Node {
     /// Whether new work may be placed on it.
-    pub fn takes_work(&self) -> bool {
+    pub fn is_schedulable(&self) -> bool {
         self.state == NodeState::Ready
             && self.eligible
             && self.drain.is_none()
@@ -177,7 +192,7 @@ impl Node {
     }
 
     /// The reason shown for a ready node on probation.
-    pub fn reason_of_probation(&self) -> Option<String> {
+    pub fn probation_reason(&self) -> Option<String> {
         self.probation_until.map(|until| match self.state {
             NodeState::Ready => self.reason.clone(),
             NodeState::Lost | NodeState::Left => {

@@ -1,6 +1,6 @@
 //! Options of a task that came after release 0.1.0: most are those of a container.
 //!
-//! Agents of that release ignore all of them; see `NodeSpec::lacks`.
+//! Agents of that release ignore all of them; see `NodeSpec::unsupported_option`.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -9,8 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use super::configuration::Templates;
 use super::container::{ConfigFile, Logging, MountOptions, SharedNetwork};
+use super::fetch::{Fetch, Scratch};
 use super::health::{HealthCheck, ImageCheck};
-use super::name::{NetworkName, PortName};
+use super::name::{NetworkName, PortName, TaskName};
 use super::secret::TaskSecrets;
 use super::time::Millis;
 
@@ -29,7 +30,7 @@ pub enum NetworkMode {
 
 impl NetworkMode {
     /// The mode in job files.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Bridge => "bridge",
             Self::Host => "host",
@@ -75,9 +76,18 @@ pub struct TaskOptions {
     /// Where its own metrics are read, in Prometheus' text format.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub metrics: Option<MetricsSource>,
-    /// How much of its output is kept.
-    #[serde(skip_serializing_if = "OutputKept::is_default")]
-    pub logs: OutputKept,
+    /// The retention of its output.
+    #[serde(skip_serializing_if = "LogRetention::is_default")]
+    pub logs: LogRetention,
+    /// Files that are fetched into its sandbox, in order.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub fetch: Vec<Fetch>,
+    /// Directories that it shares with the job's other tasks, by their path in the task.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub scratch: BTreeMap<String, Scratch>,
+    /// Containers: the task whose network they use, so that both have the same localhost.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub network_of: Option<TaskName>,
     /// Containers: their network.
     #[serde(skip_serializing_if = "is_bridge")]
     pub network: NetworkMode,
@@ -105,7 +115,7 @@ pub struct TaskOptions {
     /// Containers: how volumes are mounted, by their path in the task.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub mounts: BTreeMap<String, MountOptions>,
-    /// Environment variables and files that are made of variables.
+    /// Environment variables and files that are rendered from variables.
     #[serde(skip_serializing_if = "Templates::is_empty")]
     pub templates: Templates,
     /// Secrets, and the job's identity.
@@ -162,18 +172,22 @@ impl TaskOptions {
         self.addresses.get(port).into_iter().chain(further).copied()
     }
 
-    /// What to call an option that is set and that release 0.2.0 would ignore.
+    /// The name of an option that is set and that release 0.2.0 would ignore.
     pub(super) fn key_of_format_3(&self) -> Option<&'static str> {
-        if self.mounts.values().any(|mount| mount.subpath.is_some()) {
-            return Some("subpath");
-        }
-        (!self.further_addresses.is_empty()).then_some("port with several addresses")
+        let set = [
+            (self.mounts.values().any(|mount| mount.subpath.is_some()), "subpath"),
+            (!self.further_addresses.is_empty(), "port with several addresses"),
+            (!self.fetch.is_empty(), "fetch"),
+            (!self.scratch.is_empty(), "scratch"),
+            (self.network_of.is_some(), "network_mode"),
+        ];
+        set.into_iter().find(|(is_set, _)| *is_set).map(|(_, key)| key)
     }
 
-    /// What to call an option that is set, mostly its job-file key; none if none is.
+    /// The name of an option that is set, usually its job-file key; none if none is set.
     pub(super) fn key(&self) -> Option<&'static str> {
         let set = [
-            (self.access().is_some(), self.access().map_or("", |(key, _)| key)),
+            (self.host_access().is_some(), self.host_access().map_or("", |(key, _)| key)),
             (!is_bridge(&self.network), "network_mode"),
             (!self.networks.is_empty(), "networks"),
             (!self.addresses.is_empty(), "port addresses"),
@@ -203,12 +217,11 @@ impl TaskOptions {
             (!self.config.is_empty(), "config"),
             (!self.secrets.is_empty(), "secrets"),
         ];
-        set.into_iter().find(|(is_set, _)| *is_set).map(|(_, key)| key)
+        set.into_iter().find(|(is_set, _)| *is_set).map(|(_, key)| key).or(self.key_of_format_3())
     }
 
-    /// What it asks of the host that the node's operator has to allow: the job-file key, and what it
-    /// means.
-    pub fn access(&self) -> Option<(&'static str, String)> {
+    /// The host access that the node's operator has to allow: the job-file key, and a description.
+    pub fn host_access(&self) -> Option<(&'static str, String)> {
         let harmless = |option: &&String| option.starts_with("no-new-privileges");
         let found = |key, what: &str| Some((key, what.to_owned()));
         if self.privileged {
@@ -230,7 +243,7 @@ impl TaskOptions {
     }
 }
 
-/// Where a task offers its own metrics.
+/// Where a task exposes its own metrics.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MetricsSource {
     /// The port.
@@ -244,10 +257,10 @@ impl MetricsSource {
     pub const PATH: &'static str = "/metrics";
 }
 
-/// How much of a task's output its node keeps; none: as much as the agent's settings say.
+/// How much of a task's output its node keeps; none: the agent's default.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(default)]
-pub struct OutputKept {
+pub struct LogRetention {
     /// For how long.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keep: Option<Millis>,
@@ -256,7 +269,7 @@ pub struct OutputKept {
     pub size: Option<u64>,
 }
 
-impl OutputKept {
+impl LogRetention {
     fn is_default(&self) -> bool {
         *self == Self::default()
     }
@@ -265,7 +278,7 @@ impl OutputKept {
 /// A resource limit of processes; -1 is unlimited.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ulimit {
-    /// What applies; a process can raise it up to `hard`.
+    /// The effective limit; a process can raise it up to `hard`.
     pub soft: i64,
     /// The maximum of `soft`.
     pub hard: i64,

@@ -1,5 +1,5 @@
-//! Names that all projects of a cluster have in common, and that one of them owns: host names, paths
-//! of any host, and the volumes and networks of the engines.
+//! Cluster-wide names that one project owns: host names, paths of any host, and the volumes and
+//! networks of the engines.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,15 +7,15 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::access::{WordError, words};
+use super::access::{UnknownValueError, words};
 use super::expose::{HostPattern, PathPrefix};
 use super::job::{JobSpec, SharedNetwork, VolumeSource};
-use super::job_file::is_volume_name;
 use super::name::{NetworkName, ProjectName};
+use super::validate::is_volume_name;
 
-/// How the networks begin that are named after their project.
+/// The prefix of networks that are named after their project.
 const NETWORK_PREFIX: &str = "orch-";
-/// The networks that engines have by themselves.
+/// The engines' built-in networks.
 const BUILT_IN_NETWORKS: [&str; 5] = ["bridge", "default", "host", "none", "podman"];
 
 words! {
@@ -33,7 +33,7 @@ words! {
 }
 
 impl NameKind {
-    /// Whether engines keep something under such a name.
+    /// Whether it names an object of the container engine.
     pub fn is_in_engine(self) -> bool {
         matches!(self, Self::Volume | Self::Network)
     }
@@ -68,19 +68,20 @@ impl ClusterName {
                 ));
             }
             NameKind::Volume => text.to_owned(),
-            NameKind::Network => without_node(text).to_owned(),
+            NameKind::Network => strip_node_suffix(text).to_owned(),
         };
         let name = Self { kind, text };
-        match name.is_of_engine() {
-            true => Err(format!("{name} is the engine's own; use another name")),
-            false => Ok(name),
+        if name.is_reserved_by_engine() {
+            Err(format!("{name} is the engine's own; use another name"))
+        } else {
+            Ok(name)
         }
     }
 
     /// The network that a task of `project` joins under a key of `networks`.
     pub fn network(project: &ProjectName, key: &NetworkName, network: &SharedNetwork) -> Self {
         match network.external.as_ref().or(network.name.as_ref()) {
-            Some(given) => Self::new(NameKind::Network, without_node(given)),
+            Some(given) => Self::new(NameKind::Network, strip_node_suffix(given)),
             None => Self::default_network(project, key.as_str()),
         }
     }
@@ -99,7 +100,7 @@ impl ClusterName {
     }
 
     /// Whether it is a built-in network, or could be the ID of any. No project can own it.
-    pub fn is_of_engine(&self) -> bool {
+    pub fn is_reserved_by_engine(&self) -> bool {
         self.kind == NameKind::Network
             && (BUILT_IN_NETWORKS.contains(&self.text.as_str()) || is_hex(&self.text, 64))
     }
@@ -118,7 +119,9 @@ impl ClusterName {
                 let longer = other.text.strip_suffix('*').map(|start| format!("{start}?"));
                 let paths = [Some(other.stem()), longer.as_deref()];
                 let prefix = self.text.parse::<PathPrefix>();
-                prefix.is_ok_and(|prefix| paths.into_iter().flatten().all(|path| prefix.fits(path)))
+                prefix.is_ok_and(|prefix| {
+                    paths.into_iter().flatten().all(|path| prefix.matches(path))
+                })
             }
             _ => self == other,
         }
@@ -145,7 +148,7 @@ fn is_hex(text: &str, digits: usize) -> bool {
 }
 
 /// The name of a network without the suffix that an agent adds for its node.
-fn without_node(network: &str) -> &str {
+fn strip_node_suffix(network: &str) -> &str {
     let is_default = |name: &str| name.starts_with(NETWORK_PREFIX) && name.contains('_');
     let parts = network.rsplit_once('-');
     parts
@@ -176,7 +179,7 @@ impl fmt::Display for ClusterName {
 
 /// The owner of a name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Claim {
+pub struct NameClaim {
     /// The project.
     pub owner: ProjectName,
     /// The other projects that may use it.
@@ -191,7 +194,7 @@ pub struct Claim {
     pub includes_existing: bool,
 }
 
-impl Claim {
+impl NameClaim {
     /// One that is not shared.
     pub fn new(owner: ProjectName, includes_existing: bool) -> Self {
         Self { owner, shared_with: BTreeSet::new(), shared_with_all: false, includes_existing }
@@ -213,7 +216,7 @@ impl Claim {
 pub fn names(spec: &JobSpec, isolated: bool) -> BTreeMap<ClusterName, bool> {
     let mut names = BTreeMap::new();
     let mut add = |name, external| *names.entry(name).or_default() |= external;
-    for exposed in spec.expose.values().filter(|exposed| exposed.is_named()) {
+    for exposed in spec.expose.values().filter(|exposed| exposed.is_routed_by_name()) {
         for host in &exposed.hosts {
             add(ClusterName::new(NameKind::Host, host.as_str()), false);
         }

@@ -34,17 +34,17 @@ impl Pattern {
             .dfa_size_limit(PATTERN_MEMORY_BYTES_MAX)
             .build()
             .map(Self)
-            .map_err(|error| PatternError(sentence(&error)))
+            .map_err(|error| PatternError(one_line_message(&error)))
     }
 
     /// Whether `text` contains a match.
-    pub fn is_in(&self, text: &[u8]) -> bool {
+    pub fn is_match(&self, text: &[u8]) -> bool {
         self.0.is_match(text)
     }
 }
 
 /// Reduces the library's multi-line error to one line.
-fn sentence(error: &regex::Error) -> String {
+fn one_line_message(error: &regex::Error) -> String {
     let text = match error {
         regex::Error::CompiledTooBig(_) => {
             return "the compiled regular expression is too large; use fewer or smaller repetitions"
@@ -77,9 +77,9 @@ mod tests {
     #[test]
     fn patterns_are_found_in_any_bytes() {
         let pattern: Pattern = "err(or)?: [0-9]+".parse().unwrap();
-        assert!(pattern.is_in(b"\xff an err: 17"));
-        assert!(!pattern.is_in(b"ERROR: 17"));
-        assert!(Pattern::new(&pattern.to_string(), true).unwrap().is_in(b"ERROR: 17"));
+        assert!(pattern.is_match(b"\xff an err: 17"));
+        assert!(!pattern.is_match(b"ERROR: 17"));
+        assert!(Pattern::new(&pattern.to_string(), true).unwrap().is_match(b"ERROR: 17"));
     }
 
     #[test]

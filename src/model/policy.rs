@@ -1,184 +1,335 @@
-//! A job's policies: restart, reschedule, update, disconnect.
+//! Policies: admission rules for the jobs of one project or of all, and image scanners.
+
+use std::collections::BTreeSet;
+use std::path::{Component, Path};
 
 use serde::{Deserialize, Serialize};
 
-use super::time::Millis;
+use super::access::Verb;
+use super::expression::text::has_expression;
+use super::job::{JobKind, JobSpec, NetworkMode, TaskRuntime, TaskSpec, VolumeSource};
+use super::name::{PolicyName, ProjectName};
+use super::privileges::{ProjectBounds, host_privileges, shared_privileges};
+use super::quota::{Measure, Quota};
+use super::time::{Millis, Timestamp};
 
-/// Restarts on the node after a task has exited.
+/// Identifies a policy: its project, if it has one, and its name.
+pub type PolicyId = (Option<ProjectName>, PolicyName);
+
+/// A named set of rules.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct RestartPolicy {
-    /// The number of restarts before the allocation fails and is rescheduled.
-    pub attempts: u32,
-    /// The time window in which they are counted.
-    pub within: Millis,
-    /// The delay before the second restart; the first has none. Doubles each time.
-    pub delay_min: Millis,
-    /// The longest delay.
-    pub delay_max: Millis,
-    /// Services and system jobs: whether a task that exits with code 0 is complete, and is not
-    /// restarted.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub until_success: bool,
+pub struct Policy {
+    /// Its name.
+    pub name: PolicyName,
+    /// The project whose jobs it concerns; none: all.
+    pub project: Option<ProjectName>,
+    /// Its rules.
+    pub rules: Vec<PolicyRule>,
+    /// The scanner that has to allow each image.
+    pub scanner: Option<ImageScanner>,
 }
 
-impl Default for RestartPolicy {
-    fn default() -> Self {
-        Self {
-            attempts: 3,
-            within: Millis::from_secs(300),
-            delay_min: Millis::from_secs(1),
-            delay_max: Millis::from_secs(30),
-            until_success: false,
-        }
-    }
-}
-
-/// New placements of a replica after the restart attempts on a node are used up.
+/// A check with its author's message.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct ReschedulePolicy {
-    /// The number of new placements before it gives up; none: unlimited.
-    pub attempts: Option<u32>,
-    /// The time window in which they are counted.
-    pub within: Millis,
-    /// The delay before the first; grows each time.
-    pub delay_min: Millis,
-    /// The longest delay.
-    pub delay_max: Millis,
-    /// By how much it grows, in thousandths; none: it doubles.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub factor: Option<u32>,
+pub struct PolicyRule {
+    /// The requirement.
+    pub check: PolicyCheck,
+    /// Shown with each refusal; may be empty.
+    pub message: String,
 }
 
-impl Default for ReschedulePolicy {
-    /// Survives an outage of a dependency of about four hours.
-    fn default() -> Self {
-        Self {
-            attempts: Some(50),
-            within: Millis::from_secs(24 * 60 * 60),
-            delay_min: Millis::from_secs(5),
-            delay_max: Millis::from_secs(300),
-            factor: None,
-        }
-    }
-}
-
-/// What happens while a node has no contact with the servers.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
-#[serde(default)]
-pub struct DisconnectPolicy {
-    /// The time before the allocations of a lost node are replaced.
-    pub replace_after: Millis,
-    /// The time after which the agent stops them without a server; none: never.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub stop_after: Option<Millis>,
-}
-
-/// How a new version replaces the old one.
+/// The requirement of a rule.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct UpdatePolicy {
-    /// The strategy.
-    pub strategy: UpdateStrategy,
-    /// The number of replicas that are replaced at the same time.
-    pub max_parallel: u32,
-    /// The time that a new replica must be ready before it counts.
-    pub min_healthy: Millis,
-    /// Whether the new or the old replica comes first; for the default see `JobSpec::order`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub order: Option<UpdateOrder>,
-    /// The time without progress after which the deployment fails.
-    pub deadline: Millis,
-    /// Whether a failed deployment reverts to the last healthy version.
-    pub auto_revert: bool,
-    /// What canaries get of the requests that pass through proxies, in thousandths; none: as much as
-    /// other replicas.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub traffic: Option<u16>,
-}
-
-impl Default for UpdatePolicy {
-    fn default() -> Self {
-        Self {
-            strategy: UpdateStrategy::Rolling,
-            max_parallel: 1,
-            min_healthy: Millis(0),
-            order: None,
-            deadline: Millis::from_secs(300),
-            auto_revert: true,
-            traffic: None,
-        }
-    }
-}
-
-/// The strategy of a deployment.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum UpdateStrategy {
-    /// `max_parallel` replicas at a time.
-    Rolling,
-    /// A few replicas beside the old version; once promoted, the rest like `Rolling`.
-    Canary {
-        /// The number of canaries.
-        count: u32,
-        /// When it is promoted.
-        promote: Promotion,
-    },
-    /// A complete second set, which receives all traffic once promoted.
-    BlueGreen {
-        /// When it is promoted.
-        promote: Promotion,
-        /// How long the old set keeps running afterwards.
-        keep_old: Millis,
-    },
+pub enum PolicyCheck {
+    /// Each image matches one of these patterns.
+    Images(Vec<String>),
+    /// Each image has a digest.
+    Digest,
+    /// The job has these labels.
+    Labels(Vec<String>),
+    /// Only these capabilities are added.
+    Capabilities(Vec<String>),
+    /// No container has access to its host.
+    NoPrivileged,
+    /// No task is a process on the host.
+    NoProcesses,
+    /// No container uses the host's network.
+    NoHostNetwork,
+    /// Only paths below these are mounted.
+    HostPaths(Vec<String>),
+    /// The job reserves at most this much, with all its replicas.
+    Largest(Quota),
+    /// A service has at least this many replicas.
+    MinReplicas(u32),
+    /// The job has nothing that needs one of these permissions.
+    Forbid(Vec<Verb>),
 }
 
-impl UpdateStrategy {
-    /// The strategy in the API.
-    pub fn word(self) -> &'static str {
-        match self {
-            Self::Rolling => "rolling",
-            Self::Canary { .. } => "canary",
-            Self::BlueGreen { .. } => "blue-green",
-        }
+/// An external service that allows or denies images.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImageScanner {
+    /// Its URL.
+    pub url: String,
+    /// The timeout of a request.
+    pub timeout: Millis,
+    /// Whether an image is allowed if it gives no verdict.
+    pub allows_if_silent: bool,
+}
+
+/// A scanner's verdict on an image, or the policy's fallback if the scanner gave none.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ScanVerdict {
+    /// Whether it may run.
+    pub allowed: bool,
+    /// The digest that was scanned, for example `sha256:…`.
+    pub digest: Option<String>,
+    /// The reason.
+    pub message: String,
+    /// When it entered the log.
+    pub at: Timestamp,
+}
+
+impl Policy {
+    /// Its ID.
+    pub fn id(&self) -> PolicyId {
+        (self.project.clone(), self.name.clone())
     }
 
-    /// When it is promoted, if it needs a promotion.
-    pub fn promotion(self) -> Option<Promotion> {
-        match self {
-            Self::Rolling => None,
-            Self::Canary { promote, .. } | Self::BlueGreen { promote, .. } => Some(promote),
+    /// The reasons why it refuses a job, a sentence each. Images with expressions are checked when
+    /// those are evaluated.
+    pub fn refusals(&self, spec: &JobSpec, bounds: ProjectBounds<'_>) -> Vec<String> {
+        let mut said = Vec::new();
+        for rule in &self.rules {
+            said.extend(
+                rule.check
+                    .violations(spec, bounds)
+                    .iter()
+                    .map(|found| self.format_refusal(rule, found)),
+            );
+        }
+        said
+    }
+
+    /// Like [`Self::refusals`], but only the first, and only of the rules that `wanted` selects.
+    pub fn refusal_by(
+        &self,
+        spec: &JobSpec,
+        bounds: ProjectBounds<'_>,
+        wanted: impl Fn(&PolicyCheck) -> bool,
+    ) -> Option<String> {
+        let mut rules = self.rules.iter().filter(|rule| wanted(&rule.check));
+        rules.find_map(|rule| {
+            Some(self.format_refusal(rule, rule.check.violations(spec, bounds).first()?))
+        })
+    }
+
+    fn format_refusal(&self, rule: &PolicyRule, finding: &str) -> String {
+        match rule.message.as_str() {
+            "" => format!("{finding} (policy {})", self.name),
+            own => format!("{finding} (policy {}: {own})", self.name),
         }
     }
 }
 
-/// When a canary or blue-green deployment is promoted.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Promotion {
-    /// By a user.
-    Manual,
-    /// After being ready for this time, in addition to `min_healthy`.
-    After(Millis),
+/// The images of a job that have no expression.
+pub fn images(spec: &JobSpec) -> BTreeSet<&str> {
+    let images = spec.all_tasks().filter_map(|task| match &task.runtime {
+        TaskRuntime::Docker { image, .. } => Some(image.as_str()),
+        TaskRuntime::Process => None,
+    });
+    images.filter(|image| !has_expression(image)).collect()
 }
 
-/// Whether a replacement starts before or after the old replica stops.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum UpdateOrder {
-    /// The new replica is ready before the old one stops.
-    StartFirst,
-    /// The old replica has stopped before the new one starts.
-    StopFirst,
+/// The sizes of a job on which the work of checking it against rules depends.
+#[derive(Debug, Clone, Copy)]
+pub struct CheckSize {
+    /// Tasks, and their capabilities, volumes and devices.
+    items: u64,
+    /// Capabilities and volumes.
+    compared: u64,
+    /// Environment variables, networks and volumes.
+    options: u64,
+    images: u64,
+    image_bytes: u64,
 }
 
-impl UpdateOrder {
-    /// The value in a job file.
-    pub fn word(self) -> &'static str {
+impl CheckSize {
+    /// The sizes of a job.
+    pub fn of(spec: &JobSpec) -> Self {
+        let sum = |of: fn(&TaskSpec) -> usize| spec.all_tasks().map(of).sum::<usize>() as u64;
+        let (compared, images) =
+            (sum(|task| task.cap_add.len() + task.volumes.len()), images(spec));
+        Self {
+            items: compared + sum(|task| 1 + task.options.devices.len()),
+            compared,
+            options: compared + sum(|task| task.environment.len() + task.options.networks.len()),
+            images: images.len() as u64,
+            image_bytes: images.iter().map(|image| image.len() as u64).sum(),
+        }
+    }
+}
+
+impl PolicyCheck {
+    /// The [work](super::work) of checking a job of this size.
+    pub fn work(&self, job: CheckSize) -> u64 {
+        let bytes = |list: &[String]| list.iter().map(|one| 20 + one.len() as u64).sum::<u64>();
+        let own = match self {
+            Self::Images(patterns) => {
+                3 * job.images * bytes(patterns) + job.image_bytes * patterns.len() as u64
+            }
+            Self::Labels(keys) => 4 * bytes(keys),
+            Self::Capabilities(list) | Self::HostPaths(list) => job.compared * bytes(list),
+            Self::Forbid(_) => 300 * job.options,
+            _ => 0,
+        };
+        own + 150 * (job.items + job.images) + job.image_bytes
+    }
+
+    /// The job's violations of this check.
+    fn violations(&self, spec: &JobSpec, bounds: ProjectBounds<'_>) -> BTreeSet<String> {
+        let images = || images(spec).into_iter();
+        let each =
+            |find: &dyn Fn(&TaskSpec) -> Vec<String>| spec.all_tasks().flat_map(find).collect();
         match self {
-            Self::StartFirst => "start-first",
-            Self::StopFirst => "stop-first",
+            Self::Images(patterns) => images()
+                .filter(|image| !patterns.iter().any(|pattern| allows(pattern, image)))
+                .map(|image| format!("image {image} matches none of {}", patterns.join(", ")))
+                .collect(),
+            Self::Digest => images()
+                .filter(|image| !image.contains('@'))
+                .map(|image| format!("image {image} has no digest; add @sha256:…"))
+                .collect(),
+            Self::Labels(keys) => keys
+                .iter()
+                .filter(|key| spec.labels.get(*key).is_none_or(String::is_empty))
+                .map(|key| format!("label {key} is missing"))
+                .collect(),
+            Self::Capabilities(allowed) => each(&|task| {
+                let added = task.cap_add.iter().filter(|one| !allowed.contains(one));
+                let added = added.map(|one| format!("capability {one} is not allowed"));
+                let all = "a privileged container has all capabilities".to_owned();
+                added.chain(task.options.privileged.then_some(all)).collect()
+            }),
+            Self::NoPrivileged => each(&|task| {
+                let access = task.options.host_access().into_iter();
+                access.map(|(_, what)| format!("{what} is not allowed")).collect()
+            }),
+            Self::NoProcesses => each(&|task| {
+                let found = || "a process on the host is not allowed; set image".to_owned();
+                (task.runtime == TaskRuntime::Process).then(found).into_iter().collect()
+            }),
+            Self::NoHostNetwork => each(&|task| {
+                let found = || "network_mode: host is not allowed".to_owned();
+                (task.options.network == NetworkMode::Host).then(found).into_iter().collect()
+            }),
+            Self::HostPaths(roots) => each(&|task| {
+                let mounts = task.volumes.iter().filter(|mount| !mount.is_public());
+                let found = mounts.filter_map(|mount| match &mount.source {
+                    VolumeSource::Path(path) if !is_below(path, roots) => Some(path),
+                    _ => None,
+                });
+                let binds = task.options.mounts.values().any(|how| !how.driver_opts.is_empty());
+                let any = "a volume with driver_opts can mount any path of the host".to_owned();
+                found
+                    .map(|path| format!("host path {path} is not allowed"))
+                    .chain(binds.then_some(any))
+                    .collect()
+            }),
+            Self::Forbid(verbs) => {
+                let powers =
+                    host_privileges(spec).into_iter().chain(shared_privileges(spec, bounds));
+                let found = powers.filter(|power| verbs.contains(&power.verb()));
+                found
+                    .map(|power| format!("{}:job is forbidden: the job {power}", power.verb()))
+                    .collect()
+            }
+            Self::Largest(max) => {
+                spec.parts().flat_map(|part| quota_violations(part, max)).collect()
+            }
+            Self::MinReplicas(least) => match spec.kind {
+                JobKind::Service { replicas } if replicas < *least => {
+                    [format!("replicas: {replicas} is less than {least}")].into()
+                }
+                _ => BTreeSet::new(),
+            },
+        }
+    }
+}
+
+fn is_below(path: &str, roots: &[String]) -> bool {
+    let path = Path::new(path);
+    !path.components().any(|part| part == Component::ParentDir)
+        && roots.iter().any(|root| path.starts_with(root))
+}
+
+fn quota_violations(spec: &JobSpec, max: &Quota) -> Vec<String> {
+    let at_once = match spec.kind {
+        JobKind::Service { replicas } => replicas,
+        JobKind::Batch { parallelism, completions, .. } => parallelism.min(completions),
+        JobKind::System | JobKind::Workflow => 1,
+    };
+    let all = spec.reserved().times(at_once);
+    let found = max.amounts().filter_map(|(measure, max)| {
+        let has = if measure == Measure::Replicas { at_once.into() } else { measure.of(all) };
+        let (has_text, max_text) = (measure.format_amount(has), measure.format_amount(max));
+        (has > max).then(|| format!("{measure}={has_text} in all is more than {max_text}"))
+    });
+    found.collect()
+}
+
+/// Whether a pattern allows an image. `*` stands for any text within the image's name, tag or
+/// digest. A pattern without tag or digest allows all of them.
+fn allows(pattern: &str, image: &str) -> bool {
+    let (wanted, given) = (parts(pattern), parts(image));
+    let tag = given.1.or(given.2.is_none().then_some("latest"));
+    let fits = |wanted: Option<&str>, given: Option<&str>| {
+        wanted.is_none_or(|wanted| matches(wanted, given.unwrap_or_default()))
+    };
+    matches(wanted.0, given.0) && fits(wanted.1, tag) && fits(wanted.2, given.2)
+}
+
+/// Name, tag and digest.
+fn parts(image: &str) -> (&str, Option<&str>, Option<&str>) {
+    let (rest, digest) = image.split_once('@').map_or((image, None), |(a, b)| (a, Some(b)));
+    match rest.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')) {
+        Some((name, tag)) => (name, Some(tag), digest),
+        None => (rest, None, digest),
+    }
+}
+
+fn matches(pattern: &str, text: &str) -> bool {
+    let Some((first, pattern)) = pattern.split_once('*') else { return pattern == text };
+    let (middle, last) = pattern.rsplit_once('*').unwrap_or(("", pattern));
+    let rest = text.strip_prefix(first).and_then(|rest| rest.strip_suffix(last));
+    let found = rest.and_then(|rest| {
+        middle.split('*').try_fold(rest, |rest, part| Some(rest.split_once(part)?.1))
+    });
+    found.is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn patterns_allow_names_tags_and_digests() {
+        for (pattern, image, allowed) in [
+            ("reg.example/shop/*", "reg.example/shop/web:1", true),
+            ("reg.example/shop/*", "reg.example/shopping/web:1", false),
+            ("reg.example/*", "reg.example.evil/web", false),
+            ("reg.example:5000/*", "reg.example:5000/a/b@sha256:11", true),
+            ("nginx", "nginx:1.27", true),
+            ("nginx", "nginx-evil:1", false),
+            ("nginx:1.*", "nginx:1.27", true),
+            ("nginx:1.*", "nginx", false),
+            ("nginx:latest", "nginx", true),
+            ("*@sha256:11", "any/thing:2@sha256:11", true),
+            ("*@sha256:11", "any/thing:2", false),
+            ("a*b*c", "abbc", true),
+            ("ab*bc", "abc", false),
+        ] {
+            assert_eq!(allows(pattern, image), allowed, "{pattern} {image}");
         }
     }
 }

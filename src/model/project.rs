@@ -1,10 +1,10 @@
-//! Projects: who owns jobs and variables, in which state, and within which bounds.
+//! Projects: the owners of jobs and variables, with their state and limits.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::access::{Role, WordError, words};
+use super::access::{Role, UnknownValueError, words};
 use super::constraint::Constraint;
 use super::job::{JobSpec, TaskRuntime, VolumeSource};
 use super::name::{ProjectName, TokenName};
@@ -48,9 +48,9 @@ pub struct Project {
     pub state: ProjectState,
     /// Since when it has that state.
     pub state_since: Timestamp,
-    /// What administrators have set.
-    pub settings: Settings,
-    /// The user and group of its processes while it is isolated; given once, never to another.
+    /// The settings made by administrators.
+    pub settings: ProjectSettings,
+    /// The user and group of its processes while it is isolated; assigned once, never reused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<u32>,
     /// When it was created.
@@ -67,7 +67,7 @@ impl Project {
             name,
             state: ProjectState::Active,
             state_since: at,
-            settings: Settings::default(),
+            settings: ProjectSettings::default(),
             user: None,
             created_at: at,
             created_by: String::new(),
@@ -83,8 +83,8 @@ impl Project {
 /// The settings of a project.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Settings {
-    /// What it is for.
+pub struct ProjectSettings {
+    /// A description.
     pub description: String,
     /// Its labels.
     pub labels: BTreeMap<String, String>,
@@ -92,7 +92,7 @@ pub struct Settings {
     pub members: BTreeMap<TokenName, Role>,
     /// The highest priority of its jobs.
     pub max_priority: Option<u8>,
-    /// What a task reserves that names none of it.
+    /// The default reservations of a task that sets none.
     pub defaults: Quota,
     /// Its jobs run only on nodes that match all of these.
     pub nodes: Vec<Constraint>,
@@ -100,15 +100,15 @@ pub struct Settings {
     pub exclusive: bool,
     /// Its processes have their own user, and its named volumes are its own.
     pub isolate: bool,
-    /// What it gets whatever others run.
+    /// The capacity that it gets regardless of other projects.
     pub guaranteed: Quota,
-    /// What it never exceeds.
+    /// The capacity that it never exceeds.
     pub max: Quota,
-    /// Its part of what is borrowed, in relation to those of others.
+    /// Its share of borrowed capacity, relative to the weights of other projects.
     pub weight: u32,
 }
 
-impl Default for Settings {
+impl Default for ProjectSettings {
     fn default() -> Self {
         Self {
             description: String::new(),
@@ -126,11 +126,11 @@ impl Default for Settings {
     }
 }
 
-/// A change of settings: what it does not name stays. In maps, none removes a key.
+/// A partial update of settings: absent fields are unchanged. In maps, none removes a key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(default)]
 #[allow(missing_docs, reason = "the fields of `Settings`")]
-pub struct Edit {
+pub struct SettingsPatch {
     pub description: Option<String>,
     pub labels: BTreeMap<String, Option<String>>,
     pub members: BTreeMap<TokenName, Option<Role>>,
@@ -154,19 +154,19 @@ fn merge<K: Ord + Clone, V: Clone>(map: &mut BTreeMap<K, V>, edit: &BTreeMap<K, 
     }
 }
 
-impl Settings {
+impl ProjectSettings {
     /// The settings after a change.
     ///
     /// # Errors
     /// They contradict each other, or exceed a limit; begins with the field.
-    pub fn edited(&self, edit: &Edit) -> Result<Self, String> {
+    pub fn edited(&self, edit: &SettingsPatch) -> Result<Self, String> {
         let mut new = self.clone();
         if let Some(description) = &edit.description {
             new.description.clone_from(description);
         }
         merge(&mut new.labels, &edit.labels);
         merge(&mut new.members, &edit.members);
-        new.max_priority = edit.max_priority.or(new.max_priority).filter(|most| *most != 100);
+        new.max_priority = edit.max_priority.or(new.max_priority).filter(|max| *max != 100);
         new.defaults.edit(&edit.defaults);
         if let Some(nodes) = &edit.nodes {
             new.nodes.clone_from(nodes);
@@ -181,25 +181,26 @@ impl Settings {
     }
 
     fn problem(&self) -> Option<String> {
-        let text_most = PROJECT_TEXT_BYTES_MAX;
+        let text_max = PROJECT_TEXT_BYTES_MAX;
         let is_bad_label = |(key, value): &(&String, &String)| {
-            key.is_empty() || key.len() > MAP_KEY_BYTES_MAX || value.len() > text_most
+            key.is_empty() || key.len() > MAP_KEY_BYTES_MAX || value.len() > text_max
         };
         let other_than = |quota: &Quota, known: &[Measure]| {
-            quota.each().map(|(measure, _)| measure).find(|measure| !known.contains(measure))
+            quota.amounts().map(|(measure, _)| measure).find(|measure| !known.contains(measure))
         };
-        let above_max = self.guaranteed.each().find_map(|(measure, amount)| {
+        let above_max = self.guaranteed.amounts().find_map(|(measure, amount)| {
             Some((measure, amount, self.max.get(measure).filter(|max| *max < amount)?))
         });
-        if self.description.len() > text_most {
-            Some(format!("description: has more than {text_most} bytes"))
+        if self.description.len() > text_max {
+            Some(format!("description: has more than {text_max} bytes"))
         } else if self.labels.len().max(self.members.len()) > MAP_ENTRIES_MAX {
             Some(format!("labels and members: at most {MAP_ENTRIES_MAX} of each are possible"))
         } else if self.labels.iter().any(|label| is_bad_label(&label)) {
             Some(format!(
-                "labels: keys must have 1 to {MAP_KEY_BYTES_MAX} bytes, values at most {text_most}"
+                "labels: keys must have 1 to {MAP_KEY_BYTES_MAX} bytes, values at most {text_max}"
             ))
-        } else if self.max_priority.is_some_and(|most| !(1..=PRIORITY_MAX).contains(&most)) {
+        } else if self.max_priority.is_some_and(|priority| !(1..=PRIORITY_MAX).contains(&priority))
+        {
             Some(format!("max_priority: must be 1 to {PRIORITY_MAX}"))
         } else if !(1..=PROJECT_WEIGHT_MAX).contains(&self.weight) {
             Some(format!("weight: must be 1 to {PROJECT_WEIGHT_MAX}"))
@@ -207,9 +208,9 @@ impl Settings {
             Some(format!("nodes: at most {PLACEMENT_RULES_MAX} constraints are possible"))
         } else if self.exclusive && self.nodes.is_empty() {
             Some("exclusive: needs nodes, for example --nodes \"node.class == gpu\"".to_owned())
-        } else if let Some(measure) = other_than(&self.defaults, &Measure::OF_NODES[..3]) {
+        } else if let Some(measure) = other_than(&self.defaults, &Measure::NODE_RESOURCES[..3]) {
             Some(format!("defaults: {measure} has no default; use cpu, memory or disk"))
-        } else if self.defaults.each().any(|(_, amount)| amount == 0) {
+        } else if self.defaults.amounts().any(|(_, amount)| amount == 0) {
             Some("defaults: must be more than 0; remove one with none".to_owned())
         } else if self
             .defaults
@@ -217,13 +218,13 @@ impl Settings {
             .is_some_and(|bytes| bytes < TASK_MEMORY_BYTES_MIN)
         {
             Some("defaults: memory must be at least 6Mi".to_owned())
-        } else if let Some(measure) = other_than(&self.guaranteed, &Measure::OF_NODES) {
+        } else if let Some(measure) = other_than(&self.guaranteed, &Measure::NODE_RESOURCES) {
             Some(format!(
                 "guaranteed: {measure} can only have a maximum; guarantee cpu, memory, disk or gpu"
             ))
         } else {
             let (measure, amount, max) = above_max?;
-            let (amount, max) = (measure.text(amount), measure.text(max));
+            let (amount, max) = (measure.format_amount(amount), measure.format_amount(max));
             Some(format!("guaranteed: {measure}={amount} is more than max {measure}={max}"))
         }
     }
@@ -234,12 +235,12 @@ impl Settings {
     }
 
     /// The first of its constraints that a node does not match.
-    pub fn unmatched(&self, node: &Node) -> Option<&Constraint> {
+    pub fn unmet_constraint(&self, node: &Node) -> Option<&Constraint> {
         self.nodes.iter().find(|rule| !rule.holds(node))
     }
 
-    /// Fills in the project's defaults. A job that names no priority gets at most the ceiling.
-    pub fn fill(&self, spec: &mut JobSpec) {
+    /// Fills in the project's defaults. A job that sets no priority gets at most the ceiling.
+    pub fn apply_defaults(&self, spec: &mut JobSpec) {
         spec.each_part(|part| {
             if part.priority == JobSpec::priority_default() {
                 part.priority = part.priority.min(self.max_priority.unwrap_or(u8::MAX));
@@ -249,7 +250,7 @@ impl Settings {
                 if own.cpu_milli.is_none() && own.cpu_reserved.is_none() {
                     own.cpu_reserved = self.defaults.get(Measure::Cpu);
                 }
-                if own.names_no_memory() {
+                if own.is_memory_unset() {
                     own.memory = self.defaults.get(Measure::Memory);
                 }
                 own.disk = own.disk.or(self.defaults.get(Measure::Disk));
@@ -258,7 +259,7 @@ impl Settings {
     }
 }
 
-/// How the volumes of isolated projects begin in the engine. No job can name one.
+/// The engine's name prefix for the volumes of isolated projects. No job can use it.
 pub const ISOLATED_VOLUME: &str = "orch-isolated-";
 
 /// A job as it runs in an isolated project: its processes as `user`, with volumes of its own.

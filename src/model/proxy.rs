@@ -1,4 +1,4 @@
-//! A proxy's settings, and what it says of itself.
+//! A proxy's settings and status report.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -18,19 +18,19 @@ pub struct Config {
     pub data_dir: PathBuf,
     /// The address on which it listens; none: all.
     pub address: Option<IpAddr>,
-    /// Where services are found by host name.
+    /// The port on which requests are routed by host name.
     pub http_port: u16,
     /// The same with TLS.
     pub https_port: u16,
-    /// The groups whose services it passes on; none: all.
+    /// The groups whose services it serves; none: all.
     pub groups: Vec<GroupName>,
-    /// Other proxies in front of it, which tell who the client is.
+    /// Proxies in front of it that are trusted to report the client's address.
     pub trusted: Vec<AddressRange>,
 }
 
-/// What a proxy says of itself to all servers.
+/// The status that a proxy reports to all servers.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Report {
+pub struct ProxyStatus {
     /// Its name.
     pub name: String,
     /// The host's address, as far as it is known.
@@ -39,13 +39,13 @@ pub struct Report {
     pub version: String,
     /// When it was started.
     pub started_at: Timestamp,
-    /// Services that it passes on.
+    /// The number of services that it serves.
     pub services: u32,
     /// Open connections of clients.
     pub connections: u32,
     /// Requests a second, over the last seconds.
     pub requests: f64,
-    /// Its ports, with what keeps it from opening one.
+    /// Its ports, with the errors of those that it could not open.
     pub ports: Vec<PortReport>,
 }
 

@@ -1,12 +1,12 @@
-//! Quotas: amounts of what a project may reserve, by measure.
+//! Quotas: the amounts that a project may reserve, by measure.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::access::{WordError, words};
-use super::resources::{Bytes, Resources};
+use super::access::{UnknownValueError, words};
+use super::resources::{ByteSize, Resources};
 
 words! {
     /// What a quota counts.
@@ -32,10 +32,10 @@ words! {
 const AMOUNT_MAX: f64 = 9_007_199_254_740_992.0;
 
 impl Measure {
-    /// Those that nodes have, and that can be guaranteed.
-    pub const OF_NODES: [Self; 4] = [Self::Cpu, Self::Memory, Self::Disk, Self::Gpu];
+    /// The measures that nodes provide, and that can be guaranteed.
+    pub const NODE_RESOURCES: [Self; 4] = [Self::Cpu, Self::Memory, Self::Disk, Self::Gpu];
 
-    /// Its part of some resources; 0 if nodes don't have it.
+    /// Its amount in `resources`; 0 if it is not a resource of nodes.
     pub fn of(self, resources: Resources) -> u64 {
         match self {
             Self::Cpu => resources.cpu_milli,
@@ -52,9 +52,10 @@ impl Measure {
     /// What is wrong, beginning with the measure.
     pub fn read(self, text: &str) -> Result<u64, String> {
         match self {
-            Self::Memory | Self::Disk => {
-                text.parse().map(|Bytes(bytes)| bytes).map_err(|error| format!("{self}: {error}"))
-            }
+            Self::Memory | Self::Disk => text
+                .parse()
+                .map(|ByteSize(bytes)| bytes)
+                .map_err(|error| format!("{self}: {error}")),
             Self::Cpu => {
                 let milli = match text.strip_suffix('m') {
                     Some(milli) => milli.parse::<f64>(),
@@ -79,10 +80,10 @@ impl Measure {
         if self == Self::Cpu { amount as f64 / 1000.0 } else { amount as f64 }
     }
 
-    /// An amount for people: `0.5`, `8Gi`.
-    pub fn text(self, amount: u64) -> String {
+    /// Formats an amount: `0.5`, `8Gi`.
+    pub fn format_amount(self, amount: u64) -> String {
         match self {
-            Self::Memory | Self::Disk if amount > 0 => Bytes(amount).to_string(),
+            Self::Memory | Self::Disk if amount > 0 => ByteSize(amount).to_string(),
             _ => self.number(amount).to_string(),
         }
     }
@@ -108,11 +109,11 @@ impl Quota {
     }
 
     /// Each measure with its amount.
-    pub fn each(&self) -> impl Iterator<Item = (Measure, u64)> + '_ {
+    pub fn amounts(&self) -> impl Iterator<Item = (Measure, u64)> + '_ {
         self.0.iter().map(|(measure, amount)| (*measure, *amount))
     }
 
-    /// Its amounts of what nodes have.
+    /// Its amounts of node resources.
     pub fn resources(&self) -> Resources {
         let of = |measure| self.get(measure).unwrap_or(0);
         Resources {
@@ -133,30 +134,32 @@ impl Quota {
         }
     }
 
-    /// The first measure in which `more` does not fit beside `held`, with its amount here. What
-    /// needs none of a measure fits even if that is exceeded.
-    pub fn exceeded(&self, held: Held, more: Held) -> Option<(Measure, u64)> {
-        self.each().find(|(measure, most)| {
+    /// The first measure in which `more` does not fit in addition to `held`, with its limit. A
+    /// request that needs none of a measure fits even if that is exceeded.
+    pub fn exceeded(&self, held: QuotaUsage, more: QuotaUsage) -> Option<(Measure, u64)> {
+        self.amounts().find(|(measure, max)| {
             let more = more.of(*measure);
-            more > 0 && held.of(*measure).saturating_add(more) > *most
+            more > 0 && held.of(*measure).saturating_add(more) > *max
         })
     }
 
-    /// Whether this guarantee has room for a replica beside `covered`. CPU, memory and disk count only
-    /// if they are named; a replica has to reserve something that is, and GPUs always count.
+    /// Whether this guarantee has capacity for a replica in addition to `covered`. CPU, memory and
+    /// disk count only if they are set; a replica has to reserve at least one that is, and GPUs
+    /// always count.
     pub fn covers(&self, covered: Resources, replica: Resources) -> bool {
-        let is_concerned = self.each().any(|(measure, _)| measure.of(replica) > 0);
+        let is_concerned = self.amounts().any(|(measure, _)| measure.of(replica) > 0);
         let lacks_gpus = replica.gpu > 0 && self.get(Measure::Gpu).is_none();
-        let held = Held { resources: covered, replicas: 0 };
-        is_concerned && !lacks_gpus && self.exceeded(held, Held::one(replica)).is_none()
+        let held = QuotaUsage { resources: covered, replicas: 0 };
+        is_concerned && !lacks_gpus && self.exceeded(held, QuotaUsage::one(replica)).is_none()
     }
 }
 
 impl fmt::Display for Quota {
     /// `cpu=4,memory=8Gi`
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let each =
-            self.each().map(|(measure, amount)| format!("{measure}={}", measure.text(amount)));
+        let each = self
+            .amounts()
+            .map(|(measure, amount)| format!("{measure}={}", measure.format_amount(amount)));
         f.pad(&each.collect::<Vec<_>>().join(","))
     }
 }
@@ -166,7 +169,7 @@ impl fmt::Display for Quota {
 ///
 /// # Errors
 /// What is wrong with it.
-pub fn pairs(text: &str) -> Result<Vec<(Measure, Option<&str>)>, String> {
+pub fn parse_pairs(text: &str) -> Result<Vec<(Measure, Option<&str>)>, String> {
     if text.trim() == "none" {
         return Ok(Measure::ALL.iter().map(|measure| (*measure, None)).collect());
     }
@@ -175,7 +178,8 @@ pub fn pairs(text: &str) -> Result<Vec<(Measure, Option<&str>)>, String> {
         let Some((name, amount)) = part.split_once('=') else {
             return Err(format!("{part:?} has no amount; use for example cpu=4,memory=8Gi"));
         };
-        let measure: Measure = name.trim().parse().map_err(|error: WordError| error.to_string())?;
+        let measure: Measure =
+            name.trim().parse().map_err(|error: UnknownValueError| error.to_string())?;
         if found.iter().any(|(known, _)| *known == measure) {
             return Err(format!("{measure} is given twice; remove one"));
         }
@@ -186,16 +190,16 @@ pub fn pairs(text: &str) -> Result<Vec<(Measure, Option<&str>)>, String> {
     Ok(found)
 }
 
-/// What allocations reserve together, and their number.
+/// The total reservations of some allocations, and their number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Held {
+pub struct QuotaUsage {
     /// The sum of their resources.
     pub resources: Resources,
     /// Their number.
     pub replicas: u64,
 }
 
-impl Held {
+impl QuotaUsage {
     /// One allocation.
     pub fn one(resources: Resources) -> Self {
         Self { resources, replicas: 1 }
@@ -226,7 +230,7 @@ mod tests {
     use super::*;
 
     fn quota(text: &str) -> Quota {
-        let each = pairs(text).unwrap().into_iter();
+        let each = parse_pairs(text).unwrap().into_iter();
         Quota(each.map(|(one, amount)| (one, one.read(amount.unwrap()).unwrap())).collect())
     }
 
@@ -235,7 +239,7 @@ mod tests {
         let read = quota("memory=8Gi, cpu=0.5,replicas=3");
         assert_eq!(read.to_string(), "cpu=0.5,memory=8Gi,replicas=3");
         assert_eq!(quota("cpu=250m").get(Measure::Cpu), Some(250));
-        assert_eq!(pairs("gpu=none").unwrap(), [(Measure::Gpu, None)]);
+        assert_eq!(parse_pairs("gpu=none").unwrap(), [(Measure::Gpu, None)]);
         for (bad, said) in [
             ("cpu", "has no amount"),
             ("cpus=1", "use cpu, memory"),
@@ -245,7 +249,7 @@ mod tests {
             ("jobs=1.5", "valid count"),
             ("gpu=1,gpu=2", "twice"),
         ] {
-            let error = pairs(bad).unwrap_err();
+            let error = parse_pairs(bad).unwrap_err();
             assert!(error.contains(said), "{bad}: {error}");
         }
     }

@@ -1,6 +1,6 @@
-//! What a Compose service reserves if its file names no reservation: nothing, as with Compose.
+//! The default reservation of a Compose service: nothing, as with Compose.
 //!
-//! The reader of job files writes that as a reservation of zero, which a file can't state itself.
+//! The job-file reader represents that as a reservation of zero, which a file can't set itself.
 
 use super::job::JobSpec;
 use super::resources::ResourceRequest;

@@ -1,4 +1,8 @@
 //! Amounts of CPU, memory, disk and GPUs.
+//!
+//! A stored CPU limit is also the reservation, unless a second field sets that. So jobs stored by
+//! release 0.1.0, which has one number for both, keep their meaning, and its agents apply the right
+//! limit to new jobs.
 
 use std::fmt;
 use std::str::FromStr;
@@ -29,7 +33,7 @@ impl Resources {
         }
     }
 
-    /// So many times as much.
+    /// Multiplied by `count`.
     pub fn times(self, count: u32) -> Resources {
         Resources {
             cpu_milli: self.cpu_milli.saturating_mul(u64::from(count)),
@@ -106,11 +110,11 @@ pub struct ResourceRequest {
     pub disk: Option<u64>,
     /// Number of GPUs, each used by one task only.
     pub gpu: u32,
-    /// What is reserved in thousandths of a core, if it differs from the limit. Agents of release
-    /// 0.1.0 ignore it and apply the limit, which is right.
+    /// The reservation in thousandths of a core, if it differs from the limit. Agents of release
+    /// 0.1.0 ignore it and apply the limit, which is correct.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cpu_reserved: Option<u64>,
-    /// What is reserved in bytes, if it differs from the limit.
+    /// The reservation in bytes, if it differs from the limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub memory_reserved: Option<u64>,
 }
@@ -138,7 +142,7 @@ impl ResourceRequest {
     }
 
     /// Whether it neither reserves nor limits memory.
-    pub fn names_no_memory(&self) -> bool {
+    pub fn is_memory_unset(&self) -> bool {
         self.memory.is_none() && self.memory_reserved.is_none()
     }
 
@@ -161,7 +165,7 @@ impl ResourceRequest {
     }
 
     /// Whether release 0.1.0 would reserve something else.
-    pub(super) fn is_newer(&self) -> bool {
+    pub(super) fn needs_format_2(&self) -> bool {
         self.cpu_reserved.is_some() || self.memory_reserved.is_some()
     }
 
@@ -186,9 +190,9 @@ pub struct SizeError(pub String);
 
 /// A number of bytes in a readable form: `256Mi`, `1.5G`, `1024`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Bytes(pub u64);
+pub struct ByteSize(pub u64);
 
-impl FromStr for Bytes {
+impl FromStr for ByteSize {
     type Err = SizeError;
 
     /// Ki, Mi, Gi, Ti are powers of 1024; K, M, G, T powers of 1000. A trailing B is ignored.
@@ -219,7 +223,7 @@ impl FromStr for Bytes {
     }
 }
 
-impl fmt::Display for Bytes {
+impl fmt::Display for ByteSize {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         const UNITS: [(&str, u64); 4] =
             [("Ti", 1 << 40), ("Gi", 1 << 30), ("Mi", 1 << 20), ("Ki", 1 << 10)];
@@ -247,11 +251,11 @@ mod tests {
             ("1000", 1000, "1000B"),
             ("1K", 1000, "1000B"),
         ] {
-            let read: Bytes = text.parse().expect(text);
+            let read: ByteSize = text.parse().expect(text);
             assert_eq!((read.0, read.to_string().as_str()), (bytes, printed));
         }
         for bad in ["", "Mi", "5X", "-5Mi", "1e400", "99999999Ti"] {
-            assert!(bad.parse::<Bytes>().is_err(), "{bad}");
+            assert!(bad.parse::<ByteSize>().is_err(), "{bad}");
         }
     }
 
@@ -276,7 +280,7 @@ mod tests {
         let stored: ResourceRequest =
             serde_json::from_str(r#"{ "cpu_milli": 500, "memory": 1024, "gpu": 0 }"#).unwrap();
         assert_eq!((stored.cpu_milli, stored.reserved().cpu_milli), (Some(500), 500));
-        assert!(!stored.is_newer());
+        assert!(!stored.needs_format_2());
         // As it is written while servers of that release are in the cluster.
         for (request, limit, newer) in [
             (ResourceRequest::default().with_cpu(Some(500), None), Some(500), false),
@@ -284,7 +288,7 @@ mod tests {
             (ResourceRequest::default().with_cpu(Some(500), Some(700)), Some(700), true),
         ] {
             let before = request.in_format_1();
-            assert_eq!((before.cpu_milli, before.is_newer()), (limit, newer), "{before:?}");
+            assert_eq!((before.cpu_milli, before.needs_format_2()), (limit, newer), "{before:?}");
         }
     }
 

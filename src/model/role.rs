@@ -28,7 +28,7 @@ pub fn matches(pattern: &str, name: &str) -> bool {
     rest.ends_with(last)
 }
 
-/// Whether a text from outside can be a name in a subject or a pattern.
+/// Whether an external text is valid as a name in a subject or a pattern.
 pub fn is_plain(text: &str) -> bool {
     (1..=CLAIM_BYTES_MAX).contains(&text.len()) && !text.chars().any(char::is_control)
 }
@@ -36,29 +36,29 @@ pub fn is_plain(text: &str) -> bool {
 /// A permission for some names, written as `write:job:web-*`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub struct Rule {
-    /// What may be done.
+pub struct RoleRule {
+    /// The permission.
     pub permission: Permission,
-    /// To which names; none: to all.
+    /// A pattern for the names that it applies to; none: all.
     pub names: Option<String>,
 }
 
-impl Rule {
-    /// Whether it allows something for one name, or without one for all. A pattern can stand for
-    /// the name: all that it matches are allowed then.
+impl RoleRule {
+    /// Whether it grants a permission for one name, or for all if `name` is none. If `name` is a
+    /// pattern, all names that it matches are allowed.
     pub fn allows(&self, permission: Permission, name: Option<&str>) -> bool {
         let is_named = |pattern: &String| name.is_some_and(|name| matches(pattern, name));
         self.permission == permission && self.names.as_ref().is_none_or(is_named)
     }
 }
 
-impl From<Permission> for Rule {
+impl From<Permission> for RoleRule {
     fn from(permission: Permission) -> Self {
         Self { permission, names: None }
     }
 }
 
-impl FromStr for Rule {
+impl FromStr for RoleRule {
     type Err = RoleError;
     fn from_str(text: &str) -> Result<Self, RoleError> {
         let second = text.match_indices(':').nth(1).map(|(at, _)| at);
@@ -74,17 +74,18 @@ impl FromStr for Rule {
                  pattern"
             )));
         }
-        match is_plain(names) && !names.contains(char::is_whitespace) {
-            true => Ok(Self { permission, names: Some(names.to_owned()) }),
-            false => Err(RoleError(format!(
+        if is_plain(names) && !names.contains(char::is_whitespace) {
+            Ok(Self { permission, names: Some(names.to_owned()) })
+        } else {
+            Err(RoleError(format!(
                 "{permission} has no valid pattern; use a name in which * is any text, for example \
                  {permission}:web-*"
-            ))),
+            )))
         }
     }
 }
 
-impl fmt::Display for Rule {
+impl fmt::Display for RoleRule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.permission)?;
         self.names.iter().try_for_each(|names| write!(f, ":{names}"))
@@ -94,23 +95,23 @@ impl fmt::Display for Rule {
 /// A role that an administrator has defined.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CustomRole {
-    /// Its name, which is none of the four roles.
+    /// Its name, which differs from the four built-in roles.
     pub name: RoleName,
     /// What it allows.
-    pub rules: BTreeSet<Rule>,
+    pub rules: BTreeSet<RoleRule>,
     /// When it was last written.
     pub changed_at: Timestamp,
     /// The caller that wrote it.
     pub changed_by: String,
 }
 
-/// What a role is bound to.
+/// The subject of a role binding.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub enum Subject {
-    /// A person or program that an issuer names; `*` in the name is any text.
+    /// A person or program authenticated by an issuer; `*` in the name matches any text.
     User(IssuerName, String),
-    /// All who are in a group at an issuer.
+    /// All members of a group at an issuer.
     Group(IssuerName, String),
     /// An API token.
     Token(TokenName),
@@ -119,7 +120,7 @@ pub enum Subject {
 }
 
 impl Subject {
-    /// The issuer that vouches for it.
+    /// The issuer that authenticates it.
     pub fn issuer(&self) -> Option<&IssuerName> {
         match self {
             Self::User(issuer, _) | Self::Group(issuer, _) => Some(issuer),
@@ -131,7 +132,7 @@ impl Subject {
     ///
     /// # Errors
     /// The text is not a subject.
-    pub fn seen_from(project: &ProjectName, text: &str) -> Result<Self, RoleError> {
+    pub fn parse_relative(project: &ProjectName, text: &str) -> Result<Self, RoleError> {
         let named = |rest: &str| {
             let (issuer, name) = rest.split_once('/').filter(|(_, name)| is_plain(name))?;
             Some((issuer.parse().ok()?, name.to_owned()))
@@ -140,7 +141,7 @@ impl Subject {
             "user" => named(rest).map(|(issuer, name)| Self::User(issuer, name)),
             "group" => named(rest).map(|(issuer, name)| Self::Group(issuer, name)),
             "token" => rest.parse().ok().map(Self::Token),
-            "job" => JobId::seen_from(project, rest).ok().map(Self::Job),
+            "job" => JobId::parse_relative(project, rest).ok().map(Self::Job),
             _ => None,
         });
         subject.ok_or_else(|| {
@@ -156,7 +157,7 @@ impl Subject {
 impl FromStr for Subject {
     type Err = RoleError;
     fn from_str(text: &str) -> Result<Self, RoleError> {
-        Self::seen_from(&ProjectName::default(), text)
+        Self::parse_relative(&ProjectName::default(), text)
     }
 }
 
@@ -187,11 +188,11 @@ macro_rules! as_text {
         }
     )*};
 }
-as_text!(Rule, Subject);
+as_text!(RoleRule, Subject);
 
-/// A role that a subject has.
+/// Binds a role to a subject.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Binding {
+pub struct RoleBinding {
     /// Its holder.
     pub subject: Subject,
     /// One of the four roles, or a custom one.
@@ -200,7 +201,7 @@ pub struct Binding {
     pub project: Option<ProjectName>,
 }
 
-impl fmt::Display for Binding {
+impl fmt::Display for RoleBinding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} to {}", self.role, self.subject)?;
         self.project.iter().try_for_each(|project| write!(f, " in project {project}"))
@@ -233,11 +234,11 @@ mod tests {
     #[test]
     fn rules_and_subjects_are_read_as_written() {
         for text in ["read:job", "write:job:web-*", "read:variable:db/a:b"] {
-            assert_eq!(text.parse::<Rule>().unwrap().to_string(), text);
+            assert_eq!(text.parse::<RoleRule>().unwrap().to_string(), text);
         }
-        assert_eq!("exec:job:*".parse::<Rule>(), "exec".parse());
+        assert_eq!("exec:job:*".parse::<RoleRule>(), "exec".parse());
         for bad in ["read:audit:a*", "write:job:", "write:job:a b", "fly:job"] {
-            assert!(bad.parse::<Rule>().is_err(), "{bad}");
+            assert!(bad.parse::<RoleRule>().is_err(), "{bad}");
         }
         for text in ["user:ci/repo:a/b:*", "group:sso//ops", "token:ci", "job:shop/deploy"] {
             assert_eq!(text.parse::<Subject>().unwrap().to_string(), text);
@@ -249,7 +250,7 @@ mod tests {
 
     #[test]
     fn a_pattern_allows_nothing_for_all_names() {
-        let rule: Rule = "write:job:web-*".parse().unwrap();
+        let rule: RoleRule = "write:job:web-*".parse().unwrap();
         assert!(rule.allows(rule.permission, Some("web-1")));
         assert!(!rule.allows(rule.permission, Some("db")) && !rule.allows(rule.permission, None));
         assert!(!rule.allows("read:job".parse().unwrap(), Some("web-1")));

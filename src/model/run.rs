@@ -63,7 +63,7 @@ impl RunStatus {
     }
 
     /// The state in the API.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Queued => "queued",
             Self::Running => "running",
@@ -95,7 +95,7 @@ pub enum StepStatus {
     Failed,
     /// Its condition did not hold.
     Skipped,
-    /// A step that it needs has ended otherwise than it should.
+    /// A step that it needs did not end with the required result.
     Unneeded,
     /// The run was cancelled.
     Cancelled,
@@ -111,7 +111,7 @@ impl StepStatus {
     }
 
     /// The state in the API.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Pending => "pending",
             Self::Queued => "queued",
@@ -128,7 +128,7 @@ impl StepStatus {
 
 /// One attempt at a step, as its agent sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Attempt {
+pub struct StepAttempt {
     /// The step's index.
     pub step: u16,
     /// Its name.
@@ -143,10 +143,10 @@ pub struct Attempt {
     pub number: u32,
     /// The files of earlier steps.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub files: Vec<Files>,
+    pub files: Vec<StepArtifacts>,
     /// The files of earlier steps that have failed or were cancelled, and may have kept none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub optional_files: Vec<Files>,
+    pub optional_files: Vec<StepArtifacts>,
     /// Earlier attempts, the last one first, one of which may have left a checkpoint.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub before: Vec<AllocId>,
@@ -156,48 +156,44 @@ pub struct Attempt {
     /// Files to keep for later steps, relative to the working directory.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub artifacts: Vec<String>,
-    /// Without a sign of life for longer, it is stopped.
+    /// It is stopped after this long without a heartbeat.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub heartbeat: Option<Millis>,
 }
 
-impl Attempt {
+impl StepAttempt {
     /// The step with its cell: `test.1`.
     pub fn label(&self) -> String {
-        match self.is_cell {
-            true => format!("{}.{}", self.name, self.cell),
-            false => self.name.clone(),
-        }
+        if self.is_cell { format!("{}.{}", self.name, self.cell) } else { self.name.clone() }
     }
 }
 
-/// The files that a step has kept, and where they go.
+/// The artifacts of a step, and their destination.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Files {
+pub struct StepArtifacts {
     /// The allocation that kept them.
     pub from: AllocId,
-    /// The directory in the working directory; empty: that itself.
+    /// The subdirectory of the working directory; empty: the working directory itself.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub into: String,
     /// The step that kept them; empty in format 2.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub step: String,
-    /// The steps that it needs, also through others. Only their files may be replaced by these.
+    /// The steps that it needs, transitively. Only their files may be replaced by these.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub replaces: Vec<String>,
 }
 
 /// An entry in the ledger of a run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Entry {
-    /// When.
+pub struct LedgerEntry {
     pub at: Timestamp,
     /// The step it concerns, with its cell; empty: the whole run.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub step: String,
     /// What happened, in one word.
     pub what: String,
-    /// Who or what did it; may be empty.
+    /// The actor; may be empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub by: String,
     /// Details; may be empty.

@@ -1,12 +1,9 @@
-//! Schedules: at which times something runs, in a time zone and over changes of its clocks.
+//! Schedules: the times at which a job runs, in a time zone and across daylight saving changes.
 //!
-//! The zones are those that the program brings along, so that all servers have the same.
+//! The time zone database is bundled with the binary, so that all servers use the same.
 
 mod bound;
 mod wall_clock;
-
-#[cfg(test)]
-mod tests;
 
 use std::fmt;
 use std::str::FromStr;
@@ -16,8 +13,8 @@ use croner::parser::{CronParser, Year};
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 use serde::{Deserialize, Serialize};
 
-pub use self::bound::{Bound, BoundTime};
-use self::wall_clock::Pattern;
+pub use self::bound::{BoundTime, ScheduleBound};
+use self::wall_clock::WallClockPattern;
 use super::time::{Millis, Timestamp};
 
 const HOUR: Millis = Millis::from_secs(3600);
@@ -29,16 +26,17 @@ static ZONES: LazyLock<TimeZoneDatabase> = LazyLock::new(TimeZoneDatabase::bundl
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Schedule {
     /// The times.
-    pub times: Times,
+    pub times: Recurrence,
     /// Their zone.
     #[serde(default, skip_serializing_if = "Zone::is_utc")]
     pub zone: Zone,
-    /// Each job starts up to this much later, always the same, so that not all start at once.
+    /// The maximum start delay, which is constant for each job, so that jobs don't all start at
+    /// once.
     #[serde(default)]
     pub splay: Millis,
-    /// What happens with times at which no server could start it.
+    /// The handling of missed times, at which no server could start it.
     #[serde(default)]
-    pub missed: Missed,
+    pub missed: MissedRunPolicy,
     /// A pattern has no time before this one. A period has its own `from`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<Timestamp>,
@@ -50,12 +48,12 @@ pub struct Schedule {
 /// The times of a schedule.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Times {
+pub enum Recurrence {
     /// A pattern of cron.
     Cron(Cron),
-    /// Again and again after the same time.
+    /// At a fixed interval.
     Every {
-        /// That time.
+        /// The interval.
         period: Millis,
         /// The first time; 0: midnight in the zone.
         from: Timestamp,
@@ -72,20 +70,20 @@ pub struct Cron(String);
 #[serde(try_from = "String", into = "String")]
 pub struct Zone(String);
 
-/// What happens with times at which no server could start a run.
+/// The handling of missed times, at which no server could start a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(rename_all = "lowercase")]
-pub enum Missed {
+pub enum MissedRunPolicy {
     /// One run makes up for all of them.
     #[default]
     One,
-    /// They are left out.
+    /// They are skipped.
     None,
     /// Each has its run.
     All,
 }
 
-/// A text that is no pattern or zone.
+/// A text that is not a valid pattern or zone.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct ScheduleError(String);
@@ -211,7 +209,7 @@ impl fmt::Display for Zone {
 
 impl Schedule {
     /// A schedule in UTC without bounds, with all defaults.
-    pub fn new(times: Times) -> Self {
+    pub fn new(times: Recurrence) -> Self {
         let (zone, splay, missed) = Default::default();
         Self { times, zone, splay, missed, from: None, until: None }
     }
@@ -224,13 +222,13 @@ impl Schedule {
     /// The times after `after`, in order. `wall_clock` has the rules for changes of the clocks.
     pub fn times_after(&self, after: Timestamp) -> impl Iterator<Item = Timestamp> {
         let zone = self.zone.zone();
-        let pattern = Pattern::of(self, &zone);
+        let pattern = WallClockPattern::of(self, &zone);
         let next = move |after: Timestamp| {
             let start = (after + Millis(1)).max(self.from.unwrap_or_default());
             let at = match (&self.times, &pattern) {
-                (Times::Every { from, .. }, _) if start <= *from => *from,
+                (Recurrence::Every { from, .. }, _) if start <= *from => *from,
                 (_, Some(pattern)) => pattern.first(&zone, start)?,
-                (Times::Every { period, from }, None) if period.0 > 0 => {
+                (Recurrence::Every { period, from }, None) if period.0 > 0 => {
                     *from + Millis(start.since(*from).0.div_ceil(period.0).checked_mul(period.0)?)
                 }
                 (_, None) => return None,
@@ -247,17 +245,17 @@ impl Schedule {
     /// Its `from`, of either kind of times.
     pub fn start(&self) -> Option<Timestamp> {
         match self.times {
-            Times::Cron(_) => self.from,
-            Times::Every { from, .. } => (from.0 > 0).then_some(from),
+            Recurrence::Cron(_) => self.from,
+            Recurrence::Every { from, .. } => (from.0 > 0).then_some(from),
         }
     }
 
     /// Whether its times are those of the clocks in its zone, rather than elapsed time.
     pub fn follows_wall_clock(&self) -> bool {
         match self.times {
-            Times::Cron(_) => true,
-            Times::Every { period: Millis(0), .. } => false,
-            Times::Every { period, from } => {
+            Recurrence::Cron(_) => true,
+            Recurrence::Every { period: Millis(0), .. } => false,
+            Recurrence::Every { period, from } => {
                 period.0.is_multiple_of(DAY.0)
                     || (DAY.0.is_multiple_of(period.0) && (period > HOUR || from.0 == 0))
             }
@@ -273,15 +271,16 @@ impl Schedule {
     pub fn describe(&self) -> String {
         let zone = &self.zone;
         let mut text = match &self.times {
-            Times::Cron(cron) => cron.to_string(),
-            Times::Every { period, .. } => format!("every {period}"),
+            Recurrence::Cron(cron) => cron.to_string(),
+            Recurrence::Every { period, .. } => format!("every {period}"),
         };
-        for (word, bound, at) in
-            [("from", Bound::From, self.start()), ("until", Bound::Until, self.until)]
-        {
+        for (word, bound, at) in [
+            ("from", ScheduleBound::From, self.start()),
+            ("until", ScheduleBound::Until, self.until),
+        ] {
             text.extend(at.map(|at| format!(" {word} {}", bound.write(at, zone))));
         }
-        if matches!(self.times, Times::Cron(_)) || (!zone.is_utc() && self.uses_zone()) {
+        if matches!(self.times, Recurrence::Cron(_)) || (!zone.is_utc() && self.uses_zone()) {
             text.push_str(&format!(" ({zone})"));
         }
         text

@@ -1,7 +1,9 @@
-//! Secrets: their names, their sealed versions, and how tasks take them. No type here has a value in
-//! clear text.
+//! Secrets: their names, their sealed versions, and how tasks use them. No type here holds a value
+//! in clear text.
+//!
+//! A job names a secret, not a version: a rollback must not bring back a leaked password.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -40,7 +42,7 @@ impl SecretName {
         &self.0
     }
 
-    /// A name before all others.
+    /// A name that sorts before all others.
     pub fn first() -> Self {
         Self("0".into())
     }
@@ -103,18 +105,20 @@ pub struct SecretId {
 impl SecretId {
     /// The command that gives it a value.
     pub fn put_command(&self) -> String {
-        match self.project == ProjectName::default() {
-            true => format!("orch secret put {} FILE", self.name),
-            false => format!("orch secret put {} FILE --project {}", self.name, self.project),
+        if self.project == ProjectName::default() {
+            format!("orch secret put {} FILE", self.name)
+        } else {
+            format!("orch secret put {} FILE --project {}", self.name, self.project)
         }
     }
 }
 
 impl fmt::Display for SecretId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.project == ProjectName::default() {
-            true => write!(f, "{}", self.name),
-            false => write!(f, "{}/{}", self.project, self.name),
+        if self.project == ProjectName::default() {
+            write!(f, "{}", self.name)
+        } else {
+            write!(f, "{}/{}", self.project, self.name)
         }
     }
 }
@@ -143,7 +147,7 @@ impl SecretVersion {
     }
 }
 
-/// A secret that a task takes.
+/// A task's reference to a secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SecretUse {
     /// Its name in the job's project.
@@ -160,9 +164,9 @@ pub struct SecretFile {
     pub secret: SecretUse,
     /// The permissions.
     pub mode: u32,
-    /// The number of its user.
+    /// The owner's user ID.
     pub uid: u32,
-    /// The number of its group.
+    /// The owner's group ID.
     pub gid: u32,
 }
 
@@ -188,6 +192,9 @@ pub struct TaskSecrets {
     /// For the registry of its image.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub registry: Option<RegistrySecret>,
+    /// For the files that it fetches.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub fetch: BTreeSet<SecretName>,
     /// Whether it gets a token with its job's identity.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub identity: bool,
@@ -204,12 +211,13 @@ impl TaskSecrets {
         self.files.values().map(|file| &file.secret).chain(self.environment.values())
     }
 
-    /// The names of all secrets; one that is used twice is named twice.
+    /// The names of all secrets, with duplicates.
     pub fn names(&self) -> impl Iterator<Item = &SecretName> {
-        self.uses().map(|one| &one.name).chain(self.registry.iter().map(|one| &one.name))
+        let registry = self.registry.iter().map(|one| &one.name);
+        self.uses().map(|one| &one.name).chain(registry).chain(&self.fetch)
     }
 
-    /// Whether a file is written again while the task runs.
+    /// Whether a file is rewritten while the task runs.
     pub fn has_signals(&self) -> bool {
         self.uses().any(|one| matches!(one.on_change, OnChange::Signal(_)))
     }

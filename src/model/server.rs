@@ -17,7 +17,7 @@ pub struct Server {
     pub api_addr: String,
 }
 
-/// How much a server's API accepts; 0 is no limit.
+/// The rate limits of a server's API; 0 is no limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct RateLimits {
     /// Requests a second of one token, user or job.

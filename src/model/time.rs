@@ -33,7 +33,7 @@ impl Timestamp {
 
     /// Shifts the timestamp after the clock was changed by this number of milliseconds. 0 means
     /// "none", and stays.
-    pub fn moved(self, by: i64) -> Timestamp {
+    pub fn shifted(self, by: i64) -> Timestamp {
         match self.0 {
             0 => self,
             at => Timestamp(at.saturating_add_signed(by).max(1)),
@@ -73,8 +73,8 @@ impl Millis {
     }
 }
 
-/// A difference between two clocks, for example `40d ahead of` or `1h5m behind`. Rounded to minutes,
-/// so that it does not change with every look.
+/// A difference between two clocks, for example `40d ahead of` or `1h5m behind`. Rounded to
+/// minutes, so that it is stable between reads.
 pub fn ahead_or_behind(millis: i64) -> String {
     let rounded = Millis(millis.unsigned_abs().saturating_add(30_000) / 60_000 * 60_000);
     format!("{rounded} {}", if millis < 0 { "behind" } else { "ahead of" })
@@ -121,6 +121,16 @@ impl FromStr for Millis {
             rest = tail;
         }
         Ok(Self(total))
+    }
+}
+
+impl Timestamp {
+    /// In RFC 3339, in UTC and with milliseconds.
+    pub fn to_rfc3339(self) -> String {
+        let millis = i64::try_from(self.0).unwrap_or(i64::MAX);
+        // The year 9999 is the last that RFC 3339 can write.
+        let at = jiff::Timestamp::from_millisecond(millis).unwrap_or(jiff::Timestamp::MAX);
+        format!("{at:.3}")
     }
 }
 

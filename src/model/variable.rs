@@ -28,7 +28,7 @@ impl VariablePath {
         &self.0
     }
 
-    /// What is between its slashes.
+    /// The segments between its slashes.
     pub fn parts(&self) -> impl Iterator<Item = &str> {
         self.0.split('/')
     }
@@ -58,22 +58,22 @@ impl VariablePath {
         parts[..parts.iter().take_while(fits).count()].join("/").try_into().ok()
     }
 
-    /// Where a layer has its JSON Schema.
+    /// The path of a layer's JSON Schema.
     pub fn schema() -> Self {
         Self("orch/schema".into())
     }
 
-    /// Where the cluster has its prices.
+    /// The path of the cluster's prices.
     pub fn prices() -> Self {
         Self("orch/prices".into())
     }
 
-    /// Whether it is for orch itself, and no part of what jobs get.
-    pub fn is_own(&self) -> bool {
+    /// Whether it is reserved for orch itself, and not part of the configuration of jobs.
+    pub fn is_reserved(&self) -> bool {
         self.parts().next() == Some("orch")
     }
 
-    /// A path before all others.
+    /// A path that sorts before all others.
     pub fn first() -> Self {
         Self("-".into())
     }
@@ -117,7 +117,7 @@ impl std::fmt::Display for VariablePath {
     }
 }
 
-/// Whose a variable is. A job inherits from its project, and that from the cluster.
+/// The scope of a variable. A job inherits from its project, and that from the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Layer {
@@ -147,7 +147,7 @@ impl Layer {
     }
 
     /// Its kind in the API.
-    pub fn word(&self) -> &'static str {
+    pub fn as_str(&self) -> &'static str {
         match self {
             Self::Cluster => "cluster",
             Self::Project(_) => "project",
@@ -191,7 +191,7 @@ pub struct Variable {
     /// The number of revisions before this one.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub changes: u64,
-    /// The last of them, oldest first, each without its own.
+    /// The most recent earlier revisions, oldest first, each without its own history.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub earlier: Vec<Arc<Variable>>,
 }

@@ -17,18 +17,18 @@ const MAP: u64 = 600;
 
 /// Adds up work, and compares it with a maximum.
 #[derive(Debug)]
-pub struct Meter {
+pub struct WorkMeter {
     used: Cell<u64>,
     max: u64,
 }
 
-impl Meter {
-    /// One that is exceeded above `max`.
+impl WorkMeter {
+    /// A meter that is exceeded above `max`.
     pub fn new(max: u64) -> Self {
         Self { used: Cell::new(0), max }
     }
 
-    /// One that only counts.
+    /// A meter without a maximum.
     pub fn unlimited() -> Self {
         Self::new(u64::MAX)
     }
@@ -56,18 +56,18 @@ impl Meter {
 
 /// The work of copying a value. It does not depend on an encoding, or on what is shared in memory.
 pub fn of<T: Serialize + ?Sized>(value: &T) -> u64 {
-    let mut counter = Counter(0);
+    let mut counter = SizeCounter(0);
     // Counting can't fail.
     let _ = value.serialize(&mut counter);
     counter.0
 }
 
-struct Counter(u64);
+struct SizeCounter(u64);
 
-type Counted = Result<(), fmt::Error>;
+type CountResult = Result<(), fmt::Error>;
 
-impl Counter {
-    fn add(&mut self, work: u64) -> Counted {
+impl SizeCounter {
+    fn add(&mut self, work: u64) -> CountResult {
         self.0 += work;
         Ok(())
     }
@@ -75,7 +75,7 @@ impl Counter {
 
 macro_rules! scalars {
     ($($name:ident($($argument:ty),*);)*) => {$(
-        fn $name(self, $(_: $argument),*) -> Counted {
+        fn $name(self, $(_: $argument),*) -> CountResult {
             self.add(VALUE)
         }
     )*};
@@ -83,7 +83,7 @@ macro_rules! scalars {
 
 macro_rules! wrappers {
     ($($name:ident($($argument:ty),*);)*) => {$(
-        fn $name<T: Serialize + ?Sized>(self, $(_: $argument,)* value: &T) -> Counted {
+        fn $name<T: Serialize + ?Sized>(self, $(_: $argument,)* value: &T) -> CountResult {
             value.serialize(self)
         }
     )*};
@@ -97,7 +97,7 @@ macro_rules! collections {
     )*};
 }
 
-impl ser::Serializer for &mut Counter {
+impl ser::Serializer for &mut SizeCounter {
     type Ok = ();
     type Error = fmt::Error;
     type SerializeSeq = Self;
@@ -131,11 +131,11 @@ impl ser::Serializer for &mut Counter {
         serialize_struct_variant(&'static str, u32, &'static str, usize);
     }
 
-    fn serialize_str(self, text: &str) -> Counted {
+    fn serialize_str(self, text: &str) -> CountResult {
         self.serialize_bytes(text.as_bytes())
     }
 
-    fn serialize_bytes(self, bytes: &[u8]) -> Counted {
+    fn serialize_bytes(self, bytes: &[u8]) -> CountResult {
         self.add(VALUE + bytes.len() as u64)
     }
 
@@ -146,15 +146,15 @@ impl ser::Serializer for &mut Counter {
 
 macro_rules! members {
     ($($kind:ident: $($name:ident($($argument:ty)?)),+;)*) => {$(
-        impl ser::$kind for &mut Counter {
+        impl ser::$kind for &mut SizeCounter {
             type Ok = ();
             type Error = fmt::Error;
 
-            $(fn $name<T: Serialize + ?Sized>(&mut self, $(_: $argument,)? value: &T) -> Counted {
+            $(fn $name<T: Serialize + ?Sized>(&mut self, $(_: $argument,)? value: &T) -> CountResult {
                 value.serialize(&mut **self)
             })+
 
-            fn end(self) -> Counted {
+            fn end(self) -> CountResult {
                 Ok(())
             }
         }

@@ -1,13 +1,10 @@
-//! Workflows: steps that need each other, what starts them, and what people and programs decide on the
-//! way. `run` has one execution.
+//! Workflows: steps with dependencies, their triggers, and gates for approvals and signals. `run`
+//! describes one execution.
 
 mod fill;
 mod order;
 mod trigger;
 mod warnings;
-
-#[cfg(test)]
-mod tests;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -15,8 +12,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::order::Order;
-pub use self::trigger::{JobEvent, On, Overlap, Trigger};
+pub use self::order::StepAncestors;
+pub use self::trigger::{JobEvent, OverlapPolicy, Trigger, TriggerEvent};
 use super::expression::{Expression, ExpressionError, Value, text};
 use super::job::JobSpec;
 use super::name::{JobId, JobName, TokenName};
@@ -25,14 +22,14 @@ use super::secret::SecretName;
 use super::time::Millis;
 use crate::limits::CLEANUP_MS_DEFAULT;
 
-/// What a job of type `workflow` does.
+/// The definition of a job of type `workflow`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(default)]
 pub struct Workflow {
-    /// What a run is given, by name.
+    /// The inputs of a run, by name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub inputs: BTreeMap<String, Input>,
-    /// What starts runs, beside people.
+    pub inputs: BTreeMap<String, WorkflowInput>,
+    /// The triggers that start runs automatically.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub triggers: Vec<Trigger>,
     /// The steps, in the file's order.
@@ -43,9 +40,9 @@ pub struct Workflow {
     /// The time for cleanup steps after a timeout or a cancel.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cleanup_timeout: Option<Millis>,
-    /// Who is told of a failed run.
+    /// The webhook that is notified of a failed run.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub on_failure: Option<Notice>,
+    pub on_failure: Option<WebhookTarget>,
     /// It is written as a plain batch job with a trigger.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub plain: bool,
@@ -53,11 +50,11 @@ pub struct Workflow {
 
 /// An input of a run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Input {
+pub struct WorkflowInput {
     /// Its type.
     #[serde(default)]
     pub kind: ValueKind,
-    /// What it is without a value; none: it is required.
+    /// The default value; none: it is required.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default: Option<Value>,
     /// The only values that it may have.
@@ -65,11 +62,11 @@ pub struct Input {
     pub choices: Vec<Value>,
 }
 
-impl Input {
-    /// A value as this input has it.
+impl WorkflowInput {
+    /// Converts a value to this input's type.
     ///
     /// # Errors
-    /// It has another type, or is none of the choices.
+    /// It has another type, or is not one of the choices.
     pub fn check(&self, value: Value) -> Result<Value, String> {
         let value = self.kind.check(value)?;
         if !self.choices.is_empty() && !self.choices.contains(&value) {
@@ -96,25 +93,25 @@ pub enum ValueKind {
 }
 
 impl ValueKind {
-    /// All, with their words.
-    pub const WORDS: [(&str, Self); 4] = [
+    /// All values, with their names.
+    pub const NAMES: [(&str, Self); 4] = [
         ("string", Self::String),
         ("number", Self::Number),
         ("boolean", Self::Boolean),
         ("json", Self::Json),
     ];
 
-    /// The word in job files.
-    pub fn word(self) -> &'static str {
-        Self::WORDS.iter().find(|(_, kind)| *kind == self).map_or("", |(word, _)| word)
+    /// The name in job files.
+    pub fn as_str(self) -> &'static str {
+        Self::NAMES.iter().find(|(_, kind)| *kind == self).map_or("", |(word, _)| word)
     }
 
-    /// Reads a text as a value of this type.
+    /// Parses a text as a value of this type.
     ///
     /// # Errors
-    /// It is none; the text is a clause after its name.
+    /// It is not valid; the message is a clause that follows the value's name.
     pub fn read(self, text: &str) -> Result<Value, String> {
-        let wrong = || format!("{text:?} is not a valid {}", self.word());
+        let wrong = || format!("{text:?} is not a valid {}", self.as_str());
         match self {
             Self::String => Ok(Value::Text(text.to_owned())),
             Self::Boolean => text.trim().parse().map(Value::Bool).map_err(|_| wrong()),
@@ -125,10 +122,10 @@ impl ValueKind {
         }
     }
 
-    /// Makes a value one of this type, if it is not yet.
+    /// Converts a value to this type.
     ///
     /// # Errors
-    /// It can't be.
+    /// It can't be converted.
     pub fn check(self, value: Value) -> Result<Value, String> {
         match (self, value) {
             (Self::Json, value) => Ok(value),
@@ -139,14 +136,14 @@ impl ValueKind {
             (Self::Boolean, value @ Value::Bool(_)) => Ok(value),
             (Self::Number, value @ (Value::Int(_) | Value::Double(_))) => Ok(value),
             (Self::Number | Self::Boolean, Value::Text(text)) => self.read(&text),
-            (_, value) => Err(format!("is {}, and not a valid {}", value.kind(), self.word())),
+            (_, value) => Err(format!("is {}, and not a valid {}", value.kind(), self.as_str())),
         }
     }
 }
 
-/// A message to a program outside.
+/// A webhook that receives notifications.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Notice {
+pub struct WebhookTarget {
     /// The address that gets a POST request; never shown again. Empty with `secret`.
     pub webhook: String,
     /// The secret that has the address.
@@ -157,8 +154,8 @@ pub struct Notice {
     pub local: bool,
 }
 
-impl Notice {
-    /// What stands for the address wherever a job is shown.
+impl WebhookTarget {
+    /// The placeholder for the address wherever a job is shown.
     pub const HIDDEN: &str = "(hidden)";
 
     /// Whether a text can be the address of a webhook.
@@ -169,8 +166,8 @@ impl Notice {
             && text.chars().all(|c| c.is_ascii_graphic())
     }
 
-    /// Whether it asks for a server's loopback interface, by `local` or by its address. Other ways
-    /// to write such an address are refused when it is called.
+    /// Whether it targets a server's loopback interface, by `local` or by its address. Other
+    /// spellings of such an address are refused when it is called.
     pub fn is_local(&self) -> bool {
         let authority = self.webhook.split(['/', '?', '#']).nth(2).unwrap_or_default();
         let host = authority.rsplit('@').next().unwrap_or_default();
@@ -186,7 +183,7 @@ impl Notice {
     }
 }
 
-impl std::fmt::Debug for Notice {
+impl std::fmt::Debug for WebhookTarget {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Notice").field("secret", &self.secret).finish_non_exhaustive()
     }
@@ -199,42 +196,41 @@ pub struct Step {
     pub name: String,
     /// The steps that end before it begins, by index.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub needs: Vec<Need>,
+    pub needs: Vec<StepDependency>,
     /// A condition; the step is skipped if it does not hold.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub when: Option<String>,
     /// One cell for each combination of these values.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub matrix: BTreeMap<String, Axis>,
-    /// So many cells run at the same time; none: all.
+    pub matrix: BTreeMap<String, MatrixAxis>,
+    /// The maximum number of cells that run at the same time; none: all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_parallel: Option<u32>,
-    /// What happens after a failure.
+    /// The retry policy.
     #[serde(default)]
-    pub retry: Retry,
+    pub retry: StepRetry,
     /// An attempt that takes longer has failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout: Option<Millis>,
-    /// Steps of the project with the same group share its places.
+    /// Steps of the project in the same group share its concurrency limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub concurrency: Option<Concurrency>,
     /// What it does.
-    pub action: Action,
+    pub action: StepAction,
 }
 
 impl Step {
     /// Whether it is an approval that its own condition can skip.
     pub fn is_optional_approval(&self) -> bool {
-        let is_approval = |gate: &Gate| matches!(gate.awaits, Awaits::Approve { .. });
-        self.when.is_some() && matches!(&self.action, Action::Gate(gate) if is_approval(gate))
+        let is_approval = |gate: &Gate| matches!(gate.awaits, GateCondition::Approve { .. });
+        self.when.is_some() && matches!(&self.action, StepAction::Gate(gate) if is_approval(gate))
     }
 
     /// Whether it has expressions where format 2 fills in none.
     fn has_newer_expressions(&self) -> bool {
-        let has_any =
-            |axis: &Axis| matches!(axis, Axis::Values(all) if all.iter().any(text::any_expression));
+        let has_any = |axis: &MatrixAxis| matches!(axis, MatrixAxis::Values(all) if all.iter().any(text::any_expression));
         self.matrix.values().any(has_any)
-            || matches!(&self.action, Action::Task(task)
+            || matches!(&self.action, StepAction::Task(task)
                 if task.has_expression_in_dir() || task.artifacts.iter().any(|path| text::has_expression(path)))
     }
 
@@ -251,8 +247,8 @@ impl Step {
         self.when.iter().for_each(|when| add("when", when));
         for axis in self.matrix.values() {
             match axis {
-                Axis::Expression(text) => add("matrix", text),
-                Axis::Values(values) => {
+                MatrixAxis::Expression(text) => add("matrix", text),
+                MatrixAxis::Values(values) => {
                     values
                         .iter()
                         .for_each(|value| value.each_text(&mut |text| add("matrix", text)));
@@ -261,7 +257,7 @@ impl Step {
         }
         self.concurrency.iter().for_each(|group| add("concurrency", &group.group));
         match &self.action {
-            Action::Task(task) => {
+            StepAction::Task(task) => {
                 task.run.iter().for_each(|run| add("run", run));
                 task.artifacts.iter().for_each(|path| add("artifacts", path));
                 for one in &task.spec.tasks {
@@ -272,34 +268,36 @@ impl Step {
                     });
                 }
             }
-            Action::Job(job) => {
+            StepAction::Job(job) => {
                 job.set.values().for_each(|value| value.each_text(&mut |text| add("set", text)));
             }
-            Action::Gate(Gate { awaits: Awaits::Check { until, .. }, .. }) => add("until", until),
-            Action::Gate(_) => {}
+            StepAction::Gate(Gate { awaits: GateCondition::Check { until, .. }, .. }) => {
+                add("until", until)
+            }
+            StepAction::Gate(_) => {}
         }
         found
     }
 }
 
-/// A step that another one needs.
+/// A dependency on another step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Need {
+pub struct StepDependency {
     /// Its index.
     pub step: u16,
     /// How it has to end.
     #[serde(default)]
-    pub until: Until,
-    /// The job file says `succeeded` of an [optional approval](Step::is_optional_approval), and so
-    /// accepts that it is skipped.
+    pub until: RequiredOutcome,
+    /// The job file requires `succeeded` of an [optional approval](Step::is_optional_approval), and
+    /// so accepts that it is skipped.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub accepts_skip: bool,
 }
 
-/// How a step has to end for those that need it.
+/// The result that a step must have for its dependents to run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(rename_all = "lowercase")]
-pub enum Until {
+pub enum RequiredOutcome {
     /// It has succeeded, or its own condition did not hold.
     #[default]
     Succeeded,
@@ -311,35 +309,35 @@ pub enum Until {
     Passed,
 }
 
-impl Until {
-    /// All, with their words.
-    pub const WORDS: [(&str, Self); 4] = [
+impl RequiredOutcome {
+    /// All values, with their names.
+    pub const NAMES: [(&str, Self); 4] = [
         ("succeeded", Self::Succeeded),
         ("passed", Self::Passed),
         ("failed", Self::Failed),
         ("ended", Self::Ended),
     ];
 
-    /// The word in job files.
-    pub fn word(self) -> &'static str {
-        Self::WORDS.iter().find(|(_, until)| *until == self).map_or("", |(word, _)| word)
+    /// The name in job files.
+    pub fn as_str(self) -> &'static str {
+        Self::NAMES.iter().find(|(_, until)| *until == self).map_or("", |(word, _)| word)
     }
 }
 
 /// The values of one dimension of a matrix.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
-pub enum Axis {
-    /// Known ones.
+pub enum MatrixAxis {
+    /// Literal values.
     Values(Vec<Value>),
-    /// An expression whose value is a list, or a number: as many cells, from 0.
+    /// An expression whose value is a list, or a number of cells, which are numbered from 0.
     Expression(String),
 }
 
 /// How often a failed step is tried again.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Retry {
+pub struct StepRetry {
     /// Attempts after the first.
     pub attempts: u32,
     /// The delay before the first of them; doubles each time.
@@ -348,10 +346,10 @@ pub struct Retry {
     pub delay_max: Millis,
     /// Only after these failures; empty: after all.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub on: Vec<Failure>,
+    pub on: Vec<StepFailure>,
 }
 
-impl Default for Retry {
+impl Default for StepRetry {
     fn default() -> Self {
         let (delay_min, delay_max) = (Millis::from_secs(1), Millis::from_secs(300));
         Self { attempts: 0, delay_min, delay_max, on: Vec::new() }
@@ -361,24 +359,24 @@ impl Default for Retry {
 /// Why an attempt of a step failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Failure {
+pub enum StepFailure {
     /// Its program exited with another code than 0.
     Exit,
     /// It ran out of memory.
     Oom,
     /// It took too long.
     Timeout,
-    /// It gave no sign of life.
+    /// Its heartbeat timed out.
     Stall,
     /// It could not be started, for example without its image.
     Start,
-    /// Its node was lost, drained, or needed for something more important: costs no attempt.
+    /// Its node was lost or drained, or it was preempted: does not count as an attempt.
     Lost,
 }
 
-impl Failure {
-    /// Those that a job file can name.
-    pub const WORDS: [(&str, Self); 5] = [
+impl StepFailure {
+    /// The values that a job file can name.
+    pub const NAMES: [(&str, Self); 5] = [
         ("exit", Self::Exit),
         ("oom", Self::Oom),
         ("timeout", Self::Timeout),
@@ -386,13 +384,13 @@ impl Failure {
         ("start", Self::Start),
     ];
 
-    /// The word in job files.
-    pub fn word(self) -> &'static str {
-        Self::WORDS.iter().find(|(_, failure)| *failure == self).map_or("lost", |(word, _)| word)
+    /// The name in job files.
+    pub fn as_str(self) -> &'static str {
+        Self::NAMES.iter().find(|(_, failure)| *failure == self).map_or("lost", |(word, _)| word)
     }
 }
 
-/// A group of steps that don't all run at once.
+/// A group of steps with a concurrency limit.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Concurrency {
     /// Its name; may have expressions.
@@ -404,7 +402,7 @@ pub struct Concurrency {
 /// What a step does.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Action {
+pub enum StepAction {
     /// Runs tasks on a node.
     Task(Box<TaskStep>),
     /// Starts another job, and waits for it.
@@ -424,10 +422,10 @@ pub struct TaskStep {
     /// What it writes to `$ORCH_OUTPUT`, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub outputs: BTreeMap<String, ValueKind>,
-    /// Files that steps find that need it; relative to the working directory.
+    /// Files that are passed to dependent steps; relative to the working directory.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub artifacts: Vec<String>,
-    /// An attempt without a sign of life for longer has failed.
+    /// An attempt fails after this long without a heartbeat.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub heartbeat: Option<Millis>,
 }
@@ -437,13 +435,14 @@ pub struct TaskStep {
 pub struct JobStep {
     /// The job.
     pub job: JobName,
-    /// What is changed before; texts may have expressions. Inputs, if it is a workflow.
+    /// Changes that are applied to the job first; texts may have expressions. Inputs, if it is a
+    /// workflow.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub set: BTreeMap<String, Value>,
 }
 
 impl JobStep {
-    /// What a step can set of a job that is no workflow.
+    /// The keys that a step can set on a job that is not a workflow.
     pub const KEYS: [&str; 4] = ["image", "command", "replicas", "environment"];
 
     /// The whole ID of the job.
@@ -456,35 +455,35 @@ impl JobStep {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Gate {
     /// What it waits for.
-    pub awaits: Awaits,
+    pub awaits: GateCondition,
     /// The longest time.
     pub timeout: Millis,
-    /// What happens then.
+    /// The action after the timeout.
     #[serde(default)]
-    pub otherwise: Otherwise,
+    pub otherwise: TimeoutAction,
 }
 
 impl Gate {
-    /// How long a gate waits if it does not say.
+    /// The timeout of a gate that sets none.
     pub const TIMEOUT_DEFAULT: Millis = Millis::from_secs(24 * 60 * 60);
 }
 
-/// What a gate waits for.
+/// The condition that a gate waits for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Awaits {
-    /// A person says yes.
+pub enum GateCondition {
+    /// Approval by a person.
     Approve {
-        /// Roles or names of tokens of which one is needed; empty: all who may control the job.
+        /// The roles or token names that may approve; empty: all that may control the job.
         #[serde(default)]
         from: Vec<TokenName>,
-        /// What the answer has beside yes, for later steps.
+        /// Values that come with the approval, for later steps.
         #[serde(default)]
         answers: BTreeMap<String, ValueKind>,
     },
-    /// A program says that something has happened.
+    /// A signal from a program.
     Signal {
-        /// What it says beside, for later steps.
+        /// Values that come with the signal, for later steps.
         #[serde(default)]
         answers: BTreeMap<String, ValueKind>,
     },
@@ -496,14 +495,14 @@ pub enum Awaits {
         until: String,
         /// The step, by index.
         redo: u16,
-        /// The pause before it.
+        /// The delay before each repetition.
         every: Millis,
     },
 }
 
-impl Awaits {
-    /// The word in job files.
-    pub fn word(&self) -> &'static str {
+impl GateCondition {
+    /// The name in job files.
+    pub fn as_str(&self) -> &'static str {
         match self {
             Self::Approve { .. } => "approve",
             Self::Signal { .. } => "signal",
@@ -512,7 +511,7 @@ impl Awaits {
         }
     }
 
-    /// What an answer can have.
+    /// The values that an approval or signal can carry.
     pub fn answers(&self) -> Option<&BTreeMap<String, ValueKind>> {
         match self {
             Self::Approve { answers, .. } | Self::Signal { answers } => Some(answers),
@@ -524,24 +523,24 @@ impl Awaits {
 /// What happens to a gate after its timeout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(rename_all = "lowercase")]
-pub enum Otherwise {
+pub enum TimeoutAction {
     /// It has failed.
     #[default]
     Fail,
     /// Steps that need it are skipped, and the run can still succeed.
     Skip,
-    /// The run goes on.
+    /// The run continues.
     Continue,
 }
 
-impl Otherwise {
-    /// All, with their words.
-    pub const WORDS: [(&str, Self); 3] =
+impl TimeoutAction {
+    /// All values, with their names.
+    pub const NAMES: [(&str, Self); 3] =
         [("fail", Self::Fail), ("skip", Self::Skip), ("continue", Self::Continue)];
 
-    /// The word in job files.
-    pub fn word(self) -> &'static str {
-        Self::WORDS.iter().find(|(_, other)| *other == self).map_or("", |(word, _)| word)
+    /// The name in job files.
+    pub fn as_str(self) -> &'static str {
+        Self::NAMES.iter().find(|(_, other)| *other == self).map_or("", |(word, _)| word)
     }
 }
 
@@ -551,7 +550,7 @@ impl Workflow {
         let mut needs = self.steps.iter().flat_map(|step| &step.needs);
         self.cleanup_timeout.is_some()
             || self.steps.iter().any(Step::has_newer_expressions)
-            || needs.any(|need| need.until == Until::Passed || need.accepts_skip)
+            || needs.any(|need| need.until == RequiredOutcome::Passed || need.accepts_skip)
             || self.schedules().any(|(.., schedule)| schedule.needs_format_3())
     }
 
@@ -568,7 +567,7 @@ impl Workflow {
 
     /// The trigger through which programs start it.
     pub fn webhook(&self) -> Option<&Trigger> {
-        self.triggers.iter().find(|trigger| trigger.on == On::Webhook)
+        self.triggers.iter().find(|trigger| trigger.on == TriggerEvent::Webhook)
     }
 
     /// A step by its name.
@@ -577,23 +576,23 @@ impl Workflow {
         found.and_then(|(index, step)| Some((u16::try_from(index).ok()?, step)))
     }
 
-    /// The steps that have to end before this one, also through others.
+    /// The steps that this one needs, transitively.
     pub fn before(&self, step: u16) -> Vec<bool> {
         let mut before = vec![false; self.steps.len()];
-        let mut look: Vec<u16> = vec![step];
-        while let Some(next) = look.pop() {
+        let mut pending: Vec<u16> = vec![step];
+        while let Some(next) = pending.pop() {
             for need in self.steps.get(usize::from(next)).into_iter().flat_map(|step| &step.needs) {
                 if let Some(known) = before.get_mut(usize::from(need.step))
                     && !std::mem::replace(known, true)
                 {
-                    look.push(need.step);
+                    pending.push(need.step);
                 }
             }
         }
         before
     }
 
-    /// These steps, and all that need one of them, also through others.
+    /// These steps and their transitive dependents.
     pub fn with_dependents(&self, first: &[u16]) -> Vec<bool> {
         let mut needed_by = vec![Vec::new(); self.steps.len()];
         for (step, index) in self.steps.iter().zip(0..) {
@@ -610,18 +609,18 @@ impl Workflow {
         found
     }
 
-    /// What its steps run.
+    /// The job specifications of its steps.
     pub fn tasks(&self) -> impl Iterator<Item = &Arc<JobSpec>> {
         self.steps.iter().filter_map(|step| match &step.action {
-            Action::Task(task) => Some(&task.spec),
-            Action::Job(_) | Action::Gate(_) => None,
+            StepAction::Task(task) => Some(&task.spec),
+            StepAction::Job(_) | StepAction::Gate(_) => None,
         })
     }
 
     /// The schedules among its triggers, with their index.
     pub fn schedules(&self) -> impl Iterator<Item = (u16, &Trigger, &Schedule)> {
         self.triggers.iter().zip(0..).filter_map(|(trigger, index)| match &trigger.on {
-            On::Schedule(schedule) => Some((index, trigger, schedule)),
+            TriggerEvent::Schedule(schedule) => Some((index, trigger, schedule)),
             _ => None,
         })
     }
@@ -629,7 +628,7 @@ impl Workflow {
     /// Whether a step starts this job.
     pub fn starts(&self, name: &JobName) -> bool {
         let mut jobs = self.steps.iter().filter_map(|step| match &step.action {
-            Action::Job(of_step) => Some(&of_step.job),
+            StepAction::Job(of_step) => Some(&of_step.job),
             _ => None,
         });
         jobs.any(|job| job == name)
@@ -638,7 +637,7 @@ impl Workflow {
     /// Values for the inputs of a run.
     ///
     /// # Errors
-    /// What is wrong with the given ones.
+    /// The given values are not valid.
     pub fn fill_inputs(
         &self,
         mut given: BTreeMap<String, Value>,

@@ -29,10 +29,10 @@ pub struct TokenRow {
     pub created_at: Time,
     /// The token that created it.
     pub created_by: String,
-    /// When it ends; absent: never.
+    /// When it expires; absent: never.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<Time>,
-    /// Whether it has ended.
+    /// Whether it has expired.
     pub expired: bool,
     /// Of a login: its user, for example `user:sso/ann`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -64,7 +64,7 @@ pub struct TokenRequest {
     /// Permissions beside those of the role, for example `exec:job`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub allow: Vec<String>,
-    /// How long it is valid, for example `90d`; absent: without end.
+    /// How long it is valid, for example `90d`; absent: it never expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ttl: Option<String>,
 }
@@ -91,7 +91,7 @@ pub struct JoinTokenRequest {
     /// How many hosts can join with it; absent: any number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub uses: Option<u32>,
-    /// End all earlier join tokens of this role.
+    /// Revoke all earlier join tokens of this role.
     #[serde(default)]
     pub rotate: bool,
 }
@@ -101,9 +101,9 @@ pub struct JoinTokenRequest {
 pub struct JoinTokenCreated {
     /// The token, which only this reply has.
     pub token: String,
-    /// The role of those who join with it.
+    /// The role of the hosts that join with it.
     pub role: String,
-    /// When it ends.
+    /// When it expires.
     pub expires_at: Time,
     /// How many can join with it; absent: any number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -137,7 +137,7 @@ pub struct RotateRequest {
     pub keep: Option<String>,
 }
 
-/// Who is asking, and what they may do.
+/// The caller's identity and permissions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Whoami {
     /// The name of the token, `everybody` without one, or a subject such as `user:sso/ann`.
@@ -162,7 +162,7 @@ pub struct Whoami {
     /// The bindings that apply, for example `deployer to group:sso/ops in project shop`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub bindings: Vec<String>,
-    /// When it ends.
+    /// When the token expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<Time>,
     /// Whether the cluster checks tokens: not with `--insecure` and in `orch dev`.
@@ -174,9 +174,9 @@ pub struct Whoami {
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub struct CanQuery {
-    /// What is done, for example `exec`.
+    /// The action, for example `exec`.
     pub verb: String,
-    /// To what, for example `job`.
+    /// The kind of object, for example `job`.
     pub kind: String,
     /// The project of the object [default: the default project].
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -189,9 +189,9 @@ pub struct CanQuery {
 /// Whether the caller may do something.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CanReply {
-    /// The answer.
+    /// Whether the action is allowed.
     pub allowed: bool,
-    /// The permission that it takes, for example `exec:job`.
+    /// The required permission, for example `exec:job`.
     pub permission: String,
     /// Why, in a sentence.
     pub reason: String,

@@ -1,4 +1,4 @@
-//! The files that steps of a run have kept.
+//! Artifacts: the files that the steps of a run have stored.
 
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};

@@ -57,7 +57,7 @@ pub struct AuditRow {
     /// How many refused requests or lost rows this row stands for; absent: one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub count: Option<u64>,
-    /// When the last of them was.
+    /// The time of the last request or row that `count` includes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<Time>,
     /// At the beginning of a file: the hash of the last row of the file before it.

@@ -14,10 +14,10 @@ pub struct GraphRow {
     pub needs_project: String,
     /// That job's name.
     pub needs: String,
-    /// How far that one has to be before this one starts: `started`, `healthy` or `completed`; `with`
-    /// if this one runs on its nodes.
+    /// The state that the needed job must reach before this one starts: `started`, `healthy` or
+    /// `completed`; `with` if this one runs on its nodes.
     pub until: String,
-    /// Whether it is as far now.
+    /// Whether the dependency is met.
     pub met: bool,
     /// Why not; empty if it is.
     pub message: String,

@@ -85,7 +85,7 @@ pub struct JobStatus {
     /// Fields of its app or pod in Marathon's API that are not honoured as they were sent.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unmet: Vec<String>,
-    /// What the image names of its current version stand for.
+    /// The images that the image names of its current version resolved to.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub images: Vec<PinnedImage>,
     /// What may not work as expected, for example a volume that is not kept.
@@ -99,7 +99,7 @@ pub struct JobStatus {
     pub restarts_jobs: Vec<String>,
 }
 
-/// What an image name stands for in a version.
+/// The image that an image name resolved to in a version.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PinnedImage {
     /// The name in the job file.
@@ -125,12 +125,12 @@ pub struct BlockingJob {
     pub message: String,
 }
 
-/// A port that proxies pass on.
+/// A port that is exposed through proxies.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ExposedPort {
     /// The port's name.
     pub port: String,
-    /// Where it is found: a host name with a path, or `port 10000`.
+    /// Where it is exposed: a host name with a path, or `port 10000`.
     pub places: Vec<String>,
     /// Proxies on which a port for it is not open, and why.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -259,7 +259,7 @@ pub struct JobVersionRow {
     pub deployment: Option<VersionDeployment>,
     /// The changes since the previous version; empty for the oldest version kept.
     pub changes: Vec<FieldChange>,
-    /// What its image names stand for.
+    /// The images that its image names resolved to.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub images: Vec<PinnedImage>,
 }

@@ -3,6 +3,7 @@
 //! Shared by servers and clients, so every type can be serialized and deserialized. Requests refuse
 //! unknown fields; responses may gain new ones. Start at `job` and `allocation`.
 
+use orch_jobfile as jobfile;
 use orch_model::{self as model, limits};
 
 pub mod access;
@@ -16,7 +17,6 @@ pub mod event;
 pub mod files;
 pub mod graph;
 pub mod job;
-pub mod job_file;
 pub mod live;
 pub mod manual;
 pub mod map;
@@ -31,17 +31,16 @@ pub mod proxy;
 pub mod query;
 pub mod rebalance;
 pub mod role;
-pub mod rules;
+pub mod policy;
 pub mod run;
-mod schedule_file;
 pub mod secret;
 pub mod server;
 pub mod time;
 pub mod usage;
 pub mod variable;
 pub mod volume;
-mod workflow_file;
 pub mod zk;
+pub mod zk_settings;
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

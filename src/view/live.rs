@@ -49,14 +49,14 @@ pub enum ViewName {
     Project,
 }
 
-/// Projects side by side.
+/// All projects.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ProjectsView {
     /// By name.
     pub projects: BTreeMap<String, ProjectRow>,
-    /// What the replicas of each use.
+    /// The resource usage of each project's replicas.
     pub used: BTreeMap<String, Used>,
-    /// What all nodes have that are ready. Absent without the permission read:node.
+    /// The total resources of all ready nodes. Absent without the permission read:node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub capacity: Option<Resources>,
 }
@@ -64,7 +64,7 @@ pub struct ProjectsView {
 /// A project.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ProjectView {
-    /// Its state, its quota, and who waits.
+    /// Its state, its quota, and its jobs with unplaced replicas.
     pub status: ProjectStatus,
     /// What its replicas use.
     pub used: Used,
@@ -96,7 +96,7 @@ pub enum LiveMessage {
     Change(Value),
 }
 
-/// What is used, as measured last.
+/// The last measured resource usage.
 #[derive(Debug, Clone, Copy, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 pub struct Used {
     /// Cores.
@@ -112,7 +112,7 @@ pub struct Overview {
     pub server: String,
     /// Its version.
     pub version: String,
-    /// Whether it hears a leader: without one, nothing can be changed.
+    /// Whether the server is in contact with a leader; without one, nothing can be changed.
     pub led: bool,
     /// What needs attention, the most urgent first by key.
     pub attention: BTreeMap<String, Attention>,
@@ -120,21 +120,21 @@ pub struct Overview {
     pub jobs: BTreeMap<String, u32>,
     /// Number of nodes in each state. Empty without the permission read:node.
     pub nodes: BTreeMap<String, u32>,
-    /// What all nodes have that take work. Absent without the permission read:node.
+    /// The capacity of all nodes that accept work. Absent without the permission read:node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub capacity: Option<Capacity>,
     /// Active deployments.
     pub deployments: BTreeMap<String, DeploymentRow>,
     /// Members of the cluster. Empty without the permission read:server.
     pub servers: BTreeMap<String, ServerRow>,
-    /// Number of imports from ZooKeeper that are under way.
+    /// Number of imports from ZooKeeper in progress.
     pub imports: u32,
 }
 
 /// Something that needs attention.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Attention {
-    /// `job`, `run`, `node` or `server`.
+    /// `job`, `run`, `node`, `server` or `zookeeper`.
     pub kind: String,
     /// Its project, if it is a job or a run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -143,7 +143,7 @@ pub struct Attention {
     pub name: String,
     /// `failing`, `waiting` (for a decision) or `notice`.
     pub urgency: String,
-    /// What is the matter, and why.
+    /// The problem and its cause.
     pub sentence: String,
     /// What to do.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -153,7 +153,7 @@ pub struct Attention {
 /// The capacity of the cluster.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Capacity {
-    /// Everything.
+    /// Total resources.
     pub total: Resources,
     /// What jobs have reserved.
     pub reserved: Resources,
@@ -190,7 +190,7 @@ pub struct JobView {
     pub replicas: BTreeMap<String, AllocationRow>,
     /// What they use, by allocation.
     pub used: BTreeMap<String, Used>,
-    /// Where it is reached.
+    /// The addresses of its ready replicas.
     pub endpoints: Vec<Endpoint>,
     /// What to do next.
     pub next_steps: Vec<NextStep>,
@@ -217,7 +217,7 @@ pub struct NodeLine {
 /// A node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct NodeView {
-    /// Its status; what is placed there is in `replicas`.
+    /// Its status; its allocations are in `replicas`.
     pub status: NodeStatus,
     /// By allocation.
     pub replicas: BTreeMap<String, AllocationRow>,
@@ -225,7 +225,7 @@ pub struct NodeView {
     pub used: BTreeMap<String, Used>,
 }
 
-/// What runs where, and who talks to whom.
+/// The nodes, their replicas, and the connections between jobs.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct MapView {
     /// By name. Empty without the permission read:node.
@@ -288,7 +288,7 @@ pub struct ImportLine {
 /// Runs of all workflows.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct RunsView {
-    /// By project and ID. If there are more than 1000: those that go on, then the newest.
+    /// By project and ID. If there are more than 1000: those that have not ended, then the newest.
     pub runs: BTreeMap<String, RunRow>,
     /// The number of all runs.
     pub total: u32,

@@ -15,11 +15,11 @@ pub struct ListManual {
 /// A page, or with `search` a section that was found.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ManualRow {
-    /// What `orch help` is given.
+    /// The page's name, as `orch help` takes it.
     pub page: String,
     /// The page's title.
     pub title: String,
-    /// What it answers.
+    /// The page's one-sentence summary.
     pub summary: String,
     /// The section's heading.
     #[serde(default, skip_serializing_if = "Option::is_none")]

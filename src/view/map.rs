@@ -1,14 +1,14 @@
-//! What there was at a moment: nodes, what ran on them, and who talked to whom.
+//! The cluster map at a point in time: nodes, their replicas, and connections between jobs.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::time::Time;
 
-/// What there was at a moment.
+/// The nodes, replicas and connections at one point in time.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct MapReply {
-    /// The last point in time at which it was noted, every 15 seconds.
+    /// The time of the sample; one is taken every 15 seconds.
     pub at: Time,
     /// By name.
     pub nodes: Vec<MapNode>,
@@ -16,7 +16,7 @@ pub struct MapReply {
     pub replicas: Vec<MapReplica>,
     /// Open connections between jobs.
     pub connections: Vec<MapConnection>,
-    /// Why something is missing.
+    /// Why data is missing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub gaps: Vec<String>,
 }
@@ -49,17 +49,17 @@ pub struct MapReplica {
     pub state: String,
 }
 
-/// Connections that the replicas of a job have made to one place.
+/// The connections from the replicas of a job to one destination.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MapConnection {
-    /// The project of the job that has made them.
+    /// The project of the connecting job.
     pub project: String,
-    /// That job.
+    /// The connecting job.
     pub job: String,
-    /// Where they lead: `PROJECT/JOB`, or an address outside of the cluster.
+    /// The destination: `PROJECT/JOB`, or an address outside of the cluster.
     pub to: String,
-    /// Open ones.
+    /// Number of established connections.
     pub open: u64,
-    /// Those that nobody has answered yet.
+    /// Number of connection attempts that the destination has not answered yet.
     pub unanswered: u64,
 }

@@ -1,4 +1,4 @@
-//! What orch's own API says of Marathon's.
+//! The types of orch's own API that concern Marathon's API.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -6,7 +6,7 @@ use utoipa::ToSchema;
 
 use super::time::Time;
 
-/// What an operator should know of the use of Marathon's API.
+/// Warnings about the use of Marathon's API.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 pub struct MarathonStatus {
     /// Callers without a token in the last day, the latest first; needs `read:server`.
@@ -20,7 +20,7 @@ pub struct MarathonStatus {
 pub struct AnonymousCaller {
     /// Its IP address.
     pub from: String,
-    /// When it came; further requests are recorded every ten minutes.
+    /// The time of its last recorded request; one is recorded every ten minutes.
     pub at: Time,
     /// The method and path of that request.
     pub request: String,
@@ -29,7 +29,7 @@ pub struct AnonymousCaller {
     pub role: Option<String>,
 }
 
-/// What a migrated job was in Marathon.
+/// The Marathon definition of a migrated job.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DeclareRequest {

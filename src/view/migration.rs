@@ -1,7 +1,7 @@
 //! What an operator can do about a migration from ZooKeeper.
 
 use super::time::age;
-use super::zk::ZkImportRow;
+use super::zk::{ZkClients, ZkImportRow};
 use crate::limits::ZK_CUTOVER_LAG_MAX;
 use crate::model::time::Millis;
 
@@ -15,13 +15,52 @@ pub fn silence(row: &ZkImportRow) -> String {
     age(row.heard_at.0 + Millis(row.heard_ms_ago.unwrap_or_default()), row.heard_at)
 }
 
-/// Whether the ensemble's digests say nothing: they still differ after a comparison has found the
-/// copy equal. That happens if the character set of its servers is unusual.
+/// Whether the ensemble's digests are meaningless: they still differ after a comparison has found
+/// the copy equal. That happens if the character set of its servers is unusual.
 pub fn digests_are_useless(row: &ZkImportRow) -> bool {
     let zxid = |text: &Option<String>| text.as_deref().and_then(number);
     match (zxid(&row.unverified_since), zxid(&row.compared_at)) {
         (Some(since), Some(compared)) => compared < since,
         _ => false,
+    }
+}
+
+/// Whether a migration that should follow its ensemble receives nothing from it.
+pub fn has_no_contact(row: &ZkImportRow) -> bool {
+    row.live
+        && matches!(row.phase.as_str(), "copying" | "catching_up" | "following")
+        && row.heard_ms_ago.is_some_and(|ms| ms > SILENCE_MAX.0)
+}
+
+/// For example `77 of 80 sessions have reconnected; 3 waiting`.
+pub fn reconnected(clients: &ZkClients) -> String {
+    let ZkClients { sessions, reconnected, waiting, expired, ended, .. } = clients;
+    let others = [(waiting, "waiting"), (expired, "expired"), (ended, "ended")];
+    let others = others.iter().filter(|(count, _)| **count > 0);
+    let others: Vec<String> = others.map(|(count, state)| format!("{count} {state}")).collect();
+    let separator = if others.is_empty() { "" } else { "; " };
+    format!("{reconnected} of {sessions} sessions have reconnected{separator}{}", others.join(", "))
+}
+
+/// Why a migration needs an operator, if it does.
+pub fn problem(row: &ZkImportRow) -> Option<String> {
+    // The last contact was the cutover.
+    let is_recent = row.heard_ms_ago.is_none_or(|ms| ms < EXPIRY_ALERT.0);
+    match (row.phase.as_str(), &row.clients) {
+        ("stopped", _) => Some(format!("stopped: {}", row.reason)),
+        ("cut_over", Some(clients))
+            if clients.waiting > 0 || (clients.expired > 0 && is_recent) =>
+        {
+            Some(reconnected(clients))
+        }
+        ("rolled_back", _) => {
+            Some("rolled back; orch keeps its copy until the migration is aborted".to_owned())
+        }
+        _ if has_no_contact(row) => Some(format!(
+            "no contact with the ensemble for {}; orch's ZooKeeper endpoint is closed",
+            silence(row)
+        )),
+        _ => None,
     }
 }
 
@@ -32,9 +71,7 @@ pub fn next(row: &ZkImportRow) -> String {
         "copying" if row.live && row.next_chunk == 0 => "wait: orch's servers are joining the \
              ensemble; if this takes long, look for the reason in their logs"
             .to_owned(),
-        "copying" | "catching_up" | "following"
-            if row.live && row.heard_ms_ago.is_some_and(|ms| ms > SILENCE_MAX.0) =>
-        {
+        _ if has_no_contact(row) => {
             format!(
                 "wait: no contact with the ensemble for {}. Check that its servers run and that \
                  orch's servers reach their quorum ports (2888); the log of orch's leader has the \
@@ -61,6 +98,15 @@ pub fn next(row: &ZkImportRow) -> String {
              orch zk migrate start {name} {} --again, or: orch zk migrate abort {name}",
             row.source
         ),
+        "cut_over" if row.clients.as_ref().is_some_and(|clients| clients.waiting > 0) => {
+            "idle clients arrive within half their session timeout; give those that stay missing \
+             orch's addresses, and restart them. All of them: orch zk sessions --waiting"
+                .to_owned()
+        }
+        "cut_over" if row.clients.as_ref().is_some_and(|clients| clients.expired > 0) => format!(
+            "give the clients of the expired sessions orch's addresses, and restart them; then: \
+             orch zk migrate finish {name}, or: orch zk migrate rollback {name} --to DIR"
+        ),
         "cut_over" => format!(
             "check the clients, then: orch zk migrate finish {name}, or: \
              orch zk migrate rollback {name} --to DIR"
@@ -78,7 +124,11 @@ pub fn next(row: &ZkImportRow) -> String {
     }
 }
 
-/// What begins a cutover.
+/// How long after a cutover expired sessions raise an alert. They never come back, so that the
+/// alert would otherwise last until `finish`.
+const EXPIRY_ALERT: Millis = Millis(3_600_000);
+
+/// The command that starts a cutover.
 pub const CUTOVER: &str = "orch zk migrate cutover";
 
 /// After this time without contact, the source counts as lost, whatever the state says. Internal.

@@ -7,7 +7,7 @@ use super::allocation::AllocationRow;
 use super::deployment::DeploymentRow;
 use super::job::JobStatus;
 
-/// A command that helps.
+/// A suggested command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NextStep {
     /// As typed in a shell.
@@ -18,7 +18,7 @@ pub struct NextStep {
 
 /// The deployments that explain a job's state: the newest if it is active or failed, and the one that it
 /// reverts.
-pub fn told(deployments: &[DeploymentRow]) -> Vec<&DeploymentRow> {
+pub fn relevant_deployments(deployments: &[DeploymentRow]) -> Vec<&DeploymentRow> {
     let Some(newest) = deployments.first() else { return Vec::new() };
     let back = deployments.iter().find(|known| Some(&known.id) == newest.reverts.as_ref());
     match newest.status.as_str() {
@@ -48,10 +48,7 @@ pub fn next_steps(status: &JobStatus, name: &str) -> Vec<NextStep> {
         let replaced = status.allocations.iter().any(|row| {
             row.index == failure.index && row.id.as_ref().is_some_and(|id| *id != failure.id)
         });
-        let which = match replaced {
-            true => failure.id.clone(),
-            false => format!("{name}.{}", failure.index),
-        };
+        let which = if replaced { failure.id.clone() } else { format!("{name}.{}", failure.index) };
         add(format!("orch logs {which}"), "show its output");
     }
     let failing = |copy: &&AllocationRow| copy.checks.iter().any(|check| !check.passing);
@@ -65,9 +62,10 @@ pub fn next_steps(status: &JobStatus, name: &str) -> Vec<NextStep> {
                 "on the nodes without a running Docker engine",
             );
         }
-        match unplaced.message.contains(&format!("project {} is ", row.project)) {
-            true => add(format!("orch project status {}", row.project), "show its state and quota"),
-            false => add("orch node ls".to_owned(), "list nodes with their free resources"),
+        if unplaced.message.contains(&format!("project {} is ", row.project)) {
+            add(format!("orch project status {}", row.project), "show its state and quota")
+        } else {
+            add("orch node ls".to_owned(), "list nodes with their free resources")
         }
         if unplaced.never_fits {
             add("orch run FILE".to_owned(), "submit the job again with requirements that fit");
@@ -80,7 +78,7 @@ pub fn next_steps(status: &JobStatus, name: &str) -> Vec<NextStep> {
     if failed && newest.is_some_and(|known| known.from.is_some()) {
         add(format!("orch rollback {name}"), "roll back to the last healthy version");
     }
-    if let Some(failed) = told(&status.deployments).into_iter().find(|known| {
+    if let Some(failed) = relevant_deployments(&status.deployments).into_iter().find(|known| {
         known.reverted_by.is_some() && known.failures.iter().any(|it| !it.output_tail.is_empty())
     }) {
         let version = failed.version;

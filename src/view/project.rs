@@ -1,4 +1,4 @@
-//! Projects: their settings, their quota, who waits, and what they have used.
+//! Projects: their settings, quota, waiting jobs and usage.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +27,7 @@ pub struct ProjectRow {
     pub members: BTreeMap<String, String>,
     /// The highest priority of its jobs.
     pub max_priority: u8,
-    /// What a task reserves that names none of it: cores and bytes.
+    /// The default reservations of tasks, in cores and bytes.
     pub defaults: BTreeMap<String, f64>,
     /// Its jobs run only on nodes that match all of these constraints.
     pub nodes: Vec<String>,
@@ -35,7 +35,7 @@ pub struct ProjectRow {
     pub exclusive: bool,
     /// Whether its processes have their own user, and its named volumes are its own.
     pub isolate: bool,
-    /// Its part of what is borrowed, in relation to those of others.
+    /// Its weight when projects share capacity beyond their guarantees.
     pub weight: u32,
     /// The largest part of the cluster that it reserves of any resource, divided by its weight. Of
     /// equal priorities, the project with the lowest is served first.
@@ -56,23 +56,23 @@ pub struct ProjectRow {
 /// One resource of a project, in cores, bytes or as a count.
 #[derive(Debug, Clone, Copy, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 pub struct QuotaRow {
-    /// What it has now.
+    /// The amount that is reserved now.
     pub reserved: f64,
-    /// The part of that which no guarantee covers; only of what nodes have.
+    /// The reserved amount beyond the guarantee; only for resources of nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub borrowed: Option<f64>,
-    /// What it is guaranteed.
+    /// The guaranteed amount.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub guaranteed: Option<f64>,
-    /// The same with the nodes that are there now.
+    /// The guaranteed amount, given the capacity of the current nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub guaranteed_now: Option<f64>,
-    /// What it never exceeds.
+    /// The maximum.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max: Option<f64>,
 }
 
-/// A project, with its jobs that wait.
+/// A project, with its jobs that have unplaced replicas.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ProjectStatus {
     /// The project.
@@ -80,7 +80,7 @@ pub struct ProjectStatus {
     pub row: ProjectRow,
     /// Jobs with replicas that are not placed, by priority and age.
     pub waiting_jobs: Vec<WaitingJob>,
-    /// The policies that its jobs have to keep.
+    /// The policies that apply to its jobs.
     pub policies: Vec<String>,
     /// The names that are shared by it or with it, then the first of the others that it owns.
     #[serde(default)]
@@ -166,7 +166,7 @@ pub struct ProjectRequest {
     /// To create it: its name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// To create it: whether it waits for its start.
+    /// To create it: whether it stays inactive until it is started.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub inactive: bool,
     /// What it is for.
@@ -177,7 +177,7 @@ pub struct ProjectRequest {
     pub members: BTreeMap<String, Option<String>>,
     /// The highest priority of its jobs, 1 to 100.
     pub max_priority: Option<u8>,
-    /// What a task reserves that names none of it: `cpu`, `memory`, `disk`.
+    /// The default reservations of tasks: `cpu`, `memory`, `disk`.
     #[schema(value_type = BTreeMap<String, Amount>)]
     pub defaults: BTreeMap<String, Option<Amount>>,
     /// Constraints for its nodes, for example `node.class == gpu`.
@@ -186,13 +186,13 @@ pub struct ProjectRequest {
     pub exclusive: Option<bool>,
     /// Whether its processes have their own user, and its named volumes are its own.
     pub isolate: Option<bool>,
-    /// What it gets whatever others run: `cpu`, `memory`, `disk`, `gpu`.
+    /// Its guaranteed resources: `cpu`, `memory`, `disk`, `gpu`.
     #[schema(value_type = BTreeMap<String, Amount>)]
     pub guaranteed: BTreeMap<String, Option<Amount>>,
-    /// What it never exceeds: those, and `replicas`, `jobs`, `volumes`.
+    /// Its maximums: `cpu`, `memory`, `disk`, `gpu`, `replicas`, `jobs`, `volumes`.
     #[schema(value_type = BTreeMap<String, Amount>)]
     pub max: BTreeMap<String, Option<Amount>>,
-    /// Its part of what is borrowed.
+    /// Its weight when projects share capacity beyond their guarantees.
     pub weight: Option<u32>,
 }
 
@@ -201,7 +201,7 @@ pub struct ProjectRequest {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct PauseProject {
-    /// Also stop what runs [default: false].
+    /// Also stop its running replicas [default: false].
     pub stop: bool,
 }
 
@@ -236,14 +236,14 @@ pub struct ProjectUsage {
     pub since: Time,
     /// Until when.
     pub until: Time,
-    /// By job, also of those that are gone.
+    /// By job, including deleted jobs.
     pub jobs: BTreeMap<String, Hours>,
     /// Their sum.
     pub total: Hours,
     /// The cluster's variable `orch/prices`, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prices: Option<Prices>,
-    /// Why something is missing.
+    /// Why data is missing.
     pub gaps: Vec<String>,
 }
 
@@ -265,7 +265,7 @@ pub struct Hours {
     pub cost: Option<f64>,
 }
 
-/// The prices of an hour.
+/// Prices per hour.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Prices {

@@ -5,7 +5,7 @@ use utoipa::ToSchema;
 
 use super::time::Time;
 
-/// A proxy, as it says of itself every few seconds.
+/// The status of a proxy, which it reports every few seconds.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ProxyRow {
     /// Its name.
@@ -16,7 +16,7 @@ pub struct ProxyRow {
     pub version: String,
     /// When it was started.
     pub started_at: Time,
-    /// Ports of services that it passes on.
+    /// Number of service ports that it proxies.
     pub services: u32,
     /// Open connections of clients.
     pub connections: u32,
@@ -43,15 +43,15 @@ pub struct ProxyPort {
 pub struct CertificateRow {
     /// Its host names; the first one names it.
     pub hosts: Vec<String>,
-    /// `given` by an operator, or got by `acme`.
+    /// `given` by an operator, or issued through `acme`.
     pub origin: String,
     /// Until when it is valid; absent: there is none yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub valid_until: Option<Time>,
-    /// Why the authority has not signed.
+    /// Why the certificate authority has not issued it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
-    /// When it is asked again.
+    /// The time of the next attempt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub again_at: Option<Time>,
 }

@@ -65,6 +65,21 @@ pub struct List {
     pub cursor: Option<String>,
 }
 
+/// Sessions of ZooKeeper's clients.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(default)]
+pub struct ListZkSessions {
+    /// Only imported sessions whose clients have not reconnected yet.
+    pub waiting: bool,
+    /// `linearizable` or `stale` [default: linearizable].
+    pub consistency: ConsistencyChoice,
+    /// Maximum number of rows.
+    pub limit: Option<usize>,
+    /// `next_cursor` of the previous page.
+    pub cursor: Option<String>,
+}
+
 /// Resource usage.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -93,7 +108,7 @@ pub struct ReadServices {
     pub at: Option<String>,
 }
 
-/// The map of a moment.
+/// The map at one point in time.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -104,11 +119,11 @@ pub struct ReadMap {
     pub project: Option<String>,
 }
 
-/// A question in PromQL for one point in time, as Prometheus takes it.
+/// An instant query in PromQL, with Prometheus' parameters.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct PromQuery {
-    /// The question.
+    /// The PromQL expression.
     pub query: String,
     /// The point in time: RFC 3339, or seconds since 1970 [default: now].
     pub time: Option<String>,
@@ -116,11 +131,11 @@ pub struct PromQuery {
     pub timeout: Option<String>,
 }
 
-/// A question in PromQL for several points in time, as Prometheus takes it.
+/// A range query in PromQL, with Prometheus' parameters.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct PromRange {
-    /// The question.
+    /// The PromQL expression.
     pub query: String,
     /// The first point in time: RFC 3339, or seconds since 1970.
     pub start: String,
@@ -139,9 +154,9 @@ pub struct PromSeries {
     /// Selectors of series, for example `up{orch_job="web"}`; any of them has to match.
     #[serde(rename = "match[]")]
     pub matches: Vec<String>,
-    /// Only series that had numbers since then [default: an hour ago].
+    /// Only series with samples since this time [default: an hour ago].
     pub start: Option<String>,
-    /// Only series that had numbers until then [default: now].
+    /// Only series with samples until this time [default: now].
     pub end: Option<String>,
     /// Shortens the timeout: seconds, or a duration such as 5s [default: 30s].
     pub timeout: Option<String>,
@@ -487,7 +502,7 @@ pub struct ReadVariable {
     pub consistency: ConsistencyChoice,
 }
 
-/// The way back to a revision of a variable.
+/// Rolling a variable back to a revision.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -521,8 +536,11 @@ pub struct SaveSnapshot {
 pub struct RestoreSnapshot {
     /// Only this project of it; others stay as they are.
     pub project: Option<String>,
-    /// Also if its keyring is lost, and with it what that has sealed.
+    /// Restore it even if its keyring is lost; what that keyring has sealed stays unreadable.
     pub without_keyring: bool,
+    /// Leave ZooKeeper's tree, its sessions and migrations as they are.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub keep_zk: bool,
 }
 
 /// Events.

@@ -50,10 +50,10 @@ pub struct IssuerSettings {
     /// The authorities of its web server (PEM) [default: those that a server's host trusts].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ca: Option<String>,
-    /// orch's ID there, with which people log in.
+    /// orch's client ID at the issuer, for logins.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub client_id: Option<String>,
-    /// orch's secret there; never returned.
+    /// orch's client secret at the issuer; never returned.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub client_secret: Option<String>,
     /// The scopes that a login asks for beside `openid` [default: email, profile].
@@ -68,7 +68,7 @@ pub struct IssuerSettings {
     /// The claim with the user's groups [default: groups].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub groups_claim: Option<String>,
-    /// What separates groups in one text [default: a text is one group].
+    /// The separator of groups in a string claim [default: the string is one group].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub groups_separator: Option<String>,
     /// Claims that each token must have, each with a pattern.
@@ -95,7 +95,7 @@ pub struct IssuerRow {
     pub changed_by: String,
 }
 
-/// Where people can log in.
+/// The issuers that users can log in with.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LoginChoices {
     /// The names of the issuers.
@@ -111,7 +111,7 @@ pub struct LoginChoices {
 pub struct LoginRequest {
     /// The issuer.
     pub issuer: String,
-    /// Where it sends the browser back.
+    /// The URL to which the issuer redirects the browser.
     pub redirect_uri: String,
 }
 
@@ -128,11 +128,11 @@ pub struct LoginBegun {
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LoginAnswer {
-    /// As at its beginning.
+    /// The issuer, as in the request that began the login.
     pub issuer: String,
-    /// As at its beginning.
+    /// The redirect URL, as in the request that began the login.
     pub redirect_uri: String,
-    /// Of its beginning.
+    /// The ticket that was returned when the login began.
     pub ticket: String,
     /// The query with which the browser came back, without `?`.
     pub answer: String,
@@ -179,9 +179,9 @@ pub struct DeviceBegun {
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DevicePoll {
-    /// As at its beginning.
+    /// The issuer, as in the request that began the login.
     pub issuer: String,
-    /// Of its beginning.
+    /// The ticket that was returned when the login began.
     pub ticket: String,
 }
 

@@ -23,7 +23,7 @@ pub struct RunRow {
     pub version: u64,
     /// `queued`, `running`, `succeeded`, `failed` or `cancelled`.
     pub state: String,
-    /// Whether no step starts.
+    /// Whether it is paused, so that no step starts.
     pub paused: bool,
     /// Why it is in its state, or what it waits for; may be empty.
     pub message: String,
@@ -32,7 +32,7 @@ pub struct RunRow {
     pub trigger: String,
     /// The number of its steps.
     pub steps: u32,
-    /// Those that have ended.
+    /// The number of steps that have ended.
     pub steps_ended: u32,
     /// When it was created.
     pub created_at: Time,
@@ -73,14 +73,14 @@ pub struct StepRow {
     pub message: String,
     /// The steps that it needs.
     pub needs: Vec<String>,
-    /// What an answer has to have beside yes, with the types.
+    /// The values that an approval or signal must provide, with their types.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub answers: BTreeMap<String, String>,
     /// The number of its cells; 1 without a matrix.
     pub cells: u32,
-    /// Those that have ended.
+    /// The number of cells that have ended.
     pub cells_ended: u32,
-    /// Those that have failed.
+    /// The number of cells that have failed.
     pub cells_failed: u32,
     /// Its cells; those that have not succeeded come first, and at most 200 are shown. Without a matrix,
     /// the only one.
@@ -117,7 +117,7 @@ pub struct CellRow {
     /// The job or run that it has started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<String>,
-    /// What later steps read.
+    /// Its outputs, for later steps.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schema(value_type = Object)]
     pub outputs: BTreeMap<String, Value>,
@@ -172,9 +172,9 @@ pub struct StartRun {
 pub struct AnswerRequest {
     /// The step.
     pub step: String,
-    /// Whether the run may go on.
+    /// Whether the run may continue.
     pub yes: bool,
-    /// What the gate asks for beside.
+    /// The values that the gate requires.
     #[serde(default)]
     #[schema(value_type = Object)]
     pub answers: BTreeMap<String, Value>,
@@ -209,7 +209,7 @@ pub struct RunSkipped {
 /// How many runs were changed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RunsChanged {
-    /// So many.
+    /// The number of changed runs.
     pub changed: u32,
 }
 
@@ -243,7 +243,7 @@ pub struct ScheduleRow {
     /// The next run; absent if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<Time>,
-    /// Whether it starts nothing at the moment.
+    /// Whether it is paused, so that it starts no runs.
     pub paused: bool,
     /// The last run of the workflow.
     #[serde(default, skip_serializing_if = "Option::is_none")]

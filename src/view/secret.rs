@@ -23,7 +23,7 @@ pub struct SecretRow {
     pub key: String,
     /// Whether the cluster lacks that key.
     pub lost: bool,
-    /// Of the newest version: the jobs that take the secret.
+    /// Of the newest version: the jobs that use the secret.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub jobs: Vec<String>,
 }
@@ -44,7 +44,7 @@ pub struct SecretWritten {
 /// The result of replacing the key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Rekeyed {
-    /// The key that seals now.
+    /// The new key.
     pub key: String,
     /// The number of versions that it has sealed.
     pub versions: u64,
@@ -59,11 +59,11 @@ pub struct Rekeyed {
 pub struct ListSecrets {
     /// Only of this project.
     pub project: Option<String>,
-    /// Rows of a page.
+    /// Maximum number of rows.
     pub limit: Option<usize>,
     /// `next_cursor` of the page before.
     pub cursor: Option<String>,
-    /// How fresh the answer has to be.
+    /// `linearizable` or `stale` [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
@@ -92,6 +92,6 @@ pub struct ReadSecret {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct Rekey {
-    /// Give up the keys that no server has, and with them their secrets.
+    /// Discard the keys that no server has, and with them their secrets.
     pub without_keyring: bool,
 }

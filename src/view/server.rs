@@ -46,6 +46,19 @@ pub struct ServerRow {
     pub clock_ahead_ms: Option<i64>,
 }
 
+/// The last error of a controller: background work of a server, such as the renewal of certificates.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ControllerErrorRow {
+    /// The server's name.
+    pub server: String,
+    /// The controller's name.
+    pub controller: String,
+    /// When it happened, by the server's clock.
+    pub at: Time,
+    /// What went wrong.
+    pub message: String,
+}
+
 /// Cluster time, and what is wrong with it or with the clocks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TimeStatus {
@@ -55,7 +68,7 @@ pub struct TimeStatus {
     pub warnings: Vec<TimeWarning>,
 }
 
-/// Something that a wrong clock has caused.
+/// A problem caused by a wrong clock.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TimeWarning {
     /// `cluster time`, `clocks` or `authority`.
@@ -116,6 +129,15 @@ pub struct RestoreReply {
     /// The secrets that no key of this cluster opens.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost_secrets: Vec<String>,
+    /// The number of ZooKeeper sessions that it has ended; absent if the znodes are unchanged.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub zk_sessions_ended: Option<u64>,
+    /// The number of sessions that continue, because the znodes are unchanged.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub zk_sessions_kept: Option<u64>,
+    /// How many of the ended ones block new ephemeral znodes beside their own, until their clients know.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub zk_sessions_revoked: Option<u64>,
 }
 
 /// The program of a server.

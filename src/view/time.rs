@@ -37,10 +37,7 @@ impl From<Timestamp> for Time {
 
 impl fmt::Display for Time {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let millis = i64::try_from(self.0.0).unwrap_or(i64::MAX);
-        // The year 9999 is the last that RFC 3339 can write.
-        let at = jiff::Timestamp::from_millisecond(millis).unwrap_or(jiff::Timestamp::MAX);
-        f.pad(&format!("{at:.3}"))
+        f.pad(&self.0.to_rfc3339())
     }
 }
 
@@ -54,11 +51,11 @@ impl FromStr for Time {
 }
 
 impl Time {
-    /// Reads a time, or a time of day: the last such moment in UTC.
+    /// Parses a timestamp, or a time of day, which means its last occurrence in UTC.
     ///
     /// # Errors
-    /// It is neither.
-    pub fn or_clock(text: &str, now: Timestamp) -> Result<Self, TimeError> {
+    /// The text is neither.
+    pub fn parse_or_time_of_day(text: &str, now: Timestamp) -> Result<Self, TimeError> {
         const DAY_MS: u64 = 24 * 60 * 60 * 1000;
         let Ok(clock) = text.parse::<jiff::civil::Time>() else { return text.parse() };
         let of_day = u64::try_from(clock.duration_since(jiff::civil::Time::MIN).as_millis());
@@ -90,7 +87,7 @@ mod tests {
         assert_eq!(at.to_string(), "2026-11-20T08:51:00.123Z");
         assert_eq!(at.to_string().parse(), Ok(at));
         assert!(Time(Timestamp(u64::MAX)).to_string().starts_with("9999-12-30T"));
-        let clock = |text| Time::or_clock(text, at.0).map(|at| at.to_string());
+        let clock = |text| Time::parse_or_time_of_day(text, at.0).map(|at| at.to_string());
         assert_eq!(clock("02:40").unwrap(), "2026-11-20T02:40:00.000Z");
         assert_eq!(clock("08:51:01").unwrap(), "2026-11-19T08:51:01.000Z");
         assert!(clock("2026-11-20T08:51:00Z").is_ok() && clock("25:00").is_err());

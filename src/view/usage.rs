@@ -19,12 +19,12 @@ pub struct UsageReply {
     /// The time of a past usage; absent for the latest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<Time>,
-    /// Why something of a past usage is missing.
+    /// Why data of a past usage is missing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub gaps: Vec<String>,
 }
 
-/// The traffic that proxies pass on.
+/// The traffic through proxies.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 pub struct ServicesReply {
     /// Ports of services, the busiest first.
@@ -32,7 +32,7 @@ pub struct ServicesReply {
     /// The time of a past traffic; absent for the latest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<Time>,
-    /// Why something is missing.
+    /// Why data is missing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub gaps: Vec<String>,
 }
@@ -46,13 +46,13 @@ pub struct ServiceUse {
     pub job: String,
     /// The port's name.
     pub port: String,
-    /// Requests and TCP connections a second.
+    /// Requests and TCP connections per second.
     pub requests: f64,
-    /// Those that were answered with a status from 500 on, a second.
+    /// Responses with a status of 500 or above, per second.
     pub errors: f64,
-    /// Those that were sent to another replica too, a second.
+    /// Retries on another replica, per second.
     pub retries: f64,
-    /// Those that are under way.
+    /// Requests and TCP connections in flight.
     pub active: u64,
     /// Seconds within which half of the responses began; absent without any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -62,15 +62,14 @@ pub struct ServiceUse {
     pub slowest: Option<f64>,
 }
 
-/// How a usage has changed: one number for each stretch of time, the oldest first; absent where nothing
-/// was measured.
+/// Usage over time: one value per interval, oldest first; absent where nothing was measured.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 pub struct UsageHistory {
-    /// Seconds of each stretch.
+    /// The length of an interval in seconds.
     pub every: u64,
     /// Cores, on average.
     pub cpu: Vec<Option<f64>>,
-    /// Bytes of memory at most.
+    /// Peak memory in bytes.
     pub memory: Vec<Option<f64>>,
 }
 

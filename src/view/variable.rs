@@ -66,13 +66,13 @@ pub struct Explanation {
     /// Its value; `null` if a layer has removed it.
     #[schema(value_type = Object)]
     pub value: Value,
-    /// The lowest layer that has a part in it: `cluster`, `project` or `job`.
+    /// The lowest layer that contributes to it: `cluster`, `project` or `job`.
     pub layer: String,
-    /// The variables that say something of it, the cluster's first.
+    /// The variables that define it, the cluster's first.
     pub sources: Vec<Source>,
 }
 
-/// A variable that says something of a key.
+/// A variable that defines a key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Source {
     /// `cluster`, `project` or `job`.
@@ -83,7 +83,7 @@ pub struct Source {
     pub path: String,
     /// Its revision.
     pub revision: u64,
-    /// What it says.
+    /// Its value for the key.
     #[schema(value_type = Object)]
     pub value: Value,
     /// Whether lower layers can't change it.

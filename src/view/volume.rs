@@ -127,7 +127,7 @@ pub fn isolated_parts(name: &str) -> Option<(&str, &str)> {
 
 /// Whether `typed` is the name of a project's volume: in the engine, in a job file, or in a Compose
 /// file, where it lacks the project.
-pub fn is_called(name: &str, project: &str, typed: &str) -> bool {
+pub fn matches_name(name: &str, project: &str, typed: &str) -> bool {
     let in_job = isolated_parts(name).map_or(name, |(_, name)| name);
     let prefix = in_job.strip_suffix(typed).and_then(|rest| rest.strip_suffix('_'));
     name == typed || in_job == typed || prefix.is_some_and(|it| it.replace('_', "-") == project)
@@ -140,10 +140,10 @@ mod tests {
     #[test]
     fn a_volume_has_the_names_of_its_files() {
         for name in ["data", "my-shop_data", "my_shop_data", "orch-isolated-my-shop.my_shop_data"] {
-            assert!(is_called(name, "my-shop", "data") && is_called(name, "my-shop", name));
+            assert!(matches_name(name, "my-shop", "data") && matches_name(name, "my-shop", name));
         }
         for name in ["bank_data", "my-shop_old_data", "my-shopdata"] {
-            assert!(!is_called(name, "my-shop", "data"), "{name}");
+            assert!(!matches_name(name, "my-shop", "data"), "{name}");
         }
     }
 }

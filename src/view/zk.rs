@@ -1,8 +1,11 @@
 //! Znodes, and their imports from ZooKeeper.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::next_step::NextStep;
 use super::time::Time;
 
 /// The stat of a znode. Zxids and session IDs are hexadecimal, for example `0x1f`.
@@ -136,12 +139,63 @@ pub struct ZkSummary {
     pub acls: u64,
     /// Number of sessions.
     pub sessions: u64,
+    /// How many of them were imported, and wait for their clients to reconnect.
+    #[serde(default)]
+    pub waiting_sessions: u64,
     /// Number of ephemeral znodes.
     pub ephemerals: u64,
     /// Number of container znodes and znodes with a TTL.
     pub mortals: u64,
     /// The current position in the change log, for `?since=` of the watch.
     pub position: u64,
+}
+
+/// A session of a ZooKeeper client.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ZkSession {
+    /// Its ID, for example `0x1f`.
+    pub id: String,
+    /// `active`; `waiting`: imported, and its client has not reconnected yet; `revoked`: ended by a
+    /// restore, which its client may not know yet; `expired`; `ended`.
+    pub state: String,
+    /// Its timeout in milliseconds.
+    pub timeout_ms: i32,
+    /// The minimum time left for a waiting session to reconnect; a new leader restarts it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time_left_ms: Option<u64>,
+    /// The number of its ephemeral znodes.
+    pub ephemerals: u64,
+    /// The first ten of their paths, shortened. Of a revoked session, the znodes below which it blocks
+    /// new ephemeral ones.
+    pub ephemeral_paths: Vec<String>,
+}
+
+/// The status of the sessions that came with a cutover or an import.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ZkClients {
+    /// Their number.
+    pub sessions: u64,
+    /// How many have reconnected to orch.
+    pub reconnected: u64,
+    /// How many can still reconnect.
+    pub waiting: u64,
+    /// How many have expired without reconnecting.
+    pub expired: u64,
+    /// How many were ended before they reconnected, by an operator or a restore.
+    pub ended: u64,
+    /// The first ten that wait, and the first ten that have expired.
+    pub missing: Vec<ZkSession>,
+}
+
+/// A warning about ZooKeeper's clients that needs an operator.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ZkWarning {
+    /// `migration NAME` or `revoked sessions`.
+    pub subject: String,
+    /// What is wrong.
+    pub sentence: String,
+    /// The remedy.
+    pub next_step: NextStep,
 }
 
 /// A change of a znode.
@@ -263,6 +317,9 @@ pub struct ZkImportRow {
     pub cut_over_at: Option<Time>,
     /// The newest zxid of the source at the cutover.
     pub cut_over_zxid: Option<String>,
+    /// The sessions that came with it, while clients use its tree.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clients: Option<ZkClients>,
     /// What was merged; only in the response to the step `merge`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub merged: Option<ZkMerged>,
@@ -323,6 +380,9 @@ pub enum ZkStep {
         /// Only if no cutover was cancelled since the import had this `attempt`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         attempt: Option<u64>,
+        /// Extra time for sessions to reconnect, in milliseconds [default: 60000].
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        grace_ms: Option<u64>,
     },
     /// Cancels cutovers in flight; refused after a cutover.
     CallOff,
@@ -332,6 +392,14 @@ pub enum ZkStep {
         ports: Vec<String>,
         /// The machine that saw them open.
         from: String,
+    },
+    /// Records settings of the source, in place of earlier ones of that kind.
+    SourceSettings {
+        /// Values by key.
+        settings: BTreeMap<String, String>,
+        /// Whether they were read from its servers; otherwise they are from its `zoo.cfg`.
+        #[serde(default)]
+        observed: bool,
     },
     /// Merges the copy, or a part of it, into the tree that clients see.
     Merge {

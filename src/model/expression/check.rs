@@ -1,17 +1,17 @@
-//! Finds mistakes in an expression without evaluating it, from the types of what it reads.
+//! Type-checks an expression without evaluating it.
 
 use super::evaluate::equal;
 use super::{Expression, Function, Operator, Term, Value, path};
 
 /// The part of a path that stands for an item of a list: `steps.test[0].n` is `steps.test.[].n`.
 pub const ITEM: &str = "[]";
-/// Values that a message lists.
+/// The number of values that a message lists.
 const VALUES_SHOWN: usize = 8;
 
-/// What is known of a value before it exists.
+/// The static type of a value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Type {
-    /// Nothing.
+    /// Unknown.
     Any,
     /// It is a text.
     Text,
@@ -90,29 +90,30 @@ impl Type {
     }
 }
 
-/// The type of what a path names, or why there is nothing.
-pub type Types<'t> = &'t dyn Fn(&[&str]) -> Result<Type, String>;
+/// Returns the type of the value at a path, or why it does not exist.
+pub type TypeResolver<'t> = &'t dyn Fn(&[&str]) -> Result<Type, String>;
 
 impl Expression {
     /// Comparisons whose result is always the same, and parts that never have a value; each is a
     /// clause that follows the name of the field.
-    pub fn mistakes(&self, types: Types<'_>, is_condition: bool) -> Vec<String> {
-        let mut checker = Checker { types, found: Vec::new() };
-        match is_condition {
-            true => checker.condition(&self.0),
-            false => drop(checker.term(&self.0)),
+    pub fn mistakes(&self, types: TypeResolver<'_>, is_condition: bool) -> Vec<String> {
+        let mut checker = TypeChecker { types, found: Vec::new() };
+        if is_condition {
+            checker.condition(&self.0)
+        } else {
+            drop(checker.term(&self.0))
         }
         checker.found
     }
 
-    /// Whether it asks `has` about a path, or about one that begins the same way.
-    pub fn asks_for(&self, wanted: &[&str]) -> bool {
-        asks_for(&self.0, wanted)
+    /// Whether it tests a path with `has`, or one with the same prefix.
+    pub fn tests_presence(&self, wanted: &[&str]) -> bool {
+        tests_presence(&self.0, wanted)
     }
 }
 
-fn asks_for(term: &Term, wanted: &[&str]) -> bool {
-    let any = |terms: &[&Term]| terms.iter().any(|term| asks_for(term, wanted));
+fn tests_presence(term: &Term, wanted: &[&str]) -> bool {
+    let any = |terms: &[&Term]| terms.iter().any(|term| tests_presence(term, wanted));
     match term {
         Term::Call(Function::Has, arguments) => arguments
             .iter()
@@ -121,7 +122,7 @@ fn asks_for(term: &Term, wanted: &[&str]) -> bool {
         Term::Literal(_) | Term::Name(_) => false,
         Term::Field(inner, _) | Term::Not(inner) | Term::Negate(inner) => any(&[inner]),
         Term::Index(one, other) | Term::Binary(_, one, other) => any(&[one, other]),
-        Term::Choice(condition, one, other) => any(&[condition, one, other]),
+        Term::Conditional(condition, one, other) => any(&[condition, one, other]),
         Term::List(items) | Term::Call(_, items) => items.iter().any(|item| any(&[item])),
     }
 }
@@ -142,12 +143,12 @@ fn path_with_items(term: &Term) -> Option<Vec<&str>> {
     Some(path)
 }
 
-struct Checker<'t> {
-    types: Types<'t>,
+struct TypeChecker<'t> {
+    types: TypeResolver<'t>,
     found: Vec<String>,
 }
 
-impl Checker<'_> {
+impl TypeChecker<'_> {
     fn term(&mut self, term: &Term) -> Type {
         if let Some(path) = path_with_items(term) {
             return (self.types)(&path).unwrap_or_else(|why| {
@@ -167,7 +168,7 @@ impl Checker<'_> {
                 Type::Boolean
             }
             Term::Binary(operator, one, other) => self.binary(*operator, one, other),
-            Term::Choice(condition, one, other) => {
+            Term::Conditional(condition, one, other) => {
                 self.condition(condition);
                 self.each([&**one, other], Type::Any)
             }
@@ -189,7 +190,7 @@ impl Checker<'_> {
     fn condition(&mut self, term: &Term) {
         let kind = self.term(term);
         if !kind.can_equal(&Type::Boolean) {
-            self.found.push(format!("needs true or false, not {}", described(term, &kind)));
+            self.found.push(format!("needs true or false, not {}", describe_term(term, &kind)));
         }
     }
 
@@ -208,10 +209,10 @@ impl Checker<'_> {
             }
             // The status of a matrix is a list there.
             (Operator::In, _) => return self.each([one, other], Type::Boolean),
-            (Operator::Equal | Operator::Unequal, Term::List(_)) => {
+            (Operator::Equal | Operator::NotEqual, Term::List(_)) => {
                 return self.each([one, other], Type::Boolean);
             }
-            (Operator::Equal | Operator::Unequal, _) => {
+            (Operator::Equal | Operator::NotEqual, _) => {
                 let (left, right) = (self.term(one), self.term(other));
                 let result = match operator {
                     Operator::Equal => "is never true",
@@ -220,13 +221,16 @@ impl Checker<'_> {
                 self.compare((one, &left), (other, &right), result);
             }
             (
-                Operator::Less | Operator::LessOrEqual | Operator::More | Operator::MoreOrEqual,
+                Operator::Less
+                | Operator::LessOrEqual
+                | Operator::Greater
+                | Operator::GreaterOrEqual,
                 _,
             ) => {
                 for term in [one, other] {
                     let kind = self.term(term);
                     if matches!(kind, Type::List | Type::Map | Type::Boolean) {
-                        self.found.push(format!("can't order {}", described(term, &kind)));
+                        self.found.push(format!("can't order {}", describe_term(term, &kind)));
                     }
                 }
             }
@@ -237,13 +241,13 @@ impl Checker<'_> {
 
     fn compare(&mut self, one: (&Term, &Type), other: (&Term, &Type), result: &str) {
         if !one.1.can_equal(other.1) {
-            let (one, other) = (described(one.0, one.1), described(other.0, other.1));
+            let (one, other) = (describe_term(one.0, one.1), describe_term(other.0, other.1));
             self.found.push(format!("has a comparison that {result}: {one} with {other}"));
         }
     }
 }
 
-fn described(term: &Term, kind: &Type) -> String {
+fn describe_term(term: &Term, kind: &Type) -> String {
     match path_with_items(term) {
         Some(path) => format!("{} ({})", path.join(".").replace(".[]", ITEM), kind.describe()),
         None => kind.describe(),

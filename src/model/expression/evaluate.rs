@@ -4,17 +4,18 @@ use std::borrow::Cow;
 use std::cmp::Ordering;
 
 use super::{
-    Expression, ExpressionError, Function, List, Operator, Scope, Term, Value, path, wrong,
+    Expression, ExpressionError, Function, LazyList, Operator, Scope, Term, Value,
+    expression_error, path,
 };
 use crate::limits::{CHECK_WORK_MS, EXPRESSION_VALUE_BYTES_MAX};
-use crate::model::work::{self, Meter};
+use crate::model::work::{self, WorkMeter};
 
 /// The work of parsing a byte of an expression.
 const BYTE_WORK: u64 = 40;
 /// The work of finding an item of a [`List`].
 const ITEM_WORK: u64 = 100;
 
-type Evaluated<'s> = Result<Cow<'s, Value>, ExpressionError>;
+type EvalResult<'s> = Result<Cow<'s, Value>, ExpressionError>;
 
 impl Expression {
     /// Its value.
@@ -22,8 +23,8 @@ impl Expression {
     /// # Errors
     /// Why it has none, for example that a field does not exist.
     pub fn evaluate(&self, scope: &dyn Scope) -> Result<Value, ExpressionError> {
-        let unlimited = Meter::unlimited();
-        let evaluation = Evaluation { scope, meter: scope.meter().unwrap_or(&unlimited) };
+        let unlimited = WorkMeter::unlimited();
+        let evaluation = Evaluator { scope, meter: scope.meter().unwrap_or(&unlimited) };
         let value = evaluation.term(&self.0).map(|value| evaluation.owned(value));
         // Also if `has` took it for a missing value.
         evaluation.check().and(value)
@@ -41,19 +42,20 @@ pub(super) fn count_parsing(text: &str, scope: &dyn Scope) {
     scope.meter().inspect(|meter| meter.add_each(text.len(), BYTE_WORK));
 }
 
-struct Evaluation<'s> {
+struct Evaluator<'s> {
     scope: &'s dyn Scope,
-    meter: &'s Meter,
+    meter: &'s WorkMeter,
 }
 
-impl<'s> Evaluation<'s> {
+impl<'s> Evaluator<'s> {
     fn check(&self) -> Result<(), ExpressionError> {
-        match self.meter.is_exceeded() {
-            true => Err(wrong(format!(
+        if self.meter.is_exceeded() {
+            Err(expression_error(format!(
                 "reads too much: it would take more than {CHECK_WORK_MS} ms; read single keys \
                  instead of whole maps and lists"
-            ))),
-            false => Ok(()),
+            )))
+        } else {
+            Ok(())
         }
     }
 
@@ -63,12 +65,13 @@ impl<'s> Evaluation<'s> {
     }
 
     /// A term whose value is read as a whole.
-    fn operand(&self, term: &'s Term) -> Evaluated<'s> {
+    fn operand(&self, term: &'s Term) -> EvalResult<'s> {
         self.term(term).inspect(|value| self.meter.add_each(value.bytes(), 1))
     }
 
-    /// A term where a list is expected: a field of a [`List`] is that of each item.
-    fn listed(&self, term: &'s Term) -> Evaluated<'s> {
+    /// Evaluates a term where a list is expected: a field of a [`List`] yields that field of each
+    /// item.
+    fn listed(&self, term: &'s Term) -> EvalResult<'s> {
         match term {
             Term::Field(of, key) => self.check().and_then(|()| self.field(of, key)),
             _ => self.term(term),
@@ -76,11 +79,11 @@ impl<'s> Evaluation<'s> {
     }
 
     /// Like [`Self::operand`], where a list is expected.
-    fn listed_operand(&self, term: &'s Term) -> Evaluated<'s> {
+    fn listed_operand(&self, term: &'s Term) -> EvalResult<'s> {
         self.listed(term).inspect(|value| self.meter.add_each(value.bytes(), 1))
     }
 
-    /// The one value for a field of all items of a [`List`].
+    /// The aggregate value of a field over all items of a [`List`].
     fn summary(&self, of: &'s Term, key: &str) -> Option<Value> {
         let may_be_list = !self.scope.is_format_2() && !matches!(of, Term::Name(_));
         match may_be_list.then(|| self.list(of))?? {
@@ -89,25 +92,23 @@ impl<'s> Evaluation<'s> {
         }
     }
 
-    /// A text as the number or boolean that it is, if `other` is one.
+    /// Converts a text to a number or boolean, if `other` is one.
     fn converted<'v>(&self, value: &'v Value, other: &Value) -> Cow<'v, Value> {
         let converted = value.converted_for(other).filter(|_| !self.scope.is_format_2());
         converted.map_or(Cow::Borrowed(value), Cow::Owned)
     }
 
     fn holds(&self, term: &'s Term) -> Result<bool, ExpressionError> {
-        truth(&self.converted(&*self.term(term)?, &Value::Bool(true)))
+        to_bool(&self.converted(&*self.term(term)?, &Value::Bool(true)))
     }
 
     fn contains(&self, items: &[Value], value: &Value) -> bool {
         items.iter().any(|item| equal(&self.converted(item, value), &self.converted(value, item)))
     }
 
-    fn binary(&self, operator: Operator, one: &'s Term, other: &'s Term) -> Evaluated<'s> {
-        let operand = |term, is_list| match is_list {
-            true => self.listed_operand(term),
-            false => self.operand(term),
-        };
+    fn binary(&self, operator: Operator, one: &'s Term, other: &'s Term) -> EvalResult<'s> {
+        let operand =
+            |term, is_list| if is_list { self.listed_operand(term) } else { self.operand(term) };
         let is_in = operator == Operator::In;
         let left = operand(one, !is_in && matches!(other, Term::List(_)))?;
         let right = operand(other, is_in || matches!(one, Term::List(_)))?;
@@ -118,7 +119,7 @@ impl<'s> Evaluation<'s> {
         Ok(Cow::Owned(value))
     }
 
-    fn term(&self, term: &'s Term) -> Evaluated<'s> {
+    fn term(&self, term: &'s Term) -> EvalResult<'s> {
         self.check()?;
         let value = match term {
             Term::Literal(value) => return Ok(Cow::Borrowed(value)),
@@ -130,13 +131,18 @@ impl<'s> Evaluation<'s> {
             Term::Index(of, at) => return self.index(of, at),
             Term::List(items) => {
                 let items = items.iter().map(|item| self.term(item).map(|item| self.owned(item)));
-                bounded(Value::List(items.collect::<Result<_, _>>()?))?
+                check_size(Value::List(items.collect::<Result<_, _>>()?))?
             }
             Term::Not(of) => Value::Bool(!self.holds(of)?),
             Term::Negate(of) => match &*self.term(of)? {
                 Value::Int(number) => number.checked_neg().map(Value::Int).ok_or_else(too_large)?,
                 Value::Double(number) => Value::double(-number.0).ok_or_else(too_large)?,
-                other => return Err(wrong(format!("- needs a number, not {}", other.kind()))),
+                other => {
+                    return Err(expression_error(format!(
+                        "- needs a number, not {}",
+                        other.kind()
+                    )));
+                }
             },
             Term::Binary(Operator::Or, one, other) => {
                 Value::Bool(self.holds(one)? || self.holds(other)?)
@@ -145,7 +151,7 @@ impl<'s> Evaluation<'s> {
                 Value::Bool(self.holds(one)? && self.holds(other)?)
             }
             Term::Binary(operator, one, other) => return self.binary(*operator, one, other),
-            Term::Choice(condition, one, other) => {
+            Term::Conditional(condition, one, other) => {
                 return self.term(if self.holds(condition)? { one } else { other });
             }
             Term::Call(Function::Has, arguments) => Value::Bool(
@@ -162,7 +168,7 @@ impl<'s> Evaluation<'s> {
     }
 
     /// The [`List`] that a term names, with the key that follows its name.
-    fn list(&self, term: &'s Term) -> Option<(&'s dyn List, Option<&'s str>)> {
+    fn list(&self, term: &'s Term) -> Option<(&'s dyn LazyList, Option<&'s str>)> {
         match *path(term)? {
             [name, field] => Some((self.scope.list(name, field)?, None)),
             [name, field, key] if matches!(term, Term::Field(..)) => {
@@ -172,7 +178,7 @@ impl<'s> Evaluation<'s> {
         }
     }
 
-    fn field(&self, of: &'s Term, key: &str) -> Evaluated<'s> {
+    fn field(&self, of: &'s Term, key: &str) -> EvalResult<'s> {
         if let Term::Name(name) = of {
             return match self.scope.field(name, key) {
                 Some(value) => Ok(Cow::Borrowed(value)),
@@ -186,14 +192,14 @@ impl<'s> Evaluation<'s> {
                 item.map(|item| self.owned(item))
             };
             if let Some(items) = (0..list.count()).map(item).collect() {
-                return bounded(Value::List(items)).map(Cow::Owned);
+                return check_size(Value::List(items)).map(Cow::Owned);
             }
         }
         self.part(self.term(of)?, key, of)
     }
 
     /// A field of the value of `of`.
-    fn part(&self, whole: Cow<'s, Value>, key: &str, of: &Term) -> Evaluated<'s> {
+    fn part(&self, whole: Cow<'s, Value>, key: &str, of: &Term) -> EvalResult<'s> {
         if let Cow::Borrowed(Value::Map(map)) = whole
             && let Some(value) = map.get(key)
         {
@@ -202,9 +208,12 @@ impl<'s> Evaluation<'s> {
         field(&whole, key, &name_of(of)).map(|value| Cow::Owned(self.owned(Cow::Owned(value))))
     }
 
-    fn index(&self, of: &'s Term, at: &'s Term) -> Evaluated<'s> {
+    fn index(&self, of: &'s Term, at: &'s Term) -> EvalResult<'s> {
         let missing = |length: usize, at: i64| {
-            wrong(format!("{} has {length} items, and none with the index {at}", name_of(of)))
+            expression_error(format!(
+                "{} has {length} items, and none with the index {at}",
+                name_of(of)
+            ))
         };
         let at = self.term(at);
         match (of, at.as_deref(), self.list(of)) {
@@ -241,7 +250,11 @@ impl<'s> Evaluation<'s> {
                     _ => Cow::Owned(items[index].clone()),
                 })
             }
-            _ => Err(wrong(format!("{} can't have [{at}]: it is {}", name_of(of), whole.kind()))),
+            _ => Err(expression_error(format!(
+                "{} can't have [{at}]: it is {}",
+                name_of(of),
+                whole.kind()
+            ))),
         }
     }
 
@@ -273,11 +286,11 @@ fn size(count: usize) -> Value {
 }
 
 fn unknown(name: &str) -> ExpressionError {
-    wrong(format!("there is no {name}"))
+    expression_error(format!("there is no {name}"))
 }
 
 fn too_large() -> ExpressionError {
-    wrong("the result is too large for a number")
+    expression_error("the result is too large for a number")
 }
 
 fn name_of(term: &Term) -> String {
@@ -288,24 +301,25 @@ fn field(whole: &Value, field: &str, name: &str) -> Result<Value, ExpressionErro
     match whole {
         Value::Map(map) => map.get(field).cloned().ok_or_else(|| {
             let known: Vec<_> = map.keys().take(20).map(String::as_str).collect();
-            match known.is_empty() {
-                true => wrong(format!("{name} has no {field}")),
-                false => wrong(format!("{name} has no {field}; it has {}", known.join(", "))),
+            if known.is_empty() {
+                expression_error(format!("{name} has no {field}"))
+            } else {
+                expression_error(format!("{name} has no {field}; it has {}", known.join(", ")))
             }
         }),
         // A field of each cell of a matrix.
         Value::List(items) => {
             let fields = items.iter().map(|item| self::field(item, field, name));
-            bounded(Value::List(fields.collect::<Result<_, _>>()?))
+            check_size(Value::List(fields.collect::<Result<_, _>>()?))
         }
-        other => Err(wrong(format!("{name} has no {field}: it is {}", other.kind()))),
+        other => Err(expression_error(format!("{name} has no {field}: it is {}", other.kind()))),
     }
 }
 
-fn truth(value: &Value) -> Result<bool, ExpressionError> {
+fn to_bool(value: &Value) -> Result<bool, ExpressionError> {
     match value {
         Value::Bool(is) => Ok(*is),
-        other => Err(wrong(format!("needs true or false, not {}", other.kind()))),
+        other => Err(expression_error(format!("needs true or false, not {}", other.kind()))),
     }
 }
 
@@ -327,25 +341,31 @@ fn order(one: &Value, other: &Value) -> Option<Ordering> {
 fn binary(operator: Operator, one: &Value, other: &Value) -> Result<Value, ExpressionError> {
     let compared = |is: fn(Ordering) -> bool| {
         let order = order(one, other);
-        let kinds = || wrong(format!("{} and {} have no order", one.kind(), other.kind()));
+        let kinds =
+            || expression_error(format!("{} and {} have no order", one.kind(), other.kind()));
         Ok(Value::Bool(is(order.ok_or_else(kinds)?)))
     };
     match operator {
         Operator::Equal => Ok(Value::Bool(equal(one, other))),
-        Operator::Unequal => Ok(Value::Bool(!equal(one, other))),
+        Operator::NotEqual => Ok(Value::Bool(!equal(one, other))),
         Operator::Less => compared(Ordering::is_lt),
         Operator::LessOrEqual => compared(Ordering::is_le),
-        Operator::More => compared(Ordering::is_gt),
-        Operator::MoreOrEqual => compared(Ordering::is_ge),
+        Operator::Greater => compared(Ordering::is_gt),
+        Operator::GreaterOrEqual => compared(Ordering::is_ge),
         Operator::In => match other {
             Value::Map(map) => {
                 Ok(Value::Bool(matches!(one, Value::Text(key) if map.contains_key(key))))
             }
-            other => Err(wrong(format!("in needs a list or a map, not {}", other.kind()))),
+            other => {
+                Err(expression_error(format!("in needs a list or a map, not {}", other.kind())))
+            }
         },
         Operator::Add if matches!(one, Value::Text(_)) => match other {
-            Value::Text(_) => bounded(Value::Text(format!("{one}{other}"))),
-            other => Err(wrong(format!("can't add {} to a string; use string()", other.kind()))),
+            Value::Text(_) => check_size(Value::Text(format!("{one}{other}"))),
+            other => Err(expression_error(format!(
+                "can't add {} to a string; use string()",
+                other.kind()
+            ))),
         },
         _ => arithmetic(operator, one, other),
     }
@@ -354,7 +374,7 @@ fn binary(operator: Operator, one: &Value, other: &Value) -> Result<Value, Expre
 fn arithmetic(operator: Operator, one: &Value, other: &Value) -> Result<Value, ExpressionError> {
     if let (Value::Int(one), Value::Int(other)) = (one, other) {
         if *other == 0 && matches!(operator, Operator::Divide | Operator::Remainder) {
-            return Err(wrong("divides by zero"));
+            return Err(expression_error("divides by zero"));
         }
         let result = match operator {
             Operator::Add => one.checked_add(*other),
@@ -366,7 +386,11 @@ fn arithmetic(operator: Operator, one: &Value, other: &Value) -> Result<Value, E
         return result.map(Value::Int).ok_or_else(too_large);
     }
     let (Some(left), Some(right)) = (one.number(), other.number()) else {
-        return Err(wrong(format!("can't calculate with {} and {}", one.kind(), other.kind())));
+        return Err(expression_error(format!(
+            "can't calculate with {} and {}",
+            one.kind(),
+            other.kind()
+        )));
     };
     let result = match operator {
         Operator::Add => left + right,
@@ -379,7 +403,8 @@ fn arithmetic(operator: Operator, one: &Value, other: &Value) -> Result<Value, E
 }
 
 fn call(function: Function, values: &[&Value]) -> Result<Value, ExpressionError> {
-    let refused = |what: &str, of: &Value| Err(wrong(format!("{what} takes no {}", of.kind())));
+    let refused =
+        |what: &str, of: &Value| Err(expression_error(format!("{what} takes no {}", of.kind())));
     match (function, values) {
         (Function::Size, [value]) => match value {
             Value::Text(text) => Ok(size(text.chars().count())),
@@ -397,7 +422,7 @@ fn call(function: Function, values: &[&Value]) -> Result<Value, ExpressionError>
                 Value::Text(text) => text.trim().parse().ok(),
                 _ => None,
             };
-            let why = || wrong(format!("int can't read {:?}", value.to_string()));
+            let why = || expression_error(format!("int can't read {:?}", value.to_string()));
             number.map(Value::Int).ok_or_else(why)
         }
         (Function::Double, [value]) => {
@@ -405,10 +430,10 @@ fn call(function: Function, values: &[&Value]) -> Result<Value, ExpressionError>
                 Value::Text(text) => text.trim().parse().ok(),
                 other => other.number(),
             };
-            let why = || wrong(format!("double can't read {:?}", value.to_string()));
+            let why = || expression_error(format!("double can't read {:?}", value.to_string()));
             number.and_then(Value::double).ok_or_else(why)
         }
-        (Function::String, [value]) => bounded(Value::Text(value.to_string())),
+        (Function::String, [value]) => check_size(Value::Text(value.to_string())),
         (_, [Value::Text(text), Value::Text(part)]) => Ok(Value::Bool(match function {
             Function::StartsWith => text.starts_with(part),
             Function::EndsWith => text.ends_with(part),
@@ -416,7 +441,7 @@ fn call(function: Function, values: &[&Value]) -> Result<Value, ExpressionError>
         })),
         (_, values) => {
             let kinds: Vec<_> = values.iter().map(|value| value.kind()).collect();
-            Err(wrong(format!(
+            Err(expression_error(format!(
                 "startsWith, endsWith and contains compare strings, not {}",
                 kinds.join(" and ")
             )))
@@ -424,9 +449,12 @@ fn call(function: Function, values: &[&Value]) -> Result<Value, ExpressionError>
     }
 }
 
-fn bounded(value: Value) -> Result<Value, ExpressionError> {
-    match value.bytes() <= EXPRESSION_VALUE_BYTES_MAX {
-        true => Ok(value),
-        false => Err(wrong(format!("the result has more than {EXPRESSION_VALUE_BYTES_MAX} bytes"))),
+fn check_size(value: Value) -> Result<Value, ExpressionError> {
+    if value.bytes() <= EXPRESSION_VALUE_BYTES_MAX {
+        Ok(value)
+    } else {
+        Err(expression_error(format!(
+            "the result has more than {EXPRESSION_VALUE_BYTES_MAX} bytes"
+        )))
     }
 }

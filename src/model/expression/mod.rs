@@ -1,6 +1,6 @@
-//! Expressions in `${{ }}`, wherever people write conditions or templates: CEL's syntax, in a small
-//! deterministic subset. They know no clock, no random numbers and no regular expressions, and every
-//! evaluation ends, since there are no loops.
+//! Expressions in `${{ }}`, for conditions and templates: a small deterministic subset of CEL.
+//! There is no clock, no random numbers and no regular expressions, and every evaluation
+//! terminates, since there are no loops.
 //!
 //! Start at [`text`] for texts with expressions in them, at [`Expression::parse`] for one alone.
 
@@ -15,10 +15,10 @@ mod value;
 #[cfg(test)]
 mod tests;
 
-pub use scope::{List, Metered, Scope};
+pub use scope::{LazyList, MeteredScope, Scope};
 pub use value::{Double, Value};
 
-/// An expression that was parsed.
+/// A parsed expression.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Expression(Term);
 
@@ -27,7 +27,7 @@ pub struct Expression(Term);
 #[error("{0}")]
 pub struct ExpressionError(pub String);
 
-fn wrong(message: impl Into<String>) -> ExpressionError {
+fn expression_error(message: impl Into<String>) -> ExpressionError {
     ExpressionError(message.into())
 }
 
@@ -42,7 +42,7 @@ enum Term {
     Negate(Box<Term>),
     Binary(Operator, Box<Term>, Box<Term>),
     /// `condition ? this : other`
-    Choice(Box<Term>, Box<Term>, Box<Term>),
+    Conditional(Box<Term>, Box<Term>, Box<Term>),
     Call(Function, Vec<Term>),
 }
 
@@ -51,11 +51,11 @@ enum Operator {
     Or,
     And,
     Equal,
-    Unequal,
+    NotEqual,
     Less,
     LessOrEqual,
-    More,
-    MoreOrEqual,
+    Greater,
+    GreaterOrEqual,
     In,
     Add,
     Subtract,
@@ -76,7 +76,7 @@ enum Function {
     Contains,
 }
 
-/// The functions, with the number of their arguments; methods count what is before the dot.
+/// The functions, with the number of their arguments; that of a method includes its receiver.
 const FUNCTIONS: [(&str, Function, usize); 8] = [
     ("has", Function::Has, 1),
     ("size", Function::Size, 1),
@@ -89,7 +89,7 @@ const FUNCTIONS: [(&str, Function, usize); 8] = [
 ];
 
 impl Expression {
-    /// What it reads, each as the names between the dots: `steps.build.digest`.
+    /// The paths that it reads, each as the names between the dots: `steps.build.digest`.
     pub fn references(&self) -> Vec<Vec<&str>> {
         let mut found = Vec::new();
         collect(&self.0, &mut found);
@@ -128,7 +128,7 @@ fn collect<'t>(term: &'t Term, found: &mut Vec<Vec<&'t str>>) {
         Term::Literal(_) | Term::Name(_) => {}
         Term::Field(inner, _) | Term::Not(inner) | Term::Negate(inner) => each(&[inner]),
         Term::Index(one, other) | Term::Binary(_, one, other) => each(&[one, other]),
-        Term::Choice(condition, one, other) => each(&[condition, one, other]),
+        Term::Conditional(condition, one, other) => each(&[condition, one, other]),
         Term::List(items) | Term::Call(_, items) => each(&items.iter().collect::<Vec<_>>()),
     }
 }

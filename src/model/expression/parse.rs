@@ -1,6 +1,6 @@
-//! Parses expressions: a list of tokens, then a term for each operator by its strength.
+//! Parses expressions: a tokenizer, then precedence climbing.
 
-use super::{Expression, ExpressionError, FUNCTIONS, Operator, Term, Value, wrong};
+use super::{Expression, ExpressionError, FUNCTIONS, Operator, Term, Value, expression_error};
 use crate::limits::{EXPRESSION_BYTES_MAX, EXPRESSION_DEPTH_MAX};
 
 #[derive(Debug, Clone, PartialEq)]
@@ -8,25 +8,25 @@ enum Token {
     Value(Value),
     Name(String),
     /// An operator, a bracket or a dot.
-    Sign(&'static str),
+    Symbol(&'static str),
 }
 
 /// Longer ones first.
-const SIGNS: [&str; 24] = [
+const SYMBOLS: [&str; 24] = [
     "==", "!=", "<=", ">=", "&&", "||", "<", ">", "!", "+", "-", "*", "/", "%", "(", ")", "[", "]",
     ".", ",", "?", ":", "{", "}",
 ];
 
-/// The binary operators, by their strength.
+/// The binary operators, with their precedence.
 const OPERATORS: [(&str, Operator, u8); 14] = [
     ("||", Operator::Or, 1),
     ("&&", Operator::And, 2),
     ("==", Operator::Equal, 3),
-    ("!=", Operator::Unequal, 3),
+    ("!=", Operator::NotEqual, 3),
     ("<", Operator::Less, 3),
     ("<=", Operator::LessOrEqual, 3),
-    (">", Operator::More, 3),
-    (">=", Operator::MoreOrEqual, 3),
+    (">", Operator::Greater, 3),
+    (">=", Operator::GreaterOrEqual, 3),
     ("in", Operator::In, 3),
     ("+", Operator::Add, 4),
     ("-", Operator::Subtract, 4),
@@ -44,27 +44,29 @@ impl Expression {
         if text.len() > EXPRESSION_BYTES_MAX {
             let bytes = text.len();
             let message = format!("has {bytes} bytes; the maximum is {EXPRESSION_BYTES_MAX}");
-            return Err(wrong(message));
+            return Err(expression_error(message));
         }
-        let mut parser = Parser { tokens: tokens(text)?, at: 0, depth: 0 };
-        let term = parser.choice()?;
+        let mut parser = Parser { tokens: tokenize(text)?, at: 0, depth: 0 };
+        let term = parser.conditional()?;
         match parser.tokens.get(parser.at) {
             None => Ok(Self(term)),
-            Some(token) => Err(wrong(format!("has {} where it should end", shown(token)))),
+            Some(token) => {
+                Err(expression_error(format!("has {} where it should end", describe_token(token))))
+            }
         }
     }
 }
 
-fn shown(token: &Token) -> String {
+fn describe_token(token: &Token) -> String {
     match token {
         Token::Value(Value::Text(text)) => format!("{text:?}"),
         Token::Value(value) => value.to_string(),
         Token::Name(name) => name.clone(),
-        Token::Sign(sign) => (*sign).to_owned(),
+        Token::Symbol(sign) => (*sign).to_owned(),
     }
 }
 
-fn tokens(text: &str) -> Result<Vec<Token>, ExpressionError> {
+fn tokenize(text: &str) -> Result<Vec<Token>, ExpressionError> {
     let mut tokens = Vec::new();
     let mut rest = text.trim_start();
     while let Some(first) = rest.chars().next() {
@@ -72,14 +74,15 @@ fn tokens(text: &str) -> Result<Vec<Token>, ExpressionError> {
             number(rest)?
         } else if first.is_ascii_alphabetic() || first == '_' {
             // Names of steps may have a hyphen; a minus sign has a space around it.
-            let after_dot = tokens.last() == Some(&Token::Sign("."));
+            let after_dot = tokens.last() == Some(&Token::Symbol("."));
             name(rest, after_dot)
         } else if first == '"' || first == '\'' {
             quoted(rest, first)?
         } else {
-            let sign = SIGNS.iter().find(|sign| rest.starts_with(**sign));
-            let sign = sign.ok_or_else(|| wrong(format!("has an unexpected {first:?}")))?;
-            (Token::Sign(sign), sign.len())
+            let sign = SYMBOLS.iter().find(|sign| rest.starts_with(**sign));
+            let sign =
+                sign.ok_or_else(|| expression_error(format!("has an unexpected {first:?}")))?;
+            (Token::Symbol(sign), sign.len())
         };
         tokens.push(token);
         rest = rest[length..].trim_start();
@@ -95,7 +98,7 @@ fn number(text: &str) -> Result<(Token, usize), ExpressionError> {
     let value = whole.or_else(|| digits.parse().ok().and_then(Value::double));
     match value {
         Some(value) => Ok((Token::Value(value), length)),
-        None => Err(wrong(format!("has {digits}, which is no number"))),
+        None => Err(expression_error(format!("has {digits}, which is no number"))),
     }
 }
 
@@ -115,7 +118,7 @@ fn name(text: &str, after_dot: bool) -> (Token, usize) {
         _ if after_dot => Token::Name(name.to_owned()),
         "true" | "false" => Token::Value(Value::Bool(name == "true")),
         "null" => Token::Value(Value::Null),
-        "in" => Token::Sign("in"),
+        "in" => Token::Symbol("in"),
         name => Token::Name(name.to_owned()),
     };
     (token, length)
@@ -130,13 +133,17 @@ fn quoted(text: &str, quote: char) -> Result<(Token, usize), ExpressionError> {
                 Some((_, 'n')) => value.push('\n'),
                 Some((_, 't')) => value.push('\t'),
                 Some((_, c @ ('\\' | '"' | '\''))) => value.push(c),
-                _ => return Err(wrong("has an unknown escape; valid are \\n \\t \\\\ \\\" \\'")),
+                _ => {
+                    return Err(expression_error(
+                        "has an unknown escape; valid are \\n \\t \\\\ \\\" \\'",
+                    ));
+                }
             },
             c if c == quote => return Ok((Token::Value(Value::Text(value)), at + 1)),
             c => value.push(c),
         }
     }
-    Err(wrong(format!("has a string without its closing {quote}")))
+    Err(expression_error(format!("has a string without its closing {quote}")))
 }
 
 struct Parser {
@@ -146,29 +153,34 @@ struct Parser {
 }
 
 impl Parser {
-    fn takes(&mut self, sign: &str) -> bool {
-        let found = matches!(self.tokens.get(self.at), Some(Token::Sign(known)) if *known == sign);
+    fn eat(&mut self, sign: &str) -> bool {
+        let found =
+            matches!(self.tokens.get(self.at), Some(Token::Symbol(known)) if *known == sign);
         self.at += usize::from(found);
         found
     }
 
-    fn needs(&mut self, sign: &str) -> Result<(), ExpressionError> {
-        if self.takes(sign) {
+    fn expect(&mut self, sign: &str) -> Result<(), ExpressionError> {
+        if self.eat(sign) {
             return Ok(());
         }
         Err(match self.tokens.get(self.at) {
-            Some(token) => wrong(format!("has {} where {sign} is missing", shown(token))),
-            None => wrong(format!("ends where {sign} is missing")),
+            Some(token) => {
+                expression_error(format!("has {} where {sign} is missing", describe_token(token)))
+            }
+            None => expression_error(format!("ends where {sign} is missing")),
         })
     }
 
     /// Runs `parse` one level deeper.
-    fn deeper<T>(
+    fn nested<T>(
         &mut self,
         parse: impl FnOnce(&mut Self) -> Result<T, ExpressionError>,
     ) -> Result<T, ExpressionError> {
         if self.depth == EXPRESSION_DEPTH_MAX {
-            return Err(wrong(format!("is nested deeper than {EXPRESSION_DEPTH_MAX} levels")));
+            return Err(expression_error(format!(
+                "is nested deeper than {EXPRESSION_DEPTH_MAX} levels"
+            )));
         }
         self.depth += 1;
         let parsed = parse(self);
@@ -176,66 +188,69 @@ impl Parser {
         parsed
     }
 
-    fn choice(&mut self) -> Result<Term, ExpressionError> {
-        self.deeper(|this| {
+    fn conditional(&mut self) -> Result<Term, ExpressionError> {
+        self.nested(|this| {
             let condition = this.binary(1)?;
-            if !this.takes("?") {
+            if !this.eat("?") {
                 return Ok(condition);
             }
-            let one = this.choice()?;
-            this.needs(":")?;
-            let other = this.choice()?;
-            Ok(Term::Choice(condition.into(), one.into(), other.into()))
+            let one = this.conditional()?;
+            this.expect(":")?;
+            let other = this.conditional()?;
+            Ok(Term::Conditional(condition.into(), one.into(), other.into()))
         })
     }
 
-    fn binary(&mut self, least: u8) -> Result<Term, ExpressionError> {
+    fn binary(&mut self, min_precedence: u8) -> Result<Term, ExpressionError> {
         let mut left = self.unary()?;
         let mut count = 0;
-        while let Some(Token::Sign(sign)) = self.tokens.get(self.at)
+        while let Some(Token::Symbol(sign)) = self.tokens.get(self.at)
             && let Some((_, operator, strength)) =
                 OPERATORS.iter().find(|(known, ..)| known == sign)
-            && *strength >= least
+            && *strength >= min_precedence
         {
             // Each makes the term one level deeper.
             count += 1;
             if count > EXPRESSION_DEPTH_MAX {
-                let most = EXPRESSION_DEPTH_MAX;
-                return Err(wrong(format!("has more than {most} operators in a row")));
+                let max = EXPRESSION_DEPTH_MAX;
+                return Err(expression_error(format!("has more than {max} operators in a row")));
             }
             self.at += 1;
-            let right = self.deeper(|this| this.binary(strength + 1))?;
+            let right = self.nested(|this| this.binary(strength + 1))?;
             left = Term::Binary(*operator, left.into(), right.into());
         }
         Ok(left)
     }
 
     fn unary(&mut self) -> Result<Term, ExpressionError> {
-        if self.takes("!") {
-            return Ok(Term::Not(self.deeper(Self::unary)?.into()));
+        if self.eat("!") {
+            return Ok(Term::Not(self.nested(Self::unary)?.into()));
         }
-        if self.takes("-") {
-            return Ok(Term::Negate(self.deeper(Self::unary)?.into()));
+        if self.eat("-") {
+            return Ok(Term::Negate(self.nested(Self::unary)?.into()));
         }
-        let mut term = self.first()?;
+        let mut term = self.primary()?;
         let mut count = 0;
         loop {
             count += 1;
             if count > EXPRESSION_DEPTH_MAX {
-                return Err(wrong(format!("has more than {EXPRESSION_DEPTH_MAX} fields in a row")));
+                return Err(expression_error(format!(
+                    "has more than {EXPRESSION_DEPTH_MAX} fields in a row"
+                )));
             }
-            if self.takes(".") {
+            if self.eat(".") {
                 let Some(Token::Name(field)) = self.tokens.get(self.at).cloned() else {
-                    return Err(wrong("has a dot without a name after it"));
+                    return Err(expression_error("has a dot without a name after it"));
                 };
                 self.at += 1;
-                term = match self.takes("(") {
-                    true => self.call(&field, Some(term))?,
-                    false => Term::Field(term.into(), field),
+                term = if self.eat("(") {
+                    self.call(&field, Some(term))?
+                } else {
+                    Term::Field(term.into(), field)
                 };
-            } else if self.takes("[") {
-                let at = self.choice()?;
-                self.needs("]")?;
+            } else if self.eat("[") {
+                let at = self.conditional()?;
+                self.expect("]")?;
                 term = Term::Index(term.into(), at.into());
             } else {
                 return Ok(term);
@@ -243,36 +258,42 @@ impl Parser {
         }
     }
 
-    fn first(&mut self) -> Result<Term, ExpressionError> {
+    fn primary(&mut self) -> Result<Term, ExpressionError> {
         let token = self.tokens.get(self.at).cloned();
         self.at += 1;
         match token {
             Some(Token::Value(value)) => Ok(Term::Literal(value)),
-            Some(Token::Name(name)) => match self.takes("(") {
-                true => self.call(&name, None),
-                false => Ok(Term::Name(name)),
-            },
-            Some(Token::Sign("(")) => {
-                let term = self.choice()?;
-                self.needs(")")?;
+            Some(Token::Name(name)) => {
+                if self.eat("(") {
+                    self.call(&name, None)
+                } else {
+                    Ok(Term::Name(name))
+                }
+            }
+            Some(Token::Symbol("(")) => {
+                let term = self.conditional()?;
+                self.expect(")")?;
                 Ok(term)
             }
-            Some(Token::Sign("[")) => Ok(Term::List(self.items("]")?)),
-            Some(token) => Err(wrong(format!("has {} where a value is missing", shown(&token)))),
-            None if self.at == 1 => Err(wrong("is empty")),
-            None => Err(wrong("ends where a value is missing")),
+            Some(Token::Symbol("[")) => Ok(Term::List(self.items("]")?)),
+            Some(token) => Err(expression_error(format!(
+                "has {} where a value is missing",
+                describe_token(&token)
+            ))),
+            None if self.at == 1 => Err(expression_error("is empty")),
+            None => Err(expression_error("ends where a value is missing")),
         }
     }
 
     fn items(&mut self, end: &str) -> Result<Vec<Term>, ExpressionError> {
         let mut items = Vec::new();
-        if self.takes(end) {
+        if self.eat(end) {
             return Ok(items);
         }
         loop {
-            items.push(self.choice()?);
-            if !self.takes(",") {
-                self.needs(end)?;
+            items.push(self.conditional()?);
+            if !self.eat(",") {
+                self.expect(end)?;
                 return Ok(items);
             }
         }
@@ -283,11 +304,16 @@ impl Parser {
         arguments.extend(self.items(")")?);
         let Some((_, function, count)) = FUNCTIONS.iter().find(|(known, ..)| *known == name) else {
             let known: Vec<_> = FUNCTIONS.iter().map(|(known, ..)| *known).collect();
-            return Err(wrong(format!("has no function {name}; it has {}", known.join(", "))));
+            return Err(expression_error(format!(
+                "has no function {name}; it has {}",
+                known.join(", ")
+            )));
         };
         if arguments.len() != *count {
             let got = arguments.len();
-            return Err(wrong(format!("gives {name} {got} values, and it takes {count}")));
+            return Err(expression_error(format!(
+                "gives {name} {got} values, and it takes {count}"
+            )));
         }
         Ok(Term::Call(*function, arguments))
     }

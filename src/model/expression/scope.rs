@@ -1,16 +1,16 @@
-//! What the names in an expression stand for.
+//! Resolves the names in an expression.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use super::Value;
-use crate::model::work::Meter;
+use crate::model::work::WorkMeter;
 
 /// The values that expressions can read. Only [`Scope::value`] is needed; the other methods return
 /// parts of the same values without copying the rest.
 pub trait Scope {
-    /// A name at the beginning, such as `inputs`; none if there is no such name. With `field`, only
-    /// that field of it is needed.
+    /// The value of a top-level name, such as `inputs`; none if there is no such name. With
+    /// `field`, only that field of it is needed.
     fn value(&self, name: &str, field: Option<&str>) -> Option<Value>;
 
     /// A field of a name, if it exists.
@@ -18,8 +18,8 @@ pub trait Scope {
         None
     }
 
-    /// A field of a name, if it is a list of maps that are made when they are read.
-    fn list(&self, _name: &str, _field: &str) -> Option<&dyn List> {
+    /// A field of a name, if it is a list of maps that are built lazily.
+    fn list(&self, _name: &str, _field: &str) -> Option<&dyn LazyList> {
         None
     }
 
@@ -29,20 +29,20 @@ pub trait Scope {
     }
 
     /// Counts the work of evaluations, which fail once it is exceeded.
-    fn meter(&self) -> Option<&Meter> {
+    fn meter(&self) -> Option<&WorkMeter> {
         None
     }
 }
 
 /// A list of maps.
-pub trait List {
+pub trait LazyList {
     /// The number of its items.
     fn count(&self) -> usize;
 
     /// An item, or with `key` a field of it.
     fn get(&self, index: usize, key: Option<&str>) -> Option<Cow<'_, Value>>;
 
-    /// One value that stands for a field of all items, if the list has one.
+    /// The aggregate value of a field over all items, if the list has one.
     fn summary(&self, key: &str) -> Option<Value>;
 }
 
@@ -60,9 +60,9 @@ impl Scope for BTreeMap<String, Value> {
 }
 
 /// A scope whose evaluations are counted.
-pub struct Metered<'s>(pub &'s dyn Scope, pub &'s Meter);
+pub struct MeteredScope<'s>(pub &'s dyn Scope, pub &'s WorkMeter);
 
-impl Scope for Metered<'_> {
+impl Scope for MeteredScope<'_> {
     fn value(&self, name: &str, field: Option<&str>) -> Option<Value> {
         self.0.value(name, field)
     }
@@ -75,7 +75,7 @@ impl Scope for Metered<'_> {
         self.0.is_format_2()
     }
 
-    fn meter(&self) -> Option<&Meter> {
+    fn meter(&self) -> Option<&WorkMeter> {
         Some(self.1)
     }
 }

@@ -1,4 +1,4 @@
-//! Tests of expressions: what they mean, and that reading what was written gives the same.
+//! Tests of expressions: their results, and round trips through formatting and parsing.
 
 use std::collections::BTreeMap;
 
@@ -47,7 +47,7 @@ fn expressions_have_the_values_of_cel() {
 }
 
 #[test]
-fn what_is_wrong_is_told() {
+fn what_is_wrong_is_reported() {
     for (text, why) in [
         ("", "is empty"),
         ("1 +", "ends where a value is missing"),

@@ -1,13 +1,13 @@
 //! Texts with expressions in them: `shop:${{ steps.build.digest }}`. `$${{` is a literal `${{`.
 
 use super::evaluate::count_parsing;
-use super::{Expression, ExpressionError, Scope, Value, wrong};
+use super::{Expression, ExpressionError, Scope, Value, expression_error};
 use crate::limits::EXPRESSION_VALUE_BYTES_MAX;
 
 /// A part of a text.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Piece<'t> {
-    /// As it is.
+pub enum TextPart<'t> {
+    /// Literal text.
     Text(&'t str),
     /// The inside of `${{ }}`.
     Expression(&'t str),
@@ -22,26 +22,26 @@ pub fn has_expression(text: &str) -> bool {
 ///
 /// # Errors
 /// One is not closed.
-pub fn pieces(text: &str) -> Result<Vec<Piece<'_>>, ExpressionError> {
+pub fn pieces(text: &str) -> Result<Vec<TextPart<'_>>, ExpressionError> {
     let mut pieces = Vec::new();
     let mut rest = text;
     while let Some(at) = rest.find("${{") {
         if rest[..at].ends_with('$') {
-            pieces.push(Piece::Text(&rest[..at - 1]));
-            pieces.push(Piece::Text("${{"));
+            pieces.push(TextPart::Text(&rest[..at - 1]));
+            pieces.push(TextPart::Text("${{"));
             rest = &rest[at + 3..];
             continue;
         }
         let inside = &rest[at + 3..];
-        let end = end_of(inside).ok_or_else(|| wrong("has ${{ without }} after it"))?;
+        let end = end_of(inside).ok_or_else(|| expression_error("has ${{ without }} after it"))?;
         if at > 0 {
-            pieces.push(Piece::Text(&rest[..at]));
+            pieces.push(TextPart::Text(&rest[..at]));
         }
-        pieces.push(Piece::Expression(inside[..end].trim()));
+        pieces.push(TextPart::Expression(inside[..end].trim()));
         rest = &inside[end + 2..];
     }
     if !rest.is_empty() {
-        pieces.push(Piece::Text(rest));
+        pieces.push(TextPart::Text(rest));
     }
     Ok(pieces)
 }
@@ -69,13 +69,14 @@ fn end_of(text: &str) -> Option<usize> {
 /// One of them is wrong.
 pub fn expressions(text: &str) -> Result<Vec<Expression>, ExpressionError> {
     let inside = pieces(text)?.into_iter().filter_map(|piece| match piece {
-        Piece::Expression(inside) => Some(Expression::parse(inside)),
-        Piece::Text(_) => None,
+        TextPart::Expression(inside) => Some(Expression::parse(inside)),
+        TextPart::Text(_) => None,
     });
     inside.collect()
 }
 
-/// Fills a text. One that is nothing but an expression has its value, with its type.
+/// Evaluates the expressions in a text. A text that is a single expression yields its value, with
+/// its type.
 ///
 /// # Errors
 /// An expression has no value.
@@ -85,20 +86,20 @@ pub fn fill(text: &str, scope: &dyn Scope) -> Result<Value, ExpressionError> {
         return Ok(Value::Text(text.to_owned()));
     }
     let pieces = pieces(text.trim())?;
-    if let [Piece::Expression(inside)] = pieces.as_slice() {
+    if let [TextPart::Expression(inside)] = pieces.as_slice() {
         return Expression::value_of(inside, scope);
     }
     let mut filled = String::new();
     for piece in self::pieces(text)? {
         match piece {
-            Piece::Text(text) => filled.push_str(text),
-            Piece::Expression(inside) => {
+            TextPart::Text(text) => filled.push_str(text),
+            TextPart::Expression(inside) => {
                 filled.push_str(&Expression::value_of(inside, scope)?.to_string());
             }
         }
         if filled.len() > EXPRESSION_VALUE_BYTES_MAX {
-            let most = EXPRESSION_VALUE_BYTES_MAX;
-            return Err(wrong(format!("the result has more than {most} bytes")));
+            let max = EXPRESSION_VALUE_BYTES_MAX;
+            return Err(expression_error(format!("the result has more than {max} bytes")));
         }
     }
     Ok(Value::Text(filled))
@@ -148,7 +149,7 @@ pub fn holds(condition: &str, scope: &dyn Scope) -> Result<bool, ExpressionError
     let converted = value.converted_for(&Value::Bool(true)).filter(|_| !scope.is_format_2());
     match converted.unwrap_or(value) {
         Value::Bool(is) => Ok(is),
-        other => Err(wrong(format!("is {}, and neither true nor false", other.kind()))),
+        other => Err(expression_error(format!("is {}, and neither true nor false", other.kind()))),
     }
 }
 
@@ -159,9 +160,9 @@ pub fn holds(condition: &str, scope: &dyn Scope) -> Result<bool, ExpressionError
 pub fn condition(text: &str) -> Result<Expression, ExpressionError> {
     let text = text.trim();
     match pieces(text)?.as_slice() {
-        [Piece::Expression(inside)] => Expression::parse(inside),
-        [Piece::Text(inside)] => Expression::parse(inside),
-        [] => Err(wrong("is empty")),
-        _ => Err(wrong("is more than one expression; put everything into one ${{ }}")),
+        [TextPart::Expression(inside)] => Expression::parse(inside),
+        [TextPart::Text(inside)] => Expression::parse(inside),
+        [] => Err(expression_error("is empty")),
+        _ => Err(expression_error("is more than one expression; put everything into one ${{ }}")),
     }
 }

@@ -1,4 +1,4 @@
-//! The values of expressions, inputs and outputs: those of JSON, with whole numbers apart.
+//! The values of expressions, inputs and outputs: those of JSON, with integers as a separate type.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -7,7 +7,6 @@ use std::fmt;
 use serde::de::{self, MapAccess, SeqAccess};
 use serde::{Deserialize, Deserializer, Serialize};
 
-/// A value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Default)]
 #[serde(untagged)]
 pub enum Value {
@@ -116,7 +115,8 @@ impl Value {
         }
     }
 
-    /// A text as a value of the type of `other`, if that is a number or boolean and the text is one.
+    /// Converts a text to the type of `other`, if that is a number or boolean and the text parses
+    /// as one.
     pub(super) fn converted_for(&self, other: &Self) -> Option<Self> {
         let Self::Text(text) = self else { return None };
         let text = text.trim();
@@ -150,7 +150,7 @@ impl Value {
         }
     }
 
-    /// A number as JSON has it; none if it is no finite one.
+    /// A JSON number; none if it is not finite.
     pub(super) fn double(number: f64) -> Option<Self> {
         number.is_finite().then_some(Self::Double(Double(number)))
     }

@@ -5,7 +5,7 @@
 /// Queued messages of an agent stream, in each direction. Internal.
 pub const AGENT_QUEUE_MAX: usize = 256;
 /// Timeout for the first message of an agent stream, in milliseconds. Internal.
-pub const AGENT_HELLO_WAIT_MS: u64 = 10_000;
+pub const AGENT_HELLO_TIMEOUT_MS: u64 = 10_000;
 /// Bytes of an agent's description of its host.
 pub const NODE_SPEC_BYTES_MAX: usize = 256 << 10;
 /// Characters of a node's address, class, version and each volume root.
@@ -70,7 +70,7 @@ pub const CHECK_ANSWER_BYTES_MAX: usize = 16 << 10;
 /// Reports that an allocation sends without delay after a quiet period. Internal.
 pub const REPORT_BURST: u32 = 8;
 /// Interval of its reports after that, in milliseconds. Internal.
-pub const REPORT_PACE_MS: u64 = 1000;
+pub const REPORT_INTERVAL_MS: u64 = 1000;
 /// Bytes of a regular expression that filters log lines.
 pub const PATTERN_BYTES_MAX: usize = 1024;
 /// Bytes of memory of a compiled regular expression.
@@ -84,7 +84,7 @@ pub const FILE_PATH_BYTES_MAX: usize = 4096;
 /// Connections of one `orch port-forward`.
 pub const FORWARDED_CONNECTIONS_MAX: usize = 256;
 /// Bytes of a file or connection in one frame of a session. Internal.
-pub const SESSION_PIECE_BYTES: usize = 64 << 10;
+pub const SESSION_CHUNK_BYTES: usize = 64 << 10;
 /// Ended allocations whose output an agent keeps.
 pub const AGENT_ENDED_KEPT: usize = 100;
 /// Server addresses that an agent stores. Internal.
@@ -94,7 +94,7 @@ pub const DOCKER_CONFIG_BYTES_MAX: usize = 1 << 20;
 /// Bytes of one reply of a container engine. Internal.
 pub const ENGINE_ANSWER_BYTES_MAX: usize = 64 << 20;
 /// Resolved host names that a process caches, in case the name server fails. Internal.
-pub const HOSTS_REMEMBERED_MAX: usize = 1024;
+pub const HOSTS_CACHED_MAX: usize = 1024;
 /// Bytes of log lines in one frame of a session. Internal.
 pub const SESSION_FRAME_BYTES: usize = 64 << 10;
 /// Files that are listed of the artifacts of one step or cell; a download has all.

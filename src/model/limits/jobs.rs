@@ -27,6 +27,14 @@ pub const JOB_FILE_REPEATED_BYTES_MAX: usize = 16 << 20;
 pub const JOB_FILE_KEY_BYTES_MAX: usize = 4096;
 /// Problems that are reported for one job file.
 pub const JOB_FILE_PROBLEMS_MAX: usize = 100;
+/// Entries under `fetch` of one task.
+pub const FETCH_ITEMS_MAX: usize = 64;
+/// Bytes of a URL under `fetch`.
+pub const FETCH_URL_BYTES_MAX: usize = 8192;
+/// Bytes of one fetched file, and of all that is fetched and extracted for one task.
+pub const FETCH_BYTES_MAX: u64 = 10 << 30;
+/// Files and directories that are extracted for one task.
+pub const FETCH_FILES_MAX: u64 = 500_000;
 /// Tasks of one job.
 pub const TASKS_MAX: usize = 32;
 /// Replicas of one job.
@@ -156,7 +164,7 @@ pub const LOST_ATTEMPTS_MAX: u32 = 50;
 /// Bytes of the files that one step keeps.
 pub const KEPT_FILE_BYTES_MAX: u64 = 16 << 30;
 /// Bytes in one message with a part of such files. Internal.
-pub const FILE_PIECE_BYTES: usize = 256 << 10;
+pub const FILE_CHUNK_BYTES: usize = 256 << 10;
 /// Timers in one command. Internal.
 pub const TIMERS_PER_COMMAND_MAX: usize = 1000;
 /// Runs that one schedule starts at once for times that were missed.
@@ -330,7 +338,7 @@ pub const PUBLIC_KEY_BYTES_MAX: usize = 1024;
 /// TLS handshakes that one server answers at the same time.
 pub const HANDSHAKES_MAX: usize = 256;
 /// How long a TLS handshake may take, in milliseconds.
-pub const HANDSHAKE_WAIT_MS: u64 = 10 * 1000;
+pub const HANDSHAKE_TIMEOUT_MS: u64 = 10 * 1000;
 /// Certificate authorities that are trusted at the same time.
 pub const AUTHORITIES_MAX: usize = 8;
 /// How far a server's clock may differ from cluster time without a warning, in milliseconds.

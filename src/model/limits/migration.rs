@@ -19,7 +19,7 @@ pub const ZK_TICK_MS_MIN: u64 = 10;
 /// Bytes of a client's first frame.
 pub const ZK_CONNECT_BYTES_MAX: usize = 1024;
 /// Timeout for the first frame of a client, in milliseconds.
-pub const ZK_FIRST_FRAME_WAIT_MS: u64 = 10_000;
+pub const ZK_FIRST_FRAME_TIMEOUT_MS: u64 = 10_000;
 /// Timeout for sending the last data to a client before its connection is closed, in milliseconds.
 /// Internal.
 pub const ZK_LAST_WRITE_MS: u64 = 30_000;
@@ -58,9 +58,9 @@ pub const ZK_WATCHES_PER_CONNECTION_MAX: usize = 250_000;
 /// Unanswered requests of one ZooKeeper client, the maximum of `--zk-max-outstanding`.
 pub const ZK_OUTSTANDING_MAX: u32 = 100_000;
 /// Batches of one server's client requests that are in flight through the log. Internal.
-pub const ZK_LOTS_IN_FLIGHT: usize = 2;
+pub const ZK_BATCHES_IN_FLIGHT: usize = 2;
 /// Requests up to which one batch is not split into two. Internal.
-pub const ZK_LOT_REQUESTS_MIN: usize = 32;
+pub const ZK_BATCH_REQUESTS_MIN: usize = 32;
 /// Client requests in one command. Internal.
 pub const ZK_BATCH_REQUESTS_MAX: usize = 2048;
 /// Bytes of client requests in one command, unless a single request is larger. Internal.
@@ -112,6 +112,18 @@ pub const ZK_CHUNK_BYTES_MAX: usize = ZK_TRANSACTION_BYTES_MAX + 1024;
 pub const ZK_UNVERIFIED_MS: u64 = 20_000;
 /// Transactions by which a migration may be behind its ensemble when a cutover starts.
 pub const ZK_CUTOVER_LAG_MAX: u64 = 10_000;
+/// Extra time that imported sessions have to reconnect, by default, in milliseconds. Internal.
+pub const ZK_SESSION_GRACE_MS: u64 = 60_000;
+/// Extra time that sessions have to reconnect after a cutover, the maximum of `--session-grace`, in
+/// milliseconds.
+pub const ZK_SESSION_GRACE_MS_MAX: u64 = 3_600_000;
+/// Bytes of the settings from a `zoo.cfg` that are kept with a migration.
+pub const ZK_SOURCE_SETTINGS_BYTES_MAX: usize = 16 << 10;
+/// Watches of a ZooKeeper server up to which `orch zk migrate check` lists them, to find clients
+/// that follow `/zookeeper/config`.
+pub const ZK_LISTED_WATCHES_MAX: u64 = 10_000;
+/// Schemes, and SASL users, in the ACLs of a copy that `orch zk migrate check` compares.
+pub const ZK_LISTED_IDENTITIES_MAX: usize = 1000;
 /// Znodes that a copy through the client port reads at the same time. Internal.
 pub const ZK_WALK_NODES_AT_ONCE: usize = 128;
 /// Znodes that are listed as examples of a problem.
@@ -172,10 +184,10 @@ pub const ZK_OBSERVED_EVENTS_MAX: usize = 4096;
 /// Bytes of proposals that are not committed yet.
 pub const ZK_PROPOSED_BYTES_MAX: usize = 256 << 20;
 /// Timeout for the reply of an ensemble's leader to a joining observer, in milliseconds.
-pub const ZK_JOIN_WAIT_MS: u64 = 20_000;
+pub const ZK_JOIN_TIMEOUT_MS: u64 = 20_000;
 /// Timeout without a message of an ensemble's leader, in milliseconds; it sends a ping twice a
 /// tick.
-pub const ZK_LEADER_SILENCE_MS: u64 = 60_000;
+pub const ZK_LEADER_TIMEOUT_MS: u64 = 60_000;
 
 // --- Marathon, Chronos and cron ---
 

@@ -16,7 +16,7 @@ pub const REQUEST_PARTS_IN_FLIGHT: usize = 4;
 /// Bytes of all larger changes, of ZooKeeper or Marathon, whose parts wait for the rest.
 pub const REQUEST_PARTS_BYTES_MAX: usize = 512 << 20;
 /// How long they wait for the next part, in milliseconds. Internal.
-pub const REQUEST_PARTS_WAIT_MS: u64 = 60 * 1000;
+pub const REQUEST_PARTS_TIMEOUT_MS: u64 = 60 * 1000;
 /// Bytes of one log entry, which is a batch of requests. Internal.
 pub const ENTRY_BYTES_MAX: usize = 4 << 20;
 /// Bytes up to which a server fills one: decoded, they can take 20 times as much. Internal.
@@ -48,7 +48,7 @@ pub const RESTORE_BYTES_MAX: u64 = 16 << 30;
 /// Bytes of a program for `orch server upgrade`, and of the archive that has it.
 pub const PROGRAM_BYTES_MAX: u64 = 1 << 30;
 /// How long an incomplete restore waits for its next chunk, in milliseconds.
-pub const RESTORE_WAIT_MS: u64 = 10 * 60 * 1000;
+pub const RESTORE_TIMEOUT_MS: u64 = 10 * 60 * 1000;
 /// Bytes of one gRPC message. Internal.
 pub const RPC_MESSAGE_BYTES_MAX: usize = 16 << 20;
 /// Bytes in flight on one gRPC stream to a server (flow control). Internal.
@@ -79,7 +79,7 @@ pub const LOG_PURGE_RECORDS: usize = 256;
 /// Bytes of entries in one message to a follower, unless a single entry is larger. Internal.
 pub const LOG_READ_BYTES_MAX: usize = 2 << 20;
 /// Bytes of one chunk of a snapshot that is sent to a follower. Internal.
-pub const SNAPSHOT_PIECE_BYTES: usize = 256 << 10;
+pub const SNAPSHOT_CHUNK_BYTES: usize = 256 << 10;
 /// Requests that wait to be proposed on one server.
 pub const PROPOSALS_MAX: usize = 16_384;
 /// Bytes of requests that wait to be proposed or answered on one server.
@@ -97,9 +97,9 @@ pub const API_BODY_BYTES_MAX: usize = JOB_FILE_BYTES_MAX;
 /// Internal.
 pub const API_BODY_DRAIN_BYTES: usize = 16 << 20;
 /// Timeout for the head of a request, in milliseconds.
-pub const API_HEAD_WAIT_MS: u64 = 15_000;
+pub const API_HEAD_TIMEOUT_MS: u64 = 15_000;
 /// Timeout for a request body, in milliseconds.
-pub const API_BODY_WAIT_MS: u64 = 60_000;
+pub const API_BODY_TIMEOUT_MS: u64 = 60_000;
 /// Callers of the API with a metric of their own.
 pub const API_CALLERS_COUNTED_MAX: usize = 100;
 /// Open connections to one server's API.
@@ -133,7 +133,7 @@ pub const API_SMALL_PARSES_MAX: usize = 16;
 /// each kind; others wait.
 pub const API_PARSES_MAX: usize = 2;
 /// Timeout for a request to get its turn to be parsed, listed or downloaded, in milliseconds.
-pub const API_QUEUE_WAIT_MS: u64 = 30_000;
+pub const API_QUEUE_TIMEOUT_MS: u64 = 30_000;
 /// Lists and views of the state that one server builds at the same time; others wait.
 pub const API_LISTS_MAX: usize = 32;
 /// Snapshots and dumps of znodes that one server sends at the same time; others wait.
@@ -252,7 +252,7 @@ pub const MEASURED_DEVICES_MAX: usize = 32;
 /// Processes of a task whose open files are counted.
 pub const MEASURED_PROCESSES_MAX: usize = 64;
 /// Addresses of one replica's connections that are told apart; the rest is counted together.
-pub const CONNECTIONS_TOLD_APART: usize = 20;
+pub const CONNECTION_PEERS_TRACKED: usize = 20;
 /// Approximate bytes of one message with series between servers. Internal.
 pub const SERIES_MESSAGE_BYTES: usize = 1 << 20;
 /// Series of one hour that a server keeps.

@@ -8,14 +8,14 @@ use crate::model::time::Timestamp;
 
 /// An end of the range of a schedule. Both are inclusive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Bound {
+pub enum ScheduleBound {
     /// A date alone means the start of that day.
     From,
     /// A date alone means the end of that day.
     Until,
 }
 
-/// A bound that was read.
+/// A parsed bound.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BoundTime {
     /// The instant.
@@ -35,7 +35,7 @@ fn resolve(local: DateTime, zone: &TimeZone) -> Option<(i64, bool)> {
     Some((at.as_millisecond(), is_skipped))
 }
 
-impl Bound {
+impl ScheduleBound {
     /// Reads a date, or a time with or without an offset.
     ///
     /// # Errors

@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use jiff::tz::{Offset, TimeZone};
 
-use super::{Cron, HOUR, Schedule, Times};
+use super::{Cron, HOUR, Recurrence, Schedule};
 use crate::model::time::Timestamp;
 
 /// The changes of a zone's offset, in milliseconds, for which fixed times have their own rules.
@@ -16,7 +16,7 @@ const SMALL_CHANGES: Range<i64> = -3 * 3_600_000..3 * 3_600_000;
 
 /// Times on a wall clock, counted in milliseconds from its midnight of 1 January 1970.
 #[derive(Debug)]
-pub(super) struct Pattern {
+pub(super) struct WallClockPattern {
     times: LocalTimes,
     is_fixed: bool,
 }
@@ -36,22 +36,22 @@ fn offset(zone: &TimeZone, at: i64) -> Option<i64> {
     Some(i64::from(zone.to_offset(second(at)?).seconds()) * 1000)
 }
 
-impl Pattern {
+impl WallClockPattern {
     /// None for a schedule that counts elapsed time.
     pub(super) fn of(schedule: &Schedule, zone: &TimeZone) -> Option<Self> {
         match &schedule.times {
-            Times::Cron(Cron(text)) => {
+            Recurrence::Cron(Cron(text)) => {
                 let has_star = text.split_whitespace().take(2).any(|field| field.starts_with('*'));
                 let is_fixed = !has_star && !text.trim().eq_ignore_ascii_case("@hourly");
                 Some(Self { times: LocalTimes::Cron(Box::new(Cron::parsed(text).ok()?)), is_fixed })
             }
-            Times::Every { period, from } if schedule.follows_wall_clock() => {
+            Recurrence::Every { period, from } if schedule.follows_wall_clock() => {
                 let from = i64::try_from(from.0).ok()?;
                 let from = if from == 0 { 0 } else { from + offset(zone, from)? };
                 let times = LocalTimes::Every { period: i64::try_from(period.0).ok()?, from };
                 Some(Self { times, is_fixed: *period > HOUR })
             }
-            Times::Every { .. } => None,
+            Recurrence::Every { .. } => None,
         }
     }
 

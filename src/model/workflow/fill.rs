@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::TaskStep;
 use crate::model::expression::{Scope, script, text};
 use crate::model::job::{JobSpec, TaskRuntime, TaskSpec};
-use crate::model::job_file::{image_problem, path_problem};
+use crate::validate::{image_problem, path_problem};
 
 impl TaskStep {
     /// Visits every text of its task that may have expressions, with the name of its field.
@@ -34,10 +34,11 @@ impl TaskStep {
         Ok(())
     }
 
-    /// What an attempt runs: with all expressions filled in.
+    /// The specification of an attempt, with all expressions evaluated.
     ///
     /// # Errors
-    /// One has no value, or none that is valid there; begins with the name of the field.
+    /// An expression has no value, or none that is valid there; the message begins with the name of
+    /// the field.
     pub fn filled(&self, scope: &dyn Scope) -> Result<Arc<JobSpec>, String> {
         let mut spec = self.spec.clone();
         if self.has_expression_in_dir() && !scope.is_format_2() {
@@ -96,14 +97,15 @@ impl TaskStep {
             let path =
                 text::fill_text(path, scope).map_err(|error| format!("artifacts {error}"))?;
             let is_inside = path.split('/').all(|part| !matches!(part, "" | "." | ".."));
-            match is_inside && path.len() <= 1024 && !path.contains('\0') {
-                true => Ok(path),
-                false => Err(format!("artifacts: {path:?} is not below the working directory")),
+            if is_inside && path.len() <= 1024 && !path.contains('\0') {
+                Ok(path)
+            } else {
+                Err(format!("artifacts: {path:?} is not below the working directory"))
             }
         };
         self.artifacts.iter().map(fill).collect()
     }
 
-    /// What runs a script.
+    /// The command that runs a script.
     pub const SHELL: [&str; 3] = ["/bin/sh", "-e", "-c"];
 }

@@ -1,4 +1,4 @@
-//! Which steps need which, also through others.
+//! The transitive dependencies of steps.
 
 use super::Workflow;
 use crate::limits::STEPS_MAX;
@@ -6,11 +6,11 @@ use crate::limits::STEPS_MAX;
 /// A set of steps, one bit for each.
 type StepSet = [u64; STEPS_MAX.div_ceil(64)];
 
-/// Which steps of a workflow end before which.
+/// The transitive closure of the dependencies of a workflow's steps.
 #[derive(Debug)]
-pub struct Order(Vec<Option<StepSet>>);
+pub struct StepAncestors(Vec<Option<StepSet>>);
 
-impl Order {
+impl StepAncestors {
     fn fill(&mut self, workflow: &Workflow, step: usize) -> StepSet {
         if let Some(known) = self.0[step] {
             return known;
@@ -26,7 +26,7 @@ impl Order {
         before
     }
 
-    /// Whether `step` needs `other`, also through others.
+    /// Whether `step` needs `other`, directly or transitively.
     pub fn needs(&self, step: u16, other: u16) -> bool {
         let other = usize::from(other);
         self.0[usize::from(step)].is_some_and(|before| before[other / 64] >> (other % 64) & 1 == 1)
@@ -35,8 +35,8 @@ impl Order {
 
 impl Workflow {
     /// Like [`Self::before`], for all steps at once.
-    pub fn order(&self) -> Order {
-        let mut order = Order(vec![None; self.steps.len()]);
+    pub fn order(&self) -> StepAncestors {
+        let mut order = StepAncestors(vec![None; self.steps.len()]);
         for step in 0..self.steps.len() {
             order.fill(self, step);
         }

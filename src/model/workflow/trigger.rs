@@ -1,4 +1,4 @@
-//! What starts runs of a workflow, and what happens if they overlap.
+//! The triggers of a workflow, and the handling of overlapping runs.
 
 use std::collections::BTreeMap;
 
@@ -9,27 +9,27 @@ use crate::model::name::JobName;
 use crate::model::schedule::Schedule;
 use crate::model::variable::VariablePath;
 
-/// Something that starts runs.
+/// A trigger, which starts runs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Trigger {
-    /// What does.
-    pub on: On,
+    /// The event that fires it.
+    pub on: TriggerEvent,
     /// The values of inputs; texts may have expressions on `trigger`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub inputs: BTreeMap<String, Value>,
     /// What happens if an earlier run has not ended.
     #[serde(default)]
-    pub overlap: Overlap,
+    pub overlap: OverlapPolicy,
 }
 
 impl Trigger {
-    /// Whether its inputs read a field of `trigger` without asking `has` about it.
+    /// Whether its inputs read a field of `trigger` without testing it with `has`.
     pub fn reads(&self, field: &str) -> bool {
         let (wanted, mut reads) = (["trigger", field], false);
         for value in self.inputs.values() {
             value.each_text(&mut |text| {
                 reads |= text::expressions(text).iter().flatten().any(|one| {
-                    !one.asks_for(&wanted)
+                    !one.tests_presence(&wanted)
                         && one.references().iter().any(|path| path.starts_with(&wanted))
                 });
             });
@@ -38,17 +38,17 @@ impl Trigger {
     }
 }
 
-/// What a trigger waits for.
+/// The event that fires a trigger.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum On {
+pub enum TriggerEvent {
     /// A time.
     Schedule(Schedule),
-    /// Something that happens to a job of the project.
+    /// An event of a job of the project.
     Job {
         /// The job.
         job: JobName,
-        /// What happens.
+        /// The event.
         event: JobEvent,
     },
     /// A variable of the project is written.
@@ -57,12 +57,12 @@ pub enum On {
     Webhook,
 }
 
-impl On {
-    /// What expressions read as `trigger.kind`.
+impl TriggerEvent {
+    /// The value of `trigger.kind` in expressions.
     pub fn kind(&self) -> &'static str {
         match self {
             Self::Schedule(_) => "schedule",
-            Self::Job { event, .. } => event.word(),
+            Self::Job { event, .. } => event.as_str(),
             Self::Variable(_) => "variable",
             Self::Webhook => "webhook",
         }
@@ -80,7 +80,7 @@ impl On {
     }
 }
 
-/// What can happen to a job.
+/// An event of a job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum JobEvent {
@@ -93,24 +93,24 @@ pub enum JobEvent {
 }
 
 impl JobEvent {
-    /// All, with their words.
-    pub const WORDS: [(&str, Self); 3] =
+    /// All values, with their names.
+    pub const NAMES: [(&str, Self); 3] =
         [("completed", Self::Completed), ("failed", Self::Failed), ("deployed", Self::Deployed)];
 
-    /// The word in job files.
-    pub fn word(self) -> &'static str {
-        Self::WORDS.iter().find(|(_, event)| *event == self).map_or("", |(word, _)| word)
+    /// The name in job files.
+    pub fn as_str(self) -> &'static str {
+        Self::NAMES.iter().find(|(_, event)| *event == self).map_or("", |(word, _)| word)
     }
 }
 
 /// What happens to a new run while an earlier one of the job has not ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(rename_all = "lowercase")]
-pub enum Overlap {
+pub enum OverlapPolicy {
     /// It waits.
     #[default]
     Queue,
-    /// There is none.
+    /// It is not started.
     Skip,
     /// The earlier one is cancelled.
     Cancel,
@@ -118,17 +118,17 @@ pub enum Overlap {
     Allow,
 }
 
-impl Overlap {
-    /// All, with their words.
-    pub const WORDS: [(&str, Self); 4] = [
+impl OverlapPolicy {
+    /// All values, with their names.
+    pub const NAMES: [(&str, Self); 4] = [
         ("queue", Self::Queue),
         ("skip", Self::Skip),
         ("cancel", Self::Cancel),
         ("allow", Self::Allow),
     ];
 
-    /// The word in job files.
-    pub fn word(self) -> &'static str {
-        Self::WORDS.iter().find(|(_, overlap)| *overlap == self).map_or("", |(word, _)| word)
+    /// The name in job files.
+    pub fn as_str(self) -> &'static str {
+        Self::NAMES.iter().find(|(_, overlap)| *overlap == self).map_or("", |(word, _)| word)
     }
 }

@@ -1,15 +1,16 @@
-//! Finds what is probably a mistake in a workflow. Job files with these were always accepted, and
-//! some are right, so that they are warnings.
+//! Finds probable mistakes in a workflow. They are warnings because such job files have always been
+//! accepted, and some are correct.
 
 use std::collections::BTreeMap;
 
 use super::{
-    Action, Awaits, Axis, Failure, Order, Otherwise, Step, TaskStep, Until, ValueKind, Workflow,
+    GateCondition, MatrixAxis, RequiredOutcome, Step, StepAction, StepAncestors, StepFailure,
+    TaskStep, TimeoutAction, ValueKind, Workflow,
 };
 use crate::model::expression::check::{ITEM, Type};
 use crate::model::expression::{Value, text};
 
-/// The search ends after so many.
+/// The search ends after this many warnings.
 const WARNINGS_SHOWN: usize = 20;
 /// Values of a matrix or an input that a comparison is checked against.
 const VALUES_COMPARED: usize = 100;
@@ -20,12 +21,12 @@ impl Workflow {
         let order = self.order();
         let all = self.steps.iter().flat_map(|step| {
             let mut found = self.skipped_approvals(step);
-            found.extend(self.in_expressions(step));
+            found.extend(self.expression_warnings(step));
             found.extend(self.same_artifacts(step, &order));
-            found.extend(of_matrix(step));
-            if let Action::Task(task) = &step.action {
-                found.extend(of_task(task));
-                found.extend(of_retry(step, task));
+            found.extend(matrix_warning(step));
+            if let StepAction::Task(task) = &step.action {
+                found.extend(task_warnings(task));
+                found.extend(retry_warning(step, task));
             }
             found.dedup();
             found.into_iter().map(|text| format!("{}{text}", self.path_of(step)))
@@ -33,13 +34,13 @@ impl Workflow {
         all.take(WARNINGS_SHOWN).collect()
     }
 
-    /// What the fields of a step begin with in the job file.
+    /// The prefix of a step's fields in the job file.
     pub fn path_of(&self, step: &Step) -> String {
         if self.plain { String::new() } else { format!("steps.{}.", step.name) }
     }
 
     fn skipped_approvals(&self, step: &Step) -> Vec<String> {
-        let unclear = step.needs.iter().filter(|need| need.until == Until::Succeeded);
+        let unclear = step.needs.iter().filter(|need| need.until == RequiredOutcome::Succeeded);
         let unclear = unclear.filter(|need| !need.accepts_skip);
         let needed = unclear.map(|need| &self.steps[usize::from(need.step)]);
         let warning = |Step { name, .. }: &Step| {
@@ -52,12 +53,12 @@ impl Workflow {
         needed.filter(|needed| needed.is_optional_approval()).map(warning).collect()
     }
 
-    fn in_expressions(&self, step: &Step) -> Vec<String> {
+    fn expression_warnings(&self, step: &Step) -> Vec<String> {
         let mut found = Vec::new();
         for (field, expressions) in step.expressions() {
             for one in expressions.iter().flatten().take(VALUES_COMPARED) {
                 let types = |path: &[&str]| match self.type_of(step, path) {
-                    Err(_) if one.asks_for(path) => Ok(Type::Any),
+                    Err(_) if one.tests_presence(path) => Ok(Type::Any),
                     known => known,
                 };
                 let mistakes = one.mistakes(&types, matches!(&*field, "when" | "until"));
@@ -67,7 +68,7 @@ impl Workflow {
         found
     }
 
-    /// The type of what an expression of a step reads.
+    /// The type of the value at a path in an expression of a step.
     fn type_of(&self, step: &Step, path: &[&str]) -> Result<Type, String> {
         let one_of = |values: &[Value]| match values.len() {
             1..=VALUES_COMPARED if !values.iter().any(text::any_expression) => {
@@ -81,7 +82,7 @@ impl Workflow {
                 .get(*name)
                 .map(|input| one_of(&input.choices).unwrap_or_else(|| input.kind.as_type())),
             ["matrix", name] => match step.matrix.get(*name) {
-                Some(Axis::Values(values)) => one_of(values),
+                Some(MatrixAxis::Values(values)) => one_of(values),
                 _ => None,
             },
             ["run", "number"] => Some(Type::Number),
@@ -98,7 +99,7 @@ impl Workflow {
                 None
             }
             ["steps", name, rest @ ..] => match self.step(name) {
-                Some((index, other)) => return of_step(step, (index, other), rest),
+                Some((index, other)) => return step_value_type(step, (index, other), rest),
                 None => None,
             },
             _ => None,
@@ -107,11 +108,11 @@ impl Workflow {
     }
 
     /// Files of the same name from two needed steps, neither of which needs the other.
-    fn same_artifacts(&self, step: &Step, order: &Order) -> Option<String> {
+    fn same_artifacts(&self, step: &Step, order: &StepAncestors) -> Option<String> {
         let mut kept: BTreeMap<&str, u16> = BTreeMap::new();
-        for need in step.needs.iter().filter(|_| matches!(step.action, Action::Task(_))) {
+        for need in step.needs.iter().filter(|_| matches!(step.action, StepAction::Task(_))) {
             let needed = &self.steps[usize::from(need.step)];
-            let Action::Task(task) = &needed.action else { continue };
+            let StepAction::Task(task) = &needed.action else { continue };
             // Directories are merged, and each cell of a matrix has its own.
             let is_file = |path: &&String| {
                 needed.matrix.is_empty() && path.contains('.') && !path.contains(['*', '?', '$'])
@@ -150,29 +151,35 @@ fn words(words: &[&str]) -> Type {
     Type::OneOf(words.iter().map(|word| (*word).into()).collect())
 }
 
-/// The type of what `step` reads of another one.
-fn of_step(step: &Step, (index, other): (u16, &Step), path: &[&str]) -> Result<Type, String> {
+/// The type of a value that `step` reads from another step.
+fn step_value_type(
+    step: &Step,
+    (index, other): (u16, &Step),
+    path: &[&str],
+) -> Result<Type, String> {
     const ENDED: [&str; 4] = ["succeeded", "failed", "skipped", "cancelled"];
     let (name, is_matrix) = (&other.name, !other.matrix.is_empty());
     let outputs = match &other.action {
-        Action::Task(task) => Some(&task.outputs),
-        Action::Gate(gate) => gate.awaits.answers(),
-        Action::Job(_) => None,
+        StepAction::Task(task) => Some(&task.outputs),
+        StepAction::Gate(gate) => gate.awaits.answers(),
+        StepAction::Job(_) => None,
     };
     let output =
         |key: &str| outputs.and_then(|outputs| outputs.get(key)).map(|kind| kind.as_type());
-    let ends_without_answer = matches!(&other.action, Action::Gate(gate)
-        if gate.otherwise == Otherwise::Continue && !matches!(gate.awaits, Awaits::Check { .. }));
+    let ends_without_answer = matches!(&other.action, StepAction::Gate(gate)
+        if gate.otherwise == TimeoutAction::Continue && !matches!(gate.awaits, GateCondition::Check { .. }));
     match path {
         [] if is_matrix => Ok(Type::List),
         [] => Ok(Type::Map),
         ["status"] => {
             let need = step.needs.iter().find(|need| need.step == index);
             Ok(match need.map(|need| need.until) {
-                Some(Until::Succeeded) if other.when.is_some() => words(&["succeeded", "skipped"]),
-                Some(Until::Succeeded | Until::Passed) => words(&["succeeded"]),
-                Some(Until::Failed) => words(&["failed"]),
-                Some(Until::Ended) | None => words(&ENDED),
+                Some(RequiredOutcome::Succeeded) if other.when.is_some() => {
+                    words(&["succeeded", "skipped"])
+                }
+                Some(RequiredOutcome::Succeeded | RequiredOutcome::Passed) => words(&["succeeded"]),
+                Some(RequiredOutcome::Failed) => words(&["failed"]),
+                Some(RequiredOutcome::Ended) | None => words(&ENDED),
             })
         }
         [ITEM, "status"] | ["status", ITEM] if is_matrix => Ok(words(&ENDED)),
@@ -190,25 +197,31 @@ fn of_step(step: &Step, (index, other): (u16, &Step), path: &[&str]) -> Result<T
 }
 
 /// A failure in `retry.on` that can't happen.
-fn of_retry(step: &Step, task: &TaskStep) -> Option<String> {
+fn retry_warning(step: &Step, task: &TaskStep) -> Option<String> {
     let limits = [
-        (Failure::Stall, "heartbeat", task.heartbeat),
-        (Failure::Timeout, "timeout", step.timeout),
+        (StepFailure::Stall, "heartbeat", task.heartbeat),
+        (StepFailure::Timeout, "timeout", step.timeout),
     ];
     let (failure, key, _) = limits
         .iter()
         .find(|(failure, _, limit)| limit.is_none() && step.retry.on.contains(failure))?;
-    Some(format!("retry.on: {} has no effect without {key}; set that in the step", failure.word()))
+    Some(format!(
+        "retry.on: {} has no effect without {key}; set that in the step",
+        failure.as_str()
+    ))
 }
 
 /// An empty dimension, and `include` and `exclude` as GitHub Actions has them.
-fn of_matrix(step: &Step) -> Option<String> {
-    if let Some((name, _)) = step.matrix.iter().find(|(_, axis)| **axis == Axis::Values(Vec::new()))
+fn matrix_warning(step: &Step) -> Option<String> {
+    if let Some((name, _)) =
+        step.matrix.iter().find(|(_, axis)| **axis == MatrixAxis::Values(Vec::new()))
     {
         return Some(format!("matrix.{name} is empty, so that the step succeeds without running"));
     }
     let has_maps = |name: &&str| match step.matrix.get(*name) {
-        Some(Axis::Values(values)) => values.iter().any(|value| matches!(value, Value::Map(_))),
+        Some(MatrixAxis::Values(values)) => {
+            values.iter().any(|value| matches!(value, Value::Map(_)))
+        }
         _ => false,
     };
     let name =
@@ -219,7 +232,7 @@ fn of_matrix(step: &Step) -> Option<String> {
     ))
 }
 
-fn of_task(step: &TaskStep) -> Vec<String> {
+fn task_warnings(step: &TaskStep) -> Vec<String> {
     let mut found = Vec::new();
     let shebang = step.run.as_deref().and_then(|script| script.lines().next()?.strip_prefix("#!"));
     if let Some(program) = shebang.filter(|line| !line.split([' ', '/']).any(|word| word == "sh")) {

@@ -3,9 +3,9 @@
 //! bash runs the command in `a[$(command)]` wherever it expects arithmetic or the name of a
 //! variable. `eval`, `trap` and `sh -c` are not restricted: to run their argument is their purpose.
 
-use super::position::{Allowed, Position};
-use super::reader::Reader;
-use super::words::{Word, WordValue};
+use super::position::{AllowedValues, ScriptPosition};
+use super::reader::ScriptReader;
+use super::words::{ShellWord, WordValue};
 
 /// Variables that are integers in bash without a declaration.
 const INTEGERS: [&[u8]; 5] = [b"RANDOM", b"SRANDOM", b"SECONDS", b"OPTIND", b"HISTCMD"];
@@ -13,39 +13,44 @@ const INTEGERS: [&[u8]; 5] = [b"RANDOM", b"SRANDOM", b"SECONDS", b"OPTIND", b"HI
 const COMPARISONS: [&str; 6] = ["-eq", "-ne", "-lt", "-le", "-gt", "-ge"];
 
 /// Whether a word consists of options, with one of these among them.
-fn has_option(word: &Word, options: &[u8]) -> bool {
+fn has_option(word: &ShellWord, options: &[u8]) -> bool {
     word.text.starts_with(b"-") && word.text.iter().any(|byte| options.contains(byte))
 }
 
-impl Reader<'_> {
-    fn restrict(&mut self, value: &WordValue, to: Allowed) {
-        if let Some(Position::Expanded { allowed, .. }) = self.positions.get_mut(value.index) {
+impl ScriptReader<'_> {
+    fn restrict(&mut self, value: &WordValue, to: AllowedValues) {
+        if let Some(ScriptPosition::Expanded { allowed, .. }) = self.positions.get_mut(value.index)
+        {
             *allowed = to.max(*allowed);
         }
     }
 
-    pub(super) fn restrict_arithmetic(&mut self, word: &Word) {
+    pub(super) fn restrict_arithmetic(&mut self, word: &ShellWord) {
         for value in &word.values {
             let has_base = word.text[..value.offset].ends_with(b"#");
-            self.restrict(value, if has_base { Allowed::Digits } else { Allowed::Number });
+            self.restrict(
+                value,
+                if has_base { AllowedValues::Digits } else { AllowedValues::Number },
+            );
         }
     }
 
     /// Restricts a word whose text up to `end` names a variable or an element of an array.
-    pub(super) fn restrict_name(&mut self, word: &Word, end: usize) {
+    pub(super) fn restrict_name(&mut self, word: &ShellWord, end: usize) {
         let subscript = word.text.iter().position(|byte| *byte == b'[').unwrap_or(end);
         for value in word.values.iter().filter(|value| value.offset < end) {
-            let allowed = if value.offset > subscript { Allowed::Number } else { Allowed::Plain };
+            let allowed =
+                if value.offset > subscript { AllowedValues::Number } else { AllowedValues::Plain };
             self.restrict(value, allowed);
         }
     }
 
-    pub(super) fn restrict_to_plain(&mut self, word: &Word) {
-        word.values.iter().for_each(|value| self.restrict(value, Allowed::Plain));
+    pub(super) fn restrict_to_plain(&mut self, word: &ShellWord) {
+        word.values.iter().for_each(|value| self.restrict(value, AllowedValues::Plain));
     }
 
     /// Restricts the words in `[[ ]]`.
-    pub(super) fn restrict_conditional(&mut self, words: &[Word]) {
+    pub(super) fn restrict_conditional(&mut self, words: &[ShellWord]) {
         for (left, right) in words.iter().zip(words.iter().skip(1)) {
             if left.is_any(&COMPARISONS) {
                 self.restrict_arithmetic(right);
@@ -56,7 +61,7 @@ impl Reader<'_> {
         self.restrict_names_after("-v", words);
     }
 
-    fn restrict_names_after(&mut self, option: &str, words: &[Word]) {
+    fn restrict_names_after(&mut self, option: &str, words: &[ShellWord]) {
         for (left, right) in words.iter().zip(words.iter().skip(1)) {
             if left.is_any(&[option]) {
                 self.restrict_name(right, right.text.len());
@@ -64,7 +69,7 @@ impl Reader<'_> {
         }
     }
 
-    fn restrict_assignment(&mut self, word: &Word) {
+    fn restrict_assignment(&mut self, word: &ShellWord) {
         if word.assigned_name().is_some_and(|n| INTEGERS.contains(&n) || self.integers.contains(n))
         {
             self.restrict_arithmetic(word);
@@ -72,15 +77,15 @@ impl Reader<'_> {
     }
 
     /// Restricts the words of a simple command.
-    pub(super) fn restrict_command(&mut self, assignments: &[Word], words: &[Word]) {
+    pub(super) fn restrict_command(&mut self, assignments: &[ShellWord], words: &[ShellWord]) {
         assignments.iter().for_each(|word| self.restrict_assignment(word));
-        let is_prefix = |word: &&Word| word.is_any(&["command", "builtin", "-p", "--"]);
+        let is_prefix = |word: &&ShellWord| word.is_any(&["command", "builtin", "-p", "--"]);
         let prefixes = words.iter().take_while(is_prefix).count();
         let discards_arguments = words.first().is_some_and(|name| name.is_any(&[":"]));
         let arrays = assignments.iter().filter(|word| word.is_array);
         for word in words.iter().filter(|_| !discards_arguments).chain(arrays) {
             for value in word.values.iter().filter(|value| value.is_split) {
-                self.restrict(value, Allowed::Plain);
+                self.restrict(value, AllowedValues::Plain);
             }
         }
         let Some((name, arguments)) = words[prefixes..].split_first() else { return };
@@ -104,7 +109,7 @@ impl Reader<'_> {
         }
     }
 
-    fn restrict_declaration(&mut self, arguments: &[Word], takes_subscripts: bool) {
+    fn restrict_declaration(&mut self, arguments: &[ShellWord], takes_subscripts: bool) {
         let has = |options: &[u8]| arguments.iter().any(|word| has_option(word, options));
         let (is_integer, is_reference, is_array) = (has(b"i"), has(b"n"), has(b"aA"));
         for word in arguments {

@@ -3,13 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use super::{Filled, VARIABLE};
-use crate::model::expression::text::{self, Piece};
-use crate::model::expression::{ExpressionError, wrong};
+use super::{RenderedScript, VARIABLE_PREFIX};
+use crate::model::expression::text::{self, TextPart};
+use crate::model::expression::{ExpressionError, expression_error};
 
-/// Where in a script a place is.
+/// The quoting at a position in a script.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-enum Inside {
+enum QuoteState {
     #[default]
     Nothing,
     Single,
@@ -19,19 +19,19 @@ enum Inside {
 
 /// A here-document.
 #[derive(Debug)]
-struct Here {
+struct HereDoc {
     /// The line that ends it.
     end: String,
-    /// Its text is taken as it is.
+    /// Its text is not expanded.
     literal: bool,
-    /// The line on which it was announced has ended.
+    /// The line with its `<<` has ended.
     begun: bool,
     line: String,
 }
 
-impl Here {
-    /// Reads what follows `<<`.
-    fn announced(rest: &str) -> Option<Self> {
+impl HereDoc {
+    /// Parses what follows `<<`.
+    fn parse(rest: &str) -> Option<Self> {
         let word = rest.strip_prefix('-').unwrap_or(rest).trim_start_matches(' ');
         let literal = word.starts_with(['\'', '"', '\\']);
         let word = word.trim_start_matches(['\'', '"', '\\']);
@@ -41,18 +41,18 @@ impl Here {
     }
 }
 
-/// Follows the quotes of a script.
+/// Tracks the quoting of a script.
 #[derive(Debug, Default)]
-struct Quotes {
-    inside: Inside,
+struct QuoteTracker {
+    inside: QuoteState,
     escaped: bool,
     /// Whether a `#` would begin a comment.
     begins_word: bool,
-    here: Option<Here>,
+    here: Option<HereDoc>,
 }
 
-impl Quotes {
-    fn follow(&mut self, text: &str) {
+impl QuoteTracker {
+    fn advance(&mut self, text: &str) {
         for (at, c) in text.char_indices() {
             if let Some(here) = self.here.as_mut().filter(|here| here.begun) {
                 if c != '\n' {
@@ -67,23 +67,23 @@ impl Quotes {
                 continue;
             }
             if c == '\n'
-                && matches!(self.inside, Inside::Nothing | Inside::Comment)
+                && matches!(self.inside, QuoteState::Nothing | QuoteState::Comment)
                 && let Some(here) = &mut self.here
             {
                 here.begun = true;
             }
             self.inside = match (self.inside, c) {
-                (Inside::Comment, '\n') => Inside::Nothing,
-                (Inside::Nothing, '#') if self.begins_word => Inside::Comment,
-                (Inside::Nothing, '\'') => Inside::Single,
-                (Inside::Nothing, '"') => Inside::Double,
-                (Inside::Single, '\'') | (Inside::Double, '"') => Inside::Nothing,
-                (Inside::Nothing | Inside::Double, '\\') => {
+                (QuoteState::Comment, '\n') => QuoteState::Nothing,
+                (QuoteState::Nothing, '#') if self.begins_word => QuoteState::Comment,
+                (QuoteState::Nothing, '\'') => QuoteState::Single,
+                (QuoteState::Nothing, '"') => QuoteState::Double,
+                (QuoteState::Single, '\'') | (QuoteState::Double, '"') => QuoteState::Nothing,
+                (QuoteState::Nothing | QuoteState::Double, '\\') => {
                     self.escaped = true;
                     self.inside
                 }
-                (Inside::Nothing, '<') if self.here.is_none() => {
-                    self.here = text[at..].strip_prefix("<<").and_then(Here::announced);
+                (QuoteState::Nothing, '<') if self.here.is_none() => {
+                    self.here = text[at..].strip_prefix("<<").and_then(HereDoc::parse);
                     self.inside
                 }
                 (inside, _) => inside,
@@ -92,14 +92,14 @@ impl Quotes {
         }
     }
 
-    /// Whether the shell takes the text here as it is.
+    /// Whether the shell expands nothing at this position.
     fn is_literal(&self) -> bool {
         self.here.as_ref().is_some_and(|here| here.begun && here.literal)
     }
 
-    /// Whether the shell puts values in without splitting them into words.
+    /// Whether the shell expands variables without word splitting.
     fn is_quoted(&self) -> bool {
-        self.inside == Inside::Double || self.here.as_ref().is_some_and(|here| here.begun)
+        self.inside == QuoteState::Double || self.here.as_ref().is_some_and(|here| here.begun)
     }
 }
 
@@ -107,37 +107,39 @@ impl Quotes {
 pub(super) fn replace(
     script: &str,
     mut value: impl FnMut(&str) -> Result<String, ExpressionError>,
-) -> Result<Filled, ExpressionError> {
+) -> Result<RenderedScript, ExpressionError> {
     let (mut filled, mut variables) = (String::with_capacity(script.len()), BTreeMap::new());
-    let mut quotes = Quotes { begins_word: true, ..Quotes::default() };
+    let mut quotes = QuoteTracker { begins_word: true, ..QuoteTracker::default() };
     for piece in text::pieces(script)? {
         let inside = match piece {
-            Piece::Text(text) => {
-                quotes.follow(text);
+            TextPart::Text(text) => {
+                quotes.advance(text);
                 filled.push_str(text);
                 continue;
             }
-            Piece::Expression(inside) => inside,
+            TextPart::Expression(inside) => inside,
         };
-        let name = format!("{VARIABLE}{}", variables.len() + 1);
+        let name = format!("{VARIABLE_PREFIX}{}", variables.len() + 1);
         match quotes.inside {
-            Inside::Comment => continue,
-            Inside::Single => {
+            QuoteState::Comment => continue,
+            QuoteState::Single => {
                 let why = format!(
                     "has ${{{{ {inside} }}}} in single quotes, where the shell puts in no value; use \
                      double quotes"
                 );
-                return Err(wrong(why));
+                return Err(expression_error(why));
             }
             _ if quotes.is_literal() => {
                 let why = format!(
                     "has ${{{{ {inside} }}}} in a quoted here-document, where the shell puts in no \
                      value; write its end without quotes"
                 );
-                return Err(wrong(why));
+                return Err(expression_error(why));
             }
             _ if quotes.is_quoted() => filled.push_str(&format!("${{{name}}}")),
-            Inside::Nothing | Inside::Double => filled.push_str(&format!("\"${{{name}}}\"")),
+            QuoteState::Nothing | QuoteState::Double => {
+                filled.push_str(&format!("\"${{{name}}}\""))
+            }
         }
         quotes.begins_word = false;
         variables.insert(name, value(inside)?);

@@ -15,24 +15,24 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use self::position::{Allowed, Position, is_plain, problem, unknown};
-use super::text::{self, Piece};
-use super::{Expression, ExpressionError, Scope, wrong};
+use self::position::{AllowedValues, ScriptPosition, is_plain, problem, unknown};
+use super::text::{self, TextPart};
+use super::{Expression, ExpressionError, Scope, expression_error};
 
-/// What the variables of values begin with.
-const VARIABLE: &str = "ORCH_VALUE_";
+/// The prefix of the environment variables that carry values.
+const VARIABLE_PREFIX: &str = "ORCH_VALUE_";
 /// The work of copying a byte of a script, and of following its quotes in format 2.
 const BYTE_WORK: u64 = 6;
 /// The work of a byte for `reader`.
 const READ_WORK: u64 = 30;
 
 /// A script for `/bin/sh`, and its variables.
-type Filled = (String, BTreeMap<String, String>);
+type RenderedScript = (String, BTreeMap<String, String>);
 
-fn expressions<'t>(pieces: &[Piece<'t>]) -> impl Iterator<Item = &'t str> {
+fn expressions<'t>(pieces: &[TextPart<'t>]) -> impl Iterator<Item = &'t str> {
     pieces.iter().filter_map(|piece| match piece {
-        Piece::Expression(inside) => Some(*inside),
-        Piece::Text(_) => None,
+        TextPart::Expression(inside) => Some(*inside),
+        TextPart::Text(_) => None,
     })
 }
 
@@ -40,14 +40,15 @@ fn expressions<'t>(pieces: &[Piece<'t>]) -> impl Iterator<Item = &'t str> {
 ///
 /// # Errors
 /// An expression has no value, or one that would not arrive unchanged at its position.
-pub fn fill(script: &str, scope: &dyn Scope) -> Result<Filled, ExpressionError> {
+pub fn fill(script: &str, scope: &dyn Scope) -> Result<RenderedScript, ExpressionError> {
     let count = |bytes: usize, work| scope.meter().inspect(|meter| meter.add_each(bytes, work));
     count(script.len(), BYTE_WORK);
     let value_of = |inside: &str| {
         let value = Expression::value_of(inside, scope)?.to_string();
-        match value.contains('\0') {
-            true => Err(wrong("has a NUL byte in a value")),
-            false => Ok(value),
+        if value.contains('\0') {
+            Err(expression_error("has a NUL byte in a value"))
+        } else {
+            Ok(value)
         }
     };
     if scope.is_format_2() {
@@ -61,30 +62,30 @@ pub fn fill(script: &str, scope: &dyn Scope) -> Result<Filled, ExpressionError> 
     let mut has_unknown = None;
     for piece in pieces {
         let inside = match piece {
-            Piece::Text(text) => {
+            TextPart::Text(text) => {
                 filled.push_str(text);
                 continue;
             }
-            Piece::Expression(inside) => inside,
+            TextPart::Expression(inside) => inside,
         };
         match positions.next() {
-            Some(Position::Expanded { is_quoted, allowed }) => {
+            Some(ScriptPosition::Expanded { is_quoted, allowed }) => {
                 let value = value_of(inside)?;
                 allowed.check(inside, &value)?;
-                let is_negative = allowed == Allowed::Number && value.starts_with('-');
+                let is_negative = allowed == AllowedValues::Number && value.starts_with('-');
                 if is_negative && is_quoted && filled.ends_with('-') {
                     // `x--1` would be a decrement.
                     filled.push(' ');
                 }
-                let name = format!("{VARIABLE}{}", variables.len() + 1);
+                let name = format!("{VARIABLE_PREFIX}{}", variables.len() + 1);
                 let quote = if is_quoted { "" } else { "\"" };
                 filled.extend([quote, "${", &name, "}", quote]);
                 variables.insert(name, value);
             }
             // Not nothing, after which a backslash before it would continue the line.
-            Some(Position::Comment) | None => filled.push(' '),
-            Some(Position::Refused(why)) => return Err(problem(inside, why)),
-            Some(Position::Unknown(syntax)) => {
+            Some(ScriptPosition::Comment) | None => filled.push(' '),
+            Some(ScriptPosition::Refused(why)) => return Err(problem(inside, why)),
+            Some(ScriptPosition::Unknown(syntax)) => {
                 has_unknown.get_or_insert_with(|| unknown(inside, syntax));
             }
         }
@@ -99,7 +100,7 @@ pub fn fill(script: &str, scope: &dyn Scope) -> Result<Filled, ExpressionError> 
     format_2::replace(script, plain)
 }
 
-/// Checks that expressions are only where the shell puts in values.
+/// Checks that expressions are only at positions where the shell expands variables.
 ///
 /// # Errors
 /// One is not, or its position is not known.
@@ -107,8 +108,8 @@ pub fn check(script: &str) -> Result<(), ExpressionError> {
     let pieces = text::pieces(script)?;
     let (positions, _) = reader::positions(&pieces);
     expressions(&pieces).zip(positions).try_for_each(|(inside, position)| match position {
-        Position::Expanded { .. } | Position::Comment => Ok(()),
-        Position::Refused(why) => Err(problem(inside, why)),
-        Position::Unknown(syntax) => Err(unknown(inside, syntax)),
+        ScriptPosition::Expanded { .. } | ScriptPosition::Comment => Ok(()),
+        ScriptPosition::Refused(why) => Err(problem(inside, why)),
+        ScriptPosition::Unknown(syntax) => Err(unknown(inside, syntax)),
     })
 }

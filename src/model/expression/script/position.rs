@@ -1,13 +1,13 @@
 //! The positions that an expression can have in a script, and the values that each allows.
 
-use crate::model::expression::{ExpressionError, wrong};
+use crate::model::expression::{ExpressionError, expression_error};
 
 /// The position of an expression in a script.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Position {
+pub(super) enum ScriptPosition {
     /// The shell expands a variable here. Without quotes around it, unless `is_quoted`, it would
     /// split the value or take it for a pattern.
-    Expanded { is_quoted: bool, allowed: Allowed },
+    Expanded { is_quoted: bool, allowed: AllowedValues },
     /// In a comment.
     Comment,
     /// The shell expands no variable here: where that is, and the remedy.
@@ -18,7 +18,7 @@ pub(super) enum Position {
 
 /// The values that arrive unchanged at a position, from the widest to the narrowest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Allowed {
+pub(super) enum AllowedValues {
     Any,
     /// The shell splits or expands the value, or takes it for the name of a variable.
     Plain,
@@ -28,7 +28,7 @@ pub(super) enum Allowed {
     Number,
 }
 
-impl Allowed {
+impl AllowedValues {
     pub(super) fn check(self, inside: &str, value: &str) -> Result<(), ExpressionError> {
         let is_digits = |text: &str| {
             text.bytes().all(|byte| byte.is_ascii_digit()) && text.parse::<i64>().is_ok()
@@ -59,7 +59,7 @@ pub(super) fn is_plain(value: &str) -> bool {
 }
 
 pub(super) fn problem(inside: &str, why: &str) -> ExpressionError {
-    wrong(format!("has ${{{{ {inside} }}}} {why}"))
+    expression_error(format!("has ${{{{ {inside} }}}} {why}"))
 }
 
 pub(super) fn unknown(inside: &str, syntax: &str) -> ExpressionError {

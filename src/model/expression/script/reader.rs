@@ -9,9 +9,9 @@ use std::collections::BTreeSet;
 use std::mem::{replace, take};
 
 use super::expressions;
-use super::position::Position;
-use super::words::{Context, Word};
-use crate::model::expression::text::Piece;
+use super::position::ScriptPosition;
+use super::words::{QuoteContext, ShellWord};
+use crate::model::expression::text::TextPart;
 
 /// Stands for an expression in the text that is read. UTF-8 has no such byte.
 pub(super) const VALUE: u8 = 0xff;
@@ -38,9 +38,9 @@ const RESERVED: [&str; 14] = [
 /// The error is the syntax at which the reader has stopped.
 pub(super) type Read<T = ()> = Result<T, &'static str>;
 
-/// What ends a list of commands.
+/// The terminator of a list of commands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum End {
+enum Terminator {
     Text,
     Parenthesis,
     CaseItem,
@@ -66,14 +66,14 @@ struct HereDocument {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Reader<'t> {
+pub(super) struct ScriptReader<'t> {
     /// The script, or the text of backticks or of a here-document in it.
     pub(super) text: Cow<'t, [u8]>,
     pub(super) at: usize,
-    /// Those of the expressions so far.
-    pub(super) positions: Vec<Position>,
+    /// The positions of the expressions so far.
+    pub(super) positions: Vec<ScriptPosition>,
     /// The word that is being read.
-    pub(super) word: Word,
+    pub(super) word: ShellWord,
     /// Variables that were declared as integers.
     pub(super) integers: BTreeSet<Vec<u8>>,
     /// How many positions are in commands that have been read completely.
@@ -86,7 +86,7 @@ pub(super) struct Reader<'t> {
 }
 
 /// The position of each expression, and the number of bytes that were read to find them.
-pub(super) fn positions(pieces: &[Piece<'_>]) -> (Vec<Position>, usize) {
+pub(super) fn positions(pieces: &[TextPart<'_>]) -> (Vec<ScriptPosition>, usize) {
     let count = expressions(pieces).count();
     if count == 0 {
         return (Vec::new(), 0);
@@ -94,29 +94,29 @@ pub(super) fn positions(pieces: &[Piece<'_>]) -> (Vec<Position>, usize) {
     let mut text = Vec::new();
     for piece in pieces {
         match piece {
-            Piece::Text(piece) => text.extend_from_slice(piece.as_bytes()),
-            Piece::Expression(_) => text.push(VALUE),
+            TextPart::Text(piece) => text.extend_from_slice(piece.as_bytes()),
+            TextPart::Expression(_) => text.push(VALUE),
         }
     }
-    let mut reader = Reader {
+    let mut reader = ScriptReader {
         text: Cow::Borrowed(&text),
         bytes_read: text.len(),
         bytes_max: text.len().saturating_mul(PASSES_MAX).saturating_add(EXTRA_BYTES),
-        ..Reader::default()
+        ..ScriptReader::default()
     };
     if let Err(syntax) = reader.script() {
         for position in reader.positions.iter_mut().skip(reader.complete) {
-            if !matches!(position, Position::Refused(_)) {
-                *position = Position::Unknown(syntax);
+            if !matches!(position, ScriptPosition::Refused(_)) {
+                *position = ScriptPosition::Unknown(syntax);
             }
         }
-        reader.positions.resize(count, Position::Unknown(syntax));
+        reader.positions.resize(count, ScriptPosition::Unknown(syntax));
     }
     debug_assert_eq!(reader.positions.len(), count);
     (reader.positions, reader.bytes_read)
 }
 
-impl Reader<'_> {
+impl ScriptReader<'_> {
     /// The next byte, after any line continuations.
     pub(super) fn peek(&mut self) -> Option<u8> {
         while self.text[self.at..].starts_with(b"\\\n") {
@@ -169,7 +169,7 @@ impl Reader<'_> {
     /// Tries one way to read what follows, and backtracks unless `read` returns true.
     pub(super) fn attempt(&mut self, read: impl FnOnce(&mut Self) -> Read<bool>) -> Read<bool> {
         let (at, count) = (self.at, self.positions.len());
-        let result = self.apart(read).map(|(is_read, _)| is_read);
+        let result = self.outside_word(read).map(|(is_read, _)| is_read);
         if matches!(result, Ok(true) | Err(TOO_DEEP)) {
             return result;
         }
@@ -179,7 +179,10 @@ impl Reader<'_> {
     }
 
     /// Reads something whose values do not become part of the current word.
-    pub(super) fn apart<T>(&mut self, read: impl FnOnce(&mut Self) -> Read<T>) -> Read<(T, Word)> {
+    pub(super) fn outside_word<T>(
+        &mut self,
+        read: impl FnOnce(&mut Self) -> Read<T>,
+    ) -> Read<(T, ShellWord)> {
         let outer = take(&mut self.word);
         let result = read(self);
         let inner = replace(&mut self.word, outer);
@@ -204,7 +207,7 @@ impl Reader<'_> {
     fn enclosed(&mut self, enclosure: Enclosure, read: impl FnOnce(&mut Self) -> Read) -> Read {
         let outer = take(&mut self.here_documents);
         let around = replace(&mut self.enclosure, enclosure);
-        let result = self.nested(|reader| reader.apart(read));
+        let result = self.nested(|reader| reader.outside_word(read));
         self.enclosure = around;
         let unread = replace(&mut self.here_documents, outer);
         result?;
@@ -214,9 +217,9 @@ impl Reader<'_> {
     /// Reads commands up to the end of the text.
     pub(super) fn script(&mut self) -> Read {
         match self.commands()? {
-            End::Text => Ok(()),
-            End::Parenthesis => Err("a ) without its ("),
-            End::CaseItem | End::Esac => Err(INVALID_CASE),
+            Terminator::Text => Ok(()),
+            Terminator::Parenthesis => Err("a ) without its ("),
+            Terminator::CaseItem | Terminator::Esac => Err(INVALID_CASE),
         }
     }
 
@@ -226,7 +229,7 @@ impl Reader<'_> {
     }
 
     fn subshell(&mut self) -> Read {
-        if self.commands()? == End::Parenthesis { Ok(()) } else { Err(UNCLOSED_PARENTHESIS) }
+        if self.commands()? == Terminator::Parenthesis { Ok(()) } else { Err(UNCLOSED_PARENTHESIS) }
     }
 
     fn skip_blanks(&mut self) {
@@ -248,24 +251,24 @@ impl Reader<'_> {
     fn comment(&mut self) {
         while let Some(byte) = self.text.get(self.at).filter(|byte| **byte != b'\n') {
             if matches!(*byte, VALUE | ESCAPED_VALUE) {
-                self.positions.push(Position::Comment);
+                self.positions.push(ScriptPosition::Comment);
             }
             self.at += 1;
         }
     }
 
-    fn commands(&mut self) -> Read<End> {
+    fn commands(&mut self) -> Read<Terminator> {
         loop {
             if self.depth == 0 {
                 self.complete = self.positions.len();
             }
             self.skip_lines()?;
             if self.peek().is_none() {
-                return Ok(End::Text);
+                return Ok(Terminator::Text);
             } else if self.eat(b")") {
-                return Ok(End::Parenthesis);
+                return Ok(Terminator::Parenthesis);
             } else if self.eat(b";;&") || self.eat(b";;") || self.eat(b";&") {
-                return Ok(End::CaseItem);
+                return Ok(Terminator::CaseItem);
             } else if self.eat(b"(") {
                 if !self.double_parentheses()? {
                     self.nested(Self::subshell)?;
@@ -279,8 +282,8 @@ impl Reader<'_> {
     }
 
     /// Reads a reserved word with what belongs to it, or a simple command.
-    fn command(&mut self) -> Read<Option<End>> {
-        let (mut assignments, mut words) = (Vec::new(), Vec::<Word>::new());
+    fn command(&mut self) -> Read<Option<Terminator>> {
+        let (mut assignments, mut words) = (Vec::new(), Vec::<ShellWord>::new());
         loop {
             self.skip_blanks();
             if self.redirection()? {
@@ -293,7 +296,7 @@ impl Reader<'_> {
             let word = self.read_word(words.is_empty())?;
             if words.is_empty() && assignments.is_empty() && !word.has_quotes {
                 match word.text.as_slice() {
-                    b"esac" => return Ok(Some(End::Esac)),
+                    b"esac" => return Ok(Some(Terminator::Esac)),
                     b"case" => return self.nested(Self::case).map(|()| None),
                     b"[[" => return self.conditional().map(|()| None),
                     b"for" | b"select" | b"function" => {
@@ -342,9 +345,9 @@ impl Reader<'_> {
                 }
             }
             match self.commands()? {
-                End::CaseItem => {}
-                End::Esac => return Ok(()),
-                End::Text | End::Parenthesis => return Err(INVALID_CASE),
+                Terminator::CaseItem => {}
+                Terminator::Esac => return Ok(()),
+                Terminator::Text | Terminator::Parenthesis => return Err(INVALID_CASE),
             }
         }
     }
@@ -404,7 +407,7 @@ impl Reader<'_> {
         self.skip_blanks();
         let first = self.positions.len();
         let word = self.read_word(false)?;
-        self.positions[first..].fill(Position::Refused(
+        self.positions[first..].fill(ScriptPosition::Refused(
             "in the delimiter of a here-document, where the shell puts in no value; use a fixed word",
         ));
         if word.has_expansion || (word.text.is_empty() && !word.has_quotes) {
@@ -422,11 +425,11 @@ impl Reader<'_> {
             let body = self.body(&document)?;
             if !document.is_quoted {
                 self.within(body, Enclosure::HereDocument, |reader| {
-                    reader.parts(Context::Nested, b"").map(drop)
+                    reader.parts(QuoteContext::Nested, b"").map(drop)
                 })?;
                 continue;
             }
-            let refused = Position::Refused(
+            let refused = ScriptPosition::Refused(
                 "in a quoted here-document, where the shell puts in no value; write its end \
                  without quotes",
             );

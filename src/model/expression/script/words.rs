@@ -1,7 +1,7 @@
 //! Reads the words of a script: quotes, escapes and expansions.
 
-use super::position::{Allowed, Position};
-use super::reader::{ESCAPED_VALUE, Enclosure, Read, Reader, VALUE};
+use super::position::{AllowedValues, ScriptPosition};
+use super::reader::{ESCAPED_VALUE, Enclosure, Read, ScriptReader, VALUE};
 
 const IN_SINGLE_QUOTES: &str =
     "in single quotes, where the shell puts in no value; use double quotes";
@@ -19,7 +19,7 @@ const SEPARATORS: &[u8] = b" \t\n;&|()<>";
 
 /// The quoting around a part of a word.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Context {
+pub(super) enum QuoteContext {
     Unquoted,
     /// The pattern in `${x#…}`, which is unquoted whatever is around the expansion.
     Pattern,
@@ -29,7 +29,7 @@ pub(super) enum Context {
     Nested,
 }
 
-impl Context {
+impl QuoteContext {
     fn is_quoted(self) -> bool {
         matches!(self, Self::Double | Self::Nested)
     }
@@ -47,7 +47,7 @@ pub(super) struct WordValue {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Word {
+pub(super) struct ShellWord {
     /// Without quotes, and with a `$` for an expansion.
     pub(super) text: Vec<u8>,
     pub(super) has_quotes: bool,
@@ -61,7 +61,7 @@ fn is_name_byte(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte == b'_'
 }
 
-impl Word {
+impl ShellWord {
     pub(super) fn is_any(&self, texts: &[&str]) -> bool {
         texts.iter().any(|text| text.as_bytes() == self.text)
     }
@@ -79,10 +79,10 @@ impl Word {
     }
 }
 
-impl Reader<'_> {
+impl ScriptReader<'_> {
     /// Reads a word, which is empty before a separator. If it `may_assign`, it can begin with
     /// `NAME[subscript]=`.
-    pub(super) fn read_word(&mut self, may_assign: bool) -> Read<Word> {
+    pub(super) fn read_word(&mut self, may_assign: bool) -> Read<ShellWord> {
         let read = |reader: &mut Self| {
             if may_assign {
                 while let Some(byte) = reader.peek().filter(|byte| is_name_byte(*byte)) {
@@ -95,12 +95,12 @@ impl Reader<'_> {
             }
             reader.rest_of_word()
         };
-        self.apart(read).map(|((), word)| word)
+        self.outside_word(read).map(|((), word)| word)
     }
 
     fn rest_of_word(&mut self) -> Read {
         loop {
-            self.parts(Context::Unquoted, SEPARATORS)?;
+            self.parts(QuoteContext::Unquoted, SEPARATORS)?;
             let text = &self.word.text;
             // `!(…)` alone is a negated subshell.
             let may_be_group =
@@ -154,7 +154,7 @@ impl Reader<'_> {
 
     /// Reads what follows `@(` in a pattern of bash.
     fn pattern_group(&mut self) -> Read {
-        while self.parts(Context::Unquoted, b"()")? == Some(b'(') {
+        while self.parts(QuoteContext::Unquoted, b"()")? == Some(b'(') {
             self.at += 1;
             self.nested(Self::pattern_group)?;
         }
@@ -163,7 +163,7 @@ impl Reader<'_> {
     }
 
     /// Reads up to one of `ends`, which is returned and not consumed, or to the end of the text.
-    pub(super) fn parts(&mut self, context: Context, ends: &[u8]) -> Read<Option<u8>> {
+    pub(super) fn parts(&mut self, context: QuoteContext, ends: &[u8]) -> Read<Option<u8>> {
         while let Some(byte) = self.peek() {
             if ends.contains(&byte) {
                 return Ok(Some(byte));
@@ -171,7 +171,7 @@ impl Reader<'_> {
             self.at += 1;
             match byte {
                 VALUE => self.value(context),
-                ESCAPED_VALUE => self.positions.push(Position::Refused(AFTER_BACKSLASH)),
+                ESCAPED_VALUE => self.positions.push(ScriptPosition::Refused(AFTER_BACKSLASH)),
                 b'\\' => self.escape(context),
                 b'$' => self.dollar(context)?,
                 b'`' => self.backticks(context)?,
@@ -183,10 +183,10 @@ impl Reader<'_> {
         Ok(None)
     }
 
-    fn value(&mut self, context: Context) {
+    fn value(&mut self, context: QuoteContext) {
         let (index, offset) = (self.positions.len(), self.word.text.len());
         let is_quoted = context.is_quoted();
-        self.positions.push(Position::Expanded { is_quoted, allowed: Allowed::Any });
+        self.positions.push(ScriptPosition::Expanded { is_quoted, allowed: AllowedValues::Any });
         self.word.values.push(WordValue { index, offset, is_split: false });
         self.expansion();
     }
@@ -196,10 +196,12 @@ impl Reader<'_> {
         self.word.has_expansion = true;
     }
 
-    fn escape(&mut self, context: Context) {
+    fn escape(&mut self, context: QuoteContext) {
         self.word.has_quotes = true;
         match self.next_raw() {
-            Some(VALUE | ESCAPED_VALUE) => self.positions.push(Position::Refused(AFTER_BACKSLASH)),
+            Some(VALUE | ESCAPED_VALUE) => {
+                self.positions.push(ScriptPosition::Refused(AFTER_BACKSLASH))
+            }
             Some(byte) if context.is_quoted() && !b"$`\"\\".contains(&byte) => {
                 self.word.text.extend([b'\\', byte]);
             }
@@ -212,7 +214,9 @@ impl Reader<'_> {
         loop {
             match self.next_raw().ok_or(UNCLOSED_QUOTE)? {
                 b'\'' => return Ok(()),
-                VALUE | ESCAPED_VALUE => self.positions.push(Position::Refused(IN_SINGLE_QUOTES)),
+                VALUE | ESCAPED_VALUE => {
+                    self.positions.push(ScriptPosition::Refused(IN_SINGLE_QUOTES))
+                }
                 byte => self.word.text.push(byte),
             }
         }
@@ -226,15 +230,19 @@ impl Reader<'_> {
         if backslashes.count() % 2 == 0 { Ok(()) } else { Err("a \\' inside $' '") }
     }
 
-    fn double_quotes(&mut self, around: Context) -> Read {
+    fn double_quotes(&mut self, around: QuoteContext) -> Read {
         self.word.has_quotes = true;
-        let context = if around == Context::Unquoted { Context::Double } else { Context::Nested };
+        let context = if around == QuoteContext::Unquoted {
+            QuoteContext::Double
+        } else {
+            QuoteContext::Nested
+        };
         self.parts(context, b"\"")?.ok_or(UNCLOSED_QUOTE)?;
         self.at += 1;
         Ok(())
     }
 
-    fn backticks(&mut self, context: Context) -> Read {
+    fn backticks(&mut self, context: QuoteContext) -> Read {
         const UNCLOSED: &str = "a backtick that is not closed";
         self.expansion();
         let mut text = Vec::new();
@@ -244,10 +252,10 @@ impl Reader<'_> {
                 b'\\' => match (self.next_raw().ok_or(UNCLOSED)?, context) {
                     (b'\n', _) => {}
                     (VALUE | ESCAPED_VALUE, _) => text.push(ESCAPED_VALUE),
-                    (byte @ (b'$' | b'`' | b'\\'), _) | (byte @ b'"', Context::Double) => {
+                    (byte @ (b'$' | b'`' | b'\\'), _) | (byte @ b'"', QuoteContext::Double) => {
                         text.push(byte);
                     }
-                    (b'"', Context::Nested | Context::Pattern) => {
+                    (b'"', QuoteContext::Nested | QuoteContext::Pattern) => {
                         return Err("a \\\" in backticks inside a here-document or an expansion");
                     }
                     (byte, _) => text.extend([b'\\', byte]),
@@ -258,7 +266,7 @@ impl Reader<'_> {
     }
 
     /// Reads what follows `$`.
-    fn dollar(&mut self, context: Context) -> Read {
+    fn dollar(&mut self, context: QuoteContext) -> Read {
         self.expansion();
         if self.eat(b"(") {
             if !self.double_parentheses()? {
@@ -271,7 +279,7 @@ impl Reader<'_> {
         } else if !context.is_quoted() && self.eat(b"'") {
             self.dollar_quotes()?;
         } else if self.eat_any(&[VALUE, ESCAPED_VALUE]) {
-            self.positions.push(Position::Refused(AFTER_DOLLAR));
+            self.positions.push(ScriptPosition::Refused(AFTER_DOLLAR));
         } else {
             self.eat(b"$");
         }
@@ -279,14 +287,15 @@ impl Reader<'_> {
     }
 
     /// Reads what follows `$[`, which is arithmetic to bash and ordinary text to dash.
-    fn bracket_arithmetic(&mut self, context: Context) -> Read {
+    fn bracket_arithmetic(&mut self, context: QuoteContext) -> Read {
         let start = self.at;
         self.arithmetic(b'[', b']')?;
         let text = &self.text[start..self.at];
         let special: &[u8] = if context.is_quoted() { b"\"'" } else { b"#\n" };
-        match text.iter().any(|byte| special.contains(byte)) {
-            true => Err("a $[ ] with quotes, a # or several lines"),
-            false => Ok(()),
+        if text.iter().any(|byte| special.contains(byte)) {
+            Err("a $[ ] with quotes, a # or several lines")
+        } else {
+            Ok(())
         }
     }
 
@@ -306,11 +315,11 @@ impl Reader<'_> {
         let read = |reader: &mut Self| {
             let mut depth = 1_usize;
             while depth > 0 {
-                let end = reader.parts(Context::Nested, &[open, close, b'"', b'\''])?;
+                let end = reader.parts(QuoteContext::Nested, &[open, close, b'"', b'\''])?;
                 let end = end.ok_or("arithmetic or a subscript that is not closed")?;
                 reader.at += 1;
                 match end {
-                    b'"' => reader.double_quotes(Context::Nested)?,
+                    b'"' => reader.double_quotes(QuoteContext::Nested)?,
                     b'\'' => reader.single_quotes()?,
                     _ if end == open => depth += 1,
                     _ => depth -= 1,
@@ -318,13 +327,13 @@ impl Reader<'_> {
             }
             Ok(())
         };
-        let ((), word) = self.nested(|reader| reader.apart(read))?;
+        let ((), word) = self.nested(|reader| reader.outside_word(read))?;
         self.restrict_arithmetic(&word);
         Ok(())
     }
 
     /// Reads what follows `${`.
-    fn parameter(&mut self, context: Context) -> Read {
+    fn parameter(&mut self, context: QuoteContext) -> Read {
         let has_prefix = self.eat_any(b"#!");
         if has_prefix || !self.eat_any(b"@*?$-") {
             while self.peek().is_some_and(is_name_byte) {
@@ -334,7 +343,8 @@ impl Reader<'_> {
         if self.eat(b"[") {
             self.arithmetic(b'[', b']')?;
         }
-        let pattern = if context == Context::Unquoted { context } else { Context::Pattern };
+        let pattern =
+            if context == QuoteContext::Unquoted { context } else { QuoteContext::Pattern };
         let first = self.word.values.len();
         let has_colon = self.eat(b":");
         if self.eat_any(b"-+?") {
@@ -345,37 +355,37 @@ impl Reader<'_> {
         } else if has_colon {
             return self.arithmetic(b'{', b'}');
         } else if self.eat_any(b"#%^,") {
-            let (_, word) = self.apart(|reader| reader.parts(pattern, b"}"))?;
+            let (_, word) = self.outside_word(|reader| reader.parts(pattern, b"}"))?;
             if self.enclosure == Enclosure::HereDocument {
                 // Here dash takes a variable for a pattern even in quotes.
                 self.restrict_to_plain(&word);
             }
         } else if self.eat(b"/") {
             self.eat(b"/");
-            self.apart(|reader| reader.parts(pattern, b"/}"))?;
+            self.outside_word(|reader| reader.parts(pattern, b"/}"))?;
             self.parts(pattern, b"}")?;
             self.mark_split(first, context);
         } else {
             let first = self.positions.len();
-            self.apart(|reader| reader.operand(context))?;
-            self.positions[first..].fill(Position::Refused(IN_NAME));
+            self.outside_word(|reader| reader.operand(context))?;
+            self.positions[first..].fill(ScriptPosition::Refused(IN_NAME));
         }
         if self.eat(b"}") { Ok(()) } else { Err(UNCLOSED_BRACE) }
     }
 
     /// Reads the word in `${x:-word}`, up to the brace.
-    fn operand(&mut self, context: Context) -> Read {
+    fn operand(&mut self, context: QuoteContext) -> Read {
         if !context.is_quoted() {
             return self.parts(context, b"}").map(drop);
         }
-        while self.parts(Context::Nested, b"\"}")? == Some(b'"') {
+        while self.parts(QuoteContext::Nested, b"\"}")? == Some(b'"') {
             self.at += 1;
-            self.double_quotes(Context::Nested)?;
+            self.double_quotes(QuoteContext::Nested)?;
         }
         Ok(())
     }
 
-    fn mark_split(&mut self, first: usize, context: Context) {
+    fn mark_split(&mut self, first: usize, context: QuoteContext) {
         for value in &mut self.word.values[first..] {
             value.is_split |= !context.is_quoted();
         }

@@ -1,0 +1,255 @@
+//! The security class of each job-file key: its effect beyond the job. A test refuses a key without
+//! a class, and one whose permission `privileges` does not require.
+
+use crate::model::access::Verb::{
+    self, Capabilities, Engine, HostNetwork, HostPath, Overcommit, Privileged,
+};
+
+/// The effect of a key beyond the job.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum KeyClass {
+    /// It affects only the job. The keys below it have classes of their own.
+    Harmless,
+    /// The project limits it; the text describes how.
+    Bounded(&'static str),
+    /// It needs a permission for jobs; the text describes when.
+    Needs(Verb, &'static str),
+}
+
+use KeyClass::{Bounded, Harmless, Needs};
+
+const QUOTA: KeyClass = Bounded("quota");
+const OWNER: KeyClass = Bounded("one project owns the name");
+const FIRST: KeyClass = Bounded("one job has it at a time; a refusal names that job");
+const SECRETS: KeyClass = Bounded("secrets of the project, with `use:secret`");
+const VARIABLES: KeyClass = Bounded("variables of the project, with `read:variable`");
+const JOBS: KeyClass = Bounded("jobs of the project that the caller may change");
+const NODES: KeyClass = Bounded("nodes of the project");
+const MEMORY: KeyClass = Needs(Overcommit, "above both the reservation and the project's maximum");
+const ALWAYS: &str = "";
+
+/// A section of [`KNOWN_KEYS`](super::KNOWN_KEYS), some of its keys, and their class. A key that
+/// is bounded can need a permission as well.
+#[rustfmt::skip]
+pub const CLASSES: &[(&str, &str, KeyClass)] = &[
+    ("job", "job timeout cleanup_timeout retries replicas_owner restart reschedule update disconnect shutdown_delay \
+             expose tasks steps trigger inputs on_failure depends_on placement", Harmless),
+    ("job", "project", Bounded("projects in which the caller has `write:job`")),
+    ("job", "replicas per completions parallelism", QUOTA),
+    ("job", "priority", Bounded("`--max-priority`")),
+    ("job", "labels", Bounded("a `marathon.id` counts for the project that had it first")),
+    ("task", "entrypoint command args env_file ports networks hostname resources limits deploy cpus \
+              cpuset pids_limit config tmpfs shm_size user group_add working_dir stop_signal \
+              stop_grace_period cap_drop read_only init sysctls dns dns_search dns_opt extra_hosts \
+              pull_policy registry healthcheck readiness metrics logs labels legacy_environment \
+              fetch scratch",
+     Harmless),
+    ("task", "mem_reservation", QUOTA),
+    ("task", "volumes networks", OWNER),
+    ("task", "secrets", SECRETS),
+    ("task", "identity", Bounded("roles that the caller has too")),
+    ("task", "volumes", Needs(HostPath, "with a path of the host")),
+    ("task", "image", Needs(Privileged, "without one")),
+    ("task", "privileged devices pid", Needs(Privileged, ALWAYS)),
+    ("task", "ipc", Needs(Privileged, "`host`")),
+    ("task", "security_opt", Needs(Privileged, "other than `no-new-privileges`")),
+    ("task", "security_opt", Needs(Engine, "`no-new-privileges:false`")),
+    ("task", "network_mode", Needs(HostNetwork, "`host`")),
+    ("task", "cap_add", Needs(Capabilities, ALWAYS)),
+    ("task", "runtime", Needs(Engine, ALWAYS)),
+    ("task", "logging", Harmless),
+    ("task", "ulimits", Needs(Engine, "`rtprio`")),
+    ("task", "mem_limit", MEMORY),
+    ("task", "cpu_shares", Needs(Overcommit, "above the reservation, in a project with a maximum")),
+    ("task", "environment",
+     Needs(Overcommit, "`NVIDIA_VISIBLE_DEVICES` and the like, in a project with a maximum")),
+    ("ports", "container protocol address name mode", Harmless),
+    ("ports", "host", FIRST),
+    ("networks", "aliases address internal ipv6", Harmless),
+    ("networks", "name external", OWNER),
+    ("networks", "external", Needs(Engine, "if no project owns it")),
+    ("networks", "subnets driver_opts", Needs(Engine, ALWAYS)),
+    ("networks.subnets", "subnet gateway ip_range", Harmless),
+    ("resources", "cpu memory disk gpu", QUOTA),
+    ("limits", "cpu", Harmless),
+    ("limits", "memory", MEMORY),
+    ("deploy", "resources", Harmless),
+    ("deploy.resources", "limits reservations", Harmless),
+    ("deploy.resources.limits", "cpus pids", Harmless),
+    ("deploy.resources.limits", "memory", MEMORY),
+    ("deploy.resources.reservations", "cpus memory", QUOTA),
+    ("ulimits", "soft hard", Harmless),
+    ("devices", "source target permissions", Harmless),
+    ("env_file", "path required format", Harmless),
+    ("volumes", "type target read_only bind volume tmpfs", Harmless),
+    ("volumes", "source", OWNER),
+    ("volumes", "source", Needs(HostPath, "with a path of the host")),
+    ("volumes.tmpfs", "size mode options", Harmless),
+    ("volumes.bind", "create_host_path propagation", Harmless),
+    ("volumes.volume", "nocopy subpath", Harmless),
+    ("volumes.volume", "external", Needs(Engine, "if no project owns it")),
+    ("volumes.volume", "driver", Needs(Engine, "other than `local`")),
+    ("volumes.volume", "driver_opts", Needs(Privileged, ALWAYS)),
+    ("environment", "on_change", Harmless),
+    ("environment", "secret", SECRETS),
+    ("environment", "var template", VARIABLES),
+    ("secrets", "target on_change mode uid gid", Harmless),
+    ("secrets", "source", SECRETS),
+    ("config", "content secret on_change encoding mode uid gid", Harmless),
+    ("config", "var template", VARIABLES),
+    ("fetch", "sha256 extract executable to cache", Harmless),
+    ("fetch", "url", Needs(HostPath, "`file:`")),
+    ("fetch", "secret", SECRETS),
+    ("logging", "options", Harmless),
+    ("logging", "driver", Needs(Engine, "other than `json-file`, `local` and `none`")),
+    ("registry", "username", Harmless),
+    ("registry", "password secret", SECRETS),
+    ("healthcheck", "http tcp grpc command test disable port interval timeout retries successes \
+                     start_period start_interval image unhealthy_after", Harmless),
+    ("healthcheck.port", "number", Harmless),
+    ("metrics", "port path", Harmless),
+    ("logs", "keep size", Harmless),
+    ("placement", "spread max_per_node max_per same together", Harmless),
+    ("placement", "require prefer with", NODES),
+    ("depends_on", "condition required restart", Harmless),
+    ("restart", "attempts within delay condition", Harmless),
+    ("reschedule", "attempts within delay factor", Harmless),
+    ("disconnect", "replace_after stop_after", Harmless),
+    ("update", "strategy max_parallel min_healthy order deadline canary promote traffic keep_old \
+                auto_revert max_unavailable max_surge", Harmless),
+    ("expose", "mode balance sticky redirect_to_https priority group timeout max_requests", Harmless),
+    ("expose", "host path", OWNER),
+    ("expose", "port", FIRST),
+    ("expose", "share", Bounded("jobs of the project")),
+    ("steps", "needs when run max_parallel retry timeout heartbeat outputs artifacts concurrency \
+               placement gate from answers for until redo every else", Harmless),
+    ("steps", "matrix", QUOTA),
+    ("steps", "job set", JOBS),
+    ("steps.retry", "attempts delay on", Harmless),
+    ("steps.concurrency", "group max", Harmless),
+    ("trigger", "cron every from until zone splay missed event job variable webhook inputs overlap", Harmless),
+    ("inputs", "type default choices", Harmless),
+    ("on_failure.webhook", "secret", SECRETS),
+    ("on_failure", "webhook", Needs(HostNetwork, "a loopback address")),
+    ("on_failure", "local", Needs(HostNetwork, ALWAYS)),
+];
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::model::privileges::{Privilege, ProjectBounds, host_privileges, shared_privileges};
+    use crate::model::quota::{Measure, Quota};
+    use crate::{Format, KNOWN_KEYS, read};
+
+    fn each() -> impl Iterator<Item = (String, KeyClass)> {
+        CLASSES.iter().flat_map(|(section, keys, class)| {
+            keys.split_whitespace().map(move |key| (format!("{section}.{key}"), *class))
+        })
+    }
+
+    /// The permissions of a job with these keys, in a project with a maximum.
+    fn verbs(keys: &str) -> BTreeSet<Verb> {
+        let image = if keys.starts_with("command") { "" } else { "image: 'x:1'" };
+        let text = format!("job: a\n{image}\n{keys}\n");
+        let spec = read(&text, Format::Yaml).expect(keys).remove(0);
+        let max = Quota([(Measure::Memory, 256 << 20)].into());
+        let powers = shared_privileges(&spec, ProjectBounds { max: &max, has_owner: &|_| false });
+        // Such a container gets the maximum as its limit.
+        let is_filled = |power: &Privilege| {
+            matches!(power, Privilege::MemoryLimit(_))
+                && spec.all_tasks().all(|task| task.resources.is_memory_unset())
+        };
+        let powers = host_privileges(&spec).into_iter().chain(powers);
+        powers.filter(|power| !is_filled(power)).map(|power| power.verb()).collect()
+    }
+
+    #[test]
+    fn every_key_has_a_class() {
+        let known = KNOWN_KEYS.iter().flat_map(|(section, keys)| {
+            keys.iter().map(move |key| format!("{section}.{}", key.name))
+        });
+        let (known, classified): (BTreeSet<_>, BTreeSet<_>) =
+            (known.collect(), each().map(|(key, _)| key).collect());
+        let differing: Vec<_> = known.symmetric_difference(&classified).collect();
+        assert!(differing.is_empty(), "add or remove these in CLASSES: {differing:?}");
+    }
+
+    #[test]
+    fn every_permission_of_a_key_is_asked_for() {
+        let volume = |how| format!("volumes: [{{ source: v, target: /v, volume: {{ {how} }} }}]");
+        let notice = |how| format!("trigger: {{ every: 1h }}\non_failure: {{ webhook: {how} }}");
+        let examples = [
+            ("task.volumes", "volumes: ['/srv:/srv']"),
+            ("volumes.source", "volumes: [{ type: bind, source: /srv, target: /srv }]"),
+            ("fetch.url", "fetch: ['file:///srv/a']"),
+            ("task.image", "command: ls"),
+            ("task.privileged", "privileged: true"),
+            ("task.devices", "devices: [/dev/fuse]"),
+            ("task.pid", "pid: host"),
+            ("task.ipc", "ipc: host"),
+            ("task.security_opt", "security_opt: ['seccomp=unconfined']"),
+            ("task.security_opt", "security_opt: ['no-new-privileges:false']"),
+            ("task.network_mode", "network_mode: host"),
+            ("task.cap_add", "cap_add: [NET_ADMIN]"),
+            ("task.runtime", "runtime: nvidia"),
+            ("task.ulimits", "ulimits: { rtprio: 99 }"),
+            ("task.mem_limit", "mem_reservation: 8m\nmem_limit: 1g"),
+            ("limits.memory", "limits: { memory: unlimited }"),
+            ("limits.memory", "resources: { memory: 8Mi }\nlimits: { memory: unlimited }"),
+            (
+                "deploy.resources.limits.memory",
+                "deploy: { resources: { limits: { memory: 1G }, reservations: { memory: 8M } } }",
+            ),
+            ("task.cpu_shares", "resources: { cpu: 1 }\ncpu_shares: 1025"),
+            ("task.environment", "environment: { NVIDIA_VISIBLE_DEVICES: all }"),
+            ("task.environment", "environment: { AMD_VISIBLE_DEVICES: { var: gpus } }"),
+            ("task.environment", "environment: { DOCKER_RESOURCE_GPU: { secret: gpus } }"),
+            ("networks.external", "networks: { n: { external: proxy } }"),
+            ("networks.subnets", "networks: { n: { subnets: [198.51.100.0/24] } }"),
+            ("networks.driver_opts", "networks: { n: { driver_opts: { a.name: eth0 } } }"),
+            ("volumes.volume.external", &volume("external: true")),
+            ("volumes.volume.driver", &volume("driver: sshfs")),
+            ("volumes.volume.driver_opts", &volume("driver_opts: { device: /etc }")),
+            ("logging.driver", "logging: { driver: syslog }"),
+            ("on_failure.webhook", &notice("'http://a@LOCALHOST:1/x'")),
+            ("on_failure.webhook", &notice("'http://[::1]:1'")),
+            ("on_failure.local", &notice("{ secret: chat }, local: true")),
+        ];
+        let asked = examples.iter().flat_map(|(key, keys)| {
+            let verbs = verbs(keys);
+            assert_eq!(verbs.len(), 1, "{keys}");
+            verbs.into_iter().map(|verb| ((*key).to_owned(), verb))
+        });
+        let listed = each().filter_map(|(key, class)| match class {
+            Needs(verb, _) => Some((key, verb)),
+            _ => None,
+        });
+        assert_eq!(asked.collect::<BTreeSet<_>>(), listed.collect());
+        assert_eq!(verbs("networks: { n: { external: host } }"), [HostNetwork].into());
+        assert_eq!(verbs("networks: { n: { name: bridge } }"), [Engine].into());
+        let id = format!("networks: {{ n: {{ name: {} }} }}", "a".repeat(64));
+        assert_eq!(verbs(&id), [Engine].into());
+    }
+
+    #[test]
+    fn ordinary_values_of_those_keys_need_none() {
+        for keys in [
+            "volumes: ['data:/data']",
+            "network_mode: none",
+            "networks: { n: { name: back, internal: true } }",
+            "logging: { driver: json-file, options: { max-size: 1m } }",
+            "security_opt: ['no-new-privileges:true']",
+            "ulimits: { nofile: 65536, memlock: -1 }",
+            "resources: { cpu: 1 }\ncpu_shares: 1024",
+            "resources: { memory: 8Mi }\nlimits: { memory: 256Mi }",
+            // It waits.
+            "resources: { memory: 1Gi }",
+            "environment: { NVIDIA_VISIBLE_DEVICES: void, CUDA_VISIBLE_DEVICES: '0' }",
+            "trigger: { every: 1h }\non_failure: { webhook: 'https://localhost.example/a' }",
+        ] {
+            assert_eq!(verbs(keys), BTreeSet::new(), "{keys}");
+        }
+    }
+}

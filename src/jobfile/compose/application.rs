@@ -1,0 +1,214 @@
+//! The application: all services of the merged files as jobs, and what they refer to in the files.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::keys::{self, ServiceNotes, check};
+use super::load::{normalize_path, texts};
+use super::merge::as_map;
+use super::{
+    Application, Build, ComposeOptions, SecretValue, command, defaults, network, normalize_name,
+    selection, service,
+};
+use crate::job;
+use crate::limits::JOB_FILE_DOCUMENTS_MAX;
+use crate::model::job::JobSpec;
+use crate::model::name::{JobName, ProjectName};
+use crate::model::secret::SecretName;
+use crate::reader::{Diagnostics, Item};
+use crate::tree::{Entry, Node, Value};
+
+/// The parts of the files that services refer to.
+pub(super) struct ComposeModel<'w> {
+    tree: &'w Node,
+    /// The project's name as Compose has it, in the names of volumes.
+    pub(super) compose_project: String,
+    active: BTreeSet<&'w str>,
+    /// Services whose completion others wait for.
+    pub(super) completed: BTreeSet<String>,
+    pub(super) groups: BTreeMap<String, String>,
+    pub(super) linked: BTreeMap<String, BTreeSet<String>>,
+    /// The absolute path of the first file's directory.
+    pub(super) directory: String,
+    home: String,
+    /// The values of the secrets that services have named so far.
+    pub(super) secrets: RefCell<BTreeMap<SecretName, SecretValue>>,
+    /// The builds of the services so far; none if nothing is to be built.
+    pub(super) builds: Option<RefCell<Vec<Build>>>,
+    pub(super) unbuilt: RefCell<Vec<String>>,
+}
+
+impl<'w> ComposeModel<'w> {
+    /// A network, volume, secret or config for a service, which gets a copy of it. None also if
+    /// that exceeds the budget.
+    pub(super) fn declared(
+        &self,
+        section: &str,
+        name: &str,
+        report: &Diagnostics,
+    ) -> Option<&'w Node> {
+        let section = self.tree.get(section).filter(|_| !report.budget.is_exceeded())?;
+        section.get(name).filter(|node| report.budget.spend(node.cost()))
+    }
+
+    pub(super) fn service(&self, name: &str) -> Option<&'w Node> {
+        self.tree.get("services")?.get(name)
+    }
+
+    pub(super) fn has(&self, service: &str) -> bool {
+        self.service(service).is_some()
+    }
+
+    pub(super) fn is_active(&self, service: &str) -> bool {
+        self.active.contains(service)
+    }
+
+    pub(super) fn name_of(&self, service: &str) -> String {
+        normalize_name(service)
+    }
+
+    /// A path on the host, without `.` and `..`.
+    pub(super) fn absolute(&self, path: &str) -> String {
+        let path = match path.strip_prefix('~') {
+            Some(rest) => format!("{}{rest}", self.home),
+            None if path.starts_with('/') => path.to_owned(),
+            None => format!("{}/{path}", self.directory),
+        };
+        normalize_path(&path)
+    }
+}
+
+pub(super) fn application(
+    mut tree: Node,
+    compose_project: String,
+    choice: &ComposeOptions,
+    report: &mut Diagnostics,
+) -> Option<Application> {
+    let mut notes = ServiceNotes::default();
+    for service in tree.get_mut("services").into_iter().flat_map(Node::entries_mut) {
+        defaults::remove(&mut service.value);
+        command::expand_shell_test(&service.key, &mut service.value, &mut notes);
+    }
+    let tree = &tree;
+    let item = Item { node: tree, path: String::new() };
+    let fields = item.fields(report, "a map that starts with services")?;
+    check(&fields, keys::TOP, "", &mut notes, report);
+    let project = match normalize_name(&compose_project).parse::<ProjectName>() {
+        Ok(project) => project,
+        Err(error) => {
+            let message = format!("{compose_project:?} names no project: {error}; set --project");
+            report.add(tree.at, "name", message);
+            return None;
+        }
+    };
+    let services = fields.get("services");
+    let Some(services) = services.and_then(|item| item.fields(report, "a map of services")) else {
+        fields.missing(report, "services", "add the services to run");
+        return None;
+    };
+    if services.len() > JOB_FILE_DOCUMENTS_MAX {
+        let message = format!("more than {JOB_FILE_DOCUMENTS_MAX} services; split the file");
+        report.add(tree.at, "services", message);
+        return None;
+    }
+    let all = tree.get("services").map(Node::entries).unwrap_or_default();
+    let active = selection::active(all, choice, report);
+    let (directory, home) = match &report.loader {
+        Some(machine) => (machine.directory(), machine.variable("HOME").unwrap_or_default()),
+        None => Default::default(),
+    };
+    let model = ComposeModel {
+        tree,
+        compose_project,
+        active: active.iter().map(|entry| entry.key.as_str()).collect(),
+        completed: active.iter().flat_map(|entry| awaited_completions(entry)).collect(),
+        groups: network::groups(&active, &mut notes),
+        linked: network::linked(&active),
+        directory,
+        home,
+        secrets: RefCell::default(),
+        builds: choice.build.then(RefCell::default),
+        unbuilt: RefCell::default(),
+    };
+    let mut names: BTreeMap<JobName, &str> = BTreeMap::new();
+    for entry in all {
+        match normalize_name(&entry.key).parse::<JobName>() {
+            Ok(name) => {
+                if let Some(other) = names.insert(name.clone(), &entry.key) {
+                    let message = format!("is named {name} here, as is {other}; rename one");
+                    report.add(entry.at, &format!("services.{}", entry.key), message);
+                }
+            }
+            Err(error) => {
+                report.add(entry.at, &format!("services.{}", entry.key), error.to_string())
+            }
+        }
+    }
+    let mut jobs = Vec::new();
+    for entry in selection::selected(&active, choice, report) {
+        let Some(written) = service::job(&model, entry, &mut notes, report) else { continue };
+        let item = Item { node: &written, path: format!("services.{}", entry.key) };
+        jobs.extend(job::read_item(&item, &project, report));
+    }
+    report_port_conflicts(&model, &active, &jobs, report);
+    if active.is_empty() && report.is_empty() {
+        report.add(tree.at, "services", "no service is active; add one, or --profile");
+    }
+    let (names, secrets) = (names.into_keys().collect(), model.secrets.into_inner());
+    let builds = model.builds.unwrap_or_default().into_inner();
+    Some(Application {
+        project,
+        jobs,
+        names,
+        notes: notes.lines(),
+        secrets,
+        builds,
+        unbuilt: model.unbuilt.into_inner(),
+    })
+}
+
+/// Reports services on one node that publish the same host port: one of them would wait forever.
+fn report_port_conflicts(
+    model: &ComposeModel<'_>,
+    active: &[&Entry],
+    jobs: &[JobSpec],
+    report: &mut Diagnostics,
+) {
+    let mut taken: BTreeMap<_, &JobName> = BTreeMap::new();
+    for job in jobs.iter().filter(|job| job.placement.together.is_some()) {
+        for task in &job.tasks {
+            for port in &task.ports {
+                let Some(host) = port.host else { continue };
+                let place = (&job.placement.together, host, port.protocol);
+                let Some(other) =
+                    taken.insert(place, &job.name).filter(|other| **other != job.name)
+                else {
+                    continue;
+                };
+                let own =
+                    active.iter().find(|entry| model.name_of(&entry.key) == job.name.as_str());
+                let at = own.map(|entry| entry.value.get("ports").map_or(entry.at, |node| node.at));
+                let message = format!(
+                    "port {host} is also that of {other}, on the same node; use another one"
+                );
+                report.add(
+                    at.unwrap_or_default(),
+                    &format!("services.{}.ports", job.name),
+                    message,
+                );
+            }
+        }
+    }
+}
+
+/// The services whose completion a service waits for.
+fn awaited_completions(entry: &Entry) -> Vec<String> {
+    let needed = entry.value.get("depends_on").map(|node| as_map(node.clone()));
+    let is_so = |entry: &&Entry| {
+        let how = entry.value.get("condition").map(texts).unwrap_or_default();
+        matches!(&entry.value.value, Value::Map(_))
+            && how.iter().any(|how| how == "service_completed_successfully")
+    };
+    let needed = needed.iter().flat_map(Node::entries).filter(is_so);
+    needed.map(|entry| entry.key.clone()).collect()
+}

@@ -1,0 +1,33 @@
+//! Helpers for finding the files of an application.
+
+use std::collections::BTreeMap;
+
+use super::keys::TOP;
+use crate::budget::ExpansionBudget;
+use crate::loader::{DotEnvLoader, FileLoader};
+use crate::reader::Diagnostics;
+use crate::tree::Value;
+use crate::yaml;
+
+/// Whether a text is a Compose file rather than a job file. An override file needs no services.
+pub fn is_compose(text: &str) -> bool {
+    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+    let documents = yaml::documents_to_merge(text, &mut Diagnostics::default());
+    documents.first().is_some_and(|first| {
+        let has = |key: &str| first.get(key).is_some();
+        let is_known = |key: &str| key.starts_with("x-") || TOP.iter().any(|top| top.name == key);
+        let is_part = matches!(&first.value, Value::Map(entries)
+            if !entries.is_empty() && entries.iter().all(|entry| is_known(&entry.key)));
+        (has("services") || has("include") || is_part) && !has("job")
+    })
+}
+
+/// The variables of the `.env` in the loader's directory, which may name the files.
+///
+/// # Errors
+/// The file can't be read or parsed.
+pub fn dot_env(loader: Box<dyn FileLoader>) -> Result<BTreeMap<String, String>, String> {
+    let (found, problem) =
+        DotEnvLoader::load(loader, &BTreeMap::new(), &ExpansionBudget::default());
+    problem.map_or(Ok(found.variables), Err)
+}

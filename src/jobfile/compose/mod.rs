@@ -1,0 +1,148 @@
+//! Reads Compose files: each service becomes a job of one project.
+//!
+//! `load` makes one tree of all files: variables, includes, extensions, merging. `service` writes
+//! each service as a job file in that tree, which is then read like any other job file, so that a
+//! problem has its position in the user's own file. `keys` lists how each key is supported. Start
+//! at [`read`].
+
+mod application;
+mod build;
+mod canonical;
+mod command;
+mod defaults;
+mod deploy;
+mod environment;
+mod files;
+pub mod keys;
+mod load;
+mod merge;
+mod network;
+mod ports;
+mod project;
+mod restart;
+mod selection;
+mod service;
+mod storage;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+pub use build::Build;
+pub use files::{dot_env, is_compose};
+
+use self::application::application;
+use self::load::ComposeLoader;
+use crate::loader::{DotEnvLoader, FileLoader};
+use crate::model::job::JobSpec;
+use crate::model::name::{JobName, ProjectName};
+use crate::model::problem::Problem;
+use crate::model::secret::SecretName;
+use crate::reader::Diagnostics;
+use crate::tree::Position;
+
+/// A file with its name in messages.
+#[derive(Debug, Clone)]
+pub struct ComposeFile {
+    /// As the user named it.
+    pub name: String,
+    /// Its text.
+    pub text: String,
+}
+
+/// The user's options for reading the files.
+#[derive(Debug, Clone, Default)]
+pub struct ComposeOptions {
+    /// The project [default: as Compose names it].
+    pub project: Option<ProjectName>,
+    /// The active profiles; `*` is all.
+    pub profiles: Vec<String>,
+    /// The services to run, with those that they depend on [default: all].
+    pub only: Vec<String>,
+    /// Whether images are built.
+    pub build: bool,
+    /// Variables that take precedence over the `.env` beside the first file.
+    pub variables: BTreeMap<String, String>,
+}
+
+/// The jobs of all services.
+#[derive(Debug, Clone)]
+pub struct Application {
+    /// Their project.
+    pub project: ProjectName,
+    /// Those of active profiles, in the order of the files.
+    pub jobs: Vec<JobSpec>,
+    /// The names of all, also of other profiles.
+    pub names: BTreeSet<JobName>,
+    /// Differences from Compose and settings without effect, a line each.
+    pub notes: Vec<String>,
+    /// The secrets of its services whose values are on this machine.
+    pub secrets: BTreeMap<SecretName, SecretValue>,
+    /// The images to build first.
+    pub builds: Vec<Build>,
+    /// The images that only a build provides, if none is asked for.
+    pub unbuilt: Vec<String>,
+}
+
+/// The value of a secret that is to be uploaded to the cluster.
+#[derive(Clone, PartialEq, Eq)]
+pub struct SecretValue(pub Vec<u8>);
+
+impl std::fmt::Debug for SecretValue {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("SecretValue")
+    }
+}
+
+/// Why the files can't be used.
+#[derive(Debug, Clone)]
+pub struct ComposeError {
+    /// All problems; each has the number of its file.
+    pub problems: Vec<Problem>,
+    /// All files that were read.
+    pub files: Vec<ComposeFile>,
+}
+
+/// A name in the form that names of jobs have: `My_db` is `my-db`.
+pub fn normalize_name(name: &str) -> String {
+    let name = name.to_lowercase().replace(|c: char| !c.is_ascii_alphanumeric(), "-");
+    name.trim_matches('-').to_owned()
+}
+
+/// Reads the files of an application, merged in their order, on the machine where they are.
+///
+/// # Errors
+/// All problems.
+pub fn read(
+    given: Vec<ComposeFile>,
+    file_loader: Box<dyn FileLoader>,
+    choice: &ComposeOptions,
+) -> Result<Application, ComposeError> {
+    let mut report = Diagnostics::default();
+    let (mut file_loader, problem) =
+        DotEnvLoader::load(file_loader, &choice.variables, &report.budget);
+    let named = project::name(&given, choice, &file_loader, &report.budget);
+    file_loader.set("COMPOSE_PROJECT_NAME", &named);
+    report.loader = Some(Box::new(file_loader));
+    report.is_interpolated = true;
+    if let Some(problem) = problem {
+        report.add(Position::default(), ".env", problem);
+    }
+    let mut loader = ComposeLoader::new(&mut report);
+    let tree = loader.load(given);
+    let files = loader.files;
+    let found = tree.and_then(|tree| application(tree, named, choice, &mut report));
+    for (i, file) in (0..).zip(&files) {
+        report.explain_spaces(i, &file.text);
+    }
+    match (report.finish(), found) {
+        (None, Some(found)) => Ok(found),
+        (problems, _) => {
+            let mut problems = problems.unwrap_or_default();
+            // What follows from a problem, such as an empty variable, is none of its own.
+            let place = |problem: &Problem| (problem.file, problem.line, problem.column);
+            problems.dedup_by(|next, first| next.line > 0 && place(next) == place(first));
+            Err(ComposeError { problems, files })
+        }
+    }
+}

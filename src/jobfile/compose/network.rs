@@ -1,0 +1,232 @@
+//! Networks, the names in them, and which services have to run on one node.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::keys::{self, ServiceNotes, check};
+use super::load::texts;
+use super::merge::as_map;
+use super::normalize_name;
+use super::service::{ComposeService, MapBuilder, is_empty};
+use crate::keys as job_keys;
+use crate::limits::TASK_OPTION_ITEMS_MAX;
+use crate::reader::{Diagnostics, Item};
+use crate::tree::{Entry, Node, Value};
+
+/// The network of services that name none.
+const DEFAULT: &str = "default";
+
+/// The networks of a service, with its settings for each; none if it has a mode instead.
+fn networks_of(service: &Node) -> Vec<Entry> {
+    if service.get("network_mode").is_some_and(|mode| !matches!(mode.value, Value::Null)) {
+        return Vec::new();
+    }
+    let own = service.get("networks").map(|node| as_map(node.clone()));
+    let own: Vec<Entry> = own.map(|own| own.entries().to_vec()).unwrap_or_default();
+    if !own.is_empty() {
+        return own;
+    }
+    let at = service.at;
+    vec![Entry { key: DEFAULT.to_owned(), at, value: Node::new(at, Value::Null) }]
+}
+
+/// The sources of a service's data: named volumes and relative paths.
+fn volumes_of(service: &Node) -> Vec<String> {
+    let Some(Value::List(items)) = service.get("volumes").map(|node| &node.value) else {
+        return Vec::new();
+    };
+    let source = |item: &Node| match &item.value {
+        Value::Text(text) => text.split_once(':').map(|(source, _)| source.to_owned()),
+        _ => item.get("source").and_then(|source| texts(source).pop()),
+    };
+    // Relative paths are data of the application too, others mostly parts of the host.
+    let is_named = |name: &String| !name.is_empty() && !name.starts_with(['/', '~']);
+    items.iter().filter_map(source).filter(is_named).collect()
+}
+
+/// The group of each service that shares a network or a volume with another one. Replicas of one
+/// service alone only share a volume.
+pub(super) fn groups(services: &[&Entry], notes: &mut ServiceNotes) -> BTreeMap<String, String> {
+    // Each group with what its services share.
+    let mut groups: Vec<(BTreeSet<String>, BTreeSet<String>)> = Vec::new();
+    for service in services {
+        let is_global = service.value.get("deploy").and_then(|deploy| deploy.get("mode"));
+        if is_global.is_some_and(|mode| texts(mode).iter().any(|mode| mode.starts_with("global"))) {
+            continue;
+        }
+        let networks = networks_of(&service.value).into_iter().map(|network| network.key);
+        let volumes =
+            volumes_of(&service.value).into_iter().map(|volume| format!("volume {volume}"));
+        let mut shared: BTreeSet<String> = networks.chain(volumes).collect();
+        let mut members = BTreeSet::from([service.key.clone()]);
+        let (same, others) = groups.into_iter().partition(|(_, known)| !known.is_disjoint(&shared));
+        groups = others;
+        for (known, also) in same {
+            members.extend(known);
+            shared.extend(also);
+        }
+        groups.push((members, shared));
+    }
+    let mut of = BTreeMap::new();
+    for (members, shared) in groups {
+        let has_volume = shared.iter().any(|what| what.starts_with("volume "));
+        // A network says more than a volume.
+        let first =
+            shared.into_iter().min_by_key(|what| (what.starts_with("volume "), what.clone()));
+        let Some(first) = first.filter(|_| members.len() > 1 || has_volume) else {
+            continue;
+        };
+        if members.len() > 1 {
+            let names: Vec<&str> = members.iter().map(String::as_str).collect();
+            let what = if first.starts_with("volume ") {
+                first.clone()
+            } else {
+                format!("network {first}")
+            };
+            notes.add("", format!("{} run on one node: they share {what}", names.join(", ")));
+        }
+        of.extend(members.into_iter().map(|member| (member, normalize_name(&first))));
+    }
+    of
+}
+
+/// Further names that services have for each other: `links: [ db:database ]`.
+pub(super) fn linked(services: &[&Entry]) -> BTreeMap<String, BTreeSet<String>> {
+    let mut names: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+    for service in services {
+        for link in service.value.get("links").map(texts).unwrap_or_default() {
+            if let Some((service, name)) = link.split_once(':') {
+                names.entry(service.to_owned()).or_default().insert(name.to_owned());
+            }
+        }
+    }
+    names
+}
+
+pub(super) fn write(
+    service: &ComposeService<'_>,
+    job: &mut MapBuilder,
+    notes: &mut ServiceNotes,
+    report: &mut Diagnostics,
+) {
+    let ComposeService { model: whole, name, fields } = service;
+    let given = fields.get("networks");
+    let is_wrong = |item: &Item<'_>| {
+        let strange = !matches!(as_map(item.node.clone()).value, Value::Map(_));
+        let mode = fields.get("network_mode").is_some();
+        strange || mode
+    };
+    if let Some(item) = given.filter(is_wrong) {
+        // The reader says what is wrong.
+        return job.copy("networks", Some(item));
+    }
+    let Some(service) = whole.service(name) else { return };
+    let joined = networks_of(service);
+    // Before each is searched among all that are declared.
+    if joined.len() > TASK_OPTION_ITEMS_MAX {
+        let count = joined.len();
+        let message = format!("{count} networks exceed the maximum of {TASK_OPTION_ITEMS_MAX}");
+        return report.add(service.at, &format!("services.{name}.networks"), message);
+    }
+    let mut also: BTreeSet<String> = whole.linked.get(*name).cloned().unwrap_or_default();
+    also.extend(service.get("container_name").map(texts).unwrap_or_default());
+    if whole.name_of(name) != *name {
+        also.insert((*name).to_owned());
+    }
+    let mut networks = MapBuilder::at(service.at);
+    let repeated = also.iter().map(|alias| Node::text(service.at, alias).cost()).sum();
+    for Entry { key, at, value } in joined {
+        if report.spend(at, &format!("services.{name}.networks"), repeated).is_none() {
+            return;
+        }
+        let declared = whole.declared("networks", &key, report);
+        if declared.is_none() && key != DEFAULT {
+            let message =
+                format!("network {key} is not defined; add it under networks, next to services");
+            report.add(at, &format!("services.{name}.networks"), message);
+            continue;
+        }
+        let mut network = MapBuilder::at(at);
+        let own = Item { node: &value, path: format!("services.{name}.networks.{key}") };
+        let mut aliases = also.clone();
+        if !matches!(value.value, Value::Null)
+            && let Some(map) = own.fields(report, "a map, for example { aliases: [ db ] }")
+        {
+            check(&map, keys::MEMBER, name, notes, report);
+            if let Some(address) = map.get("ipv4_address").filter(|item| !is_empty(item)) {
+                network.copy("address", Some(address));
+            }
+            aliases.extend(map.get("aliases").map(|item| texts(item.node)).unwrap_or_default());
+        }
+        if !aliases.is_empty() {
+            let aliases = aliases.into_iter().map(|alias| Node::text(at, alias)).collect();
+            network.put("aliases", Node::new(at, Value::List(aliases)));
+        }
+        if let Some(declared) = declared {
+            settings(&key, declared, &mut network, notes, report);
+        }
+        networks.put(&normalize_name(&key), network.node());
+    }
+    if !networks.is_empty() {
+        job.put("networks", networks.node());
+    }
+}
+
+/// The name that something has outside the file, if it is external.
+pub(super) fn external(key: &str, declared: &Item<'_>, report: &mut Diagnostics) -> Option<String> {
+    let node = declared.node.get("external")?;
+    let is_external = match &node.value {
+        Value::Null => false,
+        // The older form, with the name in it.
+        Value::Map(_) => true,
+        _ => Item { node, path: format!("{}.external", declared.path) }.boolean(report)?,
+    };
+    is_external.then(|| given_name(node).or(given_name(declared.node)).unwrap_or(key).to_owned())
+}
+
+/// The `name` of a network, volume or secret.
+pub(super) fn given_name(declared: &Node) -> Option<&str> {
+    declared.get("name")?.as_str().filter(|name| !name.is_empty())
+}
+
+/// Writes the settings for creating a network.
+fn settings(
+    key: &str,
+    declared: &Node,
+    network: &mut MapBuilder,
+    notes: &mut ServiceNotes,
+    report: &mut Diagnostics,
+) {
+    if matches!(declared.value, Value::Null) {
+        return;
+    }
+    let item = Item { node: declared, path: format!("networks.{key}") };
+    let Some(fields) = item.fields(report, "a map, for example { internal: true }") else { return };
+    check(&fields, keys::NETWORK, "", notes, report);
+    if let Some(name) = external(key, &item, report) {
+        return network.text("external", declared.at, name);
+    }
+    if let Some(driver) = fields.get("driver").filter(|driver| !is_empty(driver)) {
+        let text = driver.scalar_text();
+        // On one node, that of Swarm is a bridge.
+        if !matches!(&*text, "bridge" | "overlay" | "default") {
+            let message = format!(
+                "{text:?} is not possible; make the network on the node with docker network create, \
+                 and set external: true"
+            );
+            driver.invalid(report, message);
+        }
+    }
+    network.copy("name", fields.get("name").filter(|name| !is_empty(name)));
+    network.copy("internal", fields.get("internal"));
+    network.copy("ipv6", fields.get("enable_ipv6"));
+    network.copy("driver_opts", fields.get("driver_opts"));
+    let Some(ipam) = fields.get("ipam").and_then(|item| item.fields(report, "a map")) else {
+        return;
+    };
+    ipam.check_keys(
+        report,
+        &[job_keys::key("driver", "default"), job_keys::key("config", "subnets")],
+        &[],
+    );
+    network.copy("subnets", ipam.get("config"));
+}

@@ -1,0 +1,34 @@
+//! The name of an application's project.
+
+use super::load::texts;
+use super::{ComposeFile, ComposeOptions};
+use crate::budget::ExpansionBudget;
+use crate::loader::FileLoader;
+use crate::reader::Diagnostics;
+use crate::yaml;
+
+/// The project as Compose names it: by the user's choice, the environment, the files, or the
+/// directory.
+pub(super) fn name(
+    given: &[ComposeFile],
+    choice: &ComposeOptions,
+    loader: &dyn FileLoader,
+    budget: &ExpansionBudget,
+) -> String {
+    let of_file = |file: &ComposeFile| {
+        let documents = yaml::documents_to_merge(&file.text, &mut Diagnostics::default());
+        let name = documents.iter().rev().find_map(|node| texts(node.get("name")?).pop())?;
+        budget.fill(&name, &|name| loader.variable(name), &mut Vec::new()).ok()
+    };
+    let directory = || {
+        let directory = loader.directory();
+        directory.rsplit('/').next().unwrap_or_default().to_owned()
+    };
+    let chosen = choice.project.as_ref().map(ToString::to_string);
+    let of_machine = || loader.variable("COMPOSE_PROJECT_NAME").filter(|name| !name.is_empty());
+    let name = chosen.or_else(of_machine);
+    let name = name.or_else(|| given.iter().rev().find_map(of_file)).unwrap_or_else(directory);
+    let is_kept = |c: &char| c.is_ascii_lowercase() || c.is_ascii_digit() || "_-".contains(*c);
+    let name: String = name.to_lowercase().chars().filter(is_kept).collect();
+    name.trim_start_matches(['_', '-']).to_owned()
+}

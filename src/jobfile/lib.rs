@@ -1,0 +1,146 @@
+//! Parses job files: YAML, JSON or TOML into validated jobs, or a list of all their problems.
+//!
+//! A typed deserializer would stop at the first mistake. So a file is parsed into a tree whose
+//! values carry their position (`yaml`, `toml`, `tree`), which `job` and `task` then read with
+//! `reader`: it records each problem and continues. Never reads a file or an environment variable
+//! itself; the files of `env_file` come from a [`FileLoader`]. Start at [`read`]; the valid keys
+//! are in `keys`. `compose` reads Compose files, and `writer` writes a job as a job file.
+
+use orch_model::{self as model, limits};
+
+pub mod compose;
+pub mod writer;
+mod advice;
+mod artifacts;
+mod budget;
+mod classes;
+mod container;
+mod dependencies;
+mod documents;
+mod env_file;
+mod expose;
+mod fetch;
+mod format;
+mod health;
+mod job;
+mod json;
+mod keys;
+mod lifecycle;
+mod loader;
+mod networks;
+mod observability;
+mod options;
+mod policy;
+mod ports;
+mod reader;
+mod resources;
+mod schedule;
+mod secrets;
+mod step_checks;
+mod steps;
+mod task;
+mod template;
+mod templates;
+mod text;
+mod toml;
+mod tree;
+mod validate;
+mod variables;
+mod volumes;
+mod workflow;
+mod yaml;
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+pub use classes::{CLASSES, KeyClass};
+pub use format::Format;
+pub use keys::{KNOWN as KNOWN_KEYS, Key};
+pub use loader::FileLoader;
+pub use policy::read_policies;
+pub use text::decode;
+pub use variables::warnings;
+
+use crate::documents::{documents, items};
+use crate::limits::JOB_FILE_DOCUMENTS_MAX;
+use crate::model::job::JobSpec;
+use crate::model::name::ProjectName;
+use crate::model::problem::Problem;
+use crate::reader::Diagnostics;
+use crate::tree::{Node, Position};
+
+/// Reads the jobs of a file in order; at least one.
+///
+/// # Errors
+/// All problems, in the order of the lines.
+pub fn read(text: &str, format: Format) -> Result<Vec<JobSpec>, Vec<Problem>> {
+    read_in(text, format, &ProjectName::default())
+}
+
+/// Like [`read`]; jobs without a project belong to `project`.
+pub fn read_in(
+    text: &str,
+    format: Format,
+    project: &ProjectName,
+) -> Result<Vec<JobSpec>, Vec<Problem>> {
+    read_with(text, format, project, Diagnostics::default())
+}
+
+/// Like [`read_in`], with a loader for the files that the job file refers to.
+pub fn read_with_loader(
+    loader: Box<dyn FileLoader>,
+    text: &str,
+    format: Format,
+    project: &ProjectName,
+) -> Result<Vec<JobSpec>, Vec<Problem>> {
+    read_with(text, format, project, Diagnostics::with_loader(loader))
+}
+
+fn read_with(
+    text: &str,
+    format: Format,
+    project: &ProjectName,
+    mut report: Diagnostics,
+) -> Result<Vec<JobSpec>, Vec<Problem>> {
+    let jobs = jobs(text, format, project, &mut report);
+    report.explain_spaces(0, text);
+    match report.finish() {
+        Some(problems) => Err(problems),
+        None => Ok(jobs),
+    }
+}
+
+fn jobs(
+    text: &str,
+    format: Format,
+    project: &ProjectName,
+    report: &mut Diagnostics,
+) -> Vec<JobSpec> {
+    let documents = documents(text, format, report);
+    let nodes: Vec<&Node> = items(&documents).collect();
+    if let Some(node) = nodes.get(JOB_FILE_DOCUMENTS_MAX) {
+        let message = format!("more than {JOB_FILE_DOCUMENTS_MAX} jobs; split the file");
+        report.add(node.at, "", message);
+        return Vec::new();
+    }
+    if nodes.is_empty() && report.is_empty() {
+        report.add(
+            Position::START,
+            "",
+            "the file has no job; set at least job: NAME and image: IMAGE",
+        );
+    }
+    let mut first_places = BTreeMap::new();
+    let mut jobs = Vec::new();
+    for node in nodes {
+        let Some(job) = job::read(node, project, report) else { continue };
+        if let Some(line) = first_places.insert(job.id(), node.at.line) {
+            let message = format!("{} is already defined in line {line}; rename one", job.id());
+            report.add(node.at, "job", message);
+        }
+        jobs.push(job);
+    }
+    jobs
+}

@@ -1,0 +1,205 @@
+//! Reads `env_file` on the host where the job file is.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::budget::ExpansionBudget;
+use crate::env_file::{Dialect, parse, parse_after, parse_raw};
+use crate::keys;
+use crate::limits::{ENV_FILES_MAX, MAP_ENTRIES_MAX};
+use crate::reader::{Diagnostics, Item};
+use crate::task::{MapKind, entry};
+use crate::tree::Value;
+
+/// Loads the files and environment variables that a job file refers to, on the host where it is
+/// read.
+pub trait FileLoader {
+    /// The text of a file; relative paths begin at the job file's directory. None if it does not
+    /// exist.
+    ///
+    /// # Errors
+    /// Why it can't be read.
+    fn file(&self, path: &str) -> Result<Option<String>, String>;
+    /// The bytes of a file, like [`FileLoader::file`].
+    ///
+    /// # Errors
+    /// Why it can't be read.
+    fn bytes(&self, path: &str) -> Result<Option<Vec<u8>>, String>;
+    /// The absolute path of the job file's directory.
+    fn directory(&self) -> String;
+    /// The value of an environment variable.
+    fn variable(&self, name: &str) -> Option<String>;
+    /// Shows a warning to the user.
+    fn warn(&self, text: String);
+}
+
+/// A loader that adds the variables of a `.env` file; those of the environment take precedence.
+pub(super) struct DotEnvLoader {
+    loader: Box<dyn FileLoader>,
+    pub(super) variables: BTreeMap<String, String>,
+}
+
+impl DotEnvLoader {
+    /// Loads the `.env` beside the first file, and returns its problem, if any. `given` takes
+    /// precedence over it.
+    pub(super) fn load(
+        loader: Box<dyn FileLoader>,
+        given: &BTreeMap<String, String>,
+        budget: &ExpansionBudget,
+    ) -> (Self, Option<String>) {
+        let (mut variables, mut problem) = (BTreeMap::new(), None);
+        match loader.file(".env") {
+            Ok(None) => {}
+            Ok(Some(text)) => {
+                let look_up =
+                    |name: &str| loader.variable(name).or_else(|| given.get(name).cloned());
+                match parse(&text, Dialect::Compose, &look_up, &mut Vec::new(), budget) {
+                    Ok(found) => variables.extend(found),
+                    Err(mistake) => {
+                        problem = Some(format!("line {}: {}", mistake.line, mistake.message))
+                    }
+                }
+            }
+            Err(why) => problem = Some(format!("can't be read: {why}")),
+        }
+        variables.extend(given.clone());
+        (Self { loader, variables }, problem)
+    }
+
+    pub(super) fn set(&mut self, name: &str, value: &str) {
+        self.variables.insert(name.to_owned(), value.to_owned());
+    }
+}
+
+impl FileLoader for DotEnvLoader {
+    fn file(&self, path: &str) -> Result<Option<String>, String> {
+        self.loader.file(path)
+    }
+
+    fn bytes(&self, path: &str) -> Result<Option<Vec<u8>>, String> {
+        self.loader.bytes(path)
+    }
+
+    fn directory(&self) -> String {
+        self.loader.directory()
+    }
+
+    fn variable(&self, name: &str) -> Option<String> {
+        self.loader.variable(name).or_else(|| self.variables.get(name).cloned())
+    }
+
+    fn warn(&self, text: String) {
+        self.loader.warn(text);
+    }
+}
+
+const EXPECTED: &str = "a path, or a list of paths";
+
+/// An entry of `env_file`.
+struct EnvFile {
+    path: String,
+    required: bool,
+    raw: bool,
+}
+
+/// Reads the variables of all files; later ones win. Those of a Compose service can refer to earlier
+/// files, and to its `environment`.
+pub(super) fn env_files(
+    item: &Item<'_>,
+    environment: &BTreeMap<String, String>,
+    report: &mut Diagnostics,
+) -> BTreeMap<String, String> {
+    let mut variables = BTreeMap::new();
+    if report.loader.is_none() {
+        let message = "names a file on your machine, which the API can't read; submit the job with \
+                       orch run, or set the variables under environment";
+        item.invalid(report, message);
+        return variables;
+    }
+    let items = match &item.node.value {
+        Value::Map(_) => Some(vec![item.clone()]),
+        _ => item.list_or_one(report, ENV_FILES_MAX, EXPECTED),
+    };
+    for item in items.unwrap_or_default() {
+        if let Some(file) = env_file(&item, report) {
+            add(&item, &file, environment, &mut variables, report);
+        }
+    }
+    variables
+}
+
+fn env_file(item: &Item<'_>, report: &mut Diagnostics) -> Option<EnvFile> {
+    let Value::Map(_) = &item.node.value else {
+        return Some(EnvFile { path: item.text(report, EXPECTED)?, required: true, raw: false });
+    };
+    let fields = item.fields(report, EXPECTED)?;
+    fields.check_keys(report, keys::ENV_FILE, &[]);
+    let Some(path) = fields.get("path") else {
+        fields.missing(report, "path", "set the path of the file");
+        return None;
+    };
+    let required = fields.get("required").is_none_or(|item| item.boolean(report).unwrap_or(true));
+    let mut raw = false;
+    if let Some(format) = fields.get("format") {
+        raw = format.text(report, "raw")? == "raw";
+        if !raw {
+            format.invalid(report, "is not a valid format; use raw, or remove it");
+        }
+    }
+    Some(EnvFile { path: path.text(report, "a path")?, required, raw })
+}
+
+fn add(
+    item: &Item<'_>,
+    file: &EnvFile,
+    environment: &BTreeMap<String, String>,
+    variables: &mut BTreeMap<String, String>,
+    report: &mut Diagnostics,
+) {
+    let Some(loader) = report.loader.as_ref().filter(|_| !report.budget.is_exceeded()) else {
+        return;
+    };
+    let path = &file.path;
+    let text = match loader.file(path) {
+        Ok(Some(text)) => text,
+        Ok(None) if !file.required => return,
+        Ok(None) => {
+            let message = format!("{path:?} not found; paths begin at the job file's directory");
+            return item.invalid(report, message);
+        }
+        Err(why) => return item.invalid(report, format!("{path:?} can't be read: {why}")),
+    };
+    // Each task that names the file gets a copy.
+    if !report.budget.spend(text.len()) {
+        return item.invalid_as_written(report, ExpansionBudget::message());
+    }
+    let mut unset = Vec::new();
+    let outer = |name: &str| loader.variable(name).or_else(|| environment.get(name).cloned());
+    let read = match (file.raw, report.is_interpolated) {
+        (true, false) => parse_raw(&text, &|_| Some(String::new())),
+        (true, true) => parse_raw(&text, &|name| report.budget.value(|| outer(name))),
+        (false, false) => parse(&text, Dialect::JobFile, &outer, &mut unset, &report.budget),
+        (false, true) => {
+            parse_after(variables, &text, Dialect::Compose, &outer, &mut unset, &report.budget)
+        }
+    };
+    for name in BTreeSet::from_iter(unset) {
+        loader.warn(format!("{path}: variable {name} is not set; an empty text is used"));
+    }
+    let entries = match read {
+        Ok(entries) => entries,
+        Err(mistake) => {
+            let message = format!("{path}, line {}: {}", mistake.line, mistake.message);
+            return item.invalid_as_written(report, message);
+        }
+    };
+    for (key, value) in entries {
+        if entry(item, &key, &value, MapKind::Environment, report) {
+            variables.insert(key, value);
+        }
+    }
+    if variables.len() > MAP_ENTRIES_MAX {
+        let count = variables.len();
+        let message = format!("{count} variables exceed the maximum of {MAP_ENTRIES_MAX}");
+        item.invalid(report, message);
+    }
+}

@@ -1,0 +1,56 @@
+//! Reads a task's `metrics` and `logs`.
+
+use crate::health::{find_port, probe_port};
+use crate::keys;
+use crate::limits::{OUTPUT_KEPT_BYTES_MIN, OUTPUT_KEPT_MS};
+use crate::model::job::{LogRetention, MetricsSource, PortSpec};
+use crate::model::time::Millis;
+use crate::reader::{Diagnostics, Fields, Item};
+use crate::tree::Value;
+
+/// Reads `metrics`: a port, or a port and a path.
+pub(super) fn metrics(
+    item: &Item<'_>,
+    ports: &[PortSpec],
+    report: &mut Diagnostics,
+) -> Option<MetricsSource> {
+    let mut path = MetricsSource::PATH.to_owned();
+    let port = match &item.node.value {
+        Value::Map(_) => {
+            let fields = item.fields(report, "a port, or a map of port and path")?;
+            fields.check_keys(report, keys::METRICS, &[]);
+            if let Some(item) = fields.get("path") {
+                path = item.text(report, "a path, for example /metrics")?;
+                let is_valid = path.starts_with('/')
+                    && path.len() <= 2048
+                    && path.chars().all(|c| c.is_ascii_graphic());
+                if !is_valid {
+                    let message = format!("{path:?} is not a valid path; start it with /");
+                    item.invalid(report, message);
+                }
+            }
+            probe_port(&fields, item, ports, report)
+        }
+        _ => {
+            let name = item.text(report, "a port name, for example http")?;
+            find_port(item, &name, ports, report)
+        }
+    };
+    Some(MetricsSource { port: port?, path })
+}
+
+/// Reads `logs`.
+pub(super) fn logs(fields: &Fields<'_>, report: &mut Diagnostics) -> LogRetention {
+    let item = fields.get("logs");
+    let Some(fields) = item.and_then(|item| item.fields(report, "a map, for example { keep: 7d }"))
+    else {
+        return LogRetention::default();
+    };
+    fields.check_keys(report, keys::LOGS, &[]);
+    LogRetention {
+        keep: fields.get("keep").and_then(|item| {
+            item.duration(report, Millis(*OUTPUT_KEPT_MS.start())..=Millis(*OUTPUT_KEPT_MS.end()))
+        }),
+        size: fields.get("size").and_then(|item| item.bytes(report, OUTPUT_KEPT_BYTES_MIN)),
+    }
+}

@@ -1,0 +1,210 @@
+//! References to variables in a job file. Compose fills them in; orch passes them on as they are,
+//! since a file has to mean the same wherever it is read.
+
+use crate::model::job::{JobSpec, Probe, TaskSpec};
+use crate::template::{TemplatePart, pieces};
+
+/// Programs that replace variables in their arguments.
+const SHELLS: [&str; 10] =
+    ["sh", "bash", "ash", "dash", "ksh", "mksh", "zsh", "fish", "su", "runuser"];
+/// Programs in whose code a dollar sign has another meaning.
+const INTERPRETERS: [&str; 12] = [
+    "awk", "gawk", "mawk", "envsubst", "expect", "jq", "make", "node", "perl", "php", "ruby",
+    "tclsh",
+];
+/// Characters shown of a reference.
+const REFERENCE_CHARS_SHOWN: usize = 60;
+/// References that are named in warnings about one job.
+const REFERENCES_SHOWN: usize = 5;
+
+/// The program that interprets a text when the task runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum TextConsumer {
+    /// The program itself.
+    Program,
+    Shell,
+    /// Another language.
+    Interpreter,
+}
+
+/// The first reference in a text that is meant to be replaced before the job is submitted.
+pub(super) fn find_reference(text: &str) -> Option<String> {
+    let pieces = pieces(text);
+    let mut variables = pieces.iter().filter_map(|piece| match piece {
+        TemplatePart::Variable(variable) => Some(variable),
+        _ => None,
+    });
+    variables
+        .find(|variable| is_reference(variable.written, variable.name))
+        .map(|v| truncate(v.written))
+}
+
+/// Whether it is certainly a reference: without braces, only upper-case names count. Password
+/// hashes and patterns have dollar signs too.
+fn is_reference(written: &str, name: &str) -> bool {
+    let is_capital = |c: char| c.is_ascii_uppercase() || c.is_ascii_digit() || c == '_';
+    written.starts_with("${") || (name.len() > 1 && name.chars().all(is_capital))
+}
+
+fn truncate(written: &str) -> String {
+    match written.char_indices().nth(REFERENCE_CHARS_SHOWN) {
+        Some((end, _)) => format!("{}…", &written[..end]),
+        None => written.to_owned(),
+    }
+}
+
+/// A reference or escape that is passed on unchanged although the job's author expects it to be
+/// replaced.
+fn find_unexpanded(text: &str, reader: TextConsumer) -> Option<String> {
+    if reader == TextConsumer::Interpreter || !text.contains('$') {
+        return None;
+    }
+    let pieces = pieces(text);
+    // In a shell, `$$` alone is its process ID.
+    let escaped = pieces.windows(2).find_map(|pair| match pair {
+        [TemplatePart::Dollar, TemplatePart::Text(next)] => {
+            let begins = |c: char| c.is_ascii_alphabetic() || "_{".contains(c);
+            let end = next
+                .find([' ', '"', '\'', '/', ':', ',', ';', ')', '|', '&'])
+                .unwrap_or(next.len());
+            let named = next.starts_with(begins);
+            (named || (reader == TextConsumer::Program && !next.starts_with(char::is_whitespace)))
+                .then(|| format!("$${}", &next[..end]))
+        }
+        _ => None,
+    });
+    match escaped {
+        Some(escaped) => Some(format!("{}; write a single $", truncate(&escaped))),
+        None if reader == TextConsumer::Shell => None,
+        None => find_reference(text).map(|name| format!("{name}; write the value")),
+    }
+}
+
+/// The consumer of each word of a command line.
+fn word_consumers(words: &[&String]) -> Vec<TextConsumer> {
+    let mut reader = TextConsumer::Program;
+    let mut readers = Vec::with_capacity(words.len());
+    for word in words {
+        readers.push(reader);
+        let program = word.rsplit('/').next().unwrap_or_default();
+        if reader == TextConsumer::Program && SHELLS.contains(&program) {
+            reader = TextConsumer::Shell;
+        } else if reader == TextConsumer::Program && INTERPRETERS.contains(&program) {
+            reader = TextConsumer::Interpreter;
+        }
+    }
+    readers
+}
+
+/// Warnings about references that a job passes on as they are: the values of its tasks, except for
+/// what a shell in the task replaces.
+pub fn warnings(job: &JobSpec) -> Vec<String> {
+    let mut found = Vec::new();
+    for task in &job.tasks {
+        let path = match job.tasks.len() {
+            1 => String::new(),
+            _ => format!("tasks.{}.", task.name),
+        };
+        let mut add = |field: &str, text: &str, reader: TextConsumer| {
+            if let Some(what) = find_unexpanded(text, reader) {
+                found.push(format!("{path}{field} has {what}"));
+            }
+        };
+        texts(task, &mut add);
+    }
+    found.dedup();
+    let more = found.len().saturating_sub(REFERENCES_SHOWN);
+    found.truncate(REFERENCES_SHOWN);
+    if more > 0 {
+        found.push(format!("{more} more values have variables"));
+    }
+    let explained =
+        |text| format!("{text} (orch fills in no variables, and passes it on as it is)");
+    found.into_iter().map(explained).collect()
+}
+
+fn texts(task: &TaskSpec, add: &mut impl FnMut(&str, &str, TextConsumer)) {
+    let line: Vec<&String> = task.entrypoint.iter().flatten().chain(&task.command).collect();
+    for (word, reader) in line.iter().zip(word_consumers(&line)) {
+        add("command", word, reader);
+    }
+    for (key, value) in &task.environment {
+        add(&format!("environment.{key}"), value, TextConsumer::Program);
+    }
+    for (key, value) in &task.labels {
+        add(&format!("labels.{key}"), value, TextConsumer::Program);
+    }
+    let options = &task.options;
+    let checks = task.healthcheck.iter().chain(&options.healthchecks);
+    for check in checks.chain(&task.readiness).chain(&options.readiness) {
+        match &check.probe {
+            Probe::Command { command } => {
+                let words: Vec<&String> = command.iter().collect();
+                for (word, reader) in words.iter().zip(word_consumers(&words)) {
+                    add("healthcheck", word, reader);
+                }
+            }
+            Probe::Http { path, .. } => add("healthcheck", path, TextConsumer::Program),
+            Probe::Tcp { .. } | Probe::Grpc { .. } => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Format, read};
+
+    fn warned(text: &str) -> Vec<String> {
+        let file = format!("job: a\nimage: b:1\n{text}\n");
+        let jobs = read(&file, Format::Yaml).unwrap_or_else(|wrong| panic!("{text}: {wrong:?}"));
+        warnings(&jobs[0])
+    }
+
+    #[test]
+    fn what_nothing_fills_in_is_reported() {
+        for (text, expected) in [
+            (
+                "environment: { A: '${ADMIN_PASSWORD:-admin}' }",
+                "environment.A has ${ADMIN_PASSWORD",
+            ),
+            ("environment: { A: $DB_PASSWORD }", "environment.A has $DB_PASSWORD; write the value"),
+            ("environment: [ 'URL=http://${HOST}/' ]", "environment.URL has ${HOST}"),
+            ("command: [redis-server, --requirepass, $REDIS_PASSWORD]", "command has $REDIS_"),
+            (
+                "command: [sh, -c, 'redis-server --requirepass $$REDIS_PASSWORD']",
+                "command has $$REDIS_PASSWORD; write a single $",
+            ),
+            ("entrypoint: [sh, -c]\ncommand: [ 'echo $${A}' ]", "command has $${A}"),
+            (
+                "command: [sh, -c, 'echo $$HOME; exec sleep 9']",
+                "command has $$HOME; write a single $",
+            ),
+            ("labels: { r: 'https://$${1}' }", "labels.r has $${1}; write a single $"),
+            ("labels: { r: 'me:$$apr1$$x' }", "labels.r has $$apr1; write a single $"),
+            ("healthcheck: { command: [check, '${PORT}'] }", "healthcheck has ${PORT}"),
+        ] {
+            let found = warned(text);
+            assert!(found.len() == 1 && found[0].starts_with(expected), "{text}: {found:?}");
+        }
+        let many: String = (0..9).map(|i| format!("A{i}: '${{B}}', ")).collect();
+        let found = warned(&format!("environment: {{ {many} }}"));
+        assert!(found.len() == 6 && found[5].starts_with("4 more values"), "{found:?}");
+    }
+
+    #[test]
+    fn what_a_shell_or_the_program_reads_is_not() {
+        for text in [
+            "command: [sh, -c, 'echo ${HOME} $USER $$ >/run/pid']",
+            "command: bash -lc 'exec app --port $PORT'",
+            "entrypoint: [/bin/sh, -c]\ncommand: [ 'echo ${A:-b}' ]",
+            "command: [tini, --, sh, -c, 'echo $HOME']",
+            "command: [perl, -e, 'print ${$$x}']",
+            "environment: { HASH: '$2y$10$N9qo8uLOickgx2ZMRZoMye', PRICE: '5$', R: '^a$|${1}' }",
+            "labels: { traefik.rule: 'https://${1}/$1' }",
+            "healthcheck: { test: 'pg_isready -U $POSTGRES_USER' }",
+        ] {
+            assert_eq!(warned(text), Vec::<String>::new(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,724 @@
+//! Converts a job back to a job file, which `orch inspect` prints and `orch run` reads.
+//!
+//! Defaults are left out. Amounts and durations are exact.
+
+mod schedule;
+mod workflow;
+
+use std::collections::BTreeMap;
+
+use serde_json::{Map, Value, json};
+
+use crate::model::configuration::{OnChange, Template, TemplateSource};
+use crate::model::dependency::{Dependency, DependencyCondition};
+use crate::model::expose::{Balance, ExposeSpec, Mode, ServicePort};
+use crate::model::health::ImageCheck;
+use crate::model::job::{
+    CheckPort, ConfigFile, CountOrPercent, DisconnectPolicy, HealthCheck, JobKind, JobSpec,
+    NetworkMode, PortSpec, Probe, Promotion, Protocol, PullPolicy, ReschedulePolicy, RestartPolicy,
+    SharedNetwork, Subnet, TaskOptions, TaskRuntime, TaskSpec, Ulimit, UpdatePolicy,
+    UpdateStrategy, VolumeMount, VolumeSource,
+};
+use crate::model::name::{JobId, NetworkName};
+use crate::model::resources::ResourceRequest;
+use crate::model::secret::{SecretFile, SecretUse, TaskSecrets};
+use crate::model::time::Millis;
+use crate::model::workflow::WebhookTarget;
+
+/// Keys with secret values, which are never returned.
+pub const HIDDEN_FIELDS: [&str; 2] = ["password", "secret"];
+
+/// The complete job file including passwords: only for comparing, never return it.
+pub fn with_secrets(spec: &JobSpec) -> Value {
+    let mut file = Map::new();
+    file.insert("job".into(), json!(spec.name.as_str()));
+    file.insert("project".into(), json!(spec.project.as_str()));
+    match spec.kind {
+        JobKind::Service { replicas } => put(&mut file, "replicas", json!(replicas)),
+        JobKind::System => put(&mut file, "per", json!("node")),
+        JobKind::Batch { timeout, completions, parallelism, retries } => {
+            put_unless_empty(&mut file, "timeout", timeout.map_or(Value::Null, duration));
+            if completions != 1 {
+                put(&mut file, "completions", json!(completions));
+            }
+            if parallelism != completions {
+                put(&mut file, "parallelism", json!(parallelism));
+            }
+            if retries != 0 {
+                put(&mut file, "retries", json!(retries));
+            }
+        }
+        JobKind::Workflow => {}
+    }
+    put_unless_empty(&mut file, "replicas_owner", json!(spec.replicas_owner));
+    if spec.priority != JobSpec::priority_default() {
+        put(&mut file, "priority", json!(spec.priority));
+    }
+    put_unless_empty(&mut file, "labels", json!(spec.labels));
+    if let Some(workflow) = &spec.workflow {
+        workflow::add(&mut file, spec, workflow);
+        put_unless_empty(&mut file, "placement", placement(spec));
+        return Value::Object(file);
+    }
+    match spec.tasks.as_slice() {
+        [only] if only.name.as_str() == spec.name.as_str() && own_labels(spec, only).is_empty() => {
+            file.extend(task(only, BTreeMap::new()));
+        }
+        tasks => {
+            let labelled = |one: &TaskSpec| task(one, own_labels(spec, one)).into();
+            let tasks = tasks.iter().map(|one| (one.name.to_string(), labelled(one)));
+            put(&mut file, "tasks", Value::Object(tasks.collect()));
+        }
+    }
+    put_unless_empty(&mut file, "depends_on", depends_on(spec));
+    put_unless_empty(&mut file, "placement", placement(spec));
+    put_unless_empty(&mut file, "restart", restart(&spec.restart, spec.kind));
+    put_unless_empty(&mut file, "reschedule", reschedule(&spec.reschedule));
+    put_unless_empty(&mut file, "update", update(spec));
+    put_unless_empty(&mut file, "disconnect", disconnect(&spec.disconnect));
+    if spec.shutdown_delay != JobSpec::shutdown_delay_default() {
+        put(&mut file, "shutdown_delay", duration(spec.shutdown_delay));
+    }
+    let exposed = spec.expose.iter().map(|(port, exposed)| (port.to_string(), expose(exposed)));
+    put_unless_empty(&mut file, "expose", Value::Object(exposed.collect()));
+    Value::Object(file)
+}
+
+/// The labels of a task without those of the job, which a job's only container has too.
+fn own_labels<'s>(spec: &'s JobSpec, task: &'s TaskSpec) -> BTreeMap<&'s str, &'s str> {
+    let is_own = |key: &String, value: &String| {
+        spec.tasks.len() > 1
+            || task.runtime == TaskRuntime::Process
+            || spec.labels.get(key) != Some(value)
+    };
+    let own = task.labels.iter().filter(|(key, value)| is_own(key, value));
+    own.map(|(key, value)| (key.as_str(), value.as_str())).collect()
+}
+
+/// The job file without passwords.
+pub fn redacted(spec: &JobSpec) -> Value {
+    let mut file = with_secrets(spec);
+    redact(&mut file);
+    file
+}
+
+/// Only removes passwords under `registry`, secrets under `config`, and the address of a webhook:
+/// environment variables with such a name are kept.
+fn redact(value: &mut Value) {
+    let Value::Object(map) = value else { return };
+    for (key, value) in map.iter_mut() {
+        match (key.as_str(), value) {
+            ("registry", Value::Object(registry)) => {
+                // Names of secrets are shown.
+                registry.retain(|key, value| key != "password" || value.is_object());
+            }
+            ("config", Value::Object(files)) => {
+                for file in files.values_mut().filter_map(Value::as_object_mut) {
+                    file.retain(|key, _| !HIDDEN_FIELDS.contains(&key.as_str()));
+                }
+            }
+            ("on_failure", Value::Object(notice)) => {
+                if let Some(Value::String(address)) = notice.get_mut("webhook") {
+                    WebhookTarget::HIDDEN.clone_into(address);
+                }
+            }
+            ("tasks" | "steps", Value::Object(tasks)) => tasks.values_mut().for_each(redact),
+            _ => {}
+        }
+    }
+}
+
+pub(crate) fn put(map: &mut Map<String, Value>, key: &str, value: Value) {
+    map.insert(key.to_owned(), value);
+}
+
+pub(crate) fn put_unless_empty(map: &mut Map<String, Value>, key: &str, value: Value) {
+    let empty = match &value {
+        Value::Null => true,
+        Value::Bool(value) => !value,
+        Value::Object(map) => map.is_empty(),
+        Value::Array(items) => items.is_empty(),
+        Value::Number(_) | Value::String(_) => false,
+    };
+    if !empty {
+        put(map, key, value);
+    }
+}
+
+/// In the largest unit that is exact.
+pub fn duration(millis: Millis) -> Value {
+    const UNITS: [(&str, u64); 4] =
+        [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1000)];
+    let unit = UNITS.iter().find(|(_, factor)| millis.0 > 0 && millis.0.is_multiple_of(*factor));
+    match unit {
+        Some((unit, factor)) => json!(format!("{}{unit}", millis.0 / factor)),
+        None => json!(format!("{}ms", millis.0)),
+    }
+}
+
+/// In the largest unit that is exact.
+fn bytes(bytes: u64) -> Value {
+    const UNITS: [(&str, u64); 4] =
+        [("Ti", 1 << 40), ("Gi", 1 << 30), ("Mi", 1 << 20), ("Ki", 1 << 10)];
+    match UNITS.iter().find(|(_, factor)| bytes > 0 && bytes.is_multiple_of(*factor)) {
+        Some((unit, factor)) => json!(format!("{}{unit}", bytes / factor)),
+        None => json!(bytes),
+    }
+}
+
+pub(crate) fn task(task: &TaskSpec, labels: BTreeMap<&str, &str>) -> Map<String, Value> {
+    let mut map = Map::new();
+    if let TaskRuntime::Docker { image, pull, registry } = &task.runtime {
+        put(&mut map, "image", json!(image));
+        let pull = match pull {
+            PullPolicy::Missing => Value::Null,
+            PullPolicy::Always => json!("always"),
+            PullPolicy::Never => json!("never"),
+        };
+        put_unless_empty(&mut map, "pull_policy", pull);
+        let registry = registry.as_ref().map(
+            |registry| json!({ "username": registry.username, "password": registry.password }),
+        );
+        let secret = task.options.secrets.registry.as_ref().map(|secret| match &secret.username {
+            Some(user) => json!({ "username": user, "password": { "secret": secret.name } }),
+            None => json!({ "secret": secret.name }),
+        });
+        put_unless_empty(&mut map, "registry", json!(registry.or(secret)));
+    }
+    if let Some(entrypoint) = &task.entrypoint {
+        put(&mut map, "entrypoint", json!(entrypoint));
+    }
+    put_unless_empty(&mut map, "command", json!(task.command));
+    put_unless_empty(&mut map, "environment", environment(task));
+    put_unless_empty(&mut map, "ports", ports(task));
+    put_unless_empty(&mut map, "resources", resources(&task.resources));
+    put_unless_empty(&mut map, "limits", limits(&task.resources));
+    let volumes = task.volumes.iter().map(|mount| volume(mount, &task.options));
+    put_unless_empty(&mut map, "volumes", volumes.collect());
+    put_unless_empty(&mut map, "user", json!(task.user));
+    put_unless_empty(&mut map, "working_dir", json!(task.working_dir));
+    put_unless_empty(&mut map, "stop_signal", json!(task.stop_signal));
+    if task.stop_grace != TaskSpec::stop_grace_default() {
+        put(&mut map, "stop_grace_period", duration(task.stop_grace));
+    }
+    put_unless_empty(&mut map, "cap_add", json!(task.cap_add));
+    put_unless_empty(&mut map, "cap_drop", json!(task.cap_drop));
+    put_unless_empty(&mut map, "read_only", json!(task.read_only));
+    options(&mut map, &task.options);
+    put_unless_empty(&mut map, "healthcheck", liveness(task));
+    let further = &task.options.readiness;
+    put_unless_empty(&mut map, "readiness", checks(task.readiness.as_ref(), further));
+    put_unless_empty(&mut map, "labels", json!(labels));
+    put_unless_empty(&mut map, "legacy_environment", json!(task.legacy_environment));
+    map
+}
+
+fn ports(task: &TaskSpec) -> Value {
+    let on_host = task.is_on_host_network();
+    let ports = task.ports.iter().map(|port| {
+        let addresses: Vec<_> = task.options.addresses_of(&port.name).collect();
+        let value = if addresses.is_empty() {
+            port_alone(port, on_host)
+        } else {
+            port_at(port, one_or_list(&addresses))
+        };
+        (port.name.to_string(), value)
+    });
+    Value::Object(ports.collect())
+}
+
+fn port_alone(port: &PortSpec, on_host: bool) -> Value {
+    let numbers = match (port.host, port.container) {
+        (None, None) => "auto".to_owned(),
+        (None, Some(container)) => container.to_string(),
+        // It listens on the host's port itself.
+        (Some(host), None) if on_host => format!("{host}:{host}"),
+        (Some(host), container) => format!("{host}:{}", container.unwrap_or(0)),
+    };
+    let text = match port.protocol {
+        Protocol::Tcp => numbers,
+        Protocol::Udp => format!("{numbers}/udp"),
+    };
+    text.parse::<u16>().map_or_else(|_| json!(text), |number| json!(number))
+}
+
+/// A port that is published on certain addresses.
+fn port_at(port: &PortSpec, addresses: Value) -> Value {
+    let mut map = Map::new();
+    put_unless_empty(&mut map, "container", json!(port.container));
+    put_unless_empty(&mut map, "host", json!(port.host));
+    if port.protocol != Protocol::default() {
+        put(&mut map, "protocol", json!(port.protocol));
+    }
+    put(&mut map, "address", addresses);
+    Value::Object(map)
+}
+
+/// What is reserved.
+fn resources(wanted: &ResourceRequest) -> Value {
+    let mut map = Map::new();
+    let cpu = wanted.cpu_reserved.or(wanted.cpu_milli).filter(|milli| *milli > 0);
+    put_unless_empty(&mut map, "cpu", cpu.map_or(Value::Null, cores));
+    let memory = wanted.memory_reserved.or(wanted.memory).filter(|bytes| *bytes > 0);
+    put_unless_empty(&mut map, "memory", memory.map_or(Value::Null, bytes));
+    put_unless_empty(&mut map, "disk", wanted.disk.map_or(Value::Null, bytes));
+    if wanted.gpu > 0 {
+        put(&mut map, "gpu", json!(wanted.gpu));
+    }
+    Value::Object(map)
+}
+
+/// The limits that differ from the default: none for CPU, what is reserved for memory.
+fn limits(wanted: &ResourceRequest) -> Value {
+    let mut map = Map::new();
+    put_unless_empty(&mut map, "cpu", wanted.cpu_milli.map_or(Value::Null, cores));
+    if wanted.memory_reserved.is_some_and(|reserved| reserved > 0 || wanted.memory.is_some()) {
+        put(&mut map, "memory", wanted.memory.map_or(json!("unlimited"), bytes));
+    }
+    Value::Object(map)
+}
+
+fn cores(milli: u64) -> Value {
+    match milli % 1000 {
+        0 => json!(milli / 1000),
+        _ => json!(milli as f64 / 1000.0),
+    }
+}
+
+fn volume(mount: &VolumeMount, options: &TaskOptions) -> Value {
+    let mut map = Map::new();
+    let (kind, source) = match &mount.source {
+        VolumeSource::Path(path) => ("bind", Some(path)),
+        VolumeSource::Named(name) => ("volume", Some(name)),
+        VolumeSource::Tmpfs => ("tmpfs", None),
+        VolumeSource::Own => ("volume", None),
+    };
+    put(&mut map, "type", json!(kind));
+    put_unless_empty(&mut map, "source", json!(source));
+    put(&mut map, "target", json!(mount.target));
+    put_unless_empty(&mut map, "read_only", json!(mount.read_only));
+    if let Some(options) = options.tmpfs.get(&mount.target) {
+        put(&mut map, "tmpfs", json!({ "options": options }));
+    }
+    if let Some(how) = options.mounts.get(&mount.target) {
+        let mut bind = Map::new();
+        let create = how.create.as_ref();
+        let create = create.map(|below| if below == "/" { json!(true) } else { json!(below) });
+        put_unless_empty(&mut bind, "create_host_path", create.unwrap_or_default());
+        put_unless_empty(&mut bind, "propagation", json!(how.propagation));
+        put_unless_empty(&mut map, "bind", Value::Object(bind));
+        let mut volume = Map::new();
+        put_unless_empty(&mut volume, "nocopy", json!(how.no_copy));
+        put_unless_empty(&mut volume, "subpath", json!(how.subpath));
+        put_unless_empty(&mut volume, "external", json!(how.external));
+        put_unless_empty(&mut volume, "driver", json!(how.driver));
+        put_unless_empty(&mut volume, "driver_opts", json!(how.driver_opts));
+        put_unless_empty(&mut map, "volume", Value::Object(volume));
+    }
+    Value::Object(map)
+}
+
+/// The options that have a key of their own.
+fn options(map: &mut Map<String, Value>, options: &TaskOptions) {
+    let devices = options.devices.iter();
+    let devices = devices
+        .map(|device| format!("{}:{}:{}", device.source, device.target, device.permissions))
+        .collect::<Vec<_>>();
+    let ulimit = |limit: &Ulimit| {
+        if limit.soft == limit.hard {
+            json!(limit.soft)
+        } else {
+            json!({ "soft": limit.soft, "hard": limit.hard })
+        }
+    };
+    let ulimits = options.ulimits.iter().map(|(name, limit)| (name.clone(), ulimit(limit)));
+    let network = Some(options.network).filter(|network| *network != NetworkMode::default());
+    let network = network.map(|mode| mode.as_str().to_owned());
+    let network = network.or(options.network_of.as_ref().map(|task| format!("task:{task}")));
+    let scratch = options.scratch.iter().map(|(target, scratch)| {
+        format!("{}:{target}{}", scratch.name, if scratch.read_only { ":ro" } else { "" })
+    });
+    let metrics = options.metrics.as_ref();
+    let metrics = metrics.map(|from| json!({ "port": from.port, "path": from.path }));
+    let mut logs = Map::new();
+    let keep = options.logs.keep.map(|keep| keep.to_string());
+    put_unless_empty(&mut logs, "keep", json!(keep));
+    put_unless_empty(&mut logs, "size", options.logs.size.map_or(Value::Null, bytes));
+    for (key, value) in [
+        ("metrics", json!(metrics)),
+        ("logs", Value::Object(logs)),
+        ("network_mode", json!(network)),
+        ("networks", networks(&options.networks)),
+        ("hostname", json!(options.hostname)),
+        ("pid", json!(options.host_pid.then_some("host"))),
+        ("ipc", json!(options.ipc)),
+        ("security_opt", json!(options.security_opt)),
+        ("runtime", json!(options.runtime)),
+        ("logging", json!(options.logging)),
+        ("config", config(options)),
+        ("fetch", json!(options.fetch)),
+        ("scratch", scratch.collect()),
+        ("secrets", secrets(&options.secrets)),
+        ("identity", json!(options.secrets.identity)),
+        ("cpu_shares", json!(options.cpu_shares)),
+        ("cpuset", json!(options.cpuset)),
+        ("pids_limit", json!(options.pids_limit)),
+        ("ulimits", Value::Object(ulimits.collect())),
+        ("group_add", json!(options.group_add)),
+        ("init", json!(options.init)),
+        ("privileged", json!(options.privileged)),
+        ("devices", json!(devices)),
+        ("shm_size", options.shm_size.map_or(Value::Null, bytes)),
+        ("sysctls", json!(options.sysctls)),
+        ("dns", json!(options.dns)),
+        ("dns_search", json!(options.dns_search)),
+        ("dns_opt", json!(options.dns_opt)),
+        ("extra_hosts", json!(options.extra_hosts)),
+    ] {
+        put_unless_empty(map, key, value);
+    }
+}
+
+fn networks(networks: &BTreeMap<NetworkName, SharedNetwork>) -> Value {
+    if networks.values().all(|network| *network == SharedNetwork::default()) {
+        return json!(networks.keys().collect::<Vec<_>>());
+    }
+    let entry = |(name, network): (&NetworkName, &SharedNetwork)| {
+        let subnets = network.subnets.iter().map(|subnet| match subnet {
+            Subnet { subnet, gateway: None, ip_range: None } => json!(subnet),
+            subnet => json!(subnet),
+        });
+        let mut map = Map::new();
+        put_unless_empty(&mut map, "aliases", json!(network.aliases));
+        put_unless_empty(&mut map, "name", json!(network.name));
+        put_unless_empty(&mut map, "external", json!(network.external));
+        put_unless_empty(&mut map, "address", json!(network.address));
+        put_unless_empty(&mut map, "internal", json!(network.internal));
+        put_unless_empty(&mut map, "ipv6", json!(network.ipv6));
+        put_unless_empty(&mut map, "driver_opts", json!(network.driver_opts));
+        put_unless_empty(&mut map, "subnets", subnets.collect());
+        (name.to_string(), Value::Object(map))
+    };
+    Value::Object(networks.iter().map(entry).collect())
+}
+
+/// Templates instead of their output, which only callers that may read variables may see.
+fn environment(task: &TaskSpec) -> Value {
+    let plain = task.environment.iter().map(|(name, value)| (name.clone(), json!(value)));
+    let made = task.options.templates.environment.iter();
+    let made = made.map(|(name, one)| (name.clone(), Value::Object(template(one))));
+    let secrets = task.options.secrets.environment.iter();
+    let secrets = secrets.map(|(name, one)| (name.clone(), Value::Object(secret("secret", one))));
+    json!(plain.chain(made).chain(secrets).collect::<BTreeMap<_, _>>())
+}
+
+fn template(template: &Template) -> Map<String, Value> {
+    let mut map = Map::new();
+    match &template.source {
+        TemplateSource::Var(path) => put(&mut map, "var", json!(path)),
+        TemplateSource::Template(text) => put(&mut map, "template", json!(text)),
+    }
+    on_change(&mut map, &template.on_change);
+    map
+}
+
+fn on_change(map: &mut Map<String, Value>, on_change: &OnChange) {
+    match on_change {
+        OnChange::Restart => {}
+        OnChange::Signal(signal) => put(map, "on_change", json!(signal)),
+        OnChange::None => put(map, "on_change", json!("none")),
+    }
+}
+
+fn secret(key: &str, secret: &SecretUse) -> Map<String, Value> {
+    let mut map = Map::from_iter([(key.to_owned(), json!(secret.name))]);
+    on_change(&mut map, &secret.on_change);
+    map
+}
+
+fn secrets(secrets: &TaskSecrets) -> Value {
+    let entry = |(target, file): (&String, &SecretFile)| {
+        let mut map = secret("source", &file.secret);
+        let target = Some(target).filter(|target| *target != file.secret.name.as_str());
+        put_unless_empty(&mut map, "target", json!(target));
+        permissions(&mut map, file.mode, file.uid, file.gid);
+        if map.len() == 1 { json!(file.secret.name) } else { Value::Object(map) }
+    };
+    secrets.files.iter().map(entry).collect()
+}
+
+fn permissions(map: &mut Map<String, Value>, mode: u32, uid: u32, gid: u32) {
+    if mode != ConfigFile::mode_default() {
+        put(map, "mode", json!(format!("{mode:04o}")));
+    }
+    for (key, number) in [("uid", uid), ("gid", gid)] {
+        put_unless_empty(map, key, json!((number != 0).then_some(number)));
+    }
+}
+
+fn config(options: &TaskOptions) -> Value {
+    let entry = |(path, file): (&String, &ConfigFile)| {
+        let key = if file.secret { "secret" } else { "content" };
+        let plain = || Map::from_iter([(key.to_owned(), json!(file.content))]);
+        let mut map = options.templates.files.get(path).map_or_else(plain, template);
+        put_unless_empty(&mut map, "encoding", json!(file.base64.then_some("base64")));
+        permissions(&mut map, file.mode, file.uid, file.gid);
+        (path.clone(), Value::Object(map))
+    };
+    Value::Object(options.config.iter().map(entry).collect())
+}
+
+/// One check as a map, several as a list.
+fn checks(first: Option<&HealthCheck>, further: &[HealthCheck]) -> Value {
+    match (first, further) {
+        (None, _) => Value::Null,
+        (Some(only), []) => healthcheck(only),
+        (Some(first), _) => std::iter::once(first).chain(further).map(healthcheck).collect(),
+    }
+}
+
+/// A Compose service has the check of its image, unless it overrides that.
+fn liveness(task: &TaskSpec) -> Value {
+    let Some(check) = &task.options.image_check else {
+        return match &task.healthcheck {
+            None if task.is_compose() => json!({ "disable": true }),
+            first => checks(first.as_ref(), &task.options.healthchecks),
+        };
+    };
+    if task.is_compose() && *check == ImageCheck::default() {
+        return Value::Null;
+    }
+    let mut map = Map::new();
+    put(&mut map, "image", json!(true));
+    for (key, time) in [
+        ("interval", check.interval),
+        ("timeout", check.timeout),
+        ("start_period", check.start_period),
+        ("start_interval", check.start_interval),
+    ] {
+        put_unless_empty(&mut map, key, time.map_or(Value::Null, duration));
+    }
+    put_unless_empty(&mut map, "retries", json!(check.retries));
+    put_unless_empty(&mut map, "successes", json!(check.successes));
+    Value::Object(map)
+}
+
+fn checked_port(port: &CheckPort) -> Value {
+    match port {
+        CheckPort::Named(name) => json!(name),
+        CheckPort::Number(number) => json!({ "number": number }),
+    }
+}
+
+fn healthcheck(check: &HealthCheck) -> Value {
+    let mut map = Map::new();
+    match &check.probe {
+        Probe::Http { path, port } => {
+            put(&mut map, "http", json!(path));
+            put(&mut map, "port", checked_port(port));
+        }
+        Probe::Tcp { port } => put(&mut map, "tcp", checked_port(port)),
+        Probe::Command { command } => put(&mut map, "command", json!(command)),
+        Probe::Grpc { service, port } => {
+            put(&mut map, "grpc", json!(service));
+            put(&mut map, "port", checked_port(port));
+        }
+    }
+    put(&mut map, "interval", duration(check.interval));
+    put(&mut map, "timeout", duration(check.timeout));
+    let is_unlimited = check.retries == HealthCheck::UNLIMITED;
+    put(&mut map, "retries", if is_unlimited { json!("unlimited") } else { json!(check.retries) });
+    put_unless_empty(&mut map, "unhealthy_after", json!(check.unhealthy_after));
+    if check.successes != HealthCheck::successes_default() {
+        put(&mut map, "successes", json!(check.successes));
+    }
+    if check.start_period.0 > 0 {
+        put(&mut map, "start_period", duration(check.start_period));
+    }
+    put_unless_empty(
+        &mut map,
+        "start_interval",
+        check.start_interval.map_or(Value::Null, duration),
+    );
+    Value::Object(map)
+}
+
+/// Compose's short form, if it is equivalent.
+fn depends_on(spec: &JobSpec) -> Value {
+    let plain = |needed: &Dependency| {
+        needed.until == DependencyCondition::default() && !needed.optional && !needed.restart
+    };
+    let name = |job: &JobId| job.relative_to(&spec.project);
+    if spec.depends_on.iter().all(plain) {
+        return spec.depends_on.iter().map(|needed| name(&needed.job)).collect();
+    }
+    let entry = |needed: &Dependency| {
+        let mut long = Map::new();
+        put(&mut long, "condition", json!(needed.until.as_str()));
+        if needed.optional {
+            put(&mut long, "required", json!(false));
+        }
+        if needed.restart {
+            put(&mut long, "restart", json!(true));
+        }
+        let how = if long.len() > 1 { Value::Object(long) } else { json!(needed.until.as_str()) };
+        (name(&needed.job), how)
+    };
+    Value::Object(spec.depends_on.iter().map(entry).collect())
+}
+
+pub(crate) fn placement(spec: &JobSpec) -> Value {
+    let placement = &spec.placement;
+    let mut map = Map::new();
+    let texts = |items: Vec<String>| json!(items);
+    let require = placement.require.iter().map(ToString::to_string).collect();
+    put_unless_empty(&mut map, "require", texts(require));
+    let prefer: Vec<Value> = placement
+        .prefer
+        .iter()
+        .map(|preference| json!({ preference.rule.to_string(): preference.weight }))
+        .collect();
+    put_unless_empty(&mut map, "prefer", json!(prefer));
+    let spread = placement.spread.iter().map(ToString::to_string).collect();
+    put_unless_empty(&mut map, "spread", texts(spread));
+    put_unless_empty(&mut map, "max_per_node", json!(placement.max_per_node));
+    put_unless_empty(&mut map, "max_per", json!(placement.max_per));
+    put_unless_empty(&mut map, "same", json!(placement.same));
+    let with = placement.with.iter().map(|job| job.relative_to(&spec.project)).collect();
+    put_unless_empty(&mut map, "with", texts(with));
+    put_unless_empty(&mut map, "together", json!(placement.together));
+    Value::Object(map)
+}
+
+fn restart(policy: &RestartPolicy, kind: JobKind) -> Value {
+    if *policy == kind.restart_default() {
+        return Value::Null;
+    }
+    let delay = range(policy.delay_min, policy.delay_max);
+    let mut map = Map::new();
+    put(&mut map, "attempts", json!(policy.attempts));
+    put(&mut map, "within", duration(policy.within));
+    put(&mut map, "delay", json!(delay));
+    put_unless_empty(&mut map, "condition", json!(policy.until_success.then_some("on-failure")));
+    Value::Object(map)
+}
+
+fn reschedule(policy: &ReschedulePolicy) -> Value {
+    if *policy == ReschedulePolicy::default() {
+        return Value::Null;
+    }
+    let attempts = policy.attempts.map_or(json!("unlimited"), |attempts| json!(attempts));
+    let delay = range(policy.delay_min, policy.delay_max);
+    let mut map =
+        json!({ "attempts": attempts, "within": duration(policy.within), "delay": delay });
+    if let Some(factor) = policy.factor {
+        map["factor"] = json!(f64::from(factor) / 1000.0);
+    }
+    map
+}
+
+pub(crate) fn range(min: Millis, max: Millis) -> String {
+    let exact = |millis| duration(millis).as_str().unwrap_or_default().to_owned();
+    format!("{}..{}", exact(min), exact(max))
+}
+
+fn disconnect(policy: &DisconnectPolicy) -> Value {
+    let mut map = Map::new();
+    if policy.replace_after.0 > 0 {
+        put(&mut map, "replace_after", duration(policy.replace_after));
+    }
+    put_unless_empty(&mut map, "stop_after", policy.stop_after.map_or(Value::Null, duration));
+    Value::Object(map)
+}
+
+fn update(spec: &JobSpec) -> Value {
+    let policy = &spec.update;
+    let usual = UpdatePolicy { min_healthy: spec.min_healthy_default(), ..UpdatePolicy::default() };
+    if *policy == usual {
+        return Value::Null;
+    }
+    let mut map = Map::new();
+    match policy.strategy {
+        UpdateStrategy::Rolling => {}
+        UpdateStrategy::Canary { count, promote } => {
+            put(&mut map, "canary", json!(count));
+            put(&mut map, "promote", promotion(promote));
+            let share = |share: u16| json!(format!("{}%", f64::from(share) / 10.0));
+            put_unless_empty(&mut map, "traffic", policy.traffic.map_or(Value::Null, share));
+        }
+        UpdateStrategy::BlueGreen { promote, keep_old } => {
+            put(&mut map, "strategy", json!(policy.strategy.as_str()));
+            put(&mut map, "promote", promotion(promote));
+            put(&mut map, "keep_old", duration(keep_old));
+        }
+    }
+    let portion = |portion| match portion {
+        CountOrPercent::Count(count) => json!(count),
+        CountOrPercent::Percent(percent) => json!(format!("{percent}%")),
+    };
+    match policy.limits {
+        Some(limits) => {
+            put(&mut map, "max_unavailable", portion(limits.max_unavailable));
+            put(&mut map, "max_surge", portion(limits.max_surge));
+        }
+        None => put(&mut map, "max_parallel", json!(policy.max_parallel)),
+    }
+    put(&mut map, "min_healthy", duration(policy.min_healthy));
+    if let Some(order) = policy.order {
+        put(&mut map, "order", json!(order.as_str()));
+    }
+    if policy.deadline != usual.deadline {
+        put(&mut map, "deadline", duration(policy.deadline));
+    }
+    if policy.auto_revert != usual.auto_revert {
+        put(&mut map, "auto_revert", json!(policy.auto_revert));
+    }
+    Value::Object(map)
+}
+
+fn expose(exposed: &ExposeSpec) -> Value {
+    let mut map = Map::new();
+    let is_named = !exposed.hosts.is_empty() || !exposed.paths.is_empty();
+    put_unless_empty(&mut map, "host", one_or_list(&exposed.hosts));
+    put_unless_empty(&mut map, "path", one_or_list(&exposed.paths));
+    match exposed.port {
+        Some(ServicePort::Fixed(port)) => put(&mut map, "port", json!(port)),
+        Some(ServicePort::Chosen(_)) => put(&mut map, "port", json!("auto")),
+        None => {}
+    }
+    if exposed.mode == Mode::Http && !is_named {
+        put(&mut map, "mode", json!(exposed.mode.as_str()));
+    }
+    if exposed.balance != Balance::default() {
+        put(&mut map, "balance", json!(exposed.balance.as_str()));
+    }
+    put_unless_empty(&mut map, "sticky", json!(exposed.sticky));
+    put_unless_empty(&mut map, "redirect_to_https", json!(exposed.redirect_to_https));
+    if exposed.priority > 0 {
+        put(&mut map, "priority", json!(exposed.priority));
+    }
+    put_unless_empty(&mut map, "group", one_or_list(&exposed.groups));
+    put_unless_empty(&mut map, "share", json!(exposed.share));
+    if exposed.timeout != ExposeSpec::timeout_default() {
+        put(&mut map, "timeout", duration(exposed.timeout));
+    }
+    if exposed.max_requests != ExposeSpec::max_requests_default() {
+        put(&mut map, "max_requests", json!(exposed.max_requests));
+    }
+    Value::Object(map)
+}
+
+fn one_or_list<T: ToString>(texts: &[T]) -> Value {
+    match texts {
+        [only] => json!(only.to_string()),
+        all => all.iter().map(|text| json!(text.to_string())).collect(),
+    }
+}
+
+fn promotion(promote: Promotion) -> Value {
+    match promote {
+        Promotion::Manual => json!("manual"),
+        Promotion::After(Millis(0)) => json!("auto"),
+        Promotion::After(wait) => duration(wait),
+    }
+}

@@ -1,0 +1,105 @@
+//! Policies, and what they would refuse.
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+use utoipa::{IntoParams, ToSchema};
+
+use crate::jobfile::writer::duration;
+use crate::model::policy::{Policy, PolicyCheck, PolicyRule};
+use crate::model::quota::Measure;
+
+/// A policy, as its file has it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct PolicyRow {
+    /// Its name.
+    pub policy: String,
+    /// The project whose jobs it concerns; absent: all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub project: Option<String>,
+    /// Its rules.
+    #[schema(value_type = Vec<Object>)]
+    pub rules: Vec<Map<String, Value>>,
+    /// The scanner that has to allow each image.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Object>)]
+    pub scanner: Option<Value>,
+}
+
+impl From<&Policy> for PolicyRow {
+    fn from(policy: &Policy) -> Self {
+        let scanner = policy.scanner.as_ref().map(|scanner| {
+            let silent = if scanner.allows_if_silent { "allow" } else { "refuse" };
+            json!({ "url": scanner.url, "timeout": duration(scanner.timeout), "silent": silent })
+        });
+        Self {
+            policy: policy.name.to_string(),
+            project: policy.project.as_ref().map(ToString::to_string),
+            rules: policy.rules.iter().map(rule).collect(),
+            scanner,
+        }
+    }
+}
+
+fn rule(rule: &PolicyRule) -> Map<String, Value> {
+    let (key, value) = match &rule.check {
+        PolicyCheck::Images(patterns) => ("images", json!(patterns)),
+        PolicyCheck::Digest => ("digest", json!(true)),
+        PolicyCheck::Labels(keys) => ("labels", json!(keys)),
+        PolicyCheck::Capabilities(allowed) => ("capabilities", json!(allowed)),
+        PolicyCheck::NoPrivileged => ("privileged", json!(false)),
+        PolicyCheck::NoProcesses => ("processes", json!(false)),
+        PolicyCheck::NoHostNetwork => ("host_network", json!(false)),
+        PolicyCheck::HostPaths(roots) => ("host_paths", json!(roots)),
+        PolicyCheck::Forbid(verbs) => ("forbid", json!(verbs)),
+        PolicyCheck::Largest(max) => {
+            let each = max.amounts().map(|(measure, amount)| match measure {
+                Measure::Cpu => (measure.to_string(), json!(measure.number(amount))),
+                _ => (measure.to_string(), json!(amount)),
+            });
+            ("largest", Value::Object(each.collect()))
+        }
+        PolicyCheck::MinReplicas(least) => ("min_replicas", json!(least)),
+    };
+    let message = Some(&rule.message).filter(|message| !message.is_empty());
+    let message = message.map(|message| ("message".to_owned(), json!(message)));
+    std::iter::once((key.to_owned(), value)).chain(message).collect()
+}
+
+/// Which project's policies.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(default)]
+pub struct PolicyQuery {
+    /// The project, if the file names none [default: all projects].
+    pub project: Option<String>,
+}
+
+/// The existing jobs that policies would refuse.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct PolicyTest {
+    /// The number of jobs that they concern.
+    pub jobs: u64,
+    /// The number of their kept versions.
+    pub versions: u64,
+    /// By job, newest version first.
+    pub refusals: Vec<PolicyRefusal>,
+    /// The number of further refusals that are not listed.
+    pub more: u64,
+}
+
+/// A rule that versions of a job break.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct PolicyRefusal {
+    /// The job's project.
+    pub project: String,
+    /// The job.
+    pub job: String,
+    /// The versions, newest first.
+    pub versions: Vec<u64>,
+    /// Whether the current one is among them.
+    pub current: bool,
+    /// The policy.
+    pub policy: String,
+    /// The refusal.
+    pub message: String,
+}

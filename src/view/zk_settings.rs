@@ -1,0 +1,135 @@
+//! What `orch zk migrate check` compares: the settings of the servers' ZooKeeper endpoints, and what
+//! a copy shows of its ensemble.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// The servers with their ZooKeeper endpoints.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ZkServers {
+    /// The cluster's log format.
+    pub format: u32,
+    /// By name.
+    pub servers: Vec<ZkServer>,
+}
+
+/// A server with its ZooKeeper endpoint.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ZkServer {
+    /// Its name.
+    pub name: String,
+    /// Whether it responded.
+    pub reachable: bool,
+    /// Whether it has an endpoint, with or without TLS.
+    pub has_endpoint: bool,
+    /// The endpoint's settings; null if it is unreachable, has none, or runs release 0.2.0.
+    pub settings: Option<ZkSettings>,
+}
+
+/// The settings of an endpoint, without secrets; each is the flag `--zk-…` of that name.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub struct ZkSettings {
+    /// Whether it has a port without TLS.
+    pub plain: bool,
+    /// Whether it has a port with TLS.
+    pub tls: bool,
+    /// Whether clients need a certificate there.
+    pub tls_client_ca: bool,
+    /// The shortest session timeout.
+    pub min_session_timeout_ms: i32,
+    /// The longest session timeout.
+    pub max_session_timeout_ms: i32,
+    /// Bytes of one request.
+    pub max_request: u64,
+    /// Connections from one address; 0: unlimited.
+    pub max_connections: u64,
+    /// The four-letter words that it answers, or `*`.
+    pub four_letter_words: BTreeSet<String>,
+    /// Whether there is a super user.
+    pub super_digest: bool,
+    /// The hash of passwords in ACLs.
+    pub digest_algorithm: String,
+    /// The users that can log in by SASL; null: no SASL.
+    pub sasl_users: Option<BTreeSet<String>>,
+    /// Those of them that no ACL restricts.
+    pub sasl_super: BTreeSet<String>,
+    /// Clients need one of these schemes; empty: none.
+    pub require_auth: BTreeSet<String>,
+    /// Whether ACLs are ignored.
+    pub skip_acl: bool,
+    /// Whether znodes with a TTL can be created.
+    pub extended_types: bool,
+    /// Whether hard limits of quotas are enforced.
+    pub enforce_quota: bool,
+    /// Whether the super user may change the server list.
+    pub reconfig: bool,
+    /// Whether clients can read without a leader.
+    pub read_only: bool,
+}
+
+impl Default for ZkSettings {
+    /// Those of a server with only `--zk-addr`.
+    fn default() -> Self {
+        Self {
+            plain: true,
+            tls: false,
+            tls_client_ca: false,
+            min_session_timeout_ms: 4000,
+            max_session_timeout_ms: 40_000,
+            max_request: 0xf_ffff,
+            max_connections: 60,
+            four_letter_words: BTreeSet::from(["srvr".to_owned()]),
+            super_digest: false,
+            digest_algorithm: "SHA1".to_owned(),
+            sasl_users: None,
+            sasl_super: BTreeSet::new(),
+            require_auth: BTreeSet::new(),
+            skip_acl: false,
+            extended_types: true,
+            enforce_quota: false,
+            reconfig: false,
+            read_only: false,
+        }
+    }
+}
+
+/// The settings and contents of a migration's source ensemble.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ZkSource {
+    /// The settings that were recorded from its `zoo.cfg`.
+    pub settings: BTreeMap<String, String>,
+    /// The settings that its servers showed at the start.
+    pub observed: BTreeMap<String, String>,
+    /// What its copy holds; null until that is complete, and after the cutover.
+    pub contents: Option<ZkContents>,
+}
+
+/// The properties of a tree that the servers' settings must support.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ZkContents {
+    /// The number of sessions.
+    pub sessions: u64,
+    /// Their shortest timeout.
+    pub shortest_timeout_ms: Option<i32>,
+    /// Their longest timeout.
+    pub longest_timeout_ms: Option<i32>,
+    /// The path of the largest znode, shortened.
+    pub largest_path: String,
+    /// Bytes of a request that writes its data again.
+    pub largest_request: u64,
+    /// The number of znodes with a TTL.
+    pub ttl_nodes: u64,
+    /// The number of paths with a quota.
+    pub quotas: u64,
+    /// The schemes in ACLs; at most 1,000.
+    pub acl_schemes: BTreeSet<String>,
+    /// The users in ACLs of the scheme `sasl`; at most 1,000.
+    pub sasl_users: BTreeSet<String>,
+    /// The lengths of the hashes in ACLs of the scheme `digest`.
+    pub hash_lengths: BTreeSet<usize>,
+    /// Whether `/zookeeper/config` has addresses for clients.
+    pub lists_client_addresses: bool,
+}
