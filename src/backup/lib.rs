@@ -6,6 +6,9 @@ use orch_model::limits;
 use orch_state as state;
 use orch_view as view;
 
-mod saved;
+mod snapshot_file;
 
-pub use self::saved::{SnapshotFileError, SnapshotSummary, TRAILER_BYTES, check, inspect, write};
+pub use self::snapshot_file::{
+    SavedMigration, SavedZkSummary, SnapshotFileError, SnapshotSummary, TRAILER_BYTES,
+    VerifiedSnapshot, check, inspect, verify, write,
+};

@@ -1,13 +1,13 @@
 //! Encodes and decodes the fields of records. Lengths are checked against the remaining bytes
 //! before anything is allocated.
 
-/// Bytes that are no such record. The texts get into refusals that servers replicate: they must be
-/// the same in all releases.
+/// Why bytes can't be decoded as a record. The texts are part of refusals that servers replicate:
+/// they must be the same in all releases.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The bytes end within a field.
     #[error("the bytes end within a field")]
-    Short,
+    Truncated,
     /// A length below -1, or larger than the remaining bytes.
     #[error("a length of {0} that can't be")]
     Length(i32),
@@ -19,7 +19,7 @@ pub enum Error {
     Kind(i32),
     /// Bytes are left after the record.
     #[error("{0} bytes behind the record")]
-    Behind(usize),
+    TrailingBytes(usize),
 }
 
 /// Reads fields from borrowed bytes.
@@ -42,15 +42,15 @@ impl<'a> Reader<'a> {
     /// The next `length` bytes.
     ///
     /// # Errors
-    /// [`Error::Short`] if fewer are left.
+    /// [`Error::Truncated`] if fewer are left.
     pub fn take(&mut self, length: usize) -> Result<&'a [u8], Error> {
-        let (taken, rest) = self.bytes.split_at_checked(length).ok_or(Error::Short)?;
+        let (taken, rest) = self.bytes.split_at_checked(length).ok_or(Error::Truncated)?;
         self.bytes = rest;
         Ok(taken)
     }
 
     fn array<const N: usize>(&mut self) -> Result<[u8; N], Error> {
-        let (taken, rest) = self.bytes.split_first_chunk().ok_or(Error::Short)?;
+        let (taken, rest) = self.bytes.split_first_chunk().ok_or(Error::Truncated)?;
         self.bytes = rest;
         Ok(*taken)
     }
@@ -74,9 +74,9 @@ impl<'a> Reader<'a> {
     /// Checks that all bytes were read.
     ///
     /// # Errors
-    /// [`Error::Behind`] if bytes are left.
+    /// [`Error::TrailingBytes`] if bytes are left.
     pub fn end(&self) -> Result<(), Error> {
-        if self.bytes.is_empty() { Ok(()) } else { Err(Error::Behind(self.bytes.len())) }
+        if self.bytes.is_empty() { Ok(()) } else { Err(Error::TrailingBytes(self.bytes.len())) }
     }
 }
 

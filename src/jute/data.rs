@@ -103,7 +103,7 @@ records! {
         cversion: i32,
         /// As in [`Stat`].
         aversion: i32,
-        /// The raw value; see [`super::op::Owner`].
+        /// The raw value; see [`super::op::EphemeralOwner`].
         ephemeral_owner: i64,
         /// As in [`Stat`].
         pzxid: i64,

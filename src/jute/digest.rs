@@ -11,14 +11,14 @@ use super::data::StatPersisted;
 /// Version of the digest's algorithm.
 pub const VERSION: i32 = 2;
 /// Znodes below this path are not included, because they differ between the servers of an ensemble.
-const NOT_COUNTED: &str = "/zookeeper/";
+const EXCLUDED_PREFIX: &str = "/zookeeper/";
 /// Up to this many bytes, a znode is copied into one buffer first: the CPU's instructions for the
 /// checksum are slow for short pieces.
-const TOGETHER: usize = 512;
+const COALESCE_BYTES: usize = 512;
 
 /// Whether the digest includes this znode.
-pub fn counts(path: &str) -> bool {
-    !path.starts_with(NOT_COUNTED)
+pub fn is_included(path: &str) -> bool {
+    !path.starts_with(EXCLUDED_PREFIX)
 }
 
 /// A znode's checksum. The root may be given as `/` or as an empty path, and counts as empty.
@@ -61,7 +61,7 @@ fn of_bytes(path: &[u8], data: Option<&[u8]>, stat: &StatPersisted) -> u32 {
     }
     put(&stat.ephemeral_owner.to_be_bytes());
     let data = data.unwrap_or_default();
-    let mut whole = ArrayVec::<u8, TOGETHER>::new();
+    let mut whole = ArrayVec::<u8, COALESCE_BYTES>::new();
     let pieces: [&[u8]; 3] = [path, data, &tail];
     if pieces.iter().all(|piece| whole.try_extend_from_slice(piece).is_ok()) {
         return crc32fast::hash(&whole);
@@ -89,7 +89,7 @@ mod tests {
 
     #[test]
     fn it_is_the_same_whether_pieces_are_put_together_or_not() {
-        for length in [0, 100, TOGETHER - 62, TOGETHER - 61, 5000] {
+        for length in [0, 100, COALESCE_BYTES - 62, COALESCE_BYTES - 61, 5000] {
             let data = vec![7; length];
             let whole = [b"/a".as_slice(), &data, &[0; 60]].concat();
             assert_eq!(of("/a", Some(&data), &ZERO), crc32fast::hash(&whole), "{length}");
@@ -99,7 +99,7 @@ mod tests {
     #[test]
     fn an_empty_tree_has_the_digest_that_zookeeper_prints() {
         let nodes = ["/", "/zookeeper", "/zookeeper/config", "/zookeeper/quota"];
-        let counted = nodes.into_iter().filter(|path| counts(path));
+        let counted = nodes.into_iter().filter(|path| is_included(path));
         let sum: u64 = counted.map(|path| u64::from(of(path, None, &ZERO))).sum();
         assert_eq!(sum, 1_371_985_504);
         assert_eq!(of("", Some(b""), &ZERO), of_ascii("/", None, &ZERO));

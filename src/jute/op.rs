@@ -233,7 +233,7 @@ pub const TTL_MS_MAX: i64 = 0x00ff_ffff_ffff;
 
 /// What a znode's lifetime depends on, decoded from `ephemeralOwner`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Owner {
+pub enum EphemeralOwner {
     /// Nothing; it must be deleted explicitly.
     Persistent,
     /// Deleted at the end of this session.
@@ -244,7 +244,7 @@ pub enum Owner {
     Ttl(i64),
 }
 
-impl Owner {
+impl EphemeralOwner {
     /// Decodes `ephemeralOwner`. ZooKeeper 3.5.3 marked a TTL only by the highest bit, which is
     /// recognized too: the bits in between are 0 then. In a session id these hold the time, and ids
     /// of servers 128 and 255 begin like a TTL.
@@ -280,17 +280,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sessions_of_any_server_are_told_from_times_to_live() {
+    fn sessions_of_any_server_are_distinguished_from_times_to_live() {
         // As a server makes them: its number, then the time.
         for server in [1_i64, 127, 128, 254, 255] {
             let session = server << 56 | (0x019b_3a00_1234_i64 << 24 >> 8 & 0x00ff_ffff_ffff_ffff);
-            assert_eq!(Owner::of(session), Owner::Session(session), "{server}");
+            assert_eq!(EphemeralOwner::of(session), EphemeralOwner::Session(session), "{server}");
         }
         for ttl in [1, TTL_MS_MAX] {
-            assert_eq!(Owner::of(Owner::Ttl(ttl).number()), Owner::Ttl(ttl));
-            assert_eq!(Owner::of(i64::MIN | ttl), Owner::Ttl(ttl), "version 3.5.3");
+            assert_eq!(
+                EphemeralOwner::of(EphemeralOwner::Ttl(ttl).number()),
+                EphemeralOwner::Ttl(ttl)
+            );
+            assert_eq!(
+                EphemeralOwner::of(i64::MIN | ttl),
+                EphemeralOwner::Ttl(ttl),
+                "version 3.5.3"
+            );
         }
-        assert_eq!(Owner::of(CONTAINER_OWNER), Owner::Container);
-        assert_eq!(Owner::of(0), Owner::Persistent);
+        assert_eq!(EphemeralOwner::of(CONTAINER_OWNER), EphemeralOwner::Container);
+        assert_eq!(EphemeralOwner::of(0), EphemeralOwner::Persistent);
     }
 }

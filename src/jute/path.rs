@@ -1,7 +1,7 @@
 //! Validates, splits and joins paths of znodes.
 
-/// Most characters of a path shown in messages.
-const SHOWN_CHARS: usize = 200;
+/// Maximum number of characters of a path in messages.
+const DISPLAY_CHARS: usize = 200;
 
 /// Why a path is not valid. The texts get into refusals that servers replicate: they must be the
 /// same in all releases.
@@ -15,7 +15,7 @@ pub enum PathError {
     Relative,
     /// The path ends with a slash.
     #[error("a path does not end with /")]
-    SlashAtEnd,
+    TrailingSlash,
     /// The path contains two consecutive slashes.
     #[error("a path has no empty part (//)")]
     EmptyPart,
@@ -29,10 +29,18 @@ pub enum PathError {
 
 /// A path for messages: quoted, and cut if it is too long. Must be the same in all releases, as the
 /// texts of [`PathError`].
-pub fn shown(path: &str) -> String {
-    match path.char_indices().nth(SHOWN_CHARS) {
+pub fn quote(path: &str) -> String {
+    match path.char_indices().nth(DISPLAY_CHARS) {
         Some((end, _)) => format!("{:?}…", &path[..end]),
         None => format!("{path:?}"),
+    }
+}
+
+/// The beginning of a path, if it is too long for a list.
+pub fn truncate(path: &str) -> std::borrow::Cow<'_, str> {
+    match path.char_indices().nth(DISPLAY_CHARS) {
+        Some((end, _)) => format!("{}…", &path[..end]).into(),
+        None => path.into(),
     }
 }
 
@@ -57,9 +65,10 @@ pub fn check(path: &str) -> Result<(), PathError> {
 /// # Errors
 /// Why no znode can have this path.
 pub fn check_existing(path: &str) -> Result<(), PathError> {
-    match check_parts(path)? || !path.contains('\0') {
-        true => Ok(()),
-        false => Err(PathError::Character('\0')),
+    if check_parts(path)? || !path.contains('\0') {
+        Ok(())
+    } else {
+        Err(PathError::Character('\0'))
     }
 }
 
@@ -73,7 +82,7 @@ fn check_parts(path: &str) -> Result<bool, PathError> {
         return Ok(true);
     }
     if inner.ends_with('/') {
-        return Err(PathError::SlashAtEnd);
+        return Err(PathError::TrailingSlash);
     }
     let check_part = |part: &[u8]| match part {
         b"" => Err(PathError::EmptyPart),
@@ -126,7 +135,7 @@ mod tests {
         for (bad, why) in [
             ("", PathError::Empty),
             ("a", PathError::Relative),
-            ("/a/", PathError::SlashAtEnd),
+            ("/a/", PathError::TrailingSlash),
             ("//a", PathError::EmptyPart),
             ("/a//b", PathError::EmptyPart),
             ("/a/.", PathError::Dots),

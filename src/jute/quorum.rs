@@ -89,7 +89,7 @@ impl<'a> Field<'a> for AuthInfo {
 }
 
 /// Size of a message's header: type, transaction and length.
-const HEAD: usize = 4 + 8 + 4;
+const HEADER_BYTES: usize = 4 + 8 + 4;
 
 /// The size of the message at the beginning of `bytes`, or its minimum size if more bytes are
 /// needed to determine it.
@@ -109,15 +109,17 @@ pub fn packet_bytes(bytes: &[u8]) -> Result<usize, Error> {
             },
         }
     };
-    let Some(data) = length(HEAD - 4, ZK_TRANSACTION_BYTES_MAX)? else { return Ok(HEAD) };
-    let mut size = HEAD + data;
+    let Some(data) = length(HEADER_BYTES - 4, ZK_TRANSACTION_BYTES_MAX)? else {
+        return Ok(HEADER_BYTES);
+    };
+    let mut size = HEADER_BYTES + data;
     // Scheme and id of each identity, if there are any.
     let Some(ids) = length(size, ZK_AUTH_BYTES_MAX)? else { return Ok(size + 4) };
     size += 4;
     for _ in 0..2 * ids {
         let Some(text) = length(size, ZK_AUTH_BYTES_MAX)? else { return Ok(size + 4) };
         size += 4 + text;
-        if size > HEAD + data + ZK_AUTH_BYTES_MAX {
+        if size > HEADER_BYTES + data + ZK_AUTH_BYTES_MAX {
             return Err(Error::Length(i32::try_from(size).unwrap_or(i32::MAX)));
         }
     }

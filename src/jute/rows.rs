@@ -1,7 +1,7 @@
 //! Decodes the rows of a serialized tree: sessions, ACLs, znodes. Snapshot files have them between
 //! header and checksum; the stream to a learner consists of them.
 //!
-//! [`Decoder`] does no I/O, so that files and sockets can feed it alike. It returns the size of the
+//! [`RowDecoder`] does no I/O, so that files and sockets can feed it alike. It returns the size of the
 //! next row, and refuses lengths beyond the limits before the caller waits for that many bytes.
 
 use super::codec::{self, Field};
@@ -10,7 +10,7 @@ use crate::limits::{ZK_ACL_BYTES_MAX, ZK_DATA_BYTES_MAX, ZK_PATH_BYTES_MAX};
 
 /// A row of a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Row<'a> {
+pub enum SnapshotRow<'a> {
     /// A session.
     Session(SessionRow),
     /// An ACL. Znodes may refer to a missing one, because the server continues to write during a
@@ -22,7 +22,7 @@ pub enum Row<'a> {
 
 /// Type of a row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
+pub enum RowKind {
     /// See [`SessionRow`].
     Session,
     /// See [`AclRow`].
@@ -31,7 +31,7 @@ pub enum Kind {
     Node,
 }
 
-impl Kind {
+impl RowKind {
     /// The byte written before a row if rows of several types follow each other.
     pub const fn letter(self) -> u8 {
         match self {
@@ -45,46 +45,46 @@ impl Kind {
     ///
     /// # Errors
     /// A field is malformed.
-    pub fn read(self, bytes: &[u8]) -> Result<Row<'_>, RowError> {
+    pub fn read(self, bytes: &[u8]) -> Result<SnapshotRow<'_>, RowError> {
         let (what, row) = match self {
-            Self::Session => ("a session", Field::from_bytes(bytes).map(Row::Session)),
-            Self::Acl => (ACL_ROW, Field::from_bytes(bytes).map(Row::Acl)),
-            Self::Node => ("a znode", Field::from_bytes(bytes).map(Row::Node)),
+            Self::Session => ("a session", Field::from_bytes(bytes).map(SnapshotRow::Session)),
+            Self::Acl => (ACL_ROW, Field::from_bytes(bytes).map(SnapshotRow::Acl)),
+            Self::Node => ("a znode", Field::from_bytes(bytes).map(SnapshotRow::Node)),
         };
         row.map_err(|error| RowError::Field { what, error })
     }
 }
 
-/// Free bytes before [`Rows`], so that a header can be added without copying the rows.
-pub const ROOM_BEFORE_ROWS: usize = 256;
+/// Free bytes before [`RowBuffer`], so that a header can be added without copying the rows.
+pub const HEADER_RESERVE_BYTES: usize = 256;
 
 /// Encoded rows in one buffer, each preceded by its type's letter.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Rows {
-    /// The rows, after [`ROOM_BEFORE_ROWS`] free bytes.
+pub struct RowBuffer {
+    /// The rows, after [`HEADER_RESERVE_BYTES`] free bytes.
     bytes: Vec<u8>,
     /// Type and end of each row.
-    ends: Vec<(Kind, usize)>,
+    ends: Vec<(RowKind, usize)>,
 }
 
-impl Rows {
+impl RowBuffer {
     /// Creates an empty buffer with this capacity.
-    pub fn with_room(bytes: usize) -> Self {
-        let mut all = Vec::with_capacity(ROOM_BEFORE_ROWS + bytes);
-        all.resize(ROOM_BEFORE_ROWS, 0);
+    pub fn with_capacity(bytes: usize) -> Self {
+        let mut all = Vec::with_capacity(HEADER_RESERVE_BYTES + bytes);
+        all.resize(HEADER_RESERVE_BYTES, 0);
         Self { bytes: all, ends: Vec::new() }
     }
 
     /// Appends a row of this type.
-    pub fn push(&mut self, kind: Kind, row: &[u8]) {
+    pub fn push(&mut self, kind: RowKind, row: &[u8]) {
         self.bytes.push(kind.letter());
         self.bytes.extend_from_slice(row);
         self.ends.push((kind, self.bytes.len()));
     }
 
     /// Type and bytes of each row.
-    pub fn iter(&self) -> impl Iterator<Item = (Kind, &[u8])> {
-        let mut start = ROOM_BEFORE_ROWS;
+    pub fn iter(&self) -> impl Iterator<Item = (RowKind, &[u8])> {
+        let mut start = HEADER_RESERVE_BYTES;
         self.ends.iter().map(move |(kind, end)| {
             let row = &self.bytes[start + 1..*end];
             start = *end;
@@ -104,28 +104,28 @@ impl Rows {
 
     /// Size of all rows in bytes, with their letters.
     pub fn len_bytes(&self) -> usize {
-        self.bytes.len() - ROOM_BEFORE_ROWS
+        self.bytes.len() - HEADER_RESERVE_BYTES
     }
 
     /// The encoded rows.
     pub fn bytes(&self) -> &[u8] {
-        &self.bytes[ROOM_BEFORE_ROWS..]
+        &self.bytes[HEADER_RESERVE_BYTES..]
     }
 
-    /// The encoded rows, after [`ROOM_BEFORE_ROWS`] free bytes.
-    pub fn into_bytes_behind_room(self) -> Vec<u8> {
+    /// The encoded rows, after [`HEADER_RESERVE_BYTES`] free bytes.
+    pub fn into_bytes_with_reserve(self) -> Vec<u8> {
         self.bytes
     }
 }
 
 /// What the next bytes contain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Next {
+pub enum DecodeStep {
     /// Incomplete: at least this many bytes are needed.
     Need(usize),
     /// This many bytes that belong to no row and can be skipped.
     Skip(usize),
-    /// A row of this many bytes, for [`Decoder::read`].
+    /// A row of this many bytes, for [`RowDecoder::read`].
     Row(usize),
     /// The end marker, with this many bytes.
     End(usize),
@@ -139,7 +139,6 @@ pub enum RowError {
     Count {
         /// What is counted.
         what: &'static str,
-        /// The count.
         count: i32,
     },
     /// A length is negative or exceeds the maximum.
@@ -147,9 +146,7 @@ pub enum RowError {
     Length {
         /// What has this length.
         what: &'static str,
-        /// The length.
         length: i32,
-        /// The maximum.
         max: usize,
     },
     /// The first znode is not the root, or the root appears twice.
@@ -160,13 +157,12 @@ pub enum RowError {
     Field {
         /// The type of the row.
         what: &'static str,
-        /// The error.
         error: codec::Error,
     },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum At {
+enum DecoderState {
     SessionCount,
     Sessions(i32),
     AclCount,
@@ -178,103 +174,105 @@ enum At {
 
 /// Decodes a stream of rows.
 #[derive(Debug, Clone)]
-pub struct Decoder {
-    at: At,
+pub struct RowDecoder {
+    at: DecoderState,
 }
 
-impl Default for Decoder {
+impl Default for RowDecoder {
     fn default() -> Self {
-        Self { at: At::SessionCount }
+        Self { at: DecoderState::SessionCount }
     }
 }
 
 /// Size of a session in bytes.
-const SESSION: usize = 8 + 4;
+const SESSION_BYTES: usize = 8 + 4;
 /// Size of a znode's fields after its data: key of the ACL and metadata.
-const NODE_TAIL: usize = 8 + 60;
+const NODE_TAIL_BYTES: usize = 8 + 60;
 
-impl Decoder {
+impl RowDecoder {
     /// Determines what comes next in `bytes`, which start after the last row.
     ///
     /// # Errors
     /// See [`RowError`]; decoding can't continue after an error.
-    pub fn next(&mut self, bytes: &[u8]) -> Result<Next, RowError> {
+    pub fn next(&mut self, bytes: &[u8]) -> Result<DecodeStep, RowError> {
         match self.at {
-            At::Sessions(0) => self.at = At::AclCount,
-            At::Acls(0) => self.at = At::Root,
+            DecoderState::Sessions(0) => self.at = DecoderState::AclCount,
+            DecoderState::Acls(0) => self.at = DecoderState::Root,
             _ => {}
         }
         let next = match self.at {
-            At::SessionCount | At::AclCount => {
-                let Some(count) = int(bytes, 0) else { return Ok(Next::Need(4)) };
-                let (what, next): (_, fn(i32) -> At) = match self.at {
-                    At::SessionCount => ("sessions", At::Sessions),
-                    _ => ("ACLs", At::Acls),
+            DecoderState::SessionCount | DecoderState::AclCount => {
+                let Some(count) = int(bytes, 0) else { return Ok(DecodeStep::Need(4)) };
+                let (what, next): (_, fn(i32) -> DecoderState) = match self.at {
+                    DecoderState::SessionCount => ("sessions", DecoderState::Sessions),
+                    _ => ("ACLs", DecoderState::Acls),
                 };
                 if count < 0 {
                     return Err(RowError::Count { what, count });
                 }
                 self.at = next(count);
-                return Ok(Next::Skip(4));
+                return Ok(DecodeStep::Skip(4));
             }
-            At::Sessions(_) => Next::Row(SESSION),
-            At::Acls(_) => access_list(bytes)?,
-            At::Root | At::Nodes => self.node(bytes)?,
-            At::End => return Ok(Next::End(0)),
+            DecoderState::Sessions(_) => DecodeStep::Row(SESSION_BYTES),
+            DecoderState::Acls(_) => acl_row(bytes)?,
+            DecoderState::Root | DecoderState::Nodes => self.node(bytes)?,
+            DecoderState::End => return Ok(DecodeStep::End(0)),
         };
         match next {
-            Next::Row(size) if bytes.len() < size => Ok(Next::Need(size)),
-            Next::End(_) => {
-                self.at = At::End;
+            DecodeStep::Row(size) if bytes.len() < size => Ok(DecodeStep::Need(size)),
+            DecodeStep::End(_) => {
+                self.at = DecoderState::End;
                 Ok(next)
             }
             next => Ok(next),
         }
     }
 
-    fn node(&self, bytes: &[u8]) -> Result<Next, RowError> {
-        let Some(length) = int(bytes, 0) else { return Ok(Next::Need(4)) };
+    fn node(&self, bytes: &[u8]) -> Result<DecodeStep, RowError> {
+        let Some(length) = int(bytes, 0) else { return Ok(DecodeStep::Need(4)) };
         let path = bounded("a path", length, ZK_PATH_BYTES_MAX)?;
-        if self.at == At::Nodes && path == NODES_END.len() {
+        if self.at == DecoderState::Nodes && path == NODES_END.len() {
             match bytes.get(4..4 + path) {
-                None => return Ok(Next::Need(4 + path)),
-                Some(end) if end == NODES_END.as_bytes() => return Ok(Next::End(4 + path)),
+                None => return Ok(DecodeStep::Need(4 + path)),
+                Some(end) if end == NODES_END.as_bytes() => return Ok(DecodeStep::End(4 + path)),
                 Some(_) => {}
             }
         }
-        if (path == 0) != (self.at == At::Root) {
+        if (path == 0) != (self.at == DecoderState::Root) {
             return Err(RowError::Root);
         }
-        let Some(length) = int(bytes, 4 + path) else { return Ok(Next::Need(8 + path)) };
+        let Some(length) = int(bytes, 4 + path) else { return Ok(DecodeStep::Need(8 + path)) };
         let data = if length == -1 { 0 } else { bounded("data", length, ZK_DATA_BYTES_MAX)? };
-        Ok(Next::Row(8 + path + data + NODE_TAIL))
+        Ok(DecodeStep::Row(8 + path + data + NODE_TAIL_BYTES))
     }
 
     /// Decodes the row found by [`Self::next`]; `bytes` must have the size it returned.
     ///
     /// # Errors
     /// A field is malformed.
-    pub fn read<'a>(&mut self, bytes: &'a [u8]) -> Result<Row<'a>, RowError> {
-        self.pass().read(bytes)
+    pub fn read<'a>(&mut self, bytes: &'a [u8]) -> Result<SnapshotRow<'a>, RowError> {
+        self.skip_row().read(bytes)
     }
 
     /// Skips the row found by [`Self::next`] and returns its type.
-    pub fn pass(&mut self) -> Kind {
+    pub fn skip_row(&mut self) -> RowKind {
         let (kind, next) = match self.at {
-            At::Sessions(left) => (Kind::Session, At::Sessions(left.saturating_sub(1))),
-            At::Acls(left) => (Kind::Acl, At::Acls(left.saturating_sub(1))),
-            _ => (Kind::Node, At::Nodes),
+            DecoderState::Sessions(left) => {
+                (RowKind::Session, DecoderState::Sessions(left.saturating_sub(1)))
+            }
+            DecoderState::Acls(left) => (RowKind::Acl, DecoderState::Acls(left.saturating_sub(1))),
+            _ => (RowKind::Node, DecoderState::Nodes),
         };
         self.at = next;
         kind
     }
 
     /// The current part of the stream, for messages.
-    pub fn place(&self) -> &'static str {
+    pub fn section(&self) -> &'static str {
         match self.at {
-            At::SessionCount | At::Sessions(_) => "the sessions",
-            At::AclCount | At::Acls(_) => "the ACLs",
-            At::Root | At::Nodes | At::End => "the znodes",
+            DecoderState::SessionCount | DecoderState::Sessions(_) => "the sessions",
+            DecoderState::AclCount | DecoderState::Acls(_) => "the ACLs",
+            DecoderState::Root | DecoderState::Nodes | DecoderState::End => "the znodes",
         }
     }
 }
@@ -282,8 +280,8 @@ impl Decoder {
 const ACL_ROW: &str = "an ACL";
 
 /// Determines the size of an ACL with its key.
-fn access_list(bytes: &[u8]) -> Result<Next, RowError> {
-    let Some(count) = int(bytes, 8) else { return Ok(Next::Need(12)) };
+fn acl_row(bytes: &[u8]) -> Result<DecodeStep, RowError> {
+    let Some(count) = int(bytes, 8) else { return Ok(DecodeStep::Need(12)) };
     if count < -1 {
         return Err(RowError::Count { what: "entries in an ACL", count });
     }
@@ -292,7 +290,7 @@ fn access_list(bytes: &[u8]) -> Result<Next, RowError> {
         // Permissions, then scheme and id.
         size += 4;
         for _ in 0..2 {
-            let Some(length) = int(bytes, size) else { return Ok(Next::Need(size + 4)) };
+            let Some(length) = int(bytes, size) else { return Ok(DecodeStep::Need(size + 4)) };
             let length = if length == -1 { 0 } else { length };
             size += 4 + bounded("an identity", length, ZK_ACL_BYTES_MAX)?;
         }
@@ -301,7 +299,7 @@ fn access_list(bytes: &[u8]) -> Result<Next, RowError> {
             return Err(RowError::Length { what: ACL_ROW, length, max: ZK_ACL_BYTES_MAX });
         }
     }
-    Ok(Next::Row(size))
+    Ok(DecodeStep::Row(size))
 }
 
 fn int(bytes: &[u8], at: usize) -> Option<i32> {

@@ -14,7 +14,7 @@ use super::op::Op;
 use super::quorum::*;
 use super::reply::*;
 use super::request::*;
-use super::rows::{Decoder, Next, Row, RowError, write_tables};
+use super::rows::{DecodeStep, RowDecoder, RowError, SnapshotRow, write_tables};
 use super::txn::*;
 
 /// What random values are made of.
@@ -316,7 +316,7 @@ proptest! {
     }
 
     #[test]
-    fn the_length_of_a_message_is_told_before_it_is_there(
+    fn the_length_of_a_message_is_reported_before_it_is_there(
         seed: u64,
         texts in prop::collection::vec("\\PC{0,12}", 1..6),
         buffers in buffers(),
@@ -374,25 +374,25 @@ proptest! {
         bytes.extend(b"behind");
 
         let mut found = (Vec::new(), Vec::new(), Vec::new());
-        let (mut decoder, mut start, mut come) = (Decoder::default(), 0, 0);
+        let (mut decoder, mut start, mut come) = (RowDecoder::default(), 0, 0);
         loop {
             match decoder.next(&bytes[start..come]) {
-                Ok(Next::Need(size)) => {
+                Ok(DecodeStep::Need(size)) => {
                     prop_assert!(size > come - start, "it asks for what it has");
                     prop_assert!(start + size <= bytes.len() - 6, "it asks for too much");
                     come = (come + at_once).min(bytes.len());
                 }
-                Ok(Next::Skip(size)) => start += size,
-                Ok(Next::Row(size)) => {
+                Ok(DecodeStep::Skip(size)) => start += size,
+                Ok(DecodeStep::Row(size)) => {
                     match decoder.read(&bytes[start..start + size]) {
-                        Ok(Row::Session(row)) => found.0.push(row),
-                        Ok(Row::Acl(row)) => found.1.push(row),
-                        Ok(Row::Node(row)) => found.2.push(row),
+                        Ok(SnapshotRow::Session(row)) => found.0.push(row),
+                        Ok(SnapshotRow::Acl(row)) => found.1.push(row),
+                        Ok(SnapshotRow::Node(row)) => found.2.push(row),
                         Err(error) => prop_assert!(false, "{error}"),
                     }
                     start += size;
                 }
-                Ok(Next::End(size)) => {
+                Ok(DecodeStep::End(size)) => {
                     start += size;
                     break;
                 }
@@ -408,23 +408,23 @@ proptest! {
         numbers in prop::collection::vec(prop_oneof![-2..6i32, any::<i32>()], 0..100),
     ) {
         let bytes: Vec<u8> = numbers.iter().flat_map(|number| number.to_be_bytes()).collect();
-        let (mut decoder, mut start) = (Decoder::default(), 0);
+        let (mut decoder, mut start) = (RowDecoder::default(), 0);
         loop {
             let rest = &bytes[start..];
             match decoder.next(rest) {
-                Ok(Next::Need(size)) => {
+                Ok(DecodeStep::Need(size)) => {
                     prop_assert!(size > rest.len());
                     break;
                 }
-                Ok(Next::Skip(size)) => start += size,
-                Ok(Next::Row(size)) => {
+                Ok(DecodeStep::Skip(size)) => start += size,
+                Ok(DecodeStep::Row(size)) => {
                     prop_assert!(size > 0);
                     if decoder.read(&rest[..size]).is_err() {
                         break;
                     }
                     start += size;
                 }
-                Ok(Next::End(_)) | Err(_) => break,
+                Ok(DecodeStep::End(_)) | Err(_) => break,
             }
         }
     }
@@ -433,12 +433,12 @@ proptest! {
 #[test]
 fn lengths_that_cannot_be_are_refused_before_they_are_believed() {
     let claim = |length: i32| length.to_be_bytes().to_vec();
-    assert_eq!(<&str>::from_bytes(&claim(i32::MAX)), Err(Error::Short));
+    assert_eq!(<&str>::from_bytes(&claim(i32::MAX)), Err(Error::Truncated));
     assert_eq!(<&str>::from_bytes(&claim(-2)), Err(Error::Length(-2)));
     assert_eq!(Vec::<&str>::from_bytes(&claim(i32::MAX)), Err(Error::Length(i32::MAX)));
     assert_eq!(Vec::<Acl>::from_bytes(&claim(-1)), Ok(Vec::new()));
     assert_eq!(<&str>::from_bytes(&[0, 0, 0, 1, 0xff]), Err(Error::Utf8));
-    assert_eq!(bool::from_bytes(&[1, 2]), Err(Error::Behind(1)));
+    assert_eq!(bool::from_bytes(&[1, 2]), Err(Error::TrailingBytes(1)));
 }
 
 #[test]
@@ -447,11 +447,11 @@ fn rows_beyond_the_bounds_are_refused_at_their_length() {
         numbers.iter().flat_map(|number| number.to_be_bytes()).collect()
     };
     let refused = |bytes: &[u8]| -> RowError {
-        let (mut decoder, mut start) = (Decoder::default(), 0);
+        let (mut decoder, mut start) = (RowDecoder::default(), 0);
         loop {
             match decoder.next(&bytes[start..]) {
-                Ok(Next::Skip(size)) => start += size,
-                Ok(Next::Row(size)) => {
+                Ok(DecodeStep::Skip(size)) => start += size,
+                Ok(DecodeStep::Row(size)) => {
                     decoder.read(&bytes[start..start + size]).unwrap();
                     start += size;
                 }

@@ -4,7 +4,7 @@
 use super::codec::{Error, Field, Reader, records};
 use super::data::Acl;
 use super::op::Op;
-use super::path::shown;
+use super::path::quote;
 
 records! {
     /// Header of every transaction.
@@ -216,9 +216,7 @@ const DIGEST_BYTES: usize = 12;
 /// A transaction with its header and digest.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Transaction<'a> {
-    /// Its header.
     pub header: TxnHeader,
-    /// Its record.
     pub txn: Txn<'a>,
     /// Digest of the tree after the transaction, if it was written.
     pub digest: Option<TxnDigest>,
@@ -267,11 +265,11 @@ pub fn describe(zxid: i64, bytes: &[u8]) -> String {
     let mut reader = Reader::new(bytes);
     let op = TxnHeader::read(&mut reader).ok().and_then(|header| Op::of(header.op));
     let path = match op {
-        Some(Op::Multi) => first_odd_path(&mut reader),
+        Some(Op::Multi) => first_malformed_path(&mut reader),
         op => op.and_then(|op| path_of(op, reader.rest())),
     };
     match path {
-        Some(path) => format!("the transaction {zxid:#x} (node {})", shown(&path)),
+        Some(path) => format!("the transaction {zxid:#x} (node {})", quote(&path)),
         None => format!("the transaction {zxid:#x}"),
     }
 }
@@ -296,7 +294,7 @@ fn path_of(op: Op, record: &[u8]) -> Option<String> {
 }
 
 /// The path of the first malformed change, otherwise the first path found.
-fn first_odd_path(reader: &mut Reader<'_>) -> Option<String> {
+fn first_malformed_path(reader: &mut Reader<'_>) -> Option<String> {
     let changes: Vec<SubTxn<'_>> = reader.field().ok()?;
     let odd = changes.iter().find(|change| {
         Txn::read(change.op, &mut Reader::new(change.data.unwrap_or_default())).is_err()

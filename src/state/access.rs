@@ -1,5 +1,5 @@
-//! Access to the cluster: its authorities, the tokens of hosts that join and of people and programs,
-//! and which certificates of members are refused.
+//! Access to the cluster: its certificate authorities, join tokens, API tokens, and revoked
+//! certificates of members.
 
 use std::sync::Arc;
 
@@ -8,20 +8,20 @@ use serde::{Deserialize, Serialize};
 
 use super::event::{AccessEvent, Event};
 use super::format::THIRD;
-use super::time::{change_each, move_all};
-use super::{Change, Rejected, RejectedCode, Reply};
+use super::time::{change_each, shift_all};
+use super::{ApplyContext, Rejected, RejectedCode, Reply};
 use crate::limits::{
     API_TOKENS_MAX, AUTHORITIES_MAX, JOIN_TOKEN_KEPT_MS, JOIN_TOKENS_MAX, USER_LOGINS_MAX,
 };
 use crate::model::access::{
-    Admission, ApiToken, Authority, Digest, EVERYBODY, JoinToken, KeyId, MemberId, MemberRole,
+    ANONYMOUS_TOKEN, Admission, ApiToken, Authority, Digest, JoinToken, KeyId, MemberId, MemberRole,
 };
-use crate::model::issuer::{Holder, User};
+use crate::model::issuer::{TokenHolder, User};
 use crate::model::name::{NodeName, TokenName};
 use crate::model::node::NodeState;
 use crate::model::time::{Millis, Timestamp};
 
-/// A change of who may do what.
+/// A change of authorities, members or tokens.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AccessChange {
     /// Makes the cluster secure: its first authority.
@@ -35,7 +35,7 @@ pub enum AccessChange {
     RotateAuthority {
         /// The new one.
         authority: Authority,
-        /// When the current one was created, which must still sign.
+        /// The creation time of the current one, which must still be the signer.
         after: Timestamp,
         /// Until when the current one is trusted.
         until: Timestamp,
@@ -56,7 +56,7 @@ pub enum AccessChange {
         /// The digest of its public key.
         key: Digest,
     },
-    /// Notes the agent in the process of a server, which signs for it.
+    /// Records the agent that runs in a server's process; that server signs its certificate.
     AdmitOwn {
         /// The agent.
         member: MemberId,
@@ -82,10 +82,10 @@ pub enum AccessChange {
     },
 }
 
-/// The table of everything that concerns access.
+/// The table of authorities, members and tokens.
 #[derive(Debug, Clone, Default)]
-pub struct Access {
-    /// The one that signs first; then its predecessors.
+pub struct AccessTable {
+    /// The signing authority first, then its predecessors.
     authorities: Vector<Arc<Authority>>,
     join_tokens: OrdMap<Digest, JoinToken>,
     members: OrdMap<MemberId, Admission>,
@@ -103,13 +103,13 @@ pub(super) enum AccessRow {
     Token(Arc<ApiToken>),
 }
 
-impl Access {
+impl AccessTable {
     /// The authority that signs; none in a cluster that is not secure.
     pub fn signer(&self) -> Option<&Arc<Authority>> {
         self.authorities.front()
     }
 
-    /// The authorities whose certificates are accepted at `now`, the one that signs first.
+    /// The authorities whose certificates are accepted at `now`; the signing one first.
     pub fn trusted(&self, now: Timestamp) -> impl Iterator<Item = &Arc<Authority>> {
         let valid = move |one: &&Arc<Authority>| one.trusted_until.is_none_or(|end| now < end);
         self.authorities.iter().filter(valid)
@@ -146,7 +146,7 @@ impl Access {
         Err(Rejected::new(RejectedCode::Invalid, message))
     }
 
-    /// The number from which on certificates of a member are accepted.
+    /// The lowest issue number of a member's certificates that is accepted.
     pub fn valid_from(&self, member: &MemberId) -> u64 {
         self.members.get(member).map_or(0, |admission| admission.valid_from)
     }
@@ -161,9 +161,9 @@ impl Access {
         self.tokens.get(name)
     }
 
-    /// What requests without a token may do, if anything.
-    pub fn everybody(&self) -> Option<&Arc<ApiToken>> {
-        EVERYBODY.parse().ok().and_then(|name: TokenName| self.tokens.get(&name))
+    /// The token that applies to requests without a token, if any.
+    pub fn anonymous_token(&self) -> Option<&Arc<ApiToken>> {
+        ANONYMOUS_TOKEN.parse().ok().and_then(|name: TokenName| self.tokens.get(&name))
     }
 
     /// All API tokens by name.
@@ -184,19 +184,23 @@ impl Access {
         self.authorities.iter().filter_map(|one| one.sealed_by())
     }
 
-    /// Ends the logins that `is_over` chooses.
+    /// Ends the logins that match `is_over`.
     pub(super) fn end_logins(&mut self, is_over: impl Fn(&User, &ApiToken) -> bool) {
         for token in self.tokens.clone().values() {
-            if token.holder.as_ref().and_then(Holder::user).is_some_and(|user| is_over(user, token))
+            if token
+                .holder
+                .as_ref()
+                .and_then(TokenHolder::user)
+                .is_some_and(|user| is_over(user, token))
             {
                 self.drop_token(&token.name);
             }
         }
     }
 
-    /// Makes room for a login: ends those that have expired, and the oldest of its user.
-    fn before_login(&mut self, new: &ApiToken, now: Timestamp) {
-        let subject = |token: &ApiToken| token.holder.as_ref().map(Holder::subject);
+    /// Before a new login: ends those that have expired, and the oldest of its user.
+    fn evict_logins(&mut self, new: &ApiToken, now: Timestamp) {
+        let subject = |token: &ApiToken| token.holder.as_ref().map(TokenHolder::subject);
         let user = subject(new);
         let mut own: Vec<_> = self.tokens().filter(|one| subject(one) == user).cloned().collect();
         own.sort_by_key(|token| std::cmp::Reverse(token.created_at));
@@ -216,7 +220,7 @@ impl Access {
         authorities.chain(join_tokens).chain(members).chain(tokens)
     }
 
-    /// The tokens that a change may have to go through.
+    /// The number of tokens that a change may have to scan.
     pub(super) fn rows_count(&self) -> usize {
         self.tokens.len() + self.join_tokens.len()
     }
@@ -236,7 +240,7 @@ impl Access {
 
     fn put_token(&mut self, token: Arc<ApiToken>) {
         self.drop_token(&token.name.clone());
-        if token.name.as_str() != EVERYBODY {
+        if token.name.as_str() != ANONYMOUS_TOKEN {
             self.by_digest.insert(token.digest, token.name.clone());
         }
         self.tokens.insert(token.name.clone(), token);
@@ -248,19 +252,19 @@ impl Access {
         true
     }
 
-    /// Moves the ends of tokens, and of the trust in former authorities.
-    pub(super) fn move_times(&mut self, by: i64) {
+    /// Shifts the expiry of tokens, and of the trust in former authorities.
+    pub(super) fn shift_times(&mut self, by: i64) {
         for authority in self.authorities.iter_mut() {
-            move_all(&mut Arc::make_mut(authority).trusted_until, by);
+            shift_all(&mut Arc::make_mut(authority).trusted_until, by);
         }
         change_each(&mut self.join_tokens, |token| {
-            move_all([&mut token.created_at, &mut token.expires_at], by);
+            shift_all([&mut token.created_at, &mut token.expires_at], by);
         });
         // The others stay equal, so that their open connections continue.
         change_each(&mut self.tokens, |token| {
             if token.expires_at.is_some() {
                 let token = Arc::make_mut(token);
-                move_all(token.expires_at.iter_mut().chain([&mut token.created_at]), by);
+                shift_all(token.expires_at.iter_mut().chain([&mut token.created_at]), by);
             }
         });
     }
@@ -272,7 +276,8 @@ impl Access {
         let mut access = self.clone();
         if other_cluster {
             for token in restored.tokens.values() {
-                let is_left = token.holder.is_some() || (format >= THIRD && token.is_of_a_server());
+                let is_left =
+                    token.holder.is_some() || (format >= THIRD && token.is_server_admin_token());
                 if !is_left && !access.tokens.contains_key(&token.name) {
                     access.put_token(token.clone());
                 }
@@ -286,7 +291,7 @@ fn refused(code: RejectedCode, message: impl Into<String>) -> Result<Reply, Reje
     Err(Rejected::new(code, message))
 }
 
-impl Change<'_> {
+impl ApplyContext<'_> {
     pub(super) fn change_access(&mut self, change: &AccessChange) -> Result<Reply, Rejected> {
         let now = self.stamp.at;
         let created_at = match change {
@@ -306,12 +311,12 @@ impl Change<'_> {
                     let message = "this cluster has a certificate authority already";
                     return refused(RejectedCode::Conflict, message);
                 }
-                // Whoever could reach the cluster until now could have left tokens.
-                self.state.access = Access::default();
+                // Until now, any client that reached the cluster could have created tokens.
+                self.state.access = AccessTable::default();
                 self.state.roles = Default::default();
                 self.state.access.authorities.push_front(Arc::new(authority.clone()));
                 self.state.access.members.insert(founder.clone(), Admission::default());
-                self.note_access(AccessEvent::AuthorityCreated, "");
+                self.emit_access(AccessEvent::AuthorityCreated, "");
                 self.begin_separation();
                 Ok(Reply::Done)
             }
@@ -341,7 +346,7 @@ impl Change<'_> {
                         .collect();
                 }
                 tokens.insert(token.digest, token.clone());
-                self.note_access(AccessEvent::JoinTokenCreated, token.role.word());
+                self.emit_access(AccessEvent::JoinTokenCreated, token.role.as_str());
                 Ok(Reply::Done)
             }
             AccessChange::Admit { token, member, key } => self.admit(token, member, *key),
@@ -350,17 +355,17 @@ impl Change<'_> {
                     let known = self.state.access.members.get(member).cloned().unwrap_or_default();
                     let admission = Admission { issue: *issue, ..known };
                     self.state.access.members.insert(member.clone(), admission);
-                    self.note_access(AccessEvent::MemberAdmitted, member.to_string());
+                    self.emit_access(AccessEvent::MemberAdmitted, member.to_string());
                 }
                 Ok(Reply::Done)
             }
             AccessChange::Revoke { member } => self.revoke(member),
             AccessChange::CreateToken { token, replace } => {
                 let mut access = self.state.access.clone();
-                if let Some(user) = token.holder.as_ref().and_then(Holder::user) {
+                if let Some(user) = token.holder.as_ref().and_then(TokenHolder::user) {
                     let issuer = self.state.roles.issuer(&user.issuer);
                     issuer.ok_or_else(|| Rejected::not_found("issuer", &user.issuer))?;
-                    access.before_login(token, now);
+                    access.evict_logins(token, now);
                 }
                 let known = access.tokens.get(&token.name);
                 let name = &token.name;
@@ -377,15 +382,15 @@ impl Change<'_> {
                 }
                 access.put_token(Arc::new(token.clone()));
                 self.state.access = access;
-                token.project.iter().for_each(|project| self.state.name_project(project, now));
-                self.note_access(AccessEvent::TokenCreated, name.as_str());
+                token.project.iter().for_each(|project| self.state.ensure_project(project, now));
+                self.emit_access(AccessEvent::TokenCreated, name.as_str());
                 Ok(Reply::Done)
             }
             AccessChange::RevokeToken { name } => {
                 if !self.state.access.drop_token(name) {
                     return Err(Rejected::not_found("token", name));
                 }
-                self.note_access(AccessEvent::TokenRevoked, name.as_str());
+                self.emit_access(AccessEvent::TokenRevoked, name.as_str());
                 Ok(Reply::Done)
             }
         }
@@ -398,12 +403,12 @@ impl Change<'_> {
             let Some(name) = token.created_by.strip_prefix("server ") else { continue };
             if !access.has_admitted(&MemberId { role: MemberRole::Server, name: name.to_owned() }) {
                 self.state.access.drop_token(&token.name);
-                self.note_access(AccessEvent::TokenRevoked, token.name.as_str());
+                self.emit_access(AccessEvent::TokenRevoked, token.name.as_str());
             }
         }
     }
 
-    pub(super) fn note_access(&mut self, change: AccessEvent, name: impl Into<String>) {
+    pub(super) fn emit_access(&mut self, change: AccessEvent, name: impl Into<String>) {
         self.emit(Event::AccessChanged { change, name: name.into() });
     }
 
@@ -438,7 +443,7 @@ impl Change<'_> {
         }
         trusted.push_front(Arc::new(authority.clone()));
         self.state.access.authorities = trusted;
-        self.note_access(AccessEvent::AuthorityRotated, "");
+        self.emit_access(AccessEvent::AuthorityRotated, "");
         Ok(Reply::Done)
     }
 
@@ -491,7 +496,7 @@ impl Change<'_> {
         let issue = self.stamp.index.max(known.issue + 1).max(known.valid_from);
         let admission = Admission { key, issue, valid_from: issue };
         self.state.access.members.insert(member.clone(), admission);
-        self.note_access(AccessEvent::MemberAdmitted, member.to_string());
+        self.emit_access(AccessEvent::MemberAdmitted, member.to_string());
         Ok(Reply::Admitted { issue })
     }
 
@@ -508,13 +513,13 @@ impl Change<'_> {
         let valid_from = self.stamp.index.max(known.issue).max(known.valid_from) + 1;
         let admission = Admission { valid_from, ..Admission::default() };
         self.state.access.members.insert(member.clone(), admission);
-        self.note_access(AccessEvent::MemberRevoked, member.to_string());
+        self.emit_access(AccessEvent::MemberRevoked, member.to_string());
         // A server has an API token of its own, whose secret is on its disk.
         let own = member.to_string();
         let tokens = self.state.access.tokens.values().filter(|token| token.created_by == own);
         for name in tokens.map(|token| token.name.clone()).collect::<Vec<_>>() {
             self.state.access.drop_token(&name);
-            self.note_access(AccessEvent::TokenRevoked, name.as_str());
+            self.emit_access(AccessEvent::TokenRevoked, name.as_str());
         }
         if let Some(node) = node {
             let reason = "its certificate was revoked";

@@ -1,17 +1,22 @@
 //! Adoption: the first replicas of a job are containers that already run under another scheduler.
+//!
+//! One command creates the job and places its running containers, so that no planner ever finds
+//! them missing. An adopted container has none of orch's labels, and an engine can't add any. The
+//! grant of its allocation names it instead, so that state and agent both keep it; listings by
+//! label lack it, so the agent inspects it by ID.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::allocations::note;
+use super::allocations::add_note;
 use super::command::Adoption;
 use super::format::SECOND;
-use super::projects::Origin;
-use super::{Change, Placement, Rejected, RejectedCode, Reply, State};
+use super::projects::SpecOrigin;
+use super::{ApplyContext, Placement, Rejected, RejectedCode, Reply, State};
 use crate::limits::ADOPT_TASKS_MAX;
 use crate::model::job::{JobKind, JobSpec, TaskRuntime};
 use crate::model::name::NodeName;
-use crate::model::quota::Held;
+use crate::model::quota::QuotaUsage;
 
 impl State {
     /// Why these containers can't become the replicas of a new job: the index of the first
@@ -21,14 +26,19 @@ impl State {
         spec: &JobSpec,
         adoptions: &[Adoption],
     ) -> Option<(usize, String)> {
-        let mut seen = Seen::default();
+        let mut seen = AdoptionUsage::default();
         adoptions
             .iter()
             .enumerate()
             .find_map(|(i, one)| self.adoption_fault(spec, one, &mut seen).map(|why| (i, why)))
     }
 
-    fn adoption_fault(&self, spec: &JobSpec, one: &Adoption, seen: &mut Seen) -> Option<String> {
+    fn adoption_fault(
+        &self,
+        spec: &JobSpec,
+        one: &Adoption,
+        seen: &mut AdoptionUsage,
+    ) -> Option<String> {
         let Adoption { index, node: name, .. } = one;
         let JobKind::Service { replicas } = spec.kind else {
             return Some("only services have copies to begin with".to_owned());
@@ -39,14 +49,14 @@ impl State {
         let Some(node) = self.nodes.get(name) else {
             return Some(format!("there is no node {name}"));
         };
-        if !node.takes_work() || !node.runtimes.contains("docker") {
+        if !node.is_schedulable() || !node.runtimes.contains("docker") {
             return Some(format!("node {name} takes no containers now"));
         }
         if let Some(rule) = spec.placement.require.iter().find(|rule| !rule.holds(node)) {
             return Some(format!("node {name} does not keep the rule {rule}"));
         }
         let here = seen.nodes.get(name).copied().unwrap_or(0);
-        if spec.placement.max_per_node.is_some_and(|most| here >= most) {
+        if spec.placement.max_per_node.is_some_and(|max| here >= max) {
             return Some(format!("node {name} would have more copies than max_per_node"));
         }
         let mut names: Vec<_> = spec.tasks.iter().map(|task| &task.name).collect();
@@ -66,14 +76,14 @@ impl State {
         if let Some(lacks) = node.resources.minus(taken).lacks(reserved) {
             return Some(format!("node {name} has not enough {lacks} free for it"));
         }
-        if self.projects.bars(&spec.project, node).is_some() {
+        if self.projects.exclusion(&spec.project, node).is_some() {
             return Some(format!("node {name} is not one of project {}", spec.project));
         }
         let held = self.projects.held(&spec.project).plus(seen.held);
-        if let Some(hindrance) = self.hindrance(&spec.project, held, reserved) {
-            return Some(hindrance.to_string());
+        if let Some(block) = self.placement_block(&spec.project, held, reserved) {
+            return Some(block.to_string());
         }
-        seen.held = seen.held.plus(Held::one(reserved));
+        seen.held = seen.held.plus(QuotaUsage::one(reserved));
         seen.nodes.insert(name.clone(), here + 1);
         if here == 0 {
             let live = self.allocs_on(name).filter(|alloc| !alloc.ended());
@@ -104,20 +114,20 @@ impl State {
     }
 }
 
-/// What the previous adoptions use.
+/// What the adoptions that were checked so far use.
 #[derive(Default)]
-struct Seen {
+struct AdoptionUsage {
     indices: BTreeSet<u32>,
     /// Their number on each node.
     nodes: BTreeMap<NodeName, u32>,
-    held: Held,
+    held: QuotaUsage,
     /// The containers that other jobs have adopted on those nodes.
     adopted: BTreeSet<(NodeName, String)>,
     ports: BTreeSet<(NodeName, u16, crate::model::job::Protocol)>,
     containers: BTreeSet<String>,
 }
 
-impl Change<'_> {
+impl ApplyContext<'_> {
     /// Creates a job together with its first replicas, so that the planner never finds them
     /// missing.
     pub(super) fn adopt_job(
@@ -131,7 +141,7 @@ impl Change<'_> {
         }
         self.check_patterns("placement.require", &spec.placement.require)?;
         if let Some((_, why)) =
-            self.state.adoption_problem(&self.state.with_defaults(spec, Origin::New), adoptions)
+            self.state.adoption_problem(&self.state.with_defaults(spec, SpecOrigin::New), adoptions)
         {
             return Err(Rejected::new(RejectedCode::Conflict, why));
         }
@@ -154,10 +164,10 @@ impl Change<'_> {
             alloc.grant.adopted.clone_from(&one.containers);
             if self.state.format() >= SECOND {
                 alloc.grant.mesos_task =
-                    one.origin.strip_prefix(Adoption::MESOS).map(str::to_owned);
+                    one.origin.strip_prefix(Adoption::MESOS_ORIGIN_PREFIX).map(str::to_owned);
             }
             let at = self.stamp.at;
-            note(&mut alloc, at, format!("taken over where it runs: {}", one.origin));
+            add_note(&mut alloc, at, format!("taken over where it runs: {}", one.origin));
             self.state.put_alloc(alloc);
         }
         Ok(reply)

@@ -1,17 +1,25 @@
 //! Allocations: place, report, stop, expire.
+//!
+//! A replica with local data stays on the node where it first ran. One that never started has no
+//! data, and can be placed elsewhere.
+//!
+//! An ended allocation never runs again, except on a lost node that reconnects. If it kept running
+//! there and is healthy, it is kept and its replacement stops, since the older one has open client
+//! connections; until that is known, both run. A flapping node is on probation, and gets back
+//! nothing that was replaced.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 
+use super::availability::ServingCounts;
 use super::backlog::FollowUp;
 use super::bulk::{AllocAction, JobAction};
 use super::jobs::JobOutcome;
-use super::promises::Serving;
 use super::{
-    AllocChange, Change, Command, Event, Placement, Placements, Rejected, RejectedCode, Reply,
-    State, cost,
+    AllocChange, ApplyContext, Command, Event, Placement, Placements, Rejected, RejectedCode,
+    Reply, State, cost,
 };
 use crate::limits::{
     ALLOCATION_NOTES_KEPT, MESSAGE_BYTES_MAX, OUTPUT_TAIL_BYTES_MAX, RUN_VALUES_BYTES_MAX,
@@ -28,16 +36,16 @@ use crate::model::time::Timestamp;
 
 /// Maximum number of a job's newest allocations that are searched for the last attempt at a
 /// replacement. Internal.
-const SUCCESSORS_SEEN_MAX: usize = 256;
+const REPLACEMENT_SEARCH_MAX: usize = 256;
 
 /// What an allocation reserves: resources, host ports, and those by name.
-pub(super) type Reserved = (Resources, Vec<(u16, Protocol)>, BTreeMap<PortName, u16>);
+pub(super) type AllocReservation = (Resources, Vec<(u16, Protocol)>, BTreeMap<PortName, u16>);
 
 impl State {
     /// Whether an allocation may be placed there now. A replica (of a system job: a node) must have
     /// no other allocation. If the job starts first, these may remain beside it: allocations that
     /// are being stopped, those of another version, and `previous`.
-    pub fn place_is_free(
+    pub fn is_slot_free(
         &self,
         id: &JobId,
         index: u32,
@@ -46,14 +54,14 @@ impl State {
         previous: Option<AllocId>,
     ) -> bool {
         let Some(job) = self.jobs.get(id) else { return false };
-        let overlap = job.lets_overlap();
+        let overlap = job.allows_overlap();
         let system = job.spec().kind == JobKind::System;
         let on_node = system.then(|| self.allocs_on(node).filter(|alloc| alloc.job == *id));
         let on_node = on_node.into_iter().flatten();
         let here = self.live_in(id, index).chain(on_node.filter(|alloc| !alloc.ended()));
         here.into_iter().all(|alloc| {
             let other = !job.runs_alike(alloc.version, version);
-            overlap && (!alloc.wanted() || Some(alloc.id) == previous || other)
+            overlap && (!alloc.is_active() || Some(alloc.id) == previous || other)
         })
     }
 
@@ -70,7 +78,7 @@ impl State {
     }
 
     /// Whether the job would still need this allocation if it ran.
-    pub(super) fn is_still_asked_for(&self, alloc: &Allocation) -> bool {
+    pub(super) fn is_still_needed(&self, alloc: &Allocation) -> bool {
         self.jobs.get(&alloc.job).is_some_and(|job| {
             let stays = self.latest_deployment(job).is_some_and(|latest| {
                 latest.status != DeploymentStatus::Successful
@@ -84,13 +92,18 @@ impl State {
 
     /// What an allocation reserves on a node: resources, host ports, and those by name; none if the
     /// node does not have all of it, or its project may not have it.
-    pub(super) fn fits_on(&self, node: &Node, spec: &JobSpec, row: &Placement) -> Option<Reserved> {
+    pub(super) fn fits_on(
+        &self,
+        node: &Node,
+        spec: &JobSpec,
+        row: &Placement,
+    ) -> Option<AllocReservation> {
         let reserved = spec.reserved();
         let mut used = self.node_use(&row.node);
         let project = &row.job.project;
         if node.resources.minus(used.resources).lacks(reserved).is_some()
-            || self.hindrance(project, self.projects.held(project), reserved).is_some()
-            || self.projects.bars(project, node).is_some()
+            || self.placement_block(project, self.projects.held(project), reserved).is_some()
+            || self.projects.exclusion(project, node).is_some()
             || row.ports.len() != spec.ports().count()
             || row.gpus.len() != reserved.gpu as usize
         {
@@ -117,7 +130,7 @@ impl State {
             self.allocs_of_job.entry(alloc.job.clone()).or_default().insert(alloc.id);
             self.allocs_on_node.entry(alloc.node.clone()).or_default().insert(alloc.id);
         }
-        self.count_restless(before.as_deref(), Some(&alloc));
+        self.count_unsteady(before.as_deref(), Some(&alloc));
         self.count_complete(before.as_deref(), Some(&alloc));
         let held = before.is_some_and(|before| !before.ended());
         if held == alloc.ended() {
@@ -126,26 +139,25 @@ impl State {
             if held {
                 used.release(&alloc)
             } else {
-                used.take(&alloc)
+                used.reserve(&alloc)
             }
             let place = (alloc.index, alloc.id, alloc.version);
-            match held {
-                true => remove_from(&mut self.live_of_job, &alloc.job, place),
-                false => {
-                    self.live_of_job.entry(alloc.job.clone()).or_default().insert(place);
-                }
+            if held {
+                remove_from(&mut self.live_of_job, &alloc.job, place)
+            } else {
+                self.live_of_job.entry(alloc.job.clone()).or_default().insert(place);
             }
         }
     }
 
-    fn count_restless(&mut self, before: Option<&Allocation>, now: Option<&Allocation>) {
+    fn count_unsteady(&mut self, before: Option<&Allocation>, now: Option<&Allocation>) {
         let counts =
             |alloc: &&Allocation| !alloc.ended() && (!alloc.available() || alloc.moving.is_some());
         match (before.filter(counts), now.filter(counts)) {
-            (None, Some(alloc)) => *self.restless_of_job.entry(alloc.job.clone()).or_default() += 1,
-            (Some(alloc), None) => match self.restless_of_job.get_mut(&alloc.job) {
+            (None, Some(alloc)) => *self.unsteady_of_job.entry(alloc.job.clone()).or_default() += 1,
+            (Some(alloc), None) => match self.unsteady_of_job.get_mut(&alloc.job) {
                 Some(count @ 2..) => *count -= 1,
-                _ => drop(self.restless_of_job.remove(&alloc.job)),
+                _ => drop(self.unsteady_of_job.remove(&alloc.job)),
             },
             _ => {}
         }
@@ -202,7 +214,7 @@ impl State {
         let Some(alloc) = self.allocs.remove(&id) else { return };
         remove_from(&mut self.allocs_of_job, &alloc.job, id);
         remove_from(&mut self.allocs_on_node, &alloc.node, id);
-        self.count_restless(Some(&alloc), None);
+        self.count_unsteady(Some(&alloc), None);
         self.count_complete(Some(&alloc), None);
         if !alloc.ended() {
             self.projects.count(&alloc, false);
@@ -230,7 +242,7 @@ fn remove_from<K: Ord + Clone, V: Ord + Clone>(
     }
 }
 
-impl Change<'_> {
+impl ApplyContext<'_> {
     pub(super) fn place(&mut self, placements: &Placements) -> Result<Reply, Rejected> {
         let (mut placed, mut refused) = (0, 0);
         for row in placements.rows() {
@@ -258,16 +270,16 @@ impl Change<'_> {
         let stands_in = || {
             let previous = self.state.allocs.get(&row.previous?)?;
             let alike = job.runs_alike(previous.version, row.version);
-            Some(previous.wanted() && previous.job == row.job && alike)
+            Some(previous.is_active() && previous.job == row.job && alike)
         };
         let planned = row.version == current.version
             || Some(row.version) == back
             || stands_in() == Some(true);
-        if !planned || !job.active() || !node.takes_work() {
+        if !planned || !job.active() || !node.is_schedulable() {
             return None;
         }
         self.count_placement(&row.job, job.spec(), &row.node);
-        if !self.state.place_is_free(&row.job, row.index, &row.node, row.version, row.previous) {
+        if !self.state.is_slot_free(&row.job, row.index, &row.node, row.version, row.previous) {
             return None;
         }
         let version = job.version(row.version)?;
@@ -287,15 +299,15 @@ impl Change<'_> {
         let batch = matches!(spec.kind, JobKind::Batch { .. });
         let latest = self.state.latest_deployment(&job);
         // If the previous allocation keeps running, the last attempt to replace it counts.
-        let tried = previous.as_ref().filter(|previous| previous.wanted());
-        let tried = tried.and_then(|previous| self.last_successor(previous));
+        let tried = previous.as_ref().filter(|previous| previous.is_active());
+        let tried = tried.and_then(|previous| self.last_replacement(previous));
         // Failures are consecutive if they happened within the policy's time window.
         let in_a_row = tried.as_ref().or(previous.as_ref()).filter(|previous| {
             let same = job.version(previous.version).map(|known| known.runs_as);
             let failed = previous.status == AllocStatus::Failed;
             // A deployment resets the number of failures.
             let recent = latest.is_none_or(|latest| previous.changed_at >= latest.started_at)
-                && !job.forgives(previous);
+                && !job.is_delay_reset(previous);
             (failed || (batch && previous.failures > 0)) && recent && same == Some(version.runs_as)
         });
         let failing_since = in_a_row
@@ -367,24 +379,24 @@ impl Change<'_> {
 
     /// Sends new orders for the job's running allocations, since something has changed that needs
     /// no restart; with `all`, also for those of older versions.
-    pub(super) fn tell_anew(&mut self, id: &JobId, why: &str, all: bool) {
+    pub(super) fn resend_orders(&mut self, id: &JobId, why: &str, all: bool) {
         self.each_alloc(&self.live_ids(id), &AllocAction::Renew { why: why.to_owned(), all });
     }
 
     /// The last attempt to replace a running allocation, if it has ended.
-    fn last_successor(&self, alloc: &Allocation) -> Option<Arc<Allocation>> {
+    fn last_replacement(&self, alloc: &Allocation) -> Option<Arc<Allocation>> {
         self.state
             .newest_of(&alloc.job)
-            .take(SUCCESSORS_SEEN_MAX)
+            .take(REPLACEMENT_SEARCH_MAX)
             .inspect(|_| self.work.add(cost::SCAN))
             .take_while(|other| other.id > alloc.id)
-            .find(|other| other.index == alloc.index && !other.turned_down())
+            .find(|other| other.index == alloc.index && !other.was_rejected())
             .filter(|other| other.ended())
             .cloned()
     }
 
     /// Records where a replica has its data. One that never ran has none.
-    fn keep_home(&mut self, alloc: &Allocation) {
+    fn record_home(&mut self, alloc: &Allocation) {
         let Some(job) = self.state.jobs.get(&alloc.job) else { return };
         let spec = job.spec_of(alloc.version);
         let has_home = spec.has_local_data() && spec.kind != JobKind::System;
@@ -402,12 +414,12 @@ impl Change<'_> {
         &mut self,
         stops: &[(AllocId, StopReason)],
     ) -> Result<Reply, Rejected> {
-        let mut serving = Serving::default();
+        let mut serving = ServingCounts::default();
         let rest = |stops| FollowUp::Rows(Box::new(Command::StopAllocs { stops }));
-        self.each(stops, rest, |change, (id, reason)| {
+        self.for_each_bounded(stops, rest, |change, (id, reason)| {
             let Some(alloc) = change.state.allocs.get(id) else { return };
-            if !change.state.breaks_promise(alloc, *reason, change.stamp.at, &mut serving) {
-                change.ask_to_stop(*id, *reason);
+            if !change.state.breaks_availability(alloc, *reason, change.stamp.at, &mut serving) {
+                change.request_stop(*id, *reason);
             }
         });
         // Counted last, or a large job would get one stop an entry.
@@ -415,19 +427,19 @@ impl Change<'_> {
         Ok(Reply::Done)
     }
 
-    pub(super) fn ask_to_stop(&mut self, id: AllocId, reason: StopReason) {
-        self.ask_to_stop_because(id, reason, reason.sentence());
+    pub(super) fn request_stop(&mut self, id: AllocId, reason: StopReason) {
+        self.request_stop_with_message(id, reason, reason.sentence());
     }
 
-    pub(super) fn ask_to_stop_because(&mut self, id: AllocId, reason: StopReason, why: &str) {
+    pub(super) fn request_stop_with_message(&mut self, id: AllocId, reason: StopReason, why: &str) {
         let Some(known) = self.state.allocs.get(&id) else { return };
-        if !known.wanted() {
+        if !known.is_active() {
             return;
         }
         let mut alloc = (**known).clone();
         alloc.desired = Desired::Stop(reason);
         alloc.grant.generation = self.stamp.index;
-        note(&mut alloc, self.stamp.at, format!("stopping: {why}"));
+        add_note(&mut alloc, self.stamp.at, format!("stopping: {why}"));
         self.state.put_alloc(alloc);
         self.emit_alloc(id, AllocChange::Stopping, why);
     }
@@ -452,15 +464,15 @@ impl Change<'_> {
             // Its agent may have an older order to stop it.
             alloc.grant.generation = self.stamp.index;
         }
-        note(&mut alloc, at, format!("{}: {message}", status.word()));
+        add_note(&mut alloc, at, format!("{}: {message}", status.as_str()));
         if status == AllocStatus::Lost {
             // It may have started without a report.
-            self.keep_home(&alloc);
+            self.record_home(&alloc);
         }
         self.state.put_alloc(alloc);
         self.emit_alloc(id, AllocChange::Status, message);
         if status.ended() {
-            self.follow_batch(id);
+            self.update_batch_outcome(id);
         }
     }
 
@@ -499,7 +511,7 @@ impl Change<'_> {
         let at = self.stamp.at;
         alloc.status = report.status;
         alloc.health = report.health;
-        alloc.message = cut(&report.message, MESSAGE_BYTES_MAX);
+        alloc.message = truncate(&report.message, MESSAGE_BYTES_MAX);
         let spec = self.state.spec_of(&alloc).cloned();
         alloc.tasks = report
             .tasks
@@ -507,7 +519,7 @@ impl Change<'_> {
             .filter(|(name, _)| {
                 spec.as_ref().is_none_or(|spec| spec.tasks.iter().any(|task| task.name == **name))
             })
-            .map(|(name, task)| (name.clone(), bounded(task)))
+            .map(|(name, task)| (name.clone(), truncate_task_state(task)))
             .collect();
         if before.status != alloc.status {
             alloc.changed_at = at;
@@ -521,21 +533,21 @@ impl Change<'_> {
         }
         // Only changes that are visible to users are added to the history.
         let change = if before.status != alloc.status {
-            note(&mut alloc, at, story(report.status.word(), &report.message));
+            add_note(&mut alloc, at, format_note(report.status.as_str(), &report.message));
             Some(AllocChange::Status)
         } else if before.restarts() != alloc.restarts() {
-            note(&mut alloc, at, story("restarted", &report.message));
+            add_note(&mut alloc, at, format_note("restarted", &report.message));
             Some(AllocChange::Restarted)
         } else if before.health != alloc.health {
-            note(&mut alloc, at, story(report.health.word(), &report.message));
+            add_note(&mut alloc, at, format_note(report.health.as_str(), &report.message));
             Some(AllocChange::Health)
         } else if before.ready != alloc.ready {
             let word = if alloc.ready { "ready" } else { "not ready" };
-            note(&mut alloc, at, story(word, &report.message));
+            add_note(&mut alloc, at, format_note(word, &report.message));
             Some(AllocChange::Health)
         } else if before.message != alloc.message {
             let message = alloc.message.clone();
-            note(&mut alloc, at, message);
+            add_note(&mut alloc, at, message);
             Some(AllocChange::Message)
         } else if before.tasks != alloc.tasks {
             Some(AllocChange::Message)
@@ -553,25 +565,25 @@ impl Change<'_> {
             && (runs || alloc.tasks.values().any(|task| task.started_at.is_some()))
         {
             alloc.began_at = Some(at);
-            self.keep_home(&alloc);
+            self.record_home(&alloc);
             spec.iter().for_each(|spec| self.record_volume_node(&alloc, spec));
         }
         spec.iter().for_each(|spec| self.pin_images(&mut alloc, spec));
         self.state.put_alloc(alloc);
         self.emit_alloc(id, change, &message);
-        self.follow_batch(id);
+        self.update_batch_outcome(id);
         if first_ready {
-            self.follow_deployment(&job, version);
+            self.record_deployment_progress(&job, version);
         }
     }
 
     /// Completes or fails a batch job: when enough runs have succeeded, or one has failed
     /// permanently.
-    fn follow_batch(&mut self, id: AllocId) {
+    fn update_batch_outcome(&mut self, id: AllocId) {
         let Some(alloc) = self.state.allocs.get(&id).cloned() else { return };
         match alloc.grant.attempt {
-            Some(_) if self.must_pause() => return self.later(FollowUp::Attempt(alloc)),
-            Some(_) => return self.follow_step(&alloc),
+            Some(_) if self.must_pause() => return self.defer(FollowUp::Attempt(alloc)),
+            Some(_) => return self.handle_attempt_report(&alloc),
             None => {}
         }
         let Some(job) = self.state.jobs.get(&alloc.job) else { return };
@@ -600,7 +612,7 @@ impl Change<'_> {
             return;
         }
         if self.must_pause() {
-            return self.later(FollowUp::Jobs(vec![id.clone()], JobAction::EndIfComplete));
+            return self.defer(FollowUp::Jobs(vec![id.clone()], JobAction::EndIfComplete));
         }
         self.count_allocs_of(id);
         if self.state.complete_runs(id).range(..completions).count() >= completions as usize {
@@ -618,12 +630,12 @@ impl Change<'_> {
         self.each_job(jobs, &JobAction::Forget);
         // Not if it was planned before cluster time was set back.
         if !self.is_from_before_set_time(replies_before) {
-            self.state.forget_replies_before(replies_before);
+            self.state.expire_replies_before(replies_before);
         }
         Ok(Reply::Done)
     }
 
-    pub(super) fn forget_alloc(&mut self, id: AllocId) {
+    pub(super) fn expire_alloc(&mut self, id: AllocId) {
         if !self.state.allocs.contains_key(&id) {
             return;
         }
@@ -654,14 +666,14 @@ impl Change<'_> {
     }
 }
 
-fn story(word: &str, message: &str) -> String {
+fn format_note(word: &str, message: &str) -> String {
     match message {
         "" => word.to_owned(),
-        message => format!("{word}: {}", cut(message, MESSAGE_BYTES_MAX)),
+        message => format!("{word}: {}", truncate(message, MESSAGE_BYTES_MAX)),
     }
 }
 
-pub(super) fn note(alloc: &mut Allocation, at: Timestamp, text: String) {
+pub(super) fn add_note(alloc: &mut Allocation, at: Timestamp, text: String) {
     if text.is_empty() {
         return;
     }
@@ -672,27 +684,25 @@ pub(super) fn note(alloc: &mut Allocation, at: Timestamp, text: String) {
     alloc.notes.push(Note { at, text });
 }
 
-fn bounded(task: &TaskState) -> TaskState {
+fn truncate_task_state(task: &TaskState) -> TaskState {
     let outputs: usize = task.outputs.iter().map(|(name, value)| name.len() + value.len()).sum();
-    let outputs = match outputs <= RUN_VALUES_BYTES_MAX {
-        true => task.outputs.clone(),
-        false => BTreeMap::new(),
-    };
+    let outputs =
+        if outputs <= RUN_VALUES_BYTES_MAX { task.outputs.clone() } else { BTreeMap::new() };
     TaskState {
         outputs,
         image: task.image.clone().map(|image| Box::new(image.bounded())),
-        error: cut(&task.error, MESSAGE_BYTES_MAX),
-        output_tail: cut_front(&task.output_tail, OUTPUT_TAIL_BYTES_MAX),
+        error: truncate(&task.error, MESSAGE_BYTES_MAX),
+        output_tail: truncate_front(&task.output_tail, OUTPUT_TAIL_BYTES_MAX),
         ..task.clone()
     }
 }
 
 /// The first `max` bytes at most, without splitting a character.
-pub(super) fn cut(text: &str, max: usize) -> String {
+pub(super) fn truncate(text: &str, max: usize) -> String {
     text[..text.floor_char_boundary(max)].to_owned()
 }
 
 /// The last `max` bytes at most, without splitting a character.
-fn cut_front(text: &str, max: usize) -> String {
+fn truncate_front(text: &str, max: usize) -> String {
     text[text.ceil_char_boundary(text.len().saturating_sub(max))..].to_owned()
 }

@@ -2,17 +2,20 @@
 //!
 //! Agents remove one only if a purge is recorded here. That a job is missing is no reason: it may
 //! have expired, or an older snapshot may have been restored.
+//!
+//! A replica prefers the node that has its anonymous volumes, but is not bound to it: many images
+//! declare one for a cache, and their services have to survive the loss of a node.
 
 use std::sync::Arc;
 
-use super::{Change, State, cost};
+use super::{ApplyContext, State, cost};
 use crate::limits::PURGES_KEPT;
 use crate::model::allocation::{Allocation, Desired};
 use crate::model::job::{JobKind, JobSpec, TaskSpec};
 use crate::model::name::{AllocId, JobId, NodeName};
 
 impl State {
-    /// The anonymous volumes that allocations of a job up to this one have made were purged.
+    /// The allocation of a job up to which anonymous volumes were purged.
     pub fn purged_up_to(&self, job: &JobId) -> Option<AllocId> {
         self.purges.get(job).copied()
     }
@@ -27,7 +30,7 @@ impl State {
     }
 }
 
-impl Change<'_> {
+impl ApplyContext<'_> {
     /// Records the node of a replica that has started with anonymous volumes.
     pub(super) fn record_volume_node(&mut self, alloc: &Allocation, spec: &JobSpec) {
         let has_volumes = |task: &TaskSpec| {
@@ -41,7 +44,7 @@ impl Change<'_> {
         if !is_replica || alloc.desired != Desired::Run || !spec.tasks.iter().any(has_volumes) {
             return;
         }
-        let Ok(mut job) = self.known_job(&alloc.job) else { return };
+        let Ok(mut job) = self.require_job(&alloc.job) else { return };
         self.work.add(cost::JOB);
         let before = job.volume_nodes.insert(alloc.index, alloc.node.clone());
         if let Some(before) = before.filter(|before| *before != alloc.node) {
@@ -50,9 +53,9 @@ impl Change<'_> {
         self.state.put_job(alloc.job.clone(), Arc::new(job));
     }
 
-    /// Has agents remove the anonymous volumes of a job.
+    /// Records a purge, so that agents remove the anonymous volumes of a job.
     pub(super) fn purge_volumes(&mut self, id: &JobId) {
-        let Ok(mut job) = self.known_job(id) else { return };
+        let Ok(mut job) = self.require_job(id) else { return };
         if self.state.is_format_2() || !job.versions.iter().any(|known| known.spec.is_compose()) {
             return;
         }

@@ -19,7 +19,7 @@ use crate::limits::{
 use crate::model::name::JobId;
 use crate::model::run::RunId;
 use crate::model::time::Timestamp;
-use crate::model::work::{self, MILLISECOND, Meter};
+use crate::model::work::{self, MILLISECOND, WorkMeter};
 
 /// The log position and time at which a command is applied: the same on every server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, Default)]
@@ -32,7 +32,7 @@ pub struct Stamp {
 
 /// The result of applying a command.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Applied {
+pub struct ApplyOutcome {
     /// The reply for the caller.
     pub reply: Result<Reply, Rejected>,
     /// The changes in order; empty if the command was refused.
@@ -43,8 +43,8 @@ pub struct Applied {
     pub unfinished: bool,
 }
 
-impl Applied {
-    /// That of a request that changes nothing.
+impl ApplyOutcome {
+    /// The outcome of a request that changes nothing.
     fn without_change(reply: Result<Reply, Rejected>) -> Self {
         Self { reply, events: Vec::new(), work: cost::REQUEST, unfinished: false }
     }
@@ -67,9 +67,10 @@ impl State {
             if self.is_bounded() {
                 work += applied.work;
             }
-            match applied.unfinished {
-                true => applied.reply.map(|reply| Reply::Unfinished(Box::new(reply))),
-                false => applied.reply,
+            if applied.unfinished {
+                applied.reply.map(|reply| Reply::Unfinished(Box::new(reply)))
+            } else {
+                applied.reply
             }
         });
         each.collect()
@@ -77,33 +78,33 @@ impl State {
 
     /// Applies a request. If `stamp.at` is earlier than the last one, that one is used, so that
     /// time never goes back.
-    pub fn apply(&mut self, stamp: Stamp, request: &Request) -> Applied {
+    pub fn apply(&mut self, stamp: Stamp, request: &Request) -> ApplyOutcome {
         let stamp = Stamp { index: stamp.index, at: stamp.at.max(self.last.at) };
         self.last = stamp;
         if let Command::WholeRequest { id, parts } = request.command {
-            return match self.take_whole(id, parts) {
+            return match self.assemble_request(id, parts) {
                 Ok(whole) => self.apply_one(stamp, &whole).0,
-                Err(rejected) => Applied::without_change(Err(rejected)),
+                Err(rejected) => ApplyOutcome::without_change(Err(rejected)),
             };
         }
         self.apply_one(stamp, request).0
     }
 
     /// Like [`State::apply`], and then applies the whole backlog: for a copy of the state.
-    pub fn apply_wholly(&mut self, stamp: Stamp, request: &Request) -> Applied {
+    pub fn apply_to_completion(&mut self, stamp: Stamp, request: &Request) -> ApplyOutcome {
         let mut applied = self.apply(stamp, request);
         while !self.backlog.is_empty() {
             let rest = self.apply(stamp, &Command::Continue.into());
             applied.events.extend(rest.events);
             applied.work += rest.work;
         }
-        Applied { unfinished: false, ..applied }
+        ApplyOutcome { unfinished: false, ..applied }
     }
 
     /// Also returns whether the request has exceeded a bound of format 3.
-    fn apply_one(&mut self, stamp: Stamp, request: &Request) -> (Applied, bool) {
-        if let Some(reply) = self.remembered_reply(request) {
-            return (Applied::without_change(reply), false);
+    fn apply_one(&mut self, stamp: Stamp, request: &Request) -> (ApplyOutcome, bool) {
+        if let Some(reply) = self.stored_reply(request) {
+            return (ApplyOutcome::without_change(reply), false);
         }
         let may_start_steps = match request.command {
             Command::ChangeRuns(_) => true,
@@ -113,14 +114,14 @@ impl State {
         let before = (may_start_steps && !self.is_bounded()).then(|| self.clone());
         let mut cells = if before.is_some() { CellCount::Trial(0) } else { CellCount::All };
         loop {
-            let mut change = Change::new(self, stamp);
+            let mut change = ApplyContext::new(self, stamp);
             change.cells = cells;
-            let reply = change.carry_out(&request.command);
+            let reply = change.execute(&request.command);
             if reply.is_ok() {
                 change.follow_up();
-                change.follow_plans();
+                change.update_plans();
             }
-            if let (Some(again), Some(before)) = (change.cells.again(), &before) {
+            if let (Some(again), Some(before)) = (change.cells.next_mode(), &before) {
                 (cells, *self) = (again, before.clone());
                 continue;
             }
@@ -128,13 +129,13 @@ impl State {
             let (work, exceeded) = (cost::REQUEST + change.work.used(), change.exceeded.get());
             let events = change.events;
             debug_assert!(reply.is_ok() || events.is_empty(), "a refused command changes nothing");
-            self.remember_reply(self.last, request, &reply);
-            return (Applied { reply, events, work, unfinished }, exceeded);
+            self.store_reply(self.last, request, &reply);
+            return (ApplyOutcome { reply, events, work, unfinished }, exceeded);
         }
     }
 
-    /// Whether [`State::check_bounds`] has anything to say about a command.
-    pub fn lacks_bounds_for(&self, command: &Command) -> bool {
+    /// Whether [`State::check_bounds`] applies to a command.
+    pub fn needs_bounds_check(&self, command: &Command) -> bool {
         let may_multiply = matches!(
             command,
             Command::SubmitJob { .. }
@@ -190,30 +191,35 @@ impl State {
     }
 
     /// A meter for work that can't be divided, such as filling in the templates of one job.
-    pub(crate) fn check_meter(&self) -> Meter {
-        if self.is_bounded() { Meter::new(CHECK_WORK_MS * MILLISECOND) } else { Meter::unlimited() }
+    pub(crate) fn check_meter(&self) -> WorkMeter {
+        if self.is_bounded() {
+            WorkMeter::new(CHECK_WORK_MS * MILLISECOND)
+        } else {
+            WorkMeter::unlimited()
+        }
     }
 
     /// Records a log entry without a command, for example a membership change.
-    pub fn pass(&mut self, index: u64) {
+    pub fn skip_entry(&mut self, index: u64) {
         self.last.index = index;
     }
 }
 
 /// A command that is being applied: the state and the resulting events.
-pub(super) struct Change<'s> {
+pub(super) struct ApplyContext<'s> {
     pub(super) state: &'s mut State,
     pub(super) stamp: Stamp,
     events: Vec<EventRecord>,
-    /// What follows from it; the last one is next.
+    /// Its pending follow-ups; the last one is next.
     pub(super) follow_ups: Vector<Arc<FollowUp>>,
     /// Its work so far, which is exceeded when the rest has to wait for another entry.
-    pub(super) work: Meter,
+    pub(super) work: WorkMeter,
     /// Whether it has exceeded a bound of format 3.
     pub(super) exceeded: Cell<bool>,
     /// The log entry of the request that it continues.
     pub(super) continues: Option<u64>,
-    /// Then: the workflows for which it has emitted an event, so that planners see their new cells.
+    /// If it continues a request: the workflows for which it has emitted an event, so that planners
+    /// see their new cells.
     pub(super) announced: BTreeSet<JobId>,
     /// Runs that it has started.
     pub(super) started: u32,
@@ -221,13 +227,13 @@ pub(super) struct Change<'s> {
     pub(super) filling: Vec<(RunId, u16)>,
     /// Runs that have exceeded a bound, with the reason.
     pub(super) aborts: Vec<(RunId, String)>,
-    /// What it does about its cells, before format 3.
+    /// Counts its work on cells, before format 3.
     pub(super) cells: CellCount,
 }
 
-impl<'s> Change<'s> {
+impl<'s> ApplyContext<'s> {
     pub(super) fn new(state: &'s mut State, stamp: Stamp) -> Self {
-        let work = Meter::new(if state.is_bounded() { REQUEST_WORK_MAX } else { u64::MAX });
+        let work = WorkMeter::new(if state.is_bounded() { REQUEST_WORK_MAX } else { u64::MAX });
         Self {
             state,
             stamp,
@@ -245,9 +251,9 @@ impl<'s> Change<'s> {
     }
 }
 
-impl Change<'_> {
+impl ApplyContext<'_> {
     /// Does work that can't be divided, with a meter of its own.
-    pub(super) fn metered<T>(&self, work: impl FnOnce(&State, &Meter) -> T) -> T {
+    pub(super) fn metered<T>(&self, work: impl FnOnce(&State, &WorkMeter) -> T) -> T {
         let meter = self.state.check_meter();
         let result = work(self.state, &meter);
         // What exceeds the meter is counted, and then not done.
@@ -267,13 +273,13 @@ impl Change<'_> {
         self.events.len()
     }
 
-    /// One of them.
+    /// An event of this command, by position.
     pub(super) fn event_at(&self, place: usize) -> Option<&Event> {
         self.events.get(place).map(|record| &record.event)
     }
 
-    /// Does something in several steps, and undoes all of them if one is refused.
-    pub(super) fn wholly(
+    /// Runs several steps, and undoes all of them if one is refused.
+    pub(super) fn atomically(
         &mut self,
         work: impl FnOnce(&mut Self) -> Result<(), Rejected>,
     ) -> Result<(), Rejected> {
@@ -286,9 +292,9 @@ impl Change<'_> {
         })
     }
 
-    pub(super) fn carry_out(&mut self, command: &Command) -> Result<Reply, Rejected> {
+    pub(super) fn execute(&mut self, command: &Command) -> Result<Reply, Rejected> {
         self.state.check_project_of(command)?;
-        self.work.add(self.state.plain_work(command));
+        self.work.add(self.state.base_work(command));
         match command {
             Command::FoundCluster { cluster_id } => {
                 if self.state.cluster_id == 0 {
@@ -321,7 +327,9 @@ impl Change<'_> {
                 self.change_variable(&VariableChange::plain((project, path), None, *if_index))
             }
             Command::RestoreChunk { offset, bytes } => self.restore_chunk(*offset, bytes),
-            Command::RestoreCommit { length, checksum } => self.restore_commit(*length, *checksum),
+            Command::RestoreCommit { length, checksum, keep_zk } => {
+                self.restore_commit(*length, *checksum, *keep_zk)
+            }
             Command::PromoteDeployment { deployment } => self.promote_deployment(*deployment),
             Command::PauseDeployment { deployment, paused } => {
                 self.pause_deployment(*deployment, *paused)
@@ -352,7 +360,7 @@ impl Change<'_> {
             Command::ChangeCertificates(change) => self.change_certificates(change),
             Command::ChangeRuns(change) => self.change_runs(change),
             Command::ChangeProject { project, change } => self.change_project(project, change),
-            Command::ChangeRules(change) => self.change_rules(change),
+            Command::ChangeRules(change) => self.change_policies(change),
             Command::ChangeVariable(change) => self.change_variable(change),
             Command::ChangeMarathon(change) => self.change_marathon(change),
             Command::ChangeSecrets(change) => self.change_secrets(change),

@@ -1,8 +1,13 @@
 //! Bounds the work of a log entry. From format 3 on, a request that exceeds its share leaves the
 //! rest to the backlog, and the leader proposes [`Command::Continue`] until that is empty.
 //!
-//! A request first makes the change that was asked for, for example that a job is stopped. What is
-//! left only follows from that change, so that it is never refused. Other requests come in between.
+//! A request first makes the requested change, for example stopping a job. The rest only follows
+//! from that change, so that it is never refused. Other requests are applied in between.
+//!
+//! Work is counted (`model/work`, `cost`), not timed, so that all servers end an entry at the same
+//! place. What can't be divided has a meter of its own, and is refused beyond it. A limit applies
+//! to products too. Format 2 has no bounds: the server that receives a request tries it on a copy
+//! of format 3 (`State::check_bounds`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,9 +16,9 @@ use imbl::Vector;
 use serde::{Deserialize, Serialize};
 
 use super::bulk::{AllocAction, JobAction};
-use super::runs::{Parent, RunAction, Source};
-use super::variables::Previous;
-use super::{Change, Command, Event, Rejected, Reply, State, cost};
+use super::runs::{ParentStep, RunAction, TriggerKey};
+use super::variables::PreviousVariable;
+use super::{ApplyContext, Command, Event, Rejected, Reply, State, cost};
 use crate::limits::FOLLOW_UPS_MAX;
 use crate::model::allocation::Allocation;
 use crate::model::expression::Value;
@@ -21,16 +26,16 @@ use crate::model::name::{AllocId, JobId, ProjectName};
 use crate::model::run::RunId;
 use crate::model::time::Timestamp;
 
-/// Something that follows from a request, and is done after it.
+/// Work that follows from a request, and is done after it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum FollowUp {
-    /// A place in a concurrency group is free.
+    /// A slot in a concurrency group is free.
     FillGroup(ProjectName, String),
     /// The next run of a job may start.
     NextRun(JobId),
     /// Something happened that may start runs.
     Happened {
-        source: Source,
+        source: TriggerKey,
         details: BTreeMap<String, Value>,
         depth: u8,
         /// The triggers that are left; none: all that wait for it.
@@ -41,21 +46,21 @@ pub(crate) enum FollowUp {
     /// A job, or one of its runs, has ended, and steps may wait for that.
     Ended(JobId, Option<u32>),
     /// These steps may wait for a job that has ended.
-    Parents(JobId, Vec<Parent>),
+    Parents(JobId, Vec<ParentStep>),
     /// A run has steps or cells that can start.
     Advance(RunId),
     /// A cancelled run has cells that have not ended, from this step and cell on.
     CancelCells { run: RunId, by: String, from: (u16, u32) },
     /// An attempt at a step has changed.
     Attempt(Arc<Allocation>),
-    /// The same is done to these runs of a job.
+    /// An action on these runs of a job.
     Runs(JobId, Vec<u32>, RunAction),
-    /// The same is done to these jobs.
+    /// An action on these jobs.
     Jobs(Vec<JobId>, JobAction),
-    /// The same is done to these allocations.
+    /// An action on these allocations.
     Allocs(Vec<AllocId>, AllocAction),
     /// A variable has changed that jobs may read, from this one on.
-    Reconfigure(Previous, JobId),
+    Reconfigure(PreviousVariable, JobId),
     /// A project that is being deleted still has variables.
     RemoveVariables(ProjectName),
     /// The remaining rows of a command whose rows are independent.
@@ -85,14 +90,14 @@ impl State {
     }
 }
 
-impl Change<'_> {
-    /// Whether further work has to wait for [`Change::follow_up`].
+impl ApplyContext<'_> {
+    /// Whether further work has to wait for [`ApplyContext::follow_up`].
     pub(crate) fn must_pause(&self) -> bool {
         self.work.is_exceeded() || !self.aborts.is_empty()
     }
 
-    /// Has something done after the current step.
-    pub(crate) fn later(&mut self, follow_up: FollowUp) {
+    /// Queues a follow-up for after the current step.
+    pub(crate) fn defer(&mut self, follow_up: FollowUp) {
         let may_merge = matches!(
             follow_up,
             FollowUp::FillGroup(..) | FollowUp::Ended(..) | FollowUp::Advance(_)
@@ -104,8 +109,8 @@ impl Change<'_> {
         }
     }
 
-    /// Does the same to all items, or to the first ones; `rest` names the others.
-    pub(crate) fn each<T: Clone>(
+    /// Runs `work` on all items, or on the first ones; `rest` makes the follow-up for the others.
+    pub(crate) fn for_each_bounded<T: Clone>(
         &mut self,
         items: &[T],
         rest: impl FnOnce(Vec<T>) -> FollowUp,
@@ -114,7 +119,7 @@ impl Change<'_> {
         for (done, item) in items.iter().enumerate() {
             if self.must_pause() {
                 self.work.add_each(items.len() - done, cost::SCAN);
-                return self.later(rest(items[done..].to_vec()));
+                return self.defer(rest(items[done..].to_vec()));
             }
             self.work.add(cost::LOOKUP);
             work(self, item);
@@ -127,7 +132,7 @@ impl Change<'_> {
         all.inspect(|_| self.work.add(cost::SCAN)).any(|follow_up| wanted(follow_up))
     }
 
-    /// Takes up the request that has waited longest.
+    /// Continues the request that has waited longest.
     pub(super) fn continue_backlog(&mut self) -> Result<Reply, Rejected> {
         if let Some(Remainder { index, started, follow_ups }) = self.state.backlog.pop_front() {
             (self.continues, self.started, self.follow_ups) = (Some(index), started, follow_ups);
@@ -135,7 +140,7 @@ impl Change<'_> {
         Ok(Reply::Done)
     }
 
-    /// Does what follows from a command, or moves it to the backlog.
+    /// Executes the follow-ups of a command, or moves them to the backlog.
     pub(super) fn follow_up(&mut self) {
         let rounds = if self.state.is_bounded() { usize::MAX } else { FOLLOW_UPS_MAX };
         let mut seen = 0;
@@ -143,7 +148,7 @@ impl Change<'_> {
             if seen < self.events_so_far() {
                 let concerns_runs = |event: &&Event| !matches!(event, Event::AllocChanged { .. });
                 if let Some(event) = self.event_at(seen).filter(concerns_runs).cloned() {
-                    self.follow_event(&event);
+                    self.handle_event(&event);
                 }
                 seen += 1;
             } else if let Some((run, why)) = self.aborts.pop() {
@@ -154,7 +159,7 @@ impl Change<'_> {
                 return self.state.backlog.push_back(Remainder { index, started, follow_ups });
             } else if let Some(next) = self.follow_ups.pop_back() {
                 self.work.add(cost::LOOKUP);
-                self.carry_out_follow_up(&next);
+                self.execute_follow_up(&next);
             } else {
                 break;
             }
@@ -162,7 +167,7 @@ impl Change<'_> {
         self.follow_ups.clear();
     }
 
-    fn carry_out_follow_up(&mut self, follow_up: &FollowUp) {
+    fn execute_follow_up(&mut self, follow_up: &FollowUp) {
         match follow_up {
             FollowUp::FillGroup(project, group) => self.fill_group(project, group),
             FollowUp::NextRun(job) => self.next_run(job),
@@ -179,14 +184,14 @@ impl Change<'_> {
             FollowUp::Parents(job, parents) => self.notify_parents(job, parents),
             FollowUp::Advance(run) => self.resume(run),
             FollowUp::CancelCells { run, by, from } => self.resume_cancel(run, by, *from),
-            FollowUp::Attempt(alloc) => self.follow_step(alloc),
+            FollowUp::Attempt(alloc) => self.handle_attempt_report(alloc),
             FollowUp::Runs(job, numbers, action) => drop(self.each_run(job, numbers, action)),
             FollowUp::Jobs(jobs, action) => drop(self.each_job(jobs, action)),
             FollowUp::Allocs(allocs, action) => self.each_alloc(allocs, action),
             FollowUp::Reconfigure(previous, from) => self.reconfigure(previous, from),
             FollowUp::RemoveVariables(project) => self.remove_variables(project),
             // Each row is checked again, and skipped if it is outdated.
-            FollowUp::Rows(command) => drop(self.carry_out(command)),
+            FollowUp::Rows(command) => drop(self.execute(command)),
         }
     }
 }

@@ -3,37 +3,37 @@
 use serde::{Deserialize, Serialize};
 
 use super::backlog::FollowUp;
-use super::runs::Verb;
-use super::{AllocChange, Change, cost};
+use super::runs::RunVerb;
+use super::{AllocChange, ApplyContext, cost};
 use crate::model::allocation::{AllocStatus, StopReason};
 use crate::model::name::{AllocId, JobId, NodeName, ProjectName};
 use crate::model::project::ProjectState;
 use crate::model::secret::SecretId;
 
-/// What is done to a job.
+/// An action on a job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum JobAction {
     /// Stops it, if it is active.
     Stop,
-    /// Stops it, and has it removed.
+    /// Stops it, and marks it for removal.
     Purge,
     /// Stops its allocations, while its project is paused.
     StopAllocs,
     /// Replaces its processes.
     RestartProcesses,
-    /// Does what it says for a change of this secret.
+    /// Applies its policy for a change of this secret.
     SecretChanged(SecretId),
     /// Restarts it after a job that it depends on.
     DependencyChanged,
     /// Pauses, resumes or cancels its runs.
-    Control { verb: Verb, by: String },
+    Control { verb: RunVerb, by: String },
     /// Completes it, if enough runs have succeeded.
     EndIfComplete,
     /// Removes it, if it has ended.
     Forget,
 }
 
-/// What is done to an allocation.
+/// An action on an allocation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum AllocAction {
     /// Stops it.
@@ -52,7 +52,7 @@ pub(crate) enum AllocAction {
     Forget,
 }
 
-impl Change<'_> {
+impl ApplyContext<'_> {
     /// The jobs of a project.
     pub(crate) fn job_ids(&self, project: &ProjectName) -> Vec<JobId> {
         let ids = self.state.jobs_of(project).map(|(id, _)| id.clone());
@@ -75,7 +75,7 @@ impl Change<'_> {
     pub(crate) fn each_job(&mut self, jobs: &[JobId], action: &JobAction) -> u32 {
         let mut runs = 0;
         let rest = |jobs| FollowUp::Jobs(jobs, action.clone());
-        self.each(jobs, rest, |change, id| runs += change.change_job(id, action));
+        self.for_each_bounded(jobs, rest, |change, id| runs += change.change_job(id, action));
         runs
     }
 
@@ -91,11 +91,11 @@ impl Change<'_> {
             }
             JobAction::Stop | JobAction::StopAllocs => {}
             JobAction::RestartProcesses => self.restart_processes_of(id),
-            JobAction::SecretChanged(secret) => self.follow_secret(id, secret),
-            JobAction::DependencyChanged => self.follow_dependency(id),
+            JobAction::SecretChanged(secret) => self.handle_secret_change(id, secret),
+            JobAction::DependencyChanged => self.restart_after_dependency(id),
             JobAction::Control { verb, by } => return self.control_job(id, *verb, by),
             JobAction::EndIfComplete => self.end_if_complete(id),
-            JobAction::Forget => self.forget_job(id),
+            JobAction::Forget => self.expire_job(id),
         }
         0
     }
@@ -103,16 +103,17 @@ impl Change<'_> {
     /// Changes allocations.
     pub(crate) fn each_alloc(&mut self, allocs: &[AllocId], action: &AllocAction) {
         let rest = |allocs| FollowUp::Allocs(allocs, action.clone());
-        self.each(allocs, rest, |change, id| change.change_alloc(*id, action));
+        self.for_each_bounded(allocs, rest, |change, id| change.change_alloc(*id, action));
     }
 
     fn change_alloc(&mut self, id: AllocId, action: &AllocAction) {
         let Some(known) = self.state.allocs.get(&id).cloned() else { return };
         let job = self.state.jobs.get(&known.job);
         match action {
-            AllocAction::Stop(reason) => self.ask_to_stop(id, *reason),
+            AllocAction::Stop(reason) => self.request_stop(id, *reason),
             AllocAction::Renew { why, all } => {
-                if known.wanted() && job.is_some_and(|job| *all || job.runs_current(known.version))
+                if known.is_active()
+                    && job.is_some_and(|job| *all || job.runs_current(known.version))
                 {
                     let mut alloc = (*known).clone();
                     alloc.grant.generation = self.stamp.index;
@@ -124,12 +125,12 @@ impl Change<'_> {
             AllocAction::Lose(reason) => self.set_alloc_status(id, AllocStatus::Lost, reason),
             AllocAction::Disconnect(reason) => self.disconnect_alloc(&known, reason),
             AllocAction::Reconnect => self.reconnect_alloc(&known),
-            AllocAction::Forget if known.ended() => self.forget_alloc(id),
+            AllocAction::Forget if known.ended() => self.expire_alloc(id),
             AllocAction::Forget => {}
             // Successful runs still count, so that they are not repeated.
             AllocAction::Abandon => {
                 if known.status != AllocStatus::Complete || !job.is_some_and(|job| job.active()) {
-                    self.forget_alloc(id);
+                    self.expire_alloc(id);
                 }
             }
         }

@@ -1,4 +1,4 @@
-//! Certificates of services, which all proxies share, and what the leader needs to get them.
+//! Certificates of services, which all proxies share, and the leader's ACME account and challenges.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -6,10 +6,10 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-use super::{AccessEvent, Change, Event, Rejected, RejectedCode, Reply};
+use super::{AccessEvent, ApplyContext, Event, Rejected, RejectedCode, Reply};
 use crate::limits::{ACME_ANSWERS_MAX, CERTIFICATE_BYTES_MAX, CERTIFICATES_MAX};
 use crate::model::access::KeyId;
-use crate::model::certificate::{Account, Certificate, Failure};
+use crate::model::certificate::{AcmeAccount, Certificate, IssuanceFailure};
 use crate::model::expose::HostPattern;
 
 /// A change of the certificates of services.
@@ -19,32 +19,32 @@ pub enum CertificateChange {
     Put(Certificate),
     /// Removes the one whose first host name this is.
     Remove(HostPattern),
-    /// Notes the account at an authority.
-    SetAccount(Account),
-    /// What proxies answer an authority, by the token of its question; replaces all others.
+    /// Records the ACME account.
+    SetAccount(AcmeAccount),
+    /// The responses of proxies to ACME challenges, by token; replaces all others.
     SetAnswers(Vec<(String, String)>),
-    /// An authority has not signed.
-    Failed(Failure),
+    /// An authority has not issued a certificate.
+    Failed(IssuanceFailure),
 }
 
 /// The table of all certificates of services.
 #[derive(Debug, Clone, Default)]
-pub struct Certificates {
+pub struct CertificateTable {
     by_host: OrdMap<HostPattern, Arc<Certificate>>,
-    account: Option<Arc<Account>>,
+    account: Option<Arc<AcmeAccount>>,
     answers: OrdMap<String, String>,
-    failures: OrdMap<HostPattern, Failure>,
+    failures: OrdMap<HostPattern, IssuanceFailure>,
 }
 
 /// The host names of some certificates.
 #[derive(Debug, Default)]
-pub struct Covered<'a> {
+pub struct CoveredHosts<'a> {
     hosts: BTreeSet<&'a HostPattern>,
-    /// In which all names are meant.
+    /// Domains with a wildcard certificate.
     domains: BTreeSet<&'a str>,
 }
 
-impl Covered<'_> {
+impl CoveredHosts<'_> {
     /// Whether one of them is for this host.
     pub fn has(&self, host: &HostPattern) -> bool {
         let domain = host.as_str().split_once('.').map(|(_, domain)| domain);
@@ -52,7 +52,7 @@ impl Covered<'_> {
     }
 }
 
-impl<'a> FromIterator<&'a Arc<Certificate>> for Covered<'a> {
+impl<'a> FromIterator<&'a Arc<Certificate>> for CoveredHosts<'a> {
     fn from_iter<T: IntoIterator<Item = &'a Arc<Certificate>>>(certificates: T) -> Self {
         let hosts: BTreeSet<_> = certificates.into_iter().flat_map(|one| &one.hosts).collect();
         let domains = hosts.iter().filter_map(|host| host.domain()).collect();
@@ -60,7 +60,7 @@ impl<'a> FromIterator<&'a Arc<Certificate>> for Covered<'a> {
     }
 }
 
-impl FromIterator<Certificate> for Certificates {
+impl FromIterator<Certificate> for CertificateTable {
     fn from_iter<T: IntoIterator<Item = Certificate>>(certificates: T) -> Self {
         let mut table = Self::default();
         certificates.into_iter().for_each(|one| table.put(Arc::new(one)));
@@ -72,44 +72,44 @@ impl FromIterator<Certificate> for Certificates {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) enum CertificateRow {
     Certificate(Arc<Certificate>),
-    Account(Arc<Account>),
+    Account(Arc<AcmeAccount>),
     Answer(String, String),
-    Failure(Failure),
+    Failure(IssuanceFailure),
 }
 
-impl Certificates {
+impl CertificateTable {
     /// All, by their first host name.
     pub fn all(&self) -> impl Iterator<Item = &Arc<Certificate>> {
         self.by_host.values()
     }
 
     /// The account at an authority with this directory.
-    pub fn account(&self, directory: &str) -> Option<&Arc<Account>> {
+    pub fn account(&self, directory: &str) -> Option<&Arc<AcmeAccount>> {
         self.account.as_ref().filter(|account| account.directory == directory)
     }
 
-    /// What proxies answer authorities, by token.
+    /// The responses of proxies to ACME challenges, by token.
     pub fn answers(&self) -> impl Iterator<Item = (&String, &String)> {
         self.answers.iter()
     }
 
-    /// Hosts for which no authority has signed lately.
-    pub fn failures(&self) -> impl Iterator<Item = &Failure> {
+    /// Hosts for which issuance has failed recently.
+    pub fn failures(&self) -> impl Iterator<Item = &IssuanceFailure> {
         self.failures.values()
     }
 
-    /// Why there is none for a host.
-    pub fn failure(&self, host: &HostPattern) -> Option<&Failure> {
+    /// Why a host has no certificate.
+    pub fn failure(&self, host: &HostPattern) -> Option<&IssuanceFailure> {
         self.failures.get(host)
     }
 
-    /// Moves the pauses after failures. Certificates are dated by their authorities.
-    pub(super) fn move_times(&mut self, by: i64) {
-        super::time::change_each(&mut self.failures, |one| one.again_at = one.again_at.moved(by));
+    /// Shifts the retry times after failures. Certificates are dated by their authorities.
+    pub(super) fn shift_times(&mut self, by: i64) {
+        super::time::change_each(&mut self.failures, |one| one.again_at = one.again_at.shifted(by));
     }
 
-    /// After a snapshot was restored: what the cluster has now is newer; what it lacks comes back,
-    /// if a key that it has `opens` it.
+    /// Merges a restored snapshot: current entries are newer and stay; missing ones are added if
+    /// `opens` accepts their key.
     pub(super) fn after_restore(&self, restored: &Self, opens: impl Fn(&KeyId) -> bool) -> Self {
         let mut now = self.clone();
         for (host, one) in &restored.by_host {
@@ -161,7 +161,7 @@ fn refused(code: RejectedCode, message: impl Into<String>) -> Result<Reply, Reje
     Err(Rejected::new(code, message))
 }
 
-impl Change<'_> {
+impl ApplyContext<'_> {
     pub(super) fn change_certificates(
         &mut self,
         change: &CertificateChange,

@@ -1,5 +1,12 @@
 //! Encoding of log entries: a version byte, the proposer's time, and a batch of requests, each as
 //! MessagePack with field names after its length. Readers of released versions are never removed.
+//!
+//! With field names, `#[serde(default)]` lets a type evolve, one derive is enough, and the bytes
+//! describe themselves. Snapshots, and model types inside gRPC's Protocol Buffers, are encoded the
+//! same way.
+//!
+//! Entries are opaque to Raft. A request is encoded once, by the server that receives it, and
+//! decoded only in apply; followers forward the same bytes.
 
 use std::ops::Range;
 
@@ -13,8 +20,7 @@ const VERSION: u8 = 1;
 const HEAD_BYTES: usize = 1 + 8 + 4;
 /// The offset of the first request in an entry.
 pub const FIRST_REQUEST_AT: usize = HEAD_BYTES + 4;
-/// The position of the time.
-const AT: Range<usize> = 1..9;
+const TIME_RANGE: Range<usize> = 1..9;
 /// An entry that is older than this when it is written gets the current time. Internal.
 const ENTRY_AGE_MAX: Millis = Millis::from_secs(1);
 /// An empty byte string in MessagePack.
@@ -50,7 +56,7 @@ pub enum CodecError {
 /// # Errors
 /// [`CodecError::TooLarge`] over [`REQUEST_BYTES_MAX`].
 pub fn encode_request(request: &Request) -> Result<Vec<u8>, CodecError> {
-    within(REQUEST_BYTES_MAX, to_bytes(request)?)
+    check_size(REQUEST_BYTES_MAX, to_bytes(request)?)
 }
 
 /// Encodes a request that can be sent in parts if it does not fit into one entry.
@@ -58,10 +64,10 @@ pub fn encode_request(request: &Request) -> Result<Vec<u8>, CodecError> {
 /// # Errors
 /// [`CodecError::TooLarge`] over [`Command::bytes_max`](super::Command::bytes_max).
 pub fn encode_any_request(request: &Request) -> Result<Vec<u8>, CodecError> {
-    within(request.command.bytes_max(), to_bytes(request)?)
+    check_size(request.command.bytes_max(), to_bytes(request)?)
 }
 
-fn within(max: usize, bytes: Vec<u8>) -> Result<Vec<u8>, CodecError> {
+fn check_size(max: usize, bytes: Vec<u8>) -> Result<Vec<u8>, CodecError> {
     match bytes.len() {
         got if got > max => Err(CodecError::TooLarge { what: "request", got, max }),
         _ => Ok(bytes),
@@ -107,7 +113,7 @@ pub fn encode_around(
     let mut before = BatchWriter::new(at);
     before.begin_request(whole);
     before.bytes.extend_from_slice(&head);
-    let before = before.sealed();
+    let before = before.finalize();
     match begin.checked_sub(before.len()) {
         Some(start) => {
             bytes[start..begin].copy_from_slice(&before);
@@ -146,7 +152,7 @@ impl BatchWriter {
     }
 
     /// Whether a request of this size still fits.
-    pub fn has_room(&self, request_bytes: usize) -> bool {
+    pub fn has_capacity(&self, request_bytes: usize) -> bool {
         self.fits(request_bytes, BATCH_BYTES_MAX)
     }
 
@@ -188,13 +194,13 @@ impl BatchWriter {
 
     /// The encoded entry.
     pub fn finish(self) -> Vec<u8> {
-        let mut bytes = self.sealed();
+        let mut bytes = self.finalize();
         // The log keeps the entry in memory until it is purged.
         bytes.shrink_to_fit();
         bytes
     }
 
-    fn sealed(mut self) -> Vec<u8> {
+    fn finalize(mut self) -> Vec<u8> {
         self.bytes[9..HEAD_BYTES].copy_from_slice(&self.count.to_be_bytes());
         self.bytes
     }
@@ -203,8 +209,8 @@ impl BatchWriter {
 /// Updates the time of an entry when it is written at `now`. It may have been created long before,
 /// while there was no leader, or by a clock that was set since. A time in the future would stop
 /// cluster time until then.
-pub fn stamped(entry: Bytes, now: Timestamp) -> Bytes {
-    let Some(made) = entry.get(AT).and_then(|at| <[u8; 8]>::try_from(at).ok()) else {
+pub fn restamp(entry: Bytes, now: Timestamp) -> Bytes {
+    let Some(made) = entry.get(TIME_RANGE).and_then(|at| <[u8; 8]>::try_from(at).ok()) else {
         return entry;
     };
     let made = Timestamp(u64::from_be_bytes(made));
@@ -212,7 +218,7 @@ pub fn stamped(entry: Bytes, now: Timestamp) -> Bytes {
         return entry;
     }
     let mut bytes = entry.to_vec();
-    bytes[AT].copy_from_slice(&now.0.to_be_bytes());
+    bytes[TIME_RANGE].copy_from_slice(&now.0.to_be_bytes());
     bytes.into()
 }
 
@@ -230,7 +236,7 @@ pub fn decode_batch(bytes: &[u8]) -> Result<(Timestamp, Vec<Request>), CodecErro
     }
     let head: &[u8; HEAD_BYTES] = bytes.first_chunk().ok_or_else(|| malformed("short head"))?;
     let mut at = [0; 8];
-    at.copy_from_slice(&head[AT]);
+    at.copy_from_slice(&head[TIME_RANGE]);
     let mut count = [0; 4];
     count.copy_from_slice(&head[9..HEAD_BYTES]);
     let count = u32::from_be_bytes(count) as usize;
@@ -297,12 +303,12 @@ mod tests {
         };
         // What was made just now is not made anew.
         for at in [now, Timestamp(now.0 - 1000)] {
-            assert_eq!(stamped(entry(at), now), entry(at));
+            assert_eq!(restamp(entry(at), now), entry(at));
         }
         for at in [now + second, Timestamp(now.0 - 1001), Timestamp(0), Timestamp(u64::MAX)] {
-            assert_eq!(stamped(entry(at), now), entry(now));
+            assert_eq!(restamp(entry(at), now), entry(now));
         }
-        assert_eq!(stamped(Bytes::from_static(b"short"), now), b"short"[..]);
+        assert_eq!(restamp(Bytes::from_static(b"short"), now), b"short"[..]);
     }
 
     /// An entry that is made around bytes is the one that a batch with the whole request would be.
@@ -318,11 +324,12 @@ mod tests {
             let mut expected = BatchWriter::new(at);
             expected.push(&encode_request(&request(bytes.clone())).unwrap());
             let expected = expected.finish();
-            for room in [0, 3, 200] {
-                let behind = [vec![0xee; room], bytes.clone()].concat();
-                let (entry, begin) = encode_around(at, &request(Vec::new()), behind, room).unwrap();
-                assert!(entry[begin..] == expected, "{length} bytes behind {room}");
-                assert_eq!(begin > 0, room == 200, "room that is there is taken");
+            for headroom in [0, 3, 200] {
+                let behind = [vec![0xee; headroom], bytes.clone()].concat();
+                let (entry, begin) =
+                    encode_around(at, &request(Vec::new()), behind, headroom).unwrap();
+                assert!(entry[begin..] == expected, "{length} bytes behind {headroom}");
+                assert_eq!(begin > 0, headroom == 200, "room that is there is taken");
             }
         }
         let bytes = vec![0; LARGE_REQUEST_BYTES_MAX];

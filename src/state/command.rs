@@ -11,9 +11,9 @@ use super::access::AccessChange;
 use super::certificates::CertificateChange;
 use super::codec::{self, CodecError};
 use super::marathon::MarathonChange;
+use super::policies::PolicyChange;
 use super::projects::ProjectChange;
 use super::roles::RoleChange;
-use super::rules::RuleChange;
 use super::runs::RunChange;
 use super::secrets::SecretChange;
 use super::variables::VariableChange;
@@ -37,7 +37,6 @@ pub struct Request {
     /// receives the request, since other releases may encode the same command differently.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub fingerprint: u64,
-    /// The command.
     pub command: Command,
 }
 
@@ -56,7 +55,7 @@ impl Request {
     ///
     /// # Errors
     /// If the command can't be encoded.
-    pub fn once(key: String, command: Command) -> Result<Self, CodecError> {
+    pub fn idempotent(key: String, command: Command) -> Result<Self, CodecError> {
         let bytes = match &command {
             // A retry is checked against the variables of its own time.
             Command::ChangeVariable(change) => codec::to_bytes(&Command::from(VariableChange {
@@ -93,14 +92,12 @@ pub enum Command {
     },
     /// Stops a job.
     StopJob {
-        /// The job.
         job: JobId,
         /// Also delete it when its allocations have ended.
         purge: bool,
     },
     /// Changes the number of replicas of a service.
     ScaleJob {
-        /// The job.
         job: JobId,
         /// The new number.
         replicas: u32,
@@ -110,9 +107,8 @@ pub enum Command {
         /// The agent's description of its host.
         spec: NodeSpec,
     },
-    /// Sets the state of a node whose agent is unreachable or has said goodbye.
+    /// Sets the state of a node whose agent is unreachable or has shut down.
     SetNodeState {
-        /// The node.
         node: NodeName,
         /// Only if this agent is still registered for the node.
         agent_id: u64,
@@ -123,23 +119,18 @@ pub enum Command {
     },
     /// Sets whether a node is eligible for new work.
     SetEligibility {
-        /// The node.
         node: NodeName,
         /// Whether it is.
         eligible: bool,
     },
     /// Drains a node.
     DrainNode {
-        /// The node.
         node: NodeName,
         /// After this time, everything left is stopped.
         deadline: Option<Millis>,
     },
     /// Removes a node that is not connected.
-    RemoveNode {
-        /// The node.
-        node: NodeName,
-    },
+    RemoveNode { node: NodeName },
     /// Places allocations.
     Place(Box<Placements>),
     /// Stops allocations.
@@ -153,7 +144,6 @@ pub enum Command {
         node: NodeName,
         /// The ID of the agent.
         agent_id: u64,
-        /// The reports.
         reports: Vec<AllocReport>,
     },
     /// Deletes expired objects.
@@ -167,11 +157,8 @@ pub enum Command {
     },
     /// Writes a variable.
     PutVariable {
-        /// The project.
         project: ProjectName,
-        /// The path.
         path: VariablePath,
-        /// The value.
         #[serde(with = "serde_bytes")]
         value: Vec<u8>,
         /// Only if the last write had this index; 0: only if the variable does not exist.
@@ -179,9 +166,7 @@ pub enum Command {
     },
     /// Deletes a variable.
     DeleteVariable {
-        /// The project.
         project: ProjectName,
-        /// The path.
         path: VariablePath,
         /// Only if the last write had this index.
         if_index: Option<u64>,
@@ -191,7 +176,6 @@ pub enum Command {
     RestoreChunk {
         /// The offset of its first byte.
         offset: u64,
-        /// The bytes.
         #[serde(with = "serde_bytes")]
         bytes: Vec<u8>,
     },
@@ -201,6 +185,9 @@ pub enum Command {
         length: u64,
         /// The `xxh3` checksum.
         checksum: u64,
+        /// Leave ZooKeeper's tree, sessions and imports as they are.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        keep_zk: bool,
     },
     /// Retires a server that is being removed: its ID can't rejoin.
     RetireServer {
@@ -210,25 +197,17 @@ pub enum Command {
         name: ServerName,
     },
     /// Promotes a canary or blue-green deployment.
-    PromoteDeployment {
-        /// The deployment.
-        deployment: DeploymentId,
-    },
+    PromoteDeployment { deployment: DeploymentId },
     /// Pauses or resumes a deployment.
     PauseDeployment {
-        /// The deployment.
         deployment: DeploymentId,
         /// Whether to pause it.
         paused: bool,
     },
     /// Completes a deployment: all replicas run the version and are ready.
-    CompleteDeployment {
-        /// The deployment.
-        deployment: DeploymentId,
-    },
+    CompleteDeployment { deployment: DeploymentId },
     /// Fails or aborts a deployment.
     FailDeployment {
-        /// The deployment.
         deployment: DeploymentId,
         /// The reason.
         reason: String,
@@ -237,43 +216,29 @@ pub enum Command {
     },
     /// Submits an earlier version again.
     RollbackJob {
-        /// The job.
         job: JobId,
         /// The version; none: the last healthy one that differs from the current one.
         to: Option<u64>,
     },
     /// Restarts a job: a deployment replaces all replicas with new ones of the same version.
-    RestartJob {
-        /// The job.
-        job: JobId,
-    },
+    RestartJob { job: JobId },
     /// Moves allocations to other nodes; each stops when its replacement is ready.
-    MoveAllocs {
-        /// The moves.
-        moves: Vec<AllocMove>,
-    },
+    MoveAllocs { moves: Vec<AllocMove> },
     /// Preempts allocations of lower priority, or borrowed ones for a guarantee.
     PreemptAllocs {
-        /// The allocations.
         victims: Vec<AllocId>,
         /// The job that needs their capacity.
         by: JobId,
     },
     /// Marks disconnected allocations as lost, when `disconnect.replace_after` has passed.
-    LoseAllocs {
-        /// The allocations.
-        allocs: Vec<AllocId>,
-    },
+    LoseAllocs { allocs: Vec<AllocId> },
     /// Gives up rescheduling failed allocations.
     GiveUpAllocs {
         /// The allocations with the reason.
         allocs: Vec<(AllocId, String)>,
     },
     /// Ends the probation of a node.
-    EndProbation {
-        /// The node.
-        node: NodeName,
-    },
+    EndProbation { node: NodeName },
     /// Requests of ZooKeeper clients.
     Zk(Box<ZkBatch>),
     /// Expires sessions of ZooKeeper clients.
@@ -285,7 +250,6 @@ pub enum Command {
     ImportZk {
         /// The name of the import.
         name: String,
-        /// The step.
         step: Box<ZkImportStep>,
     },
     /// Creates a job and adopts containers of another scheduler as its first replicas.
@@ -322,21 +286,16 @@ pub enum Command {
         /// The IDs of the requests.
         ids: Vec<u64>,
     },
-    /// Changes who may do what.
+    /// Changes authorities, members or tokens.
     ChangeAccess(Box<AccessChange>),
     /// Changes the certificates of services.
     ChangeCertificates(Box<CertificateChange>),
     /// Starts and changes runs of workflows.
     ChangeRuns(Box<RunChange>),
     /// Creates, changes or deletes a project.
-    ChangeProject {
-        /// The project.
-        project: ProjectName,
-        /// The change.
-        change: ProjectChange,
-    },
-    /// Changes policies, or asks their scanners.
-    ChangeRules(Box<RuleChange>),
+    ChangeProject { project: ProjectName, change: ProjectChange },
+    /// Changes policies, or requests scans.
+    ChangeRules(Box<PolicyChange>),
     /// Changes a variable of any layer.
     ChangeVariable(Box<VariableChange>),
     /// A change through Marathon's API.
@@ -351,7 +310,6 @@ pub enum Command {
     ReserveLayer {
         /// A random ID of the reservation.
         id: u64,
-        /// The layer.
         layer: Layer,
     },
     /// Ends the reservation of a write that was not made.
@@ -363,7 +321,7 @@ pub enum Command {
     SetTime {
         /// The cluster time at which the clocks were read.
         from: Timestamp,
-        /// What they showed.
+        /// The time that the clocks showed.
         to: Timestamp,
     },
 }
@@ -376,7 +334,7 @@ impl From<MarathonChange> for Command {
 
 impl Command {
     /// The name of the command, for logs and metrics.
-    pub fn word(&self) -> &'static str {
+    pub fn as_str(&self) -> &'static str {
         match self {
             Self::FoundCluster { .. } => "found_cluster",
             Self::SubmitJob { .. } => "submit_job",
@@ -459,14 +417,13 @@ pub struct Adoption {
 }
 
 impl Adoption {
-    /// What `origin` has before the ID of a Mesos task.
-    pub const MESOS: &str = "MESOS_TASK_ID ";
+    /// The prefix of `origin` before the ID of a Mesos task.
+    pub const MESOS_ORIGIN_PREFIX: &str = "MESOS_TASK_ID ";
 }
 
 /// A move of an allocation to another node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AllocMove {
-    /// The allocation.
     pub alloc: AllocId,
     /// The reason.
     pub reason: StopReason,
@@ -501,13 +458,11 @@ pub struct Placements {
 /// One row of [`Placements`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Placement {
-    /// The job.
     pub job: JobId,
     /// The version that was planned.
     pub version: u64,
     /// The replica number.
     pub index: u32,
-    /// The node.
     pub node: NodeName,
     /// Host ports, in the order of the job's ports.
     pub ports: Vec<u16>,

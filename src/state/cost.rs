@@ -17,13 +17,13 @@ pub(crate) const JOB: u64 = 8000;
 pub(crate) const ROW: u64 = 1500;
 /// Finding a row by its key.
 pub(crate) const LOOKUP: u64 = 200;
-/// Going on to the next row of a table.
+/// Advancing to the next row of a table.
 pub(crate) const SCAN: u64 = 40;
 
 impl State {
     /// The work of a command that only depends on its own size, or on that of a table with a limit.
     /// All other work is counted where it is done.
-    pub(super) fn plain_work(&self, command: &Command) -> u64 {
+    pub(super) fn base_work(&self, command: &Command) -> u64 {
         let rows = |count: usize, each: u64| count as u64 * each;
         match command {
             Command::PutVariable { value, .. } => value.len() as u64,

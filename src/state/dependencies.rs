@@ -1,4 +1,4 @@
-//! Which jobs need which, and that they do so in no circle.
+//! Dependencies between jobs, and the check for cycles.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,13 +7,13 @@ use imbl::OrdSet;
 
 use super::backlog::FollowUp;
 use super::bulk::JobAction;
-use super::{Change, Job, JobChange, Rejected, RejectedCode, State, cost};
+use super::{ApplyContext, Job, JobChange, Rejected, RejectedCode, State, cost};
 use crate::limits::CHECK_WORK_MS;
-use crate::model::configuration::Paths;
-use crate::model::dependency::{as_arrows, circle, has_circle};
+use crate::model::configuration::PathSet;
+use crate::model::dependency::{find_cycle, format_cycle, has_cycle};
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::JobId;
-use crate::model::work::Meter;
+use crate::model::work::WorkMeter;
 
 impl State {
     /// The jobs that need this one: they depend on it, or run with it.
@@ -43,18 +43,18 @@ impl State {
         let may_hold = |other: &&JobId| other.project == id.project || !self.ownership.is_active();
         self.needed_by(id).filter(may_hold).find(|other| {
             let job = self.jobs.get(*other).filter(|job| job.stopped && depends(job));
-            // Nobody knows when a lost node comes back.
+            // A lost node may never reconnect.
             job.is_some() && self.live_of(other).any(|alloc| alloc.disconnected_at.is_none())
         })
     }
 
-    /// The circle that jobs would make with each other, if `specs` were submitted.
-    pub fn circle_with(&self, specs: &[&JobSpec]) -> Option<String> {
-        self.circle_within(specs, &Meter::unlimited())
+    /// The dependency cycle that would arise if `specs` were submitted.
+    pub fn find_cycle(&self, specs: &[&JobSpec]) -> Option<String> {
+        self.find_cycle_metered(specs, &WorkMeter::unlimited())
     }
 
     /// The same; the search ends when the meter is exceeded.
-    fn circle_within(&self, specs: &[&JobSpec], meter: &Meter) -> Option<String> {
+    fn find_cycle_metered(&self, specs: &[&JobSpec], meter: &WorkMeter) -> Option<String> {
         let new: BTreeMap<JobId, &JobSpec> =
             specs.iter().rev().map(|spec| (spec.id(), *spec)).collect();
         let named: BTreeSet<&JobId> = specs.iter().flat_map(|spec| spec.needs()).collect();
@@ -67,14 +67,14 @@ impl State {
             meter.add(2 * cost::LOOKUP);
             needs.cloned().inspect(|_| meter.add(cost::LOOKUP)).collect()
         };
-        if needed.is_empty() || (needed.len() > 1 && !has_circle(&needed, needs)) {
+        if needed.is_empty() || (needed.len() > 1 && !has_cycle(&needed, needs)) {
             return None;
         }
-        let found = specs.iter().find_map(|spec| circle(&spec.id(), needs));
-        found.map(|circle| as_arrows(&circle))
+        let found = specs.iter().find_map(|spec| find_cycle(&spec.id(), needs));
+        found.map(|circle| format_cycle(&circle))
     }
 
-    /// Adds or changes a job, and what others need of it.
+    /// Adds or changes a job, and updates the index of dependencies.
     pub(super) fn put_job(&mut self, id: JobId, job: Arc<Job>) {
         // Most changes of a job, for example of its homes, concern no index.
         let is_same = |known: &Arc<Job>| {
@@ -86,19 +86,18 @@ impl State {
             self.jobs.insert(id, job);
             return;
         }
-        self.expose(&id, Some(&job));
-        self.listen(&id, Some(&job));
+        self.index_routes(&id, Some(&job));
+        self.index_triggers(&id, Some(&job));
         let runs_on = !matches!(job.spec().kind, JobKind::Batch { .. });
-        match job.active() && runs_on && job.spec().has_templates() {
-            true => self
-                .configured
-                .insert(id.clone(), Arc::new(Paths::of_tasks(job.spec().all_tasks()))),
-            false => self.configured.remove(&id),
+        if job.active() && runs_on && job.spec().has_templates() {
+            self.configured.insert(id.clone(), Arc::new(PathSet::of_tasks(job.spec().all_tasks())))
+        } else {
+            self.configured.remove(&id)
         };
         let before = self.jobs.get(&id).map(|job| job.spec().clone());
         if before.as_ref().is_none_or(|before| !Arc::ptr_eq(before, job.spec())) {
             self.unlink(&id, before.as_deref());
-            self.ownership.note_app(&id, before.as_deref(), Some(job.spec()));
+            self.ownership.index_app(&id, before.as_deref(), Some(job.spec()));
             for needed in job.spec().needs() {
                 self.needed_by.entry(needed.clone()).or_default().insert(id.clone());
             }
@@ -108,12 +107,12 @@ impl State {
     }
 
     pub(super) fn remove_job(&mut self, id: &JobId) {
-        self.expose(id, None);
-        self.listen(id, None);
+        self.index_routes(id, None);
+        self.index_triggers(id, None);
         self.configured.remove(id);
         if let Some(job) = self.jobs.remove(id) {
             self.unlink(id, Some(job.spec()));
-            self.ownership.note_app(id, Some(job.spec()), None);
+            self.ownership.index_app(id, Some(job.spec()), None);
         }
     }
 
@@ -132,8 +131,8 @@ impl State {
     }
 }
 
-impl Change<'_> {
-    /// Gives the jobs that ask for it a new version, which waits for the update of this one.
+impl ApplyContext<'_> {
+    /// Gives the dependents with `restart` a new version, which waits for the update of this job.
     pub(super) fn restart_dependents(&mut self, id: &JobId) {
         if self.state.is_format_2() {
             return;
@@ -141,13 +140,13 @@ impl Change<'_> {
         self.work.add_each(self.state.needed_by(id).count(), cost::LOOKUP);
         let jobs: Vec<JobId> = self.state.restarted_after(id).cloned().collect();
         if !jobs.is_empty() {
-            self.later(FollowUp::Jobs(jobs, JobAction::DependencyChanged));
+            self.defer(FollowUp::Jobs(jobs, JobAction::DependencyChanged));
         }
     }
 
     /// Restarts a job, unless its current version has yet to start.
-    pub(super) fn follow_dependency(&mut self, id: &JobId) {
-        let Ok(mut job) = self.known_job(id) else { return };
+    pub(super) fn restart_after_dependency(&mut self, id: &JobId) {
+        let Ok(mut job) = self.require_job(id) else { return };
         self.count_allocs_of(id);
         if job.active() && self.state.live_of(id).any(|alloc| job.runs_current(alloc.version)) {
             let spec = job.spec().clone();
@@ -156,7 +155,7 @@ impl Change<'_> {
     }
 
     /// Refuses a job that would wait for itself.
-    pub(super) fn check_needs(&self, spec: &JobSpec) -> Result<(), Rejected> {
+    pub(super) fn check_dependencies(&self, spec: &JobSpec) -> Result<(), Rejected> {
         let id = spec.id();
         let had: BTreeSet<&JobId> =
             self.state.jobs.get(&id).into_iter().flat_map(|job| job.spec().needs()).collect();
@@ -164,8 +163,8 @@ impl Change<'_> {
             return Ok(());
         }
         self.work.add_each(spec.needs().count(), cost::ROW);
-        self.metered(|state, meter| match state.circle_within(&[spec], meter) {
-            Some(circle) => Err(Rejected::new(RejectedCode::Invalid, in_a_circle(&circle))),
+        self.metered(|state, meter| match state.find_cycle_metered(&[spec], meter) {
+            Some(circle) => Err(Rejected::new(RejectedCode::Invalid, cycle_message(&circle))),
             None if meter.is_exceeded() => {
                 let message = format!(
                     "job {id}: checking its dependencies for a circle would take more than \
@@ -178,13 +177,13 @@ impl Change<'_> {
     }
 }
 
-/// Why jobs that need each other in a circle are refused.
-pub fn in_a_circle(circle: &str) -> String {
+/// The message for a dependency cycle.
+pub fn cycle_message(circle: &str) -> String {
     format!(
         "jobs can't need each other in a circle ({circle}); remove one of them from depends_on \
              or placement.with"
     )
 }
 
-/// Jobs by the one that they need.
+/// The dependents of each job.
 pub(super) type NeededBy = imbl::OrdMap<JobId, OrdSet<JobId>>;

@@ -1,11 +1,16 @@
 //! Deployments: the change of a job from one version to the next.
+//!
+//! A deployment starts with the command that creates the version. Its steps are not commands:
+//! planners derive the next one from the allocations, so that a leader change loses nothing. Only
+//! promotion, pause, failure and completion are commands.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::jobs::Back;
+use super::jobs::Reversion;
 use super::{
-    Change, DeploymentChange, Event, Job, JobChange, Rejected, RejectedCode, Reply, State, cost,
+    ApplyContext, DeploymentChange, Event, Job, JobChange, Rejected, RejectedCode, Reply, State,
+    cost,
 };
 use crate::limits::{DEPLOYMENTS_KEPT_PER_JOB, MESSAGE_BYTES_MAX};
 use crate::model::deployment::{Deployment, DeploymentId, DeploymentStatus};
@@ -41,7 +46,8 @@ impl State {
             JobKind::System => {
                 let id = job.spec().id();
                 let nodes: BTreeSet<_> = self.allocs_of(&id).map(|alloc| &alloc.node).collect();
-                let takes_work = |name: &&NodeName| self.node(name).is_some_and(|n| n.takes_work());
+                let takes_work =
+                    |name: &&NodeName| self.node(name).is_some_and(|n| n.is_schedulable());
                 nodes.into_iter().filter(takes_work).count() as u32
             }
             _ => job.replicas(),
@@ -65,7 +71,7 @@ impl State {
     }
 }
 
-impl Change<'_> {
+impl ApplyContext<'_> {
     /// Starts the deployment of the job's current version, which supersedes an active one. If
     /// replicas need no change, the active deployment continues with the new version instead.
     pub(super) fn begin_deployment(
@@ -92,7 +98,7 @@ impl Change<'_> {
             && self
                 .state
                 .live_of(id)
-                .any(|alloc| alloc.wanted() && !job.runs_current(alloc.version))
+                .any(|alloc| alloc.is_active() && !job.runs_current(alloc.version))
         {
             // A change of the number of replicas does not revive a deployment that was aborted.
             let mut latest = (**latest).clone();
@@ -167,7 +173,7 @@ impl Change<'_> {
         self.state.deployments.insert(deployment.id, Arc::new(deployment));
     }
 
-    fn known_deployment(&self, id: DeploymentId) -> Result<Deployment, Rejected> {
+    fn require_deployment(&self, id: DeploymentId) -> Result<Deployment, Rejected> {
         match self.state.deployments.get(&id) {
             Some(deployment) => Ok((**deployment).clone()),
             None => Err(Rejected::not_found("deployment", id)),
@@ -175,12 +181,12 @@ impl Change<'_> {
     }
 
     fn active_deployment(&self, id: DeploymentId) -> Result<(Deployment, Arc<Job>), Rejected> {
-        let deployment = self.known_deployment(id)?;
+        let deployment = self.require_deployment(id)?;
         let job = self.state.jobs.get(&deployment.job).cloned();
         match job {
             Some(job) if deployment.active() => Ok((deployment, job)),
             _ => {
-                let (job, status) = (&deployment.job, deployment.status.word());
+                let (job, status) = (&deployment.job, deployment.status.as_str());
                 let message = format!("deployment {id} of {job} is {status} already");
                 Err(Rejected::new(RejectedCode::Conflict, message))
             }
@@ -217,14 +223,14 @@ impl Change<'_> {
         self.emit_deployment(&deployment, DeploymentChange::Promoted, String::new());
         // The second set receives all traffic now, and any later deployment starts from it.
         if matches!(strategy, UpdateStrategy::BlueGreen { .. }) {
-            self.note_healthy(&deployment.job, &job);
+            self.record_healthy(&deployment.job, &job);
         }
         self.state.deployments.insert(id, Arc::new(deployment));
         Ok(Reply::Done)
     }
 
     /// Records that the current version was healthy.
-    fn note_healthy(&mut self, id: &JobId, job: &Job) {
+    fn record_healthy(&mut self, id: &JobId, job: &Job) {
         let mut job = job.clone();
         job.stable = Some(job.current().version);
         if let Some(current) = job.versions.last_mut() {
@@ -249,7 +255,7 @@ impl Change<'_> {
     }
 
     pub(super) fn complete_deployment(&mut self, id: DeploymentId) -> Result<Reply, Rejected> {
-        let deployment = self.known_deployment(id)?;
+        let deployment = self.require_deployment(id)?;
         let Some(job) = self.state.jobs.get(&deployment.job).cloned() else {
             return Err(Rejected::not_found("job", &deployment.job));
         };
@@ -263,7 +269,7 @@ impl Change<'_> {
         }
         // A service without replicas was never healthy.
         if job.replicas() > 0 || job.spec().kind == JobKind::System {
-            self.note_healthy(&deployment.job, &job);
+            self.record_healthy(&deployment.job, &job);
         }
         let late = deployment.status == DeploymentStatus::Failed;
         let reason = if late { "all replicas became ready after all" } else { "" };
@@ -312,7 +318,7 @@ impl Change<'_> {
         {
             *replicas = now;
         }
-        let back = Some(Back { to: from, reverts: Some(id) });
+        let back = Some(Reversion { to: from, reverts: Some(id) });
         self.push_version(&job_id, &mut job, Arc::new(spec), JobChange::Reverted, back);
         Ok(Reply::Done)
     }
@@ -339,7 +345,7 @@ impl Change<'_> {
             || self
                 .state
                 .live_of(&id)
-                .any(|alloc| alloc.wanted() && job.runs_alike(alloc.version, to))
+                .any(|alloc| alloc.is_active() && job.runs_alike(alloc.version, to))
     }
 
     /// A stopped job has no active deployment.
@@ -351,7 +357,7 @@ impl Change<'_> {
     }
 
     /// Records that an allocation of `version` became ready for the first time.
-    pub(super) fn follow_deployment(&mut self, id: &JobId, version: u64) {
+    pub(super) fn record_deployment_progress(&mut self, id: &JobId, version: u64) {
         let Some(job) = self.state.jobs.get(id).filter(|job| job.runs_current(version)) else {
             return;
         };

@@ -29,7 +29,7 @@ impl State {
     }
 
     /// The two sets of a blue-green deployment; none if there isn't one.
-    fn sets(&self, job: &Job) -> Option<Sets> {
+    fn blue_green_sets(&self, job: &Job) -> Option<BlueGreenSets> {
         let latest = self.latest_deployment(job)?;
         if latest.status == DeploymentStatus::Successful {
             return None;
@@ -43,12 +43,12 @@ impl State {
         if let Some(failed) = taken_back.filter(|failed| blue_green(failed.version)) {
             // The old set keeps serving while nothing has replaced it.
             let stands_by = failed.promoted_at.is_none().then_some(failed.version);
-            return Some(Sets { serves: current, stands_by });
+            return Some(BlueGreenSets { active: current, standby: stands_by });
         }
         let from = latest.from.filter(|from| !job.runs_current(*from))?;
         blue_green(latest.version).then_some(match latest.promoted_at {
-            Some(_) => Sets { serves: current, stands_by: Some(from) },
-            None => Sets { serves: from, stands_by: Some(current) },
+            Some(_) => BlueGreenSets { active: current, standby: Some(from) },
+            None => BlueGreenSets { active: from, standby: Some(current) },
         })
     }
 
@@ -58,11 +58,11 @@ impl State {
         if !alloc.available() || self.was_never_promoted(job, alloc) {
             return false;
         }
-        let Some(sets) = self.sets(job) else { return true };
+        let Some(sets) = self.blue_green_sets(job) else { return true };
         let of = |set: u64, alloc: &Allocation| job.runs_alike(set, alloc.version);
-        let better = |other: &Arc<Allocation>| other.available() && of(sets.serves, other);
-        of(sets.serves, alloc)
-            || !(sets.stands_by.is_some_and(|set| of(set, alloc))
+        let better = |other: &Arc<Allocation>| other.available() && of(sets.active, other);
+        of(sets.active, alloc)
+            || !(sets.standby.is_some_and(|set| of(set, alloc))
                 || self.live_in(&alloc.job, alloc.index).any(better))
     }
 
@@ -86,9 +86,9 @@ impl State {
 }
 
 /// Two versions that run side by side.
-struct Sets {
+struct BlueGreenSets {
     /// Receives traffic.
-    serves: u64,
+    active: u64,
     /// Never receives traffic, whatever happens to the other.
-    stands_by: Option<u64>,
+    standby: Option<u64>,
 }

@@ -1,4 +1,7 @@
 //! Events: what commands changed, in the order applied. Everything outside the state follows them.
+//!
+//! The last 20,000 are part of the state, with an index of their own without gaps. So a stream can
+//! be resumed on any server, even after a restart or a snapshot.
 
 use serde::{Deserialize, Serialize};
 
@@ -17,7 +20,6 @@ pub struct EventRecord {
     pub index: u64,
     /// When it was applied.
     pub at: Timestamp,
-    /// The event.
     pub event: Event,
 }
 
@@ -26,16 +28,13 @@ pub struct EventRecord {
 pub enum Event {
     /// A job was created, changed, scaled, stopped or purged.
     JobChanged {
-        /// The job.
         job: JobId,
         /// Its current version.
         version: u64,
-        /// The change.
         change: JobChange,
     },
     /// An allocation was placed or changed.
     AllocChanged {
-        /// The allocation.
         alloc: AllocId,
         /// Its job.
         job: JobId,
@@ -43,7 +42,6 @@ pub enum Event {
         index: u32,
         /// Its node.
         node: NodeName,
-        /// The change.
         change: AllocChange,
         /// Its current status.
         status: AllocStatus,
@@ -54,9 +52,7 @@ pub enum Event {
     },
     /// A node was registered, changed or removed.
     NodeChanged {
-        /// The node.
         node: NodeName,
-        /// The change.
         change: NodeChange,
         /// Its current state.
         state: NodeState,
@@ -65,9 +61,7 @@ pub enum Event {
     },
     /// A variable was written or deleted.
     VariableChanged {
-        /// The project.
         project: ProjectName,
-        /// The path.
         path: VariablePath,
         /// Whether it was deleted.
         deleted: bool,
@@ -76,20 +70,17 @@ pub enum Event {
     Restored,
     /// A deployment was started or changed.
     DeploymentChanged {
-        /// The deployment.
         deployment: DeploymentId,
         /// Its job.
         job: JobId,
         /// The version that it deploys.
         version: u64,
-        /// The change.
         change: DeploymentChange,
         /// Details; may be empty.
         message: String,
     },
-    /// Who may do what has changed.
+    /// Authorities, members, tokens or roles have changed.
     AccessChanged {
-        /// The change.
         change: AccessEvent,
         /// What it concerns; may be empty.
         name: String,
@@ -102,36 +93,31 @@ pub enum Event {
         run: u32,
         /// The step; empty: the whole run.
         step: String,
-        /// The change.
         change: RunEvent,
         /// Details; may be empty.
         message: String,
     },
     /// A project was created, changed or deleted.
     ProjectChanged {
-        /// The project.
         project: ProjectName,
-        /// The change.
         change: ProjectEvent,
         /// Details; may be empty.
         message: String,
     },
-    /// A policy was changed, or its scanner is at work.
+    /// A policy was changed, or a scan has started or ended.
     PolicyChanged {
         /// Its project; none: all.
         project: Option<ProjectName>,
         /// Its name.
         name: PolicyName,
-        /// The change.
         change: PolicyEvent,
         /// Details; may be empty.
         message: String,
     },
     /// A variable of the cluster or of a job was written or deleted.
     LayerChanged {
-        /// Whose it is.
+        /// The layer of the variable.
         layer: Layer,
-        /// The path.
         path: VariablePath,
         /// Whether it was deleted.
         deleted: bool,
@@ -140,7 +126,6 @@ pub enum Event {
     PlanChanged {
         /// Its number.
         plan: u64,
-        /// The change.
         change: PlanEvent,
         /// The index of its step.
         step: usize,
@@ -149,14 +134,13 @@ pub enum Event {
     },
     /// A secret was written or removed.
     SecretChanged {
-        /// The secret.
         secret: SecretId,
         /// Its new version; none: it was removed.
         version: Option<u64>,
     },
     /// Cluster time was set.
     TimeSet {
-        /// By so many milliseconds; negative: back.
+        /// The shift in milliseconds; negative: back.
         by: i64,
     },
 }
@@ -207,7 +191,7 @@ pub enum PolicyEvent {
     Written,
     /// It was removed.
     Removed,
-    /// Its scanner is being asked.
+    /// A scan was requested.
     Scanning,
     /// An image was allowed.
     Allowed,
@@ -225,7 +209,7 @@ pub enum RunEvent {
     Step,
     /// One of its steps waits for an answer or a time.
     Waiting,
-    /// A time has come that it has waited for.
+    /// One of its timers has fired.
     Due,
     /// No step starts any more.
     Paused,
@@ -263,7 +247,7 @@ pub enum AccessEvent {
     CertificateAdded,
     /// Proxies have lost the certificate for a host name.
     CertificateRemoved,
-    /// An authority asks proxies whose a host name is, or does not ask any more.
+    /// An ACME challenge for a host name has started or ended.
     CertificateAsked,
     /// A custom role was created or replaced.
     RoleWritten,

@@ -1,38 +1,44 @@
-//! What jobs take on proxies: ports, and host names with paths. Each belongs to one job.
+//! Routes that jobs claim on proxies: ports, and host names with paths. Each belongs to one job, or
+//! to jobs that share it; others may wait for it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 
-use super::{Change, Job, Rejected, RejectedCode, State, cost};
+use super::{ApplyContext, Job, Rejected, RejectedCode, State, cost};
 use crate::limits::{EXPOSED_ROUTES_MAX, SERVICE_PORTS};
-use crate::model::expose::{Exposed, Place, ServicePort};
+use crate::model::expose::{ExposeSpec, RouteKey, ServicePort};
 use crate::model::job::JobSpec;
 use crate::model::name::{JobId, PortName};
 
-/// Who has a place: one job, or two if a failed deployment has brought back an older version.
-pub(super) type Taken = OrdMap<Place, OrdSet<JobId>>;
+/// The jobs that own a route, share it or wait for it; also two if a failed deployment has reverted
+/// to an older version.
+pub(super) type RouteOwners = OrdMap<RouteKey, OrdSet<JobId>>;
 
-/// The places of a job that is to run. Those of the version to which a failed deployment would return
-/// are kept for it.
-fn places(job: &Job) -> BTreeSet<Place> {
-    let back = job.stable.and_then(|stable| job.version(stable)).map(|known| &known.spec);
-    let specs = [Some(job.spec()), back].into_iter().flatten().filter(|_| job.active());
-    specs.flat_map(|spec| spec.expose.values().flat_map(Exposed::places)).collect()
+/// The routes of a job that should run. Those of the version to which a failed deployment would
+/// revert stay reserved for it.
+fn claimed_routes(job: &Job) -> BTreeSet<RouteKey> {
+    exposed(job).flat_map(ExposeSpec::route_keys).collect()
 }
 
-/// The combinations of a host name and a path that a job exposes.
-pub(super) fn routes(spec: &JobSpec) -> usize {
-    let named = spec.expose.values().filter(|exposed| exposed.is_named());
+fn exposed(job: &Job) -> impl Iterator<Item = &ExposeSpec> {
+    let back = job.stable.and_then(|stable| job.version(stable)).map(|known| &known.spec);
+    let specs = [Some(job.spec()), back].into_iter().flatten().filter(|_| job.active());
+    specs.flat_map(|spec| spec.expose.values())
+}
+
+/// The number of combinations of a host name and a path that a job exposes.
+pub(super) fn route_count(spec: &JobSpec) -> usize {
+    let named = spec.expose.values().filter(|exposed| exposed.is_routed_by_name());
     named.map(|exposed| exposed.hosts.len().max(1) * exposed.paths.len().max(1)).sum()
 }
 
 impl State {
     /// Refuses a job with too many routes, unless it had as many before.
     pub(super) fn check_routes(&self, spec: &JobSpec) -> Result<(), Rejected> {
-        let (id, count) = (spec.id(), routes(spec));
-        let had = self.jobs.get(&id).map_or(0, |job| routes(job.spec()));
+        let (id, count) = (spec.id(), route_count(spec));
+        let had = self.jobs.get(&id).map_or(0, |job| route_count(job.spec()));
         if !self.is_bounded() || count <= EXPOSED_ROUTES_MAX.max(had) {
             return Ok(());
         }
@@ -43,25 +49,50 @@ impl State {
         Err(Rejected::new(RejectedCode::TooLarge, message))
     }
 
-    /// The job that has a place on proxies.
-    pub fn has_place(&self, place: &Place) -> Option<&JobId> {
-        self.taken.get(place)?.iter().next()
+    /// The job that owns a route on proxies.
+    pub fn route_owner(&self, place: &RouteKey) -> Option<&JobId> {
+        self.route_owners.get(place)?.iter().next()
     }
 
-    /// Notes what a job takes from now on, before it is changed or removed.
-    pub(super) fn expose(&mut self, id: &JobId, now: Option<&Job>) {
-        let before = self.jobs.get(id).map(|job| places(job)).unwrap_or_default();
-        let now = now.map(places).unwrap_or_default();
+    /// The jobs that precede `id` on a route, if it were exposed like this: all that don't share
+    /// it, except for those that came later and wait.
+    pub fn jobs_ahead<'s>(
+        &'s self,
+        id: &'s JobId,
+        wanted: &'s ExposeSpec,
+        place: &'s RouteKey,
+    ) -> impl Iterator<Item = &'s JobId> {
+        let at_place =
+            move |job: &JobId| exposed(self.jobs.get(job)?).find(|one| one.has_route(place));
+        let is_ahead = move |other: &&JobId| {
+            let Some(theirs) = at_place(other) else { return true };
+            let shares = other.project == id.project
+                && wanted.share.is_some()
+                && wanted.share == theirs.share;
+            !shares && at_place(id).is_none_or(|own| theirs.standby <= own.standby)
+        };
+        self.route_owners
+            .get(place)
+            .into_iter()
+            .flatten()
+            .filter(move |other| *other != id)
+            .filter(is_ahead)
+    }
+
+    /// Updates the routes that a job claims, before it is changed or removed.
+    pub(super) fn index_routes(&mut self, id: &JobId, now: Option<&Job>) {
+        let before = self.jobs.get(id).map(|job| claimed_routes(job)).unwrap_or_default();
+        let now = now.map(claimed_routes).unwrap_or_default();
         for place in before.difference(&now) {
-            if let Some(owners) = self.taken.get_mut(place) {
+            if let Some(owners) = self.route_owners.get_mut(place) {
                 owners.remove(id);
                 if owners.is_empty() {
-                    self.taken.remove(place);
+                    self.route_owners.remove(place);
                 }
             }
         }
         for place in now.difference(&before) {
-            self.taken.entry(place.clone()).or_default().insert(id.clone());
+            self.route_owners.entry(place.clone()).or_default().insert(id.clone());
         }
     }
 
@@ -74,7 +105,7 @@ impl State {
     ) -> Option<u16> {
         let is_free = |port: &u16| {
             !own.contains(port)
-                && self.has_place(&Place::Port(*port)).is_none_or(|owner| owner == id)
+                && self.route_owner(&RouteKey::Port(*port)).is_none_or(|owner| owner == id)
         };
         let versions = self.job(id).into_iter().flat_map(|job| job.versions.iter().rev());
         let mut had = versions.filter_map(|known| match known.spec.expose.get(name)?.port? {
@@ -86,33 +117,38 @@ impl State {
 
     /// The service ports that no job has, the lowest first.
     fn unused_ports(&self) -> impl Iterator<Item = u16> + use<'_> {
-        let mut taken = self.taken.range(Place::Port(*SERVICE_PORTS.start())..).peekable();
-        SERVICE_PORTS
-            .filter(move |port| taken.next_if(|(place, _)| **place == Place::Port(*port)).is_none())
+        let mut taken =
+            self.route_owners.range(RouteKey::Port(*SERVICE_PORTS.start())..).peekable();
+        SERVICE_PORTS.filter(move |port| {
+            taken.next_if(|(place, _)| **place == RouteKey::Port(*port)).is_none()
+        })
     }
 }
 
-impl Change<'_> {
+impl ApplyContext<'_> {
     /// The job with its service ports.
     ///
     /// # Errors
-    /// Another job has a place that it wants, or no port is free.
+    /// Another job owns one of its routes, or no port is free.
     pub(super) fn check_exposed(&self, spec: &Arc<JobSpec>) -> Result<Arc<JobSpec>, Rejected> {
         if spec.expose.is_empty() {
             return Ok(spec.clone());
         }
         self.state.check_routes(spec).map_err(|rejected| self.beyond_bound(rejected.message))?;
-        self.work.add_each(routes(spec) + spec.expose.len(), cost::ROW);
+        self.work.add_each(route_count(spec) + spec.expose.len(), cost::ROW);
         let id = spec.id();
-        let other = |place: &Place| {
-            self.state.taken.get(place).into_iter().flatten().find(|owner| **owner != id)
+        let other = |place: &RouteKey| {
+            self.state.route_owners.get(place).into_iter().flatten().find(|owner| **owner != id)
         };
-        for exposed in spec.expose.values() {
+        for exposed in spec.expose.values().filter(|exposed| exposed.standby.is_none()) {
             let chosen = matches!(exposed.port, Some(ServicePort::Chosen(_)));
-            let wanted =
-                exposed.places().filter(|place| !(chosen && matches!(place, Place::Port(_))));
+            let wanted = exposed
+                .route_keys()
+                .filter(|place| !(chosen && matches!(place, RouteKey::Port(_))));
             for place in wanted {
-                let Some(other) = other(&place) else { continue };
+                let Some(other) = self.state.jobs_ahead(&id, exposed, &place).next() else {
+                    continue;
+                };
                 let message = format!(
                     "job {other} is exposed as {place} already; choose another host, path or port for \
                      {id}, or stop {other} first"
@@ -120,8 +156,8 @@ impl Change<'_> {
                 return Err(Rejected::new(RejectedCode::Conflict, message));
             }
         }
-        let is_open = |exposed: &Exposed| match exposed.port {
-            Some(ServicePort::Chosen(port)) => port == 0 || other(&Place::Port(port)).is_some(),
+        let is_open = |exposed: &ExposeSpec| match exposed.port {
+            Some(ServicePort::Chosen(port)) => port == 0 || other(&RouteKey::Port(port)).is_some(),
             _ => false,
         };
         if !spec.expose.values().any(is_open) {
@@ -132,7 +168,7 @@ impl Change<'_> {
         let numbers = kept.filter_map(|exposed| exposed.port?.number());
         let mut own: BTreeSet<u16> = numbers.collect();
         let mut unused = self.state.unused_ports();
-        self.work.add_each(self.state.taken.len().min(SERVICE_PORTS.len()), cost::SCAN);
+        self.work.add_each(self.state.route_owners.len().min(SERVICE_PORTS.len()), cost::SCAN);
         for (name, exposed) in &mut Arc::make_mut(&mut spec).expose {
             if !is_open(exposed) {
                 continue;

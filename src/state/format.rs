@@ -10,14 +10,17 @@
 use std::sync::Arc;
 
 use super::access::AccessChange;
-use super::apply::Change;
+use super::apply::ApplyContext;
+use super::marathon::MarathonChange;
+use super::policies::PolicyChange;
 use super::projects::ProjectChange;
 use super::roles::RoleChange;
-use super::rules::RuleChange;
-use super::runs::{RunChange, Verb};
+use super::runs::{RunChange, RunVerb};
+use super::secrets::SecretChange;
 use super::{Command, Rejected, Reply, State};
 use crate::model::job::JobSpec;
-use crate::model::rules::Check;
+use crate::model::marathon::LABEL_ID;
+use crate::model::policy::PolicyCheck;
 
 /// The format of release 0.1.0.
 const FIRST: u32 = 1;
@@ -33,7 +36,10 @@ pub const SECOND: u32 = 2;
 /// permissions `engine:job` and `overcommit:job`, the rule `forbid`, and webhooks from secrets;
 /// issuers with `groups_separator`; restores without the tokens of another cluster's servers; cluster
 /// time that can be set; workflows with cleanup steps, strict needs, and batch jobs that take turns;
-/// pinned images, their checks and anonymous volumes; restarts after a dependency.
+/// pinned images, their checks and anonymous volumes; restarts after a dependency; restores that end
+/// ZooKeeper's sessions or keep its tree, the origin of an imported tree, and the settings of its source;
+/// `max_unavailable` and `max_surge`, checks with `unhealthy_after` or any port, and places on proxies
+/// that are shared or waited for; `fetch`, `scratch`, shared networks of tasks, volumes of processes.
 pub const THIRD: u32 = 3;
 /// The newest format that this release supports.
 pub const FORMAT: u32 = THIRD;
@@ -45,13 +51,16 @@ pub fn release(version: String, format: u32) -> String {
 
 /// The job as a cluster of `format` stores it: as an older release does, as long as one of its
 /// servers may have to read it.
-pub fn stored(mut job: JobSpec, format: u32) -> JobSpec {
+pub fn to_stored(mut job: JobSpec, format: u32) -> JobSpec {
     if let Some(workflow) = job.workflow.as_mut().filter(|_| format < THIRD) {
         Arc::make_mut(workflow).drop_notes();
     }
     if format < THIRD && job.is_compose() {
         job.depends_on.iter_mut().for_each(|needed| needed.restart = false);
         job.tasks.iter_mut().for_each(|task| task.options.image_check = None);
+    }
+    if format < THIRD && job.labels.contains_key(LABEL_ID) && job.is_from_marathon() {
+        job.translate_for_format_2();
     }
     if format < THIRD {
         job.reserve_defaults();
@@ -82,24 +91,33 @@ impl Command {
     pub fn format(&self) -> u32 {
         match self {
             Self::Continue | Self::ReserveLayer { .. } | Self::ReleaseLayer { .. } => THIRD,
-            Self::SetTime { .. } => THIRD,
+            Self::SetTime { .. } | Self::RestoreCommit { keep_zk: true, .. } => THIRD,
+            Self::ChangeSecrets(change)
+                if matches!(**change, SecretChange::RestoreWithoutKeys { keep_zk: true, .. }) =>
+            {
+                THIRD
+            }
+            Self::ImportZk { step, .. } if step.needs_format_3() => THIRD,
             Self::ChangeVariable(change) if change.reservation.is_some() => THIRD,
             Self::ChangeRuns(change)
-                if matches!(**change, RunChange::Control { verb: Verb::CancelNow, .. }) =>
+                if matches!(**change, RunChange::Control { verb: RunVerb::CancelNow, .. }) =>
             {
                 THIRD
             }
             Self::ReportAllocs { reports, .. }
-                if reports
-                    .iter()
-                    .flat_map(|one| one.tasks.values())
-                    .any(|task| task.image.is_some()) =>
+                if reports.iter().flat_map(|one| one.tasks.values()).any(|task| {
+                    let counts = task.liveness.as_ref().and_then(|check| check.failures);
+                    task.image.is_some() || counts.is_some()
+                }) =>
             {
                 THIRD
             }
+            Self::ChangeMarathon(change) if change.needs_format_3() => THIRD,
             _ if self.separates_projects() => THIRD,
             Self::ChangeRoles(change) if change.separates_groups() => THIRD,
-            Self::SubmitJob { spec, .. } | Self::AdoptJob { spec, .. } if spec.is_newer() => SECOND,
+            Self::SubmitJob { spec, .. } | Self::AdoptJob { spec, .. } if spec.needs_format_2() => {
+                SECOND
+            }
             Self::ImportZk { step, .. } if step.corrects() => SECOND,
             Self::Place(placements) if !placements.step.is_empty() => SECOND,
             Self::FoundCluster { .. }
@@ -157,9 +175,9 @@ impl Command {
             Self::SubmitJob { spec, .. } | Self::AdoptJob { spec, .. } => spec.needs_format_3(),
             Self::ChangeProject { change, .. } => matches!(change, ProjectChange::Name { .. }),
             Self::ChangeRules(change) => {
-                let RuleChange::Put(policies) = &**change else { return false };
+                let PolicyChange::Put(policies) = &**change else { return false };
                 let mut rules = policies.iter().flat_map(|policy| &policy.rules);
-                rules.any(|rule| matches!(rule.check, Check::Forbid(_)))
+                rules.any(|rule| matches!(rule.check, PolicyCheck::Forbid(_)))
             }
             Self::ChangeAccess(change) => {
                 let AccessChange::CreateToken { token, .. } = &**change else { return false };
@@ -174,13 +192,21 @@ impl Command {
     }
 }
 
-impl Change<'_> {
+impl MarathonChange {
+    fn needs_format_3(&self) -> bool {
+        let Self::Deploy(deploy) = self else { return false };
+        let mut targets = deploy.writes.iter().filter_map(|write| write.after.as_ref());
+        targets.any(|target| target.spec.needs_format_3())
+    }
+}
+
+impl ApplyContext<'_> {
     pub(super) fn raise_format(&mut self, format: u32) -> Result<Reply, Rejected> {
         let reaches_third = self.state.format() < THIRD && format >= THIRD;
         let has_projects = self.state.format() >= SECOND && format >= THIRD;
         self.state.format = self.state.format().max(format);
         if !has_projects {
-            self.state.name_projects();
+            self.state.ensure_projects();
         }
         self.begin_separation();
         if reaches_third {
@@ -195,7 +221,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_format_tells_the_two_releases_apart_that_report_the_same_version() {
+    fn the_format_distinguishes_the_two_releases_that_report_the_same_version() {
         let reports = [("0.1.0", FIRST), ("0.1.0", SECOND), ("0.3.0", SECOND)];
         let releases = reports.map(|(version, format)| release(version.to_owned(), format));
         assert_eq!(releases, ["0.1.0", "0.2.0", "0.3.0"]);

@@ -1,4 +1,9 @@
 //! Jobs and their versions.
+//!
+//! Changing replicas, labels or priority creates a version but restarts nothing: versions that run
+//! the same share a mark (`JobVersion.runs_as`). A rollback takes the mark of the old version
+//! again, and so restarts only the replicas that had changed. A revert is a new version with the
+//! old spec: history only grows.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,19 +13,19 @@ use serde::{Deserialize, Serialize};
 
 use super::backlog::FollowUp;
 use super::bulk::{AllocAction, JobAction};
-use super::exposed::routes;
+use super::exposed::route_count;
 use super::images::ImagePins;
-use super::ownership::Exceptions;
-use super::projects::Origin;
-use super::{Change, Event, JobChange, Rejected, RejectedCode, Reply, State, cost};
+use super::ownership::SeparationExceptions;
+use super::projects::SpecOrigin;
+use super::{ApplyContext, Event, JobChange, Rejected, RejectedCode, Reply, State, cost};
 use crate::limits::{CHECK_WORK_MS, JOB_VERSIONS_KEPT, REPLICAS_MAX};
 use crate::model::allocation::{AllocStatus, Allocation, StopReason};
-use crate::model::configuration::signalled;
+use crate::model::configuration::signalled_files;
 use crate::model::deployment::DeploymentId;
 use crate::model::job::{JobKind, JobSpec, UpdateOrder, UpdateStrategy};
 use crate::model::marathon::{Declaration, LABEL_ID};
 use crate::model::name::{JobId, NodeName};
-use crate::model::rules::Check;
+use crate::model::policy::PolicyCheck;
 use crate::model::time::{Millis, Timestamp};
 use crate::model::work::{self, MILLISECOND};
 
@@ -48,7 +53,7 @@ pub struct Job {
     /// The last node on which a replica had to leave those, until the job is restarted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub volumes_left_on: Option<NodeName>,
-    /// What the image names of its versions stand for, by their `runs_as`.
+    /// The images that the image names of its versions are pinned to, by their `runs_as`.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub images: OrdMap<u64, ImagePins>,
     /// The version with which a batch job was last started again.
@@ -63,9 +68,9 @@ pub struct Job {
     /// When it got its label `marathon.id`, if that was later than its submission.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub labelled_at: Option<Timestamp>,
-    /// What it keeps from before projects were separated.
+    /// Its exceptions to the separation of projects, from before that applied.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub exceptions: Option<Arc<Exceptions>>,
+    pub exceptions: Option<Arc<SeparationExceptions>>,
     /// When it was first submitted.
     pub created_at: Timestamp,
     /// The last change by a user.
@@ -88,7 +93,7 @@ pub struct JobVersion {
     pub at: Timestamp,
     /// What created it.
     pub change: JobChange,
-    /// The same as an app or pod, if it came from Marathon or through its API.
+    /// Its declaration as an app or pod, if it came from Marathon or through its API.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub marathon: Option<Arc<Declaration>>,
 }
@@ -158,7 +163,7 @@ impl Job {
     }
 
     /// Whether a replacement may run beside the allocation that it replaces.
-    pub fn lets_overlap(&self) -> bool {
+    pub fn allows_overlap(&self) -> bool {
         matches!(self.spec().kind, JobKind::Service { .. })
             && (self.spec().order() == UpdateOrder::StartFirst
                 || self.spec().update.strategy != UpdateStrategy::Rolling)
@@ -175,7 +180,7 @@ impl Job {
     }
 
     /// Whether the delay after this failed allocation was reset.
-    pub fn forgives(&self, failed: &Allocation) -> bool {
+    pub fn is_delay_reset(&self, failed: &Allocation) -> bool {
         self.delay_reset_at.is_some_and(|at| failed.changed_at <= at)
     }
 
@@ -198,7 +203,7 @@ impl Job {
 
 /// A return to an earlier version.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Back {
+pub(super) struct Reversion {
     /// The version; its remaining replicas need no replacement.
     pub(super) to: u64,
     /// The deployment that this one reverts.
@@ -238,18 +243,18 @@ impl State {
     }
 }
 
-impl Change<'_> {
+impl ApplyContext<'_> {
     /// A policy that is newer than the job only refuses what makes it worse.
     pub(super) fn check_scale(&self, spec: &JobSpec, from: u32, to: u32) -> Result<(), Rejected> {
-        let is_worse = |check: &Check| match check {
-            Check::Largest(_) => to > from,
-            Check::MinReplicas(_) => to < from,
+        let is_worse = |check: &PolicyCheck| match check {
+            PolicyCheck::Largest(_) => to > from,
+            PolicyCheck::MinReplicas(_) => to < from,
             _ => false,
         };
         self.metered(|state, meter| state.check_by(spec, is_worse, meter))
     }
 
-    /// Counts the work of going through the allocations of a job.
+    /// Counts the work of scanning the allocations of a job.
     pub(super) fn count_allocs_of(&self, id: &JobId) {
         let count = self.state.allocs_of_job.get(id).map_or(0, |ids| ids.len());
         self.work.add_each(count, cost::LOOKUP);
@@ -272,11 +277,11 @@ impl Change<'_> {
             return Err(Rejected::new(RejectedCode::Conflict, message));
         }
         let Some(update) = &spec.image_update else {
-            return self.store_job(&self.accept(spec, Origin::New)?, None);
+            return self.store_job(&self.accept(spec, SpecOrigin::New)?, None);
         };
         let spec = Arc::new(JobSpec { image_update: None, ..(**spec).clone() });
         let change = if update.replace { JobChange::ImageChanged } else { JobChange::Updated };
-        let reply = self.store_job_as(&self.accept(&spec, Origin::New)?, None, change)?;
+        let reply = self.store_job_as(&self.accept(&spec, SpecOrigin::New)?, None, change)?;
         self.update_images(&id, update);
         Ok(reply)
     }
@@ -297,12 +302,12 @@ impl Change<'_> {
         change: JobChange,
     ) -> Result<Reply, Rejected> {
         let (id, at) = (spec.id(), self.stamp.at);
-        self.check_needs(spec)?;
+        self.check_dependencies(spec)?;
         let spec = self.check_exposed(spec)?;
         let spec = &self.claim_names(spec);
         let Some(known) = self.state.jobs.get(&id).cloned() else {
             self.work.add(cost::JOB + work::of(&marathon));
-            self.state.name_project(&id.project, at);
+            self.state.ensure_project(&id.project, at);
             let first = JobVersion {
                 version: 1,
                 runs_as: 1,
@@ -346,15 +351,15 @@ impl Change<'_> {
         Ok(Reply::Job { version: version_now + 1, changed: true })
     }
 
-    /// Makes a variant of the current version, or of an earlier one, the current one. As an app or
-    /// pod it stays what that one was.
+    /// Makes a variant of the current version, or of an earlier one, the current one. It keeps that
+    /// version's declaration as an app or pod.
     pub(super) fn push_version(
         &mut self,
         id: &JobId,
         job: &mut Job,
         spec: Arc<JobSpec>,
         change: JobChange,
-        back: Option<Back>,
+        back: Option<Reversion>,
     ) {
         let like = back.and_then(|back| job.version(back.to)).unwrap_or(job.current());
         let marathon = like.marathon.as_deref().map(|known| {
@@ -374,7 +379,7 @@ impl Change<'_> {
         job: &mut Job,
         (spec, marathon): (Arc<JobSpec>, Option<Arc<Declaration>>),
         change: JobChange,
-        back: Option<Back>,
+        back: Option<Reversion>,
     ) {
         let version = job.current().version + 1;
         // These may bring back a version whose names were released.
@@ -385,13 +390,14 @@ impl Change<'_> {
         }
         // It is copied, and compared with each version; a very large one only with the newest.
         let size = work::of(&spec);
-        let compared = match self.state.is_bounded() {
-            true => job.versions.len().min(1 + (CHECK_WORK_MS * MILLISECOND / size) as usize),
-            false => job.versions.len(),
+        let compared = if self.state.is_bounded() {
+            job.versions.len().min(1 + (CHECK_WORK_MS * MILLISECOND / size) as usize)
+        } else {
+            job.versions.len()
         };
         self.work.add(cost::JOB + size + work::of(&marathon));
         self.work.add_each(compared, size / 4);
-        self.work.add_each(routes(&spec) + routes(job.spec()), cost::ROW);
+        self.work.add_each(route_count(&spec) + route_count(job.spec()), cost::ROW);
         if job.versions.len() >= JOB_VERSIONS_KEPT {
             self.count_allocs_of(id);
         }
@@ -420,11 +426,15 @@ impl Change<'_> {
         }
         let before = job.spec();
         // Agents apply these policies, also to running allocations.
-        let told_anew = job.current().runs_as == runs_as
+        let needs_new_orders = job.current().runs_as == runs_as
             && (before.shutdown_delay != spec.shutdown_delay
                 || before.disconnect != spec.disconnect);
         let files = |spec: &JobSpec| -> Vec<String> {
-            spec.tasks.iter().flat_map(signalled).map(|(_, text, _)| text.to_owned()).collect()
+            spec.tasks
+                .iter()
+                .flat_map(signalled_files)
+                .map(|(_, text, _)| text.to_owned())
+                .collect()
         };
         let other_files = job.current().runs_as == runs_as && files(before) != files(&spec);
         let was_workflow = before.kind == JobKind::Workflow;
@@ -457,10 +467,10 @@ impl Change<'_> {
         self.emit(Event::JobChanged { job: id.clone(), version, change });
         self.begin_deployment(id, job, back.and_then(|back| back.reverts));
         self.state.put_job(id.clone(), Arc::new(job.clone()));
-        if told_anew {
-            self.tell_anew(id, "how it is to end has changed", false);
+        if needs_new_orders {
+            self.resend_orders(id, "how it is to end has changed", false);
         } else if other_files {
-            self.tell_anew(id, "its configuration has changed", false);
+            self.resend_orders(id, "its configuration has changed", false);
         }
         if is_replaced {
             self.restart_dependents(id);
@@ -471,7 +481,7 @@ impl Change<'_> {
 
     /// Submits an earlier version again, with the current number of replicas.
     pub(super) fn rollback_job(&mut self, id: &JobId, to: Option<u64>) -> Result<Reply, Rejected> {
-        let mut job = self.known_job(id)?;
+        let mut job = self.require_job(id)?;
         let refused = |code, message: String| Err(Rejected::new(code, message));
         let target = job.rollback_target(to);
         let Some(target) = target else {
@@ -497,10 +507,10 @@ impl Change<'_> {
         {
             *replicas = now;
         }
-        self.check_needs(&spec)?;
+        self.check_dependencies(&spec)?;
         self.check_locked_values(&spec)?;
-        let spec = self.check_exposed(&self.accept(&Arc::new(spec), Origin::Kept)?)?;
-        let back = Back { to: target.version, reverts: None };
+        let spec = self.check_exposed(&self.accept(&Arc::new(spec), SpecOrigin::Stored)?)?;
+        let back = Reversion { to: target.version, reverts: None };
         let version = job.current().version;
         if job.active() && *job.spec() == spec && job.runs_current(back.to) {
             return Ok(Reply::Job { version, changed: false });
@@ -511,7 +521,7 @@ impl Change<'_> {
 
     /// Creates a version with the same specification, whose deployment replaces all replicas.
     pub(super) fn restart_job(&mut self, id: &JobId) -> Result<Reply, Rejected> {
-        let mut job = self.known_job(id)?;
+        let mut job = self.require_job(id)?;
         let version = job.current().version;
         let mut spec = self.check_exposed(job.spec())?;
         if !job.active() {
@@ -522,7 +532,7 @@ impl Change<'_> {
         Ok(Reply::Job { version: version + 1, changed: true })
     }
 
-    pub(super) fn known_job(&self, id: &JobId) -> Result<Job, Rejected> {
+    pub(super) fn require_job(&self, id: &JobId) -> Result<Job, Rejected> {
         match self.state.jobs.get(id) {
             Some(job) => Ok((**job).clone()),
             None => Err(Rejected::not_found("job", id)),
@@ -530,7 +540,7 @@ impl Change<'_> {
     }
 
     pub(super) fn scale_job(&mut self, id: &JobId, replicas: u32) -> Result<Reply, Rejected> {
-        let mut job = self.known_job(id)?;
+        let mut job = self.require_job(id)?;
         let version = job.current().version;
         let invalid = |message: String| Err(Rejected::new(RejectedCode::Invalid, message));
         let JobKind::Service { replicas: now } = job.spec().kind else {
@@ -556,14 +566,14 @@ impl Change<'_> {
     }
 
     pub(super) fn stop_job(&mut self, id: &JobId, purge: bool) -> Result<Reply, Rejected> {
-        let mut job = self.known_job(id)?;
+        let mut job = self.require_job(id)?;
         let version = job.current().version;
         let changed = !job.stopped || (purge && !job.purged);
         if !changed {
             return Ok(Reply::Job { version, changed });
         }
         self.work.add(cost::JOB);
-        self.work.add_each(routes(job.spec()), cost::ROW);
+        self.work.add_each(route_count(job.spec()), cost::ROW);
         self.work.add_each(self.state.needed_by(id).count(), cost::LOOKUP);
         job.stopped = true;
         job.purged |= purge;
@@ -583,7 +593,7 @@ impl Change<'_> {
         Ok(Reply::Job { version, changed })
     }
 
-    /// Stops a job, and has it removed with its anonymous volumes.
+    /// Stops a job, and marks it for removal with its anonymous volumes.
     pub(super) fn purge_job(&mut self, id: &JobId) -> Result<Reply, Rejected> {
         self.purge_volumes(id);
         self.stop_job(id, true)
@@ -603,7 +613,7 @@ impl Change<'_> {
         self.emit(Event::JobChanged { job: id.clone(), version, change });
     }
 
-    pub(super) fn forget_job(&mut self, id: &JobId) {
+    pub(super) fn expire_job(&mut self, id: &JobId) {
         let Some(job) = self.state.jobs.get(id).cloned() else { return };
         let version = job.current().version;
         let done = matches!(job.spec().kind, JobKind::Batch { .. }) && !job.active();
@@ -614,16 +624,16 @@ impl Change<'_> {
         if self.state.backlog() > 0 && !self.state.runs.active_of(id).is_empty() {
             return;
         }
-        let mut is_empty = self.forget_runs(id);
+        let mut is_empty = self.remove_runs(id);
         for alloc in self.state.allocs_of_job.get(id).cloned().unwrap_or_default() {
             is_empty &= !self.must_pause();
             if !is_empty {
                 break;
             }
-            self.forget_alloc(alloc);
+            self.expire_alloc(alloc);
         }
         if !is_empty {
-            return self.later(FollowUp::Jobs(vec![id.clone()], JobAction::Forget));
+            return self.defer(FollowUp::Jobs(vec![id.clone()], JobAction::Forget));
         }
         self.work.add(cost::JOB);
         self.work.add_each(job.versions.len(), work::of(job.spec()) / 2);
@@ -634,6 +644,6 @@ impl Change<'_> {
         self.state.remove_job(id);
         let change = JobChange::Purged;
         self.emit(Event::JobChanged { job: id.clone(), version, change });
-        self.end_deletion(&id.project);
+        self.finish_deletion(&id.project);
     }
 }

@@ -1,10 +1,10 @@
-//! The replicated state machine: `State::apply(stamp, request) -> Applied { reply, events }`.
-//!
-//! The only place where the cluster's state changes. Pure and deterministic: the stamp carries the
-//! time, IDs are counters, maps are ordered. Never uses a clock, file, socket, task or planner.
-//! Start at `command` for the changes, at `query` for the reads.
+//! The replicated state machine: `State::apply` is the only place where the state changes. Pure:
+//! the stamp carries the time, IDs are counters, maps are ordered. Never uses a clock, file, socket,
+//! task or planner. Start at `command` for the changes, at `query` for the reads.
 
 use crate as state;
+#[cfg(test)]
+use orch_jobfile as jobfile;
 use orch_jute as jute;
 use orch_model::{self as model, limits};
 
@@ -33,13 +33,13 @@ mod nodes;
 pub mod ownership;
 mod parts;
 pub mod projects;
-mod promises;
+mod availability;
 pub mod query;
 pub mod rejected;
 mod replies;
 mod restore;
 pub mod roles;
-pub mod rules;
+pub mod policies;
 pub mod runs;
 pub mod secrets;
 pub mod snapshot;
@@ -52,38 +52,38 @@ use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet, Vector};
 
-use self::access::Access;
-use self::apply::Change;
-pub use self::apply::{Applied, Stamp};
+use self::access::AccessTable;
+use self::apply::ApplyContext;
+pub use self::apply::{ApplyOutcome, Stamp};
 use self::backlog::Remainder;
-use self::certificates::Certificates;
+use self::certificates::CertificateTable;
 pub use self::command::{Adoption, AllocMove, Command, Placement, Placements, Request};
 use self::dependencies::NeededBy;
 pub use self::event::{
     AccessEvent, AllocChange, DeploymentChange, Event, EventRecord, JobChange, NodeChange,
     PlanEvent, PolicyEvent, ProjectEvent, RunEvent,
 };
-use self::exposed::Taken;
+use self::exposed::RouteOwners;
 pub use self::jobs::{Job, JobOutcome, JobVersion};
-use self::marathon::Marathon;
-use self::ownership::Ownership;
-use self::parts::Parts;
-use self::projects::Projects;
+use self::marathon::MarathonTable;
+use self::ownership::OwnershipTable;
+use self::parts::RequestParts;
+use self::policies::PolicyTable;
+use self::projects::ProjectTable;
 pub use self::query::NodeUse;
 pub use self::rejected::{Rejected, RejectedCode};
-use self::replies::Remembered;
 pub use self::replies::Reply;
-use self::restore::Staging;
+use self::replies::StoredReply;
+use self::restore::StagedSnapshot;
 use self::roles::Roles;
-use self::rules::Rules;
-use self::runs::Runs;
-use self::secrets::Secrets;
+use self::runs::RunTable;
+use self::secrets::SecretTable;
 pub use self::time::TimeSet;
-use self::together::Groups;
-use self::variables::Variables;
-use self::znodes::{Tree, ZkImport};
+use self::together::JobGroups;
+use self::variables::VariableTable;
+use self::znodes::{ZkImport, ZnodeTree};
 use crate::model::allocation::Allocation;
-use crate::model::configuration::Paths;
+use crate::model::configuration::PathSet;
 use crate::model::deployment::{Deployment, DeploymentId};
 use crate::model::name::{AllocId, JobId, NodeName, ProjectName, ServerName};
 use crate::model::node::Node;
@@ -103,43 +103,44 @@ pub struct State {
     nodes: OrdMap<NodeName, Arc<Node>>,
     allocs: OrdMap<AllocId, Arc<Allocation>>,
     deployments: OrdMap<DeploymentId, Arc<Deployment>>,
-    variables: Variables,
-    replies: OrdMap<String, Arc<Remembered>>,
+    variables: VariableTable,
+    replies: OrdMap<String, Arc<StoredReply>>,
     replies_order: Vector<String>,
     events: Vector<Arc<EventRecord>>,
-    staging: Staging,
+    staging: StagedSnapshot,
     /// By the ID of their request.
-    parts: OrdMap<u64, Parts>,
+    parts: OrdMap<u64, RequestParts>,
     retired_servers: OrdMap<u64, ServerName>,
     /// Purged Compose services, each with the last allocation of that time.
     purges: OrdMap<JobId, AllocId>,
-    zk: Tree,
+    zk: ZnodeTree,
     zk_imports: OrdMap<String, Arc<ZkImport>>,
-    access: Access,
+    access: AccessTable,
     roles: Roles,
-    secrets: Secrets,
-    certificates: Certificates,
-    runs: Runs,
-    projects: Projects,
-    ownership: Ownership,
-    rules: Rules,
-    marathon: Marathon,
-    /// What is left of requests; the first one is continued next.
+    secrets: SecretTable,
+    certificates: CertificateTable,
+    runs: RunTable,
+    projects: ProjectTable,
+    ownership: OwnershipTable,
+    rules: PolicyTable,
+    marathon: MarathonTable,
+    /// The remainders of requests; the first one is continued next.
     backlog: Vector<Remainder>,
-    /// In the state of a snapshot: the project beside which it has nothing.
-    only: Option<ProjectName>,
+    /// In the state of a snapshot of one project: that project.
+    only_project: Option<ProjectName>,
     // Indexes, derived from `jobs` and `allocs`, and not part of a snapshot.
     needed_by: NeededBy,
-    groups: Groups,
-    taken: Taken,
-    /// Services, system jobs and workflows that are to run, and have templates, with what those read.
-    configured: OrdMap<JobId, Arc<Paths>>,
+    groups: JobGroups,
+    route_owners: RouteOwners,
+    /// Services, system jobs and workflows that should run and have templates, with the paths that
+    /// those read.
+    configured: OrdMap<JobId, Arc<PathSet>>,
     allocs_of_job: OrdMap<JobId, OrdSet<AllocId>>,
     allocs_on_node: OrdMap<NodeName, OrdSet<AllocId>>,
     /// Allocations that have not ended, by replica number, with their version.
     live_of_job: OrdMap<JobId, OrdSet<(u32, AllocId, u64)>>,
     /// The number of those that are not ready, or are being moved or stopped.
-    restless_of_job: OrdMap<JobId, u32>,
+    unsteady_of_job: OrdMap<JobId, u32>,
     /// The number of allocations that are complete.
     complete_of_job: OrdMap<JobId, usize>,
     uses: OrdMap<NodeName, NodeUse>,

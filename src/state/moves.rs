@@ -2,21 +2,21 @@
 
 use std::collections::BTreeMap;
 
-use super::allocations::note;
+use super::allocations::add_note;
 use super::backlog::FollowUp;
-use super::{AllocChange, AllocMove, Change, Command, Rejected, Reply, cost};
+use super::{AllocChange, AllocMove, ApplyContext, Command, Rejected, Reply, cost};
 use crate::limits::MESSAGE_BYTES_MAX;
 use crate::model::allocation::{AllocStatus, Allocation, Move, StopReason};
 use crate::model::name::{AllocId, JobId};
 use crate::model::node::NodeState;
 
-impl Change<'_> {
+impl ApplyContext<'_> {
     pub(super) fn move_allocs(&mut self, moves: &[AllocMove]) -> Result<Reply, Rejected> {
         for wish in moves {
             let Some(known) = self.state.allocs.get(&wish.alloc) else { continue };
             let same_place = wish.to.as_ref() == Some(&known.node);
             let at = self.stamp.at;
-            if !known.wanted() || known.moves(at) || same_place {
+            if !known.is_active() || known.is_moving(at) || same_place {
                 continue;
             }
             let mut alloc = (**known).clone();
@@ -25,7 +25,7 @@ impl Change<'_> {
                 Some(to) => format!("moving to {to}: {}", wish.reason.sentence()),
                 None => format!("moving: {}", wish.reason.sentence()),
             };
-            note(&mut alloc, at, text.clone());
+            add_note(&mut alloc, at, text.clone());
             self.state.put_alloc(alloc);
             self.emit_alloc(wish.alloc, AllocChange::Moving, &text);
         }
@@ -41,11 +41,11 @@ impl Change<'_> {
         let job = job.clone();
         let priority = job.spec().parts().map(|part| part.priority).max().unwrap_or(0);
         let (mut covers, mut capacity) = (BTreeMap::new(), None);
-        let mut has_room = None;
+        let mut fits_guarantee = None;
         // Checked again, since the plan may be older than a change of priority or quota.
         for id in victims {
             let state = &*self.state;
-            let Some(victim) = state.allocs.get(id).filter(|one| one.wanted()) else { continue };
+            let Some(victim) = state.allocs.get(id).filter(|one| one.is_active()) else { continue };
             let (own, theirs) = (&by.project, &victim.job.project);
             if state.priorities_decide(own, theirs) {
                 let lower = state.priority_of(victim);
@@ -53,24 +53,24 @@ impl Change<'_> {
                     let why = format!(
                         "preempted by {by}, whose priority is {priority} and this one's {lower}"
                     );
-                    self.ask_to_stop_because(*id, StopReason::Preempted, &why);
+                    self.request_stop_with_message(*id, StopReason::Preempted, &why);
                 }
                 continue;
             }
             for project in [own, theirs] {
                 let capacity = *capacity.get_or_insert_with(|| state.capacity());
-                covers.entry(project.clone()).or_insert_with(|| state.cover(project, capacity));
+                covers.entry(project.clone()).or_insert_with(|| state.coverage(project, capacity));
             }
-            let has_room = *has_room.get_or_insert_with(|| {
+            let fits_guarantee = *fits_guarantee.get_or_insert_with(|| {
                 let mut parts = job.versions.iter().flat_map(|known| known.spec.parts());
-                parts.any(|part| covers[own].has_room(part.reserved(), 0))
+                parts.any(|part| covers[own].can_cover(part.reserved(), 0))
             });
-            if covers[theirs].is_borrowed(*id) && has_room {
+            if covers[theirs].is_borrowed(*id) && fits_guarantee {
                 let why = format!(
                     "preempted by {by}: it ran on borrowed capacity, and project {own} is guaranteed {}",
                     covers[own].guarantee
                 );
-                self.ask_to_stop_because(*id, StopReason::Reclaimed, &why);
+                self.request_stop_with_message(*id, StopReason::Reclaimed, &why);
             }
         }
         for project in covers.keys() {
@@ -82,7 +82,7 @@ impl Change<'_> {
 
     pub(super) fn lose_disconnected(&mut self, allocs: &[AllocId]) -> Result<Reply, Rejected> {
         let rest = |allocs| FollowUp::Rows(Box::new(Command::LoseAllocs { allocs }));
-        self.each(allocs, rest, |change, id| {
+        self.for_each_bounded(allocs, rest, |change, id| {
             let alloc = change.state.allocs.get(id);
             let gone = alloc.filter(|alloc| !alloc.ended() && alloc.disconnected_at.is_some());
             if let Some(alloc) = gone {
@@ -98,7 +98,7 @@ impl Change<'_> {
         allocs: &[(AllocId, String)],
     ) -> Result<Reply, Rejected> {
         let rest = |allocs| FollowUp::Rows(Box::new(Command::GiveUpAllocs { allocs }));
-        self.each(allocs, rest, |change, (id, reason)| {
+        self.for_each_bounded(allocs, rest, |change, (id, reason)| {
             let Some(known) = change.state.allocs.get(id) else { return };
             if known.status != AllocStatus::Failed || known.gave_up {
                 return;
@@ -106,7 +106,7 @@ impl Change<'_> {
             let mut alloc = (**known).clone();
             alloc.gave_up = true;
             let reason = &reason[..reason.floor_char_boundary(MESSAGE_BYTES_MAX)];
-            note(&mut alloc, change.stamp.at, reason.to_owned());
+            add_note(&mut alloc, change.stamp.at, reason.to_owned());
             change.state.put_alloc(alloc);
             change.emit_alloc(*id, AllocChange::GaveUp, reason);
         });
@@ -126,14 +126,14 @@ impl Change<'_> {
         }
         let waits = known.grant.attempt.is_none()
             && self.state.jobs.get(&known.job).is_some_and(|job| {
-                job.policies_of(known.version).disconnect.replace_after.0 > 0 && known.wanted()
+                job.policies_of(known.version).disconnect.replace_after.0 > 0 && known.is_active()
             });
         if !waits {
             return self.set_alloc_status(known.id, AllocStatus::Lost, reason);
         }
         let mut alloc = known.clone();
         alloc.disconnected_at = Some(self.stamp.at);
-        note(&mut alloc, self.stamp.at, format!("disconnected: {reason}"));
+        add_note(&mut alloc, self.stamp.at, format!("disconnected: {reason}"));
         self.state.put_alloc(alloc);
         self.emit_alloc(known.id, AllocChange::Message, &format!("disconnected: {reason}"));
     }
@@ -145,7 +145,7 @@ impl Change<'_> {
         }
         let mut alloc = known.clone();
         alloc.disconnected_at = None;
-        note(&mut alloc, self.stamp.at, "connected again".to_owned());
+        add_note(&mut alloc, self.stamp.at, "connected again".to_owned());
         self.state.put_alloc(alloc);
         self.emit_alloc(known.id, AllocChange::Message, "connected again");
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::bulk::AllocAction;
-use super::{Change, Event, NodeChange, Rejected, RejectedCode, Reply, cost};
+use super::{ApplyContext, Event, NodeChange, Rejected, RejectedCode, Reply, cost};
 use crate::limits::{
     NODE_LOSSES_KEPT, PROBATION_LOSSES, PROBATION_MS, PROBATION_MS_MAX, PROBATION_WITHIN_MS,
     REQUEST_WORK_MAX,
@@ -15,7 +15,7 @@ use crate::model::name::{JobId, NodeName};
 use crate::model::node::{Drain, Node, NodeSpec, NodeState};
 use crate::model::time::{Millis, Timestamp};
 
-impl Change<'_> {
+impl ApplyContext<'_> {
     pub(super) fn register_node(&mut self, spec: &NodeSpec) -> Result<Reply, Rejected> {
         let name = &spec.name;
         let at = self.stamp.at;
@@ -44,7 +44,7 @@ impl Change<'_> {
         let losses = known.as_ref().map(|node| node.losses.clone()).unwrap_or_default();
         let (probation_until, reason) = match &known {
             Some(node) if node.state != NodeState::Lost => {
-                (node.probation_until, node.reason_of_probation())
+                (node.probation_until, node.probation_reason())
             }
             _ => probation(&losses, at).unzip(),
         };
@@ -72,7 +72,7 @@ impl Change<'_> {
         if another {
             self.lose_allocs(name, "its node came back with an empty data directory");
         } else if let Some(since) = lost_since {
-            self.take_back_allocs(name, since);
+            self.recover_allocs(name, since);
         }
         Ok(Reply::Done)
     }
@@ -85,12 +85,12 @@ impl Change<'_> {
             message: node.reason.clone(),
         };
         self.work.add_each(self.state.projects.exclusive_constraints(), cost::LOOKUP);
-        self.state.projects.note_node(&node.name, Some(&node));
+        self.state.projects.index_node(&node.name, Some(&node));
         self.state.nodes.insert(node.name.clone(), Arc::new(node));
         self.emit(event);
     }
 
-    fn known_node(&self, name: &NodeName) -> Result<Node, Rejected> {
+    fn require_node(&self, name: &NodeName) -> Result<Node, Rejected> {
         match self.state.nodes.get(name) {
             Some(node) => Ok((**node).clone()),
             None => Err(Rejected::not_found("node", name)),
@@ -104,7 +104,7 @@ impl Change<'_> {
         state: NodeState,
         reason: &str,
     ) -> Result<Reply, Rejected> {
-        let mut node = self.known_node(name)?;
+        let mut node = self.require_node(name)?;
         if node.agent_id != agent_id {
             let message = format!("node {name} has registered with another agent since");
             return Err(Rejected::new(RejectedCode::Conflict, message));
@@ -137,11 +137,10 @@ impl Change<'_> {
         self.each_alloc(&self.ids_on(name), &AllocAction::Lose(reason.to_owned()));
     }
 
-    /// Takes back the allocations of a lost node that reconnects, if the job still needs them. If
-    /// one was replaced meanwhile, two run for the same replica, until the planner has seen which
-    /// is healthy; the older one is preferred. On probation, a node gets nothing back that was
-    /// replaced.
-    fn take_back_allocs(&mut self, name: &NodeName, since: Timestamp) {
+    /// Recovers the allocations of a lost node that reconnects, if the job still needs them. If one
+    /// was replaced meanwhile, two run for the same replica, until the planner has seen which is
+    /// healthy; the older one is preferred. A node on probation recovers none that was replaced.
+    fn recover_allocs(&mut self, name: &NodeName, since: Timestamp) {
         self.each_alloc(&self.ids_on(name), &AllocAction::Reconnect);
         let mut lost: Vec<_> = self
             .state
@@ -151,7 +150,7 @@ impl Change<'_> {
                 alloc.status == AllocStatus::Lost
                     && alloc.changed_at >= since
                     && matches!(alloc.desired, Desired::Run)
-                    && self.state.is_still_asked_for(alloc)
+                    && self.state.is_still_needed(alloc)
             })
             .cloned()
             .collect();
@@ -187,7 +186,7 @@ impl Change<'_> {
                 .jobs
                 .get(&alloc.job)
                 .is_some_and(|job| matches!(job.spec().kind, JobKind::Service { .. }));
-            let free = self.state.place_is_free(&alloc.job, alloc.index, name, alloc.version, None);
+            let free = self.state.is_slot_free(&alloc.job, alloc.index, name, alloc.version, None);
             let first = taken.insert(place);
             if first && (free || (service && !probation)) && self.state.fits_again(alloc) {
                 self.set_alloc_status(alloc.id, AllocStatus::Pending, "its node came back");
@@ -200,7 +199,7 @@ impl Change<'_> {
         name: &NodeName,
         eligible: bool,
     ) -> Result<Reply, Rejected> {
-        let mut node = self.known_node(name)?;
+        let mut node = self.require_node(name)?;
         let relieved = eligible && (node.drain.is_some() || node.probation_until.is_some());
         if node.eligible == eligible && !relieved {
             return Ok(Reply::Done);
@@ -216,7 +215,7 @@ impl Change<'_> {
 
     /// Ends the probation of a node.
     pub(super) fn end_probation(&mut self, name: &NodeName) -> Result<Reply, Rejected> {
-        let mut node = self.known_node(name)?;
+        let mut node = self.require_node(name)?;
         // It may have been lost again since.
         if node.probation_until.is_some_and(|until| until <= self.stamp.at) {
             node.end_probation();
@@ -230,7 +229,7 @@ impl Change<'_> {
         name: &NodeName,
         deadline: Option<Millis>,
     ) -> Result<Reply, Rejected> {
-        let mut node = self.known_node(name)?;
+        let mut node = self.require_node(name)?;
         node.eligible = false;
         // A new deadline counts from this request.
         let same = node.drain.filter(|drain| drain.deadline == deadline);
@@ -241,7 +240,7 @@ impl Change<'_> {
     }
 
     pub(super) fn remove_node(&mut self, name: &NodeName) -> Result<Reply, Rejected> {
-        let node = self.known_node(name)?;
+        let node = self.require_node(name)?;
         if node.state == NodeState::Ready {
             let message = format!(
                 "node {name} still counts as connected; stop its agent, and wait until `orch node ls` \
@@ -251,8 +250,8 @@ impl Change<'_> {
         }
         self.each_alloc(&self.ids_on(name), &AllocAction::Abandon);
         self.state.nodes.remove(name);
-        self.state.projects.note_node(name, None);
-        let message = self.forget_homes(name);
+        self.state.projects.index_node(name, None);
+        let message = self.remove_homes(name);
         self.emit(Event::NodeChanged {
             node: name.clone(),
             change: NodeChange::Removed,
@@ -264,7 +263,7 @@ impl Change<'_> {
 
     /// Deletes the records of data on a removed node, so that its replicas can be placed elsewhere.
     /// Returns a message for users.
-    fn forget_homes(&mut self, name: &NodeName) -> String {
+    fn remove_homes(&mut self, name: &NodeName) -> String {
         let at_home: Vec<_> = self
             .state
             .jobs
@@ -286,15 +285,15 @@ impl Change<'_> {
         if gone.is_empty() {
             return String::new();
         }
-        let more = gone.len().saturating_sub(REPLICAS_NAMED);
-        gone.truncate(REPLICAS_NAMED);
+        let more = gone.len().saturating_sub(REPLICAS_PER_MESSAGE);
+        gone.truncate(REPLICAS_PER_MESSAGE);
         let more = if more > 0 { format!(" and {more} more") } else { String::new() };
         format!("the data there is given up, that of {}{more}", gone.join(", "))
     }
 }
 
 /// Maximum number of replicas in a message.
-const REPLICAS_NAMED: usize = 5;
+const REPLICAS_PER_MESSAGE: usize = 5;
 
 /// The end of the probation of a node that reconnects at `at`, with a message; none if it was not
 /// lost too often.

@@ -5,20 +5,20 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 
-use super::{Change, Rejected, RejectedCode, Reply, Request, State, codec};
+use super::{ApplyContext, Rejected, RejectedCode, Reply, Request, State, codec};
 use crate::limits::{REQUEST_PART_BYTES, REQUEST_PARTS_BYTES_MAX};
 use crate::model::time::Timestamp;
 
 /// The parts of a request that have arrived so far.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Parts {
+pub(super) struct RequestParts {
     /// By number, from 0.
     pub(super) rows: OrdMap<u32, Arc<[u8]>>,
     /// When the last one arrived.
     pub(super) at: Timestamp,
 }
 
-impl Parts {
+impl RequestParts {
     fn bytes(&self) -> usize {
         self.rows.values().map(|part| part.len()).sum()
     }
@@ -31,7 +31,7 @@ impl State {
     }
 
     /// Takes the parts of a request and decodes it.
-    pub(super) fn take_whole(&mut self, id: u64, count: u32) -> Result<Request, Rejected> {
+    pub(super) fn assemble_request(&mut self, id: u64, count: u32) -> Result<Request, Rejected> {
         let last = self.parts.get(&id).and_then(|parts| parts.rows.get_max());
         let arrived = self.parts.get(&id).map_or(0, |parts| parts.rows.len());
         if arrived != count as usize || last.is_none_or(|(number, _)| number + 1 != count) {
@@ -47,14 +47,14 @@ impl State {
     }
 }
 
-impl Change<'_> {
+impl ApplyContext<'_> {
     pub(super) fn add_part(
         &mut self,
         id: u64,
         number: u32,
         bytes: &[u8],
     ) -> Result<Reply, Rejected> {
-        let waiting: usize = self.state.parts.values().map(Parts::bytes).sum();
+        let waiting: usize = self.state.parts.values().map(RequestParts::bytes).sum();
         if bytes.len() > REQUEST_PART_BYTES || waiting + bytes.len() > REQUEST_PARTS_BYTES_MAX {
             let message = format!(
                 "large requests that are in progress take {waiting} bytes; the maximum is \
@@ -88,7 +88,7 @@ mod tests {
 
     /// A request that founds the cluster 7, cut into `count` parts.
     fn cut(count: usize) -> Vec<Vec<u8>> {
-        let request = Request::once("k".to_owned(), Command::FoundCluster { cluster_id: 7 });
+        let request = Request::idempotent("k".to_owned(), Command::FoundCluster { cluster_id: 7 });
         let bytes = codec::encode_request(&request.unwrap()).unwrap();
         bytes.chunks(bytes.len().div_ceil(count)).map(<[u8]>::to_vec).collect()
     }
@@ -112,7 +112,7 @@ mod tests {
         let mut restored = snapshot::read(&mut bytes.as_slice()).unwrap();
         assert_eq!(restored.checksum(), state.checksum());
         let mut kept = Vec::new();
-        snapshot::write_to_keep(&state, &mut kept).unwrap();
+        snapshot::write_for_backup(&state, &mut kept).unwrap();
         let kept = snapshot::read(&mut kept.as_slice()).unwrap();
         assert_eq!(kept.incomplete_requests().count(), 0, "a backup has no use for them");
         for state in [&mut state, &mut restored] {
@@ -127,10 +127,10 @@ mod tests {
     #[test]
     fn parts_of_abandoned_requests_are_bounded_and_can_be_dropped() {
         let mut state = State::default();
-        let most = u32::try_from(REQUEST_PARTS_BYTES_MAX / REQUEST_PART_BYTES).unwrap();
+        let max_parts = u32::try_from(REQUEST_PARTS_BYTES_MAX / REQUEST_PART_BYTES).unwrap();
         let bytes = vec![0; REQUEST_PART_BYTES];
         // The same part again replaces the first one.
-        for number in 0..most {
+        for number in 0..max_parts {
             apply(&mut state, part(u64::from(number / 100), number, &bytes)).unwrap();
         }
         assert_eq!(apply(&mut state, part(9, 0, &[1])).unwrap_err().code, RejectedCode::TooLarge);

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use imbl::OrdSet;
 
-use super::access::Access;
-use super::certificates::Certificates;
-use super::znodes::{Tree, ZkImport};
+use super::access::AccessTable;
+use super::certificates::CertificateTable;
+use super::znodes::{ZkImport, ZnodeTree};
 use super::{EventRecord, Job, Stamp, State, snapshot};
 use crate::model::allocation::{Allocation, Assignment, Desired};
 use crate::model::job::Protocol;
@@ -32,7 +32,7 @@ pub struct NodeUse {
 
 impl NodeUse {
     /// Adds an allocation.
-    pub fn take(&mut self, alloc: &Allocation) {
+    pub fn reserve(&mut self, alloc: &Allocation) {
         self.resources = self.resources.plus(alloc.reserved);
         self.unreserved += u32::from(alloc.reserved.memory == 0);
         self.ports.extend(alloc.reserved_ports.iter().copied());
@@ -63,18 +63,18 @@ pub struct EventsGone {
 }
 
 impl State {
-    /// Who may do what.
-    pub fn access(&self) -> &Access {
+    /// Authorities, members and tokens.
+    pub fn access(&self) -> &AccessTable {
         &self.access
     }
 
     /// The certificates of services.
-    pub fn certificates(&self) -> &Certificates {
+    pub fn certificates(&self) -> &CertificateTable {
         &self.certificates
     }
 
     /// The tree of ZooKeeper clients.
-    pub fn zk(&self) -> &Tree {
+    pub fn zk(&self) -> &ZnodeTree {
         &self.zk
     }
 
@@ -100,7 +100,7 @@ impl State {
 
     /// Whether anything changed since `earlier` that does not only concern ZooKeeper clients: there
     /// are new events, an import made progress, or the backlog has another length.
-    pub fn has_news_since(&self, earlier: &Self) -> bool {
+    pub fn has_cluster_changes_since(&self, earlier: &Self) -> bool {
         self.next_event != earlier.next_event
             || !self.zk_imports.ptr_eq(&earlier.zk_imports)
             || self.backlog.len() != earlier.backlog.len()
@@ -208,7 +208,7 @@ impl State {
     pub fn is_steady(&self, id: &JobId, job: &Job) -> bool {
         let live = self.live_of_job.get(id).into_iter().flatten();
         let current = live.map(|(index, _, version)| job.runs_current(*version).then_some(*index));
-        !self.restless_of_job.contains_key(id) && current.eq((0..job.replicas()).map(Some))
+        !self.unsteady_of_job.contains_key(id) && current.eq((0..job.replicas()).map(Some))
     }
 
     /// Those of one replica.
@@ -242,7 +242,7 @@ impl State {
 
     /// The assignments of a node's agent, by allocation.
     pub fn assignments(&self, node: &NodeName) -> Vec<Assignment> {
-        let wanted = self.allocs_on(node).filter(|alloc| alloc.wanted());
+        let wanted = self.allocs_on(node).filter(|alloc| alloc.is_active());
         wanted.filter_map(|alloc| self.assignment(alloc)).collect()
     }
 

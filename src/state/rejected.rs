@@ -32,8 +32,8 @@ pub enum RejectedCode {
     Refused,
     /// A schema or a scanner has to allow it first. Never stored as the reply to a key.
     Unchecked,
-    /// Its log entry had taken enough work before it. The server proposes it again, so that callers
-    /// never get this.
+    /// Earlier requests of its log entry had used up the entry's work. The server proposes it
+    /// again, so that callers never get this.
     Postponed,
 }
 

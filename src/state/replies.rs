@@ -43,12 +43,12 @@ pub enum Reply {
     },
     /// A run was started.
     Run {
-        /// Its number; none: an earlier one has not ended, and there is no other beside it.
+        /// Its number; none: an earlier run has not ended, and runs may not overlap.
         number: Option<u32>,
     },
     /// Runs were changed.
     Runs {
-        /// So many.
+        /// Their number.
         changed: u32,
     },
     /// The reply to a request whose rest is in the backlog. Only `State::apply_entry` returns it.
@@ -57,7 +57,7 @@ pub enum Reply {
 
 /// A stored reply.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Remembered {
+pub(super) struct StoredReply {
     /// The fingerprint of the request: another request with the same key is refused.
     #[serde(rename = "command_hash")]
     pub(super) fingerprint: u64,
@@ -66,7 +66,7 @@ pub(super) struct Remembered {
 }
 
 impl State {
-    pub(super) fn remembered_reply(&self, request: &Request) -> Option<Result<Reply, Rejected>> {
+    pub(super) fn stored_reply(&self, request: &Request) -> Option<Result<Reply, Rejected>> {
         let key = request.idempotency_key.as_ref()?;
         let known = self.replies.get(key)?;
         if known.fingerprint == request.fingerprint {
@@ -77,7 +77,7 @@ impl State {
         Some(Err(Rejected::new(RejectedCode::KeyReused, message)))
     }
 
-    pub(super) fn remember_reply(
+    pub(super) fn store_reply(
         &mut self,
         stamp: Stamp,
         request: &Request,
@@ -88,7 +88,7 @@ impl State {
             return;
         }
         let (fingerprint, reply) = (request.fingerprint, reply.clone());
-        let remembered = Remembered { fingerprint, reply, at: stamp.at };
+        let remembered = StoredReply { fingerprint, reply, at: stamp.at };
         self.replies.insert(key.clone(), Arc::new(remembered));
         self.replies_order.push_back(key.clone());
         while self.replies_order.len() > IDEMPOTENCY_KEPT {
@@ -98,7 +98,7 @@ impl State {
         }
     }
 
-    pub(super) fn forget_replies_before(&mut self, before: Timestamp) {
+    pub(super) fn expire_replies_before(&mut self, before: Timestamp) {
         while let Some(oldest) = self.replies_order.front() {
             if self.replies.get(oldest).is_some_and(|known| known.at >= before) {
                 break;

@@ -1,4 +1,7 @@
 //! Restores a snapshot through the log, chunk by chunk, and then replaces the state with it.
+//!
+//! So all servers replace their state at the same index. Counters and event indices never go back.
+//! Access stays as it is, so that a backup brings back no revoked token.
 
 use std::io::{self, Read};
 use std::sync::Arc;
@@ -6,14 +9,14 @@ use std::sync::Arc;
 use imbl::Vector;
 use xxhash_rust::xxh3::Xxh3;
 
-use super::{Change, Event, Rejected, RejectedCode, Reply, State, snapshot};
+use super::{ApplyContext, Event, Rejected, RejectedCode, Reply, State, snapshot};
 use crate::limits::{RESTORE_BYTES_MAX, RESTORE_CHUNK_BYTES};
 use crate::model::access::KeyId;
 use crate::model::time::Timestamp;
 
 /// The chunks received so far.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Staging {
+pub(super) struct StagedSnapshot {
     pub(super) chunks: Vector<Arc<[u8]>>,
     pub(super) length: u64,
     /// When the last one arrived.
@@ -27,18 +30,18 @@ impl State {
     }
 
     /// When the last chunk of an incomplete snapshot arrived.
-    pub fn restored_last_at(&self) -> Option<Timestamp> {
+    pub fn last_chunk_at(&self) -> Option<Timestamp> {
         (self.staging.length > 0).then_some(self.staging.at)
     }
 }
 
 /// The chunks as one stream.
-struct Pieces<'s, I> {
+struct StagedReader<'s, I> {
     next: I,
     rest: &'s [u8],
 }
 
-impl<'s, I: Iterator<Item = &'s Arc<[u8]>>> Read for Pieces<'s, I> {
+impl<'s, I: Iterator<Item = &'s Arc<[u8]>>> Read for StagedReader<'s, I> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         while self.rest.is_empty() {
             match self.next.next() {
@@ -54,10 +57,10 @@ fn invalid<T>(message: String) -> Result<T, Rejected> {
     Err(Rejected::new(RejectedCode::Invalid, message))
 }
 
-impl Change<'_> {
+impl ApplyContext<'_> {
     pub(super) fn restore_chunk(&mut self, offset: u64, bytes: &[u8]) -> Result<Reply, Rejected> {
         if offset == 0 {
-            self.state.staging = Staging::default();
+            self.state.staging = StagedSnapshot::default();
         }
         let staging = &mut self.state.staging;
         if offset != staging.length {
@@ -92,7 +95,12 @@ impl Change<'_> {
         result
     }
 
-    fn read(&self, staging: &Staging, length: u64, checksum: u64) -> Result<State, Rejected> {
+    fn read(
+        &self,
+        staging: &StagedSnapshot,
+        length: u64,
+        checksum: u64,
+    ) -> Result<State, Rejected> {
         let mut hasher = Xxh3::new();
         staging.chunks.iter().for_each(|chunk| hasher.update(chunk));
         if staging.length != length || hasher.digest() != checksum {
@@ -101,18 +109,23 @@ impl Change<'_> {
         // Not the format that this release supports: all servers have to agree whether it can be
         // read.
         let format = self.state.format();
-        let mut pieces = Pieces { next: staging.chunks.iter(), rest: &[] };
+        let mut pieces = StagedReader { next: staging.chunks.iter(), rest: &[] };
         snapshot::read_up_to(&mut pieces, format)
             .or_else(|error| invalid(format!("the snapshot can't be read: {error}")))
     }
 
-    pub(super) fn restore_commit(&mut self, length: u64, checksum: u64) -> Result<Reply, Rejected> {
-        self.with_uploaded((length, checksum), Self::restore_with_keys)
+    pub(super) fn restore_commit(
+        &mut self,
+        length: u64,
+        checksum: u64,
+        keep_zk: bool,
+    ) -> Result<Reply, Rejected> {
+        self.with_uploaded((length, checksum), |all, saved| all.restore_with_keys(saved, keep_zk))
     }
 
     /// Like [`Self::restore`], unless the servers lack a key that seals something in it.
-    fn restore_with_keys(&mut self, restored: State) -> Result<Reply, Rejected> {
-        let secure = self.state.access.signer().is_some() && restored.only.is_none();
+    fn restore_with_keys(&mut self, restored: State, keep_zk: bool) -> Result<Reply, Rejected> {
+        let secure = self.state.access.signer().is_some() && restored.only_project.is_none();
         let needed = restored.access.sealed_by().chain(restored.certificates.sealed_by());
         let missing = needed.chain(restored.secrets.sealed_by()).find(|id| !self.state.has_key(id));
         if let Some(id) = missing.filter(|_| secure) {
@@ -123,20 +136,31 @@ impl Change<'_> {
                  --without-keyring"
             ));
         }
-        self.restore(restored)
+        self.restore(restored, keep_zk)
     }
 
     /// Replaces the state, or the only project of the snapshot.
-    pub(super) fn restore(&mut self, mut restored: State) -> Result<Reply, Rejected> {
+    pub(super) fn restore(
+        &mut self,
+        mut restored: State,
+        keep_zk: bool,
+    ) -> Result<Reply, Rejected> {
         // It was saved while cluster time was ahead, and its deadlines would not pass until then.
         if self.state.is_bounded() && restored.last.at > self.stamp.at {
-            restored.move_times(self.stamp.at.ahead_of(restored.last.at));
+            restored.shift_times(self.stamp.at.ahead_of(restored.last.at));
         }
-        if let Some(project) = &restored.only {
+        if let Some(project) = &restored.only_project {
             return self.restore_project(project, &restored).map(|()| Reply::Done);
         }
-        // Counters and time never go back, so that IDs stay unique and streams can resume.
         let now: &State = self.state;
+        if keep_zk {
+            restored.keep_zk_of(now);
+        } else if now.is_format_2() {
+            restored.zk.take_over_from(&now.zk);
+        } else {
+            restored.restore_zk_over(now)?;
+        }
+        // Counters and time never go back, so that IDs stay unique and streams can resume.
         let other = restored.cluster_id != now.cluster_id;
         restored.access = now.access.after_restore(&restored.access, other, now.format());
         let opens = |id: &KeyId| now.access.signer().is_none() || now.has_key(id);
@@ -148,7 +172,7 @@ impl Change<'_> {
         restored.secrets = now.secrets.after_restore(&restored.secrets);
         restored.cluster_id = now.cluster_id;
         restored.format = now.format;
-        restored.staging = Staging::default();
+        restored.staging = StagedSnapshot::default();
         restored.parts = now.parts.clone();
         restored.last = now.last;
         restored.time_set = now.time_set;
@@ -159,13 +183,12 @@ impl Change<'_> {
         restored.replies = now.replies.clone();
         restored.replies_order = now.replies_order.clone();
         restored.retired_servers = now.retired_servers.clone();
-        restored.zk.follow(&now.zk);
-        restored.marathon.follow(&now.marathon);
+        restored.marathon.carry_over(&now.marathon);
         restored.projects.users = restored.projects.users.max(now.projects.users);
         restored.ownership.keep_from(&now.ownership);
-        restored.name_projects();
+        restored.ensure_projects();
         for (id, _) in restored.secrets.clone().all() {
-            restored.name_project(&id.project, self.stamp.at);
+            restored.ensure_project(&id.project, self.stamp.at);
         }
         // Members are access, too.
         for project in restored.projects.clone().all().filter(|_| !other) {

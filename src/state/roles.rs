@@ -1,4 +1,4 @@
-//! Custom roles, their bindings, and the issuers that vouch for those who are bound.
+//! Custom roles, their bindings, and the issuers that authenticate their subjects.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -6,14 +6,14 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
-use super::access::Access;
+use super::access::AccessTable;
 use super::event::AccessEvent;
-use super::{Change, Command, Rejected, RejectedCode, Reply, State};
+use super::{ApplyContext, Command, Rejected, RejectedCode, Reply, State};
 use crate::limits::{BINDINGS_MAX, ISSUERS_MAX, ROLES_MAX};
 use crate::model::access::{ApiToken, Permission, Role};
-use crate::model::issuer::{Holder, Issuer, Provider};
+use crate::model::issuer::{Issuer, OidcProvider, TokenHolder};
 use crate::model::name::{IssuerName, ProjectName, RoleName};
-use crate::model::role::{Binding, CustomRole, Rule, Subject, matches};
+use crate::model::role::{CustomRole, RoleBinding, RoleRule, Subject, matches};
 
 /// A change of roles, bindings or issuers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,10 +22,10 @@ pub enum RoleChange {
     Put(CustomRole),
     /// Removes a role that is not bound.
     Remove(RoleName),
-    /// Gives a role.
-    Bind(Binding),
-    /// Takes it away.
-    Unbind(Binding),
+    /// Binds a role to a subject.
+    Bind(RoleBinding),
+    /// Removes a binding.
+    Unbind(RoleBinding),
     /// Creates or replaces an issuer.
     PutIssuer(Issuer),
     /// Removes an issuer with its logins and bindings.
@@ -50,7 +50,7 @@ impl From<RoleChange> for Command {
 #[derive(Debug, Clone, Default)]
 pub struct Roles {
     custom: OrdMap<RoleName, Arc<CustomRole>>,
-    bindings: OrdMap<Subject, OrdSet<Binding>>,
+    bindings: OrdMap<Subject, OrdSet<RoleBinding>>,
     issuers: OrdMap<IssuerName, Arc<Issuer>>,
     /// The users in `bindings` that are patterns.
     patterns: OrdSet<Subject>,
@@ -70,25 +70,25 @@ fn lower_case(subject: &Subject) -> Option<Subject> {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) enum RoleRow {
     Role(Arc<CustomRole>),
-    Binding(Binding),
+    Binding(RoleBinding),
     Issuer(Arc<Issuer>),
 }
 
 /// What a role allows.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Definition {
-    /// One of the four.
+pub enum RoleDefinition {
+    /// One of the four built-in roles.
     BuiltIn(Role),
-    /// One of an administrator.
+    /// A role that an administrator has defined.
     Custom(Arc<CustomRole>),
 }
 
-impl Definition {
+impl RoleDefinition {
     /// Its rules.
-    pub fn rules(&self) -> Vec<Rule> {
+    pub fn rules(&self) -> Vec<RoleRule> {
         match self {
             Self::BuiltIn(role) => {
-                Permission::every().filter(|one| role.allows(*one)).map(Rule::from).collect()
+                Permission::all().filter(|one| role.allows(*one)).map(RoleRule::from).collect()
             }
             Self::Custom(role) => role.rules.iter().cloned().collect(),
         }
@@ -97,15 +97,14 @@ impl Definition {
 
 /// A role that a caller has by a binding.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Granted {
-    /// The binding.
-    pub binding: Binding,
+pub struct GrantedRole {
+    pub binding: RoleBinding,
     /// What its role allows.
-    pub definition: Definition,
+    pub definition: RoleDefinition,
 }
 
-impl Granted {
-    fn counts(&self, permission: Permission, project: Option<&ProjectName>) -> bool {
+impl GrantedRole {
+    fn applies(&self, permission: Permission, project: Option<&ProjectName>) -> bool {
         let is_own = |own: &ProjectName| project == Some(own) && permission.is_in_project();
         self.binding.project.as_ref().is_none_or(is_own)
     }
@@ -117,10 +116,10 @@ impl Granted {
         project: Option<&ProjectName>,
         name: Option<&str>,
     ) -> bool {
-        self.counts(permission, project)
+        self.applies(permission, project)
             && match &self.definition {
-                Definition::BuiltIn(role) => role.allows(permission),
-                Definition::Custom(role) => {
+                RoleDefinition::BuiltIn(role) => role.allows(permission),
+                RoleDefinition::Custom(role) => {
                     role.rules.iter().any(|one| one.allows(permission, name))
                 }
             }
@@ -128,19 +127,19 @@ impl Granted {
 
     /// Whether it allows something there for at least some names.
     pub fn allows_some(&self, permission: Permission, project: Option<&ProjectName>) -> bool {
-        self.counts(permission, project)
+        self.applies(permission, project)
             && match &self.definition {
-                Definition::BuiltIn(role) => role.allows(permission),
-                Definition::Custom(role) => {
+                RoleDefinition::BuiltIn(role) => role.allows(permission),
+                RoleDefinition::Custom(role) => {
                     role.rules.iter().any(|one| one.permission == permission)
                 }
             }
     }
 
-    /// The rules that count where it is bound.
-    pub fn rules(&self) -> Vec<Rule> {
+    /// The rules that apply in the scope of its binding.
+    pub fn rules(&self) -> Vec<RoleRule> {
         let mut rules = self.definition.rules();
-        rules.retain(|rule| self.counts(rule.permission, self.binding.project.as_ref()));
+        rules.retain(|rule| self.applies(rule.permission, self.binding.project.as_ref()));
         rules
     }
 }
@@ -152,13 +151,13 @@ impl Roles {
     }
 
     /// What a role allows; none if there is no such role.
-    pub fn definition(&self, name: &RoleName) -> Option<Definition> {
-        let custom = || self.custom.get(name).cloned().map(Definition::Custom);
-        name.as_str().parse().ok().map(Definition::BuiltIn).or_else(custom)
+    pub fn definition(&self, name: &RoleName) -> Option<RoleDefinition> {
+        let custom = || self.custom.get(name).cloned().map(RoleDefinition::Custom);
+        name.as_str().parse().ok().map(RoleDefinition::BuiltIn).or_else(custom)
     }
 
     /// All bindings by subject.
-    pub fn bindings(&self) -> impl Iterator<Item = &Binding> {
+    pub fn bindings(&self) -> impl Iterator<Item = &RoleBinding> {
         self.bindings.values().flatten()
     }
 
@@ -173,28 +172,34 @@ impl Roles {
     }
 
     /// The roles that are bound to exactly this subject.
-    pub fn of_subject(&self, subject: &Subject) -> Vec<Granted> {
-        let granted = |binding: &Binding| {
-            Some(Granted { definition: self.definition(&binding.role)?, binding: binding.clone() })
+    pub fn of_subject(&self, subject: &Subject) -> Vec<GrantedRole> {
+        let granted = |binding: &RoleBinding| {
+            Some(GrantedRole {
+                definition: self.definition(&binding.role)?,
+                binding: binding.clone(),
+            })
         };
         self.bindings.get(subject).into_iter().flatten().filter_map(granted).collect()
     }
 
     /// The roles that the holder of a token has by bindings.
-    pub fn of(&self, token: &ApiToken) -> Vec<Granted> {
+    pub fn of(&self, token: &ApiToken) -> Vec<GrantedRole> {
         let Some(holder) = &token.holder else {
             return self.of_subject(&Subject::Token(token.name.clone()));
         };
         let mut subjects = BTreeSet::from([holder.subject()]);
-        if let Holder::User(user) = holder {
+        if let TokenHolder::User(user) = holder {
             let provider = self.issuer(&user.issuer).and_then(|issuer| issuer.provider());
-            let ignores_case = provider.is_some_and(Provider::names_by_email);
+            let ignores_case = provider.is_some_and(OidcProvider::names_by_email);
             let lower = user.name.to_ascii_lowercase();
             let is_meant = |subject: &&Subject| match subject {
-                Subject::User(issuer, pattern) if *issuer == user.issuer => match ignores_case {
-                    true => matches(&pattern.to_ascii_lowercase(), &lower),
-                    false => matches(pattern, &user.name),
-                },
+                Subject::User(issuer, pattern) if *issuer == user.issuer => {
+                    if ignores_case {
+                        matches(&pattern.to_ascii_lowercase(), &lower)
+                    } else {
+                        matches(pattern, &user.name)
+                    }
+                }
                 _ => false,
             };
             subjects.extend(self.patterns.iter().filter(is_meant).cloned());
@@ -211,14 +216,14 @@ impl Roles {
 
     /// After a snapshot of another cluster was restored: its roles and issuers are added, where this
     /// one has none of the same name.
-    pub(super) fn add_missing(&mut self, restored: &Self, access: &Access) {
+    pub(super) fn add_missing(&mut self, restored: &Self, access: &AccessTable) {
         let own = self.clone();
         for row in restored.rows() {
             let is_missing = match &row {
                 RoleRow::Role(role) => !own.custom.contains_key(&role.name),
                 RoleRow::Issuer(issuer) => !own.issuers.contains_key(&issuer.name),
                 // The same name may mean other people, or other permissions, here.
-                RoleRow::Binding(Binding { subject, role, .. }) => {
+                RoleRow::Binding(RoleBinding { subject, role, .. }) => {
                     !own.custom.contains_key(role)
                         && !matches!(subject, Subject::Token(name) if access.token(name).is_some())
                         && subject.issuer().is_none_or(|name| !own.issuers.contains_key(name))
@@ -238,13 +243,13 @@ impl Roles {
         });
     }
 
-    fn unbind_all(&mut self, is_meant: impl Fn(&Binding) -> bool) {
+    fn unbind_all(&mut self, is_meant: impl Fn(&RoleBinding) -> bool) {
         for binding in self.clone().bindings().filter(|binding| is_meant(binding)) {
             self.unbind(binding);
         }
     }
 
-    fn unbind(&mut self, binding: &Binding) -> bool {
+    fn unbind(&mut self, binding: &RoleBinding) -> bool {
         let Some(bound) = self.bindings.get_mut(&binding.subject) else { return false };
         let had = bound.remove(binding).is_some();
         if bound.is_empty() {
@@ -267,7 +272,7 @@ impl Roles {
         roles.chain(issuers).chain(self.bindings().cloned().map(RoleRow::Binding))
     }
 
-    /// The subjects that a change may have to go through.
+    /// The number of subjects that a change may have to scan.
     pub(super) fn rows_count(&self) -> usize {
         self.bindings.len()
     }
@@ -296,13 +301,11 @@ impl State {
     }
 }
 
-fn check_count(count: usize, most: usize, what: &str) -> Result<(), Rejected> {
-    match count < most {
-        true => Ok(()),
-        false => Err(Rejected::new(
-            RejectedCode::TooLarge,
-            format!("there are {most} {what}, the limit"),
-        )),
+fn check_count(count: usize, max: usize, what: &str) -> Result<(), Rejected> {
+    if count < max {
+        Ok(())
+    } else {
+        Err(Rejected::new(RejectedCode::TooLarge, format!("there are {max} {what}, the limit")))
     }
 }
 
@@ -316,7 +319,7 @@ fn check_custom(name: &RoleName) -> Result<(), Rejected> {
     }
 }
 
-impl Change<'_> {
+impl ApplyContext<'_> {
     pub(super) fn change_roles(&mut self, change: &RoleChange) -> Result<Reply, Rejected> {
         let roles = &mut self.state.roles;
         match change {
@@ -327,7 +330,7 @@ impl Change<'_> {
                 }
                 let role = CustomRole { changed_at: self.stamp.at, ..role.clone() };
                 roles.put_row(RoleRow::Role(Arc::new(role.clone())));
-                self.note_access(AccessEvent::RoleWritten, role.name.as_str());
+                self.emit_access(AccessEvent::RoleWritten, role.name.as_str());
             }
             RoleChange::Remove(name) => {
                 check_custom(name)?;
@@ -342,14 +345,14 @@ impl Change<'_> {
                     return Err(Rejected::new(RejectedCode::Conflict, message));
                 }
                 roles.custom.remove(name).ok_or_else(|| Rejected::not_found("role", name))?;
-                self.note_access(AccessEvent::RoleRemoved, name.as_str());
+                self.emit_access(AccessEvent::RoleRemoved, name.as_str());
             }
             RoleChange::Bind(binding) => self.bind(binding)?,
             RoleChange::Unbind(binding) => {
                 if !roles.unbind(binding) {
                     return Err(Rejected::not_found("binding of role", binding));
                 }
-                self.note_access(AccessEvent::RoleUnbound, binding.to_string());
+                self.emit_access(AccessEvent::RoleUnbound, binding.to_string());
             }
             RoleChange::PutIssuer(issuer) => {
                 let known = roles.issuers.get(&issuer.name).cloned();
@@ -359,19 +362,19 @@ impl Change<'_> {
                 roles.put_row(RoleRow::Issuer(Arc::new(issuer.clone())));
                 // They were checked by other settings.
                 self.state.access.end_logins(|user, _| user.issuer == issuer.name);
-                self.note_access(AccessEvent::IssuerWritten, issuer.name.as_str());
+                self.emit_access(AccessEvent::IssuerWritten, issuer.name.as_str());
             }
             RoleChange::RemoveIssuer(name) => {
                 roles.issuers.remove(name).ok_or_else(|| Rejected::not_found("issuer", name))?;
                 roles.unbind_all(|binding| binding.subject.issuer() == Some(name));
                 self.state.access.end_logins(|user, _| user.issuer == *name);
-                self.note_access(AccessEvent::IssuerRemoved, name.as_str());
+                self.emit_access(AccessEvent::IssuerRemoved, name.as_str());
             }
         }
         Ok(Reply::Done)
     }
 
-    fn bind(&mut self, binding: &Binding) -> Result<(), Rejected> {
+    fn bind(&mut self, binding: &RoleBinding) -> Result<(), Rejected> {
         let roles = &self.state.roles;
         roles
             .definition(&binding.role)
@@ -388,9 +391,12 @@ impl Change<'_> {
             None => {}
         }
         check_count(roles.bindings.values().map(OrdSet::len).sum(), BINDINGS_MAX, "bindings")?;
-        binding.project.iter().for_each(|project| self.state.name_project(project, self.stamp.at));
+        binding
+            .project
+            .iter()
+            .for_each(|project| self.state.ensure_project(project, self.stamp.at));
         self.state.roles.put_row(RoleRow::Binding(binding.clone()));
-        self.note_access(AccessEvent::RoleBound, binding.to_string());
+        self.emit_access(AccessEvent::RoleBound, binding.to_string());
         Ok(())
     }
 }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::bulk::JobAction;
 use super::event::{AccessEvent, Event};
-use super::{Change, Command, JobChange, Rejected, RejectedCode, Reply, State, cost};
+use super::{ApplyContext, Command, JobChange, Rejected, RejectedCode, Reply, State, cost};
 use crate::limits::{JOB_TOKEN_MS, KEYRING_KEYS_MAX, PROJECT_SECRETS_MAX, SECRET_VERSIONS_KEPT};
 use crate::model::access::KeyId;
 use crate::model::configuration::OnChange;
@@ -22,22 +22,14 @@ use crate::model::time::{Millis, Timestamp};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SecretChange {
     /// Adds the next version. It was sealed for its number, so that another one is refused.
-    Put {
-        /// The secret.
-        id: SecretId,
-        /// The version.
-        version: SecretVersion,
-    },
+    Put { id: SecretId, version: SecretVersion },
     /// Removes a secret with all its versions.
-    Remove {
-        /// The secret.
-        id: SecretId,
-    },
+    Remove { id: SecretId },
     /// Names the keys that a majority of the servers has in their keyrings.
     Keys {
-        /// The one that seals first.
+        /// The keys; the first one seals new values.
         ids: Vec<KeyId>,
-        /// What the state must name until now.
+        /// Only if these are the current keys.
         after: Vec<KeyId>,
     },
     /// Replaces the sealed keys of versions; skips those that have changed since.
@@ -51,6 +43,9 @@ pub enum SecretChange {
         length: u64,
         /// Its checksum.
         checksum: u64,
+        /// Leave ZooKeeper's tree, sessions and imports as they are.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        keep_zk: bool,
     },
 }
 
@@ -63,7 +58,6 @@ impl From<SecretChange> for Command {
 /// The key of a version, sealed by another key of the keyring.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resealed {
-    /// The secret.
     pub id: SecretId,
     /// The sealed key that it replaces.
     #[serde(with = "serde_bytes")]
@@ -78,11 +72,11 @@ pub type Versions = Vector<Arc<SecretVersion>>;
 
 /// The table of secrets.
 #[derive(Debug, Clone, Default)]
-pub struct Secrets {
+pub struct SecretTable {
     all: OrdMap<SecretId, Versions>,
-    /// The one that seals first.
+    /// The first one seals new values.
     keys: Vec<KeyId>,
-    /// Since when that one seals.
+    /// Since when the first key seals.
     since: Timestamp,
 }
 
@@ -93,23 +87,25 @@ pub(super) enum SecretRow {
     Version(SecretId, Arc<SecretVersion>),
 }
 
-impl Secrets {
-    /// The keys of the cluster, the one that seals first; none before the first secret.
+impl SecretTable {
+    /// The keys of the cluster, of which the first one seals new values; none before the first
+    /// secret.
     pub fn keys(&self) -> &[KeyId] {
         &self.keys
     }
 
-    /// The keys whose tokens of jobs are accepted: older ones only until their last token has ended.
+    /// The keys whose job tokens are accepted: older ones only until their last token has expired.
     pub fn token_keys(&self, now: Timestamp) -> &[KeyId] {
-        match now < self.since + Millis(JOB_TOKEN_MS) {
-            true => &self.keys,
-            false => self.keys.get(..1).unwrap_or_default(),
+        if now < self.since + Millis(JOB_TOKEN_MS) {
+            &self.keys
+        } else {
+            self.keys.get(..1).unwrap_or_default()
         }
     }
 
-    /// Moves the end of the older keys' tokens.
-    pub(super) fn move_times(&mut self, by: i64) {
-        self.since = self.since.moved(by);
+    /// Shifts the expiry of the older keys' tokens.
+    pub(super) fn shift_times(&mut self, by: i64) {
+        self.since = self.since.shifted(by);
     }
 
     /// The versions of a secret.
@@ -172,7 +168,7 @@ impl Secrets {
         Ok(())
     }
 
-    /// The keys that open what is not lost.
+    /// The keys that seal the versions that are not lost.
     pub(super) fn sealed_by(&self) -> BTreeSet<KeyId> {
         let versions = self.all.values().flatten().filter(|version| !self.is_lost(version));
         versions.map(|version| version.sealed_by()).collect()
@@ -190,7 +186,7 @@ impl Secrets {
         }
     }
 
-    /// After a snapshot was restored: what the cluster has now is newer; what it lacks comes back.
+    /// Merges a restored snapshot: current secrets are newer and stay; missing ones are added.
     pub(super) fn after_restore(&self, restored: &Self) -> Self {
         let mut now = self.clone();
         for (id, versions) in &restored.all {
@@ -217,11 +213,11 @@ impl Secrets {
 
 impl State {
     /// The secrets of all projects.
-    pub fn secrets(&self) -> &Secrets {
+    pub fn secrets(&self) -> &SecretTable {
         &self.secrets
     }
 
-    /// The jobs that are to run and take a secret.
+    /// The jobs that should run and use a secret.
     pub fn users_of<'s>(
         &'s self,
         id: &'s SecretId,
@@ -236,12 +232,12 @@ fn conflict(message: String) -> Result<Reply, Rejected> {
     Err(Rejected::new(RejectedCode::Conflict, message))
 }
 
-impl Change<'_> {
+impl ApplyContext<'_> {
     pub(super) fn change_secrets(&mut self, change: &SecretChange) -> Result<Reply, Rejected> {
         match change {
             SecretChange::Put { id, version } => self.put_secret(id, version),
             SecretChange::Remove { id } => self.remove_secret(id),
-            SecretChange::Keys { ids, after } => self.name_keys(ids, after),
+            SecretChange::Keys { ids, after } => self.set_keys(ids, after),
             SecretChange::Reseal { keys } => {
                 for Resealed { id, from, to } in keys {
                     let Some(versions) = self.state.secrets.all.get_mut(id) else { continue };
@@ -251,13 +247,13 @@ impl Change<'_> {
                 }
                 Ok(Reply::Done)
             }
-            SecretChange::RestoreWithoutKeys { length, checksum } => {
-                self.with_uploaded((*length, *checksum), Self::restore)
+            SecretChange::RestoreWithoutKeys { length, checksum, keep_zk } => {
+                self.with_uploaded((*length, *checksum), |all, saved| all.restore(saved, *keep_zk))
             }
         }
     }
 
-    fn name_keys(&mut self, ids: &[KeyId], after: &[KeyId]) -> Result<Reply, Rejected> {
+    fn set_keys(&mut self, ids: &[KeyId], after: &[KeyId]) -> Result<Reply, Rejected> {
         if self.state.secrets.keys != after {
             return conflict("the keys were changed by another request; try again".to_owned());
         }
@@ -285,7 +281,7 @@ impl Change<'_> {
             let message = format!("project {project} has {PROJECT_SECRETS_MAX} secrets, the limit");
             return Err(Rejected::new(RejectedCode::TooLarge, message));
         }
-        self.state.name_project(&id.project, self.stamp.at);
+        self.state.ensure_project(&id.project, self.stamp.at);
         let versions = self.state.secrets.all.entry(id.clone()).or_default();
         versions.push_back(Arc::new(SecretVersion { at: self.stamp.at, ..version.clone() }));
         if versions.len() > SECRET_VERSIONS_KEPT {
@@ -296,8 +292,9 @@ impl Change<'_> {
         Ok(Reply::Done)
     }
 
-    /// Does to running replicas what their job says. Runs of batch jobs and steps are not disturbed.
-    pub(super) fn follow_secret(&mut self, id: &JobId, secret: &SecretId) {
+    /// Applies a job's policy for a changed secret to its running replicas. Runs of batch jobs and
+    /// steps are not affected.
+    pub(super) fn handle_secret_change(&mut self, id: &JobId, secret: &SecretId) {
         let Some(job) = self.state.jobs.get(id).filter(|job| job.active()).cloned() else { return };
         let spec = job.spec();
         if !matches!(spec.kind, JobKind::Service { .. } | JobKind::System) {
@@ -310,7 +307,7 @@ impl Change<'_> {
                 self.push_version(id, &mut job, spec.clone(), change, None);
             }
             Some(OnChange::Signal(_)) => {
-                self.tell_anew(id, &format!("secret {} has changed", secret.name), true);
+                self.resend_orders(id, &format!("secret {} has changed", secret.name), true);
             }
             Some(OnChange::None) | None => {}
         }

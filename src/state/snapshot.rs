@@ -16,14 +16,14 @@ use super::codec::{self, CodecError};
 use super::format::FORMAT;
 use super::marathon::MarathonRow;
 use super::ownership::OwnershipRow;
+use super::policies::PolicyTableRow;
 use super::projects::ProjectRow;
 use super::roles::RoleRow;
-use super::rules::RuleRow;
 use super::runs::{RunRow, SharedWorkflows};
 use super::secrets::SecretRow;
-use super::variables::Reservation;
+use super::variables::QueuedWrite;
 use super::znodes::{self, RowReader, ZkRow};
-use super::{EventRecord, Job, Remembered, Staging, Stamp, State, TimeSet};
+use super::{EventRecord, Job, StagedSnapshot, Stamp, State, StoredReply, TimeSet};
 use crate::limits::SNAPSHOT_ROW_BYTES_MAX;
 use crate::model::allocation::Allocation;
 use crate::model::deployment::Deployment;
@@ -78,7 +78,7 @@ enum RowRef<'s> {
     Node(&'s Node),
     Alloc(&'s Allocation),
     Variable((&'s ProjectName, &'s VariablePath), &'s Variable),
-    Reply(&'s str, &'s Remembered),
+    Reply(&'s str, &'s StoredReply),
     Event(&'s EventRecord),
     Staged(#[serde(with = "serde_bytes")] &'s [u8]),
     RetiredServer(u64, &'s ServerName),
@@ -98,15 +98,15 @@ enum RowRef<'s> {
     },
     Run(RunRow),
     Project(ProjectRow),
-    Rule(RuleRow),
+    Rule(PolicyTableRow),
     Layered(&'s VariableKey, &'s Variable),
     Marathon(MarathonRow),
     Secret(SecretRow),
     Role(RoleRow),
-    /// An allocation that runs the same as the last one of its step, without that specification.
+    /// An allocation with the same specification as the last one of its step, which is left out.
     SameAttempt(&'s Allocation),
     Remainder(&'s Remainder),
-    Reservation(&'s Reservation),
+    Reservation(&'s QueuedWrite),
     Ownership(OwnershipRow),
     TimeSet(TimeSet),
     Purge(&'s JobId, AllocId),
@@ -130,7 +130,7 @@ enum Row {
     Node(Node),
     Alloc(Allocation),
     Variable((ProjectName, VariablePath), Variable),
-    Reply(String, Remembered),
+    Reply(String, StoredReply),
     Event(EventRecord),
     Staged(#[serde(with = "serde_bytes")] Vec<u8>),
     RetiredServer(u64, ServerName),
@@ -150,29 +150,29 @@ enum Row {
     },
     Run(RunRow),
     Project(ProjectRow),
-    Rule(RuleRow),
+    Rule(PolicyTableRow),
     Layered(VariableKey, Variable),
     Marathon(MarathonRow),
     Secret(SecretRow),
     Role(RoleRow),
     SameAttempt(Allocation),
     Remainder(Remainder),
-    Reservation(Reservation),
+    Reservation(QueuedWrite),
     Ownership(OwnershipRow),
     TimeSet(TimeSet),
     Purge(JobId, AllocId),
 }
 
-/// What earlier rows have, and later ones leave out from format 3 on.
+/// Data of earlier rows that later rows leave out, from format 3 on.
 #[derive(Default)]
-struct Shared {
+struct SharedRowData {
     workflows: SharedWorkflows,
-    /// What the last allocation of each step of a workflow runs.
+    /// The specification of the last allocation of each step of a workflow.
     steps: BTreeMap<(JobId, u16), Arc<JobSpec>>,
 }
 
-impl Shared {
-    /// Notes what an attempt runs; returns that of the last one, if it is the same.
+impl SharedRowData {
+    /// Records the specification of an attempt; returns that of the last one, if it is the same.
     fn same_spec(&mut self, alloc: &Allocation) -> Option<Arc<JobSpec>> {
         let (step, spec) = (step_of(alloc)?, alloc.own_spec.as_ref()?);
         let same = self.steps.get(&step).filter(|last| *last == spec).cloned();
@@ -190,7 +190,7 @@ fn step_of(alloc: &Allocation) -> Option<(JobId, u16)> {
 /// Writes the whole state.
 ///
 /// # Errors
-/// Of `out`.
+/// If `out` fails.
 pub fn write(state: &State, out: &mut impl Write) -> Result<(), SnapshotError> {
     write_rows(state, true, out)
 }
@@ -199,16 +199,16 @@ pub fn write(state: &State, out: &mut impl Write) -> Result<(), SnapshotError> {
 /// without parts of requests.
 ///
 /// # Errors
-/// Of `out`.
-pub fn write_to_keep(state: &State, out: &mut impl Write) -> Result<(), SnapshotError> {
-    let (staging, parts) = (Staging::default(), OrdMap::new());
+/// If `out` fails.
+pub fn write_for_backup(state: &State, out: &mut impl Write) -> Result<(), SnapshotError> {
+    let (staging, parts) = (StagedSnapshot::default(), OrdMap::new());
     write(&State { staging, parts, ..state.clone() }, out)
 }
 
 /// Writes everything that a checksum covers.
 ///
 /// # Errors
-/// Of `out`.
+/// If `out` fails.
 pub(super) fn write_for_checksum(state: &State, out: &mut impl Write) -> Result<(), SnapshotError> {
     write_rows(state, false, out)
 }
@@ -231,7 +231,7 @@ fn write_rows(state: &State, with_nodes: bool, out: &mut impl Write) -> Result<(
         next_event: state.next_event,
         next_deployment: state.next_deployment,
         format: state.format(),
-        staged_at: state.restored_last_at(),
+        staged_at: state.last_chunk_at(),
     })?;
     for (id, job) in &state.jobs {
         put(RowRef::Job(id, job))?;
@@ -239,11 +239,12 @@ fn write_rows(state: &State, with_nodes: bool, out: &mut impl Write) -> Result<(
     for node in state.nodes.values() {
         put(RowRef::Node(node))?;
     }
-    let mut shared = Shared::default();
+    let mut shared = SharedRowData::default();
     for alloc in state.allocs.values() {
-        match state.is_bounded() && shared.same_spec(alloc).is_some() {
-            true => put(RowRef::SameAttempt(&Allocation { own_spec: None, ..(**alloc).clone() }))?,
-            false => put(RowRef::Alloc(alloc))?,
+        if state.is_bounded() && shared.same_spec(alloc).is_some() {
+            put(RowRef::SameAttempt(&Allocation { own_spec: None, ..(**alloc).clone() }))?
+        } else {
+            put(RowRef::Alloc(alloc))?
         }
     }
     for (key, variable) in state.variables.rows() {
@@ -283,7 +284,7 @@ fn write_rows(state: &State, with_nodes: bool, out: &mut impl Write) -> Result<(
     for row in state.runs.rows() {
         put(RowRef::Run(if state.is_bounded() { shared.workflows.omit(state, row) } else { row }))?;
     }
-    for row in state.projects.rows().chain(state.only.clone().map(ProjectRow::Only)) {
+    for row in state.projects.rows().chain(state.only_project.clone().map(ProjectRow::Only)) {
         put(RowRef::Project(row))?;
     }
     for row in state.rules.rows() {
@@ -344,7 +345,7 @@ pub fn read_up_to(input: &mut impl Read, known: u32) -> Result<State, SnapshotEr
     }
     let mut state = State::default();
     let mut count = 0;
-    let (mut trees, mut shared) = (RowReader::default(), Shared::default());
+    let (mut trees, mut shared) = (RowReader::default(), SharedRowData::default());
     loop {
         let length = read_u32(input)? as usize;
         if length > SNAPSHOT_ROW_BYTES_MAX {
@@ -382,7 +383,7 @@ fn read_array<const N: usize>(input: &mut impl Read) -> Result<[u8; N], Snapshot
     Ok(bytes)
 }
 
-fn put_row(state: &mut State, row: Row, shared: &mut Shared) -> Result<(), SnapshotError> {
+fn put_row(state: &mut State, row: Row, shared: &mut SharedRowData) -> Result<(), SnapshotError> {
     match row {
         Row::Head {
             cluster_id,

@@ -80,7 +80,7 @@ fn report(node: &str, alloc: u64, status: AllocStatus) -> Command {
 }
 
 /// Applies commands one after another, one entry each.
-fn run(state: &mut State, commands: impl IntoIterator<Item = Command>) -> Vec<Applied> {
+fn run(state: &mut State, commands: impl IntoIterator<Item = Command>) -> Vec<ApplyOutcome> {
     commands
         .into_iter()
         .map(|command| {
@@ -90,7 +90,7 @@ fn run(state: &mut State, commands: impl IntoIterator<Item = Command>) -> Vec<Ap
         .collect()
 }
 
-fn codes(applied: &[Applied]) -> Vec<Option<RejectedCode>> {
+fn codes(applied: &[ApplyOutcome]) -> Vec<Option<RejectedCode>> {
     applied.iter().map(|a| a.reply.as_ref().err().map(|rejected| rejected.code)).collect()
 }
 
@@ -193,7 +193,7 @@ fn a_stop_that_comes_too_late_for_the_promise_is_left_out() {
         stop(1, StopReason::Updated),
     ];
     assert!(run(&mut state, setup).iter().all(|applied| applied.reply.is_ok()));
-    let wanted = |state: &State, alloc| state.alloc(AllocId(alloc)).is_some_and(|a| a.wanted());
+    let wanted = |state: &State, alloc| state.alloc(AllocId(alloc)).is_some_and(|a| a.is_active());
     assert!(wanted(&state, 1), "the last one stays");
     run(&mut state, [place("web", 2, 0, "n1"), ready(3), stop(1, StopReason::Updated)]);
     assert!(!wanted(&state, 1), "its place is served by another");
@@ -245,7 +245,7 @@ fn a_repeated_request_gets_the_same_reply_and_changes_nothing() {
     let mut state = State::default();
     let submit =
         |replicas| Command::SubmitJob { spec: service("web", replicas), if_version: Some(0) };
-    let request = |replicas| Request::once("k".into(), submit(replicas)).unwrap();
+    let request = |replicas| Request::idempotent("k".into(), submit(replicas)).unwrap();
     let stamp = |index| Stamp { index, at: Timestamp(index) };
     let first = state.apply(stamp(1), &request(2));
     let again = state.apply(stamp(2), &request(2));
@@ -271,7 +271,7 @@ fn variables_compare_and_set() {
 }
 
 #[test]
-fn writes_of_a_variable_in_one_log_entry_are_told_apart() {
+fn writes_of_a_variable_in_one_log_entry_are_distinguished() {
     let mut state = State::default();
     let path = || "v".to_owned().try_into().unwrap();
     let put = |value: &str, if_index| Command::PutVariable {
@@ -328,7 +328,8 @@ fn a_saved_snapshot_comes_back_through_the_log() {
     let saved = bytes_of(&state);
     run(&mut state, [Command::StopJob { job: id("web"), purge: false }]);
     let (left, right) = saved.split_at(saved.len() / 2);
-    let commit = |checksum| Command::RestoreCommit { length: saved.len() as u64, checksum };
+    let commit =
+        |checksum| Command::RestoreCommit { length: saved.len() as u64, checksum, keep_zk: false };
     let chunk = |offset: usize, bytes: &[u8]| Command::RestoreChunk {
         offset: offset as u64,
         bytes: bytes.to_vec(),
@@ -349,12 +350,12 @@ fn pieces_that_wait_for_the_rest_are_in_no_saved_state() {
     let mut state = State::default();
     run(&mut state, [Command::RestoreChunk { offset: 0, bytes: vec![7; 5000] }]);
     let again = snapshot::read(&mut bytes_of(&state).as_slice()).unwrap();
-    assert_eq!(again.restored_last_at(), Some(Timestamp(1000)), "a server goes on with them");
+    assert_eq!(again.last_chunk_at(), Some(Timestamp(1000)), "a server goes on with them");
     let mut saved = Vec::new();
-    snapshot::write_to_keep(&state, &mut saved).unwrap();
+    snapshot::write_for_backup(&state, &mut saved).unwrap();
     assert!(saved.len() < 5000);
     run(&mut state, [Command::RestoreChunk { offset: 0, bytes: Vec::new() }]);
-    assert_eq!(state.restored_last_at(), None);
+    assert_eq!(state.last_chunk_at(), None);
 }
 
 #[test]
@@ -417,7 +418,7 @@ fn what_runs_already_becomes_copies_of_a_new_job_or_nothing_changes() {
         .collect();
     assert_eq!(adopted, [(0, "c0"), (2, "c2")]);
     assert!(allocs[0].notes[1].text.contains("MESOS_TASK_ID t1"));
-    // They are what the node is told to run.
+    // They are the node's assignments.
     let orders = state.assignments(&"n1".parse().unwrap());
     assert_eq!(orders.iter().filter(|order| !order.grant.adopted.is_empty()).count(), 2);
     // Once it has ended, the container is free for another.
@@ -542,7 +543,7 @@ fn arb_any_command() -> impl Strategy<Value = Command> {
 
 fn arb_request() -> impl Strategy<Value = Request> {
     (prop::option::weighted(0.3, 0..5_u8), arb_any_command()).prop_map(|(key, command)| match key {
-        Some(key) => Request::once(format!("key{key}"), command).unwrap(),
+        Some(key) => Request::idempotent(format!("key{key}"), command).unwrap(),
         None => command.into(),
     })
 }
@@ -579,7 +580,7 @@ proptest! {
         }
     }
 
-    /// Damaged bytes are an error, never a panic.
+    /// Bytes that are cut off are an error. Changed ones may still be valid, but never cause a panic.
     #[test]
     fn damaged_bytes_are_refused(
         requests in prop::collection::vec(arb_request(), 1..8),
@@ -592,7 +593,10 @@ proptest! {
             state.apply(Stamp { index: i as u64 + 1, at: Timestamp(1) }, request);
             writer.push(&codec::encode_request(request).unwrap());
         }
-        for mut bytes in [writer.finish(), bytes_of(&state)] {
+        let (batch, saved) = (writer.finish(), bytes_of(&state));
+        prop_assert!(codec::decode_batch(&batch[..cut.index(batch.len())]).is_err());
+        prop_assert!(snapshot::read(&mut &saved[..cut.index(saved.len())]).is_err());
+        for mut bytes in [batch, saved] {
             for (place, value) in &flips {
                 let place = place.index(bytes.len());
                 bytes[place] = *value;

@@ -1,15 +1,19 @@
-//! Sets cluster time, after a wrong clock has taken it along.
+//! Sets cluster time, after a wrong clock has moved it.
 //!
-//! Every time from which something is measured moves with it. So what had a minute left still has a
-//! minute, and what was over stays over. Times that only record something stay as they were written:
-//! those of events, ledgers, variables, secrets, and Marathon's versions.
+//! Every time from which something is measured shifts with it, so that a deadline that was a minute
+//! away still is, and an expired one stays expired. Times that only record something stay as they
+//! were written: those of events, ledgers, variables, secrets, and Marathon's versions.
+//!
+//! Only `orch server set-time` sets cluster time back. Entries and appends carry log time, which
+//! never goes back; apply subtracts what was set back. Certificates are dated and checked by the
+//! clock instead.
 
 use std::sync::Arc;
 
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-use super::{Change, Event, Job, Rejected, RejectedCode, Reply, State};
+use super::{ApplyContext, Event, Job, Rejected, RejectedCode, Reply, State};
 use crate::limits::CLOCK_DIFFERENCE_MS;
 use crate::model::allocation::Allocation;
 use crate::model::deployment::Deployment;
@@ -19,13 +23,13 @@ use crate::model::time::{Millis, Timestamp};
 
 /// How cluster time was set.
 ///
-/// Log entries are stamped with log time, which never goes back, and cluster time is that less
+/// Log entries are stamped with log time, which never goes back, and cluster time is log time minus
 /// `back`. So an entry that was stamped before cluster time was set back can't undo it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct TimeSet {
     /// The log entry that has set it last; 0: none.
     pub index: u64,
-    /// By how much it was set back, in all.
+    /// The total by which it was set back.
     pub back: Millis,
 }
 
@@ -39,37 +43,37 @@ pub(crate) fn change_each<K: Ord + Clone, V: Clone>(
     }
 }
 
-/// Moves times by so many milliseconds.
-pub(crate) fn move_all<'t>(times: impl IntoIterator<Item = &'t mut Timestamp>, by: i64) {
-    times.into_iter().for_each(|at| *at = at.moved(by));
+/// Shifts times by `by` milliseconds.
+pub(crate) fn shift_all<'t>(times: impl IntoIterator<Item = &'t mut Timestamp>, by: i64) {
+    times.into_iter().for_each(|at| *at = at.shifted(by));
 }
 
-fn move_job(job: &mut Job, by: i64) {
-    move_all([&mut job.created_at, &mut job.changed_at], by);
-    move_all(job.delay_reset_at.iter_mut().chain(&mut job.labelled_at), by);
-    move_all(job.versions.iter_mut().map(|version| &mut version.at), by);
+fn shift_job(job: &mut Job, by: i64) {
+    shift_all([&mut job.created_at, &mut job.changed_at], by);
+    shift_all(job.delay_reset_at.iter_mut().chain(&mut job.labelled_at), by);
+    shift_all(job.versions.iter_mut().map(|version| &mut version.at), by);
 }
 
-fn move_node(node: &mut Node, by: i64) {
-    move_all([&mut node.registered_at, &mut node.state_since], by);
-    move_all(node.probation_until.iter_mut().chain(&mut node.runtimes_since), by);
-    move_all(&mut node.losses, by);
-    move_all(node.drain.iter_mut().map(|drain| &mut drain.since), by);
+fn shift_node(node: &mut Node, by: i64) {
+    shift_all([&mut node.registered_at, &mut node.state_since], by);
+    shift_all(node.probation_until.iter_mut().chain(&mut node.runtimes_since), by);
+    shift_all(&mut node.losses, by);
+    shift_all(node.drain.iter_mut().map(|drain| &mut drain.since), by);
 }
 
 /// The times of its tasks are those of the agent's clock.
-fn move_alloc(alloc: &mut Allocation, by: i64) {
-    move_all([&mut alloc.created_at, &mut alloc.changed_at], by);
-    move_all([&mut alloc.health_since, &mut alloc.ready_since], by);
-    move_all(alloc.failing_since.iter_mut().chain(&mut alloc.disconnected_at), by);
-    move_all(&mut alloc.began_at, by);
-    move_all(alloc.moving.iter_mut().map(|moving| &mut moving.since), by);
-    move_all(alloc.notes.iter_mut().map(|note| &mut note.at), by);
+fn shift_alloc(alloc: &mut Allocation, by: i64) {
+    shift_all([&mut alloc.created_at, &mut alloc.changed_at], by);
+    shift_all([&mut alloc.health_since, &mut alloc.ready_since], by);
+    shift_all(alloc.failing_since.iter_mut().chain(&mut alloc.disconnected_at), by);
+    shift_all(&mut alloc.began_at, by);
+    shift_all(alloc.moving.iter_mut().map(|moving| &mut moving.since), by);
+    shift_all(alloc.notes.iter_mut().map(|note| &mut note.at), by);
 }
 
-fn move_deployment(deployment: &mut Deployment, by: i64) {
+fn shift_deployment(deployment: &mut Deployment, by: i64) {
     let Deployment { started_at, changed_at, progress_at, promoted_at, .. } = deployment;
-    move_all([started_at, changed_at, progress_at].into_iter().chain(promoted_at), by);
+    shift_all([started_at, changed_at, progress_at].into_iter().chain(promoted_at), by);
 }
 
 impl State {
@@ -83,36 +87,36 @@ impl State {
         self.last.at + self.time_set.back
     }
 
-    /// Moves cluster time, and all that is measured by it, by so many milliseconds.
-    pub(crate) fn move_times(&mut self, by: i64) {
-        move_all([&mut self.last.at, &mut self.staging.at], by);
-        change_each(&mut self.jobs, |job| move_job(Arc::make_mut(job), by));
-        change_each(&mut self.nodes, |node| move_node(Arc::make_mut(node), by));
-        change_each(&mut self.allocs, |alloc| move_alloc(Arc::make_mut(alloc), by));
-        change_each(&mut self.deployments, |one| move_deployment(Arc::make_mut(one), by));
-        change_each(&mut self.replies, |reply| move_all([&mut Arc::make_mut(reply).at], by));
-        change_each(&mut self.parts, |parts| move_all([&mut parts.at], by));
+    /// Shifts cluster time, and all that is measured against it, by `by` milliseconds.
+    pub(crate) fn shift_times(&mut self, by: i64) {
+        shift_all([&mut self.last.at, &mut self.staging.at], by);
+        change_each(&mut self.jobs, |job| shift_job(Arc::make_mut(job), by));
+        change_each(&mut self.nodes, |node| shift_node(Arc::make_mut(node), by));
+        change_each(&mut self.allocs, |alloc| shift_alloc(Arc::make_mut(alloc), by));
+        change_each(&mut self.deployments, |one| shift_deployment(Arc::make_mut(one), by));
+        change_each(&mut self.replies, |reply| shift_all([&mut Arc::make_mut(reply).at], by));
+        change_each(&mut self.parts, |parts| shift_all([&mut parts.at], by));
         change_each(&mut self.zk_imports, |import| {
             let status = &mut Arc::make_mut(import).status;
-            move_all([&mut status.started_at, &mut status.heard_at], by);
-            move_all(status.unverified_at.iter_mut().chain(&mut status.cut_over_at), by);
+            shift_all([&mut status.started_at, &mut status.heard_at], by);
+            shift_all(status.unverified_at.iter_mut().chain(&mut status.cut_over_at), by);
         });
         for project in self.projects.clone().all() {
             let (state_since, created_at) =
-                (project.state_since.moved(by), project.created_at.moved(by));
+                (project.state_since.shifted(by), project.created_at.shifted(by));
             self.put_project(Project { state_since, created_at, ..(**project).clone() });
         }
-        self.zk.move_times(by);
-        self.access.move_times(by);
-        self.secrets.move_times(by);
-        self.certificates.move_times(by);
-        self.runs.move_times(by);
-        self.rules.move_times(by);
-        self.variables.move_times(by);
+        self.zk.shift_times(by);
+        self.access.shift_times(by);
+        self.secrets.shift_times(by);
+        self.certificates.shift_times(by);
+        self.runs.shift_times(by);
+        self.rules.shift_times(by);
+        self.variables.shift_times(by);
     }
 }
 
-impl Change<'_> {
+impl ApplyContext<'_> {
     /// A repeated or late command finds another time, and changes nothing.
     pub(super) fn set_time(&mut self, from: Timestamp, to: Timestamp) -> Result<Reply, Rejected> {
         if self.stamp.at.ahead_of(from).unsigned_abs() > CLOCK_DIFFERENCE_MS / 2 {
@@ -123,13 +127,13 @@ impl Change<'_> {
         // Log time follows a step forward, as it follows every state that is ahead of it.
         let back = Millis(self.state.time_set.back.0.saturating_add(from.since(to).0));
         self.state.time_set = TimeSet { index: self.stamp.index, back };
-        self.state.move_times(by);
+        self.state.shift_times(by);
         self.stamp = self.state.last;
         self.emit(Event::TimeSet { by });
         Ok(Reply::Done)
     }
 
-    /// Whether a command's idea of the present is that of before cluster time was set back.
+    /// Whether a command's time was read before cluster time was set back.
     pub(super) fn is_from_before_set_time(&self, at: Timestamp) -> bool {
         self.state.time_set.index > 0 && at.since(self.stamp.at).0 > CLOCK_DIFFERENCE_MS / 2
     }

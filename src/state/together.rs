@@ -1,4 +1,7 @@
 //! Groups of jobs whose replicas run on one node (`placement.together`).
+//!
+//! Local data decides which node, then the replicas that run already. The scheduler places the
+//! first replica where the whole group fits.
 
 use std::sync::Arc;
 
@@ -10,14 +13,14 @@ use crate::model::name::{GroupName, JobId, NodeName, ProjectName};
 use crate::model::node::{Node, NodeState};
 
 /// Jobs by their group.
-pub(super) type Groups = imbl::OrdMap<(ProjectName, GroupName), OrdSet<JobId>>;
+pub(super) type JobGroups = imbl::OrdMap<(ProjectName, GroupName), OrdSet<JobId>>;
 
 fn group_of(id: &JobId, spec: &JobSpec) -> Option<(ProjectName, GroupName)> {
     Some((id.project.clone(), spec.placement.together.clone()?))
 }
 
 impl State {
-    /// The jobs of a group that are to run.
+    /// The jobs of a group that should run.
     pub fn group(
         &self,
         project: &ProjectName,
@@ -28,8 +31,8 @@ impl State {
         jobs.filter(|(_, job)| job.active())
     }
 
-    /// The node on which a job's group runs; none if it has no group, or may begin anywhere. Data
-    /// decides before anything else, since it can't move.
+    /// The node on which a job's group runs; none if it has no group, or may start anywhere. The
+    /// node with its data takes precedence, since data can't move.
     pub fn group_node(&self, id: &JobId, spec: &JobSpec) -> Option<&NodeName> {
         let group = spec.placement.together.as_ref()?;
         let home = |job: &'_ Arc<Job>| {
@@ -42,8 +45,8 @@ impl State {
         }
         let keeps = |node: &Arc<Node>| node.state == NodeState::Ready && node.drain.is_none();
         let live = members().flat_map(|(id, _)| self.live_of(id)).filter(|alloc| {
-            alloc.wanted()
-                && !alloc.moves(self.stamp().at)
+            alloc.is_active()
+                && !alloc.is_moving(self.stamp().at)
                 && self.node(&alloc.node).is_some_and(keeps)
         });
         let first = live.min_by_key(|alloc| alloc.id)?;

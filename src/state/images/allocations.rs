@@ -9,7 +9,7 @@ use crate::model::image::ImageChoice;
 use crate::model::job::{JobSpec, TaskSpec};
 use crate::model::name::{NodeName, TaskName};
 use crate::model::run::RunId;
-use crate::state::{Change, Job, State, cost};
+use crate::state::{ApplyContext, Job, State, cost};
 
 impl State {
     /// The images of a new allocation of a version.
@@ -20,7 +20,7 @@ impl State {
         node: &NodeName,
     ) -> BTreeMap<TaskName, ImageChoice> {
         let none = ImagePins::default();
-        self.choices_by(
+        self.choices_with_pins(
             job.pins_of(version).unwrap_or(&none),
             job.spec_of(version),
             node,
@@ -28,8 +28,8 @@ impl State {
         )
     }
 
-    /// The same by these pins; `job` has those of earlier versions.
-    pub(crate) fn choices_by(
+    /// The same with the given pins; `job` has those of earlier versions.
+    pub(crate) fn choices_with_pins(
         &self,
         pins: &ImagePins,
         spec: &JobSpec,
@@ -57,7 +57,7 @@ fn step_of(alloc: &Allocation) -> Option<(RunId, usize)> {
     Some((RunId { job: alloc.job.clone(), number: alloc.index }, step.into()))
 }
 
-impl Change<'_> {
+impl ApplyContext<'_> {
     /// Records the images that an agent has reported, and answers tasks that wait for the choice.
     pub(crate) fn pin_images(&mut self, alloc: &mut Allocation, spec: &JobSpec) {
         if alloc.grant.images.is_empty() {
@@ -65,7 +65,7 @@ impl Change<'_> {
         }
         self.work.add_each(spec.tasks.len(), 2 * cost::LOOKUP);
         let mut pins = self.state.pins_of_alloc(alloc).cloned().unwrap_or_default();
-        let (is_wanted, mut has_changed) = (alloc.wanted(), false);
+        let (is_wanted, mut has_changed) = (alloc.is_active(), false);
         for task in &spec.tasks {
             let reported = alloc.tasks.get(&task.name).and_then(|task| task.image.as_deref());
             let choice = alloc.grant.images.get_mut(&task.name);
@@ -73,7 +73,7 @@ impl Change<'_> {
             else {
                 continue;
             };
-            let mut pinned = pins.get(name).and_then(|pin| pin.on(&alloc.node));
+            let mut pinned = pins.get(name).and_then(|pin| pin.for_node(&alloc.node));
             // Of a name that is resolved at each start, a revert needs the last image that worked.
             let replaces = *choice == ImageChoice::Unpinned && alloc.ready && !pins.reverted;
             let is_new =
@@ -97,7 +97,7 @@ impl Change<'_> {
         if let Some((run, step)) = step_of(alloc) {
             return self.put_step_pins(&run, step, pins);
         }
-        let Ok(mut job) = self.known_job(&alloc.job) else { return };
+        let Ok(mut job) = self.require_job(&alloc.job) else { return };
         let Some(runs_as) = job.version(alloc.version).map(|known| known.runs_as) else { return };
         job.images.insert(runs_as, pins);
         self.state.put_job(alloc.job.clone(), Arc::new(job));

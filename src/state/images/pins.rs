@@ -1,4 +1,4 @@
-//! What image names stand for.
+//! Pins: the images that image names resolved to.
 
 use imbl::{OrdMap, Vector};
 use serde::{Deserialize, Serialize};
@@ -7,10 +7,10 @@ use crate::model::image::{Image, ImageChoice, ImageConfig, ImageRef, ResolveOpti
 use crate::model::job::PullPolicy;
 use crate::model::name::NodeName;
 
-/// The newest IDs among which that of another node is searched before it is added.
+/// The number of newest IDs that are searched for a node's image before its ID is added.
 const IDS_COMPARED: usize = 16;
 
-/// What one name stands for.
+/// The image that one name resolved to.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(default)]
 pub struct ImagePin {
@@ -21,13 +21,13 @@ pub struct ImagePin {
     ids: Vector<String>,
     /// The nodes that have one of those, with its index.
     nodes: OrdMap<NodeName, usize>,
-    /// What the last image declares.
+    /// The configuration of the last image.
     pub config: ImageConfig,
 }
 
 impl ImagePin {
     /// The image for a node; none if that has to resolve the name itself.
-    pub fn on(&self, node: &NodeName) -> Option<ImageRef> {
+    pub fn for_node(&self, node: &NodeName) -> Option<ImageRef> {
         match self.nodes.get(node).and_then(|index| self.ids.get(*index)) {
             Some(id) => Some(ImageRef { id: id.clone(), digest: None }),
             None => self.shared().cloned(),
@@ -106,7 +106,7 @@ impl ImagePins {
             return ImageChoice::Unpinned;
         }
         let pin = self.get(name);
-        match pin.and_then(|pin| pin.on(node)) {
+        match pin.and_then(|pin| pin.for_node(node)) {
             Some(image) => ImageChoice::Pinned(image),
             None => ImageChoice::Resolve(ResolveOptions {
                 pull: self.pull,

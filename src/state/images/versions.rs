@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::{ImagePin, ImagePins};
 use crate::model::image::ImageUpdate;
 use crate::model::name::JobId;
-use crate::state::{Change, Job, JobChange, JobVersion, cost};
+use crate::state::{ApplyContext, Job, JobChange, JobVersion, cost};
 
 impl Job {
     /// The pins of a version; none until a name was resolved.
@@ -23,8 +23,8 @@ impl Job {
         self.versions.iter().rev().find_map(|known| self.images.get(&known.runs_as)?.get(name))
     }
 
-    /// Gives the next version the images of `back`. If orch has made it by itself, it gets those of
-    /// the current one: only a user's command brings in new code.
+    /// Gives the next version the images of `back`. A version that orch creates by itself gets
+    /// those of the current one: only a user's command brings in new code.
     pub(crate) fn inherit_pins(&mut self, runs_as: u64, change: JobChange, back: Option<u64>) {
         let is_automatic = matches!(
             change,
@@ -47,9 +47,9 @@ impl Job {
     }
 }
 
-impl Change<'_> {
-    /// Whether a version with the specification of an earlier one can count as the same. Otherwise
-    /// it would get images that the job has left behind.
+impl ApplyContext<'_> {
+    /// Whether a version with the specification of an earlier one can count as the same. If not, it
+    /// would get images that the job no longer uses.
     pub(crate) fn may_share_pins(
         &self,
         id: &JobId,
@@ -63,12 +63,12 @@ impl Change<'_> {
         self.count_allocs_of(id);
         let mut live = self.state.live_of(id);
         change == JobChange::Updated
-            && live.any(|alloc| alloc.wanted() && job.runs_alike(alloc.version, earlier.version))
+            && live.any(|alloc| alloc.is_active() && job.runs_alike(alloc.version, earlier.version))
     }
 
-    /// Records what a submission has found out about the images of the current version.
+    /// Records the changes of the current version's images that a submission has detected.
     pub(crate) fn update_images(&mut self, id: &JobId, update: &ImageUpdate) {
-        let Ok(mut job) = self.known_job(id) else { return };
+        let Ok(mut job) = self.require_job(id) else { return };
         self.work.add(cost::JOB);
         self.work.add_each(update.found.len(), cost::ROW);
         let runs_as = job.current().runs_as;

@@ -2,20 +2,20 @@
 
 use std::sync::Arc;
 
-use super::{Declare, Deploy, OUTDATED, Record, Target, Write};
+use super::{JobWrite, MarathonDeploy, OUTDATED, PlanRecord, TargetVersion, VersionDeclaration};
 use crate::limits::{MARATHON_DEFINITIONS_MAX, MARATHON_WORK_MS};
 use crate::model::job::JobKind;
 use crate::model::name::JobId;
 use crate::model::work::{self, MILLISECOND};
-use crate::state::projects::Origin;
-use crate::state::{Change, JobChange, Rejected, RejectedCode, cost};
+use crate::state::projects::SpecOrigin;
+use crate::state::{ApplyContext, JobChange, Rejected, RejectedCode, cost};
 
 fn outdated() -> Rejected {
     Rejected::new(RejectedCode::Conflict, OUTDATED)
 }
 
-impl Change<'_> {
-    pub(super) fn deploy(&mut self, deploy: &Deploy) -> Result<(), Rejected> {
+impl ApplyContext<'_> {
+    pub(super) fn deploy(&mut self, deploy: &MarathonDeploy) -> Result<(), Rejected> {
         let plan = &deploy.plan;
         if plan.number != self.state.marathon.last().0 + 1 {
             return Err(outdated());
@@ -35,8 +35,8 @@ impl Change<'_> {
             return Err(Rejected::new(RejectedCode::TooLarge, message));
         }
         let before = deploy.writes.iter().map(|write| (write.id.clone(), write.before.clone()));
-        self.begin_plan(Record { plan: plan.clone(), before: before.collect(), groups });
-        deploy.writes.iter().try_for_each(|write| self.write(write))?;
+        self.begin_plan(PlanRecord { plan: plan.clone(), before: before.collect(), groups });
+        deploy.writes.iter().try_for_each(|write| self.apply_write(write))?;
         deploy.declares.iter().try_for_each(|declare| self.declare(declare))?;
         self.advance_plan(plan.number);
         Ok(())
@@ -47,7 +47,7 @@ impl Change<'_> {
         if now == version { self.state.check_writable(&job.project) } else { Err(outdated()) }
     }
 
-    fn write(&mut self, write: &Write) -> Result<(), Rejected> {
+    fn apply_write(&mut self, write: &JobWrite) -> Result<(), Rejected> {
         // The request is atomic, so that it can't be spread over several entries.
         if self.state.is_bounded() && self.work.used() > MARATHON_WORK_MS * MILLISECOND {
             return Err(self.beyond_bound(format!(
@@ -56,7 +56,7 @@ impl Change<'_> {
             )));
         }
         self.expect_version(&write.job, write.if_version)?;
-        let Some(Target { spec, declaration, change, leave }) = &write.after else {
+        let Some(TargetVersion { spec, declaration, change, leave }) = &write.after else {
             return self.stop_job(&write.job, true).map(drop);
         };
         if spec.id() != write.job {
@@ -67,7 +67,7 @@ impl Change<'_> {
         let known = self.state.jobs.get(&write.job).cloned();
         let runs = known.as_ref().filter(|job| job.active()).map(|job| job.replicas());
         let spec = match (change, runs, spec.kind) {
-            (JobChange::Updated, ..) => self.accept(spec, Origin::New)?,
+            (JobChange::Updated, ..) => self.accept(spec, SpecOrigin::New)?,
             (JobChange::Scaled, Some(now), JobKind::Service { replicas }) => {
                 self.check_scale(spec, now, replicas)?;
                 spec.clone()
@@ -81,21 +81,21 @@ impl Change<'_> {
         if known.is_none() {
             return self.store_job(&spec, Some(declaration.clone())).map(drop);
         }
-        self.check_needs(&spec)?;
+        self.check_dependencies(&spec)?;
         let spec = self.check_exposed(&spec)?;
         let spec = self.claim_names(spec);
         if let JobKind::Service { replicas } = spec.kind {
-            self.make_last(&write.job, leave, replicas);
+            self.renumber_for_scale_down(&write.job, leave, replicas);
         }
-        let mut job = self.known_job(&write.job)?;
+        let mut job = self.require_job(&write.job)?;
         self.push_declared(&write.job, &mut job, (spec, Some(declaration.clone())), *change, None);
         Ok(())
     }
 
-    pub(super) fn declare(&mut self, declare: &Declare) -> Result<(), Rejected> {
+    pub(super) fn declare(&mut self, declare: &VersionDeclaration) -> Result<(), Rejected> {
         self.expect_version(&declare.job, declare.if_version)?;
         self.work.add(cost::JOB);
-        let mut job = self.known_job(&declare.job)?;
+        let mut job = self.require_job(&declare.job)?;
         if let Some(current) = job.versions.last_mut() {
             current.marathon = Some(declare.declaration.clone());
         }

@@ -1,5 +1,8 @@
-//! What Marathon's API keeps and changes beside jobs: groups, and plans, which change many jobs at
-//! once. The API decides what a request means; this applies it wholly, and follows its progress.
+//! The state of Marathon's API besides jobs: groups, and plans, which change many jobs at once. The
+//! API translates a request; this module applies it atomically, and tracks its progress.
+//!
+//! A definition is stored beside its job, as text: the job lacks the fields that orch does not use,
+//! and a list of thousands is written without parsing them.
 //!
 //! Start at `deploy`; `replicas` stops chosen replicas.
 
@@ -13,10 +16,10 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::table::MarathonRow;
-pub use self::table::{Marathon, Record};
-use super::{Change, JobChange, Rejected, Reply};
+pub use self::table::{MarathonTable, PlanRecord};
+use super::{ApplyContext, JobChange, Rejected, Reply};
 use crate::model::job::JobSpec;
-use crate::model::marathon::{Anonymous, Declaration, Former, Group, Plan};
+use crate::model::marathon::{AnonymousRequest, Declaration, DeploymentPlan, FormerVersion, Group};
 use crate::model::name::{AllocId, JobId, ServerName};
 
 /// The refusal of a change that was made from an older state.
@@ -26,10 +29,10 @@ pub const OUTDATED: &str = "apps have changed while the request was checked; try
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MarathonChange {
     /// Changes apps, pods and groups, and begins the plan.
-    Deploy(Deploy),
-    /// Says what the current version of a job is as an app or pod; nothing that runs changes.
-    Declare(Declare),
-    /// Ends a plan, and the deployments of its jobs, where they are.
+    Deploy(MarathonDeploy),
+    /// Sets the declaration of a job's current version as an app or pod; no replica changes.
+    Declare(VersionDeclaration),
+    /// Cancels a plan and the deployments of its jobs, without a rollback.
     Cancel {
         /// Its number.
         plan: u64,
@@ -42,13 +45,9 @@ pub enum MarathonChange {
         wipe: bool,
     },
     /// Ends the delay of a job's failed replicas.
-    ResetDelay {
-        /// The job.
-        job: JobId,
-    },
+    ResetDelay { job: JobId },
     /// Records where a server offers the API.
     Serve {
-        /// The server.
         server: ServerName,
         /// `host:port`.
         address: String,
@@ -57,20 +56,19 @@ pub enum MarathonChange {
     Anonymous {
         /// The address of its client.
         from: String,
-        /// The request.
-        call: Anonymous,
+        call: AnonymousRequest,
     },
 }
 
 /// A plan with its changes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Deploy {
+pub struct MarathonDeploy {
     /// Refused unless its number is the next one: then no other plan has come in between.
-    pub plan: Arc<Plan>,
+    pub plan: Arc<DeploymentPlan>,
     /// Removals first, then each job after those that it needs.
-    pub writes: Vec<Write>,
-    /// Definitions that were sent in other words.
-    pub declares: Vec<Declare>,
+    pub writes: Vec<JobWrite>,
+    /// Definitions that were sent in another form, with the same meaning.
+    pub declares: Vec<VersionDeclaration>,
     /// Groups by id; none: it is removed.
     pub groups: Vec<(String, Option<Group>)>,
     /// The plan that this one rolls back.
@@ -79,53 +77,54 @@ pub struct Deploy {
 
 /// The change of one job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Write {
+pub struct JobWrite {
     /// The id of its app or pod.
     pub id: String,
-    /// The job.
     pub job: JobId,
     /// Only if this is its current version; 0: only if it does not exist.
     pub if_version: u64,
     /// What it is now; none: it is new.
-    pub before: Option<Former>,
+    pub before: Option<FormerVersion>,
     /// What it becomes; none: it is purged.
-    pub after: Option<Target>,
+    pub after: Option<TargetVersion>,
 }
 
 /// A new version of a job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Target {
-    /// The job.
+pub struct TargetVersion {
     pub spec: Arc<JobSpec>,
-    /// The same as an app or pod.
+    /// Its declaration as an app or pod.
     pub declaration: Arc<Declaration>,
     /// `Updated`, `Scaled`, `Restarted` or `RolledBack`.
     pub change: JobChange,
-    /// With fewer replicas: those that end. Without, those with the highest numbers do.
+    /// When scaling down: the replicas to stop. If empty, those with the highest numbers stop.
     pub leave: Vec<u32>,
 }
 
 /// The declaration of a version.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Declare {
-    /// The job.
+pub struct VersionDeclaration {
     pub job: JobId,
     /// Only if this is its current version.
     pub if_version: u64,
-    /// The same as an app or pod.
+    /// Its declaration as an app or pod.
     pub declaration: Arc<Declaration>,
 }
 
-impl Change<'_> {
+impl ApplyContext<'_> {
     pub(super) fn change_marathon(&mut self, change: &MarathonChange) -> Result<Reply, Rejected> {
         match change {
-            MarathonChange::Deploy(deploy) => self.wholly(|change| change.deploy(deploy))?,
+            MarathonChange::Deploy(deploy) => self.atomically(|change| change.deploy(deploy))?,
             MarathonChange::Declare(declare) => self.declare(declare)?,
             MarathonChange::Cancel { plan } => self.cancel_plan(*plan)?,
             MarathonChange::Kill { allocs, wipe } => self.kill(allocs, *wipe),
             MarathonChange::ResetDelay { job } => self.reset_delay(job)?,
-            MarathonChange::Serve { server, address } => self.state.marathon.serve(server, address),
-            MarathonChange::Anonymous { from, call } => self.state.marathon.note(from, call),
+            MarathonChange::Serve { server, address } => {
+                self.state.marathon.set_address(server, address)
+            }
+            MarathonChange::Anonymous { from, call } => {
+                self.state.marathon.record_anonymous(from, call)
+            }
         }
         Ok(Reply::Done)
     }

@@ -3,15 +3,15 @@
 
 use std::collections::BTreeSet;
 
-use super::Record;
+use super::PlanRecord;
 use crate::model::job::JobKind;
-use crate::model::marathon::{Action, Verb};
+use crate::model::marathon::{ActionKind, PlanAction};
 use crate::model::name::JobId;
 use crate::state::event::PlanEvent;
-use crate::state::{Change, DeploymentChange, Event, Rejected, cost};
+use crate::state::{ApplyContext, DeploymentChange, Event, Rejected, cost};
 
-impl Change<'_> {
-    /// Whether a job has all that was last asked of it.
+impl ApplyContext<'_> {
+    /// Whether a job has reached its last requested state.
     fn has_settled(&self, id: &JobId) -> bool {
         self.work.add(2 * cost::LOOKUP);
         let Some(job) = self.state.jobs.get(id) else { return true };
@@ -19,31 +19,31 @@ impl Change<'_> {
         let live = self.state.live_of(id).inspect(|_| self.work.add(cost::LOOKUP));
         // The node of a disconnected allocation may never report its end.
         let mut live = live.filter(|alloc| alloc.disconnected_at.is_none());
-        // A deployment may succeed before the replicas that are too many were told to stop.
+        // A deployment may succeed before its surplus replicas are marked to stop.
         let is_service = matches!(job.spec().kind, JobKind::Service { .. });
         let stays = |index| job.active() && (!is_service || index < job.replicas());
-        !deploys && live.all(|alloc| alloc.wanted() && stays(alloc.index))
+        !deploys && live.all(|alloc| alloc.is_active() && stays(alloc.index))
     }
 
-    fn is_done(&self, action: &Action) -> bool {
-        action.verb == Verb::Start || self.has_settled(&action.job)
+    fn is_done(&self, action: &PlanAction) -> bool {
+        action.verb == ActionKind::Start || self.has_settled(&action.job)
     }
 
-    fn tell_plan(&mut self, plan: u64, change: PlanEvent, step: usize, message: &str) {
+    fn emit_plan(&mut self, plan: u64, change: PlanEvent, step: usize, message: &str) {
         self.emit(Event::PlanChanged { plan, change, step, message: message.to_owned() });
     }
 
-    pub(super) fn begin_plan(&mut self, record: Record) {
+    pub(super) fn begin_plan(&mut self, record: PlanRecord) {
         let (number, has_steps) = (record.plan.number, !record.plan.steps.is_empty());
         self.state.marathon.begin(record);
-        self.tell_plan(number, PlanEvent::Started, 0, "");
+        self.emit_plan(number, PlanEvent::Started, 0, "");
         if has_steps {
-            self.tell_plan(number, PlanEvent::StepStarted, 0, "");
+            self.emit_plan(number, PlanEvent::StepStarted, 0, "");
         }
     }
 
-    /// Follows the events of this command.
-    pub(crate) fn follow_plans(&mut self) {
+    /// Advances plans by the events of this command.
+    pub(crate) fn update_plans(&mut self) {
         if self.state.marathon.is_idle() {
             return;
         }
@@ -82,14 +82,14 @@ impl Change<'_> {
             if !actions.iter().all(|action| self.is_done(action)) {
                 return self.state.marathon.advance(number, step);
             }
-            self.tell_plan(number, PlanEvent::StepDone, step, "");
+            self.emit_plan(number, PlanEvent::StepDone, step, "");
             step += 1;
             if step < plan.steps.len() {
-                self.tell_plan(number, PlanEvent::StepStarted, step, "");
+                self.emit_plan(number, PlanEvent::StepStarted, step, "");
             }
         }
         self.state.marathon.end(&plan);
-        self.tell_plan(number, PlanEvent::Successful, step, "");
+        self.emit_plan(number, PlanEvent::Successful, step, "");
     }
 
     /// Ends a plan, if it runs. The deployments of its jobs continue.
@@ -98,20 +98,20 @@ impl Change<'_> {
         let (Some(record), Some(step)) = (table.record(number), table.step(number)) else { return };
         let plan = record.plan.clone();
         self.state.marathon.end(&plan);
-        self.tell_plan(number, PlanEvent::Failed, step, why);
+        self.emit_plan(number, PlanEvent::Failed, step, why);
     }
 
     pub(super) fn cancel_plan(&mut self, number: u64) -> Result<(), Rejected> {
-        const WHY: &str = "cancelled through Marathon's API";
+        const REASON: &str = "cancelled through Marathon's API";
         let table = &self.state.marathon;
         let record = table.step(number).and(table.record(number));
         let plan = record.ok_or_else(|| Rejected::not_found("running plan", number))?.plan.clone();
-        self.fail_plan(number, WHY);
+        self.fail_plan(number, REASON);
         for action in plan.actions() {
             let job = self.state.jobs.get(&action.job);
             let latest = job.and_then(|job| self.state.latest_deployment(job));
             if let Some(id) = latest.filter(|latest| latest.active()).map(|latest| latest.id) {
-                self.fail_deployment(id, WHY, false)?;
+                self.fail_deployment(id, REASON, false)?;
             }
         }
         Ok(())

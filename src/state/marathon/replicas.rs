@@ -7,20 +7,20 @@ use std::sync::Arc;
 use super::MarathonChange;
 use crate::model::allocation::{AllocStatus, StopReason};
 use crate::model::name::{AllocId, JobId};
-use crate::state::allocations::note;
+use crate::state::allocations::add_note;
 use crate::state::backlog::FollowUp;
-use crate::state::{AllocChange, Change, Rejected, cost};
+use crate::state::{AllocChange, ApplyContext, Rejected, cost};
 
-impl Change<'_> {
+impl ApplyContext<'_> {
     pub(super) fn kill(&mut self, allocs: &[AllocId], wipe: bool) {
         let rest = |allocs| FollowUp::Rows(Box::new(MarathonChange::Kill { allocs, wipe }.into()));
-        self.each(allocs, rest, |change, id| {
+        self.for_each_bounded(allocs, rest, |change, id| {
             let Some(alloc) = change.state.allocs.get(id).cloned() else { return };
             if change.state.check_writable(&alloc.job.project).is_err() {
                 return;
             }
-            change.ask_to_stop(*id, StopReason::Killed);
-            if wipe && let Ok(mut job) = change.known_job(&alloc.job) {
+            change.request_stop(*id, StopReason::Killed);
+            if wipe && let Ok(mut job) = change.require_job(&alloc.job) {
                 change.work.add(cost::JOB);
                 job.homes.remove(&alloc.index);
                 change.state.put_job(alloc.job.clone(), Arc::new(job));
@@ -30,7 +30,7 @@ impl Change<'_> {
 
     pub(super) fn reset_delay(&mut self, id: &JobId) -> Result<(), Rejected> {
         self.state.check_writable(&id.project)?;
-        let mut job = self.known_job(id)?;
+        let mut job = self.require_job(id)?;
         job.delay_reset_at = Some(self.stamp.at);
         self.state.put_job(id.clone(), Arc::new(job));
         self.count_allocs_of(id);
@@ -43,8 +43,8 @@ impl Change<'_> {
 
     /// Gives the replicas in `leave` numbers from `count` on, where the planner stops them, and
     /// their numbers to those that stay.
-    pub(super) fn make_last(&mut self, id: &JobId, leave: &[u32], count: u32) {
-        let Ok(mut job) = self.known_job(id) else { return };
+    pub(super) fn renumber_for_scale_down(&mut self, id: &JobId, leave: &[u32], count: u32) {
+        let Ok(mut job) = self.require_job(id) else { return };
         let leave: BTreeSet<u32> = leave.iter().copied().collect();
         let stay = (count..job.replicas()).filter(|index| !leave.contains(index));
         let pairs = leave.range(..count).copied().zip(stay);
@@ -61,8 +61,8 @@ impl Change<'_> {
             let mut alloc = (*known).clone();
             alloc.index = now(known.index);
             let text = format!("renumbered from {} to {}", known.index, alloc.index);
-            note(&mut alloc, self.stamp.at, text.clone());
-            if known.wanted() {
+            add_note(&mut alloc, self.stamp.at, text.clone());
+            if known.is_active() {
                 // Its agent labels measurements and output with the number.
                 alloc.grant.generation = self.stamp.index;
             }

@@ -6,24 +6,23 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{MARATHON_CALLERS_KEPT, MARATHON_CHANGES_KEPT};
-use crate::model::marathon::{Anonymous, Former, Group, Plan};
+use crate::model::marathon::{AnonymousRequest, DeploymentPlan, FormerVersion, Group};
 use crate::model::name::{JobId, ServerName};
 use crate::model::time::Timestamp;
 use crate::state::State;
 
-/// A plan with what was there before it, for rollbacks and earlier versions of groups.
+/// A plan with the definitions that it replaced, for rollbacks and earlier versions of groups.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Record {
-    /// The plan.
-    pub plan: Arc<Plan>,
+pub struct PlanRecord {
+    pub plan: Arc<DeploymentPlan>,
     /// Apps and pods by id; none: the plan has created it.
-    pub before: Vec<(String, Option<Former>)>,
-    /// The same of groups.
+    pub before: Vec<(String, Option<FormerVersion>)>,
+    /// The same for groups.
     pub groups: Vec<(String, Option<Group>)>,
 }
 
-impl Record {
-    /// What it counts towards the limit of kept changes.
+impl PlanRecord {
+    /// Its size, as counted towards the limit of kept changes.
     fn weight(&self) -> usize {
         1 + self.before.len() + self.groups.len()
     }
@@ -31,15 +30,15 @@ impl Record {
 
 /// Groups and plans.
 #[derive(Debug, Clone, Default)]
-pub struct Marathon {
+pub struct MarathonTable {
     /// The number and version of the last plan.
     last: (u64, Timestamp),
     groups: OrdMap<String, Arc<Group>>,
-    records: OrdMap<u64, Arc<Record>>,
+    records: OrdMap<u64, Arc<PlanRecord>>,
     /// The plans that have not ended, with the index of their current step.
     running: OrdMap<u64, usize>,
     servers: OrdMap<ServerName, String>,
-    anonymous: OrdMap<String, Anonymous>,
+    anonymous: OrdMap<String, AnonymousRequest>,
     // Derived, and not part of a snapshot.
     holders: OrdMap<JobId, u64>,
     weight: usize,
@@ -50,19 +49,19 @@ pub struct Marathon {
 pub(crate) enum MarathonRow {
     Last(u64, Timestamp),
     Group(String, Arc<Group>),
-    Plan(Arc<Record>, Option<usize>),
+    Plan(Arc<PlanRecord>, Option<usize>),
     Server(ServerName, String),
-    Anonymous(String, Anonymous),
+    Anonymous(String, AnonymousRequest),
 }
 
 impl State {
-    /// What Marathon's API keeps.
-    pub fn marathon(&self) -> &Marathon {
+    /// The tables of Marathon's API.
+    pub fn marathon(&self) -> &MarathonTable {
         &self.marathon
     }
 }
 
-impl Marathon {
+impl MarathonTable {
     /// The number and version of the last plan; 0 before the first.
     pub fn last(&self) -> (u64, Timestamp) {
         self.last
@@ -79,17 +78,17 @@ impl Marathon {
     }
 
     /// The plans that are kept, oldest first.
-    pub fn records(&self) -> impl DoubleEndedIterator<Item = &Arc<Record>> {
+    pub fn records(&self) -> impl DoubleEndedIterator<Item = &Arc<PlanRecord>> {
         self.records.values()
     }
 
     /// A plan.
-    pub fn record(&self, number: u64) -> Option<&Arc<Record>> {
+    pub fn record(&self, number: u64) -> Option<&Arc<PlanRecord>> {
         self.records.get(&number)
     }
 
     /// The plans that have not ended, with the index of their current step.
-    pub fn running(&self) -> impl Iterator<Item = (&Arc<Record>, usize)> {
+    pub fn running(&self) -> impl Iterator<Item = (&Arc<PlanRecord>, usize)> {
         self.running.iter().filter_map(|(number, step)| Some((self.records.get(number)?, *step)))
     }
 
@@ -104,7 +103,7 @@ impl Marathon {
     }
 
     /// The last requests without a token, by the address of their client.
-    pub fn anonymous(&self) -> impl Iterator<Item = (&String, &Anonymous)> {
+    pub fn anonymous(&self) -> impl Iterator<Item = (&String, &AnonymousRequest)> {
         self.anonymous.iter()
     }
 
@@ -129,7 +128,7 @@ impl Marathon {
     }
 
     /// Adds a new plan, and expires the oldest that have ended.
-    pub(super) fn begin(&mut self, record: Record) {
+    pub(super) fn begin(&mut self, record: PlanRecord) {
         self.last = (record.plan.number, record.plan.version);
         self.put_plan(Arc::new(record), Some(0));
         while self.weight > MARATHON_CHANGES_KEPT {
@@ -143,7 +142,7 @@ impl Marathon {
         }
     }
 
-    fn put_plan(&mut self, record: Arc<Record>, step: Option<usize>) {
+    fn put_plan(&mut self, record: Arc<PlanRecord>, step: Option<usize>) {
         let number = record.plan.number;
         if let Some(step) = step {
             self.running.insert(number, step);
@@ -157,18 +156,18 @@ impl Marathon {
         self.running.insert(number, step);
     }
 
-    pub(super) fn end(&mut self, plan: &Plan) {
+    pub(super) fn end(&mut self, plan: &DeploymentPlan) {
         self.running.remove(&plan.number);
         for action in plan.actions() {
             self.holders.remove(&action.job);
         }
     }
 
-    pub(super) fn serve(&mut self, server: &ServerName, address: &str) {
+    pub(super) fn set_address(&mut self, server: &ServerName, address: &str) {
         self.servers.insert(server.clone(), address.to_owned());
     }
 
-    pub(super) fn note(&mut self, from: &str, call: &Anonymous) {
+    pub(super) fn record_anonymous(&mut self, from: &str, call: &AnonymousRequest) {
         self.anonymous.insert(from.to_owned(), call.clone());
         if self.anonymous.len() > MARATHON_CALLERS_KEPT {
             let oldest = self.anonymous.iter().min_by_key(|(_, call)| call.at);
@@ -177,8 +176,8 @@ impl Marathon {
         }
     }
 
-    /// After a restore, plans keep getting new numbers, and servers are where they are.
-    pub(crate) fn follow(&mut self, now: &Self) {
+    /// After a restore: keeps the current plan counter and server addresses.
+    pub(crate) fn carry_over(&mut self, now: &Self) {
         self.last = (self.last.0.max(now.last.0), self.last.1.max(now.last.1));
         self.servers = now.servers.clone();
     }
@@ -186,7 +185,8 @@ impl Marathon {
     pub(crate) fn rows(&self) -> impl Iterator<Item = MarathonRow> {
         let last = (self.last.0 > 0).then_some(MarathonRow::Last(self.last.0, self.last.1));
         let groups = self.groups().map(|(id, group)| MarathonRow::Group(id.clone(), group.clone()));
-        let plan = |one: &Arc<Record>| MarathonRow::Plan(one.clone(), self.step(one.plan.number));
+        let plan =
+            |one: &Arc<PlanRecord>| MarathonRow::Plan(one.clone(), self.step(one.plan.number));
         let servers =
             self.servers.iter().map(|(name, at)| MarathonRow::Server(name.clone(), at.clone()));
         let calls =
@@ -199,7 +199,7 @@ impl Marathon {
             MarathonRow::Last(number, version) => self.last = (number, version),
             MarathonRow::Group(id, group) => drop(self.groups.insert(id, group)),
             MarathonRow::Plan(record, step) => self.put_plan(record, step),
-            MarathonRow::Server(server, address) => self.serve(&server, &address),
+            MarathonRow::Server(server, address) => self.set_address(&server, &address),
             MarathonRow::Anonymous(from, call) => drop(self.anonymous.insert(from, call)),
         }
     }

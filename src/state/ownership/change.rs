@@ -1,38 +1,38 @@
-//! What administrators do with names: claim, release and share them.
+//! Administrators' commands on names: claim, release and share.
 
 use serde::{Deserialize, Serialize};
 
-use super::jobs::taken;
+use super::jobs::name_taken_message;
 use crate::limits::NAME_SHARES_MAX;
 use crate::model::name::{JobId, ProjectName};
-use crate::model::ownership::{Claim, ClusterName, NameKind};
-use crate::model::work::Meter;
-use crate::state::apply::Change;
+use crate::model::ownership::{ClusterName, NameClaim, NameKind};
+use crate::model::work::WorkMeter;
+use crate::state::apply::ApplyContext;
 use crate::state::{ProjectEvent, Rejected, RejectedCode, cost};
 
 /// A change of the claim on a name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NameAction {
-    /// Gives it to the project, with what the engines have under that name.
+    /// Assigns it to the project, with the objects of that name in the container engines.
     Claim,
     /// Takes it from the project.
     Release,
     /// Lets others use it.
-    Share(Sharing),
-    /// Ends that.
-    Unshare(Sharing),
+    Share(SharedWith),
+    /// Ends the sharing.
+    Unshare(SharedWith),
 }
 
-/// With whom a name is shared.
+/// The projects with which a name is shared.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Sharing {
+pub enum SharedWith {
     /// One project.
     Project(ProjectName),
     /// All, also later ones.
     All,
 }
 
-impl std::fmt::Display for Sharing {
+impl std::fmt::Display for SharedWith {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Project(name) => write!(f, "project {name}"),
@@ -45,7 +45,7 @@ fn conflict<T>(message: String) -> Result<T, Rejected> {
     Err(Rejected::new(RejectedCode::Conflict, message))
 }
 
-impl Change<'_> {
+impl ApplyContext<'_> {
     pub(crate) fn change_name(
         &mut self,
         project: &ProjectName,
@@ -74,7 +74,7 @@ impl Change<'_> {
         let (claim, done) = match (action, known.clone()) {
             (NameAction::Claim, known) => {
                 let claim = known.map_or_else(|| self.new_claim(project, name), Ok)?;
-                (Some(Claim { includes_existing: true, ..claim }), "claimed".to_owned())
+                (Some(NameClaim { includes_existing: true, ..claim }), "claimed".to_owned())
             }
             // It may be mistyped.
             (NameAction::Share(_), None) if name.named_after().is_none() => {
@@ -87,16 +87,17 @@ impl Change<'_> {
             }
             (NameAction::Share(with), known) => {
                 let claim = known.map_or_else(|| self.new_claim(project, name), Ok)?;
-                (Some(self.shared(claim, with)?), format!("shared with {with}"))
+                (Some(self.add_sharing(claim, with)?), format!("shared with {with}"))
             }
             (NameAction::Release | NameAction::Unshare(_), None) => return Err(unknown()),
             (NameAction::Release, Some(known)) => {
                 self.check_unused(name, |user| known.allows(user))?;
                 (None, "released".to_owned())
             }
-            (NameAction::Unshare(with), Some(known)) => {
-                (Some(self.unshared(name, &known, with)?), format!("no longer shared with {with}"))
-            }
+            (NameAction::Unshare(with), Some(known)) => (
+                Some(self.remove_sharing(name, &known, with)?),
+                format!("no longer shared with {with}"),
+            ),
         };
         if claim != known {
             self.work.add(2 * cost::ROW);
@@ -106,11 +107,11 @@ impl Change<'_> {
         Ok(())
     }
 
-    fn new_claim(&self, project: &ProjectName, name: &ClusterName) -> Result<Claim, Rejected> {
+    fn new_claim(&self, project: &ProjectName, name: &ClusterName) -> Result<NameClaim, Rejected> {
         self.state.projects.get(project).ok_or_else(|| Rejected::not_found("project", project))?;
         self.state.check_writable(project)?;
         self.state.check_name_count(project, 1)?;
-        let meter = Meter::unlimited();
+        let meter = WorkMeter::unlimited();
         let table = &self.state.ownership;
         let found = match name.named_after() {
             Some(_) => table.conflict(name, project, &meter),
@@ -118,19 +119,19 @@ impl Change<'_> {
         };
         self.work.add(meter.used());
         found.map_or_else(
-            || Ok(Claim::new(project.clone(), true)),
-            |found| conflict(taken(name, project, &found)),
+            || Ok(NameClaim::new(project.clone(), true)),
+            |found| conflict(name_taken_message(name, project, &found)),
         )
     }
 
-    fn shared(&self, mut claim: Claim, with: &Sharing) -> Result<Claim, Rejected> {
+    fn add_sharing(&self, mut claim: NameClaim, with: &SharedWith) -> Result<NameClaim, Rejected> {
         match with {
-            Sharing::All => claim.shared_with_all = true,
-            Sharing::Project(other) if *other == claim.owner => {
+            SharedWith::All => claim.shared_with_all = true,
+            SharedWith::Project(other) if *other == claim.owner => {
                 let message = format!("project {other} is the owner; name another project");
                 return Err(Rejected::new(RejectedCode::Invalid, message));
             }
-            Sharing::Project(other) => {
+            SharedWith::Project(other) => {
                 self.state
                     .projects
                     .get(other)
@@ -147,19 +148,19 @@ impl Change<'_> {
         Ok(claim)
     }
 
-    fn unshared(
+    fn remove_sharing(
         &self,
         name: &ClusterName,
-        known: &Claim,
-        with: &Sharing,
-    ) -> Result<Claim, Rejected> {
+        known: &NameClaim,
+        with: &SharedWith,
+    ) -> Result<NameClaim, Rejected> {
         let mut claim = known.clone();
         let was_shared = match with {
-            Sharing::All => std::mem::take(&mut claim.shared_with_all),
-            Sharing::Project(_) if claim.shared_with_all => {
+            SharedWith::All => std::mem::take(&mut claim.shared_with_all),
+            SharedWith::Project(_) if claim.shared_with_all => {
                 return conflict(format!("{name} is shared with all projects; end that first"));
             }
-            Sharing::Project(other) => claim.shared_with.remove(other),
+            SharedWith::Project(other) => claim.shared_with.remove(other),
         };
         if !was_shared {
             let (owner, code) = (&claim.owner, RejectedCode::NotFound);
@@ -169,7 +170,7 @@ impl Change<'_> {
         }
         let loses = |project: &ProjectName| known.allows(project) && !claim.allows(project);
         self.check_unused(name, loses)?;
-        let meter = Meter::unlimited();
+        let meter = WorkMeter::unlimited();
         let overlap = self.state.ownership.overlap(name, &meter, |_, other| loses(&other.owner));
         self.work.add(meter.used());
         match overlap {
@@ -199,14 +200,17 @@ impl Change<'_> {
                 names.contains_key(name)
             })
         });
-        user.map_or(Ok(()), |(id, job)| match job.active() {
-            true => conflict(format!("job {id} uses {name}; change or stop the job first")),
-            false => conflict(format!("job {id} uses {name}, and is still stopping; try again")),
+        user.map_or(Ok(()), |(id, job)| {
+            if job.active() {
+                conflict(format!("job {id} uses {name}; change or stop the job first"))
+            } else {
+                conflict(format!("job {id} uses {name}, and is still stopping; try again"))
+            }
         })
     }
 
-    /// Frees the names of a project that is deleted. Its volumes keep their data, and so their owner;
-    /// so does what it has shared.
+    /// Releases the names of a project that is deleted. Its volumes keep their data, and so their
+    /// owner; shared names keep their owner too.
     pub(crate) fn release_names(&mut self, project: &ProjectName) {
         let known = self.state.ownership.clone();
         for (name, claim) in known.owned_by(project) {

@@ -3,18 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{Exceptions, Ownership};
+use super::{OwnershipTable, SeparationExceptions};
 use crate::limits::{CHECK_WORK_MS, PROJECT_NAMES_MAX};
 use crate::model::job::{JobSpec, TaskRuntime};
 use crate::model::marathon::LABEL_ID;
 use crate::model::name::{JobId, ProjectName};
-use crate::model::ownership::{Claim, ClusterName, NameKind, names};
-use crate::model::powers::{Bounds, Power, UNLIMITED, beyond_project, over_host};
+use crate::model::ownership::{ClusterName, NameClaim, NameKind, names};
+use crate::model::privileges::{
+    Privilege, ProjectBounds, UNLIMITED, host_privileges, shared_privileges,
+};
 use crate::model::quota::{Measure, Quota};
-use crate::model::work::{self, Meter};
-use crate::state::apply::Change;
+use crate::model::work::{self, WorkMeter};
+use crate::state::apply::ApplyContext;
 use crate::state::format::THIRD;
-use crate::state::projects::Origin;
+use crate::state::projects::SpecOrigin;
 use crate::state::{Job, Rejected, RejectedCode, State, cost};
 
 impl Job {
@@ -27,7 +29,7 @@ impl Job {
 }
 
 /// The refusal of a name that overlaps with `other`, which `owner` has.
-pub(super) fn taken(
+pub(super) fn name_taken_message(
     name: &ClusterName,
     project: &ProjectName,
     (other, owner): &(ClusterName, ProjectName),
@@ -48,12 +50,12 @@ pub(super) fn taken(
 
 impl State {
     /// The owners of names.
-    pub fn ownership(&self) -> &Ownership {
+    pub fn ownership(&self) -> &OwnershipTable {
         &self.ownership
     }
 
     /// The exceptions of a job. One that is purged has none left for a new job of its name.
-    pub fn exceptions(&self, id: &JobId) -> Option<&Arc<Exceptions>> {
+    pub fn exceptions(&self, id: &JobId) -> Option<&Arc<SeparationExceptions>> {
         self.jobs.get(id).filter(|job| !job.purged)?.exceptions.as_ref()
     }
 
@@ -61,45 +63,47 @@ impl State {
     pub fn within_bounds<T>(
         &self,
         project: &ProjectName,
-        check: impl FnOnce(Bounds<'_>) -> T,
+        check: impl FnOnce(ProjectBounds<'_>) -> T,
     ) -> T {
         let none = Quota::default();
         let max = self.projects.get(project).map_or(&none, |project| &project.settings.max);
         let has_owner =
             |name: &ClusterName| self.ownership.get(name).is_some() || name.named_after().is_some();
-        check(Bounds { max, has_owner: &has_owner })
+        check(ProjectBounds { max, has_owner: &has_owner })
     }
 
     /// The powers of a stored version that need a permission.
-    pub fn powers(&self, spec: &JobSpec) -> Vec<Power> {
-        let mut powers = over_host(spec);
+    pub fn powers(&self, spec: &JobSpec) -> Vec<Privilege> {
+        let mut powers = host_privileges(spec);
         if self.ownership.active {
             let kept = self.exceptions(&spec.id()).map(|exceptions| &exceptions.powers);
-            let further = self.within_bounds(&spec.project, |bounds| beyond_project(spec, bounds));
-            let is_kept = |power: &Power| kept.is_some_and(|kept| power.is_among(kept));
+            let further =
+                self.within_bounds(&spec.project, |bounds| shared_privileges(spec, bounds));
+            let is_kept = |power: &Privilege| kept.is_some_and(|kept| power.is_covered_by(kept));
             powers.extend(further.into_iter().filter(|power| !is_kept(power)));
         }
         powers
     }
 
     /// The same for a job that is submitted, and gets the defaults of its project.
-    pub fn powers_of_new(&self, spec: &JobSpec) -> Vec<Power> {
-        match self.projects.has_quota(&spec.project) {
-            true => self.powers(&self.with_defaults(&Arc::new(spec.clone()), Origin::New)),
-            false => self.powers(spec),
+    pub fn powers_of_new(&self, spec: &JobSpec) -> Vec<Privilege> {
+        if self.projects.has_quota(&spec.project) {
+            self.powers(&self.with_defaults(&Arc::new(spec.clone()), SpecOrigin::New))
+        } else {
+            self.powers(spec)
         }
     }
 
-    /// Limits the containers that name no memory to the maximum of their project.
+    /// Limits the containers without a memory setting to the maximum of their project.
     pub(crate) fn limit_memory(&self, spec: &mut Arc<JobSpec>, max: &Quota) {
         let Some(max) = max.get(Measure::Memory).filter(|_| self.ownership.active) else { return };
-        let unlimited = Power::MemoryLimit(UNLIMITED);
+        let unlimited = Privilege::MemoryLimit(UNLIMITED);
         if self.exceptions(&spec.id()).is_some_and(|kept| kept.powers.contains(&unlimited)) {
             return;
         }
         Arc::make_mut(spec).each_part(|part| {
             for task in &mut part.tasks {
-                let has_no_limit = task.resources.names_no_memory()
+                let has_no_limit = task.resources.is_memory_unset()
                     || (task.is_compose() && task.resources.memory.is_none());
                 if task.runtime != TaskRuntime::Process && has_no_limit {
                     let reserved = task.resources.reserved().memory;
@@ -114,12 +118,12 @@ impl State {
     pub fn names_of(&self, spec: &JobSpec) -> BTreeMap<ClusterName, bool> {
         let isolated = self.projects.get(&spec.project).is_some_and(|one| one.settings.isolate);
         let mut names = names(spec, isolated);
-        names.retain(|name, _| !name.is_of_engine());
+        names.retain(|name, _| !name.is_reserved_by_engine());
         names
     }
 
     /// Refuses a job with a name of another project.
-    pub(crate) fn check_names(&self, spec: &JobSpec, meter: &Meter) -> Result<(), Rejected> {
+    pub(crate) fn check_names(&self, spec: &JobSpec, meter: &WorkMeter) -> Result<(), Rejected> {
         if !self.ownership.active {
             return Ok(());
         }
@@ -138,7 +142,10 @@ impl State {
                 return refused(RejectedCode::TooLarge, why);
             }
             if let Some(conflict) = conflict.filter(|_| !is_kept) {
-                return refused(RejectedCode::Conflict, taken(name, project, &conflict));
+                return refused(
+                    RejectedCode::Conflict,
+                    name_taken_message(name, project, &conflict),
+                );
             }
             new += usize::from(self.ownership.get(name).is_none());
         }
@@ -194,14 +201,14 @@ impl State {
         labelled.collect()
     }
 
-    /// Whether the routes of a job without a host name stay away from the hosts of other projects.
+    /// Whether a job's routes without a host name exclude the hosts of other projects.
     pub fn confines_routes(&self, id: &JobId) -> bool {
         self.ownership.active && !self.exceptions(id).is_some_and(|kept| kept.any_host)
     }
 }
 
-impl Change<'_> {
-    /// Gives the project of a job that is accepted its names; returns the job as it is stored.
+impl ApplyContext<'_> {
+    /// Claims the names of an accepted job for its project; returns the job as it is stored.
     pub(crate) fn claim_names(&mut self, mut spec: Arc<JobSpec>) -> Arc<JobSpec> {
         let adopts = spec.adopts_existing;
         if adopts {
@@ -217,7 +224,7 @@ impl Change<'_> {
                 Some(known)
                     if adopts && known.owner == spec.project && !known.includes_existing =>
                 {
-                    Claim { includes_existing: true, ..(**known).clone() }
+                    NameClaim { includes_existing: true, ..(**known).clone() }
                 }
                 Some(_) => continue,
                 None => {
@@ -227,7 +234,7 @@ impl Change<'_> {
                         self.state.nodes.values().any(|node| !node.labels_owners())
                     });
                     let owner = name.named_after().unwrap_or_else(|| spec.project.clone());
-                    Claim::new(owner, adopts || external || unlabelled)
+                    NameClaim::new(owner, adopts || external || unlabelled)
                 }
             };
             self.work.add(2 * cost::ROW);
@@ -236,8 +243,8 @@ impl Change<'_> {
         spec
     }
 
-    /// Begins to separate projects, if the cluster can by now. A name goes to the project of its
-    /// oldest job, active jobs first.
+    /// Starts the separation of projects, if the cluster supports it by now. A name goes to the
+    /// project of its oldest job, active jobs first.
     pub(crate) fn begin_separation(&mut self) {
         let state = &mut *self.state;
         let is_possible = state.format() >= THIRD && state.access.signer().is_some();
@@ -249,7 +256,7 @@ impl Change<'_> {
         jobs.sort_by_key(|(_, job)| (!job.active(), job.created_at));
         let (mut exceptions, mut with_hosts) = (Vec::new(), BTreeSet::new());
         for (id, job) in &jobs {
-            let mut kept = Exceptions::default();
+            let mut kept = SeparationExceptions::default();
             for spec in job.specs_in_use() {
                 self.work.add(work::of(spec));
                 for name in self.state.names_of(spec).into_keys() {
@@ -259,7 +266,7 @@ impl Change<'_> {
                         kept.names.insert(name);
                     }
                 }
-                let powers = |bounds: Bounds<'_>| beyond_project(spec, bounds);
+                let powers = |bounds: ProjectBounds<'_>| shared_privileges(spec, bounds);
                 kept.powers.extend(self.state.within_bounds(&id.project, powers));
             }
             exceptions.push(kept);
@@ -274,7 +281,7 @@ impl Change<'_> {
                 }
             }
             kept.any_host &= with_hosts.iter().any(|project| **project != id.project);
-            if kept != Exceptions::default() {
+            if kept != SeparationExceptions::default() {
                 let job = Job { exceptions: Some(Arc::new(kept)), ..(**job).clone() };
                 self.state.put_job(id.clone(), Arc::new(job));
             }
@@ -292,11 +299,11 @@ impl Change<'_> {
 
     /// Gives a name to a project, unless it has an owner. Returns whether the project may use it.
     fn claim_existing(&mut self, name: &ClusterName, project: &ProjectName) -> bool {
-        let meter = Meter::unlimited();
+        let meter = WorkMeter::unlimited();
         let conflict = self.state.ownership.conflict(name, project, &meter);
         if self.state.ownership.get(name).is_none() {
             let owner = name.named_after().unwrap_or_else(|| project.clone());
-            self.state.ownership.put(name, Some(Claim::new(owner, true)));
+            self.state.ownership.put(name, Some(NameClaim::new(owner, true)));
         }
         self.work.add(meter.used() + 2 * cost::ROW);
         conflict.is_none()

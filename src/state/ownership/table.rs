@@ -8,18 +8,18 @@ use serde::{Deserialize, Serialize};
 use crate::model::job::JobSpec;
 use crate::model::marathon::{LABEL_ID, dns_name};
 use crate::model::name::{JobId, ProjectName};
-use crate::model::ownership::{Claim, ClusterName, NameKind};
-use crate::model::work::Meter;
+use crate::model::ownership::{ClusterName, NameClaim, NameKind};
+use crate::model::work::WorkMeter;
 use crate::state::cost;
 
-type Row<'s> = (&'s ClusterName, &'s Arc<Claim>);
+type ClaimRow<'s> = (&'s ClusterName, &'s Arc<NameClaim>);
 
 /// All names that have an owner.
 #[derive(Debug, Clone, Default)]
-pub struct Ownership {
+pub struct OwnershipTable {
     /// Whether projects are separated.
     pub(crate) active: bool,
-    claims: OrdMap<ClusterName, Arc<Claim>>,
+    claims: OrdMap<ClusterName, Arc<NameClaim>>,
     // Indexes, derived from the above and from jobs.
     owned: OrdMap<ProjectName, OrdSet<ClusterName>>,
     shared: OrdSet<ClusterName>,
@@ -31,22 +31,22 @@ pub struct Ownership {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum OwnershipRow {
     Active,
-    Claim(ClusterName, Arc<Claim>),
+    Claim(ClusterName, Arc<NameClaim>),
 }
 
-impl Ownership {
+impl OwnershipTable {
     /// Whether projects are separated.
     pub fn is_active(&self) -> bool {
         self.active
     }
 
     /// The claim on exactly this name.
-    pub fn get(&self, name: &ClusterName) -> Option<&Arc<Claim>> {
+    pub fn get(&self, name: &ClusterName) -> Option<&Arc<NameClaim>> {
         self.claims.get(name)
     }
 
     /// The names that a project owns.
-    pub fn owned_by(&self, project: &ProjectName) -> impl Iterator<Item = Row<'_>> + use<'_> {
+    pub fn owned_by(&self, project: &ProjectName) -> impl Iterator<Item = ClaimRow<'_>> + use<'_> {
         let names = self.owned.get(project).into_iter().flatten();
         names.filter_map(|name| self.claims.get_key_value(name))
     }
@@ -57,7 +57,7 @@ impl Ownership {
     }
 
     /// The names that are shared with any project.
-    pub fn shared(&self) -> impl Iterator<Item = Row<'_>> {
+    pub fn shared(&self) -> impl Iterator<Item = ClaimRow<'_>> {
         self.shared.iter().filter_map(|name| self.claims.get_key_value(name))
     }
 
@@ -67,7 +67,7 @@ impl Ownership {
         &self,
         name: &ClusterName,
         project: &ProjectName,
-        meter: &Meter,
+        meter: &WorkMeter,
     ) -> Option<(ClusterName, ProjectName)> {
         meter.add(2 * cost::LOOKUP);
         if let Some(claim) = self.get(name) {
@@ -86,8 +86,8 @@ impl Ownership {
     pub fn overlap(
         &self,
         name: &ClusterName,
-        meter: &Meter,
-        wanted: impl Fn(&ClusterName, &Claim) -> bool,
+        meter: &WorkMeter,
+        wanted: impl Fn(&ClusterName, &NameClaim) -> bool,
     ) -> Option<(ClusterName, ProjectName)> {
         let others = self.overlapping(name, meter).filter(|(other, _)| *other != name);
         let mut others = others.take_while(|_| !meter.is_exceeded());
@@ -99,8 +99,8 @@ impl Ownership {
     fn overlapping<'s>(
         &'s self,
         name: &'s ClusterName,
-        meter: &'s Meter,
-    ) -> Box<dyn Iterator<Item = Row<'s>> + 's> {
+        meter: &'s WorkMeter,
+    ) -> Box<dyn Iterator<Item = ClaimRow<'s>> + 's> {
         let from = move |text: String| {
             let rows = self.claims.range(ClusterName::new(name.kind, text)..);
             let rows = rows.inspect(move |_| meter.add(2 * cost::SCAN));
@@ -134,7 +134,7 @@ impl Ownership {
     }
 
     /// Sets or removes the claim on a name.
-    pub(super) fn put(&mut self, name: &ClusterName, claim: Option<Claim>) {
+    pub(super) fn put(&mut self, name: &ClusterName, claim: Option<NameClaim>) {
         if let Some(known) = self.claims.remove(name) {
             remove_from(&mut self.owned, &known.owner, name);
             self.shared.remove(name);
@@ -152,8 +152,8 @@ impl Ownership {
         self.apps.get(&dns_name(id)).into_iter().flatten()
     }
 
-    /// Notes the `marathon.id` of a job that is added, changed or removed.
-    pub(crate) fn note_app(
+    /// Indexes the `marathon.id` of a job that is added, changed or removed.
+    pub(crate) fn index_app(
         &mut self,
         job: &JobId,
         before: Option<&JobSpec>,

@@ -1,23 +1,23 @@
-//! Projects: their life from inactive to completed, their quotas, and what they accept.
+//! Projects: their lifecycle from inactive to completed, their quotas, and admission of jobs.
 //!
-//! Start at `life` for the commands, at `shares` for what may be placed and preempted, at `accept` for
-//! what happens to a job when it is submitted.
+//! Start at `lifecycle` for the commands, at `shares` for what may be placed and preempted, at
+//! `admission` for what happens to a job when it is submitted.
 
-mod accept;
-mod life;
-mod saved;
+mod admission;
+mod lifecycle;
+mod backup;
 mod shares;
 mod table;
 
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::accept::Origin;
-pub use self::shares::{Cover, Hindrance};
+pub(crate) use self::admission::SpecOrigin;
+pub use self::shares::{GuaranteeCoverage, PlacementBlock};
 pub(crate) use self::table::ProjectRow;
-pub use self::table::{Barred, Memberships, Projects};
+pub use self::table::{Memberships, NodeExclusion, ProjectTable};
 use super::ownership::NameAction;
 use crate::model::ownership::ClusterName;
-use crate::model::project::Edit;
+use crate::model::project::SettingsPatch;
 
 /// A change of a project.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,19 +25,19 @@ pub enum ProjectChange {
     /// Creates it.
     Create {
         /// Its settings.
-        edit: Box<Edit>,
+        edit: Box<SettingsPatch>,
         /// Whether it waits for its start.
         inactive: bool,
-        /// Who creates it.
+        /// The user that creates it.
         by: String,
     },
     /// Changes its settings.
-    Set(Box<Edit>),
+    Set(Box<SettingsPatch>),
     /// Makes it active.
     Start,
     /// Places nothing new.
     Pause {
-        /// Whether what runs is stopped.
+        /// Whether running allocations are stopped.
         stop: bool,
     },
     /// Stops its jobs, and makes it read-only.
@@ -47,7 +47,7 @@ pub enum ProjectChange {
         /// With everything that it has.
         cascade: bool,
     },
-    /// Replaces it with what the uploaded snapshot has of it.
+    /// Replaces it with its state in the uploaded snapshot.
     Restore {
         /// The total size in bytes.
         length: u64,
@@ -55,10 +55,5 @@ pub enum ProjectChange {
         checksum: u64,
     },
     /// Claims, releases or shares one of its names.
-    Name {
-        /// The name.
-        name: ClusterName,
-        /// What is done.
-        action: NameAction,
-    },
+    Name { name: ClusterName, action: NameAction },
 }

@@ -1,5 +1,13 @@
 //! Shares: what a project may place, and which of its allocations are guaranteed or borrowed. Apply
-//! checks with the same functions that the planners ask first.
+//! and the planners check with the same functions.
+//!
+//! Nothing is placed beyond a project's maximum, or while it is not active. Such replicas wait
+//! instead of being refused: what a job reserves depends on nodes and on its deployment, so that
+//! only the placement can be checked without a race.
+//!
+//! Between projects with quotas, only borrowed allocations are preempted. Which ones are borrowed
+//! is computed (`State::coverage`), not stored: a change of a quota, a priority or a node rewrites
+//! no allocation. `planner/tests/shares` and the simulation check these rules at every step.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,31 +18,30 @@ use crate::model::job::JobSpec;
 use crate::model::name::{AllocId, ProjectName};
 use crate::model::node::NodeState;
 use crate::model::project::ProjectState;
-use crate::model::quota::{Held, Measure, Quota};
+use crate::model::quota::{Measure, Quota, QuotaUsage};
 use crate::model::resources::Resources;
 use crate::state::State;
 
 /// Why a project can't have another replica, whatever its nodes have free.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Hindrance {
+pub enum PlacementBlock {
     /// It is not active.
     State(ProjectName, ProjectState),
     /// Its maximum would be exceeded.
     Quota {
-        /// The project.
         project: ProjectName,
-        /// Of what.
+        /// The measure that is limited.
         measure: Measure,
         /// The maximum.
         max: u64,
         /// What it has reserved.
         held: u64,
         /// What the replica needs.
-        wanted: u64,
+        requested: u64,
     },
 }
 
-impl fmt::Display for Hindrance {
+impl fmt::Display for PlacementBlock {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::State(project, state) if state.is_writable() => {
@@ -44,8 +51,9 @@ impl fmt::Display for Hindrance {
                 )
             }
             Self::State(project, state) => write!(f, "project {project} is {state}"),
-            Self::Quota { project, measure, max, held, wanted } => {
-                let [max, held, wanted] = [max, held, wanted].map(|amount| measure.text(*amount));
+            Self::Quota { project, measure, max, held, requested: wanted } => {
+                let [max, held, wanted] =
+                    [max, held, wanted].map(|amount| measure.format_amount(*amount));
                 write!(
                     f,
                     "the quota of project {project} is max {measure}={max}: {held} reserved, and a \
@@ -56,41 +64,41 @@ impl fmt::Display for Hindrance {
     }
 }
 
-/// How a project's guarantee covers what should run: higher priorities first, then older
-/// allocations. The rest is borrowed.
+/// The allocations that a project's guarantee covers: higher priorities first, then older ones. The
+/// rest run on borrowed capacity.
 #[derive(Debug, Clone, Default)]
-pub struct Cover {
+pub struct GuaranteeCoverage {
     /// The guarantee as it is now.
     pub guarantee: Quota,
-    /// Its part of the resources that it does not name.
+    /// Its share of the resources that it does not name.
     implied: Quota,
-    /// What is covered, by priority.
+    /// The covered resources, by priority.
     by_priority: BTreeMap<u8, Resources>,
     covered: BTreeSet<AllocId>,
 }
 
-impl Cover {
+impl GuaranteeCoverage {
     /// Whether an allocation of the project runs on borrowed capacity.
     pub fn is_borrowed(&self, alloc: AllocId) -> bool {
         !self.covered.contains(&alloc)
     }
 
-    /// What is covered of a priority and above.
+    /// The covered resources of a priority and above.
     pub fn covered_from(&self, priority: u8) -> Resources {
         self.by_priority
             .range(priority..)
             .fold(Resources::default(), |sum, (_, one)| sum.plus(*one))
     }
 
-    /// Whether it has room for another replica, beside all that it covers from a priority on.
-    pub fn has_room(&self, replica: Resources, from: u8) -> bool {
+    /// Whether it can cover another replica, in addition to all that it covers from a priority on.
+    pub fn can_cover(&self, replica: Resources, from: u8) -> bool {
         self.fits(self.covered_from(from), replica)
     }
 
     fn fits(&self, covered: Resources, replica: Resources) -> bool {
-        let held = Held { resources: covered, replicas: 0 };
+        let held = QuotaUsage { resources: covered, replicas: 0 };
         self.guarantee.covers(covered, replica)
-            && self.implied.exceeded(held, Held::one(replica)).is_none()
+            && self.implied.exceeded(held, QuotaUsage::one(replica)).is_none()
     }
 
     /// Counts a replica as covered.
@@ -102,59 +110,62 @@ impl Cover {
 
 impl State {
     /// Why a project that holds `held` can't have a replica that reserves `replica`.
-    pub fn hindrance(
+    pub fn placement_block(
         &self,
         name: &ProjectName,
-        held: Held,
+        held: QuotaUsage,
         replica: Resources,
-    ) -> Option<Hindrance> {
+    ) -> Option<PlacementBlock> {
         match self.projects.get(name)?.state {
             ProjectState::Active => self.exceeds_quota(name, held, replica),
-            state => Some(Hindrance::State(name.clone(), state)),
+            state => Some(PlacementBlock::State(name.clone(), state)),
         }
     }
 
-    /// Like [`Self::hindrance`], whatever the project's state.
+    /// Like [`Self::placement_block`], whatever the project's state.
     pub(crate) fn exceeds_quota(
         &self,
         name: &ProjectName,
-        held: Held,
+        held: QuotaUsage,
         replica: Resources,
-    ) -> Option<Hindrance> {
-        let more = Held::one(replica);
+    ) -> Option<PlacementBlock> {
+        let more = QuotaUsage::one(replica);
         let (measure, max) = self.projects.get(name)?.settings.max.exceeded(held, more)?;
         let (held, wanted) = (held.of(measure), more.of(measure));
-        Some(Hindrance::Quota { project: name.clone(), measure, max, held, wanted })
+        Some(PlacementBlock::Quota { project: name.clone(), measure, max, held, requested: wanted })
     }
 
     /// Why nothing is placed for a project; none if it is active.
-    pub fn at_rest(&self, name: &ProjectName) -> Option<Hindrance> {
+    pub fn inactive_block(&self, name: &ProjectName) -> Option<PlacementBlock> {
         let state = self.projects.get(name)?.state;
-        (state != ProjectState::Active).then(|| Hindrance::State(name.clone(), state))
+        (state != ProjectState::Active).then(|| PlacementBlock::State(name.clone(), state))
     }
 
     /// The specifications of a project's jobs that count for its quota.
-    pub(super) fn counted(&self, name: &ProjectName) -> impl Iterator<Item = &JobSpec> + use<'_> {
+    pub(super) fn counted_specs(
+        &self,
+        name: &ProjectName,
+    ) -> impl Iterator<Item = &JobSpec> + use<'_> {
         self.jobs_of(name).filter(|(_, job)| job.active()).map(|(_, job)| &**job.spec())
     }
 
     /// How much a project has of a measure.
     pub fn reserved_by(&self, name: &ProjectName, measure: Measure) -> u64 {
         match measure {
-            Measure::Jobs => self.counted(name).count() as u64,
+            Measure::Jobs => self.counted_specs(name).count() as u64,
             Measure::Volumes => {
-                let volumes = self.counted(name).flat_map(JobSpec::named_volumes);
+                let volumes = self.counted_specs(name).flat_map(JobSpec::named_volumes);
                 volumes.collect::<BTreeSet<_>>().len() as u64
             }
             _ => self.projects.held(name).of(measure),
         }
     }
 
-    /// Says that a project has more than its maximum, which was lowered; none if it has not.
+    /// A message if a project exceeds its maximum, which was lowered; otherwise none.
     pub fn over_quota(&self, name: &ProjectName) -> Option<String> {
-        self.projects.get(name)?.settings.max.each().find_map(|(measure, max)| {
+        self.projects.get(name)?.settings.max.amounts().find_map(|(measure, max)| {
             let has = Some(self.reserved_by(name, measure)).filter(|has| *has > max)?;
-            let (has, max) = (measure.text(has), measure.text(max));
+            let (has, max) = (measure.format_amount(has), measure.format_amount(max));
             Some(format!(
                 "{measure}={has} is above its max of {max}: what runs is kept, and nothing more is \
                  admitted"
@@ -162,7 +173,7 @@ impl State {
         })
     }
 
-    /// What all nodes have that are ready and not being drained.
+    /// The total resources of the nodes that are ready and not being drained.
     pub fn capacity(&self) -> Resources {
         let nodes =
             self.nodes().filter(|node| node.state == NodeState::Ready && node.drain.is_none());
@@ -172,7 +183,7 @@ impl State {
     /// A project's guarantee. Where `capacity` is less than all guarantees, each shrinks in proportion.
     pub fn guarantee(&self, name: &ProjectName, capacity: Resources) -> Quota {
         let Some(project) = self.projects.get(name) else { return Quota::default() };
-        let each = project.settings.guaranteed.each().map(|(measure, amount)| {
+        let each = project.settings.guaranteed.amounts().map(|(measure, amount)| {
             let (has, all) = (measure.of(capacity), measure.of(self.projects.guaranteed()));
             let part = u128::from(amount) * u128::from(has.min(all)) / u128::from(all.max(1));
             (measure, u64::try_from(part).unwrap_or(amount))
@@ -180,17 +191,19 @@ impl State {
         Quota(each.collect())
     }
 
-    /// What a guarantee has of the resources that it does not name, so that it can't take those from
-    /// others: of what nobody is guaranteed, the part that it has of all guarantees.
-    fn implied(&self, name: &ProjectName, capacity: Resources) -> Quota {
+    /// A guarantee's share of the resources that it does not name, so that it can't take those from
+    /// others: the capacity that no project is guaranteed, in proportion to its part of all
+    /// guarantees.
+    fn implied_guarantee(&self, name: &ProjectName, capacity: Resources) -> Quota {
         let Some(own) = self.projects.get(name).map(|one| &one.settings.guaranteed) else {
             return Quota::default();
         };
-        let Some((named, amount)) = own.each().find(|(_, amount)| *amount > 0) else {
+        let Some((named, amount)) = own.amounts().find(|(_, amount)| *amount > 0) else {
             return Quota::default();
         };
         let all = self.projects.guaranteed();
-        let unnamed = Measure::OF_NODES.into_iter().filter(|measure| own.get(*measure).is_none());
+        let unnamed =
+            Measure::NODE_RESOURCES.into_iter().filter(|measure| own.get(*measure).is_none());
         let each = unnamed.map(|measure| {
             let left = measure.of(capacity.minus(all));
             let part = u128::from(left) * u128::from(amount) / u128::from(named.of(all).max(1));
@@ -206,14 +219,17 @@ impl State {
     }
 
     /// Which of a project's allocations its guarantee covers.
-    pub fn cover(&self, name: &ProjectName, capacity: Resources) -> Cover {
-        let mut cover = Cover { guarantee: self.guarantee(name, capacity), ..Cover::default() };
+    pub fn coverage(&self, name: &ProjectName, capacity: Resources) -> GuaranteeCoverage {
+        let mut cover = GuaranteeCoverage {
+            guarantee: self.guarantee(name, capacity),
+            ..GuaranteeCoverage::default()
+        };
         if cover.guarantee.is_empty() {
             return cover;
         }
-        cover.implied = self.implied(name, capacity);
+        cover.implied = self.implied_guarantee(name, capacity);
         let live = self.jobs_of(name).flat_map(|(id, _)| self.live_of(id));
-        let wanted = live.filter(|alloc| alloc.wanted());
+        let wanted = live.filter(|alloc| alloc.is_active());
         let mut all: Vec<_> = wanted.map(|alloc| (self.priority_of(alloc), alloc)).collect();
         all.sort_unstable_by_key(|(priority, alloc)| (Reverse(*priority), alloc.id));
         let mut sum = Resources::default();

@@ -1,4 +1,4 @@
-//! All projects, with the indexes that say what each holds and whose nodes are whose.
+//! All projects, with indexes of their usage and of their dedicated nodes.
 
 use std::sync::Arc;
 
@@ -11,13 +11,13 @@ use crate::model::constraint::Constraint;
 use crate::model::name::{JobId, NodeName, ProjectName, TokenName};
 use crate::model::node::Node;
 use crate::model::project::Project;
-use crate::model::quota::Held;
+use crate::model::quota::QuotaUsage;
 use crate::model::resources::Resources;
 use crate::model::time::Timestamp;
 use crate::state::format::SECOND;
 use crate::state::{Job, State};
 
-/// The user of the first isolated project. Distributions and container engines give out none from
+/// The user ID of the first isolated project. Distributions and container engines assign none from
 /// here on.
 const FIRST_USER: u32 = 1_900_000_000;
 
@@ -26,15 +26,15 @@ pub type Memberships = OrdMap<ProjectName, Role>;
 
 /// All projects.
 #[derive(Debug, Clone, Default)]
-pub struct Projects {
+pub struct ProjectTable {
     all: OrdMap<ProjectName, Arc<Project>>,
     /// The number of users that were given to isolated projects.
     pub(crate) users: u32,
     // Indexes, derived from the above, from nodes and from allocations.
-    held: OrdMap<ProjectName, Held>,
+    held: OrdMap<ProjectName, QuotaUsage>,
     guaranteed: Resources,
     exclusive: OrdSet<ProjectName>,
-    /// The projects that have a node for themselves.
+    /// The projects to which each node is dedicated.
     owners: OrdMap<NodeName, OrdSet<ProjectName>>,
     members: OrdMap<TokenName, Memberships>,
 }
@@ -50,14 +50,14 @@ pub(crate) enum ProjectRow {
 
 /// Why a project's jobs don't run on a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Barred<'s> {
+pub enum NodeExclusion<'s> {
     /// It does not match this constraint of the project.
     Unmatched(&'s Constraint),
     /// It is reserved for this other project.
     Reserved(&'s ProjectName),
 }
 
-impl Projects {
+impl ProjectTable {
     /// A project.
     pub fn get(&self, name: &ProjectName) -> Option<&Arc<Project>> {
         self.all.get(name)
@@ -68,8 +68,8 @@ impl Projects {
         self.all.values()
     }
 
-    /// What a project's allocations reserve that have not ended.
-    pub fn held(&self, name: &ProjectName) -> Held {
+    /// The resources that a project's allocations reserve, without ended ones.
+    pub fn held(&self, name: &ProjectName) -> QuotaUsage {
         self.held.get(name).copied().unwrap_or_default()
     }
 
@@ -94,17 +94,19 @@ impl Projects {
     }
 
     /// Why a project's jobs don't run on a node; none if they may.
-    pub fn bars(&self, name: &ProjectName, node: &Node) -> Option<Barred<'_>> {
-        if let Some(rule) = self.get(name).and_then(|project| project.settings.unmatched(node)) {
-            return Some(Barred::Unmatched(rule));
+    pub fn exclusion(&self, name: &ProjectName, node: &Node) -> Option<NodeExclusion<'_>> {
+        if let Some(rule) =
+            self.get(name).and_then(|project| project.settings.unmet_constraint(node))
+        {
+            return Some(NodeExclusion::Unmatched(rule));
         }
         let owners = self.owners.get(&node.name).filter(|owners| !owners.contains(name))?;
-        owners.get_min().map(Barred::Reserved)
+        owners.get_min().map(NodeExclusion::Reserved)
     }
 
     /// Counts an allocation that begins, or one that ends.
     pub(crate) fn count(&mut self, alloc: &Allocation, begins: bool) {
-        let (name, one) = (&alloc.job.project, Held::one(alloc.reserved));
+        let (name, one) = (&alloc.job.project, QuotaUsage::one(alloc.reserved));
         let held = self.held.entry(name.clone()).or_default();
         *held = if begins { held.plus(one) } else { held.minus(one) };
         if held.replicas == 0 {
@@ -112,20 +114,21 @@ impl Projects {
         }
     }
 
-    /// Notes whose a node is that has registered, or was removed.
-    pub(crate) fn note_node(&mut self, name: &NodeName, node: Option<&Node>) {
+    /// Updates the owners of a node that has registered, or was removed.
+    pub(crate) fn index_node(&mut self, name: &NodeName, node: Option<&Node>) {
         let matches = |project: &&ProjectName| {
             let both = self.all.get(*project).zip(node);
-            both.is_some_and(|(project, node)| project.settings.unmatched(node).is_none())
+            both.is_some_and(|(project, node)| project.settings.unmet_constraint(node).is_none())
         };
         let owners: OrdSet<ProjectName> = self.exclusive.iter().filter(matches).cloned().collect();
-        match owners.is_empty() {
-            true => self.owners.remove(name),
-            false => self.owners.insert(name.clone(), owners),
+        if owners.is_empty() {
+            self.owners.remove(name)
+        } else {
+            self.owners.insert(name.clone(), owners)
         };
     }
 
-    /// The constraints that are checked when a node registers.
+    /// The number of constraints that are checked when a node registers.
     pub(crate) fn exclusive_constraints(&self) -> usize {
         let exclusive = self.exclusive.iter().filter_map(|name| self.all.get(name));
         exclusive.map(|project| project.settings.nodes.len()).sum()
@@ -138,8 +141,8 @@ impl Projects {
 }
 
 impl State {
-    /// Projects, and what they hold.
-    pub fn projects(&self) -> &Projects {
+    /// Projects, and their usage.
+    pub fn projects(&self) -> &ProjectTable {
         &self.projects
     }
 
@@ -167,7 +170,8 @@ impl State {
         }
         if settings.exclusive {
             projects.exclusive.insert(name.clone());
-            for node in self.nodes.values().filter(|node| settings.unmatched(node).is_none()) {
+            for node in self.nodes.values().filter(|node| settings.unmet_constraint(node).is_none())
+            {
                 projects.owners.entry(node.name.clone()).or_default().insert(name.clone());
             }
         }
@@ -196,30 +200,31 @@ impl State {
         }
     }
 
-    /// Creates a project that is named for the first time. Servers of the first release know none.
-    pub(crate) fn name_project(&mut self, name: &ProjectName, at: Timestamp) {
+    /// Creates a project that is referred to for the first time. Servers of the first release have
+    /// no projects.
+    pub(crate) fn ensure_project(&mut self, name: &ProjectName, at: Timestamp) {
         if self.format() >= SECOND && self.projects.get(name).is_none() {
             self.put_project(Project::new(name.clone(), at));
         }
     }
 
     /// Creates the projects that jobs and variables name, in a state of the first release.
-    pub(crate) fn name_projects(&mut self) {
+    pub(crate) fn ensure_projects(&mut self) {
         let known = self.clone();
         for (id, job) in &known.jobs {
-            self.name_project(&id.project, job.created_at);
+            self.ensure_project(&id.project, job.created_at);
         }
         for ((layer, _), variable) in known.variables() {
-            layer.project().inspect(|name| self.name_project(name, variable.modified_at));
+            layer.project().inspect(|name| self.ensure_project(name, variable.modified_at));
         }
-        self.name_project(&ProjectName::default(), self.last.at);
+        self.ensure_project(&ProjectName::default(), self.last.at);
     }
 
     pub(crate) fn put_project_row(&mut self, row: ProjectRow) {
         match row {
             ProjectRow::Project(project) => self.put_project(Arc::unwrap_or_clone(project)),
             ProjectRow::Users(users) => self.projects.users = users,
-            ProjectRow::Only(name) => self.only = Some(name),
+            ProjectRow::Only(name) => self.only_project = Some(name),
         }
     }
 }

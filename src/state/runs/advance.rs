@@ -1,11 +1,12 @@
-//! What follows from a change of a run: steps that can start, have ended or are not needed, and the
-//! end of the run.
+//! Advances a run after a change: starts, ends and skips steps, and ends the run.
+//!
+//! A rejection, a timeout, a lost file or a replaced job never becomes success.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::run::cells_of;
-use super::{Cell, Run, Source, StepState};
+use super::{Cell, Run, StepState, TriggerKey};
 use crate::limits::{
     CONCURRENCY_GROUP_BYTES_MAX, LARGE_RUN_CELLS, MATRIX_CELLS_MAX, MESSAGE_BYTES_MAX,
     RUN_DEPTH_MAX,
@@ -13,45 +14,54 @@ use crate::limits::{
 use crate::model::allocation::StopReason;
 use crate::model::expression::{Scope, Value, text};
 use crate::model::name::JobId;
-use crate::model::run::{Entry, RunId, RunStatus, StepStatus};
+use crate::model::run::{LedgerEntry, RunId, RunStatus, StepStatus};
 use crate::model::work;
-use crate::model::workflow::{Action, Axis, Need, Otherwise, Step, Until};
-use crate::state::allocations::cut;
-use crate::state::apply::Change;
+use crate::model::workflow::{
+    MatrixAxis, RequiredOutcome, Step, StepAction, StepDependency, TimeoutAction,
+};
+use crate::state::allocations::truncate;
+use crate::state::apply::ApplyContext;
 use crate::state::backlog::FollowUp;
 use crate::state::cost;
 use crate::state::event::{Event, RunEvent};
 
 /// Whether a step can start.
-enum Turn {
+enum StepReadiness {
     NotYet,
     Now,
     Never(StepStatus, String),
 }
 
-impl Change<'_> {
-    /// A run to change; [`Self::keep`] puts it back.
-    pub(super) fn run(&self, id: &RunId) -> Option<Run> {
+impl ApplyContext<'_> {
+    /// A copy of a run to change; [`Self::store_run`] stores it.
+    pub(super) fn load_run(&self, id: &RunId) -> Option<Run> {
         let run = self.state.runs.all.get(id)?;
         self.work.add(cost::ROW + run.steps.len() as u64 * cost::SCAN / 2);
         Some((**run).clone())
     }
 
-    pub(super) fn keep(&mut self, run: Run) {
+    pub(super) fn store_run(&mut self, run: Run) {
         if self.continues.is_some() && self.announced.insert(run.id.job.clone()) {
             self.emit_run(&run, "", RunEvent::Due, "");
         }
         self.state.runs.put(run);
     }
 
-    /// A reason as it is stored: it may have a whole value in it.
-    pub(super) fn shortened(&self, why: &str, max: usize) -> String {
-        cut(why, if self.state.is_bounded() { max } else { why.len() })
+    /// Truncates a reason for storage, since it may contain a whole value.
+    pub(super) fn truncate_reason(&self, why: &str, max: usize) -> String {
+        truncate(why, if self.state.is_bounded() { max } else { why.len() })
     }
 
-    pub(super) fn note(&self, run: &mut Run, step: String, what: &str, by: &str, text: &str) {
+    pub(super) fn add_ledger_entry(
+        &self,
+        run: &mut Run,
+        step: String,
+        what: &str,
+        by: &str,
+        text: &str,
+    ) {
         self.work.add(cost::ROW + 6 * text.len() as u64);
-        run.note(Entry {
+        run.append_entry(LedgerEntry {
             at: self.stamp.at,
             step,
             what: what.to_owned(),
@@ -87,11 +97,11 @@ impl Change<'_> {
                     continue;
                 }
                 self.work.add_each(step.needs.len() / 8, cost::SCAN);
-                match turn(run, index, step) {
-                    Turn::NotYet => continue,
-                    _ if self.must_pause() => return self.later(FollowUp::Advance(run.id.clone())),
-                    Turn::Now => self.open(run, index, step),
-                    Turn::Never(status, why) => self.end_step(run, index, status, &why),
+                match step_readiness(run, index, step) {
+                    StepReadiness::NotYet => continue,
+                    _ if self.must_pause() => return self.defer(FollowUp::Advance(run.id.clone())),
+                    StepReadiness::Now => self.start_step(run, index, step),
+                    StepReadiness::Never(status, why) => self.end_step(run, index, status, &why),
                 }
                 changed = true;
             }
@@ -101,7 +111,7 @@ impl Change<'_> {
         }
         match run.steps.iter().all(|step| step.status.ended()) {
             // It may be one that is about to be aborted.
-            true if !self.aborts.is_empty() => self.later(FollowUp::Advance(run.id.clone())),
+            true if !self.aborts.is_empty() => self.defer(FollowUp::Advance(run.id.clone())),
             true => self.end_run(run),
             false => {}
         }
@@ -109,19 +119,19 @@ impl Change<'_> {
 
     /// Starts the cells and steps of a run that had to wait for another log entry.
     pub(crate) fn resume(&mut self, id: &RunId) {
-        let Some(mut run) = self.run(id).filter(Run::active) else { return };
+        let Some(mut run) = self.load_run(id).filter(Run::active) else { return };
         let workflow = run.workflow.clone();
         for (index, step) in (0..).zip(&workflow.steps) {
             if run.steps[usize::from(index)].status == StepStatus::Running {
-                self.fill_up(&mut run, index, step);
+                self.start_cells(&mut run, index, step);
             }
         }
         self.advance(&mut run);
-        self.keep(run);
+        self.store_run(run);
     }
 
     /// Starts a step.
-    fn open(&mut self, run: &mut Run, index: u16, step: &Step) {
+    fn start_step(&mut self, run: &mut Run, index: u16, step: &Step) {
         if let Some(why) = self.cells.refusal(step) {
             self.abort_later(run, index, &why);
             return self.end_step(run, index, StepStatus::Failed, &why);
@@ -171,11 +181,11 @@ impl Change<'_> {
             // Other steps start first: a run that exceeds a bound then fails without many cells.
             return self.follow_ups.push_front(FollowUp::Advance(run.id.clone()).into());
         }
-        self.fill_up(run, index, step);
+        self.start_cells(run, index, step);
     }
 
     /// Starts further cells, as many as may run.
-    fn fill_up(&mut self, run: &mut Run, index: u16, step: &Step) {
+    fn start_cells(&mut self, run: &mut Run, index: u16, step: &Step) {
         // A cell that ends at once leaves the next one to the loop that has started it: thousands of
         // them would be as many calls within each other.
         let own = (run.id.clone(), index);
@@ -197,19 +207,19 @@ impl Change<'_> {
                 return;
             }
             if begun > 0 && self.must_pause() {
-                return self.later(FollowUp::Advance(run.id.clone()));
+                return self.defer(FollowUp::Advance(run.id.clone()));
             }
             let cell = self.reset_next_cell(run, index).unwrap_or(begun);
             match &step.action {
-                Action::Task(_) => self.queue(run, index, cell, step),
-                Action::Job(job) => self.start_child(run, index, job),
-                Action::Gate(gate) => self.open_gate(run, index, gate),
+                StepAction::Task(_) => self.enqueue_cell(run, index, cell, step),
+                StepAction::Job(job) => self.start_child(run, index, job),
+                StepAction::Gate(gate) => self.open_gate(run, index, gate),
             }
         }
     }
 
     /// Puts a cell into the queue for a node.
-    fn queue(&mut self, run: &mut Run, index: u16, cell: u32, step: &Step) {
+    fn enqueue_cell(&mut self, run: &mut Run, index: u16, cell: u32, step: &Step) {
         self.work.add(cost::ROW);
         let group = step.concurrency.as_ref().map(|group| {
             self.work.add(2 * cost::ROW);
@@ -221,7 +231,8 @@ impl Change<'_> {
                     Err(format!("has {got} bytes; the maximum is {CONCURRENCY_GROUP_BYTES_MAX}"))
                 }
                 // Each cell keeps its own copy.
-                name => name.map_err(|error| self.shortened(&error.0, CONCURRENCY_GROUP_BYTES_MAX)),
+                name => name
+                    .map_err(|error| self.truncate_reason(&error.0, CONCURRENCY_GROUP_BYTES_MAX)),
             }
         });
         let known = run.cell(index, cell).map(|cell| (**cell).clone()).unwrap_or_default();
@@ -229,7 +240,7 @@ impl Change<'_> {
         match group.transpose() {
             Ok(None) => {}
             Ok(Some(name)) => {
-                self.later(FollowUp::FillGroup(run.id.job.project.clone(), name.clone()));
+                self.defer(FollowUp::FillGroup(run.id.job.project.clone(), name.clone()));
                 state.group = Some((name, self.stamp.index));
             }
             Err(error) => {
@@ -268,7 +279,7 @@ impl Change<'_> {
         status: StepStatus,
         why: &str,
     ) {
-        let why = &self.shortened(why, MESSAGE_BYTES_MAX);
+        let why = &self.truncate_reason(why, MESSAGE_BYTES_MAX);
         let group = run.cell(index, cell).and_then(|cell| cell.group.clone());
         self.change_cell(run, index, cell, |state| {
             state.status = status;
@@ -277,13 +288,13 @@ impl Change<'_> {
             (state.has_place, state.suspended) = (false, false);
         });
         if let Some((name, _)) = group {
-            self.later(FollowUp::FillGroup(run.id.job.project.clone(), name));
+            self.defer(FollowUp::FillGroup(run.id.job.project.clone(), name));
         }
         let workflow = run.workflow.clone();
         let step = &workflow.steps[usize::from(index)];
         if !step.matrix.is_empty() {
             let label = run.label(index, cell);
-            self.note(run, label, status.word(), "", why);
+            self.add_ledger_entry(run, label, status.as_str(), "", why);
         }
         let state = Arc::make_mut(&mut run.steps[usize::from(index)]);
         state.ended += 1;
@@ -292,7 +303,7 @@ impl Change<'_> {
         let is_open = state.has_open_cells();
         let (is_whole, is_stopped) = (state.ended >= total, run.stops(index));
         if !is_whole && !is_stopped {
-            return self.fill_up(run, index, step);
+            return self.start_cells(run, index, step);
         }
         let has_succeeded = || {
             let cells = &run.steps[usize::from(index)].cells;
@@ -316,22 +327,23 @@ impl Change<'_> {
 
     /// Ends a step.
     pub(super) fn end_step(&mut self, run: &mut Run, index: u16, status: StepStatus, why: &str) {
-        let why = &self.shortened(why, MESSAGE_BYTES_MAX);
+        let why = &self.truncate_reason(why, MESSAGE_BYTES_MAX);
         let state = Arc::make_mut(&mut run.steps[usize::from(index)]);
         state.status = status;
         state.reason.clone_from(why);
         state.ended_at = Some(self.stamp.at);
         let name = run.workflow.steps[usize::from(index)].name.clone();
-        self.note(run, name.clone(), status.word(), "", why);
-        self.emit_run(run, &name, RunEvent::Step, &story(status.word(), why));
+        self.add_ledger_entry(run, name.clone(), status.as_str(), "", why);
+        self.emit_run(run, &name, RunEvent::Step, &format_note(status.as_str(), why));
     }
 
     /// Ends a run.
     pub(super) fn end_run(&mut self, run: &mut Run) {
         // After a cancel, only the cleanup can fail.
         let is_stopped = run.stop.take().is_some();
-        let counts =
-            |step: &Step| !is_stopped || step.needs.iter().any(|need| need.until == Until::Ended);
+        let counts = |step: &Step| {
+            !is_stopped || step.needs.iter().any(|need| need.until == RequiredOutcome::Ended)
+        };
         let steps = run.steps.iter().zip(&run.workflow.steps);
         let mut failed =
             steps.filter(|(state, step)| state.status == StepStatus::Failed && counts(step));
@@ -356,20 +368,21 @@ impl Change<'_> {
         run.ended_at = Some(self.stamp.at);
         run.untold = status == RunStatus::Failed && run.workflow.on_failure.is_some();
         let reason = run.reason.clone();
-        self.note(run, String::new(), status.word(), "", &reason);
-        self.emit_run(run, "", RunEvent::Ended, &story(status.word(), &reason));
-        self.later(FollowUp::NextRun(run.id.job.clone()));
+        self.add_ledger_entry(run, String::new(), status.as_str(), "", &reason);
+        self.emit_run(run, "", RunEvent::Ended, &format_note(status.as_str(), &reason));
+        self.defer(FollowUp::NextRun(run.id.job.clone()));
         let number = Some(run.id.number).filter(|_| self.state.is_bounded());
-        self.later(FollowUp::Ended(run.id.job.clone(), number));
+        self.defer(FollowUp::Ended(run.id.job.clone(), number));
         // Otherwise the failures of runs that start each other would never end.
-        if let Some((source, details)) = Source::of_run(run).filter(|_| run.depth <= RUN_DEPTH_MAX)
+        if let Some((source, details)) =
+            TriggerKey::of_run(run).filter(|_| run.depth <= RUN_DEPTH_MAX)
         {
-            self.happened(source, details, run.depth + 1);
+            self.queue_triggers(source, details, run.depth + 1);
         }
     }
 
-    /// Forgets the oldest runs beyond the limits, after the end of a run of this job.
-    pub(super) fn forget_old_runs(&mut self, job: &JobId) {
+    /// Expires the oldest runs beyond the limits, after the end of a run of this job.
+    pub(super) fn expire_old_runs(&mut self, job: &JobId) {
         let is_bounded = self.state.is_bounded();
         while let Some(id) = self.state.runs.expired(job, is_bounded) {
             // The step that has started it has yet to see its end.
@@ -377,33 +390,34 @@ impl Change<'_> {
                 return;
             }
             if self.must_pause() {
-                return self.later(FollowUp::NextRun(job.clone()));
+                return self.defer(FollowUp::NextRun(job.clone()));
             }
-            self.forget_run(&id);
+            self.remove_run(&id);
         }
     }
 
     /// Removes a run with its allocations.
-    pub(super) fn forget_run(&mut self, id: &RunId) {
+    pub(super) fn remove_run(&mut self, id: &RunId) {
         let Some(run) = self.state.runs.all.get(id).cloned() else { return };
         self.work.add(2 * cost::ROW);
         self.work.add_each(run.size() + run.ledger.len(), cost::LOOKUP);
         let cells = run.steps.iter().flat_map(|step| step.cells.values());
         let allocs: Vec<_> = cells.flat_map(|cell| cell.allocs.iter().copied()).collect();
         for alloc in allocs {
-            match self.state.allocs.get(&alloc).is_some_and(|alloc| alloc.ended()) {
-                true => self.forget_alloc(alloc),
-                false => self.ask_to_stop(alloc, StopReason::JobStopped),
+            if self.state.allocs.get(&alloc).is_some_and(|alloc| alloc.ended()) {
+                self.expire_alloc(alloc)
+            } else {
+                self.request_stop(alloc, StopReason::JobStopped)
             }
         }
         self.state.runs.remove(id);
     }
 
-    /// Runs a step again, with all that was known of it forgotten.
+    /// Resets the whole state of a step, so that it runs again.
     pub(super) fn reset_step(&mut self, run: &mut Run, index: u16) {
         let before = run.steps[usize::from(index)].clone();
         self.work.add_each(1 + before.total as usize, cost::LOOKUP);
-        self.state.runs.forget_cells(run, index);
+        self.state.runs.unindex_cells(run, index);
         run.matrix_cells = run.matrix_cells.saturating_sub(cells_of(&before.axes, before.total));
         run.steps[usize::from(index)] = Arc::new(StepState {
             rounds: before.rounds + 1,
@@ -414,34 +428,35 @@ impl Change<'_> {
     }
 }
 
-fn story(word: &str, why: &str) -> String {
+fn format_note(word: &str, why: &str) -> String {
     if why.is_empty() { word.to_owned() } else { format!("{word}: {why}") }
 }
 
 /// Whether the steps that it needs have ended as they should.
-fn turn(run: &Run, index: u16, step: &Step) -> Turn {
-    let status = |need: &Need| run.steps[usize::from(need.step)].status;
+fn step_readiness(run: &Run, index: u16, step: &Step) -> StepReadiness {
+    let status = |need: &StepDependency| run.steps[usize::from(need.step)].status;
     let waits = || step.needs.iter().any(|need| !status(need).ended());
     if run.stops(index) {
         // A cleanup step that needs this one has to wait for the steps before it too.
-        return match run.cleanup_until().is_some() && waits() {
-            true => Turn::NotYet,
-            false => Turn::Never(StepStatus::Cancelled, String::new()),
+        return if run.cleanup_until().is_some() && waits() {
+            StepReadiness::NotYet
+        } else {
+            StepReadiness::Never(StepStatus::Cancelled, String::new())
         };
     }
     if run.paused || waits() {
-        return Turn::NotYet;
+        return StepReadiness::NotYet;
     }
-    let is_met = |need: &&Need| match (need.until, status(need)) {
-        (Until::Ended, _) => true,
-        (Until::Failed, status) => status == StepStatus::Failed,
-        (Until::Passed, status) => status == StepStatus::Succeeded,
-        (Until::Succeeded, status) => {
+    let is_met = |need: &&StepDependency| match (need.until, status(need)) {
+        (RequiredOutcome::Ended, _) => true,
+        (RequiredOutcome::Failed, status) => status == StepStatus::Failed,
+        (RequiredOutcome::Passed, status) => status == StepStatus::Succeeded,
+        (RequiredOutcome::Succeeded, status) => {
             matches!(status, StepStatus::Succeeded | StepStatus::Skipped)
         }
     };
     match step.needs.iter().find(|need| !is_met(need)) {
-        None => Turn::Now,
+        None => StepReadiness::Now,
         Some(need) => {
             let name = &run.workflow.steps[usize::from(need.step)].name;
             let status = status(need);
@@ -449,8 +464,8 @@ fn turn(run: &Run, index: u16, step: &Step) -> Turn {
                 StepStatus::Succeeded | StepStatus::Failed => "has",
                 _ => "was",
             };
-            let why = format!("{name} {verb} {}", status.word());
-            Turn::Never(StepStatus::Unneeded, why)
+            let why = format!("{name} {verb} {}", status.as_str());
+            StepReadiness::Never(StepStatus::Unneeded, why)
         }
     }
 }
@@ -461,14 +476,14 @@ fn axes(step: &Step, scope: &dyn Scope) -> Result<(BTreeMap<String, Vec<Value>>,
     let mut axes = BTreeMap::new();
     for (name, axis) in &step.matrix {
         let values = match axis {
-            Axis::Values(values) if scope.is_format_2() => values.clone(),
-            Axis::Values(values) => {
+            MatrixAxis::Values(values) if scope.is_format_2() => values.clone(),
+            MatrixAxis::Values(values) => {
                 let values = values.iter().map(|value| text::fill_value(value, scope));
                 values
                     .collect::<Result<_, _>>()
                     .map_err(|error| format!("matrix.{name} {error}"))?
             }
-            Axis::Expression(expression) => {
+            MatrixAxis::Expression(expression) => {
                 match text::fill(expression, scope)
                     .map_err(|error| format!("matrix.{name} {error}"))?
                 {
@@ -486,7 +501,7 @@ fn axes(step: &Step, scope: &dyn Scope) -> Result<(BTreeMap<String, Vec<Value>>,
         if scope
             .meter()
             .inspect(|meter| meter.add(work::of(&values)))
-            .is_some_and(work::Meter::is_exceeded)
+            .is_some_and(work::WorkMeter::is_exceeded)
         {
             return Err(format!("matrix.{name} has too many values; use fewer dimensions"));
         }
@@ -500,10 +515,10 @@ fn axes(step: &Step, scope: &dyn Scope) -> Result<(BTreeMap<String, Vec<Value>>,
 }
 
 /// The state of a gate after its timeout.
-pub(super) fn of_otherwise(otherwise: Otherwise) -> StepStatus {
+pub(super) fn status_after_timeout(otherwise: TimeoutAction) -> StepStatus {
     match otherwise {
-        Otherwise::Fail => StepStatus::Failed,
-        Otherwise::Skip => StepStatus::Unneeded,
-        Otherwise::Continue => StepStatus::Succeeded,
+        TimeoutAction::Fail => StepStatus::Failed,
+        TimeoutAction::Skip => StepStatus::Unneeded,
+        TimeoutAction::Continue => StepStatus::Succeeded,
     }
 }

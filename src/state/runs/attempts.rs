@@ -1,4 +1,7 @@
 //! Attempts at steps: allocations that run one cell, and what their end means for it.
+//!
+//! A cell has one attempt at a time, and none after it has succeeded. Its step and cell are in the
+//! allocation's `grant.attempt`; its replica number is that of the run.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,19 +14,19 @@ use crate::model::allocation::{
 use crate::model::expression::Value;
 use crate::model::job::JobSpec;
 use crate::model::name::{AllocId, JobId};
-use crate::model::rules::{Check, images};
-use crate::model::run::{Attempt, RunId, StepStatus};
+use crate::model::policy::{PolicyCheck, images};
+use crate::model::run::{RunId, StepAttempt, StepStatus};
 use crate::model::time::Millis;
 use crate::model::work;
-use crate::model::workflow::{Action, Failure, Step, TaskStep};
-use crate::state::apply::Change;
+use crate::model::workflow::{Step, StepAction, StepFailure, TaskStep};
+use crate::state::apply::ApplyContext;
 use crate::state::images::ImagePins;
 use crate::state::{AllocChange, Placement, Rejected, RejectedCode, State, cost};
 
-/// Earlier attempts that may have left a checkpoint.
+/// The number of earlier attempts that are kept, since they may have left a checkpoint.
 const ATTEMPTS_REMEMBERED: usize = 10;
-/// The pause after an attempt that could not begin where it was placed.
-const AGAIN: Millis = Millis::from_secs(1);
+/// The delay after an attempt that could not start where it was placed.
+const ATTEMPT_RETRY_DELAY: Millis = Millis::from_secs(1);
 
 impl State {
     /// What an allocation runs: its own specification, or that of its job's version.
@@ -41,7 +44,7 @@ fn cell_of(alloc: &Allocation) -> Option<(RunId, u16, u32)> {
     Some((RunId { job: alloc.job.clone(), number: alloc.index }, attempt.step, attempt.cell))
 }
 
-impl Change<'_> {
+impl ApplyContext<'_> {
     /// Places an attempt at a step, if its cell still waits for one.
     pub(crate) fn place_step(
         &mut self,
@@ -57,14 +60,14 @@ impl Change<'_> {
         }
         let workflow = known.workflow.clone();
         let of_step = workflow.steps.get(usize::from(step))?;
-        let Action::Task(task) = &of_step.action else { return None };
+        let StepAction::Task(task) = &of_step.action else { return None };
         let node = self.state.nodes.get(&row.node)?.clone();
-        if !node.takes_work() {
+        if !node.is_schedulable() {
             return None;
         }
         self.count_placement(&row.job, &task.spec, &row.node);
         let (reserved, reserved_ports, ports) = self.state.fits_on(&node, &task.spec, &row)?;
-        let mut run = self.run(&id)?;
+        let mut run = self.load_run(&id)?;
         self.work.add(2 * work::of(&task.spec) + work::of(&task.artifacts));
         let filled = self.in_scope(&run, Some((step, cell)), |scope| {
             Ok((task.filled(scope)?, task.filled_artifacts(scope)?))
@@ -80,7 +83,7 @@ impl Change<'_> {
                     _ => self.end_cell(&mut run, step, cell, StepStatus::Failed, &message),
                 }
                 self.advance(&mut run);
-                self.keep(run);
+                self.store_run(run);
                 return None;
             }
         };
@@ -89,7 +92,7 @@ impl Change<'_> {
         let spec = last.filter(|last| **last == spec).cloned().unwrap_or(spec);
         let earlier = run.cell(step, cell).cloned().unwrap_or_default();
         let (files, optional_files) = self.files_for(&run, step);
-        let attempt = Attempt {
+        let attempt = StepAttempt {
             step,
             name: of_step.name.clone(),
             cell,
@@ -118,7 +121,7 @@ impl Change<'_> {
                 generation: self.stamp.index,
                 attempt: Some(Arc::new(attempt)),
                 isolated_as: self.state.isolated_as(&row.job),
-                images: self.state.choices_by(
+                images: self.state.choices_with_pins(
                     &run.steps[usize::from(step)].images,
                     &spec,
                     &row.node,
@@ -158,20 +161,20 @@ impl Change<'_> {
             state.allocs.truncate(ATTEMPTS_REMEMBERED);
         });
         let text = format!("attempt {number} on {} ({alloc})", row.node);
-        self.note(&mut run, label, "started", "", &text);
-        self.keep(run);
+        self.add_ledger_entry(&mut run, label, "started", "", &text);
+        self.store_run(run);
         Some(alloc)
     }
 
-    /// Records what the image names of a step stand for.
+    /// Records the image pins of a step.
     pub(crate) fn put_step_pins(&mut self, id: &RunId, step: usize, pins: ImagePins) {
-        let Some(mut run) = self.run(id) else { return };
+        let Some(mut run) = self.load_run(id) else { return };
         let Some(state) = run.steps.get_mut(step) else { return };
         Arc::make_mut(state).images = pins;
-        self.keep(run);
+        self.store_run(run);
     }
 
-    /// What a step runs: with its configuration as it is now, and only with allowed images.
+    /// The specification of a step: with its current configuration, and only with allowed images.
     fn accept_step(
         &mut self,
         job: &JobId,
@@ -187,19 +190,20 @@ impl Change<'_> {
         if images(&spec).is_subset(&known) {
             return Ok(spec);
         }
-        let of_images = |check: &Check| matches!(check, Check::Images(_) | Check::Digest);
+        let of_images =
+            |check: &PolicyCheck| matches!(check, PolicyCheck::Images(_) | PolicyCheck::Digest);
         self.metered(|state, meter| state.check_by(&spec, of_images, meter))?;
-        self.ask_scanners(&spec, &known);
-        self.state.scanned(&spec, &known)
+        self.request_scans(&spec, &known);
+        self.state.with_scanned_digests(&spec, &known)
     }
 
-    /// Tries a cell again soon, at no cost: a scanner is being asked about its image.
+    /// Retries a cell soon, without counting an attempt, while its image is being scanned.
     pub(super) fn wait_for_scanner(&mut self, run: &mut Run, step: u16, cell: u32, why: String) {
-        self.try_later(run, (step, cell), AGAIN, why);
+        self.retry_later(run, (step, cell), ATTEMPT_RETRY_DELAY, why);
     }
 
     /// Tries a cell again, without counting an attempt.
-    pub(super) fn try_later(
+    pub(super) fn retry_later(
         &mut self,
         run: &mut Run,
         (step, cell): (u16, u32),
@@ -212,8 +216,8 @@ impl Change<'_> {
         });
     }
 
-    /// Follows a report on an attempt.
-    pub(crate) fn follow_step(&mut self, alloc: &Allocation) {
+    /// Handles a report on an attempt.
+    pub(crate) fn handle_attempt_report(&mut self, alloc: &Allocation) {
         let Some((id, step, cell)) = cell_of(alloc) else { return };
         let is_last = |run: &Arc<Run>| {
             let state = run.cell(step, cell);
@@ -229,13 +233,13 @@ impl Change<'_> {
             if let (Some(timeout), Some(began)) = (of_step.timeout, alloc.began_at)
                 && known.cell(step, cell).is_some_and(|cell| cell.due.is_none())
             {
-                let Some(mut run) = self.run(&id) else { return };
+                let Some(mut run) = self.load_run(&id) else { return };
                 self.change_cell(&mut run, step, cell, |cell| cell.due = Some(began + timeout));
-                self.keep(run);
+                self.store_run(run);
             }
             return;
         }
-        let Some(mut run) = self.run(&id) else { return };
+        let Some(mut run) = self.load_run(&id) else { return };
         self.work.add(work::of(&alloc.tasks));
         let is_format_2 = self.state.is_format_2();
         if !is_format_2
@@ -246,7 +250,7 @@ impl Change<'_> {
         }
         match outcome(alloc, of_step, is_format_2) {
             Ok(outputs) => {
-                let remark = undeclared(alloc, &outputs).filter(|_| !is_format_2);
+                let remark = undeclared_output(alloc, &outputs).filter(|_| !is_format_2);
                 self.change_cell(&mut run, step, cell, |cell| cell.outputs = outputs);
                 self.end_cell(
                     &mut run,
@@ -256,36 +260,37 @@ impl Change<'_> {
                     &remark.unwrap_or_default(),
                 );
             }
-            Err((failure, why)) => self.failed(&mut run, (step, cell), of_step, failure, &why),
+            Err((failure, why)) => {
+                self.handle_cell_failure(&mut run, (step, cell), of_step, failure, &why)
+            }
         }
         self.advance(&mut run);
-        self.keep(run);
-        self.forget_old_attempts(&alloc.job);
+        self.store_run(run);
+        self.expire_old_attempts(&alloc.job);
     }
 
     /// Tries a failed cell again, or ends it.
-    fn failed(
+    fn handle_cell_failure(
         &mut self,
         run: &mut Run,
         (step, cell): (u16, u32),
         of_step: &Step,
-        failure: Failure,
+        failure: StepFailure,
         why: &str,
     ) {
         if run.stops(step) {
             let (status, stopped) = run.status_when_stopped();
-            let why = if run.stop.is_some() && failure == Failure::Lost { stopped } else { why };
+            let why =
+                if run.stop.is_some() && failure == StepFailure::Lost { stopped } else { why };
             return self.end_cell(run, step, cell, status, why);
         }
         let known = run.cell(step, cell).map(|cell| (cell.failures, cell.lost));
         let (failures, lost) = known.unwrap_or_default();
         let retry = &of_step.retry;
-        let costs = failure != Failure::Lost;
+        let costs = failure != StepFailure::Lost;
         let counts = retry.on.is_empty() || retry.on.contains(&failure);
-        let again = match costs {
-            true => counts && failures < retry.attempts,
-            false => lost < LOST_ATTEMPTS_MAX,
-        };
+        let again =
+            if costs { counts && failures < retry.attempts } else { lost < LOST_ATTEMPTS_MAX };
         if !again {
             let why = match failures {
                 0 => why.to_owned(),
@@ -297,7 +302,7 @@ impl Change<'_> {
         let delay = match costs {
             true => Millis(doubled.min(retry.delay_max.0)),
             // The same node may refuse it at once, again and again.
-            false if lost > 0 => AGAIN,
+            false if lost > 0 => ATTEMPT_RETRY_DELAY,
             false => Millis(0),
         };
         let due = self.stamp.at + delay;
@@ -311,8 +316,8 @@ impl Change<'_> {
             };
         });
         let label = run.label(step, cell);
-        let told = format!("{}: {why}", failure.word());
-        self.note(run, label, "retrying", "", &told);
+        let failure_text = format!("{}: {why}", failure.as_str());
+        self.add_ledger_entry(run, label, "retrying", "", &failure_text);
     }
 
     /// Stops the attempt at a cell that has used up its time.
@@ -320,12 +325,12 @@ impl Change<'_> {
         let alloc = run.cell(step, cell).and_then(|cell| cell.allocs.first().copied());
         self.change_cell(run, step, cell, |cell| cell.due = None);
         if let Some(alloc) = alloc {
-            self.ask_to_stop(alloc, StopReason::TimedOut);
+            self.request_stop(alloc, StopReason::TimedOut);
         }
     }
 
-    /// Forgets the oldest attempts of a workflow: agents keep their output for longer.
-    fn forget_old_attempts(&mut self, job: &JobId) {
+    /// Expires the oldest attempts of a workflow; agents keep their output for longer.
+    fn expire_old_attempts(&mut self, job: &JobId) {
         if self.state.ended_count(job) <= STEP_ALLOCATIONS_KEPT {
             return;
         }
@@ -337,7 +342,7 @@ impl Change<'_> {
             .find(|alloc| alloc.ended())
             .map(|alloc| alloc.id);
         if let Some(oldest) = oldest {
-            self.forget_alloc(oldest);
+            self.expire_alloc(oldest);
         }
     }
 }
@@ -347,11 +352,11 @@ fn outcome(
     alloc: &Allocation,
     step: &Step,
     is_format_2: bool,
-) -> Result<BTreeMap<String, Value>, (Failure, String)> {
-    let Action::Task(task) = &step.action else { return Ok(BTreeMap::new()) };
+) -> Result<BTreeMap<String, Value>, (StepFailure, String)> {
+    let StepAction::Task(task) = &step.action else { return Ok(BTreeMap::new()) };
     let is_late = alloc.desired == Desired::Stop(StopReason::TimedOut) && !is_format_2;
     if alloc.status == AllocStatus::Complete && !is_late {
-        return outputs(alloc, task).map_err(|why| (Failure::Exit, why));
+        return outputs(alloc, task).map_err(|why| (StepFailure::Exit, why));
     }
     let any = |is: fn(&TaskState) -> bool| alloc.tasks.values().any(is);
     let message = match alloc.message.as_str() {
@@ -359,24 +364,29 @@ fn outcome(
         message => message.to_owned(),
     };
     let failure = match (alloc.status, alloc.desired.clone()) {
-        (AllocStatus::Lost, _) => Failure::Lost,
+        (AllocStatus::Lost, _) => StepFailure::Lost,
         (_, Desired::Stop(StopReason::TimedOut)) => {
             let timeout = step.timeout.unwrap_or_default();
-            return Err((Failure::Timeout, format!("took longer than its timeout of {timeout}")));
+            return Err((
+                StepFailure::Timeout,
+                format!("took longer than its timeout of {timeout}"),
+            ));
         }
-        (_, Desired::Stop(reason)) => return Err((Failure::Lost, reason.sentence().to_owned())),
+        (_, Desired::Stop(reason)) => {
+            return Err((StepFailure::Lost, reason.sentence().to_owned()));
+        }
         // Its agent could not start it there.
-        (AllocStatus::Stopped, Desired::Run) => Failure::Lost,
-        _ if any(|task| task.stalled) => Failure::Stall,
-        _ if any(|task| task.oom_killed) => Failure::Oom,
-        _ if any(|task| task.started_at.is_some()) => Failure::Exit,
-        _ => Failure::Start,
+        (AllocStatus::Stopped, Desired::Run) => StepFailure::Lost,
+        _ if any(|task| task.stalled) => StepFailure::Stall,
+        _ if any(|task| task.oom_killed) => StepFailure::Oom,
+        _ if any(|task| task.started_at.is_some()) => StepFailure::Exit,
+        _ => StepFailure::Start,
     };
     Err((failure, message))
 }
 
 /// Names an output that no step can read: it may be a line of the value before it.
-fn undeclared(alloc: &Allocation, declared: &BTreeMap<String, Value>) -> Option<String> {
+fn undeclared_output(alloc: &Allocation, declared: &BTreeMap<String, Value>) -> Option<String> {
     let mut written = alloc.tasks.values().flat_map(|state| state.outputs.keys());
     let name = written.find(|name| !declared.contains_key(*name))?;
     Some(format!(
@@ -385,7 +395,7 @@ fn undeclared(alloc: &Allocation, declared: &BTreeMap<String, Value>) -> Option<
     ))
 }
 
-/// Checks what a step has written against what it promised.
+/// Checks a step's outputs against their declaration.
 fn outputs(alloc: &Allocation, task: &TaskStep) -> Result<BTreeMap<String, Value>, String> {
     let written: BTreeMap<&str, &str> = alloc
         .tasks

@@ -8,15 +8,15 @@ use super::cancel::StopMode;
 use crate::limits::{FORMAT_2_CELLS_MAX, PROJECT_CELLS_MAX, RUN_CELLS_MAX};
 use crate::model::name::ProjectName;
 use crate::model::run::RunId;
-use crate::model::workflow::{Action, Step};
-use crate::state::apply::Change;
+use crate::model::workflow::{Step, StepAction};
+use crate::state::apply::ApplyContext;
 use crate::state::cost;
 
-/// The values of a matrix that take as much memory as a cell.
+/// The number of matrix values that take as much memory as a cell.
 const VALUES_PER_CELL: usize = 10;
 
-/// What a request of format 2 does about its cells. It is applied again, to the same state, until
-/// [`CellCount::again`] returns none.
+/// How a request of format 2 handles its cells. It is applied again, to the same state, until
+/// [`CellCount::next_mode`] returns none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum CellCount {
     /// It counts them, and creates only the first ones.
@@ -34,14 +34,14 @@ impl CellCount {
     }
 
     /// How the request has to be applied again; none if it was applied as it should.
-    pub(crate) fn again(self) -> Option<Self> {
+    pub(crate) fn next_mode(self) -> Option<Self> {
         match self {
             Self::Trial(FORMAT_2_CELLS_MAX..) => Some(Self::TooMany),
             _ => self.skips().then_some(Self::All),
         }
     }
 
-    /// Counts a step with `total` cells and so many values in its matrix.
+    /// Counts a step with `total` cells and `values` values in its matrix.
     pub(super) fn add(&mut self, step: &Step, total: u32, values: usize) {
         if let Self::Trial(count) = self {
             let begun = total.min(step.max_parallel.unwrap_or(u32::MAX)) as usize;
@@ -51,8 +51,8 @@ impl CellCount {
 
     /// Why a step must not start.
     pub(super) fn refusal(self, step: &Step) -> Option<String> {
-        let multiplies = !step.matrix.is_empty() || matches!(step.action, Action::Job(_));
-        (multiplies && [Some(self), self.again()].contains(&Some(Self::TooMany))).then(|| {
+        let multiplies = !step.matrix.is_empty() || matches!(step.action, StepAction::Job(_));
+        (multiplies && [Some(self), self.next_mode()].contains(&Some(Self::TooMany))).then(|| {
             format!(
                 "one request would create {FORMAT_2_CELLS_MAX} cells or more; use smaller matrices, \
                  or start fewer workflows at once"
@@ -61,8 +61,8 @@ impl CellCount {
     }
 }
 
-impl Change<'_> {
-    /// Why a run can't have a matrix of so many cells in addition.
+impl ApplyContext<'_> {
+    /// Why a run can't have an additional matrix of `cells` cells.
     pub(super) fn too_many_cells(&self, run: &Run, cells: usize) -> Option<String> {
         let all = run.matrix_cells + cells;
         if self.state.is_bounded() && all > RUN_CELLS_MAX {
@@ -76,7 +76,7 @@ impl Change<'_> {
         self.project_is_full(&run.id.job.project, more)
     }
 
-    /// Why the runs of a project can't have so many steps and cells in addition.
+    /// Why the runs of a project can't have `more` additional steps and cells.
     pub(super) fn project_is_full(&self, project: &ProjectName, more: usize) -> Option<String> {
         let all = self.state.runs.active_size(project) + more;
         (self.state.is_bounded() && all > PROJECT_CELLS_MAX).then(|| {
@@ -87,7 +87,7 @@ impl Change<'_> {
         })
     }
 
-    /// Has a run fail that exceeds a bound at this step, before anything else starts.
+    /// Marks a run that exceeds a bound at this step to fail, before anything else starts.
     pub(super) fn abort_later(&mut self, run: &Run, step: u16, why: &str) {
         let name = &run.workflow.steps[usize::from(step)].name;
         self.exceeded.set(true);
@@ -95,7 +95,7 @@ impl Change<'_> {
     }
 
     /// Fails a run and those that have started it, and stops their other steps: they can't succeed,
-    /// and would keep what other runs need.
+    /// and would hold resources that other runs need.
     pub(crate) fn abort(&mut self, id: &RunId, why: &str) {
         let mut chain = vec![(id.clone(), why.to_owned())];
         while let Some((last, _)) = chain.last()
@@ -107,9 +107,9 @@ impl Change<'_> {
         }
         for (id, _) in &chain {
             self.work.add(cost::ROW);
-            if let Some(mut run) = self.run(id).filter(|run| run.active() && !run.cancelled) {
+            if let Some(mut run) = self.load_run(id).filter(|run| run.active() && !run.cancelled) {
                 run.aborted = true;
-                self.keep(run);
+                self.store_run(run);
             }
         }
         for (id, why) in &chain {

@@ -1,13 +1,15 @@
 //! Cancels runs: stops their steps, and lets cleanup steps run for a limited time.
+//!
+//! A cancelled run starts only the steps that `Run::stops` allows.
 
 use serde::{Deserialize, Serialize};
 
 use super::Run;
-use super::run::Stop;
+use super::run::RunCancellation;
 use crate::model::allocation::StopReason;
 use crate::model::run::{RunId, RunStatus, StepStatus};
-use crate::model::workflow::Action;
-use crate::state::apply::Change;
+use crate::model::workflow::StepAction;
+use crate::state::apply::ApplyContext;
 use crate::state::backlog::FollowUp;
 use crate::state::cost;
 use crate::state::event::RunEvent;
@@ -31,10 +33,10 @@ impl StopMode {
     }
 }
 
-impl Change<'_> {
-    /// Ends a run: what has not begun does not begin, and tasks are stopped.
+impl ApplyContext<'_> {
+    /// Cancels a run: no further steps start, and tasks are stopped.
     pub(super) fn cancel(&mut self, id: &RunId, by: &str, why: &str, mode: StopMode) -> bool {
-        let Some(mut run) = self.run(id).filter(|run| mode.changes(run)) else { return false };
+        let Some(mut run) = self.load_run(id).filter(|run| mode.changes(run)) else { return false };
         if let Some(stop) = &mut run.stop {
             stop.cleanup_until = None;
             run.reason = format!("{}; its cleanup was stopped: {why}", run.reason);
@@ -46,23 +48,23 @@ impl Change<'_> {
                 let cleans_up = mode != StopMode::Now && has_begun;
                 let cleanup_until = cleans_up.then(|| self.stamp.at + run.workflow.cleanup_time());
                 let timed_out = mode == StopMode::Timeout;
-                run.stop = Some(Stop { timed_out, cleanup_until });
+                run.stop = Some(RunCancellation { timed_out, cleanup_until });
                 run.aborted |= timed_out;
                 run.paused &= !cleans_up;
             }
         }
-        self.note(&mut run, String::new(), "cancelling", by, why);
+        self.add_ledger_entry(&mut run, String::new(), "cancelling", by, why);
         self.emit_run(&run, "", RunEvent::Cancelling, why);
         // One that has not begun has nothing to stop.
         run.status = RunStatus::Running;
         self.cancel_cells(&mut run, by, (0, 0));
-        self.keep(run);
+        self.store_run(run);
         true
     }
 
     /// Cancels a run whose timeout has passed, or that of its cleanup.
     pub(super) fn time_out_run(&mut self, id: &RunId) {
-        let Some(mut run) = self.run(id) else { return };
+        let Some(mut run) = self.load_run(id) else { return };
         let (key, timeout, mode) = match run.stop {
             Some(_) => ("cleanup_timeout", run.workflow.cleanup_time(), StopMode::Now),
             None => ("timeout", run.workflow.timeout.unwrap_or_default(), StopMode::Timeout),
@@ -70,15 +72,15 @@ impl Change<'_> {
         if !self.cancel(id, "", &format!("took longer than its {key} of {timeout}"), mode) {
             // It was cancelled in format 2, and its tasks are being stopped.
             run.started_at = Some(self.stamp.at);
-            self.keep(run);
+            self.store_run(run);
         }
     }
 
     /// Continues to cancel a run, unless it has ended and was started again.
     pub(crate) fn resume_cancel(&mut self, id: &RunId, by: &str, from: (u16, u32)) {
-        if let Some(mut run) = self.run(id).filter(|run| run.active() && run.cancelled) {
+        if let Some(mut run) = self.load_run(id).filter(|run| run.active() && run.cancelled) {
             self.cancel_cells(&mut run, by, from);
-            self.keep(run);
+            self.store_run(run);
         }
     }
 
@@ -99,17 +101,17 @@ impl Change<'_> {
             for (at, cell) in cells.take_while(|_| state.has_open_cells()) {
                 if self.must_pause() {
                     let (run, by) = (run.id.clone(), by.to_owned());
-                    return self.later(FollowUp::CancelCells { run, by, from: (index, *at) });
+                    return self.defer(FollowUp::CancelCells { run, by, from: (index, *at) });
                 }
                 self.work.add(cost::SCAN);
                 let alloc = cell.allocs.first().filter(|_| cell.status == StepStatus::Running);
                 match (&step.action, alloc) {
                     _ if cell.status.ended() => {}
                     // It has ended when its tasks have.
-                    (Action::Task(_), Some(alloc)) => {
-                        self.ask_to_stop(*alloc, StopReason::JobStopped)
+                    (StepAction::Task(_), Some(alloc)) => {
+                        self.request_stop(*alloc, StopReason::JobStopped)
                     }
-                    (Action::Job(_), _) => self.cancel_child(run, index, by, &why),
+                    (StepAction::Job(_), _) => self.cancel_child(run, index, by, &why),
                     _ => self.end_cell(run, index, *at, status, stopped),
                 }
             }

@@ -1,33 +1,35 @@
-//! Steps that start another job of the project, and wait until it has done what it should.
+//! Steps that start another job of the project, and wait for its outcome.
+//!
+//! A batch job runs for one step at a time, through a concurrency group.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::cancel::StopMode;
-use super::start::Order;
-use super::{Parent, Run, set};
+use super::start::RunRequest;
+use super::{ParentStep, Run, set};
 use crate::model::deployment::DeploymentStatus;
 use crate::model::expression::Value;
 use crate::model::job::JobKind;
 use crate::model::name::JobId;
-use crate::model::powers::over_host;
-use crate::model::rules::images;
+use crate::model::policy::images;
+use crate::model::privileges::host_privileges;
 use crate::model::run::{RunId, RunStatus, StepStatus};
 use crate::model::time::Millis;
 use crate::model::work;
-use crate::model::workflow::{Action, JobStep};
-use crate::state::apply::Change;
+use crate::model::workflow::{JobStep, StepAction};
+use crate::state::apply::ApplyContext;
 use crate::state::backlog::FollowUp;
 use crate::state::{Job, JobOutcome, Rejected, RejectedCode, Reply, State, cost};
 
-/// How a job that a step has started is doing; none while it is at work.
-type Outcome = Option<Result<(), String>>;
+/// The outcome of a job that a step has started; none while it runs.
+type ChildOutcome = Option<Result<(), String>>;
 
-/// How often a step that starts a workflow looks whether its project is active again.
-const PAUSED: Millis = Millis::from_secs(15);
+/// How often a step that starts a workflow checks whether its project is active again.
+const PAUSED_POLL_INTERVAL: Millis = Millis::from_secs(15);
 
 impl State {
-    /// What a step has started: the run of a workflow, or a version of another job.
+    /// The name of a step's child: the run of a workflow, or a version of another job.
     pub fn child_name(&self, id: &JobId, number: u64) -> String {
         match self.jobs.get(id).map(|job| job.spec().kind) {
             Some(JobKind::Workflow) => format!("{id}.{number}"),
@@ -47,7 +49,7 @@ impl State {
     }
 
     /// How the version of a job, or the run of a workflow, that a step has started has ended.
-    fn child_outcome(&self, parent: &Run, index: u16) -> Outcome {
+    fn child_outcome(&self, parent: &Run, index: u16) -> ChildOutcome {
         let cell = parent.cell(index, 0).filter(|cell| cell.status == StepStatus::Running)?;
         let (id, number) = cell.child.as_ref().map(|(id, number)| (id, *number))?;
         let Some(job) = self.jobs.get(id) else { return Some(Err(format!("job {id} is gone"))) };
@@ -64,7 +66,7 @@ impl State {
                     None => Some(Err(format!("run {id}.{number} is gone"))),
                     Some((RunStatus::Succeeded, _)) => Some(Ok(())),
                     Some((status, reason)) if status.ended() => {
-                        Some(Err(format!("run {id}.{number} was {}: {reason}", status.word())))
+                        Some(Err(format!("run {id}.{number} was {}: {reason}", status.as_str())))
                     }
                     Some(_) => None,
                 }
@@ -79,8 +81,8 @@ impl State {
             },
             JobKind::Service { .. } | JobKind::System => {
                 let sets_replicas = matches!(&parent.workflow.steps[usize::from(index)].action,
-                    Action::Job(step) if step.set.contains_key("replicas"));
-                match self.deployed(id, job, number) {
+                    StepAction::Job(step) if step.set.contains_key("replicas"));
+                match self.deployment_outcome(id, job, number) {
                     Some(Ok(())) if sets_replicas && has_other_count() => replaced(),
                     outcome => outcome,
                 }
@@ -88,7 +90,7 @@ impl State {
         }
     }
 
-    fn deployed(&self, id: &JobId, job: &Job, version: u64) -> Outcome {
+    fn deployment_outcome(&self, id: &JobId, job: &Job, version: u64) -> ChildOutcome {
         if job.stopped {
             return Some(Err(format!("job {id} was stopped")));
         }
@@ -109,23 +111,23 @@ impl State {
     }
 }
 
-impl Change<'_> {
+impl ApplyContext<'_> {
     /// Starts the job of a step.
     pub(super) fn start_child(&mut self, run: &mut Run, index: u16, step: &JobStep) {
         let child = step.id(&run.id.job);
         let is_workflow =
             self.state.job(&child).is_some_and(|job| job.spec().kind == JobKind::Workflow);
-        if let Some(why) = self.state.at_rest(&child.project).filter(|_| is_workflow) {
-            return self.try_later(run, (index, 0), PAUSED, why.to_string());
+        if let Some(why) = self.state.inactive_block(&child.project).filter(|_| is_workflow) {
+            return self.retry_later(run, (index, 0), PAUSED_POLL_INTERVAL, why.to_string());
         }
         let is_format_2 = self.state.is_format_2();
-        if !is_format_2 && self.waits_for_turn(run, index, &child) {
+        if !is_format_2 && self.queue_for_batch_job(run, index, &child) {
             return;
         }
         let started = match self.continue_child(run, index, &child) {
             Some(number) => Ok(number),
             None => self
-                .in_scope(run, None, |scope| set::filled(step, scope))
+                .in_scope(run, None, |scope| set::evaluate_set(step, scope))
                 .map_err(invalid)
                 .and_then(|set| self.start_job(run, &child, set)),
         };
@@ -154,15 +156,16 @@ impl Change<'_> {
         });
         let label = run.label(index, 0);
         let what = self.state.child_name(&child, number);
-        self.note(run, label, "started", "", &what);
+        self.add_ledger_entry(run, label, "started", "", &what);
         if let Some(outcome) = self.state.child_outcome(run, index) {
-            self.child_ended(run, index, outcome);
+            self.handle_child_end(run, index, outcome);
         }
     }
 
-    /// Queues a step until it has a batch job for itself, which has one execution at a time: until
-    /// the steps before it are done with the job, and the job has ended. Returns whether it waits.
-    fn waits_for_turn(&mut self, run: &mut Run, index: u16, child: &JobId) -> bool {
+    /// Queues a step until it has exclusive use of a batch job, which has one execution at a time:
+    /// until the steps before it are done with the job, and the job has ended. Returns whether it
+    /// waits.
+    fn queue_for_batch_job(&mut self, run: &mut Run, index: u16, child: &JobId) -> bool {
         let job = self.state.job(child);
         let batch = job.filter(|job| matches!(job.spec().kind, JobKind::Batch { .. }));
         let cell = run.cell(index, 0).cloned().unwrap_or_default();
@@ -176,7 +179,7 @@ impl Change<'_> {
         }
         let group = cell.group.clone().unwrap_or_else(|| {
             let name = format!("job {}", child.name);
-            self.later(FollowUp::FillGroup(child.project.clone(), name.clone()));
+            self.defer(FollowUp::FillGroup(child.project.clone(), name.clone()));
             (name, self.stamp.index)
         });
         self.change_cell(run, index, 0, |cell| {
@@ -204,7 +207,7 @@ impl Change<'_> {
     }
 
     /// Ends a step whose job takes too long.
-    pub(super) fn child_late(&mut self, run: &mut Run, index: u16) {
+    pub(super) fn time_out_child(&mut self, run: &mut Run, index: u16) {
         let timeout = run.workflow.steps[usize::from(index)].timeout.unwrap_or_default();
         let why = format!("took longer than its timeout of {timeout}");
         let child = run.cell(index, 0).and_then(|cell| cell.child.clone());
@@ -252,7 +255,7 @@ impl Change<'_> {
         }
     }
 
-    fn child_ended(&mut self, run: &mut Run, index: u16, outcome: Result<(), String>) {
+    fn handle_child_end(&mut self, run: &mut Run, index: u16, outcome: Result<(), String>) {
         match outcome {
             Ok(()) => self.end_cell(run, index, 0, StepStatus::Succeeded, ""),
             Err(why) if run.stop.is_some() && run.stops(index) => {
@@ -263,24 +266,24 @@ impl Change<'_> {
     }
 
     /// Ends those of these steps whose job has ended, and starts the one that has waited for that.
-    pub(crate) fn notify_parents(&mut self, child: &JobId, parents: &[Parent]) {
+    pub(crate) fn notify_parents(&mut self, child: &JobId, parents: &[ParentStep]) {
         let rest = |parents| FollowUp::Parents(child.clone(), parents);
-        self.each(parents, rest, |change, (id, index)| {
+        self.for_each_bounded(parents, rest, |change, (id, index)| {
             change.work.add(2 * cost::LOOKUP);
             let Some(known) = change.state.runs.get(id).cloned() else { return };
             let outcome = change.state.child_outcome(&known, *index);
             let is_queued =
                 known.cell(*index, 0).is_some_and(|cell| cell.status == StepStatus::Queued);
-            let run =
-                (outcome.is_some() || (is_queued && !known.stops(*index))).then(|| change.run(id));
+            let run = (outcome.is_some() || (is_queued && !known.stops(*index)))
+                .then(|| change.load_run(id));
             let Some(mut run) = run.flatten() else { return };
             match (outcome, &known.workflow.steps[usize::from(*index)].action) {
-                (Some(outcome), _) => change.child_ended(&mut run, *index, outcome),
-                (None, Action::Job(step)) => change.start_child(&mut run, *index, step),
+                (Some(outcome), _) => change.handle_child_end(&mut run, *index, outcome),
+                (None, StepAction::Job(step)) => change.start_child(&mut run, *index, step),
                 (None, _) => {}
             }
             change.advance(&mut run);
-            change.keep(run);
+            change.store_run(run);
         });
     }
 
@@ -300,7 +303,7 @@ impl Change<'_> {
                 ("run".to_owned(), Value::Text(run.id.to_string())),
             ];
             let by = run.id.to_string();
-            let order = Order {
+            let order = RunRequest {
                 inputs: set,
                 trigger: trigger.into(),
                 by,
@@ -323,9 +326,9 @@ impl Change<'_> {
             }
             None => Ok(()),
         };
-        check(over_host(job.spec()).first().map(ToString::to_string).or(identity))?;
+        check(host_privileges(job.spec()).first().map(ToString::to_string).or(identity))?;
         let spec =
-            Arc::new(set::changed(job.spec(), set, self.state.is_format_2()).map_err(invalid)?);
+            Arc::new(set::apply_set(job.spec(), set, self.state.is_format_2()).map_err(invalid)?);
         if self.state.ownership().is_active() {
             self.work.add(work::of(&spec));
             check(self.state.powers_of_new(&spec).first().map(ToString::to_string))?;
@@ -336,7 +339,7 @@ impl Change<'_> {
             Err(rejected) => {
                 if rejected.code == RejectedCode::Unchecked {
                     let known = job.active().then(|| images(job.spec()));
-                    self.ask_scanners(&spec, &known.unwrap_or_default());
+                    self.request_scans(&spec, &known.unwrap_or_default());
                 }
                 Err(rejected)
             }

@@ -1,16 +1,16 @@
-//! Pauses, resumes and cancels runs, one or many at once, and does what is due.
+//! Pauses, resumes and cancels runs, one or many at once, and fires their timers.
 
 use serde::{Deserialize, Serialize};
 
 use super::cancel::StopMode;
-use super::{Run, WHOLE};
+use super::{Run, WHOLE_RUN};
 use crate::limits::TIMERS_PER_COMMAND_MAX;
 use crate::model::job::JobKind;
 use crate::model::name::{JobId, JobName, ProjectName};
 use crate::model::run::{RunId, StepStatus};
 use crate::model::time::Timestamp;
-use crate::model::workflow::Action;
-use crate::state::apply::Change;
+use crate::model::workflow::StepAction;
+use crate::state::apply::ApplyContext;
 use crate::state::backlog::FollowUp;
 use crate::state::bulk::JobAction;
 use crate::state::event::RunEvent;
@@ -18,8 +18,7 @@ use crate::state::{Rejected, RejectedCode, Reply, cost};
 
 /// Which runs: one, those of a job, or those of a project.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Selection {
-    /// The project.
+pub struct RunSelection {
     pub project: ProjectName,
     /// Only this workflow.
     pub job: Option<JobName>,
@@ -27,27 +26,27 @@ pub struct Selection {
     pub run: Option<u32>,
 }
 
-/// What happens to runs.
+/// An operation on runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Verb {
-    /// No step starts any more; what runs goes on.
+pub enum RunVerb {
+    /// No further step starts; running ones continue.
     Pause,
     /// Steps start again.
     Resume,
     /// Everything stops for good, except for cleanup steps.
     Cancel,
-    /// Those stop too.
+    /// Cleanup steps stop too.
     CancelNow,
 }
 
-impl Verb {
+impl RunVerb {
     fn cancels(self) -> bool {
         matches!(self, Self::Cancel | Self::CancelNow)
     }
 }
 
-/// What is done to a run.
+/// An action on a run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum RunAction {
     /// Pauses or resumes it.
@@ -57,13 +56,13 @@ pub(crate) enum RunAction {
 }
 
 impl RunAction {
-    fn of(verb: Verb, by: &str) -> Self {
+    fn of(verb: RunVerb, by: &str) -> Self {
         let cancel =
             |mode| Self::Cancel { by: by.to_owned(), why: format!("cancelled by {by}"), mode };
         match verb {
-            Verb::Cancel => cancel(StopMode::CleanUp),
-            Verb::CancelNow => cancel(StopMode::Now),
-            _ => Self::Pause { paused: verb == Verb::Pause, by: by.to_owned() },
+            RunVerb::Cancel => cancel(StopMode::CleanUp),
+            RunVerb::CancelNow => cancel(StopMode::Now),
+            _ => Self::Pause { paused: verb == RunVerb::Pause, by: by.to_owned() },
         }
     }
 
@@ -81,7 +80,7 @@ impl FollowUp {
     fn pauses_in(&self, project: &ProjectName) -> bool {
         match self {
             Self::Runs(job, _, RunAction::Pause { .. }) => job.project == *project,
-            Self::Jobs(jobs, JobAction::Control { verb: Verb::Pause | Verb::Resume, .. }) => {
+            Self::Jobs(jobs, JobAction::Control { verb: RunVerb::Pause | RunVerb::Resume, .. }) => {
                 jobs.first().is_some_and(|job| job.project == *project)
             }
             _ => false,
@@ -89,16 +88,16 @@ impl FollowUp {
     }
 }
 
-impl Change<'_> {
-    pub(super) fn known_run(&self, id: &RunId) -> Result<Run, Rejected> {
-        self.run(id).ok_or_else(|| Rejected::not_found("run", id))
+impl ApplyContext<'_> {
+    pub(super) fn require_run(&self, id: &RunId) -> Result<Run, Rejected> {
+        self.load_run(id).ok_or_else(|| Rejected::not_found("run", id))
     }
 
     /// Changes the chosen runs. Pausing a whole job also keeps its schedules from starting any.
     pub(super) fn control(
         &mut self,
-        of: &Selection,
-        verb: Verb,
+        of: &RunSelection,
+        verb: RunVerb,
         by: &str,
     ) -> Result<Reply, Rejected> {
         let job = |name: &JobName| JobId { project: of.project.clone(), name: name.clone() };
@@ -113,9 +112,9 @@ impl Change<'_> {
         }
         if let (Some(name), Some(number)) = (&of.job, of.run) {
             let id = RunId { job: job(name), number };
-            let run = self.known_run(&id)?;
+            let run = self.require_run(&id)?;
             if !run.active() {
-                let why = format!("run {id} has ended: {}", run.status.word());
+                let why = format!("run {id} has ended: {}", run.status.as_str());
                 return Err(Rejected::new(RejectedCode::Conflict, why));
             }
             return Ok(Reply::Runs { changed: u32::from(self.change_run(&id, &action)) });
@@ -139,21 +138,21 @@ impl Change<'_> {
     }
 
     /// Changes the runs and schedules of a job, if it is a workflow; returns the number of runs.
-    pub(crate) fn control_job(&mut self, id: &JobId, verb: Verb, by: &str) -> u32 {
+    pub(crate) fn control_job(&mut self, id: &JobId, verb: RunVerb, by: &str) -> u32 {
         if !self.is_workflow(id) {
             return 0;
         }
         if !verb.cancels() {
             self.work.add(cost::ROW);
             self.state.runs.change_job(id, |of_job| {
-                of_job.paused = verb == Verb::Pause;
-                if verb == Verb::Resume {
+                of_job.paused = verb == RunVerb::Pause;
+                if verb == RunVerb::Resume {
                     // What was due in between was not wanted.
                     of_job.planned.clear();
                 }
             });
             let version = self.state.jobs.get(id).map_or(0, |job| job.current().version);
-            let change = if verb == Verb::Pause { RunEvent::Paused } else { RunEvent::Resumed };
+            let change = if verb == RunVerb::Pause { RunEvent::Paused } else { RunEvent::Resumed };
             // Planners look at its schedules again.
             self.emit(crate::state::Event::RunChanged {
                 job: id.clone(),
@@ -163,11 +162,11 @@ impl Change<'_> {
                 message: format!("version {version}: all runs and schedules, by {by}"),
             });
         }
-        self.all_runs(id, &RunAction::of(verb, by))
+        self.change_active_runs(id, &RunAction::of(verb, by))
     }
 
     /// Changes the runs of a job that have not ended; returns the number of those changed so far.
-    pub(super) fn all_runs(&mut self, job: &JobId, action: &RunAction) -> u32 {
+    pub(super) fn change_active_runs(&mut self, job: &JobId, action: &RunAction) -> u32 {
         let numbers: Vec<u32> = self.state.runs.active_of(job).iter().copied().collect();
         self.each_run(job, &numbers, action)
     }
@@ -176,7 +175,7 @@ impl Change<'_> {
     pub(crate) fn each_run(&mut self, job: &JobId, numbers: &[u32], action: &RunAction) -> u32 {
         let mut changed = 0;
         let rest = |numbers| FollowUp::Runs(job.clone(), numbers, action.clone());
-        self.each(numbers, rest, |change, number| {
+        self.for_each_bounded(numbers, rest, |change, number| {
             changed +=
                 u32::from(change.change_run(&RunId { job: job.clone(), number: *number }, action));
         });
@@ -192,17 +191,15 @@ impl Change<'_> {
     }
 
     fn pause(&mut self, id: &RunId, paused: bool, by: &str) -> bool {
-        let Some(mut run) = self.run(id) else { return false };
+        let Some(mut run) = self.load_run(id) else { return false };
         run.paused = paused;
-        let (what, change) = match paused {
-            true => ("paused", RunEvent::Paused),
-            false => ("resumed", RunEvent::Resumed),
-        };
-        self.note(&mut run, String::new(), what, by, "");
+        let (what, change) =
+            if paused { ("paused", RunEvent::Paused) } else { ("resumed", RunEvent::Resumed) };
+        self.add_ledger_entry(&mut run, String::new(), what, by, "");
         self.emit_run(&run, "", change, by);
         // Steps that could have started meanwhile.
         self.advance(&mut run);
-        self.keep(run);
+        self.store_run(run);
         true
     }
 
@@ -210,26 +207,28 @@ impl Change<'_> {
         self.state.jobs.get(id).is_some_and(|job| job.spec().kind == JobKind::Workflow)
     }
 
-    /// Does what is due. Repeating it changes nothing.
-    pub(super) fn timers(&mut self, up_to: Timestamp) -> Result<Reply, Rejected> {
+    /// Fires the timers that are due. Idempotent.
+    pub(super) fn fire_timers(&mut self, up_to: Timestamp) -> Result<Reply, Rejected> {
         let up_to = up_to.min(self.stamp.at);
         for _ in 0..TIMERS_PER_COMMAND_MAX {
             let first = self.state.runs.timers.get_min().filter(|(at, ..)| *at <= up_to).cloned();
             // The planner asks again for the others.
             let Some((_, id, step, cell)) = first.filter(|_| !self.must_pause()) else { break };
-            if step == WHOLE {
+            if step == WHOLE_RUN {
                 self.time_out_run(&id);
                 continue;
             }
-            let Some(mut run) = self.run(&id) else { break };
+            let Some(mut run) = self.load_run(&id) else { break };
             let workflow = run.workflow.clone();
             let status = run.cell(step, cell).map(|cell| cell.status);
             match (&workflow.steps[usize::from(step)].action, status) {
-                (Action::Gate(gate), Some(StepStatus::Waiting)) => {
-                    self.gate_due(&mut run, step, gate, self.stamp.at);
+                (StepAction::Gate(gate), Some(StepStatus::Waiting)) => {
+                    self.handle_gate_timer(&mut run, step, gate, self.stamp.at);
                 }
-                (Action::Job(_), Some(StepStatus::Running)) => self.child_late(&mut run, step),
-                (Action::Job(job), Some(StepStatus::Retrying)) => {
+                (StepAction::Job(_), Some(StepStatus::Running)) => {
+                    self.time_out_child(&mut run, step)
+                }
+                (StepAction::Job(job), Some(StepStatus::Retrying)) => {
                     self.start_child(&mut run, step, job)
                 }
                 (_, Some(StepStatus::Running)) => self.time_out(&mut run, step, cell),
@@ -240,7 +239,7 @@ impl Change<'_> {
             }
             self.advance(&mut run);
             self.emit_run(&run, "", RunEvent::Due, "");
-            self.keep(run);
+            self.store_run(run);
         }
         Ok(Reply::Done)
     }
@@ -248,17 +247,20 @@ impl Change<'_> {
     /// Cancels the runs of a job that is stopped.
     pub(crate) fn stop_runs(&mut self, job: &JobId) {
         let why = "the job was stopped".to_owned();
-        self.all_runs(job, &RunAction::Cancel { by: String::new(), why, mode: StopMode::Now });
+        self.change_active_runs(
+            job,
+            &RunAction::Cancel { by: String::new(), why, mode: StopMode::Now },
+        );
     }
 
     /// Removes the runs of a workflow; returns whether this entry could remove all.
-    pub(crate) fn forget_runs(&mut self, job: &JobId) -> bool {
+    pub(crate) fn remove_runs(&mut self, job: &JobId) -> bool {
         loop {
             let first = self.state.runs.of(job).next().map(|run| run.id.clone());
             match first {
                 None => return true,
                 Some(_) if self.must_pause() => return false,
-                Some(first) => self.forget_run(&first),
+                Some(first) => self.remove_run(&first),
             }
         }
     }

@@ -1,17 +1,21 @@
 //! Which artifacts of earlier steps an attempt gets.
 
 use super::Run;
-use crate::model::run::{Files, StepStatus};
-use crate::model::workflow::{Action, Order, Workflow};
-use crate::state::apply::Change;
+use crate::model::run::{StepArtifacts, StepStatus};
+use crate::model::workflow::{StepAction, StepAncestors, Workflow};
+use crate::state::apply::ApplyContext;
 use crate::state::cost;
 
-/// The steps that [`Files::replaces`] names, so that an assignment stays small.
+/// Maximum number of steps that [`Files::replaces`] names, so that an assignment stays small.
 const REPLACED_STEPS: usize = 16;
 
-impl Change<'_> {
+impl ApplyContext<'_> {
     /// The files of the cells that a step needs: of those that have succeeded, and of the others.
-    pub(super) fn files_for(&self, run: &Run, step: u16) -> (Vec<Files>, Vec<Files>) {
+    pub(super) fn files_for(
+        &self,
+        run: &Run,
+        step: u16,
+    ) -> (Vec<StepArtifacts>, Vec<StepArtifacts>) {
         let (workflow, is_format_2) = (&run.workflow, self.state.is_format_2());
         let sources = self.sources(workflow, step);
         let shares_dir = |index: &u16| workflow.steps[usize::from(*index)].matrix.is_empty();
@@ -24,7 +28,7 @@ impl Change<'_> {
         let name = |index: u16| workflow.steps[usize::from(index)].name.clone();
         let (mut files, mut optional) = (Vec::new(), Vec::new());
         for index in sources {
-            let replaced = |order: &Order| {
+            let replaced = |order: &StepAncestors| {
                 let before = in_one_dir.iter().rev().filter(|other| order.needs(index, **other));
                 before.take(REPLACED_STEPS).map(|other| name(*other)).collect::<Vec<_>>()
             };
@@ -38,11 +42,12 @@ impl Change<'_> {
                     _ if is_format_2 => continue,
                     _ => &mut optional,
                 };
-                list.push(Files {
+                list.push(StepArtifacts {
                     from,
-                    into: match shares_dir(&index) {
-                        true => String::new(),
-                        false => format!("{}/{number}", name(index)),
+                    into: if shares_dir(&index) {
+                        String::new()
+                    } else {
+                        format!("{}/{number}", name(index))
                     },
                     step: if is_format_2 { String::new() } else { name(index) },
                     replaces: replaces.clone().unwrap_or_default(),
@@ -66,9 +71,9 @@ impl Change<'_> {
                 continue;
             }
             match &workflow.steps[usize::from(index)].action {
-                Action::Gate(_) => next.extend(needs(index)),
-                Action::Task(task) if !task.artifacts.is_empty() => found.push(index),
-                Action::Task(_) | Action::Job(_) => {}
+                StepAction::Gate(_) => next.extend(needs(index)),
+                StepAction::Task(task) if !task.artifacts.is_empty() => found.push(index),
+                StepAction::Task(_) | StepAction::Job(_) => {}
             }
         }
         found.sort_unstable();

@@ -3,22 +3,22 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::advance::of_otherwise;
-use super::run::Answer;
+use super::advance::status_after_timeout;
+use super::run::GateAnswer;
 use super::{Cell, Run};
 use crate::model::expression::{Value, text};
 use crate::model::run::{RunId, StepStatus};
 use crate::model::time::{Millis, Timestamp};
-use crate::model::workflow::{Action, Awaits, Gate};
-use crate::state::apply::Change;
+use crate::model::workflow::{Gate, GateCondition, StepAction};
+use crate::state::apply::ApplyContext;
 use crate::state::event::RunEvent;
 use crate::state::{Rejected, RejectedCode, Reply, cost};
 
-/// The shortest pause between two rounds of a check.
-const EVERY_LEAST: Millis = Millis(100);
+/// The shortest interval between two rounds of a check.
+const CHECK_INTERVAL_MIN: Millis = Millis(100);
 
-impl Change<'_> {
-    /// Begins to wait.
+impl ApplyContext<'_> {
+    /// Starts waiting at a gate.
     pub(super) fn open_gate(&mut self, run: &mut Run, index: u16, gate: &Gate) {
         let at = self.stamp.at;
         // With a check that runs steps again, all rounds share the time.
@@ -30,21 +30,21 @@ impl Change<'_> {
         if let Some(answer) = Arc::make_mut(&mut run.steps[usize::from(index)]).early.take() {
             return self.end_gate(run, index, gate, answer);
         }
-        let Awaits::Check { until, redo, every } = &gate.awaits else {
+        let GateCondition::Check { until, redo, every } = &gate.awaits else {
             let label = run.label(index, 0);
-            self.note(run, label.clone(), "waiting", "", gate.awaits.word());
-            return self.emit_run(run, &label, RunEvent::Waiting, gate.awaits.word());
+            self.add_ledger_entry(run, label.clone(), "waiting", "", gate.awaits.as_str());
+            return self.emit_run(run, &label, RunEvent::Waiting, gate.awaits.as_str());
         };
         match self.in_scope(run, None, |scope| text::holds(until, scope)) {
             Ok(true) => self.end_cell(run, index, 0, StepStatus::Succeeded, ""),
             Err(error) => {
                 self.end_cell(run, index, 0, StepStatus::Failed, &format!("until {error}"));
             }
-            Ok(false) if due <= at => self.give_up_waiting(run, index, gate),
+            Ok(false) if due <= at => self.time_out_gate(run, index, gate),
             Ok(false) => {
                 let name = run.workflow.steps[usize::from(*redo)].name.clone();
                 let why = format!("the condition does not hold; {name} runs again");
-                let next = (at + (*every).max(EVERY_LEAST)).min(due);
+                let next = (at + (*every).max(CHECK_INTERVAL_MIN)).min(due);
                 self.change_cell(run, index, 0, |cell| {
                     cell.due = Some(next);
                     cell.reason = why;
@@ -53,34 +53,39 @@ impl Change<'_> {
         }
     }
 
-    /// Does what is due at a gate.
-    pub(super) fn gate_due(&mut self, run: &mut Run, index: u16, gate: &Gate, now: Timestamp) {
+    /// Handles the timer of a gate.
+    pub(super) fn handle_gate_timer(
+        &mut self,
+        run: &mut Run,
+        index: u16,
+        gate: &Gate,
+        now: Timestamp,
+    ) {
         let began = run.steps[usize::from(index)].began_at.unwrap_or(now);
         match &gate.awaits {
-            Awaits::Sleep => self.end_cell(run, index, 0, StepStatus::Succeeded, ""),
-            Awaits::Check { redo, .. } if now < began + gate.timeout => {
+            GateCondition::Sleep => self.end_cell(run, index, 0, StepStatus::Succeeded, ""),
+            GateCondition::Check { redo, .. } if now < began + gate.timeout => {
                 self.redo(run, *redo, index);
             }
-            Awaits::Approve { .. } | Awaits::Signal { .. } | Awaits::Check { .. } => {
-                self.give_up_waiting(run, index, gate);
+            GateCondition::Approve { .. }
+            | GateCondition::Signal { .. }
+            | GateCondition::Check { .. } => {
+                self.time_out_gate(run, index, gate);
             }
         }
     }
 
-    fn give_up_waiting(&mut self, run: &mut Run, index: u16, gate: &Gate) {
+    fn time_out_gate(&mut self, run: &mut Run, index: u16, gate: &Gate) {
         let why = match gate.awaits {
-            Awaits::Check { .. } => format!("the condition did not hold within {}", gate.timeout),
+            GateCondition::Check { .. } => {
+                format!("the condition did not hold within {}", gate.timeout)
+            }
             _ => format!("nobody answered within {}", gate.timeout),
         };
-        match run.steps[usize::from(index)].was_rejected {
-            true => self.end_cell(
-                run,
-                index,
-                0,
-                StepStatus::Failed,
-                &format!("{why}, after a rejection"),
-            ),
-            false => self.end_cell(run, index, 0, of_otherwise(gate.otherwise), &why),
+        if run.steps[usize::from(index)].was_rejected {
+            self.end_cell(run, index, 0, StepStatus::Failed, &format!("{why}, after a rejection"))
+        } else {
+            self.end_cell(run, index, 0, status_after_timeout(gate.otherwise), &why)
         }
     }
 
@@ -90,19 +95,19 @@ impl Change<'_> {
         run: &mut Run,
         index: u16,
         gate: &Gate,
-        Answer { yes, outputs }: Answer,
+        GateAnswer { yes, outputs }: GateAnswer,
     ) {
         let by = outputs.get("by").map(ToString::to_string).unwrap_or_default();
         self.change_cell(run, index, 0, |cell| cell.outputs = outputs);
         let status = match yes {
             true => StepStatus::Succeeded,
-            false if self.state.is_format_2() => of_otherwise(gate.otherwise),
+            false if self.state.is_format_2() => status_after_timeout(gate.otherwise),
             false => {
                 Arc::make_mut(&mut run.steps[usize::from(index)]).was_rejected = true;
                 StepStatus::Failed
             }
         };
-        self.end_cell(run, index, 0, status, &answered(word(yes), &by));
+        self.end_cell(run, index, 0, status, &answer_message(answer_label(yes), &by));
     }
 
     /// Runs a step again, with all between it and the gate.
@@ -120,7 +125,7 @@ impl Change<'_> {
         }
         let label = run.label(gate, 0);
         let name = workflow.steps[usize::from(from)].name.clone();
-        self.note(run, label, "repeated", "", &format!("from {name} on"));
+        self.add_ledger_entry(run, label, "repeated", "", &format!("from {name} on"));
     }
 
     /// Answers a gate that waits. A signal that comes before its gate is kept for it.
@@ -132,7 +137,7 @@ impl Change<'_> {
         answers: &BTreeMap<String, Value>,
         by: &str,
     ) -> Result<Reply, Rejected> {
-        let mut run = self.known_run(id)?;
+        let mut run = self.require_run(id)?;
         let refused = |code, why: String| Err(Rejected::new(code, why));
         let workflow = run.workflow.clone();
         let Some((index, step)) = workflow.step(name) else {
@@ -141,16 +146,16 @@ impl Change<'_> {
             return refused(RejectedCode::NotFound, why);
         };
         let gate = match &step.action {
-            Action::Gate(gate) => gate,
+            StepAction::Gate(gate) => gate,
             _ => return refused(RejectedCode::Invalid, format!("{name} waits for no answer")),
         };
         let Some(known) = gate.awaits.answers() else {
-            let why = format!("{name} waits for no answer: it is a {} gate", gate.awaits.word());
+            let why = format!("{name} waits for no answer: it is a {} gate", gate.awaits.as_str());
             return refused(RejectedCode::Invalid, why);
         };
         let state = run.steps[usize::from(index)].clone();
         let waits = state.cells.get(&0).is_some_and(|cell| cell.status == StepStatus::Waiting);
-        let is_early = matches!(gate.awaits, Awaits::Signal { .. })
+        let is_early = matches!(gate.awaits, GateCondition::Signal { .. })
             && state.status == StepStatus::Pending
             && !run.cancelled
             && !self.state.is_format_2();
@@ -161,7 +166,7 @@ impl Change<'_> {
             );
         }
         if !waits && !is_early {
-            let word = state.status.word();
+            let word = state.status.as_str();
             let why = format!("{name} of {id} does not wait for an answer: it is {word}");
             return refused(RejectedCode::Conflict, why);
         }
@@ -182,25 +187,26 @@ impl Change<'_> {
                 Err(why) => return refused(RejectedCode::Invalid, format!("answer {key} {why}")),
             }
         }
-        let told: Vec<_> = answers.iter().map(|(key, value)| format!("{key}={value}")).collect();
-        self.note(&mut run, name.to_owned(), word(yes), by, &told.join(" "));
-        let answer = Answer { yes, outputs };
-        match is_early {
-            true => Arc::make_mut(&mut run.steps[usize::from(index)]).early = Some(answer),
-            false => self.end_gate(&mut run, index, gate, answer),
+        let pairs: Vec<_> = answers.iter().map(|(key, value)| format!("{key}={value}")).collect();
+        self.add_ledger_entry(&mut run, name.to_owned(), answer_label(yes), by, &pairs.join(" "));
+        let answer = GateAnswer { yes, outputs };
+        if is_early {
+            Arc::make_mut(&mut run.steps[usize::from(index)]).early = Some(answer);
+        } else {
+            self.end_gate(&mut run, index, gate, answer)
         }
         self.advance(&mut run);
-        self.keep(run);
+        self.store_run(run);
         Ok(Reply::Done)
     }
 }
 
-fn word(yes: bool) -> &'static str {
+fn answer_label(yes: bool) -> &'static str {
     if yes { "approved" } else { "rejected" }
 }
 
-/// Who has answered; in a cluster without tokens, nobody can say.
-fn answered(what: &str, by: &str) -> String {
+/// The message for an answer, with its author; a cluster without tokens knows none.
+fn answer_message(what: &str, by: &str) -> String {
     match by {
         "" | "everybody" => what.to_owned(),
         by => format!("{what} by {by}"),

@@ -1,9 +1,9 @@
-//! Concurrency groups: which cells get their places, in the order in which they asked.
+//! Concurrency groups: cells get their slots in the order of their requests.
 
 use super::Run;
 use crate::model::name::ProjectName;
-use crate::model::workflow::Action;
-use crate::state::apply::Change;
+use crate::model::workflow::StepAction;
+use crate::state::apply::ApplyContext;
 use crate::state::backlog::FollowUp;
 use crate::state::event::RunEvent;
 
@@ -13,8 +13,8 @@ pub(super) fn group_max(run: &Run, step: u16) -> u32 {
     step.and_then(|step| step.concurrency.as_ref()).map_or(1, |group| group.max)
 }
 
-impl Change<'_> {
-    /// Gives free places of a concurrency group to those that wait.
+impl ApplyContext<'_> {
+    /// Gives the free slots of a concurrency group to waiting cells.
     pub(crate) fn fill_group(&mut self, project: &ProjectName, name: &str) {
         let (key, is_format_2) = ((project.clone(), name.to_owned()), self.state.is_format_2());
         while let Some(group) = self.state.runs.groups.get(&key) {
@@ -23,25 +23,25 @@ impl Change<'_> {
             let is_paused = run.paused && !is_format_2;
             let of_others = group.limits.get_min().filter(|_| !is_format_2);
             let max = group_max(run, step).min(of_others.map_or(u32::MAX, |(max, _)| *max));
-            if group.inside.len() >= max as usize && !is_paused {
+            if group.running.len() >= max as usize && !is_paused {
                 return;
             }
             if self.must_pause() {
-                return self.later(FollowUp::FillGroup(key.0, key.1));
+                return self.defer(FollowUp::FillGroup(key.0, key.1));
             }
-            let Some(mut run) = self.run(&id) else { return };
+            let Some(mut run) = self.load_run(&id) else { return };
             self.change_cell(&mut run, step, cell, |cell| {
                 (cell.has_place, cell.suspended) = (!is_paused, is_paused);
             });
             let workflow = run.workflow.clone();
-            if let Action::Job(job) = &workflow.steps[usize::from(step)].action
+            if let StepAction::Job(job) = &workflow.steps[usize::from(step)].action
                 && !run.stops(step)
             {
                 self.start_child(&mut run, step, job);
                 self.advance(&mut run);
             }
             self.emit_run(&run, "", RunEvent::Due, "");
-            self.keep(run);
+            self.store_run(run);
         }
     }
 
@@ -52,7 +52,7 @@ impl Change<'_> {
         let outdated = (id.clone(), !paused, 0, 0)..=(id.clone(), !paused, u16::MAX, u32::MAX);
         while let Some(&(.., step, cell)) = self.state.runs.idle.range(outdated.clone()).next() {
             if self.must_pause() {
-                return self.later(FollowUp::Advance(id));
+                return self.defer(FollowUp::Advance(id));
             }
             let mut group = None;
             self.change_cell(run, step, cell, |cell| {
@@ -60,7 +60,7 @@ impl Change<'_> {
                 group.clone_from(&cell.group);
             });
             if let Some((name, _)) = group {
-                self.later(FollowUp::FillGroup(id.job.project.clone(), name));
+                self.defer(FollowUp::FillGroup(id.job.project.clone(), name));
             }
         }
     }

@@ -1,6 +1,6 @@
-//! Runs of workflows. All that follows from a change (which steps can start, which are over, what is
-//! tried again) is decided in apply, so that it happens exactly once; planners only find nodes and
-//! look at the clock.
+//! Runs of workflows. All that follows from a change (which steps can start, which have ended,
+//! which are retried) is decided in apply, so that it happens exactly once; planners only find
+//! nodes and check the clock.
 //!
 //! Start at `run` for what a run consists of, at `advance` for what follows from a change.
 
@@ -31,15 +31,15 @@ use serde::{Deserialize, Serialize};
 
 pub(super) use self::bounds::CellCount;
 pub(super) use self::control::RunAction;
-pub use self::control::{Selection, Verb};
-pub use self::run::{Cell, Run, StepState, chained};
+pub use self::control::{RunSelection, RunVerb};
+pub use self::run::{Cell, Run, StepState, chain_hash};
 pub use self::set::check_set;
 pub(super) use self::shared::SharedWorkflows;
-use self::table::WHOLE;
-pub use self::table::{OfJob, Runs};
-pub(super) use self::table::{Parent, RunRow};
-pub(super) use self::triggers::Source;
-pub use self::triggers::{Hook, Planned, SKIPPED};
+use self::table::WHOLE_RUN;
+pub(super) use self::table::{ParentStep, RunRow};
+pub use self::table::{RunTable, WorkflowState};
+pub(super) use self::triggers::TriggerKey;
+pub use self::triggers::{HookSecret, NextScheduled, SKIPPED};
 use super::State;
 use crate::model::expression::Value;
 use crate::model::name::{JobId, ProjectName};
@@ -57,7 +57,7 @@ pub enum RunChange {
         inputs: BTreeMap<String, Value>,
         /// What starts it: `kind` and details.
         trigger: BTreeMap<String, Value>,
-        /// Who does, for the ledger.
+        /// The user that starts it, for the ledger.
         by: String,
     },
     /// Starts the runs of a schedule that are due.
@@ -75,54 +75,51 @@ pub enum RunChange {
         /// The next time; none: there is none.
         next: Option<Timestamp>,
     },
-    /// Does what is due: delays that are over, gates and attempts whose time has run out.
+    /// Fires the timers that are due: the ends of delays, and the timeouts of gates and attempts.
     Timers {
         /// Everything up to this time.
         up_to: Timestamp,
     },
     /// Answers a gate.
     Answer {
-        /// The run.
         run: RunId,
         /// The name of the step.
         step: String,
-        /// Whether it may go on.
+        /// Whether the run may continue.
         yes: bool,
-        /// What later steps read.
+        /// Values for later steps.
         answers: BTreeMap<String, Value>,
-        /// Who answers.
+        /// The user that answers.
         by: String,
     },
     /// Pauses, resumes or cancels runs.
     Control {
-        /// Which ones.
-        of: Selection,
-        /// What happens to them.
-        verb: Verb,
-        /// Who does it.
+        /// The selected runs.
+        of: RunSelection,
+        /// The operation.
+        verb: RunVerb,
+        /// The user that requests it.
         by: String,
     },
     /// Runs steps again.
     Retry {
-        /// The run.
         run: RunId,
         /// From this step on; none: all that have failed.
         from: Option<String>,
-        /// Who asks for it.
+        /// The user that requests it.
         by: String,
     },
-    /// Sets the secret with which programs start runs; none: nobody can.
+    /// Sets the webhook secret with which programs start runs; none disables the webhook.
     Hook {
         /// The workflow.
         job: JobId,
         /// The secret.
-        hook: Option<Hook>,
+        hook: Option<HookSecret>,
     },
-    /// The failure of a run was told, or could not be.
+    /// Records that the notification of a failed run was delivered, or could not be.
     Told {
-        /// The run.
         run: RunId,
-        /// What came of it.
+        /// The result of the delivery.
         text: String,
     },
 }
@@ -141,7 +138,7 @@ impl RunChange {
 
 impl State {
     /// Runs of workflows.
-    pub fn runs(&self) -> &Runs {
+    pub fn runs(&self) -> &RunTable {
         &self.runs
     }
 }

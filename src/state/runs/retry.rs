@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
-use super::run::Repeats;
+use super::run::PendingRetries;
 use super::{Cell, Run};
 use crate::model::run::{RunId, RunStatus, StepStatus};
-use crate::model::workflow::{Action, Overlap};
-use crate::state::apply::Change;
+use crate::model::workflow::{OverlapPolicy, StepAction};
+use crate::state::apply::ApplyContext;
 use crate::state::backlog::FollowUp;
 use crate::state::event::RunEvent;
 use crate::state::{Rejected, RejectedCode, Reply, cost};
 
-impl Change<'_> {
+impl ApplyContext<'_> {
     /// Runs steps again, with all that need them.
     pub(super) fn retry_run(
         &mut self,
@@ -19,7 +19,7 @@ impl Change<'_> {
         from: Option<&str>,
         by: &str,
     ) -> Result<Reply, Rejected> {
-        let mut run = self.known_run(id)?;
+        let mut run = self.require_run(id)?;
         let refused = |code, why: String| Err(Rejected::new(code, why));
         if run.active() && run.cancelled {
             let why = format!("{id} is being cancelled; try again once it has ended");
@@ -34,7 +34,7 @@ impl Change<'_> {
             let why = format!("{id} could not start; start a new run: orch runs start {}", id.job);
             return refused(RejectedCode::Conflict, why);
         }
-        let is_exclusive = !run.active() && run.overlap != Overlap::Allow && !is_format_2;
+        let is_exclusive = !run.active() && run.overlap != OverlapPolicy::Allow && !is_format_2;
         if let Some(other) = self.state.runs.active_of(&id.job).get_min().filter(|_| is_exclusive) {
             let why = format!(
                 "{id} must not overlap with {}.{other}, which has not ended; wait for it, or cancel it",
@@ -98,39 +98,45 @@ impl Change<'_> {
         run.ended_at = None;
         run.reason.clear();
         let names: Vec<_> = first.iter().map(|index| run.label(*index, 0)).collect();
-        self.note(&mut run, String::new(), "retried", by, &format!("from {}", names.join(", ")));
+        self.add_ledger_entry(
+            &mut run,
+            String::new(),
+            "retried",
+            by,
+            &format!("from {}", names.join(", ")),
+        );
         self.emit_run(&run, "", RunEvent::Created, by);
         self.advance(&mut run);
-        self.keep(run);
+        self.store_run(run);
         Ok(Reply::Done)
     }
 
-    /// Has the cells of a step start again that have not succeeded.
+    /// Restarts the cells of a step that have not succeeded.
     fn repeat_cells(&mut self, run: &mut Run, index: u16) {
         let state = Arc::make_mut(&mut run.steps[usize::from(index)]);
         self.work.add_each(state.cells.len(), cost::SCAN);
         let succeeded = state.cells.values().filter(|cell| cell.status == StepStatus::Succeeded);
         (state.ended, state.failed) = (succeeded.count() as u32, 0);
         let left = state.cells.len() as u32 - state.ended;
-        state.repeats = (left > 0).then_some(Repeats { from: 0, left });
+        state.repeats = (left > 0).then_some(PendingRetries { from: 0, left });
         (state.status, state.began_at, state.ended_at) =
             (StepStatus::Running, Some(self.stamp.at), None);
         state.rounds += 1;
         // The image may be what was repaired.
         state.images = Default::default();
         state.reason.clear();
-        self.later(FollowUp::Advance(run.id.clone()));
+        self.defer(FollowUp::Advance(run.id.clone()));
     }
 
     /// Resets the next cell that a retry starts again, and returns its number. It keeps its earlier
     /// attempts, which may have left a checkpoint.
     pub(super) fn reset_next_cell(&mut self, run: &mut Run, index: u16) -> Option<u32> {
         let state = &run.steps[usize::from(index)];
-        let Repeats { from, left } = state.repeats?;
+        let PendingRetries { from, left } = state.repeats?;
         let rest = state.cells.range(from..).inspect(|_| self.work.add(cost::SCAN));
         let number = *rest.into_iter().find(|(_, cell)| cell.status != StepStatus::Succeeded)?.0;
         Arc::make_mut(&mut run.steps[usize::from(index)]).repeats =
-            (left > 1).then_some(Repeats { from: number + 1, left: left - 1 });
+            (left > 1).then_some(PendingRetries { from: number + 1, left: left - 1 });
         self.change_cell(run, index, number, |cell| {
             let Cell { allocs, attempt, child_run, .. } = std::mem::take(cell);
             *cell = Cell { allocs, attempt, child_run, ..Cell::default() };
@@ -142,7 +148,7 @@ impl Change<'_> {
 /// Whether a step has cells that its retry can continue with.
 fn can_continue(run: &Run, index: u16) -> bool {
     let state = &run.steps[usize::from(index)];
-    let is_gate = matches!(run.workflow.steps[usize::from(index)].action, Action::Gate(_));
+    let is_gate = matches!(run.workflow.steps[usize::from(index)].action, StepAction::Gate(_));
     let has_work = || {
         state.total as usize > state.cells.len()
             || state.cells.values().any(|cell| cell.status != StepStatus::Succeeded)

@@ -11,14 +11,16 @@ use crate::limits::{CELL_BYTES, LEDGER_ENTRIES_MAX};
 use crate::model::access::Digest;
 use crate::model::expression::Value;
 use crate::model::name::{AllocId, JobId};
-use crate::model::run::{Entry, RunId, RunStatus, StepStatus};
+use crate::model::run::{LedgerEntry, RunId, RunStatus, StepStatus};
 use crate::model::time::Timestamp;
 use crate::model::work;
-use crate::model::workflow::{Action, Need, Overlap, Until, Workflow};
+use crate::model::workflow::{
+    OverlapPolicy, RequiredOutcome, StepAction, StepDependency, Workflow,
+};
 use crate::state::codec;
 use crate::state::images::ImagePins;
 
-/// The values that every run may have for free, in cells.
+/// The size of values, in cells, that does not count for a run's bounds.
 const SMALL_VALUE_CELLS: u64 = 8;
 
 /// A run.
@@ -33,15 +35,15 @@ pub struct Run {
     /// Its inputs.
     #[serde(default)]
     pub inputs: Arc<BTreeMap<String, Value>>,
-    /// What started it: `kind` and details, which expressions read as `trigger`.
+    /// Its trigger: `kind` and details, which expressions read as `trigger`.
     #[serde(default)]
     pub trigger: Arc<BTreeMap<String, Value>>,
-    /// Runs that led to this one, through triggers and steps.
+    /// The number of runs that led to this one, through triggers and steps.
     #[serde(default)]
     pub depth: u8,
-    /// What it does to earlier runs.
+    /// Its policy for overlapping with earlier runs.
     #[serde(default)]
-    pub overlap: Overlap,
+    pub overlap: OverlapPolicy,
     /// Its state.
     pub status: RunStatus,
     /// No step is started.
@@ -55,7 +57,7 @@ pub struct Run {
     pub aborted: bool,
     /// How it is being cancelled; none in format 2.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub stop: Option<Stop>,
+    pub stop: Option<RunCancellation>,
     /// Why it is in its state; may be empty.
     #[serde(default)]
     pub reason: String,
@@ -69,7 +71,7 @@ pub struct Run {
     /// When it ended.
     #[serde(default)]
     pub ended_at: Option<Timestamp>,
-    /// Its failure has still to be told.
+    /// The notification of its failure is pending.
     #[serde(default)]
     pub untold: bool,
     /// The hash of the last entry, which contains that of the one before.
@@ -77,18 +79,18 @@ pub struct Run {
     pub head: Digest,
     /// What has happened, oldest first.
     #[serde(skip)]
-    pub ledger: Vector<Arc<Entry>>,
-    /// What its inputs and the details of its trigger count as, in cells.
+    pub ledger: Vector<Arc<LedgerEntry>>,
+    /// The size of its inputs and of the details of its trigger, in cells.
     #[serde(skip)]
     pub(super) value_cells: usize,
-    /// What the matrices of its steps count as.
+    /// The size of the matrices of its steps, in cells.
     #[serde(skip)]
     pub(super) matrix_cells: usize,
 }
 
 /// How a run is being cancelled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Stop {
+pub struct RunCancellation {
     /// It has exceeded its timeout.
     pub timed_out: bool,
     /// Its cleanup steps can run until then; none: they can't.
@@ -97,7 +99,7 @@ pub struct Stop {
 
 /// The cells of a step that a retry of its run has yet to start again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Repeats {
+pub struct PendingRetries {
     /// They are those from this one on that have not succeeded.
     pub from: u32,
     /// Their number.
@@ -106,10 +108,10 @@ pub struct Repeats {
 
 /// The answer to a gate.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Answer {
+pub struct GateAnswer {
     /// Whether the run may continue.
     pub yes: bool,
-    /// What later steps read, with `by`.
+    /// The outputs for later steps, including `by`.
     pub outputs: BTreeMap<String, Value>,
 }
 
@@ -144,14 +146,14 @@ pub struct StepState {
     pub rounds: u32,
     /// Cells that have yet to start again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub repeats: Option<Repeats>,
+    pub repeats: Option<PendingRetries>,
     /// A signal that came before its gate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub early: Option<Answer>,
+    pub early: Option<GateAnswer>,
     /// Its gate was rejected in some round, so that only an answer can pass it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub was_rejected: bool,
-    /// What its image names stand for, in all cells and attempts of this round.
+    /// Its image pins, for all cells and attempts of this round.
     #[serde(default, skip_serializing_if = "ImagePins::is_empty")]
     pub images: ImagePins,
     /// Its cells, as far as they could start.
@@ -173,7 +175,7 @@ pub struct Cell {
     /// Failures that count for its retries.
     #[serde(default)]
     pub failures: u32,
-    /// Attempts that were lost, and cost none.
+    /// Attempts that were lost, which don't count for its retries.
     #[serde(default)]
     pub lost: u32,
     /// Its allocations, the last one first.
@@ -183,16 +185,16 @@ pub struct Cell {
     /// in format 2.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub artifacts_of: Option<AllocId>,
-    /// When something happens by itself: the end of a delay, or of the time that it has.
+    /// Its timer: the end of a delay, or its timeout.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub due: Option<Timestamp>,
-    /// Its concurrency group, and when it asked for a place.
+    /// Its concurrency group, and when it requested a slot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub group: Option<(String, u64)>,
-    /// Whether it has a place in its group.
+    /// Whether it has a slot in its group.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_place: bool,
-    /// It does not ask for a place, since its run is paused.
+    /// It requests no slot, since its run is paused.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub suspended: bool,
     /// The job that it started, with the version or the run that has to succeed. While it is queued:
@@ -202,7 +204,7 @@ pub struct Cell {
     /// The last run that it started, which a retry continues.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub child_run: Option<u32>,
-    /// What later steps read.
+    /// The outputs for later steps.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub outputs: BTreeMap<String, Value>,
     /// The last change of its state.
@@ -243,19 +245,19 @@ impl StepState {
     }
 }
 
-/// What a matrix with these values counts as: its cells, or more if the values are large.
+/// The size of a matrix with these values: its cells, or more if the values are large.
 pub(super) fn cells_of(axes: &BTreeMap<String, Vec<Value>>, total: u32) -> usize {
     if axes.is_empty() { 0 } else { (total as usize).max((work::of(axes) / CELL_BYTES) as usize) }
 }
 
 impl Run {
-    /// What it counts as for the bounds of its project: its steps and cells.
+    /// Its size for the bounds of its project: its steps and cells.
     pub fn size(&self) -> usize {
         self.steps.len() + self.value_cells + self.matrix_cells
     }
 
     /// Computes its size, which a snapshot does not have.
-    pub(super) fn measure(&mut self) {
+    pub(super) fn compute_size(&mut self) {
         // The ledger has the inputs too.
         let values = 2 * work::of(&self.inputs) + work::of(&self.trigger);
         self.value_cells = (values / CELL_BYTES).saturating_sub(SMALL_VALUE_CELLS) as usize;
@@ -279,19 +281,20 @@ impl Run {
             return self.cancelled;
         };
         let step = &self.workflow.steps[usize::from(step)];
-        let cleans_up = |need: &Need| match need.until {
-            Until::Ended => true,
-            Until::Failed => stop.timed_out,
-            Until::Succeeded | Until::Passed => false,
+        let cleans_up = |need: &StepDependency| match need.until {
+            RequiredOutcome::Ended => true,
+            RequiredOutcome::Failed => stop.timed_out,
+            RequiredOutcome::Succeeded | RequiredOutcome::Passed => false,
         };
-        matches!(step.action, Action::Gate(_)) || !step.needs.iter().any(cleans_up)
+        matches!(step.action, StepAction::Gate(_)) || !step.needs.iter().any(cleans_up)
     }
 
     /// How a step ends that had begun, and is stopped with the run.
     pub(super) fn status_when_stopped(&self) -> (StepStatus, &'static str) {
-        match self.stop.is_some_and(|stop| stop.timed_out) {
-            true => (StepStatus::Failed, "stopped by the timeout of the run"),
-            false => (StepStatus::Cancelled, ""),
+        if self.stop.is_some_and(|stop| stop.timed_out) {
+            (StepStatus::Failed, "stopped by the timeout of the run")
+        } else {
+            (StepStatus::Cancelled, "")
         }
     }
 
@@ -310,9 +313,9 @@ impl Run {
     }
 
     /// Adds an entry to the ledger.
-    pub(super) fn note(&mut self, entry: Entry) {
+    pub(super) fn append_entry(&mut self, entry: LedgerEntry) {
         // What comes after that many is only in the hash.
-        self.head = chained(&self.head, &entry);
+        self.head = chain_hash(&self.head, &entry);
         if self.ledger.len() < LEDGER_ENTRIES_MAX {
             self.ledger.push_back(Arc::new(entry));
         }
@@ -321,7 +324,7 @@ impl Run {
 
 /// The hash of an entry and all before it: SHA-256 of the hash before, followed by the entry as
 /// MessagePack with field names.
-pub fn chained(before: &Digest, entry: &Entry) -> Digest {
+pub fn chain_hash(before: &Digest, entry: &LedgerEntry) -> Digest {
     let mut hasher = Sha256::new();
     hasher.update(before.0);
     // Encoding can't fail: an entry has only texts and a number.

@@ -4,13 +4,13 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use super::{Cell, Run, StepState};
-use crate::model::expression::{List, Scope, Value};
-use crate::model::work::{self, Meter};
+use crate::model::expression::{LazyList, Scope, Value};
+use crate::model::work::{self, WorkMeter};
 use crate::model::workflow::Step;
-use crate::state::apply::Change;
+use crate::state::apply::ApplyContext;
 use crate::state::cost;
 
-impl Change<'_> {
+impl ApplyContext<'_> {
     /// Evaluates expressions of a run; with `cell`, those of a cell of a step.
     pub(super) fn in_scope<T>(
         &self,
@@ -30,19 +30,19 @@ impl Change<'_> {
 struct RunScope<'r> {
     run: &'r Run,
     matrix: BTreeMap<String, Value>,
-    meter: &'r Meter,
+    meter: &'r WorkMeter,
     is_format_2: bool,
 }
 
 impl Cell {
     fn value(&self) -> Value {
         let mut map = self.outputs.clone();
-        map.insert("status".to_owned(), self.status.word().into());
+        map.insert("status".to_owned(), self.status.as_str().into());
         Value::Map(map)
     }
 }
 
-impl List for StepState {
+impl LazyList for StepState {
     fn count(&self) -> usize {
         self.cells.len()
     }
@@ -51,27 +51,28 @@ impl List for StepState {
         let cell = self.cells.get(&u32::try_from(index).ok()?)?;
         match key {
             None => Some(Cow::Owned(cell.value())),
-            Some("status") => Some(Cow::Owned(cell.status.word().into())),
+            Some("status") => Some(Cow::Owned(cell.status.as_str().into())),
             Some(key) => cell.outputs.get(key).map(Cow::Borrowed),
         }
     }
 
     fn summary(&self, key: &str) -> Option<Value> {
-        (key == "status").then(|| self.status.word().into())
+        (key == "status").then(|| self.status.as_str().into())
     }
 }
 
 impl RunScope<'_> {
-    /// What expressions read of a step; incomplete if that exceeds the meter.
+    /// The value of a step for expressions; incomplete if that exceeds the meter.
     fn of_step(&self, step: &Step, state: &StepState) -> Value {
         let cells = state.cells.values().take_while(|_| !self.meter.is_exceeded());
         let mut cells =
             cells.map(|cell| cell.value()).inspect(|one| self.meter.add(work::of(one) / 4));
         let without_cell =
-            || Value::Map([("status".to_owned(), state.status.word().into())].into());
-        match step.matrix.is_empty() {
-            false => Value::List(cells.collect()),
-            true => cells.next().unwrap_or_else(without_cell),
+            || Value::Map([("status".to_owned(), state.status.as_str().into())].into());
+        if step.matrix.is_empty() {
+            cells.next().unwrap_or_else(without_cell)
+        } else {
+            Value::List(cells.collect())
         }
     }
 
@@ -115,7 +116,7 @@ impl Scope for RunScope<'_> {
         }
     }
 
-    fn list(&self, name: &str, field: &str) -> Option<&dyn List> {
+    fn list(&self, name: &str, field: &str) -> Option<&dyn LazyList> {
         let (step, state) = self.step(Some(field).filter(|_| name == "steps")?)?;
         (!step.matrix.is_empty()).then_some(state)
     }
@@ -124,7 +125,7 @@ impl Scope for RunScope<'_> {
         self.is_format_2
     }
 
-    fn meter(&self) -> Option<&Meter> {
+    fn meter(&self) -> Option<&WorkMeter> {
         Some(self.meter)
     }
 }

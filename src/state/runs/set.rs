@@ -1,4 +1,4 @@
-//! What the `set` of a step makes of the job that it starts.
+//! Applies the `set` of a step to the job that it starts.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ pub fn check_set(step: &JobStep, target: &JobSpec) -> Result<(), String> {
             (_, Value::Text(_)) => Some((key.clone(), "1".into())),
             _ => Some((key.clone(), value.clone())),
         };
-        return changed(target, step.set.iter().filter_map(example).collect(), false).map(drop);
+        return apply_set(target, step.set.iter().filter_map(example).collect(), false).map(drop);
     };
     for (name, value) in &step.set {
         let input = workflow.inputs.get(name);
@@ -37,8 +37,11 @@ pub fn check_set(step: &JobStep, target: &JobSpec) -> Result<(), String> {
     }
 }
 
-/// What a step sets, with its expressions filled in.
-pub(super) fn filled(step: &JobStep, scope: &dyn Scope) -> Result<BTreeMap<String, Value>, String> {
+/// The values that a step sets, with its expressions evaluated.
+pub(super) fn evaluate_set(
+    step: &JobStep,
+    scope: &dyn Scope,
+) -> Result<BTreeMap<String, Value>, String> {
     let set = step.set.iter().map(|(key, value)| {
         let value = text::fill_value(value, scope).map_err(|error| format!("set.{key} {error}"))?;
         Ok((key.clone(), value))
@@ -47,7 +50,7 @@ pub(super) fn filled(step: &JobStep, scope: &dyn Scope) -> Result<BTreeMap<Strin
 }
 
 /// A job with some of its keys changed.
-pub(super) fn changed(
+pub(super) fn apply_set(
     spec: &JobSpec,
     set: BTreeMap<String, Value>,
     is_format_2: bool,
@@ -89,7 +92,7 @@ pub(super) fn changed(
         };
         match (key.as_str(), value, &mut task.runtime) {
             ("image", Value::Text(new), TaskRuntime::Docker { image, .. }) => {
-                crate::model::job_file::image_problem(&new).map_or(Ok(()), Err)?;
+                crate::model::validate::image_problem(&new).map_or(Ok(()), Err)?;
                 *image = new;
             }
             ("command", Value::List(words), _) => {

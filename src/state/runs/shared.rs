@@ -13,13 +13,13 @@ use crate::state::State;
 pub(crate) struct SharedWorkflows(BTreeMap<(JobId, u64), Arc<Workflow>>);
 
 impl SharedWorkflows {
-    /// What an earlier row has for the version of a run.
+    /// The workflow that an earlier row has for the version of a run.
     fn known(&self, state: &State, run: &Run) -> Option<Arc<Workflow>> {
         let of_job = || state.job(&run.id.job)?.version(run.version)?.spec.workflow.as_ref();
         self.0.get(&(run.id.job.clone(), run.version)).or_else(of_job).cloned()
     }
 
-    /// The workflow of a run from an earlier row, if that has the same; otherwise notes it.
+    /// The workflow of a run from an earlier row, if that has the same; otherwise records it.
     fn same(&mut self, state: &State, run: &Run) -> Option<Arc<Workflow>> {
         let same = self.known(state, run).filter(|known| *known == run.workflow);
         if same.is_none() {
@@ -41,9 +41,10 @@ impl SharedWorkflows {
     /// A row that was read, with the workflow of a run; none if no earlier row has it.
     pub(crate) fn fill_in(&mut self, state: &State, row: RunRow) -> Option<RunRow> {
         let RunRow::Run(run) = row else { return Some(row) };
-        let workflow = match run.workflow.steps.is_empty() {
-            true => self.known(state, &run)?,
-            false => self.same(state, &run).unwrap_or_else(|| run.workflow.clone()),
+        let workflow = if run.workflow.steps.is_empty() {
+            self.known(state, &run)?
+        } else {
+            self.same(state, &run).unwrap_or_else(|| run.workflow.clone())
         };
         let is_whole = workflow.steps.len() == run.steps.len();
         is_whole.then(|| RunRow::Run(Arc::new(Run { workflow, ..Arc::unwrap_or_clone(run) })))

@@ -1,4 +1,4 @@
-//! Starts runs: by hand, by a step of another run, or by what has happened.
+//! Starts runs: manually, from a step of another run, or from a trigger.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,27 +14,31 @@ use crate::model::job::JobKind;
 use crate::model::name::JobId;
 use crate::model::run::{RunId, RunStatus, StepStatus};
 use crate::model::work;
-use crate::model::workflow::{Overlap, Workflow};
-use crate::state::apply::Change;
+use crate::model::workflow::{OverlapPolicy, Workflow};
+use crate::state::apply::ApplyContext;
 use crate::state::backlog::FollowUp;
 use crate::state::event::RunEvent;
 use crate::state::{Job, Rejected, RejectedCode, Reply, cost};
 
-/// What a run starts with.
+/// The parameters of a new run.
 #[derive(Debug, Clone)]
-pub(super) struct Order {
+pub(super) struct RunRequest {
     pub(super) inputs: BTreeMap<String, Value>,
     pub(super) trigger: BTreeMap<String, Value>,
     pub(super) by: String,
     pub(super) depth: u8,
     /// None: both run.
-    pub(super) overlap: Option<Overlap>,
+    pub(super) overlap: Option<OverlapPolicy>,
 }
 
-impl Change<'_> {
-    /// Creates a run, which begins at once unless it has to wait for another one. No number: it was
-    /// left out.
-    pub(super) fn start_run(&mut self, id: &JobId, mut order: Order) -> Result<Reply, Rejected> {
+impl ApplyContext<'_> {
+    /// Creates a run, which begins at once unless it has to wait for another one. A reply without a
+    /// number means that it was skipped.
+    pub(super) fn start_run(
+        &mut self,
+        id: &JobId,
+        mut order: RunRequest,
+    ) -> Result<Reply, Rejected> {
         let refused = |code, why: String| Err(Rejected::new(code, why));
         let Some(job) = self.state.jobs.get(id).cloned() else {
             return Err(Rejected::not_found("job", id));
@@ -50,7 +54,7 @@ impl Change<'_> {
             let why = format!("job {id} is stopped; submit it again to start it");
             return refused(RejectedCode::Conflict, why);
         }
-        if let Some(why) = self.state.at_rest(&id.project) {
+        if let Some(why) = self.state.inactive_block(&id.project) {
             return refused(RejectedCode::Conflict, why.to_string());
         }
         if order.depth > RUN_DEPTH_MAX {
@@ -58,9 +62,10 @@ impl Change<'_> {
             return refused(RejectedCode::Invalid, why);
         }
         // Runs that the request starts itself are no more than there are triggers.
-        let max = match self.state.is_bounded() {
-            true => Some(CHAINED_RUNS_MAX).filter(|_| order.depth > 0),
-            false => Some(RUNS_STARTED_AT_ONCE_MAX),
+        let max = if self.state.is_bounded() {
+            Some(CHAINED_RUNS_MAX).filter(|_| order.depth > 0)
+        } else {
+            Some(RUNS_STARTED_AT_ONCE_MAX)
         };
         if let Some(max) = max.filter(|max| self.started >= *max) {
             let why = format!(
@@ -84,29 +89,32 @@ impl Change<'_> {
                 format!("{id} has {RUNS_ACTIVE_MAX} runs that have not ended, the most possible");
             return refused(RejectedCode::TooLarge, why);
         }
-        let overlap = order.overlap.unwrap_or(Overlap::Allow);
-        if overlap == Overlap::Skip && !earlier.is_empty() {
+        let overlap = order.overlap.unwrap_or(OverlapPolicy::Allow);
+        if overlap == OverlapPolicy::Skip && !earlier.is_empty() {
             return Ok(Reply::Run { number: None });
         }
         let by = order.by.clone();
-        let mut run = self.new_run(&job, workflow, Order { inputs, ..order });
+        let mut run = self.new_run(&job, workflow, RunRequest { inputs, ..order });
         // A run that takes the place of others must not be refused because of them.
-        let replaces = overlap == Overlap::Cancel && !earlier.is_empty();
+        let replaces = overlap == OverlapPolicy::Cancel && !earlier.is_empty();
         if let Some(why) = self.project_is_full(&id.project, run.size()).filter(|_| !replaces) {
             return Err(self.beyond_bound(format!("{id} can't start: {why}")));
         }
         if replaces {
             let why = "a newer run takes its place".to_owned();
-            self.all_runs(id, &RunAction::Cancel { by: by.clone(), why, mode: StopMode::CleanUp });
+            self.change_active_runs(
+                id,
+                &RunAction::Cancel { by: by.clone(), why, mode: StopMode::CleanUp },
+            );
         }
-        let waits = matches!(overlap, Overlap::Queue | Overlap::Cancel)
+        let waits = matches!(overlap, OverlapPolicy::Queue | OverlapPolicy::Cancel)
             && !self.state.runs.active_of(id).is_empty();
         self.state
             .runs
             .change_job(id, |of_job| (of_job.last, of_job.refused) = (run.id.number, None));
-        let told: Vec<_> =
+        let pairs: Vec<_> =
             run.inputs.iter().map(|(name, value)| format!("{name}={value}")).collect();
-        self.note(&mut run, String::new(), "created", &by, &told.join(" "));
+        self.add_ledger_entry(&mut run, String::new(), "created", &by, &pairs.join(" "));
         self.emit_run(&run, "", RunEvent::Created, &by);
         if waits {
             run.reason = "waits until the earlier run has ended".to_owned();
@@ -114,14 +122,14 @@ impl Change<'_> {
             self.begin(&mut run);
         }
         let number = run.id.number;
-        self.keep(run);
+        self.store_run(run);
         Ok(Reply::Run { number: Some(number) })
     }
 
     /// The next run of a job, which is not stored yet.
-    fn new_run(&self, job: &Job, workflow: Arc<Workflow>, order: Order) -> Run {
+    fn new_run(&self, job: &Job, workflow: Arc<Workflow>, order: RunRequest) -> Run {
         let id = job.spec().id();
-        let of_job = self.state.runs.of_job(&id).cloned().unwrap_or_default();
+        let of_job = self.state.runs.workflow_state(&id).cloned().unwrap_or_default();
         let mut run = Run {
             id: RunId { job: id, number: of_job.last + 1 },
             version: job.current().version,
@@ -130,7 +138,7 @@ impl Change<'_> {
             inputs: Arc::new(order.inputs),
             trigger: Arc::new(order.trigger),
             depth: order.depth,
-            overlap: order.overlap.unwrap_or(Overlap::Allow),
+            overlap: order.overlap.unwrap_or(OverlapPolicy::Allow),
             status: RunStatus::Queued,
             paused: of_job.paused,
             cancelled: false,
@@ -146,16 +154,16 @@ impl Change<'_> {
             value_cells: 0,
             matrix_cells: 0,
         };
-        run.measure();
+        run.compute_size();
         self.work.add_each(run.steps.len(), cost::SCAN);
         run
     }
 
     /// Records a trigger that could not start a run as a run that has failed, so that it is reported
     /// like one. Returns false if the job is not meant to run, or one request has started too many.
-    pub(super) fn add_failed_run(&mut self, id: &JobId, order: Order, why: &str) -> bool {
+    pub(super) fn add_failed_run(&mut self, id: &JobId, order: RunRequest, why: &str) -> bool {
         let job = self.state.jobs.get(id).filter(|job| !job.stopped).cloned();
-        let job = job.filter(|_| self.state.at_rest(&id.project).is_none());
+        let job = job.filter(|_| self.state.inactive_block(&id.project).is_none());
         let workflow = job.as_ref().and_then(|job| job.spec().workflow.clone());
         let (Some(job), Some(workflow)) = (job, workflow) else { return false };
         if self.started >= CHAINED_RUNS_MAX {
@@ -168,10 +176,10 @@ impl Change<'_> {
         run.steps
             .fill(Arc::new(StepState { status: StepStatus::Unneeded, ..StepState::default() }));
         self.state.runs.change_job(id, |of_job| of_job.last = run.id.number);
-        self.note(&mut run, String::new(), "created", &by, "");
+        self.add_ledger_entry(&mut run, String::new(), "created", &by, "");
         (run.aborted, run.reason) = (true, format!("could not start: {why}"));
         self.end_run(&mut run);
-        self.keep(run);
+        self.store_run(run);
         true
     }
 
@@ -185,17 +193,17 @@ impl Change<'_> {
 
     /// Begins the oldest run that waits for its turn.
     pub(crate) fn next_run(&mut self, job: &JobId) {
-        self.forget_old_runs(job);
+        self.expire_old_runs(job);
         let active = self.state.runs.active_of(job);
         // Those before it have ended.
         let next = active.get_min().map(|number| RunId { job: job.clone(), number: *number });
         let is_queued =
             |id: &RunId| self.state.runs.get(id).is_some_and(|run| run.status == RunStatus::Queued);
-        if let Some(mut run) = next.filter(is_queued).and_then(|id| self.run(&id)) {
+        if let Some(mut run) = next.filter(is_queued).and_then(|id| self.load_run(&id)) {
             self.begin(&mut run);
-            self.keep(run);
+            self.store_run(run);
             // It may have ended at once.
-            self.later(FollowUp::NextRun(job.clone()));
+            self.defer(FollowUp::NextRun(job.clone()));
         }
     }
 }

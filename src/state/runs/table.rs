@@ -1,4 +1,4 @@
-//! All runs, with the indexes that answer what can start, what is due, and who waits for whom.
+//! All runs, with indexes of ready cells, timers, concurrency groups and waiting parents.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,49 +8,49 @@ use serde::{Deserialize, Serialize};
 
 use super::groups::group_max;
 use super::run::{Cell, Run, StepState};
-use super::triggers::{Hook, Listeners, Planned, Source};
+use super::triggers::{HookSecret, NextScheduled, TriggerIndex, TriggerKey};
 use crate::limits::{LARGE_RUN_CELLS, PROJECT_CELLS_KEPT, RUNS_KEPT_PER_JOB};
 use crate::model::name::{JobId, ProjectName};
-use crate::model::run::{Entry, RunId, StepStatus};
+use crate::model::run::{LedgerEntry, RunId, StepStatus};
 use crate::model::time::Timestamp;
-use crate::model::workflow::Action;
-use crate::state::time::{change_each, move_all};
+use crate::model::workflow::StepAction;
+use crate::state::time::{change_each, shift_all};
 
-/// A place in a concurrency group: when it was asked for, and by whom.
-pub(super) type Place = (u64, RunId, u16, u32);
+/// A slot in a concurrency group: when it was requested, and the run, step and cell.
+pub(super) type GroupSlot = (u64, RunId, u16, u32);
 
 /// Cells that wait for a node, as run and cell: by the version and the step.
-pub(super) type Alike = OrdMap<(u64, u16), OrdSet<(u32, u32)>>;
+pub(super) type ReadyCells = OrdMap<(u64, u16), OrdSet<(u32, u32)>>;
 
 /// A step of a run that has started a job.
-pub(crate) type Parent = (RunId, u16);
+pub(crate) type ParentStep = (RunId, u16);
 
 /// A concurrency group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Group {
+pub(crate) struct ConcurrencyGroup {
     /// Those that run.
-    pub(crate) inside: OrdSet<Place>,
-    /// Those that wait, the first one first.
-    pub(crate) waiting: OrdSet<Place>,
+    pub(crate) running: OrdSet<GroupSlot>,
+    /// Those that wait, in order.
+    pub(crate) waiting: OrdSet<GroupSlot>,
     /// Those that run, by their own `max`.
-    pub(crate) limits: OrdSet<(u32, Place)>,
+    pub(crate) limits: OrdSet<(u32, GroupSlot)>,
 }
 
 /// A cell in a concurrency group that does not run: its run, whether it is suspended, step and cell.
-pub(super) type Idle = (RunId, bool, u16, u32);
+pub(super) type IdleCell = (RunId, bool, u16, u32);
 
-/// What is known of a workflow beside its versions.
+/// The state of a workflow besides its versions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(default)]
-pub struct OfJob {
+pub struct WorkflowState {
     /// The number of its last run.
     pub last: u32,
     /// Its schedules start nothing, and its runs don't begin.
     pub paused: bool,
     /// When its schedules are due, by the index of the trigger.
-    pub planned: BTreeMap<u16, Planned>,
+    pub planned: BTreeMap<u16, NextScheduled>,
     /// The secret with which programs start runs.
-    pub hook: Option<Hook>,
+    pub hook: Option<HookSecret>,
     /// Why a trigger could not start a run, if none has started since.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub refused: Option<String>,
@@ -58,52 +58,52 @@ pub struct OfJob {
 
 /// All runs.
 #[derive(Debug, Clone, Default)]
-pub struct Runs {
+pub struct RunTable {
     pub(super) all: OrdMap<RunId, Arc<Run>>,
-    pub(super) jobs: OrdMap<JobId, Arc<OfJob>>,
+    pub(super) jobs: OrdMap<JobId, Arc<WorkflowState>>,
     // Indexes, derived from the above and from jobs.
     pub(super) active: OrdMap<JobId, OrdSet<u32>>,
     pub(super) ended: OrdMap<JobId, OrdSet<u32>>,
     /// Cells that wait for a node, by the run's version and the step, older runs first; also those
     /// of paused runs.
-    pub(super) ready: OrdMap<JobId, Alike>,
+    pub(super) ready: OrdMap<JobId, ReadyCells>,
     /// When something is due; a step beyond the last one stands for the whole run.
     pub(super) timers: OrdSet<(Timestamp, RunId, u16, u32)>,
-    pub(super) groups: OrdMap<(ProjectName, String), Group>,
-    pub(super) idle: OrdSet<Idle>,
+    pub(super) groups: OrdMap<(ProjectName, String), ConcurrencyGroup>,
+    pub(super) idle: OrdSet<IdleCell>,
     /// Steps that wait for a job that they have started, by its run or version.
-    pub(super) parents: OrdMap<JobId, OrdMap<u64, OrdSet<Parent>>>,
+    pub(super) parents: OrdMap<JobId, OrdMap<u64, OrdSet<ParentStep>>>,
     /// The sizes of the runs that have not ended, by project.
     pub(super) sizes: OrdMap<ProjectName, usize>,
     /// The large runs that have ended, with their sizes, by project and oldest first.
     pub(super) large: OrdMap<ProjectName, OrdMap<(Option<Timestamp>, RunId), usize>>,
-    pub(super) listeners: Listeners,
-    pub(super) untold: OrdSet<RunId>,
+    pub(super) listeners: TriggerIndex,
+    pub(super) unnotified: OrdSet<RunId>,
 }
 
 /// The step number of timers that concern a whole run.
-pub(super) const WHOLE: u16 = u16::MAX;
+pub(super) const WHOLE_RUN: u16 = u16::MAX;
 
-/// The timer of a run, or of its cleanup, that may only take so long.
+/// The timer for the timeout of a run, or of its cleanup.
 pub(super) fn deadline(run: &Run) -> Option<(Timestamp, RunId, u16, u32)> {
     let at = match run.stop {
         _ if !run.active() => return None,
         Some(stop) => stop.cleanup_until?,
         None => run.started_at? + run.workflow.timeout?,
     };
-    Some((at, run.id.clone(), WHOLE, 0))
+    Some((at, run.id.clone(), WHOLE_RUN, 0))
 }
 
 /// A row of a snapshot.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum RunRow {
-    Job(JobId, Arc<OfJob>),
+    Job(JobId, Arc<WorkflowState>),
     Run(Arc<Run>),
     Cell(RunId, u16, u32, Arc<Cell>),
-    Entry(RunId, Arc<Entry>),
+    Entry(RunId, Arc<LedgerEntry>),
 }
 
-impl Runs {
+impl RunTable {
     /// A run.
     pub fn get(&self, id: &RunId) -> Option<&Arc<Run>> {
         self.all.get(id)
@@ -136,8 +136,8 @@ impl Runs {
         self.active.get(job).cloned().unwrap_or_default()
     }
 
-    /// What is known of a workflow.
-    pub fn of_job(&self, job: &JobId) -> Option<&Arc<OfJob>> {
+    /// The state of a workflow.
+    pub fn workflow_state(&self, job: &JobId) -> Option<&Arc<WorkflowState>> {
         self.jobs.get(job)
     }
 
@@ -188,10 +188,10 @@ impl Runs {
     }
 
     /// The steps that wait for a job, or for one of its runs, by run and step.
-    pub(crate) fn parents_of(&self, job: &JobId, run: Option<u32>) -> Vec<Parent> {
+    pub(crate) fn parents_of(&self, job: &JobId, run: Option<u32>) -> Vec<ParentStep> {
         let numbers = run.map_or(0..=u64::MAX, |run| run.into()..=run.into());
         let all = self.parents.get(job).into_iter().flat_map(|all| all.range(numbers.clone()));
-        let mut parents: Vec<Parent> = all.flat_map(|(_, parents)| parents).cloned().collect();
+        let mut parents: Vec<ParentStep> = all.flat_map(|(_, parents)| parents).cloned().collect();
         parents.sort_unstable();
         parents
     }
@@ -208,15 +208,15 @@ impl Runs {
         })
     }
 
-    /// Runs whose failure has to be told.
-    pub fn untold(&self) -> impl Iterator<Item = &Arc<Run>> {
-        self.untold.iter().filter_map(|id| self.all.get(id))
+    /// Runs whose failure notification is pending.
+    pub fn unnotified(&self) -> impl Iterator<Item = &Arc<Run>> {
+        self.unnotified.iter().filter_map(|id| self.all.get(id))
     }
 
-    /// Who has the places of a concurrency group.
-    pub fn inside(&self, project: &ProjectName, group: &str) -> Vec<(&RunId, u16, u32)> {
+    /// The cells that hold the slots of a concurrency group.
+    pub fn slot_holders(&self, project: &ProjectName, group: &str) -> Vec<(&RunId, u16, u32)> {
         let group = self.groups.get(&(project.clone(), group.to_owned()));
-        let inside = group.into_iter().flat_map(|group| &group.inside);
+        let inside = group.into_iter().flat_map(|group| &group.running);
         inside.map(|(_, run, step, cell)| (run, *step, *cell)).collect()
     }
 
@@ -240,7 +240,7 @@ impl Runs {
             RunRow::Job(id, job) => drop(self.jobs.insert(id, job)),
             RunRow::Run(run) => {
                 let mut run = Arc::unwrap_or_clone(run);
-                run.measure();
+                run.compute_size();
                 let pending = Arc::new(StepState::default());
                 for step in run.steps.iter_mut().filter(|step| **step == pending) {
                     *step = pending.clone();
@@ -260,29 +260,30 @@ impl Runs {
         }
     }
 
-    /// Moves the timers and times of all runs. Their ledgers stay as they are, and the planner
+    /// Shifts the timers and times of all runs. Their ledgers stay as they are, and the planner
     /// corrects schedules.
-    pub(crate) fn move_times(&mut self, by: i64) {
+    pub(crate) fn shift_times(&mut self, by: i64) {
         change_each(&mut self.all, |run| {
             let Run { created_at, started_at, ended_at, steps, stop, .. } = Arc::make_mut(run);
-            move_all(started_at.iter_mut().chain(ended_at).chain([created_at]), by);
-            move_all(stop.iter_mut().flat_map(|stop| &mut stop.cleanup_until), by);
+            shift_all(started_at.iter_mut().chain(ended_at).chain([created_at]), by);
+            shift_all(stop.iter_mut().flat_map(|stop| &mut stop.cleanup_until), by);
             // Steps that have not begun are shared.
             for step in steps.iter_mut().filter(|step| ***step != StepState::default()) {
                 let StepState { began_at, ended_at, cells, .. } = Arc::make_mut(step);
-                move_all(began_at.iter_mut().chain(ended_at), by);
+                shift_all(began_at.iter_mut().chain(ended_at), by);
                 change_each(cells, |cell| {
                     let Cell { due, since, .. } = Arc::make_mut(cell);
-                    move_all(due.iter_mut().chain([since]), by);
+                    shift_all(due.iter_mut().chain([since]), by);
                 });
             }
         });
         let timers = self.timers.iter().cloned();
-        self.timers = timers.map(|(at, run, step, cell)| (at.moved(by), run, step, cell)).collect();
+        self.timers =
+            timers.map(|(at, run, step, cell)| (at.shifted(by), run, step, cell)).collect();
         change_each(&mut self.large, |large| {
             let all = std::mem::take(large).into_iter();
             *large =
-                all.map(|((at, run), size)| ((at.map(|at| at.moved(by)), run), size)).collect();
+                all.map(|((at, run), size)| ((at.map(|at| at.shifted(by)), run), size)).collect();
         });
     }
 
@@ -297,13 +298,15 @@ impl Runs {
         }
         let ended = self.ended.entry(id.job.clone()).or_default();
         let active = self.active.entry(id.job.clone()).or_default();
-        match run.active() {
-            true => (active.insert(id.number), ended.remove(&id.number)),
-            false => (active.remove(&id.number), ended.insert(id.number)),
+        if run.active() {
+            (active.insert(id.number), ended.remove(&id.number))
+        } else {
+            (active.remove(&id.number), ended.insert(id.number))
         };
-        match run.untold {
-            true => self.untold.insert(id.clone()),
-            false => self.untold.remove(&id),
+        if run.untold {
+            self.unnotified.insert(id.clone())
+        } else {
+            self.unnotified.remove(&id)
         };
         let run = Arc::new(run);
         let counted = |run: &Run| (run.size(), run.active(), run.ended_at);
@@ -340,7 +343,7 @@ impl Runs {
 
     /// Changes a cell of a run that is being changed.
     pub(super) fn put_cell(&mut self, run: &mut Run, step: u16, cell: u32, state: Arc<Cell>) {
-        self.forget_cell(run, step, cell);
+        self.unindex_cell(run, step, cell);
         self.index(run, step, cell, &state, true);
         if let Some(step) = run.steps.get_mut(usize::from(step)) {
             Arc::make_mut(step).cells.insert(cell, state);
@@ -348,14 +351,14 @@ impl Runs {
     }
 
     /// Removes a cell from the indexes.
-    fn forget_cell(&mut self, run: &Run, step: u16, cell: u32) {
+    fn unindex_cell(&mut self, run: &Run, step: u16, cell: u32) {
         if let Some(before) = run.cell(step, cell).cloned() {
             self.index(run, step, cell, &before, false);
         }
     }
 
     /// Removes the cells of a step from the indexes, which have none that have ended.
-    pub(super) fn forget_cells(&mut self, run: &Run, step: u16) {
+    pub(super) fn unindex_cells(&mut self, run: &Run, step: u16) {
         let state = run.steps.get(usize::from(step)).filter(|state| state.has_open_cells());
         for (number, cell) in state.into_iter().flat_map(|state| &state.cells) {
             self.index(run, step, *number, cell, false);
@@ -365,9 +368,10 @@ impl Runs {
     /// Adds a cell to the indexes, or removes it from them.
     fn index(&mut self, run: &Run, step: u16, cell: u32, state: &Cell, is_there: bool) {
         fn put<T: Ord + Clone>(set: &mut OrdSet<T>, value: T, is_there: bool) {
-            match is_there {
-                true => set.insert(value),
-                false => set.remove(&value),
+            if is_there {
+                set.insert(value)
+            } else {
+                set.remove(&value)
             };
         }
         let id = &run.id;
@@ -376,7 +380,7 @@ impl Runs {
         }
         let is_task = matches!(
             run.workflow.steps.get(usize::from(step)).map(|step| &step.action),
-            Some(Action::Task(_))
+            Some(StepAction::Task(_))
         );
         let may_run = state.group.is_none() || state.has_place;
         if is_task && state.status == StepStatus::Queued && may_run {
@@ -396,14 +400,14 @@ impl Runs {
             let group = self.groups.entry(key.clone()).or_default();
             if state.has_place {
                 put(&mut group.limits, (group_max(run, step), place.clone()), is_there);
-                put(&mut group.inside, place, is_there);
+                put(&mut group.running, place, is_there);
             } else if !state.suspended {
                 put(&mut group.waiting, place, is_there);
             }
             if state.status != StepStatus::Running {
                 put(&mut self.idle, (id.clone(), state.suspended, step, cell), is_there);
             }
-            if *group == Group::default() {
+            if *group == ConcurrencyGroup::default() {
                 self.groups.remove(&key);
             }
         }
@@ -422,9 +426,9 @@ impl Runs {
     /// Removes a run.
     pub(super) fn remove(&mut self, id: &RunId) {
         let Some(run) = self.all.remove(id) else { return };
-        (0..).take(run.steps.len()).for_each(|step| self.forget_cells(&run, step));
+        (0..).take(run.steps.len()).for_each(|step| self.unindex_cells(&run, step));
         self.count(&run, false);
-        self.untold.remove(id);
+        self.unnotified.remove(id);
         for numbers in [&mut self.active, &mut self.ended] {
             if let Some(numbers) = numbers.get_mut(&id.job) {
                 numbers.remove(&id.number);
@@ -433,15 +437,16 @@ impl Runs {
         deadline(&run).map(|timer| self.timers.remove(&timer));
     }
 
-    /// Changes what is known of a workflow.
-    pub(super) fn change_job(&mut self, job: &JobId, change: impl FnOnce(&mut OfJob)) {
+    /// Changes the state of a workflow.
+    pub(super) fn change_job(&mut self, job: &JobId, change: impl FnOnce(&mut WorkflowState)) {
         change(Arc::make_mut(self.jobs.entry(job.clone()).or_default()));
     }
 
-    /// What a snapshot of one project keeps of a workflow beside its versions.
+    /// Copies the state of a workflow for a snapshot of one project.
     pub(crate) fn save_job(&mut self, job: &JobId, from: &Self) {
-        if let Some(known) = from.of_job(job) {
-            let saved = OfJob { planned: BTreeMap::new(), refused: None, ..(**known).clone() };
+        if let Some(known) = from.workflow_state(job) {
+            let saved =
+                WorkflowState { planned: BTreeMap::new(), refused: None, ..(**known).clone() };
             self.jobs.insert(job.clone(), Arc::new(saved));
         }
     }
@@ -449,7 +454,7 @@ impl Runs {
     /// Brings back a pause, the number of the last run, and the webhook of a job that was gone. A
     /// job that exists keeps its own, so that no revoked secret comes back.
     pub(crate) fn restore_job(&mut self, job: &JobId, saved: &Self, was_gone: bool) {
-        let Some(saved) = saved.of_job(job) else { return };
+        let Some(saved) = saved.workflow_state(job) else { return };
         self.change_job(job, |of_job| {
             of_job.paused |= saved.paused;
             of_job.last = of_job.last.max(saved.last);
@@ -459,16 +464,16 @@ impl Runs {
         });
     }
 
-    /// Removes what is known of a workflow that has no runs.
+    /// Removes the state of a workflow that has no runs.
     pub(crate) fn remove_job(&mut self, job: &JobId) {
         self.jobs.remove(job);
         self.ended.remove(job);
         self.active.remove(job);
     }
 
-    /// Forgets when the schedules of a project are due: what was due until now has no run. Returns
+    /// Clears the due times of a project's schedules, so that times until now get no run. Returns
     /// the number of its workflows that have one.
-    pub(crate) fn forget_planned(&mut self, project: &ProjectName) -> usize {
+    pub(crate) fn clear_planned(&mut self, project: &ProjectName) -> usize {
         let all = self.jobs.range(JobId::first_of(project)..);
         let all = all.take_while(|(id, _)| id.project == *project);
         let planned = all.filter(|(_, of_job)| !of_job.planned.is_empty());
@@ -477,8 +482,8 @@ impl Runs {
         planned.len()
     }
 
-    /// Those that are started by an event.
-    pub(super) fn listeners(&self, source: &Source) -> Vec<(JobId, u16)> {
+    /// The triggers that wait for a source.
+    pub(super) fn listeners(&self, source: &TriggerKey) -> Vec<(JobId, u16)> {
         self.listeners.get(source).into_iter().flatten().cloned().collect()
     }
 }

@@ -1,4 +1,4 @@
-//! Runs as the state machine carries them out: nodes and agents are played.
+//! Runs in the state machine, with simulated nodes and agents.
 
 mod child_jobs;
 mod cleanup;
@@ -10,14 +10,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::*;
+use crate::jobfile::{Format, read};
 use crate::model::allocation::{AllocReport, AllocStatus, Health, StopReason, TaskState};
-use crate::model::job_file::{Format, read};
 use crate::model::name::{AllocId, ProjectName};
 use crate::model::node::{Node, NodeState};
 use crate::model::run::RunStatus;
 use crate::model::time::Millis;
 use crate::state::format::{FORMAT, SECOND};
-use crate::state::{Applied, Command, Placement, Placements, RejectedCode, Reply, Stamp, snapshot};
+use crate::state::{
+    ApplyOutcome, Command, Placement, Placements, RejectedCode, Reply, Stamp, snapshot,
+};
 
 /// A cluster with one node whose agent does what the test says.
 struct Played {
@@ -45,9 +47,10 @@ impl Played {
         }
     }
 
-    fn apply(&mut self, command: Command) -> Applied {
+    fn apply(&mut self, command: Command) -> ApplyOutcome {
         let index = self.state.stamp().index + 1;
-        let applied = self.state.apply_wholly(Stamp { index, at: self.now }, &command.into());
+        let applied =
+            self.state.apply_to_completion(Stamp { index, at: self.now }, &command.into());
         // Whatever happened, a snapshot has all of it.
         let mut bytes = Vec::new();
         snapshot::write(&self.state, &mut bytes).unwrap();
@@ -85,7 +88,7 @@ impl Played {
     fn steps(&self, id: &str) -> String {
         let run = self.run(id);
         let steps = run.workflow.steps.iter().zip(&run.steps);
-        let steps = steps.map(|(step, state)| format!("{} {}", step.name, state.status.word()));
+        let steps = steps.map(|(step, state)| format!("{} {}", step.name, state.status.as_str()));
         steps.collect::<Vec<_>>().join(", ")
     }
 
@@ -151,9 +154,9 @@ impl Played {
     }
 
     /// Pauses, resumes or cancels a run; returns whether that has changed it.
-    fn control(&mut self, run: &str, verb: Verb) -> bool {
+    fn control(&mut self, run: &str, verb: RunVerb) -> bool {
         let RunId { job, number } = run.parse().unwrap();
-        let of = Selection { project: job.project, job: Some(job.name), run: Some(number) };
+        let of = RunSelection { project: job.project, job: Some(job.name), run: Some(number) };
         let reply = self.change(RunChange::Control { of, verb, by: "ann".to_owned() });
         reply.unwrap() == Reply::Runs { changed: 1 }
     }
@@ -173,7 +176,7 @@ impl Played {
         self.change(RunChange::Answer { run, step, yes, answers: BTreeMap::new(), by })
     }
 
-    fn attempt(&self, alloc: AllocId) -> Arc<crate::model::run::Attempt> {
+    fn attempt(&self, alloc: AllocId) -> Arc<crate::model::run::StepAttempt> {
         self.state.alloc(alloc).unwrap().grant.attempt.clone().unwrap()
     }
 
@@ -197,14 +200,14 @@ impl Played {
     /// Reports the end of an allocation that has to stop.
     #[track_caller]
     fn stop(&mut self, alloc: AllocId) {
-        assert!(!self.state.alloc(alloc).unwrap().wanted());
+        assert!(!self.state.alloc(alloc).unwrap().is_active());
         self.report(alloc, AllocStatus::Stopped, &[]);
     }
 
     /// The state of a run, with its reason.
     fn outcome(&self, id: &str) -> String {
         let run = self.run(id);
-        format!("{}: {}", run.status.word(), run.reason).trim_end_matches(": ").to_owned()
+        format!("{}: {}", run.status.as_str(), run.reason).trim_end_matches(": ").to_owned()
     }
 
     fn wait(&mut self, time: Millis) {
@@ -214,11 +217,12 @@ impl Played {
 }
 
 /// Everything that is derived.
-fn indexes(runs: &Runs) -> String {
-    let Runs { active, ready, timers, groups, idle, parents, untold, sizes, large, .. } = runs;
+fn indexes(runs: &RunTable) -> String {
+    let RunTable { active, ready, timers, groups, idle, parents, unnotified, sizes, large, .. } =
+        runs;
     let active: Vec<_> = active.iter().filter(|(_, numbers)| !numbers.is_empty()).collect();
     format!(
-        "{active:?} {ready:?} {timers:?} {groups:?} {idle:?} {parents:?} {untold:?} {sizes:?} {large:?}"
+        "{active:?} {ready:?} {timers:?} {groups:?} {idle:?} {parents:?} {unnotified:?} {sizes:?} {large:?}"
     )
 }
 
@@ -283,7 +287,7 @@ fn a_run_goes_from_its_first_step_to_its_last() {
     let run = played.run("release.1");
     assert_eq!((run.status, run.reason.as_str()), (RunStatus::Succeeded, ""));
     // The ledger can be checked from its first entry on.
-    let head = run.ledger.iter().fold(Default::default(), |head, entry| chained(&head, entry));
+    let head = run.ledger.iter().fold(Default::default(), |head, entry| chain_hash(&head, entry));
     assert_eq!(head, run.head);
 }
 
@@ -328,10 +332,10 @@ fn a_failure_ends_the_run_and_it_goes_on_from_there() {
     assert_eq!(played.steps("a.1"), "one succeeded, two failed, three skipped");
     let run = played.run("a.1");
     assert_eq!(run.reason, "two failed: its output n: \"many\" is not a valid number");
-    assert_eq!(played.state.runs.untold().count(), 1);
-    let told = RunChange::Told { run: run.id.clone(), text: "200".to_owned() };
-    assert_eq!(played.change(told), Ok(Reply::Done));
-    assert_eq!(played.state.runs.untold().count(), 0);
+    assert_eq!(played.state.runs.unnotified().count(), 1);
+    let notified = RunChange::Told { run: run.id.clone(), text: "200".to_owned() };
+    assert_eq!(played.change(notified), Ok(Reply::Done));
+    assert_eq!(played.state.runs.unnotified().count(), 0);
     let retry = |from: Option<&str>| RunChange::Retry {
         run: "a.1".parse().unwrap(),
         from: from.map(str::to_owned),
@@ -423,7 +427,7 @@ fn runs_overlap_as_their_trigger_says() {
         let days = [1, 2, 3].map(|day| Timestamp(day * 86_400_000));
         assert_eq!(played.change(due(None, days[0])), Ok(Reply::Done));
         assert_eq!(played.change(due(Some(days[0]), days[1])), Ok(Reply::Done));
-        // Whoever repeats it is too late.
+        // A repeated command is refused.
         assert!(played.change(due(Some(days[0]), days[1])).is_err());
         let first = played.place();
         assert_eq!(first.len(), 1);
@@ -469,24 +473,27 @@ fn what_is_paused_waits_and_what_is_cancelled_stops() {
     for _ in 0..3 {
         played.start("a", &[]).unwrap();
     }
-    let all = Selection { project: Default::default(), job: None, run: None };
+    let all = RunSelection { project: Default::default(), job: None, run: None };
     let control =
-        |of: &Selection, verb| RunChange::Control { of: of.clone(), verb, by: "ann".to_owned() };
+        |of: &RunSelection, verb| RunChange::Control { of: of.clone(), verb, by: "ann".to_owned() };
     let first = played.place();
-    assert_eq!(played.change(control(&all, Verb::Pause)), Ok(Reply::Runs { changed: 3 }));
+    assert_eq!(played.change(control(&all, RunVerb::Pause)), Ok(Reply::Runs { changed: 3 }));
     first.iter().for_each(|alloc| played.report(*alloc, AllocStatus::Complete, &[]));
     assert_eq!(played.place(), []);
-    let one = Selection { job: Some("a".parse().unwrap()), run: Some(2), ..all.clone() };
-    assert_eq!(played.change(control(&one, Verb::Resume)), Ok(Reply::Runs { changed: 1 }));
+    let one = RunSelection { job: Some("a".parse().unwrap()), run: Some(2), ..all.clone() };
+    assert_eq!(played.change(control(&one, RunVerb::Resume)), Ok(Reply::Runs { changed: 1 }));
     let second = played.place();
     assert_eq!(second.len(), 1);
-    assert_eq!(played.change(control(&all, Verb::Cancel)), Ok(Reply::Runs { changed: 3 }));
-    assert!(!played.state.alloc(second[0]).unwrap().wanted());
+    assert_eq!(played.change(control(&all, RunVerb::Cancel)), Ok(Reply::Runs { changed: 3 }));
+    assert!(!played.state.alloc(second[0]).unwrap().is_active());
     assert_eq!(played.run("a.1").status, RunStatus::Cancelled);
     assert_eq!(played.run("a.2").status, RunStatus::Running, "until its task has stopped");
     played.report(second[0], AllocStatus::Stopped, &[]);
     assert_eq!(played.run("a.2").status, RunStatus::Cancelled);
-    assert_eq!(played.change(control(&one, Verb::Pause)).unwrap_err().code, RejectedCode::Conflict);
+    assert_eq!(
+        played.change(control(&one, RunVerb::Pause)).unwrap_err().code,
+        RejectedCode::Conflict
+    );
 }
 
 #[test]
@@ -495,7 +502,7 @@ fn a_time_out_stops_the_task_and_says_so() {
     played.start("a", &[]).unwrap();
     let one = played.place();
     played.wait(Millis::from_secs(60));
-    assert!(played.state.alloc(one[0]).unwrap().wanted(), "it has not begun");
+    assert!(played.state.alloc(one[0]).unwrap().is_active(), "it has not begun");
     played.report(one[0], AllocStatus::Running, &[]);
     played.wait(Millis::from_secs(11));
     let desired = played.state.alloc(one[0]).unwrap().desired.clone();
@@ -539,7 +546,7 @@ fn a_step_starts_another_job_and_waits_for_it() {
 }
 
 #[test]
-fn events_start_runs_with_what_they_tell() {
+fn events_start_runs_with_their_data() {
     let mut played = Played::new(
         "job: inner\nsteps: { one: { command: x } }\n---\njob: a\ninputs: { from: string }\n\
          trigger: [ { event: completed, job: inner, inputs: { from: '${{ trigger.run }}' } }, \
@@ -571,7 +578,10 @@ fn old_runs_and_attempts_are_forgotten() {
         replies_before: Timestamp(0),
     };
     played.apply(garbage);
-    assert_eq!((played.state.runs.of(&job).count(), played.state.runs.of_job(&job)), (0, None));
+    assert_eq!(
+        (played.state.runs.of(&job).count(), played.state.runs.workflow_state(&job)),
+        (0, None)
+    );
 }
 
 #[test]
@@ -612,19 +622,19 @@ fn a_paused_run_starts_no_job_and_a_stopped_job_ends_its_step() {
     let version =
         |played: &Played| played.state.job(&"load".parse().unwrap()).unwrap().current().version;
     let control = |verb| RunChange::Control {
-        of: Selection { project: ProjectName::default(), job: None, run: None },
+        of: RunSelection { project: ProjectName::default(), job: None, run: None },
         verb,
         by: "ann".to_owned(),
     };
     played.start("a", &[]).unwrap();
     let first = played.place();
-    played.change(control(Verb::Pause)).unwrap();
+    played.change(control(RunVerb::Pause)).unwrap();
     played.report(first[0], AllocStatus::Complete, &[]);
     assert_eq!(
         (played.steps("a.1").as_str(), version(&played)),
         ("first succeeded, load pending", 1)
     );
-    played.change(control(Verb::Resume)).unwrap();
+    played.change(control(RunVerb::Resume)).unwrap();
     assert_eq!(played.steps("a.1"), "first succeeded, load running");
     assert!(played.apply(stop).reply.is_ok());
     assert_eq!(played.run("a.1").reason, "load failed: job load was stopped");
@@ -642,12 +652,12 @@ fn what_is_being_cancelled_is_not_started_again() {
     played.start("a", &[]).unwrap();
     let placed = played.place();
     let run: RunId = "a.1".parse().unwrap();
-    let of = Selection {
+    let of = RunSelection {
         project: ProjectName::default(),
         job: Some(run.job.name.clone()),
         run: Some(1),
     };
-    let cancel = RunChange::Control { of, verb: Verb::Cancel, by: String::new() };
+    let cancel = RunChange::Control { of, verb: RunVerb::Cancel, by: String::new() };
     played.change(cancel).unwrap();
     let retry = RunChange::Retry { run, from: None, by: String::new() };
     assert_eq!(played.change(retry.clone()).unwrap_err().code, RejectedCode::Conflict);

@@ -1,23 +1,23 @@
-//! What starts runs beside people: schedules, other jobs, variables and programs.
+//! Triggers of runs: schedules, other jobs, variables and webhooks.
 
 use std::collections::BTreeMap;
 
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
-use super::start::Order;
+use super::start::RunRequest;
 use super::{Run, RunChange};
 use crate::limits::MESSAGE_BYTES_MAX;
 use crate::model::access::Digest;
-use crate::model::expression::{Metered, Scope, Value, text};
+use crate::model::expression::{MeteredScope, Scope, Value, text};
 use crate::model::job::JobKind;
 use crate::model::name::JobId;
 use crate::model::run::RunStatus;
 use crate::model::time::Timestamp;
 use crate::model::variable::{Layer, VariableKey};
 use crate::model::work;
-use crate::model::workflow::{JobEvent, On, Trigger};
-use crate::state::apply::Change;
+use crate::model::workflow::{JobEvent, Trigger, TriggerEvent};
+use crate::state::apply::ApplyContext;
 use crate::state::backlog::FollowUp;
 use crate::state::event::{DeploymentChange, Event, JobChange, RunEvent};
 use crate::state::{Job, Rejected, RejectedCode, Reply, State, cost};
@@ -27,7 +27,7 @@ pub const SKIPPED: &str = "left out: an earlier run has not ended";
 
 /// When a schedule is due.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
-pub struct Planned {
+pub struct NextScheduled {
     /// The version of the job whose schedule it is.
     pub version: u64,
     /// The next time; none: there is none.
@@ -36,7 +36,7 @@ pub struct Planned {
 
 /// The secret with which programs start runs of a workflow.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
-pub struct Hook {
+pub struct HookSecret {
     /// The digest of the secret.
     pub digest: Digest,
     /// The secret, sealed by the keyring, to check signatures; empty in a cluster without one.
@@ -48,24 +48,27 @@ pub struct Hook {
 
 /// Something that triggers wait for.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) enum Source {
+pub(crate) enum TriggerKey {
     Job(JobId, JobEvent),
     Variable(VariableKey),
 }
 
 /// Triggers by what they wait for.
-pub(super) type Listeners = OrdMap<Source, OrdSet<(JobId, u16)>>;
+pub(super) type TriggerIndex = OrdMap<TriggerKey, OrdSet<(JobId, u16)>>;
 
-type Told = BTreeMap<String, Value>;
+type TriggerContext = BTreeMap<String, Value>;
 
-fn told(kind: &str, more: impl IntoIterator<Item = (&'static str, Value)>) -> Told {
+fn trigger_context(
+    kind: &str,
+    more: impl IntoIterator<Item = (&'static str, Value)>,
+) -> TriggerContext {
     let kind = [("kind".to_owned(), kind.into())];
     kind.into_iter().chain(more.into_iter().map(|(key, value)| (key.to_owned(), value))).collect()
 }
 
-impl Source {
-    /// What the end of a run means for triggers.
-    pub(super) fn of_run(run: &Run) -> Option<(Self, Told)> {
+impl TriggerKey {
+    /// The source and details of the end of a run.
+    pub(super) fn of_run(run: &Run) -> Option<(Self, TriggerContext)> {
         let event = match run.status {
             RunStatus::Succeeded => JobEvent::Completed,
             RunStatus::Failed => JobEvent::Failed,
@@ -73,11 +76,11 @@ impl Source {
         };
         let more =
             [("job", run.id.job.name.as_str().into()), ("run", Value::Text(run.id.to_string()))];
-        Some((Self::Job(run.id.job.clone(), event), told(event.word(), more)))
+        Some((Self::Job(run.id.job.clone(), event), trigger_context(event.as_str(), more)))
     }
 
-    /// What an event means for triggers.
-    fn of(event: &Event, is_format_2: bool) -> Option<(Self, Told)> {
+    /// The source and details of an event.
+    fn of(event: &Event, is_format_2: bool) -> Option<(Self, TriggerContext)> {
         let (job, version, event) = match event {
             Event::JobChanged { job, version, change: JobChange::Completed } => {
                 (job, version, JobEvent::Completed)
@@ -94,36 +97,39 @@ impl Source {
             Event::VariableChanged { project, path, deleted: false } => {
                 let more = [("path", path.as_str().into())];
                 let source = Self::Variable((Layer::Project(project.clone()), path.clone()));
-                return Some((source, told("variable", more)));
+                return Some((source, trigger_context("variable", more)));
             }
             Event::LayerChanged { layer, path, deleted: false } if !is_format_2 => {
                 let more = [("path", path.as_str().into())];
                 return Some((
                     Self::Variable((layer.clone(), path.clone())),
-                    told("variable", more),
+                    trigger_context("variable", more),
                 ));
             }
             _ => return None,
         };
         let version = Value::Int(i64::try_from(*version).unwrap_or(i64::MAX));
         let more = [("job", job.name.as_str().into()), ("version", version)];
-        Some((Self::Job(job.clone(), event), told(event.word(), more)))
+        Some((Self::Job(job.clone(), event), trigger_context(event.as_str(), more)))
     }
 }
 
-/// What the triggers of a job wait for.
-fn sources(id: &JobId, job: &Job) -> Vec<(Source, u16)> {
+/// The sources that the triggers of a job wait for.
+fn sources(id: &JobId, job: &Job) -> Vec<(TriggerKey, u16)> {
     let triggers = job.spec().workflow.iter().filter(|_| job.active()).flat_map(|w| &w.triggers);
     let sources = |(trigger, index): (&Trigger, u16)| {
         let sources = match &trigger.on {
-            On::Job { job, event } => {
-                vec![Source::Job(JobId { project: id.project.clone(), name: job.clone() }, *event)]
+            TriggerEvent::Job { job, event } => {
+                vec![TriggerKey::Job(
+                    JobId { project: id.project.clone(), name: job.clone() },
+                    *event,
+                )]
             }
-            On::Variable(path) => {
+            TriggerEvent::Variable(path) => {
                 let layers = Layer::Job(id.clone()).chain().into_iter();
-                layers.map(|layer| Source::Variable((layer, path.clone()))).collect()
+                layers.map(|layer| TriggerKey::Variable((layer, path.clone()))).collect()
             }
-            On::Schedule(_) | On::Webhook => Vec::new(),
+            TriggerEvent::Schedule(_) | TriggerEvent::Webhook => Vec::new(),
         };
         sources.into_iter().map(move |source| (source, index))
     };
@@ -132,7 +138,7 @@ fn sources(id: &JobId, job: &Job) -> Vec<(Source, u16)> {
 
 /// What the inputs of a trigger can read.
 struct TriggerScope<'t> {
-    details: &'t Told,
+    details: &'t TriggerContext,
     is_format_2: bool,
 }
 
@@ -151,8 +157,8 @@ impl Scope for TriggerScope<'_> {
 }
 
 impl State {
-    /// Notes what the triggers of a job wait for from now on, before it is changed or removed.
-    pub(crate) fn listen(&mut self, id: &JobId, now: Option<&Job>) {
+    /// Updates the index of a job's triggers, before the job is changed or removed.
+    pub(crate) fn index_triggers(&mut self, id: &JobId, now: Option<&Job>) {
         let before = self.jobs.get(id).map(|job| sources(id, job)).unwrap_or_default();
         let now = now.map(|job| sources(id, job)).unwrap_or_default();
         if before == now {
@@ -172,28 +178,28 @@ impl State {
     }
 }
 
-impl Change<'_> {
+impl ApplyContext<'_> {
     /// Carries out a change of runs.
     pub(crate) fn change_runs(&mut self, change: &RunChange) -> Result<Reply, Rejected> {
         match change {
             RunChange::Start { job, inputs, trigger, by } => {
                 let (inputs, trigger, by) = (inputs.clone(), trigger.clone(), by.clone());
-                let is_webhook = trigger.get("kind") == Some(&On::Webhook.kind().into());
+                let is_webhook = trigger.get("kind") == Some(&TriggerEvent::Webhook.kind().into());
                 let known =
                     self.state.jobs.get(job).filter(|_| is_webhook && !self.state.is_format_2());
                 let overlap =
                     known.and_then(|job| Some(job.spec().workflow.as_ref()?.webhook()?.overlap));
                 let reply =
-                    self.start_run(job, Order { inputs, trigger, by, depth: 0, overlap })?;
+                    self.start_run(job, RunRequest { inputs, trigger, by, depth: 0, overlap })?;
                 if reply == (Reply::Run { number: None }) {
                     self.emit_refusal(job, SKIPPED.to_owned());
                 }
                 Ok(reply)
             }
             RunChange::Due { job, version, trigger, expected, times, next } => {
-                self.due(job, *version, *trigger, *expected, times, *next)
+                self.fire_schedule(job, *version, *trigger, *expected, times, *next)
             }
-            RunChange::Timers { up_to } => self.timers(*up_to),
+            RunChange::Timers { up_to } => self.fire_timers(*up_to),
             RunChange::Answer { run, step, yes, answers, by } => {
                 self.answer(run, step, *yes, answers, by)
             }
@@ -212,10 +218,10 @@ impl Change<'_> {
                 Ok(Reply::Done)
             }
             RunChange::Told { run, text } => {
-                let mut known = self.known_run(run)?;
+                let mut known = self.require_run(run)?;
                 if std::mem::take(&mut known.untold) {
-                    self.note(&mut known, String::new(), "told", "", text);
-                    self.keep(known);
+                    self.add_ledger_entry(&mut known, String::new(), "told", "", text);
+                    self.store_run(known);
                 }
                 Ok(Reply::Done)
             }
@@ -224,7 +230,7 @@ impl Change<'_> {
 
     /// Starts the runs of a schedule. A repeated or late command finds another time, and changes
     /// nothing.
-    fn due(
+    fn fire_schedule(
         &mut self,
         id: &JobId,
         version: u64,
@@ -240,7 +246,7 @@ impl Change<'_> {
         if job.current().version != version || !job.active() {
             return refused("the job has changed since");
         }
-        let of_job = self.state.runs.of_job(id).cloned().unwrap_or_default();
+        let of_job = self.state.runs.workflow_state(id).cloned().unwrap_or_default();
         let known = of_job.planned.get(&index).filter(|planned| planned.version == version);
         if known.and_then(|planned| planned.next) != expected
             || (of_job.paused && !times.is_empty())
@@ -248,7 +254,7 @@ impl Change<'_> {
             return refused("its runs have started already");
         }
         self.state.runs.change_job(id, |of_job| {
-            of_job.planned.insert(index, Planned { version, next });
+            of_job.planned.insert(index, NextScheduled { version, next });
             // Those of triggers that the job does not have any more.
             of_job.planned.retain(|_, planned| planned.version == version);
         });
@@ -270,34 +276,42 @@ impl Change<'_> {
             workflow.as_ref().and_then(|workflow| workflow.triggers.get(usize::from(index)));
         let Some(trigger) = trigger else { return };
         let rest = |times| FollowUp::Scheduled { job: id.clone(), version, trigger: index, times };
-        self.each(times, rest, |change, at| {
+        self.for_each_bounded(times, rest, |change, at| {
             let at = Value::Int(i64::try_from(at.0).unwrap_or(i64::MAX));
-            change.triggered(id, trigger, told("schedule", [("at_ms", at)]), 0);
+            change.start_triggered(id, trigger, trigger_context("schedule", [("at_ms", at)]), 0);
         });
     }
 
     /// Starts a run for a trigger. If it can't be, an event and the job's status say why, and a failed
     /// run unless the job is not meant to run.
-    fn triggered(&mut self, id: &JobId, trigger: &Trigger, told: Told, depth: u8) {
-        let scope = TriggerScope { details: &told, is_format_2: self.state.is_format_2() };
+    fn start_triggered(
+        &mut self,
+        id: &JobId,
+        trigger: &Trigger,
+        trigger_details: TriggerContext,
+        depth: u8,
+    ) {
+        let scope =
+            TriggerScope { details: &trigger_details, is_format_2: self.state.is_format_2() };
         self.work.add(cost::ROW + work::of(&trigger.inputs));
         let inputs: Result<BTreeMap<_, _>, String> = self.metered(|_, meter| {
             let input = |(name, value): (&String, &Value)| {
-                let value = text::fill_value(value, &Metered(&scope, meter));
+                let value = text::fill_value(value, &MeteredScope(&scope, meter));
                 Ok((name.clone(), value.map_err(|why| format!("input {name} {why}"))?))
             };
             trigger.inputs.iter().map(input).collect()
         });
-        let by = told.get("kind").map(ToString::to_string).unwrap_or_default();
+        let by = trigger_details.get("kind").map(ToString::to_string).unwrap_or_default();
         let overlap = Some(trigger.overlap);
-        let order = Order { inputs: BTreeMap::new(), trigger: told, by, depth, overlap };
+        let order =
+            RunRequest { inputs: BTreeMap::new(), trigger: trigger_details, by, depth, overlap };
         let started = inputs
             .map_err(|why| Rejected::new(RejectedCode::Invalid, why))
-            .and_then(|inputs| self.start_run(id, Order { inputs, ..order.clone() }));
+            .and_then(|inputs| self.start_run(id, RunRequest { inputs, ..order.clone() }));
         let why = match started {
             Ok(Reply::Run { number: None }) => SKIPPED.to_owned(),
             Err(rejected) if !self.state.is_format_2() => {
-                let why = self.shortened(&rejected.message, MESSAGE_BYTES_MAX);
+                let why = self.truncate_reason(&rejected.message, MESSAGE_BYTES_MAX);
                 let has_run = self.add_failed_run(id, order, &why);
                 // The job's status shows its last run only if no other one is active.
                 let is_shown = has_run && self.state.runs.active_of(id).is_empty();
@@ -322,31 +336,36 @@ impl Change<'_> {
         });
     }
 
-    /// Notes what follows from an event: triggers fire, and steps learn that the job that they have
-    /// started has ended.
-    pub(crate) fn follow_event(&mut self, event: &Event) {
+    /// Queues the follow-ups of an event: triggers fire, and steps whose job has ended are
+    /// notified.
+    pub(crate) fn handle_event(&mut self, event: &Event) {
         if let Event::JobChanged { job, .. } | Event::DeploymentChanged { job, .. } = event
             && self.state.runs.parents.contains_key(job)
         {
-            self.later(FollowUp::Ended(job.clone(), None));
+            self.defer(FollowUp::Ended(job.clone(), None));
         }
-        if let Some((source, details)) = Source::of(event, self.state.is_format_2()) {
-            self.happened(source, details, 0);
+        if let Some((source, details)) = TriggerKey::of(event, self.state.is_format_2()) {
+            self.queue_triggers(source, details, 0);
         }
     }
 
-    /// Has the triggers fire that wait for something.
-    pub(super) fn happened(&mut self, source: Source, details: Told, depth: u8) {
+    /// Queues the firing of the triggers that wait for a source.
+    pub(super) fn queue_triggers(
+        &mut self,
+        source: TriggerKey,
+        details: TriggerContext,
+        depth: u8,
+    ) {
         if !self.state.is_bounded() || self.state.runs.listeners.contains_key(&source) {
-            self.later(FollowUp::Happened { source, details, depth, triggers: None });
+            self.defer(FollowUp::Happened { source, details, depth, triggers: None });
         }
     }
 
     /// Starts the runs of triggers that wait for something: of all, or of those that are left.
     pub(crate) fn fire(
         &mut self,
-        source: &Source,
-        details: &Told,
+        source: &TriggerKey,
+        details: &TriggerContext,
         depth: u8,
         left: Option<&[(JobId, u16)]>,
     ) {
@@ -355,7 +374,7 @@ impl Change<'_> {
             let (source, details) = (source.clone(), details.clone());
             FollowUp::Happened { source, details, depth, triggers: Some(left) }
         };
-        self.each(left.unwrap_or(&all), rest, |change, listener @ (id, index)| {
+        self.for_each_bounded(left.unwrap_or(&all), rest, |change, listener @ (id, index)| {
             // Its job may have changed since an earlier entry.
             let waits =
                 change.state.runs.listeners.get(source).is_some_and(|all| all.contains(listener));
@@ -364,7 +383,7 @@ impl Change<'_> {
             if let Some(trigger) =
                 workflow.as_ref().and_then(|w| w.triggers.get(usize::from(*index)))
             {
-                change.triggered(id, trigger, details.clone(), depth);
+                change.start_triggered(id, trigger, details.clone(), depth);
             }
         });
     }

@@ -67,14 +67,14 @@ fn add_key(id: u8) -> Command {
     crate::state::secrets::SecretChange::Keys { ids: vec![[id; 8]], after: Vec::new() }.into()
 }
 
-fn issue(applied: &Applied) -> u64 {
+fn issue(applied: &ApplyOutcome) -> u64 {
     match &applied.reply {
         Ok(Reply::Admitted { issue }) => *issue,
         other => panic!("{other:?}"),
     }
 }
 
-fn message(applied: &Applied) -> &str {
+fn message(applied: &ApplyOutcome) -> &str {
     &applied.reply.as_ref().unwrap_err().message
 }
 
@@ -253,7 +253,10 @@ fn a_restored_snapshot_leaves_access_alone() {
     };
     let restore = |bytes: Vec<u8>| {
         let (length, checksum) = (bytes.len() as u64, xxhash_rust::xxh3::xxh3_64(&bytes));
-        [Command::RestoreChunk { offset: 0, bytes }, Command::RestoreCommit { length, checksum }]
+        [
+            Command::RestoreChunk { offset: 0, bytes },
+            Command::RestoreCommit { length, checksum, keep_zk: false },
+        ]
     };
     let mut state = State::default();
     run(
@@ -305,7 +308,7 @@ fn tokens_of_servers_that_are_no_members_end_with_format_3() {
     for (format, restored) in [(2, &["admin-s1", "admin-s3", "ci"][..]), (3, &["admin-s1", "ci"])] {
         let (mut new, bytes) = (cluster(8, format), bytes_of(&old));
         let (length, checksum) = (bytes.len() as u64, xxhash_rust::xxh3::xxh3_64(&bytes));
-        let commit = Command::RestoreCommit { length, checksum };
+        let commit = Command::RestoreCommit { length, checksum, keep_zk: false };
         run(&mut new, [Command::RestoreChunk { offset: 0, bytes }, commit]);
         assert_eq!(names(&new), restored);
         run(&mut new, [Command::RaiseFormat { format: 3 }]);
@@ -330,7 +333,10 @@ fn a_snapshot_sealed_by_another_keyring_asks_for_it() {
     let restore = || {
         let bytes = bytes_of(&old);
         let (length, checksum) = (bytes.len() as u64, xxhash_rust::xxh3::xxh3_64(&bytes));
-        [Command::RestoreChunk { offset: 0, bytes }, Command::RestoreCommit { length, checksum }]
+        [
+            Command::RestoreChunk { offset: 0, bytes },
+            Command::RestoreCommit { length, checksum, keep_zk: false },
+        ]
     };
     let applied = run(&mut new, restore());
     let why = "the snapshot comes from another cluster and is sealed with its key 0101010101010101; \

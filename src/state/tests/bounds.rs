@@ -1,18 +1,18 @@
 //! Bounds on the work of a log entry, on the cells of runs, and on what a snapshot repeats.
 
 use super::*;
+use crate::jobfile::{self, Format};
 use crate::limits::{
     BATCH_REQUESTS_MAX, LAYER_RESERVATION_MS, PROJECT_CELLS_KEPT, PROJECT_CELLS_MAX,
     REQUEST_WORK_MAX,
 };
-use crate::model::configuration::{Paths, render};
-use crate::model::job_file::{self, Format};
+use crate::model::configuration::{PathSet, render};
 use crate::model::run::RunStatus;
 use crate::model::variable::Layer;
-use crate::model::work::Meter;
+use crate::model::work::WorkMeter;
 use crate::state::format::{SECOND, THIRD};
 use crate::state::projects::ProjectChange;
-use crate::state::runs::{Run, RunChange, Selection, Verb};
+use crate::state::runs::{Run, RunChange, RunSelection, RunVerb};
 use crate::state::variables::{VariableChange, VariableEdit};
 
 fn state_of(format: u32, commands: impl IntoIterator<Item = Command>) -> State {
@@ -28,7 +28,7 @@ fn next(state: &State) -> Stamp {
 }
 
 /// Applies a command, and leaves its rest in the backlog.
-fn begin(state: &mut State, command: Command) -> Applied {
+fn begin(state: &mut State, command: Command) -> ApplyOutcome {
     let applied = state.apply(next(state), &command.into());
     assert!(!state.is_bounded() || applied.work < 3 * REQUEST_WORK_MAX, "{}", applied.work);
     applied
@@ -51,7 +51,7 @@ fn read_again(state: &State) -> State {
 }
 
 fn parsed(yaml: &str) -> JobSpec {
-    job_file::read(yaml, Format::Yaml).unwrap().remove(0)
+    jobfile::read(yaml, Format::Yaml).unwrap().remove(0)
 }
 
 fn submit(spec: JobSpec) -> Command {
@@ -79,8 +79,8 @@ fn start(name: &str) -> Command {
     Command::ChangeRuns(Box::new(RunChange::Start { job: id(name), inputs, trigger, by }))
 }
 
-fn control(verb: Verb) -> Command {
-    let of = Selection { project: Default::default(), job: None, run: None };
+fn control(verb: RunVerb) -> Command {
+    let of = RunSelection { project: Default::default(), job: None, run: None };
     Command::ChangeRuns(Box::new(RunChange::Control { of, verb, by: "ann".into() }))
 }
 
@@ -103,7 +103,7 @@ fn put(path: &str, json: &str) -> Command {
 
 fn checked(state: &State, path: &str, json: &str) -> Command {
     let layer = Layer::Project(Default::default());
-    let checked = Some(state.layers().fingerprint(&layer, &Meter::unlimited()));
+    let checked = Some(state.layers().fingerprint(&layer, &WorkMeter::unlimited()));
     VariableChange { checked, ..edit(layer, path, json) }.into()
 }
 
@@ -142,7 +142,7 @@ fn a_fatal_entry_of_format_2_fails_its_run_and_a_large_one_is_applied_as_release
 #[test]
 fn at_format_2_the_server_that_receives_a_request_checks_the_bounds() {
     let state = state_of(SECOND, [workflow("large", 11, SERIAL), workflow("fine", 10, SERIAL)]);
-    assert!(state.lacks_bounds_for(&start("large")));
+    assert!(state.needs_bounds_check(&start("large")));
     let refused = state.check_bounds(&start("large").into()).unwrap_err();
     assert_eq!(refused.code, RejectedCode::TooLarge);
     assert!(refused.message.starts_with("step s10 of large would have failed: "), "{refused}");
@@ -163,9 +163,9 @@ fn the_runs_of_a_project_have_a_size_before_and_after_their_end() {
     assert!(reason.contains(&format!("the maximum is {PROJECT_CELLS_MAX}")), "{reason}");
     assert_eq!(state.runs().active_size(&project), 9 * 100_010);
     wholly(&mut state, start("small")).unwrap();
-    wholly(&mut state, control(Verb::Cancel)).unwrap();
+    wholly(&mut state, control(RunVerb::Cancel)).unwrap();
     wholly(&mut state, start("a")).unwrap();
-    wholly(&mut state, control(Verb::Cancel)).unwrap();
+    wholly(&mut state, control(RunVerb::Cancel)).unwrap();
     let kept: usize = state.runs().of(&id("a")).map(|run| run.size()).sum();
     assert!((PROJECT_CELLS_KEPT - 100_010..=PROJECT_CELLS_KEPT).contains(&kept), "{kept}");
     assert_eq!(run_of(&state, "a.11").status, RunStatus::Cancelled);
@@ -177,7 +177,7 @@ fn the_runs_of_a_project_have_a_size_before_and_after_their_end() {
 fn a_run_is_cancelled_while_its_cells_are_still_created() {
     let mut state = state_of(THIRD, [workflow("a", 3, MATRIX)]);
     assert!(begin(&mut state, start("a")).unfinished);
-    assert!(begin(&mut state, control(Verb::Cancel)).unfinished);
+    assert!(begin(&mut state, control(RunVerb::Cancel)).unfinished);
     assert_eq!(state.runs().ready(&id("a")).flat_map(|(.., cells)| cells).count(), 0);
     finish(&mut state);
     assert_eq!(run_of(&state, "a.1").status, RunStatus::Cancelled);
@@ -207,7 +207,7 @@ fn a_trigger_that_starts_no_run_leaves_the_reason() {
         RunChange::Start { job: id("a"), inputs, trigger: Default::default(), by: "ann".into() };
     let start = Command::ChangeRuns(Box::new(start));
     let state = state_of(THIRD, [submit(parsed(&yaml)), start, put("go", "1")]);
-    let why = state.runs().of_job(&id("a")).unwrap().refused.clone();
+    let why = state.runs().workflow_state(&id("a")).unwrap().refused.clone();
     assert_eq!(why.as_deref(), Some("input n: \"go\" is not a valid number"));
 }
 
@@ -217,13 +217,16 @@ fn many_runs_are_paused_and_not_resumed_meanwhile() {
     for _ in 0..6000 {
         begin(&mut state, start("a"));
     }
-    let paused = begin(&mut state, control(Verb::Pause));
+    let paused = begin(&mut state, control(RunVerb::Pause));
     assert_eq!((paused.reply, paused.unfinished), (Ok(Reply::Runs { changed: 6000 }), true));
-    assert_eq!(codes(&[begin(&mut state, control(Verb::Resume))]), [Some(RejectedCode::Conflict)]);
+    assert_eq!(
+        codes(&[begin(&mut state, control(RunVerb::Resume))]),
+        [Some(RejectedCode::Conflict)]
+    );
     finish(&mut state);
     let ready = |state: &State| state.runs().ready(&id("a")).flat_map(|(.., cells)| cells).count();
     assert_eq!(ready(&state), 0);
-    assert_eq!(wholly(&mut state, control(Verb::Resume)), Ok(Reply::Runs { changed: 6000 }));
+    assert_eq!(wholly(&mut state, control(RunVerb::Resume)), Ok(Reply::Runs { changed: 6000 }));
     assert_eq!(ready(&state), 6000);
 }
 
@@ -251,7 +254,7 @@ fn all_replicas_of_a_large_job_are_stopped() {
     assert!(begin(&mut state, Command::StopJob { job: id("web"), purge: false }).unfinished);
     let mut state = read_again(&state);
     finish(&mut state);
-    assert_eq!(state.allocs().filter(|alloc| !alloc.wanted()).count(), 8000);
+    assert_eq!(state.allocs().filter(|alloc| !alloc.is_active()).count(), 8000);
 }
 
 const READER: &str = "{ job: a, command: x, replicas: 1, environment: { A: { template: '${{ var.a || var.b }}' } } }";
@@ -295,8 +298,8 @@ proptest! {
             let layer = Layer::Job(id("web")).chain().swap_remove(layer);
             let edit = VariableEdit::Put { value: VALUES[value].into(), json: true, lock: Some(lock) };
             let _ = wholly(&mut state, VariableChange::new((layer, PATHS[path].parse().unwrap()), edit, None).into());
-            let (meter, mut task) = (Meter::unlimited(), spec.tasks[0].clone());
-            let tree = state.layers().tree(&Layer::Job(id("web")), &Paths::all(), &meter);
+            let (meter, mut task) = (WorkMeter::unlimited(), spec.tasks[0].clone());
+            let tree = state.layers().tree(&Layer::Job(id("web")), &PathSet::all(), &meter);
             render(&mut task, &tree, &mut { usize::MAX }, &meter).unwrap();
             prop_assert_eq!(&state.job(&id("web")).unwrap().spec().tasks[0], &task);
         }

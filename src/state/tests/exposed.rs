@@ -1,10 +1,10 @@
-//! What jobs take on proxies, and the certificates that these show.
+//! Routes that jobs claim on proxies, and the certificates that proxies present.
 
 use super::*;
-use crate::model::certificate::{Bytes, Certificate, Failure, Origin};
-use crate::model::expose::{Exposed, Mode, Place, ServicePort};
+use crate::model::certificate::{Certificate, CertificateOrigin, IssuanceFailure, RawBytes};
+use crate::model::expose::{ExposeSpec, Mode, RouteKey, ServicePort};
 use crate::model::job::PortSpec;
-use crate::state::certificates::{CertificateChange, Covered};
+use crate::state::certificates::{CertificateChange, CoveredHosts};
 
 /// A service whose port `http` has a host name, and `db` a service port.
 fn exposed(name: &str, host: &str, port: ServicePort) -> Arc<JobSpec> {
@@ -17,8 +17,8 @@ fn exposed(name: &str, host: &str, port: ServicePort) -> Arc<JobSpec> {
     };
     spec.tasks[0].ports = vec![port_of("http"), port_of("db")];
     let hosts = vec![host.parse().unwrap()];
-    let http = Exposed { hosts, ..Exposed::new(Mode::Http) };
-    let db = Exposed { port: Some(port), ..Exposed::new(Mode::Tcp) };
+    let http = ExposeSpec { hosts, ..ExposeSpec::new(Mode::Http) };
+    let db = ExposeSpec { port: Some(port), ..ExposeSpec::new(Mode::Tcp) };
     spec.expose = [("http".parse().unwrap(), http), ("db".parse().unwrap(), db)].into();
     Arc::new(spec)
 }
@@ -56,15 +56,15 @@ fn a_place_on_proxies_belongs_to_one_job() {
     assert_eq!(codes(&applied), [None, conflict, conflict, None, None]);
     let why = applied[1].reply.as_ref().unwrap_err().to_string();
     assert!(why.contains("job web is exposed as shop.example/ already"), "{why}");
-    // A stopped job gives up its places, and gets them back only if nobody has them.
+    // A stopped job releases its host names, and gets them back only if they are still free.
     let taken = submit(exposed("third", "shop.example", AUTO));
     let applied = run(&mut state, [stop("web"), taken, Command::RestartJob { job: id("web") }]);
     assert_eq!(codes(&applied), [None, None, conflict]);
     assert_eq!(bytes_of(&snapshot::read(&mut &*bytes_of(&state)).unwrap()), bytes_of(&state));
     let read = snapshot::read(&mut &*bytes_of(&state)).unwrap();
     let name =
-        Place::Name { host: Some("shop.example".parse().unwrap()), path: Default::default() };
-    assert_eq!(read.has_place(&name), Some(&id("third")));
+        RouteKey::Name { host: Some("shop.example".parse().unwrap()), path: Default::default() };
+    assert_eq!(read.route_owner(&name), Some(&id("third")));
 }
 
 #[test]
@@ -84,11 +84,11 @@ fn a_service_port_stays_with_its_job() {
     assert_eq!(port_of(&state, "b"), Some(10_003));
 }
 
-fn certificate(host: &str, origin: Origin) -> Certificate {
+fn certificate(host: &str, origin: CertificateOrigin) -> Certificate {
     Certificate {
         hosts: vec![host.parse().unwrap(), "*.more.example".parse().unwrap()],
-        chain: vec![Bytes(vec![1; 10])],
-        sealed_key: Bytes(vec![7; 40]),
+        chain: vec![RawBytes(vec![1; 10])],
+        sealed_key: RawBytes(vec![7; 40]),
         origin,
         valid_from: Timestamp(1000),
         valid_until: Timestamp(5000),
@@ -101,9 +101,9 @@ fn certificates_are_kept_with_what_went_wrong() {
     let change = |change| Command::ChangeCertificates(Box::new(change));
     let host = || "shop.example".parse().unwrap();
     let failure =
-        Failure { host: host(), attempts: 1, reason: "no".into(), again_at: Timestamp(9) };
-    let mut large = certificate("large.example", Origin::Given);
-    large.chain = vec![Bytes(vec![0; 100_000])];
+        IssuanceFailure { host: host(), attempts: 1, reason: "no".into(), again_at: Timestamp(9) };
+    let mut large = certificate("large.example", CertificateOrigin::Given);
+    large.chain = vec![RawBytes(vec![0; 100_000])];
     let applied = run(
         &mut state,
         [
@@ -116,11 +116,11 @@ fn certificates_are_kept_with_what_went_wrong() {
     let (large, missing) = (Some(RejectedCode::TooLarge), Some(RejectedCode::NotFound));
     assert_eq!(codes(&applied), [None, None, large, missing]);
     assert!(state.certificates().failure(&host()).is_some());
-    let put = CertificateChange::Put(certificate("shop.example", Origin::Acme));
+    let put = CertificateChange::Put(certificate("shop.example", CertificateOrigin::Acme));
     run(&mut state, [change(put)]);
     assert!(state.certificates().failure(&host()).is_none());
     let one = state.certificates().all().next().unwrap();
-    let covered: Covered<'_> = [one].into_iter().collect();
+    let covered: CoveredHosts<'_> = [one].into_iter().collect();
     assert!(covered.has(&host()) && covered.has(&"a.more.example".parse().unwrap()));
     assert!(!covered.has(&"more.example".parse().unwrap()));
     let bytes = bytes_of(&state);
@@ -128,9 +128,11 @@ fn certificates_are_kept_with_what_went_wrong() {
     assert_eq!(read.certificates().answers().count(), 1);
     assert_eq!(bytes_of(&read), bytes);
     // A backup brings back what is missing, and replaces nothing.
-    let newer =
-        Certificate { valid_until: Timestamp(9000), ..certificate("shop.example", Origin::Given) };
-    let other = certificate("other.example", Origin::Given);
+    let newer = Certificate {
+        valid_until: Timestamp(9000),
+        ..certificate("shop.example", CertificateOrigin::Given)
+    };
+    let other = certificate("other.example", CertificateOrigin::Given);
     let (length, checksum) = (bytes.len() as u64, xxhash_rust::xxh3::xxh3_64(&bytes));
     let mut next = State::default();
     run(
@@ -139,7 +141,7 @@ fn certificates_are_kept_with_what_went_wrong() {
             Command::RaiseFormat { format: format::FORMAT },
             change(CertificateChange::Put(newer.clone())),
             Command::RestoreChunk { offset: 0, bytes: bytes.clone() },
-            Command::RestoreCommit { length, checksum },
+            Command::RestoreCommit { length, checksum, keep_zk: false },
         ],
     );
     assert_eq!(**next.certificates().all().next().unwrap(), newer);
@@ -147,7 +149,7 @@ fn certificates_are_kept_with_what_went_wrong() {
         Command::RaiseFormat { format: format::FORMAT },
         change(CertificateChange::Put(other)),
         Command::RestoreChunk { offset: 0, bytes },
-        Command::RestoreCommit { length, checksum },
+        Command::RestoreCommit { length, checksum, keep_zk: false },
     ];
     let mut next = State::default();
     assert!(run(&mut next, restore).iter().all(|applied| applied.reply.is_ok()));

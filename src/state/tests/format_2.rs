@@ -18,30 +18,36 @@ use self::log::*;
 use self::scenarios::*;
 use super::golden::golden;
 use super::*;
+use crate::jobfile::{self, Format};
 use crate::model::access::{
     ApiToken, Authority, Digest, JoinToken, MemberId, MemberRole, Permission, Role,
 };
-use crate::model::certificate::{Account, Bytes, Certificate, Failure, Origin};
+use crate::model::certificate::{
+    AcmeAccount, Certificate, CertificateOrigin, IssuanceFailure, RawBytes,
+};
 use crate::model::expression::Value;
-use crate::model::issuer::{Holder, Issuer, Proof, Provider, User};
-use crate::model::job_file::{self, Format};
-use crate::model::marathon::{self as app, Action, Anonymous, Declaration, Former, Group, Plan};
+use crate::model::issuer::{AuthMethod, Issuer, OidcProvider, TokenHolder, User};
+use crate::model::marathon::{
+    self as app, AnonymousRequest, Declaration, DeploymentPlan, FormerVersion, Group, PlanAction,
+};
 use crate::model::ownership::{ClusterName, NameKind};
-use crate::model::project::Edit;
+use crate::model::policy::{ImageScanner, Policy, PolicyCheck, PolicyRule, ScanVerdict};
+use crate::model::project::SettingsPatch;
 use crate::model::quota::{Measure, Quota};
-use crate::model::role::{Binding, CustomRole};
-use crate::model::rules::{Check, Policy, Rule, Scanner, Verdict};
+use crate::model::role::{CustomRole, RoleBinding};
 use crate::model::secret::{SecretId, SecretVersion};
 use crate::model::variable::Layer;
-use crate::model::work::Meter;
+use crate::model::work::WorkMeter;
 use crate::state::access::AccessChange;
 use crate::state::certificates::CertificateChange;
-use crate::state::marathon::{Declare, Deploy, MarathonChange, Target, Write};
+use crate::state::marathon::{
+    JobWrite, MarathonChange, MarathonDeploy, TargetVersion, VersionDeclaration,
+};
 use crate::state::ownership::NameAction;
+use crate::state::policies::PolicyChange;
 use crate::state::projects::ProjectChange;
 use crate::state::roles::RoleChange;
-use crate::state::rules::RuleChange;
-use crate::state::runs::{Hook, RunChange, Selection, Verb};
+use crate::state::runs::{HookSecret, RunChange, RunSelection, RunVerb};
 use crate::state::secrets::{Resealed, SecretChange};
 use crate::state::variables::{VariableChange, VariableEdit};
 use crate::state::znodes::{ZkExisting, ZkImportStep};
@@ -63,21 +69,25 @@ const SCENARIOS: [(&str, Scenario); 8] = [
 pub(super) fn later_commands() -> Vec<Command> {
     let name = ClusterName::new(NameKind::Volume, "data");
     let change = ProjectChange::Name { name, action: NameAction::Claim };
-    let check = Check::Forbid(vec![crate::model::access::Verb::Engine]);
-    let rules = vec![Rule { check, message: String::new() }];
+    let check = PolicyCheck::Forbid(vec![crate::model::access::Verb::Engine]);
+    let rules = vec![PolicyRule { check, message: String::new() }];
     let policy = Policy { name: "base".parse().unwrap(), project: None, rules, scanner: None };
     vec![
         Command::ChangeProject { project: "shop".parse().unwrap(), change },
-        Command::ChangeRules(Box::new(RuleChange::Put(vec![policy.into()]))),
+        Command::ChangeRules(Box::new(PolicyChange::Put(vec![policy.into()]))),
         Command::ChangeRuns(Box::new(RunChange::Control {
-            of: Selection { project: "shop".parse().unwrap(), job: None, run: None },
-            verb: Verb::CancelNow,
+            of: RunSelection { project: "shop".parse().unwrap(), job: None, run: None },
+            verb: RunVerb::CancelNow,
             by: "ann".into(),
         })),
         Command::Continue,
         Command::ReserveLayer { id: 1, layer: Layer::Cluster },
         Command::ReleaseLayer { id: 1 },
         Command::SetTime { from: Timestamp(2), to: Timestamp(1) },
+        Command::ImportZk {
+            name: "move".into(),
+            step: ZkImportStep::SourceSettings { settings: [].into(), observed: false }.into(),
+        },
     ]
 }
 
@@ -119,10 +129,10 @@ fn every_variant_has_a_pinned_example() {
         variants_of::<AccessChange>(),
         variants_of::<CertificateChange>(),
         variants_of::<RunChange>(),
-        variants_of::<Verb>(),
+        variants_of::<RunVerb>(),
         variants_of::<ProjectChange>(),
-        variants_of::<RuleChange>(),
-        variants_of::<Check>(),
+        variants_of::<PolicyChange>(),
+        variants_of::<PolicyCheck>(),
         variants_of::<VariableEdit>(),
         variants_of::<MarathonChange>(),
         variants_of::<SecretChange>(),
@@ -167,7 +177,7 @@ fn variants_in(command: &Command) -> Vec<String> {
         Command::ChangeProject { change, .. } => all.push(variant(change)),
         Command::ChangeRules(change) => {
             all.push(variant(&**change));
-            if let RuleChange::Put(policies) = &**change {
+            if let PolicyChange::Put(policies) = &**change {
                 let rules = policies.iter().flat_map(|policy| &policy.rules);
                 all.extend(rules.map(|rule| variant(&rule.check)));
             }
@@ -221,18 +231,18 @@ fn entries(name: &str) -> Vec<(Timestamp, Request)> {
 fn replay(name: &str, between: fn(State) -> State) -> (String, State) {
     let (mut state, mut transcript) = (empty(), String::new());
     for ((at, request), index) in entries(name).into_iter().zip(1..) {
-        let Applied { reply, events, .. } = state.apply(Stamp { index, at }, &request);
+        let ApplyOutcome { reply, events, .. } = state.apply(Stamp { index, at }, &request);
         let outcome = match &reply {
             Ok(_) => "ok".to_owned(),
             Err(rejected) => format!("refused {:?}", rejected.message),
         };
-        let [reply, told, snapshot] =
+        let [reply, emitted, snapshot] =
             [codec::to_bytes(&reply).unwrap(), codec::to_bytes(&events).unwrap(), bytes_of(&state)]
                 .map(|bytes| xxh3_64(&bytes) as u32);
-        let (word, count) = (request.command.word(), events.len());
+        let (word, count) = (request.command.as_str(), events.len());
         writeln!(
             transcript,
-            "{index} {word} reply={reply:08x} events={count}:{told:08x} snapshot={snapshot:08x} \
+            "{index} {word} reply={reply:08x} events={count}:{emitted:08x} snapshot={snapshot:08x} \
              {outcome}"
         )
         .unwrap();

@@ -1,11 +1,11 @@
 //! The bytes of log entries and snapshots that later releases have to read.
 
 use super::*;
-use crate::model::configuration::{OnChange, Source, Template};
-use crate::model::dependency::{Condition, Dependency};
-use crate::model::expose::{Exposed, Mode};
+use crate::model::configuration::{OnChange, Template, TemplateSource};
+use crate::model::dependency::{Dependency, DependencyCondition};
+use crate::model::expose::{ExposeSpec, Mode};
 use crate::model::job::{
-    ConfigFile, Device, Logging, MetricsSource, MountOptions, NetworkMode, OutputKept,
+    ConfigFile, Device, LogRetention, Logging, MetricsSource, MountOptions, NetworkMode,
     SharedNetwork, Subnet, TaskOptions, Ulimit, VolumeMount, VolumeSource,
 };
 use crate::model::resources::ResourceRequest;
@@ -62,7 +62,7 @@ fn the_bytes_of_log_and_snapshot_are_pinned() {
         },
         Command::StopJob { job: id("web"), purge: true },
         Command::RestoreChunk { offset: 0, bytes: vec![1, 2, 3] },
-        Command::RestoreCommit { length: 4, checksum: 5 },
+        Command::RestoreCommit { length: 4, checksum: 5, keep_zk: false },
         Command::RetireServer { id: 7, name: "s1".parse().unwrap() },
         Command::SubmitJob { spec: canary(), if_version: None },
         Command::PromoteDeployment { deployment: DeploymentId(2) },
@@ -87,7 +87,7 @@ fn the_bytes_of_log_and_snapshot_are_pinned() {
         Command::GiveUpAllocs { allocs: vec![(AllocId(1), "given up".into())] },
     ];
     for (i, command) in commands.into_iter().enumerate() {
-        let request = Request::once(format!("k{i}"), command).unwrap();
+        let request = Request::idempotent(format!("k{i}"), command).unwrap();
         writer.push(&codec::encode_request(&request).unwrap());
         let stamp = Stamp { index: i as u64 + 1, at: Timestamp(1_700_000_000_000 + i as u64) };
         state.apply(stamp, &request);
@@ -135,6 +135,9 @@ fn options_are_read_back_and_need_format_2() {
     let address = "127.0.0.1".parse().unwrap();
     task.options = TaskOptions {
         image_check: None,
+        fetch: Vec::new(),
+        scratch: Default::default(),
+        network_of: None,
         further_addresses: Default::default(),
         templates: Default::default(),
         cpu_shares: Some(300),
@@ -146,7 +149,7 @@ fn options_are_read_back_and_need_format_2() {
         healthchecks: vec![HealthCheck::new(Probe::Command { command: vec!["check".into()] })],
         readiness: vec![HealthCheck::new(Probe::Tcp { port: "http".parse().unwrap() })],
         metrics: Some(MetricsSource { port: "http".parse().unwrap(), path: "/m".into() }),
-        logs: OutputKept { keep: Some(Millis(60_000)), size: Some(1 << 20) },
+        logs: LogRetention { keep: Some(Millis(60_000)), size: Some(1 << 20) },
         network: NetworkMode::Host,
         networks: [(
             "shop".parse().unwrap(),
@@ -218,7 +221,7 @@ fn options_are_read_back_and_need_format_2() {
     };
     spec.depends_on = vec![Dependency {
         job: id("db"),
-        until: Condition::Healthy,
+        until: DependencyCondition::Healthy,
         optional: true,
         restart: false,
     }];
@@ -237,13 +240,13 @@ fn each_of_the_newer_parts_alone_needs_format_2() {
         |spec| spec.placement.max_per = [("attr.zone".parse().unwrap(), 2)].into(),
         |spec| spec.placement.require = vec!["attr.zone =~ a.*".parse().unwrap()],
         |spec| {
-            let source = Source::Template("text".into());
+            let source = TemplateSource::Template("text".into());
             let template = Template { source, on_change: OnChange::None };
             spec.tasks[0].options.templates.environment = [("A".into(), template)].into();
         },
         |spec| spec.update.traffic = Some(50),
         |spec| {
-            let exposed = Exposed::new(Mode::Http);
+            let exposed = ExposeSpec::new(Mode::Http);
             spec.expose = [("http".parse().unwrap(), exposed)].into();
         },
         |spec| spec.restart.until_success = true,
@@ -274,7 +277,7 @@ fn a_job_without_them_is_for_servers_of_every_release() {
     let of = |reserved, limit| {
         let mut spec = (*web_of("web", 2)).clone();
         spec.tasks[0].resources = ResourceRequest::default().with_cpu(reserved, limit);
-        format::stored(spec, 1)
+        format::to_stored(spec, 1)
     };
     let format = |spec| Command::SubmitJob { spec: Arc::new(spec), if_version: None }.format();
     // There, what is reserved is the limit too.
@@ -373,7 +376,10 @@ fn a_saved_state_that_a_server_of_the_cluster_may_not_know_is_refused() {
     run(&mut newer, [Command::RaiseFormat { format: 2 }]);
     let restore = |bytes: Vec<u8>| {
         let (length, checksum) = (bytes.len() as u64, xxhash_rust::xxh3::xxh3_64(&bytes));
-        [Command::RestoreChunk { offset: 0, bytes }, Command::RestoreCommit { length, checksum }]
+        [
+            Command::RestoreChunk { offset: 0, bytes },
+            Command::RestoreCommit { length, checksum, keep_zk: false },
+        ]
     };
     let mut state = State::default();
     run(&mut state, [Command::SubmitJob { spec: service("web", 1), if_version: None }]);

@@ -1,15 +1,17 @@
 //! Plans of Marathon's API.
 
 use super::*;
-use crate::model::marathon::{Action, Declaration, Group, Kind, Plan, Verb};
-use crate::state::marathon::{Deploy, MarathonChange, Target, Write};
+use crate::model::marathon::{
+    ActionKind, Declaration, DefinitionKind, DeploymentPlan, Group, PlanAction,
+};
+use crate::state::marathon::{JobWrite, MarathonChange, MarathonDeploy, TargetVersion};
 
 /// A plan with one step for each of these: a job, its version, its replicas, and those that end.
 fn deploy(number: u64, changes: &[(&str, u64, u32, &[u32])]) -> Command {
     let (version, project) = (Timestamp(number), ProjectName::default());
     let write = |(name, if_version, replicas, leave): &(&str, u64, u32, &[u32])| {
         let declaration = Arc::new(Declaration {
-            kind: Kind::App,
+            kind: DefinitionKind::App,
             json: "{}".into(),
             version,
             configured_at: version,
@@ -18,8 +20,8 @@ fn deploy(number: u64, changes: &[(&str, u64, u32, &[u32])]) -> Command {
         });
         let change = if *if_version == 0 { JobChange::Updated } else { JobChange::Scaled };
         let spec = service(name, *replicas);
-        let after = Some(Target { spec, declaration, change, leave: leave.to_vec() });
-        Write {
+        let after = Some(TargetVersion { spec, declaration, change, leave: leave.to_vec() });
+        JobWrite {
             id: format!("/{name}"),
             job: id(name),
             if_version: *if_version,
@@ -27,22 +29,35 @@ fn deploy(number: u64, changes: &[(&str, u64, u32, &[u32])]) -> Command {
             after,
         }
     };
-    let writes: Vec<Write> = changes.iter().map(write).collect();
-    let step = |one: &Write| {
-        vec![Action {
-            verb: Verb::Scale,
-            kind: Kind::App,
+    let writes: Vec<JobWrite> = changes.iter().map(write).collect();
+    let step = |one: &JobWrite| {
+        vec![PlanAction {
+            verb: ActionKind::Scale,
+            kind: DefinitionKind::App,
             id: one.id.clone(),
             job: one.job.clone(),
         }]
     };
     let (group, uri, client) = Default::default();
     let steps = writes.iter().map(step).collect();
-    let plan =
-        Arc::new(Plan { number, version, project: project.clone(), group, uri, client, steps });
+    let plan = Arc::new(DeploymentPlan {
+        number,
+        version,
+        project: project.clone(),
+        group,
+        uri,
+        client,
+        steps,
+    });
     let groups = vec![(format!("/g{number}"), Some(Group { project, version, json: "{}".into() }))];
-    MarathonChange::Deploy(Deploy { plan, writes, declares: Vec::new(), groups, reverts: None })
-        .into()
+    MarathonChange::Deploy(MarathonDeploy {
+        plan,
+        writes,
+        declares: Vec::new(),
+        groups,
+        reverts: None,
+    })
+    .into()
 }
 
 pub(super) fn arb_change() -> impl Strategy<Value = Command> {

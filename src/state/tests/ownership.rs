@@ -3,15 +3,15 @@
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::*;
+use crate::jobfile::{self, Format};
 use crate::model::access::{Authority, MemberId, MemberRole};
-use crate::model::job_file::{self, Format};
 use crate::model::ownership::{ClusterName, NameKind};
-use crate::model::powers::{Power, UNLIMITED};
-use crate::model::project::Edit;
+use crate::model::privileges::{Privilege, UNLIMITED};
+use crate::model::project::SettingsPatch;
 use crate::model::quota::Measure;
 use crate::state::access::AccessChange;
 use crate::state::format::{SECOND, THIRD};
-use crate::state::ownership::{NameAction, Sharing};
+use crate::state::ownership::{NameAction, SharedWith};
 use crate::state::projects::ProjectChange;
 
 const MAX: u64 = 256 << 20;
@@ -38,7 +38,7 @@ fn cluster(format: u32, secure: bool) -> State {
     run(&mut state, [Command::RaiseFormat { format }].into_iter().chain(secure.then(found)));
     for project in ["bank", "blog", "shop"] {
         let max = (project == "shop").then_some((Measure::Memory, Some(MAX))).into_iter().collect();
-        let edit = Box::new(Edit { max, ..Edit::default() });
+        let edit = Box::new(SettingsPatch { max, ..SettingsPatch::default() });
         ok(
             &mut state,
             change(project, ProjectChange::Create { edit, inactive: false, by: "a".into() }),
@@ -52,7 +52,7 @@ fn job(id: &str, keys: &str) -> JobSpec {
     let text = format!(
         "{{ job: {name}, project: {project}, image: a, replicas: 1, ports: {{ http: 80 }}, {keys} }}"
     );
-    job_file::read(&text, Format::Yaml).expect(&text).remove(0)
+    jobfile::read(&text, Format::Yaml).expect(&text).remove(0)
 }
 
 fn submit(id: &str, keys: &str) -> Command {
@@ -71,8 +71,8 @@ fn name(project: &str, kind: NameKind, text: &str, action: NameAction) -> Comman
     change(project, ProjectChange::Name { name: ClusterName::parse(kind, text).unwrap(), action })
 }
 
-fn with(project: &str) -> Sharing {
-    Sharing::Project(project.parse().unwrap())
+fn with(project: &str) -> SharedWith {
+    SharedWith::Project(project.parse().unwrap())
 }
 
 #[track_caller]
@@ -93,7 +93,8 @@ fn restore(state: &mut State, saved: &State) -> Command {
     let bytes = bytes_of(saved);
     let (length, checksum) = (bytes.len() as u64, xxh3_64(&bytes));
     ok(state, Command::RestoreChunk { offset: 0, bytes });
-    crate::state::secrets::SecretChange::RestoreWithoutKeys { length, checksum }.into()
+    crate::state::secrets::SecretChange::RestoreWithoutKeys { length, checksum, keep_zk: false }
+        .into()
 }
 
 #[test]
@@ -121,11 +122,10 @@ fn names_of_two_projects_do_not_overlap() {
         // The name outlives the job.
         ok(&mut state, stop("bank/web"));
         let mut state = snapshot::read(&mut &*bytes_of(&state)).unwrap();
-        match overlaps {
-            true => {
-                refused(&mut state, submit("shop/web", &expose(second)), "belongs to project bank")
-            }
-            false => ok(&mut state, submit("shop/web", &expose(second))),
+        if overlaps {
+            refused(&mut state, submit("shop/web", &expose(second)), "belongs to project bank")
+        } else {
+            ok(&mut state, submit("shop/web", &expose(second)))
         }
         let mut open = cluster(THIRD, false);
         ok(&mut open, submit("bank/web", &expose(first)));
@@ -149,7 +149,7 @@ fn volumes_and_networks_belong_to_the_project_that_made_them() {
         refused(&mut state, submit("shop/web", keys), "belongs to project bank");
     }
     let step = "{ job: w, project: shop, steps: { a: { image: a, volumes: ['data:/x'] } } }";
-    let spec = job_file::read(step, Format::Yaml).unwrap().remove(0).into();
+    let spec = jobfile::read(step, Format::Yaml).unwrap().remove(0).into();
     refused(&mut state, Command::SubmitJob { spec, if_version: None }, "volume data belongs");
     ok(&mut state, submit("shop/web", "networks: [back]"));
 
@@ -192,18 +192,18 @@ fn a_name_is_shared_on_purpose_and_not_taken_from_a_job() {
     let mut state = cluster(THIRD, true);
     let apps = |action| name("bank", NameKind::Host, "*.apps.example", action);
     let shop = || submit("shop/web", &expose("host: shop.apps.example"));
-    refused(&mut state, apps(NameAction::Share(Sharing::All)), "orch project claim bank --host");
+    refused(&mut state, apps(NameAction::Share(SharedWith::All)), "orch project claim bank --host");
     ok(&mut state, apps(NameAction::Claim));
     refused(&mut state, shop(), "orch project share bank --host '*.apps.example' --with shop");
     refused(&mut state, apps(NameAction::Share(with("nobody"))), "nobody");
     refused(&mut state, apps(NameAction::Unshare(with("shop"))), "is not shared with");
-    ok(&mut state, apps(NameAction::Share(Sharing::All)));
+    ok(&mut state, apps(NameAction::Share(SharedWith::All)));
     ok(&mut state, shop());
     let other = submit("blog/web", &expose("host: shop.apps.example, path: /a"));
     refused(&mut state, other, "belongs to project shop");
     refused(
         &mut state,
-        apps(NameAction::Unshare(Sharing::All)),
+        apps(NameAction::Unshare(SharedWith::All)),
         "shop owns host shop.apps.example",
     );
 
@@ -267,7 +267,7 @@ fn a_compose_service_reserves_nothing_unless_a_quota_or_an_older_server_counts()
     let stored = |format, name: &str, keys: &str| {
         let mut state = cluster(format, true);
         let spec = job(name, &format!("legacy_environment: compose, {keys}"));
-        let spec = crate::state::format::stored(spec, format).into();
+        let spec = crate::state::format::to_stored(spec, format).into();
         let command = Command::SubmitJob { spec, if_version: None };
         assert!(command.format() <= format);
         ok(&mut state, command);
@@ -293,7 +293,7 @@ fn a_container_that_names_no_memory_is_limited_to_the_maximum() {
         (spec.tasks[0].resources.memory, state.powers(spec))
     };
     assert_eq!(limit(true, ""), (Some(MAX), Vec::new()));
-    let unlimited = vec![Power::MemoryLimit(UNLIMITED)];
+    let unlimited = vec![Privilege::MemoryLimit(UNLIMITED)];
     assert_eq!(limit(true, "limits: { memory: unlimited }"), (None, unlimited));
     assert_eq!(limit(false, ""), (None, Vec::new()));
 }
@@ -358,12 +358,12 @@ fn jobs_keep_what_they_had_when_projects_were_separated() {
         assert!(!state.confines_routes(&id("blog/web")) && state.confines_routes(&id("shop/web")));
         let needs = |state: &State, id, keys: &str| state.powers_of_new(&job(id, keys));
         // A capability needed its permission before, too.
-        assert_eq!(needs(&state, "shop/web", &had), [Power::Capability("CHOWN".into())]);
+        assert_eq!(needs(&state, "shop/web", &had), [Privilege::Capability("CHOWN".into())]);
         assert_eq!(
             needs(&state, "shop/web", "cpu_shares: 2000, mem_limit: 1g, mem_reservation: 8m"),
             []
         );
-        assert_eq!(needs(&state, "shop/web", "cpu_shares: 2049"), [Power::CpuWeight(2049)]);
+        assert_eq!(needs(&state, "shop/web", "cpu_shares: 2049"), [Privilege::CpuWeight(2049)]);
         let elsewhere = "logging: { driver: syslog, options: { syslog-address: 'unix:///a' } }";
         assert_eq!(needs(&state, "shop/web", elsewhere).len(), 1);
         assert_eq!(needs(&state, "shop/other", "logging: { driver: syslog }").len(), 1);
@@ -393,7 +393,7 @@ fn a_step_sets_nothing_that_needs_a_permission() {
         let text = format!(
             "{{ job: w, project: shop, steps: {{ a: {{ job: web, set: {{ {set} }} }} }} }}"
         );
-        let spec = job_file::read(&text, Format::Yaml).unwrap().remove(0).into();
+        let spec = jobfile::read(&text, Format::Yaml).unwrap().remove(0).into();
         ok(&mut state, Command::SubmitJob { spec, if_version: None });
         let (inputs, trigger, by) = Default::default();
         let start = crate::state::runs::RunChange::Start { job: id("shop/w"), inputs, trigger, by };

@@ -1,15 +1,15 @@
-//! What apply holds of projects, policies and layers, whatever was planned or asked before.
+//! What apply enforces for projects, policies and layers, whatever was planned or checked before.
 
 use super::golden::golden;
 use super::*;
-use crate::model::job_file::{self, Format};
+use crate::jobfile::{self, Format};
 use crate::model::name::ProjectName;
-use crate::model::project::{Edit, ProjectState};
+use crate::model::policy::{ImageScanner, Policy, PolicyCheck, PolicyRule, ScanVerdict};
+use crate::model::project::{ProjectState, SettingsPatch};
 use crate::model::quota::{Measure, Quota};
-use crate::model::rules::{Check, Policy, Rule, Scanner, Verdict};
 use crate::model::variable::Layer;
+use crate::state::policies::PolicyChange;
 use crate::state::projects::ProjectChange;
-use crate::state::rules::RuleChange;
 use crate::state::variables::{VariableChange, VariableEdit};
 
 fn name(project: &str) -> ProjectName {
@@ -20,21 +20,21 @@ fn change(project: &str, change: ProjectChange) -> Command {
     Command::ChangeProject { project: name(project), change }
 }
 
-fn create(project: &str, edit: Edit) -> Command {
+fn create(project: &str, edit: SettingsPatch) -> Command {
     change(project, ProjectChange::Create { edit: edit.into(), inactive: false, by: "ann".into() })
 }
 
-fn max(measure: Measure, amount: u64) -> Edit {
-    Edit { max: [(measure, Some(amount))].into(), ..Edit::default() }
+fn max(measure: Measure, amount: u64) -> SettingsPatch {
+    SettingsPatch { max: [(measure, Some(amount))].into(), ..SettingsPatch::default() }
 }
 
-fn guaranteed(cpu: u64) -> Edit {
-    Edit { guaranteed: [(Measure::Cpu, Some(cpu))].into(), ..Edit::default() }
+fn guaranteed(cpu: u64) -> SettingsPatch {
+    SettingsPatch { guaranteed: [(Measure::Cpu, Some(cpu))].into(), ..SettingsPatch::default() }
 }
 
 /// Submits the keys of a job file.
 fn submit(keys: &str) -> Command {
-    let mut jobs = job_file::read(&format!("{{ {keys} }}"), Format::Yaml).unwrap();
+    let mut jobs = jobfile::read(&format!("{{ {keys} }}"), Format::Yaml).unwrap();
     Command::SubmitJob { spec: jobs.remove(0).into(), if_version: None }
 }
 
@@ -53,20 +53,22 @@ fn edit_variable(layer: Layer, path: &str, edit: VariableEdit) -> Command {
     VariableChange::new(key, edit, None).into()
 }
 
-fn policy(check: Option<Check>, scanned: bool) -> Command {
-    let rules = check.map(|check| Rule { check, message: "ask Ann".into() }).into_iter().collect();
+fn policy(check: Option<PolicyCheck>, scanned: bool) -> Command {
+    let rules =
+        check.map(|check| PolicyRule { check, message: "ask Ann".into() }).into_iter().collect();
     let url = "http://scanner.example".into();
-    let scanner = scanned.then_some(Scanner { url, timeout: Millis(1), allows_if_silent: false });
+    let scanner =
+        scanned.then_some(ImageScanner { url, timeout: Millis(1), allows_if_silent: false });
     let policy = Policy { name: "base".parse().unwrap(), project: None, rules, scanner };
-    Command::ChangeRules(Box::new(RuleChange::Put(vec![policy.into()])))
+    Command::ChangeRules(Box::new(PolicyChange::Put(vec![policy.into()])))
 }
 
 /// Asks about image `a`, and answers.
 fn scan(allowed: bool) -> [Command; 2] {
     let scan = ((None, "base".parse().unwrap()), "a".to_owned());
     let (digest, at) = (Some("sha256:00ff".into()), Timestamp(0));
-    let verdict = Verdict { allowed, digest, message: "it has a hole".into(), at };
-    [RuleChange::Ask(vec![scan.clone()]), RuleChange::Judge(scan, verdict)]
+    let verdict = ScanVerdict { allowed, digest, message: "it has a hole".into(), at };
+    [PolicyChange::Ask(vec![scan.clone()]), PolicyChange::Judge(scan, verdict)]
         .map(|change| Command::ChangeRules(Box::new(change)))
 }
 
@@ -103,7 +105,7 @@ fn the_projects_of_the_first_release_are_made_by_the_upgrade() {
     let mut state = State::default();
     done(&mut state, [register("n1"), web("shop"), place("shop/web", 1, 0, "n1")]);
     assert_eq!(state.projects().all().len(), 0, "older servers would not know them");
-    for command in [create("lab", Edit::default()), policy(None, true)] {
+    for command in [create("lab", SettingsPatch::default()), policy(None, true)] {
         assert_eq!(command.format(), 2);
     }
     done(&mut state, [Command::RaiseFormat { format: 2 }]);
@@ -132,7 +134,7 @@ fn a_plan_that_is_older_than_a_guarantee_preempts_only_what_is_borrowed() {
     let victims = (1..=4).map(AllocId).collect();
     let guarantee = change("lab", ProjectChange::Set(guaranteed(2000).into()));
     done(&mut state, [guarantee, Command::PreemptAllocs { victims, by: id("shop/web") }]);
-    assert!(state.allocs().map(|alloc| alloc.wanted()).eq([true, true, false, false]));
+    assert!(state.allocs().map(|alloc| alloc.is_active()).eq([true, true, false, false]));
     refused(&mut state, create("blog", guaranteed(1)), "exceeds the cluster");
 }
 
@@ -171,14 +173,14 @@ fn a_completed_project_is_read_only_and_a_deleted_one_waits_for_its_replicas() {
 fn no_way_to_a_version_gets_around_a_policy() {
     let mut state = cluster();
     let web = |replicas| submit(&format!("job: web, image: a, replicas: {replicas}"));
-    done(&mut state, [web(1), web(2), policy(Some(Check::MinReplicas(2)), false)]);
+    done(&mut state, [web(1), web(2), policy(Some(PolicyCheck::MinReplicas(2)), false)]);
     let scale = Command::ScaleJob { job: id("web"), replicas: 1 };
     let adopt = Command::AdoptJob { spec: web_of("old", 1), adoptions: Vec::new() };
     for command in [web(1), scale, adopt] {
         refused(&mut state, command, "policy base: ask Ann");
     }
     let other = submit("job: web, image: b, replicas: 2");
-    done(&mut state, [other, policy(Some(Check::Images(vec!["b".into()])), false)]);
+    done(&mut state, [other, policy(Some(PolicyCheck::Images(vec!["b".into()])), false)]);
     refused(&mut state, Command::RollbackJob { job: id("web"), to: Some(2) }, "matches none of b");
 }
 
@@ -190,7 +192,7 @@ fn replicas_that_another_system_sets_count_for_a_policy() {
             "job: web, image: a, replicas: 1, replicas_owner: x, resources: {{ cpu: {cpu} }}"
         ))
     };
-    let largest = Check::Largest(Quota([(Measure::Cpu, 4000)].into()));
+    let largest = PolicyCheck::Largest(Quota([(Measure::Cpu, 4000)].into()));
     done(
         &mut state,
         [policy(Some(largest), false), web(1), Command::ScaleJob { job: id("web"), replicas: 4 }],
@@ -210,7 +212,7 @@ fn an_image_runs_only_with_a_verdict_in_the_log_and_as_the_digest_that_was_judge
     refused(&mut state, web("shop"), "it has a hole");
     done(&mut state, scan(true).into_iter().chain([web("shop")]));
     let spec = state.job(&id("shop/web")).unwrap().spec();
-    assert_eq!(crate::model::rules::images(spec), ["a@sha256:00ff"].into());
+    assert_eq!(crate::model::policy::images(spec), ["a@sha256:00ff"].into());
 }
 
 #[test]
@@ -252,7 +254,7 @@ fn a_value_that_schemas_have_not_seen_is_refused() {
     let checked = |state: &State, command| {
         let Command::ChangeVariable(mut change) = command else { unreachable!() };
         change.checked = Some(
-            state.layers().fingerprint(&change.key.0, &crate::model::work::Meter::unlimited()),
+            state.layers().fingerprint(&change.key.0, &crate::model::work::WorkMeter::unlimited()),
         );
         Command::ChangeVariable(change)
     };
@@ -269,8 +271,8 @@ fn a_value_that_schemas_have_not_seen_is_refused() {
 fn the_bytes_of_projects_are_pinned() {
     let mut state = cluster();
     let mut commands = vec![
-        create("shop", Edit { isolate: Some(true), ..guaranteed(1000) }),
-        policy(Some(Check::MinReplicas(2)), true),
+        create("shop", SettingsPatch { isolate: Some(true), ..guaranteed(1000) }),
+        policy(Some(PolicyCheck::MinReplicas(2)), true),
         put(Layer::Cluster, "db", "1", Some(true)),
         put(Layer::Cluster, "db", "2", None),
     ];
@@ -290,10 +292,11 @@ fn the_bytes_of_projects_are_pinned() {
 pub(super) fn arb_change() -> impl Strategy<Value = Command> {
     let project = || prop_oneof![Just("default"), Just("shop")];
     let edit = prop_oneof![
-        (0..3_u64).prop_map(|most| max(Measure::Replicas, most)),
-        (0..3_u64).prop_map(|most| max(Measure::Jobs, most)),
+        (0..3_u64).prop_map(|upper| max(Measure::Replicas, upper)),
+        (0..3_u64).prop_map(|upper| max(Measure::Jobs, upper)),
         (0..9000_u64).prop_map(guaranteed),
-        any::<bool>().prop_map(|on| Edit { isolate: Some(on), ..Edit::default() }),
+        any::<bool>()
+            .prop_map(|on| SettingsPatch { isolate: Some(on), ..SettingsPatch::default() }),
     ];
     let life = prop_oneof![
         3 => edit.prop_map(|edit| ProjectChange::Set(edit.into())),
@@ -327,7 +330,7 @@ pub(super) fn arb_change() -> impl Strategy<Value = Command> {
         1 => configured,
         3 => (layer, edit).prop_map(|(layer, edit)| edit_variable(layer, "v0", edit)),
         1 => (0..3_u32, any::<bool>())
-            .prop_map(|(least, scanned)| policy(Some(Check::MinReplicas(least)), scanned)),
+            .prop_map(|(least, scanned)| policy(Some(PolicyCheck::MinReplicas(least)), scanned)),
         1 => (any::<bool>(), 0..2_usize).prop_map(|(allowed, which)| scan(allowed)[which].clone()),
     ]
 }

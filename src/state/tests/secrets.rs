@@ -3,8 +3,8 @@
 use super::*;
 use crate::limits::{SECRET_VERSIONS_KEPT, USER_LOGINS_MAX};
 use crate::model::access::{ApiToken, Digest};
-use crate::model::issuer::{Holder, Issuer, Proof, User};
-use crate::model::role::{Binding, CustomRole};
+use crate::model::issuer::{AuthMethod, Issuer, TokenHolder, User};
+use crate::model::role::{CustomRole, RoleBinding};
 use crate::model::secret::{SecretId, SecretVersion};
 use crate::state::access::AccessChange;
 use crate::state::roles::RoleChange;
@@ -36,13 +36,13 @@ fn role(name: &str) -> Command {
         .into()
 }
 
-fn binding(role: &str, subject: &str, project: Option<&str>) -> Binding {
+fn binding(role: &str, subject: &str, project: Option<&str>) -> RoleBinding {
     let project = project.map(|name| name.parse().unwrap());
-    Binding { role: role.parse().unwrap(), subject: subject.parse().unwrap(), project }
+    RoleBinding { role: role.parse().unwrap(), subject: subject.parse().unwrap(), project }
 }
 
 fn issuer(name: &str) -> Command {
-    let (name, proof) = (name.parse().unwrap(), Proof::Certificates("pem".into()));
+    let (name, proof) = (name.parse().unwrap(), AuthMethod::Certificates("pem".into()));
     RoleChange::PutIssuer(Issuer {
         name,
         proof,
@@ -58,7 +58,7 @@ fn login(user: &str, number: u8) -> ApiToken {
     ApiToken {
         digest: Digest([number; 32]),
         created_at: Timestamp(number.into()),
-        holder: Some(Holder::User(user)),
+        holder: Some(TokenHolder::User(user)),
         ..ApiToken::named(format!("login-{number}").parse().unwrap())
     }
 }
@@ -131,7 +131,7 @@ fn a_user_has_few_logins_and_the_roles_of_patterns_and_groups() {
 #[test]
 fn an_issuer_with_a_separator_of_groups_needs_format_3() {
     let format = |groups_separator| {
-        let provider = crate::model::issuer::Provider {
+        let provider = crate::model::issuer::OidcProvider {
             url: "https://id.example".into(),
             authorities: None,
             client_id: None,
@@ -144,7 +144,7 @@ fn an_issuer_with_a_separator_of_groups_needs_format_3() {
             require: Default::default(),
             ttl: crate::model::time::Millis(1),
         };
-        let (name, proof) = ("sso".parse().unwrap(), Proof::Oidc(Box::new(provider)));
+        let (name, proof) = ("sso".parse().unwrap(), AuthMethod::Oidc(Box::new(provider)));
         let issuer = Issuer { name, proof, changed_at: Timestamp(1), changed_by: String::new() };
         Command::from(RoleChange::PutIssuer(issuer)).format()
     };

@@ -26,7 +26,7 @@ fn set(state: &mut State, from: Timestamp, to: Timestamp) -> Result<Reply, Rejec
 #[test]
 fn what_was_on_its_way_does_not_undo_it() {
     let mut state = begun(WRONG);
-    let once = || Request::once("key".to_owned(), register("n1")).unwrap();
+    let once = || Request::idempotent("key".to_owned(), register("n1")).unwrap();
     entry(&mut state, WRONG, once()).unwrap();
     assert_eq!(set(&mut state, WRONG, RIGHT), Ok(Reply::Done));
     let mut state = snapshot::read(&mut bytes_of(&state).as_slice()).unwrap();
@@ -53,7 +53,8 @@ fn a_snapshot_from_the_future_is_restored_into_the_present() {
     set(&mut state, WRONG, RIGHT).unwrap();
     let (length, checksum) = (bytes.len() as u64, xxhash_rust::xxh3::xxh3_64(&bytes));
     entry(&mut state, WRONG, Command::RestoreChunk { offset: 0, bytes }.into()).unwrap();
-    entry(&mut state, WRONG, Command::RestoreCommit { length, checksum }.into()).unwrap();
+    entry(&mut state, WRONG, Command::RestoreCommit { length, checksum, keep_zk: false }.into())
+        .unwrap();
     assert_eq!(state.nodes().next().unwrap().state_since, RIGHT);
     assert_eq!((state.stamp().at, state.log_time()), (RIGHT, WRONG));
 }

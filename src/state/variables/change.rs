@@ -1,40 +1,39 @@
-//! Applies a change of a variable: its condition, locks, revisions, and the jobs that take it.
+//! Applies a change of a variable: its condition, locks, revisions, and the jobs that read it.
 
 use std::sync::Arc;
 
-use super::{Previous, VariableChange, VariableEdit, Variables};
+use super::{PreviousVariable, VariableChange, VariableEdit, VariableTable};
 use crate::limits::{VARIABLE_REVISIONS_KEPT, VARIABLE_VALUE_BYTES_MAX};
-use crate::model::configuration::concerns;
+use crate::model::configuration::effect_on;
 use crate::model::variable::{Layer, Variable, VariableKey, VariablePath, read_json};
-use crate::state::apply::Change;
+use crate::state::apply::ApplyContext;
 use crate::state::backlog::FollowUp;
 use crate::state::format::SECOND;
 use crate::state::{Event, Rejected, RejectedCode, Reply, State, cost};
 
 impl State {
     /// The variables of all layers.
-    pub fn layers(&self) -> &Variables {
+    pub fn layers(&self) -> &VariableTable {
         &self.variables
     }
 
     /// Whether schemas have to allow a change.
     pub fn needs_check(&self, change: &VariableChange) -> bool {
         let (layer, path) = &change.key;
-        match path.is_own() {
-            true => {
-                let is_text = matches!(change.edit, VariableEdit::Put { json: false, .. });
-                *path == VariablePath::schema() && change.edit != VariableEdit::Delete && !is_text
-            }
-            false => self.variables.has_schema(layer),
+        if path.is_reserved() {
+            let is_text = matches!(change.edit, VariableEdit::Put { json: false, .. });
+            *path == VariablePath::schema() && change.edit != VariableEdit::Delete && !is_text
+        } else {
+            self.variables.has_schema(layer)
         }
     }
 
     /// The variables after a change, for checks outside of apply; none if apply refuses it whatever
     /// they find.
-    pub fn variables_after(&self, change: &VariableChange) -> Option<Variables> {
-        let new = self.edited(&change.key, &change.edit).ok()?;
+    pub fn variables_after(&self, change: &VariableChange) -> Option<VariableTable> {
+        let new = self.variable_after_edit(&change.key, &change.edit).ok()?;
         self.expect_variable(&change.key, change.if_index).ok()?;
-        Change::new(&mut self.clone(), self.last).check_locks(&change.key, &new).ok()?;
+        ApplyContext::new(&mut self.clone(), self.last).check_locks(&change.key, &new).ok()?;
         let mut after = self.variables.clone();
         after.put(change.key.clone(), Arc::new(Variable { modified_index: u64::MAX, ..new }));
         Some(after)
@@ -55,8 +54,8 @@ impl State {
         }
     }
 
-    /// What a change makes of a variable, without its index and its earlier revisions.
-    fn edited(
+    /// The variable after a change, without its index and its earlier revisions.
+    fn variable_after_edit(
         &self,
         (layer, path): &VariableKey,
         edit: &VariableEdit,
@@ -102,14 +101,14 @@ impl State {
     }
 }
 
-impl Change<'_> {
+impl ApplyContext<'_> {
     /// Refuses a value that touches what a higher layer has locked.
     fn check_locks(&self, (layer, path): &VariableKey, new: &Variable) -> Result<(), Rejected> {
         let mut content = None;
         for above in layer.chain().iter().filter(|above| *above != layer && !new.deleted) {
             let touched = |key: &VariablePath| {
                 self.work.add(cost::LOOKUP);
-                concerns(path, content.get_or_insert_with(|| new.content()), key).is_some()
+                effect_on(path, content.get_or_insert_with(|| new.content()), key).is_some()
             };
             if let Some(key) = self.state.variables.locks_around(above, path).find(touched) {
                 let message = format!(
@@ -125,7 +124,7 @@ impl Change<'_> {
         let key @ (layer, path) = &change.key;
         let state = &*self.state;
         layer.project().map_or(Ok(()), |project| state.check_writable(project))?;
-        let new = state.edited(key, &change.edit)?;
+        let new = state.variable_after_edit(key, &change.edit)?;
         self.work.add(cost::ROW + new.content_work());
         state.expect_variable(key, change.if_index)?;
         self.check_locks(key, &new)?;
@@ -153,8 +152,8 @@ impl Change<'_> {
         if rest.is_some() && !needs_check && !is_checked() {
             return unchecked();
         }
-        let previous =
-            (rest.is_some() || !changed.is_empty()).then(|| Previous::of(&state.variables, key));
+        let previous = (rest.is_some() || !changed.is_empty())
+            .then(|| PreviousVariable::of(&state.variables, key));
         let (index, deleted) = (new.modified_index, new.deleted);
         self.write_variable(key, new);
         for spec in changed {
@@ -165,7 +164,7 @@ impl Change<'_> {
             self.push_configured(spec);
         }
         if let Some((previous, from)) = previous.zip(rest) {
-            self.later(FollowUp::Reconfigure(previous, from));
+            self.defer(FollowUp::Reconfigure(previous, from));
         }
         change.reservation.map(|id| self.release_layer(id)).transpose()?;
         Ok(if deleted { Reply::Done } else { Reply::Variable { index } })
@@ -191,10 +190,11 @@ impl Change<'_> {
 
     fn write_variable(&mut self, key: &VariableKey, new: Arc<Variable>) {
         let ((layer, path), deleted) = (key.clone(), new.deleted);
-        layer.project().inspect(|project| self.state.name_project(project, self.stamp.at));
-        match deleted && self.state.format() < SECOND {
-            true => self.state.variables.remove(key),
-            false => self.state.variables.put(key.clone(), new),
+        layer.project().inspect(|project| self.state.ensure_project(project, self.stamp.at));
+        if deleted && self.state.format() < SECOND {
+            self.state.variables.remove(key)
+        } else {
+            self.state.variables.put(key.clone(), new)
         }
         self.emit(match layer {
             Layer::Project(project) => Event::VariableChanged { project, path, deleted },
@@ -203,7 +203,7 @@ impl Change<'_> {
     }
 
     /// Gives a layer and those below it the values of `saved`, each as a new revision.
-    pub(crate) fn restore_variables(&mut self, layer: &Layer, saved: &Variables) {
+    pub(crate) fn restore_variables(&mut self, layer: &Layer, saved: &VariableTable) {
         let now = self.state.variables.clone();
         for (key, _) in now.below(layer).filter(|(key, _)| saved.get(key).is_none()) {
             let gone = self.revision(key, Variable { deleted: true, ..Variable::default() });

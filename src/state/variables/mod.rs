@@ -1,8 +1,8 @@
-//! Variables: small configuration values in layers, with compare-and-set, revisions and locks. A change
-//! makes a new version of each job whose templates make something else of it.
+//! Variables: small configuration values in layers, with compare-and-set, revisions and locks. A
+//! change makes a new version of each job whose templates then render differently.
 //!
-//! Schemas, and more jobs than one log entry can check, are checked outside of apply, where that stops
-//! nothing; apply makes sure that they were checked against the variables as they are.
+//! Schemas, and more jobs than one log entry can check, are checked outside of apply, where that
+//! blocks nothing; apply verifies that they were checked against the current variables.
 
 mod change;
 mod readers;
@@ -11,9 +11,9 @@ mod table;
 
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::readers::Previous;
-pub(crate) use self::reservations::Reservation;
-pub use self::table::Variables;
+pub(crate) use self::readers::PreviousVariable;
+pub(crate) use self::reservations::QueuedWrite;
+pub use self::table::VariableTable;
 pub(crate) use self::table::reads_too_much;
 use super::Command;
 use crate::model::name::ProjectName;
@@ -22,9 +22,7 @@ use crate::model::variable::{Layer, VariableKey, VariablePath};
 /// A change of a variable.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VariableChange {
-    /// The variable.
     pub key: VariableKey,
-    /// What happens to it.
     pub edit: VariableEdit,
     /// Only if the last write had this index; 0: only if the variable does not exist.
     pub if_index: Option<u64>,
@@ -35,12 +33,11 @@ pub struct VariableChange {
     pub reservation: Option<u64>,
 }
 
-/// What happens to a variable.
+/// An edit of a variable.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum VariableEdit {
     /// It gets a value.
     Put {
-        /// The value.
         #[serde(with = "serde_bytes")]
         value: Vec<u8>,
         /// Whether that is JSON.
@@ -50,7 +47,7 @@ pub enum VariableEdit {
     },
     /// It is deleted.
     Delete,
-    /// It gets what an earlier revision had.
+    /// It gets the value of an earlier revision.
     Rollback {
         /// The revision; none: the one before the last.
         to: Option<u64>,
@@ -77,7 +74,7 @@ impl VariableChange {
 }
 
 impl From<VariableChange> for Command {
-    /// A command of the first release, if that can say it.
+    /// A command of the first release, if that can express it.
     fn from(change: VariableChange) -> Self {
         let VariableChange { key, edit, if_index, checked, reservation } = change;
         match (key, edit, checked.or(reservation)) {

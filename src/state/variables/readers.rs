@@ -4,21 +4,21 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::Variables;
-use crate::model::configuration::Paths;
+use super::VariableTable;
+use crate::model::configuration::PathSet;
 use crate::model::job::JobSpec;
 use crate::model::name::JobId;
 use crate::model::variable::{Layer, Variable, VariableKey};
-use crate::state::apply::Change;
+use crate::state::apply::ApplyContext;
 use crate::state::backlog::FollowUp;
 use crate::state::{Event, Job, JobChange, Rejected, RejectedCode, State, cost};
 
 /// A variable as it was before a change; none if it did not exist.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Previous(VariableKey, Option<Arc<Variable>>);
+pub(crate) struct PreviousVariable(VariableKey, Option<Arc<Variable>>);
 
-impl Previous {
-    pub(super) fn of(variables: &Variables, key: &VariableKey) -> Self {
+impl PreviousVariable {
+    pub(super) fn of(variables: &VariableTable, key: &VariableKey) -> Self {
         let bare = |known: &Arc<Variable>| Variable { earlier: Vec::new(), ..(**known).clone() };
         Self(key.clone(), variables.get(key).map(bare).map(Arc::new))
     }
@@ -55,7 +55,7 @@ impl State {
             Layer::Project(project) => id.project == *project,
             Layer::Job(job) => *id == job,
         };
-        jobs.take_while(inherits).map(move |(id, paths)| (id, paths.meets(&path)))
+        jobs.take_while(inherits).map(move |(id, paths)| (id, paths.overlaps(&path)))
     }
 
     /// Whether a version of a job takes something from a variable, now or when it starts.
@@ -67,7 +67,7 @@ impl State {
         };
         inherits && spec.has_templates() && {
             let path = self.variables.affected_by(path);
-            spec.parts().any(|part| Paths::of_tasks(&part.tasks).meets(&path))
+            spec.parts().any(|part| PathSet::of_tasks(&part.tasks).overlaps(&path))
         }
     }
 
@@ -76,26 +76,31 @@ impl State {
     ///
     /// # Errors
     /// The first such job.
-    pub fn check_readers(&self, key: &VariableKey, after: &Variables) -> Result<(), Rejected> {
+    pub fn check_readers(&self, key: &VariableKey, after: &VariableTable) -> Result<(), Rejected> {
         let mut state = self.clone();
-        let change = Change::new(&mut state, self.last);
+        let change = ApplyContext::new(&mut state, self.last);
         let mut readers = self.readers(key, None).filter(|(_, reads)| *reads);
         readers.try_for_each(|(id, _)| change.reconfigured(id, key, after).map(drop))
     }
 }
 
-impl Change<'_> {
-    fn render(&self, variables: &Variables, id: &JobId, spec: &JobSpec) -> Result<JobSpec, String> {
+impl ApplyContext<'_> {
+    fn render(
+        &self,
+        variables: &VariableTable,
+        id: &JobId,
+        spec: &JobSpec,
+    ) -> Result<JobSpec, String> {
         self.metered(|_, meter| variables.render(id, spec, meter))
     }
 
-    /// The new specification of a job, if `after` makes something else of it than the variables do
-    /// now.
+    /// The new specification of a job, if it renders differently with `after` than with the current
+    /// variables.
     fn reconfigured(
         &self,
         id: &JobId,
         (_, path): &VariableKey,
-        after: &Variables,
+        after: &VariableTable,
     ) -> Result<Option<JobSpec>, Rejected> {
         let Some(spec) = self.state.jobs.get(id).map(|job| job.spec()) else { return Ok(None) };
         let now = || self.render(&self.state.variables, id, spec);
@@ -127,7 +132,7 @@ impl Change<'_> {
     pub(super) fn all_reconfigured(
         &self,
         key: &VariableKey,
-        after: impl Fn() -> Variables,
+        after: impl Fn() -> VariableTable,
     ) -> Result<(Vec<JobSpec>, Option<JobId>), Rejected> {
         let (mut changed, mut then) = (Vec::new(), None);
         for (id, reads) in self.state.readers(key, None) {
@@ -145,14 +150,14 @@ impl Change<'_> {
     /// Gives a job a version with other values.
     pub(super) fn push_configured(&mut self, spec: JobSpec) {
         let id = spec.id();
-        if let Ok(mut job) = self.known_job(&id) {
+        if let Ok(mut job) = self.require_job(&id) {
             self.push_version(&id, &mut job, Arc::new(spec), JobChange::Configured, None);
         }
     }
 
     /// Gives the jobs from `from` on the values that a variable has now.
-    pub(crate) fn reconfigure(&mut self, previous: &Previous, from: &JobId) {
-        let (known, Previous(key, variable)) = (self.state.clone(), previous);
+    pub(crate) fn reconfigure(&mut self, previous: &PreviousVariable, from: &JobId) {
+        let (known, PreviousVariable(key, variable)) = (self.state.clone(), previous);
         let mut before = known.variables.clone();
         match variable {
             Some(variable) => before.put(key.clone(), variable.clone()),
@@ -160,7 +165,7 @@ impl Change<'_> {
         }
         for (id, reads) in known.readers(key, Some(from)) {
             if self.must_pause() {
-                return self.later(FollowUp::Reconfigure(previous.clone(), id.clone()));
+                return self.defer(FollowUp::Reconfigure(previous.clone(), id.clone()));
             }
             self.work.add(cost::LOOKUP);
             let Some(job) = known.jobs.get(id).filter(|_| reads) else { continue };

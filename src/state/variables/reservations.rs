@@ -3,30 +3,33 @@
 //! A write is checked outside of apply, and refused if variables have changed since. Where they
 //! change all the time, it reserves its layer: later writes that would outdate its check wait for it,
 //! in the order of their own reservations.
+//!
+//! So a busy cluster can't starve a write. The server that receives the write checks its JSON
+//! Schema, and the command has a fingerprint of the variables that it saw.
 
 use serde::{Deserialize, Serialize};
 
-use super::Variables;
+use super::VariableTable;
 use super::table::overlap;
 use crate::limits::{LAYER_RESERVATION_MS, LAYER_RESERVATIONS_MAX};
 use crate::model::time::{Millis, Timestamp};
 use crate::model::variable::Layer;
-use crate::state::apply::Change;
+use crate::state::apply::ApplyContext;
 use crate::state::{Rejected, RejectedCode, Reply, cost};
 
 /// A write in the queue.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Reservation {
+pub(crate) struct QueuedWrite {
     id: u64,
     layer: Layer,
-    /// It ends by itself, since its server may fail.
+    /// When it expires, since its server may fail.
     until: Timestamp,
 }
 
-impl Variables {
-    /// Moves the ends of reservations.
-    pub(crate) fn move_times(&mut self, by: i64) {
-        self.reservations.iter_mut().for_each(|one| one.until = one.until.moved(by));
+impl VariableTable {
+    /// Shifts the expiry of reservations.
+    pub(crate) fn shift_times(&mut self, by: i64) {
+        self.reservations.iter_mut().for_each(|one| one.until = one.until.shifted(by));
     }
 
     /// Whether a reservation is in the queue.
@@ -41,7 +44,7 @@ impl Variables {
     }
 }
 
-impl Change<'_> {
+impl ApplyContext<'_> {
     pub(crate) fn reserve_layer(&mut self, id: u64, layer: &Layer) -> Result<Reply, Rejected> {
         let now = self.stamp.at;
         let all = self.state.variables.reservations.iter();
@@ -51,7 +54,7 @@ impl Change<'_> {
         }
         self.release_layer(id)?;
         let until = now + Millis(LAYER_RESERVATION_MS);
-        self.state.variables.reservations.push_back(Reservation {
+        self.state.variables.reservations.push_back(QueuedWrite {
             id,
             layer: layer.clone(),
             until,

@@ -6,26 +6,26 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet, Vector};
 use xxhash_rust::xxh3::Xxh3;
 
-use super::Reservation;
+use super::QueuedWrite;
 use crate::limits::{CHECK_WORK_MS, DELETED_VARIABLES_KEPT, RENDERED_BYTES_MAX};
-use crate::model::configuration::{Paths, Tree, render};
+use crate::model::configuration::{ConfigTree, PathSet, render};
 use crate::model::job::JobSpec;
 use crate::model::name::{JobId, ProjectName};
 use crate::model::variable::{Layer, Variable, VariableKey, VariablePath};
-use crate::model::work::{self, Meter};
-use crate::model::workflow::{Action, Step, Workflow};
+use crate::model::work::{self, WorkMeter};
+use crate::model::workflow::{Step, StepAction, Workflow};
 use crate::state::cost;
 
-type Row<'s> = (&'s VariableKey, &'s Arc<Variable>);
+type VariableEntry<'s> = (&'s VariableKey, &'s Arc<Variable>);
 
 /// All variables.
 #[derive(Debug, Clone, Default)]
-pub struct Variables {
+pub struct VariableTable {
     live: OrdMap<VariableKey, Arc<Variable>>,
     /// The last ones that were deleted, for their revisions.
     deleted: OrdMap<VariableKey, Arc<Variable>>,
-    /// Writes that others wait for, the first one first.
-    pub(crate) reservations: Vector<Reservation>,
+    /// Writes that others wait for, in order.
+    pub(crate) reservations: Vector<QueuedWrite>,
     // Indexes, derived from the above.
     /// The deleted ones by their index, oldest first.
     deletions: OrdSet<(u64, VariableKey)>,
@@ -62,7 +62,7 @@ fn is_within(inner: &Layer, outer: &Layer) -> bool {
 fn below<'s>(
     table: &'s OrdMap<VariableKey, Arc<Variable>>,
     layer: &Layer,
-) -> impl Iterator<Item = Row<'s>> + use<'s> {
+) -> impl Iterator<Item = VariableEntry<'s>> + use<'s> {
     let jobs = match layer {
         Layer::Project(project) => Some(Layer::Job(JobId::first_of(project))),
         Layer::Cluster | Layer::Job(_) => None,
@@ -76,7 +76,7 @@ fn below<'s>(
     })
 }
 
-impl Variables {
+impl VariableTable {
     /// A variable.
     pub fn get(&self, key: &VariableKey) -> Option<&Arc<Variable>> {
         self.live.get(key)
@@ -88,12 +88,15 @@ impl Variables {
     }
 
     /// All variables, by layer and path.
-    pub fn all(&self) -> impl Iterator<Item = Row<'_>> {
+    pub fn all(&self) -> impl Iterator<Item = VariableEntry<'_>> {
         self.live.iter()
     }
 
     /// Those of a project and of its jobs.
-    pub fn of_project(&self, project: &ProjectName) -> impl Iterator<Item = Row<'_>> + use<'_> {
+    pub fn of_project(
+        &self,
+        project: &ProjectName,
+    ) -> impl Iterator<Item = VariableEntry<'_>> + use<'_> {
         below(&self.live, &Layer::Project(project.clone()))
     }
 
@@ -143,17 +146,17 @@ impl Variables {
     }
 
     /// The part of the tree in which a change of a variable can change what templates read; see
-    /// [`Tree::list_above`].
+    /// [`ConfigTree::list_above`].
     pub(super) fn affected_by(&self, path: &VariablePath) -> VariablePath {
         let list = path.ancestors().find_map(|above| self.lists.get_key_value(above));
         list.map_or(path, |(above, _)| above).clone()
     }
 
-    /// What a layer has at some paths, with what it inherits. Other values may be missing, and all
-    /// may if that exceeds the meter.
-    pub fn tree(&self, layer: &Layer, paths: &Paths, meter: &Meter) -> Tree {
-        let is_for_jobs = |(path, _): &(&VariablePath, &Variable)| !path.is_own();
-        let mut tree = Tree::default();
+    /// A layer's values at some paths, including inherited ones. Other values may be missing, and
+    /// all may if that exceeds the meter.
+    pub fn tree(&self, layer: &Layer, paths: &PathSet, meter: &WorkMeter) -> ConfigTree {
+        let is_for_jobs = |(path, _): &(&VariablePath, &Variable)| !path.is_reserved();
+        let mut tree = ConfigTree::default();
         for one in layer.chain().iter().filter(|one| self.of_layer(one).next().is_some()) {
             let Some(outermost) = paths.outermost() else {
                 tree.add(self.of_layer(one).filter(is_for_jobs), meter);
@@ -185,10 +188,10 @@ impl Variables {
         &'w self,
         id: &'w JobId,
         workflow: &'w Workflow,
-        meter: &'w Meter,
+        meter: &'w WorkMeter,
     ) -> impl Iterator<Item = (&'w Step, &'w JobSpec, String)> {
         workflow.steps.iter().take_while(|_| !meter.is_exceeded()).filter_map(move |step| {
-            let Action::Task(task) = &step.action else { return None };
+            let StepAction::Task(task) = &step.action else { return None };
             let why =
                 task.spec.has_templates().then(|| self.render(id, &task.spec, meter).err())??;
             let why = format!("{}{why}", workflow.path_of(step));
@@ -196,25 +199,27 @@ impl Variables {
         })
     }
 
-    /// A job, or a step of it, with what its templates make.
+    /// A job, or a step of it, with its templates rendered.
     pub(crate) fn render(
         &self,
         id: &JobId,
         spec: &JobSpec,
-        meter: &Meter,
+        meter: &WorkMeter,
     ) -> Result<JobSpec, String> {
-        let (layer, paths) = (Layer::Job(id.clone()), Paths::of_tasks(&spec.tasks));
-        let from = |paths: &Paths| {
+        let (layer, paths) = (Layer::Job(id.clone()), PathSet::of_tasks(&spec.tasks));
+        let from = |paths: &PathSet| {
             meter.add(work::of(spec));
             let tree = self.tree(&layer, paths, meter);
-            let (mut spec, mut room) = (spec.clone(), RENDERED_BYTES_MAX);
-            let made =
-                spec.tasks.iter_mut().try_for_each(|task| render(task, &tree, &mut room, meter));
+            let (mut spec, mut bytes_left) = (spec.clone(), RENDERED_BYTES_MAX);
+            let made = spec
+                .tasks
+                .iter_mut()
+                .try_for_each(|task| render(task, &tree, &mut bytes_left, meter));
             (!meter.is_exceeded()).then(|| made.map(|()| spec))
         };
         match from(&paths) {
             // The message names the keys beside a missing one, unless there are too many to read.
-            Some(Err(why)) => from(&paths.tops()).unwrap_or(Err(why)),
+            Some(Err(why)) => from(&paths.top_level()).unwrap_or(Err(why)),
             made => made.unwrap_or_else(|| Err(reads_too_much())),
         }
     }
@@ -245,8 +250,8 @@ impl Variables {
         lower.chain([layer.clone()]).collect()
     }
 
-    /// Changes with every variable that a layer has, inherits or passes on.
-    pub fn fingerprint(&self, layer: &Layer, meter: &Meter) -> u64 {
+    /// A hash of all variables that a layer has, inherits or passes on.
+    pub fn fingerprint(&self, layer: &Layer, meter: &WorkMeter) -> u64 {
         let mut chain = layer.chain();
         chain.pop();
         let above = chain.iter().flat_map(|one| self.of_layer(one).map(|(_, one)| one));
@@ -260,12 +265,13 @@ impl Variables {
 
     /// Adds a revision, which may be a deletion.
     pub(crate) fn put(&mut self, key: VariableKey, variable: Arc<Variable>) {
-        self.forget_deleted(&key);
+        self.purge_deleted(&key);
         self.index(&key, Some(&*variable).filter(|variable| !variable.deleted));
-        if key.1.is_own() && key.1 == VariablePath::schema() {
-            match variable.json && !variable.deleted {
-                true => self.schemas.insert(key.0.clone()),
-                false => self.schemas.remove(&key.0),
+        if key.1.is_reserved() && key.1 == VariablePath::schema() {
+            if variable.json && !variable.deleted {
+                self.schemas.insert(key.0.clone())
+            } else {
+                self.schemas.remove(&key.0)
             };
         }
         if !variable.deleted {
@@ -278,7 +284,7 @@ impl Variables {
         if self.deleted.len() > DELETED_VARIABLES_KEPT
             && let Some((_, oldest)) = self.deletions.get_min().cloned()
         {
-            self.forget_deleted(&oldest);
+            self.purge_deleted(&oldest);
         }
     }
 
@@ -302,7 +308,7 @@ impl Variables {
         }
     }
 
-    fn forget_deleted(&mut self, key: &VariableKey) {
+    fn purge_deleted(&mut self, key: &VariableKey) {
         if let Some(known) = self.deleted.get(key).cloned() {
             self.deleted.remove(key);
             self.deletions.remove(&(known.modified_index, key.clone()));
@@ -312,7 +318,7 @@ impl Variables {
     /// Removes a variable with its revisions.
     pub(crate) fn remove(&mut self, key: &VariableKey) {
         self.index(key, None);
-        self.forget_deleted(key);
+        self.purge_deleted(key);
         self.live.remove(key);
         if key.1 == VariablePath::schema() {
             self.schemas.remove(&key.0);
@@ -325,12 +331,12 @@ impl Variables {
     }
 
     /// Those of a layer and of all below it.
-    pub(super) fn below(&self, layer: &Layer) -> impl Iterator<Item = Row<'_>> + use<'_> {
+    pub(super) fn below(&self, layer: &Layer) -> impl Iterator<Item = VariableEntry<'_>> + use<'_> {
         below(&self.live, layer)
     }
 
-    /// What a snapshot has.
-    pub(crate) fn rows(&self) -> impl Iterator<Item = Row<'_>> {
+    /// The rows of a snapshot.
+    pub(crate) fn rows(&self) -> impl Iterator<Item = VariableEntry<'_>> {
         self.live.iter().chain(&self.deleted)
     }
 }

@@ -21,7 +21,7 @@ pub(super) const OPEN: AclId = 1;
 
 /// An ACL with the number of znodes that use it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Listed {
+struct AclEntry {
     acl: Arc<[Acl]>,
     nodes: u64,
 }
@@ -29,7 +29,7 @@ struct Listed {
 /// All ACLs of a tree.
 #[derive(Debug, Clone)]
 pub(super) struct AclTable {
-    lists: OrdMap<AclId, Listed>,
+    lists: OrdMap<AclId, AclEntry>,
     ids: OrdMap<Arc<[Acl]>, AclId>,
     next: AclId,
 }
@@ -41,7 +41,7 @@ impl Default for AclTable {
         let id = Id { scheme: "super".to_owned(), id: String::new() };
         for acl in [Acl { id, ..Acl::open() }, Acl::open()] {
             let id = table.id_of([acl].into());
-            table.keep(id, 1);
+            table.retain(id, 1);
         }
         table
     }
@@ -75,19 +75,19 @@ impl AclTable {
             return false;
         }
         self.ids.insert(acl.clone(), id);
-        self.lists.insert(id, Listed { acl, nodes: 0 });
+        self.lists.insert(id, AclEntry { acl, nodes: 0 });
         true
     }
 
     /// Counts more znodes that use an ACL.
-    pub(super) fn keep(&mut self, id: AclId, nodes: u64) {
+    pub(super) fn retain(&mut self, id: AclId, nodes: u64) {
         if let Some(listed) = self.lists.get_mut(&id) {
             listed.nodes += nodes;
         }
     }
 
     /// Counts one znode less; an unused ACL is removed.
-    pub(super) fn drop_one(&mut self, id: AclId) {
+    pub(super) fn release(&mut self, id: AclId) {
         let Some(listed) = self.lists.get_mut(&id) else { return };
         listed.nodes = listed.nodes.saturating_sub(1);
         if listed.nodes == 0
@@ -144,21 +144,23 @@ impl AclTable {
 
 /// The client that makes a request.
 #[derive(Debug, Clone, Copy)]
-pub struct Asker<'a> {
+pub struct Requester<'a> {
     /// Its identities.
     pub ids: &'a [Id],
     /// Whether it has all permissions.
     pub superuser: bool,
 }
 
-/// Whether `acl` grants `asker` any of the permissions in the bits of `perms`.
-pub(super) fn allows(acl: &[Acl], perms: i32, asker: Asker<'_>) -> bool {
-    if acl.is_empty() || asker.superuser || asker.ids.iter().any(|id| id.scheme == "super") {
+/// Whether `acl` grants `requester` any of the permissions in the bits of `perms`.
+pub(super) fn allows(acl: &[Acl], perms: i32, requester: Requester<'_>) -> bool {
+    if acl.is_empty() || requester.superuser || requester.ids.iter().any(|id| id.scheme == "super")
+    {
         return true;
     }
     let granted = acl.iter().filter(|entry| entry.perms & perms != 0);
     granted.into_iter().any(|Acl { id, .. }| {
-        is_anyone(id) || asker.ids.iter().any(|own| own.scheme == id.scheme && matches(own, &id.id))
+        is_anyone(id)
+            || requester.ids.iter().any(|own| own.scheme == id.scheme && matches(own, &id.id))
     })
 }
 
@@ -185,9 +187,9 @@ fn network(text: &str) -> Option<(IpAddr, u32)> {
         None => (text, None),
     };
     let addr: IpAddr = addr.parse().ok()?;
-    let most = if addr.is_ipv4() { 32 } else { 128 };
-    let bits = bits.unwrap_or(most);
-    (bits <= most).then_some((addr, bits))
+    let max_bits = if addr.is_ipv4() { 32 } else { 128 };
+    let bits = bits.unwrap_or(max_bits);
+    (bits <= max_bits).then_some((addr, bits))
 }
 
 fn is_in(addr: IpAddr, net: IpAddr, bits: u32) -> bool {
@@ -206,9 +208,9 @@ fn is_in(addr: IpAddr, net: IpAddr, bits: u32) -> bool {
 
 /// The ACL as it is stored: without duplicates, and with `auth` replaced by the client's
 /// identities.
-pub(super) fn complete(acl: &[Acl], asker: Asker<'_>) -> Result<Arc<[Acl]>, ErrorCode> {
+pub(super) fn normalize(acl: &[Acl], requester: Requester<'_>) -> Result<Arc<[Acl]>, ErrorCode> {
     let proven = |id: &&Id| matches!(id.scheme.as_str(), "digest" | "x509" | "sasl");
-    let own = asker.ids.iter().filter(proven).count().max(1);
+    let own = requester.ids.iter().filter(proven).count().max(1);
     // Stored ACLs are compared with every new one, so their size is limited.
     if acl.len().saturating_mul(own) > ZK_ACL_ENTRIES_MAX {
         return Err(ErrorCode::InvalidAcl);
@@ -224,7 +226,7 @@ pub(super) fn complete(acl: &[Acl], asker: Asker<'_>) -> Result<Arc<[Acl]>, Erro
             "world" if entry.id.id == "anyone" => add(entry.clone()),
             "auth" => {
                 let mut none = true;
-                for id in asker.ids.iter().filter(proven) {
+                for id in requester.ids.iter().filter(proven) {
                     none = false;
                     add(Acl { perms: entry.perms, id: id.clone() });
                 }
@@ -241,9 +243,10 @@ pub(super) fn complete(acl: &[Acl], asker: Asker<'_>) -> Result<Arc<[Acl]>, Erro
     if whole.is_empty() { Err(ErrorCode::InvalidAcl) } else { Ok(whole.into()) }
 }
 
-/// The ACL as `asker` may see it: password hashes of others only with the permission to change it.
-pub(super) fn shown(acl: &[Acl], asker: Asker<'_>) -> Vec<Acl> {
-    let whole = allows(acl, PERM_ADMIN, asker);
+/// The ACL as `requester` may see it: password hashes of others only with the permission to change
+/// it.
+pub(super) fn redact(acl: &[Acl], requester: Requester<'_>) -> Vec<Acl> {
+    let whole = allows(acl, PERM_ADMIN, requester);
     let show = |entry: &Acl| match entry.id.id.split_once(':') {
         Some((user, _)) if !whole && entry.id.scheme == "digest" => {
             let id = Id { scheme: entry.id.scheme.clone(), id: format!("{user}:x") };
@@ -265,7 +268,7 @@ mod tests {
     /// A list that some node has.
     fn kept(table: &mut AclTable, name: &str) -> AclId {
         let id = table.id_of(list(name));
-        table.keep(id, 1);
+        table.retain(id, 1);
         id
     }
 
@@ -280,7 +283,7 @@ mod tests {
         // All numbers were given: the next one that is free.
         let after = kept(&mut table, "after");
         assert_eq!(after, OPEN + 3);
-        table.drop_one(first);
+        table.release(first);
         table.set_next(AclId::MAX);
         assert_eq!(kept(&mut table, "again"), first);
         for (id, name) in [(second, "second"), (last, "last"), (after, "after"), (first, "again")] {
@@ -311,9 +314,9 @@ mod tests {
         let mut table = AclTable::default();
         let first = kept(&mut table, "first");
         assert!(table.file_rows().map(|(id, _)| id).eq([first]));
-        table.keep(UNKNOWN, 1);
+        table.retain(UNKNOWN, 1);
         assert!(table.file_rows().map(|(id, _)| id).eq([UNKNOWN, first]));
-        table.drop_one(UNKNOWN);
+        table.release(UNKNOWN);
         assert!(table.file_rows().map(|(id, _)| id).eq([first]));
     }
 }

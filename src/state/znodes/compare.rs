@@ -1,13 +1,13 @@
 //! Compares two copies of the same source, including ACLs and sessions.
 
 use super::node::Znode;
-use super::tree::Tree;
+use super::tree::ZnodeTree;
 use crate::jute::{StatPersisted, path};
 use crate::limits::ZK_CHUNK_BYTES;
 
 /// The result of comparing two copies.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Comparison {
+pub struct TreeComparison {
     /// The first difference; none if the copies are equal.
     pub difference: Option<String>,
     /// Znodes that are equal except for `pzxid`, with that of the other copy.
@@ -20,31 +20,31 @@ pub struct Comparison {
 }
 
 /// Whether each server of an ensemble has its own data at this path.
-fn is_each_servers_own(path: &str) -> bool {
+fn is_server_local(path: &str) -> bool {
     path != "/zookeeper" && path::is_within(path, "/zookeeper")
 }
 
-impl Tree {
+impl ZnodeTree {
     /// The first difference to `other`, another copy of the same source.
     pub fn difference(&self, other: &Self) -> Option<String> {
-        let Comparison { difference, pzxids } = self.compare(other);
+        let TreeComparison { difference, pzxids } = self.compare(other);
         difference.or_else(|| pzxids.first().map(|(path, _)| stat_differs(path)))
     }
 
     /// Compares the copy with `other`, another one of the same source.
-    pub fn compare(&self, other: &Self) -> Comparison {
+    pub fn compare(&self, other: &Self) -> TreeComparison {
         let mut pzxids = Vec::new();
         let difference =
             self.nodes_differ(other, &mut pzxids).or_else(|| self.sessions_differ(other));
-        Comparison { difference, pzxids }
+        TreeComparison { difference, pzxids }
     }
 
     fn nodes_differ(&self, other: &Self, pzxids: &mut Vec<(String, i64)>) -> Option<String> {
         let (mut mine, mut theirs) = (self.nodes.iter().peekable(), other.nodes.iter().peekable());
         let mut bytes = 0;
         loop {
-            while mine.next_if(|(key, _)| is_each_servers_own(&key.0)).is_some() {}
-            while theirs.next_if(|(key, _)| is_each_servers_own(&key.0)).is_some() {}
+            while mine.next_if(|(key, _)| is_server_local(&key.0)).is_some() {}
+            while theirs.next_if(|(key, _)| is_server_local(&key.0)).is_some() {}
             match (mine.peek(), theirs.peek()) {
                 (None, None) => return None,
                 (Some((key, _)), None) => return Some(format!("{} is not in the source", key.0)),

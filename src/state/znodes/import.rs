@@ -1,28 +1,39 @@
 //! Imported trees: each is built beside the tree that clients see, and replaces it, or is merged
 //! into it, once complete.
+//!
+//! The replacement is one command. The copy's position is stored with its transactions, so that a
+//! new leader joins the ensemble where the old one was.
+//!
+//! Import data carries its import's generation, the log index that began it, so that rows from a
+//! failed leader or an earlier attempt can't get into the next one. A source that can't be read
+//! twice alike always starts a new generation, since unseen rows may be in flight. A cutover names
+//! its attempt for the same reason: a cancelled one can't take effect later.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use imbl::OrdMap;
 
 use super::acl::{self, AclId};
 use super::import_step::{
-    ROW_ACL, ROW_NODE, ROW_SESSION, ZkImportPhase, ZkImportStatus, ZkImportStep, ZkPortSeen,
+    ROW_ACL, ROW_NODE, ROW_SESSION, ZkImportPhase, ZkImportStatus, ZkImportStep, ZkOpenPort,
 };
 use super::node::Znode;
+use super::reconfig::CONFIG;
 use super::session::{Session, imported_password};
-use super::siblings::{Brought, Misplaced, Siblings};
-use super::tree::Tree;
+use super::siblings::{ImportedZnode, InsertError, SiblingBatch};
+use super::tree::ZnodeTree;
 use crate::jute::file::{AclRow, NodeRow, OPEN_ACL_KEY, SessionRow};
 use crate::jute::path::{self, PathError};
 use crate::jute::txn::{Transaction, TxnHeader, begins_epoch, describe};
 use crate::jute::{Field, Reader};
 use crate::limits::{
     ZK_IMPORT_NAME_BYTES_MAX, ZK_IMPORTS_MAX, ZK_PORT_NAME_BYTES_MAX, ZK_PORTS_SEEN_MAX,
+    ZK_SESSION_GRACE_MS_MAX, ZK_SOURCE_SETTINGS_BYTES_MAX,
 };
-use crate::model::time::Timestamp;
-use crate::state::apply::Change;
-use crate::state::format::{FORMAT, SECOND};
+use crate::model::time::{Millis, Timestamp};
+use crate::state::apply::ApplyContext;
+use crate::state::format::{FORMAT, SECOND, THIRD};
 use crate::state::{Rejected, RejectedCode, Reply, State};
 
 /// An import, with its copy until clients use it.
@@ -30,8 +41,9 @@ use crate::state::{Rejected, RejectedCode, Reply, State};
 pub struct ZkImport {
     /// Its status.
     pub status: ZkImportStatus,
-    /// The copy; empty once clients use it, or after an abort.
-    pub tree: Tree,
+    /// The copy; empty after an abort. Once clients use it, only the source's server list is left, for
+    /// a rollback.
+    pub tree: ZnodeTree,
     /// The numbers of ACLs in the source.
     pub(super) acl_keys: OrdMap<i64, AclId>,
 }
@@ -43,13 +55,23 @@ pub(super) fn refuse(code: RejectedCode, message: String) -> Rejected {
 impl State {
     /// Whether the ZooKeeper endpoint is closed, because the clients' data is still in an ensemble,
     /// or was returned to it.
-    pub fn zk_clients_are_elsewhere(&self) -> bool {
-        use ZkImportPhase::{CatchingUp, Copying, Following, Stopped};
-        self.zk_imports.values().any(|import| {
-            let status = &import.status;
-            let comes = matches!(status.phase, Copying | CatchingUp | Following | Stopped);
-            (status.live && comes) || status.keeps_closed
-        })
+    pub fn zk_endpoint_is_closed(&self) -> bool {
+        self.zk_imports.values().any(|import| import.closes_endpoint())
+    }
+
+    /// Whether clients use orch, and can still be returned to their ensemble.
+    pub fn zk_may_roll_back(&self) -> bool {
+        self.zk_imports.values().any(|import| import.status.phase == ZkImportPhase::CutOver)
+    }
+
+    /// A zxid above all of the source, if the tree that clients see is an imported one.
+    pub(super) fn zk_imported_at(&self) -> Option<i64> {
+        use ZkImportPhase::{CutOver, Finished};
+        // Before format 3, only the migration knows.
+        let all = self.zk_imports.values().map(|import| &import.status);
+        let moved = all.filter(|status| matches!(status.phase, CutOver | Finished));
+        let last = moved.filter_map(|status| Some(status.cut_over_zxid? + 1)).max();
+        self.zk.origin().map(|origin| origin.zxid).or(last)
     }
 }
 
@@ -80,14 +102,23 @@ impl ZkImport {
             heard_at: now,
             cut_over_at: None,
             cut_over_zxid: None,
+            source_settings: BTreeMap::new(),
+            observed_settings: BTreeMap::new(),
         };
-        Self { status, tree: Tree::empty(), acl_keys: OrdMap::new() }
+        Self { status, tree: ZnodeTree::empty(), acl_keys: OrdMap::new() }
     }
 
     /// Whether it needs further steps, by itself or by the operator.
     pub fn is_open(&self) -> bool {
         use ZkImportPhase::{Aborted, Finished, RolledBack};
         !matches!(self.status.phase, Aborted | Finished | RolledBack)
+    }
+
+    /// Whether the ZooKeeper endpoint is closed because of it.
+    pub fn closes_endpoint(&self) -> bool {
+        use ZkImportPhase::{CatchingUp, Copying, Following, Stopped};
+        let comes = matches!(self.status.phase, Copying | CatchingUp | Following | Stopped);
+        (self.status.live && comes) || self.status.keeps_closed
     }
 
     /// Whether the copy has every transaction up to `zxid`. The start of an epoch is no
@@ -97,22 +128,24 @@ impl ZkImport {
     }
 
     /// A separate copy outside the state, for a comparison.
-    pub fn beside() -> Self {
+    pub fn standalone() -> Self {
         Self::new(String::new(), true, 0, Timestamp(0))
     }
 
-    /// Starts a new copy; what is known about the source and the endpoint is kept.
-    fn anew(&self, generation: u64, now: Timestamp) -> Self {
+    /// Starts a new copy; the data about the source and the endpoint is kept.
+    fn restart(&self, generation: u64, now: Timestamp) -> Self {
         let old = &self.status;
         let mut next = Self::new(old.source.clone(), old.live, generation, now);
         next.status.attempt = old.attempt + 1;
         next.status.keeps_closed = old.keeps_closed;
         next.status.ports_seen.clone_from(&old.ports_seen);
+        next.status.source_settings.clone_from(&old.source_settings);
+        next.status.observed_settings.clone_from(&old.observed_settings);
         next
     }
 
     /// Records that all rows were sent; see [`ZkImportStep::Copied`].
-    pub fn copied(&mut self, zxid: i64) {
+    pub fn record_copied(&mut self, zxid: i64) {
         self.tree.zxid = zxid;
         // Only rows refer to ACLs by the source's numbers.
         self.acl_keys = OrdMap::new();
@@ -127,7 +160,7 @@ impl ZkImport {
     }
 
     fn add_checked_rows(&mut self, bytes: &[u8], check: CheckPath) -> Result<(), String> {
-        let (mut reader, mut siblings) = (Reader::new(bytes), Siblings::default());
+        let (mut reader, mut siblings) = (Reader::new(bytes), SiblingBatch::default());
         while !reader.rest().is_empty() {
             let kind = reader.take(1).map_err(|error| error.to_string())?;
             let row = reader.rest();
@@ -148,7 +181,7 @@ impl ZkImport {
                 _ => format!("a row that can't be read: {error}"),
             })?;
         }
-        siblings.put(&mut self.tree).map_err(misplaced)
+        siblings.flush(&mut self.tree).map_err(insert_error_message)
     }
 
     fn add_session(&mut self, row: SessionRow) {
@@ -165,17 +198,17 @@ impl ZkImport {
     fn add_node<'a>(
         &mut self,
         row: NodeRow<'a>,
-        siblings: &mut Siblings<'a>,
+        siblings: &mut SiblingBatch<'a>,
         check: CheckPath,
     ) -> Result<(), String> {
         let place = if row.path.is_empty() { "/" } else { row.path };
-        check(place).map_err(|error| format!("node {}: {error}", path::shown(place)))?;
+        check(place).map_err(|error| format!("node {}: {error}", path::quote(place)))?;
         let acl = match row.acl {
             OPEN_ACL_KEY => acl::OPEN,
             key => self.acl_keys.get(&key).copied().unwrap_or(acl::UNKNOWN),
         };
-        let node = Brought { path: place, data: row.data, acl, stat: row.stat };
-        siblings.add(&mut self.tree, node).map_err(misplaced)
+        let node = ImportedZnode { path: place, data: row.data, acl, stat: row.stat };
+        siblings.add(&mut self.tree, node).map_err(insert_error_message)
     }
 
     /// Applies transactions; see [`ZkImportStep::Transactions`].
@@ -228,7 +261,7 @@ impl ZkImport {
             || (format >= SECOND && theirs == self.tree.digest_latin1())
         {
             self.status.proven += 1;
-            self.status.verified();
+            self.status.mark_verified();
         } else {
             self.status.mismatches += 1;
             let zxid = transaction.header.zxid;
@@ -242,30 +275,30 @@ impl ZkImport {
 /// The check for the paths of a source's znodes.
 type CheckPath = fn(&str) -> Result<(), PathError>;
 
-fn misplaced(what: Misplaced) -> String {
+fn insert_error_message(what: InsertError) -> String {
     match what {
-        Misplaced::Orphan(path) => {
-            format!("node {} comes before the one above it", path::shown(&path))
+        InsertError::Orphan(path) => {
+            format!("node {} comes before the one above it", path::quote(&path))
         }
-        Misplaced::Twice(path) => format!("node {} comes twice", path::shown(&path)),
+        InsertError::Duplicate(path) => format!("node {} comes twice", path::quote(&path)),
     }
 }
 
 /// The path at the start of a znode's row, as far as it can be decoded.
 fn path_at(row: &[u8]) -> String {
     let path: Result<&str, _> = Reader::new(row).field();
-    path.map_or_else(|_| "without a path".to_owned(), path::shown)
+    path.map_or_else(|_| "without a path".to_owned(), path::quote)
 }
 
 impl ZkImportStatus {
-    fn verified(&mut self) {
+    fn mark_verified(&mut self) {
         self.unverified_since = None;
         self.unverified_at = None;
         self.mismatch_at = None;
     }
 
     /// Records that the copy was equal to a fresh one at `zxid`.
-    fn equal_at(&mut self, zxid: i64, now: Timestamp) {
+    fn record_equal(&mut self, zxid: i64, now: Timestamp) {
         self.compared_at = Some(zxid);
         if self.compare_since.is_some_and(|since| since <= zxid) {
             self.compare_since = None;
@@ -278,16 +311,16 @@ impl ZkImportStatus {
             self.unverified_since = Some(zxid + 1);
             self.unverified_at = Some(now);
         } else {
-            self.verified();
+            self.mark_verified();
         }
     }
 
     /// Records ports that were seen open.
-    fn ports_open(&mut self, ports: &[String], from: &str, now: Timestamp) {
+    fn record_open_ports(&mut self, ports: &[String], from: &str, now: Timestamp) {
         for address in ports {
             self.ports_seen.retain(|seen| seen.address != *address || seen.from != from);
             let (address, from) = (address.clone(), from.to_owned());
-            self.ports_seen.push(ZkPortSeen { address, from, at: now });
+            self.ports_seen.push(ZkOpenPort { address, from, at: now });
         }
         let too_many = self.ports_seen.len().saturating_sub(ZK_PORTS_SEEN_MAX);
         self.ports_seen.drain(..too_many);
@@ -298,6 +331,11 @@ impl ZkImportStep {
     /// Whether it changes the copy in a way that release 0.1.0 does not know.
     pub(crate) fn corrects(&self) -> bool {
         matches!(self, Self::Compared { pzxids, .. } if !pzxids.is_empty())
+    }
+
+    /// Whether release 0.2.0 does not know it.
+    pub(crate) fn needs_format_3(&self) -> bool {
+        matches!(self, Self::SourceSettings { .. } | Self::CutOver { grace: Some(_), .. })
     }
 
     /// The generation of the copy that the step is for, if it needs a specific one.
@@ -317,13 +355,14 @@ impl ZkImportStep {
             | Self::CutOver { .. }
             | Self::CallOff
             | Self::PortsOpen { .. }
+            | Self::SourceSettings { .. }
             | Self::Finish
             | Self::RolledBack => None,
         }
     }
 }
 
-impl Change<'_> {
+impl ApplyContext<'_> {
     pub(crate) fn zk_import(&mut self, name: &str, step: &ZkImportStep) -> Result<Reply, Rejected> {
         if let ZkImportStep::Start { source, live, again } = step {
             return self.zk_import_start(name, source, *live, *again);
@@ -335,7 +374,8 @@ impl Change<'_> {
         };
         let phase = import.status.phase;
         let wrong_phase = || {
-            let message = format!("the import {name} is {}; that can't be done now", phase.word());
+            let message =
+                format!("the import {name} is {}; that can't be done now", phase.as_str());
             Err(refuse(RejectedCode::Conflict, message))
         };
         let generation = import.status.generation;
@@ -356,7 +396,7 @@ impl Change<'_> {
                     return wrong_phase();
                 }
                 let began = import.status.started_at;
-                import = import.anew(self.stamp.index, now);
+                import = import.restart(self.stamp.index, now);
                 import.status.started_at = began;
                 import.status.reason.clone_from(why);
             }
@@ -387,7 +427,7 @@ impl Change<'_> {
                     let message = "the copy has no root: it is not whole".to_owned();
                     return Err(refuse(RejectedCode::Invalid, message));
                 }
-                import.copied(*zxid);
+                import.record_copied(*zxid);
                 if *fuzzy {
                     import.status.phase = CatchingUp;
                 } else {
@@ -424,7 +464,7 @@ impl Change<'_> {
                 for (path, pzxid) in pzxids {
                     import.tree.change_stat(path, |stat| stat.pzxid = stat.pzxid.max(*pzxid));
                 }
-                import.status.equal_at(*zxid, now);
+                import.status.record_equal(*zxid, now);
             }
             ZkImportStep::Compared { difference: Some(difference), .. } => {
                 import.status.phase = Stopped;
@@ -444,11 +484,11 @@ impl Change<'_> {
                 }
                 if import.status.live {
                     // A cutover starts with this step, and should fail before the ports are closed.
-                    self.zk_must_be_new()?;
+                    self.zk_check_unused()?;
                 }
                 import.status.compare_since.get_or_insert(import.tree.zxid);
             }
-            ZkImportStep::CutOver { at, attempt } => {
+            ZkImportStep::CutOver { at, attempt, grace } => {
                 if phase != Following || !import.status.live {
                     return wrong_phase();
                 }
@@ -464,14 +504,23 @@ impl Change<'_> {
                     );
                     return Err(refuse(RejectedCode::Conflict, message));
                 }
-                self.zk_must_be_new()?;
+                if grace.is_some_and(|grace| grace.0 > ZK_SESSION_GRACE_MS_MAX) {
+                    let message = format!("grace_ms: must be at most {ZK_SESSION_GRACE_MS_MAX}");
+                    return Err(refuse(RejectedCode::Invalid, message));
+                }
+                self.zk_check_unused()?;
                 import.status.phase = CutOver;
                 import.status.cut_over_at = Some(now);
                 import.status.cut_over_zxid = Some(import.tree.zxid);
-                let tree = std::mem::replace(&mut import.tree, Tree::empty());
-                self.zk_put_tree(tree);
+                let tree = std::mem::replace(&mut import.tree, ZnodeTree::empty());
+                if format >= THIRD {
+                    for path in ["/", "/zookeeper", CONFIG] {
+                        import.tree.copy_node(&tree, path);
+                    }
+                }
+                self.zk_put_imported(tree, *grace);
                 import.status.keeps_closed = false;
-                self.zk_let_in();
+                self.zk_open_endpoint();
             }
             ZkImportStep::CallOff => {
                 if !matches!(phase, Copying | CatchingUp | Following | Stopped) {
@@ -488,7 +537,18 @@ impl Change<'_> {
                     );
                     return Err(refuse(RejectedCode::TooLarge, message));
                 }
-                import.status.ports_open(ports, from, now);
+                import.status.record_open_ports(ports, from, now);
+            }
+            ZkImportStep::SourceSettings { settings, observed } => {
+                let bytes: usize =
+                    settings.iter().map(|(key, value)| key.len() + value.len()).sum();
+                if bytes > ZK_SOURCE_SETTINGS_BYTES_MAX {
+                    let message =
+                        format!("settings: must have at most {ZK_SOURCE_SETTINGS_BYTES_MAX} bytes");
+                    return Err(refuse(RejectedCode::TooLarge, message));
+                }
+                let ZkImportStatus { source_settings, observed_settings, .. } = &mut import.status;
+                if *observed { observed_settings } else { source_settings }.clone_from(settings);
             }
             ZkImportStep::Merge { at, only, existing, .. } => {
                 if import.status.live || !matches!(phase, CatchingUp | Following) {
@@ -500,7 +560,7 @@ impl Change<'_> {
                 if at == "/" && only == "/" {
                     // Like a cutover: the clients' data is here.
                     import.status.keeps_closed = false;
-                    self.zk_let_in();
+                    self.zk_open_endpoint();
                 }
             }
             ZkImportStep::Finish => {
@@ -508,6 +568,7 @@ impl Change<'_> {
                     return wrong_phase();
                 }
                 import.status.phase = ZkImportPhase::Finished;
+                import.tree = ZnodeTree::empty();
             }
             ZkImportStep::RolledBack => {
                 if phase != CutOver {
@@ -516,15 +577,18 @@ impl Change<'_> {
                 import.status.phase = RolledBack;
                 import.status.keeps_closed = true;
                 // The clients return to the ensemble with this data, which no longer changes.
-                import.tree = self.state.zk.clone();
-                self.zk_put_tree(Tree::default());
+                let at_cutover = std::mem::replace(&mut import.tree, self.state.zk.clone());
+                if at_cutover.node_count() > 0 {
+                    import.tree.copy_node(&at_cutover, CONFIG);
+                }
+                self.zk_put_tree(ZnodeTree::default());
             }
             ZkImportStep::Abort { open: true, .. }
                 if phase == Aborted
                     || phase == ZkImportPhase::Finished && import.status.keeps_closed =>
             {
                 import.status.keeps_closed = false;
-                self.zk_let_in();
+                self.zk_open_endpoint();
             }
             ZkImportStep::Abort { reason, open, .. } => {
                 if !matches!(phase, Copying | CatchingUp | Following | Stopped | RolledBack) {
@@ -534,14 +598,14 @@ impl Change<'_> {
                 let was_to = phase != RolledBack && import.status.live;
                 let keeps_closed = !open && (was_to || import.status.keeps_closed);
                 if *open {
-                    self.zk_let_in();
+                    self.zk_open_endpoint();
                 } else if keeps_closed && import.status.live {
-                    self.zk_keeper_goes();
+                    self.zk_hand_over_closure();
                 }
                 import.status.keeps_closed = keeps_closed;
                 import.status.phase = Aborted;
                 import.status.reason.clone_from(reason);
-                import.tree = Tree::empty();
+                import.tree = ZnodeTree::empty();
                 import.acl_keys = OrdMap::new();
             }
             ZkImportStep::Stop { reason, .. } => {
@@ -612,10 +676,10 @@ impl Change<'_> {
             return Err(refuse(RejectedCode::Conflict, message));
         }
         if live {
-            self.zk_must_be_new()?;
+            self.zk_check_unused()?;
         }
         let (generation, now) = (self.stamp.index, self.stamp.at);
-        let before = known.map(|known| known.anew(generation, now).status);
+        let before = known.map(|known| known.restart(generation, now).status);
         if before.is_none() && self.state.zk_imports.len() >= ZK_IMPORTS_MAX {
             let ended = self.state.zk_imports.iter();
             // Except for the data of a rollback, and for imports that keep the endpoint closed.
@@ -635,6 +699,8 @@ impl Change<'_> {
             import.status.keeps_closed = before.keeps_closed;
             if before.source == source {
                 import.status.ports_seen = before.ports_seen;
+                import.status.source_settings = before.source_settings;
+                import.status.observed_settings = before.observed_settings;
             }
         }
         self.state.zk_imports.insert(name.to_owned(), Arc::new(import));
@@ -642,9 +708,9 @@ impl Change<'_> {
     }
 
     /// Refuses if clients are using the tree, or have changed it.
-    pub(super) fn zk_must_be_new(&self) -> Result<(), Rejected> {
+    pub(super) fn zk_check_unused(&self) -> Result<(), Rejected> {
         let tree = &self.state.zk;
-        if tree.node_count() > Tree::default().node_count() || tree.session_count() > 0 {
+        if tree.node_count() > ZnodeTree::default().node_count() || tree.session_count() > 0 {
             let message = format!(
                 "the tree that clients see here is not empty ({} nodes, {} sessions); remove it \
                  first (orch zk rm -r), or use orch zk import with --existing (only replace brings \
@@ -658,41 +724,59 @@ impl Change<'_> {
     }
 
     /// Opens the endpoint for clients.
-    fn zk_let_in(&mut self) {
-        self.zk_each_keeper(|_| true);
+    fn zk_open_endpoint(&mut self) {
+        self.zk_release_closures(|_| true);
     }
 
     /// Another import keeps the endpoint closed from now on, so that aborted ones need not be kept
     /// for that.
-    fn zk_keeper_goes(&mut self) {
-        self.zk_each_keeper(|status| status.phase == ZkImportPhase::Aborted);
+    fn zk_hand_over_closure(&mut self) {
+        self.zk_release_closures(|status| status.phase == ZkImportPhase::Aborted);
     }
 
-    fn zk_each_keeper(&mut self, which: impl Fn(&ZkImportStatus) -> bool) {
-        let keepers = self.state.zk_imports.iter();
-        let keepers = keepers.filter(|(_, it)| it.status.keeps_closed && which(&it.status));
-        let keepers: Vec<(String, ZkImport)> =
-            keepers.map(|(name, import)| (name.clone(), ZkImport::clone(import))).collect();
-        for (name, mut import) in keepers {
+    fn zk_release_closures(&mut self, which: impl Fn(&ZkImportStatus) -> bool) {
+        let closing = self.state.zk_imports.iter();
+        let closing = closing.filter(|(_, it)| it.status.keeps_closed && which(&it.status));
+        let closing: Vec<(String, ZkImport)> =
+            closing.map(|(name, import)| (name.clone(), ZkImport::clone(import))).collect();
+        for (name, mut import) in closing {
             import.status.keeps_closed = false;
             self.state.zk_imports.insert(name, Arc::new(import));
         }
     }
 
     /// Replaces the tree that clients see. Readers of its changes notice the gap and start over.
-    pub(super) fn zk_put_tree(&mut self, mut tree: Tree) {
-        tree.make_own_nodes();
-        tree.quota_settle();
-        tree.follow(&self.state.zk);
+    fn zk_put_tree(&mut self, mut tree: ZnodeTree) {
+        tree.finalize_import(self.state.format());
+        tree.take_over_from(&self.state.zk);
         self.state.zk = tree;
+    }
+
+    /// Replaces the tree that clients see by a copy, whose sessions get `grace` to reconnect.
+    pub(super) fn zk_put_imported(&mut self, tree: ZnodeTree, grace: Option<Millis>) {
+        let before = self.state.zk.clone();
+        self.zk_put_tree(tree);
+        if self.state.format() >= THIRD {
+            self.state.zk.revoke_sessions_of(&before);
+            self.state.zk.set_origin(self.stamp.at, grace);
+        }
     }
 }
 
-impl Tree {
+impl ZnodeTree {
+    /// Prepares a copy for clients.
+    pub(super) fn finalize_import(&mut self, format: u32) {
+        self.create_system_nodes(format);
+        self.quota_settle();
+    }
+
     /// Creates the znodes that every ensemble has, if they were not imported.
-    fn make_own_nodes(&mut self) {
+    fn create_system_nodes(&mut self, format: u32) {
         let usual = Self::default();
-        for path in ["/", "/zookeeper", "/zookeeper/quota", "/zookeeper/config"] {
+        // ZooKeeper 3.4 has no server list, and its clients don't find one after the move either.
+        let keeps_no_list = format >= THIRD && self.get("/zookeeper/quota").is_some();
+        let list = (!keeps_no_list).then_some(CONFIG);
+        for path in ["/", "/zookeeper", "/zookeeper/quota"].into_iter().chain(list) {
             if let (None, Some(node)) = (self.get(path), usual.get(path)) {
                 let acl = self.acls.id_of(usual.acls.list(node.acl()));
                 let node = Znode::new(path, node.data(), acl, node.persisted());

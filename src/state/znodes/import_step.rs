@@ -1,9 +1,11 @@
 //! The steps of an import, and its status.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
-use crate::jute::rows::Kind;
-use crate::model::time::Timestamp;
+use crate::jute::rows::RowKind;
+use crate::model::time::{Millis, Timestamp};
 
 /// A step of an import.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,7 +70,7 @@ pub enum ZkImportStep {
         /// The first difference; none if they are equal.
         difference: Option<String>,
         /// Znodes for which the fresh copy has another `pzxid`, and that one. The newer one counts;
-        /// see [`super::Comparison`].
+        /// see [`super::TreeComparison`].
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         pzxids: Vec<(String, i64)>,
     },
@@ -88,6 +90,9 @@ pub enum ZkImportStep {
         /// Only if no cutover was cancelled since this attempt; see [`ZkImportStatus::attempt`].
         #[serde(default, skip_serializing_if = "Option::is_none")]
         attempt: Option<u64>,
+        /// Extra time for sessions to reconnect; none: the default.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        grace: Option<Millis>,
     },
     /// Cancels cutovers in flight. Refused after a cutover, so that the reply says whether it took
     /// place.
@@ -138,6 +143,13 @@ pub enum ZkImportStep {
         /// The reason.
         reason: String,
     },
+    /// Records settings of the source, in place of earlier ones of that kind.
+    SourceSettings {
+        /// Values by key.
+        settings: BTreeMap<String, String>,
+        /// Whether its servers have reported them; otherwise they are from its `zoo.cfg`.
+        observed: bool,
+    },
 }
 
 impl ZkImportStep {
@@ -162,11 +174,11 @@ pub enum ZkExisting {
 }
 
 /// The kind of a row: [`crate::jute::file::SessionRow`].
-pub const ROW_SESSION: u8 = Kind::Session.letter();
+pub const ROW_SESSION: u8 = RowKind::Session.letter();
 /// The kind of a row: [`crate::jute::file::AclRow`].
-pub const ROW_ACL: u8 = Kind::Acl.letter();
+pub const ROW_ACL: u8 = RowKind::Acl.letter();
 /// The kind of a row: [`crate::jute::file::NodeRow`].
-pub const ROW_NODE: u8 = Kind::Node.letter();
+pub const ROW_NODE: u8 = RowKind::Node.letter();
 
 /// The phase of an import.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -192,7 +204,7 @@ pub enum ZkImportPhase {
 
 /// A client port of the source that was seen open.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ZkPortSeen {
+pub struct ZkOpenPort {
     /// `host:port`.
     pub address: String,
     /// The machine that saw it open.
@@ -204,7 +216,6 @@ pub struct ZkPortSeen {
 /// The status of an import.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ZkImportStatus {
-    /// The source.
     pub source: String,
     /// Whether it follows the source.
     pub live: bool,
@@ -218,7 +229,7 @@ pub struct ZkImportStatus {
     /// Whether the endpoint stays closed to clients although the import has ended.
     pub keeps_closed: bool,
     /// Client ports of the source that were seen open.
-    pub ports_seen: Vec<ZkPortSeen>,
+    pub ports_seen: Vec<ZkOpenPort>,
     /// Why it was stopped, aborted or restarted.
     pub reason: String,
     /// The number of the next chunk of rows.
@@ -255,11 +266,17 @@ pub struct ZkImportStatus {
     pub cut_over_at: Option<Timestamp>,
     /// The newest transaction of the source at the cutover.
     pub cut_over_zxid: Option<i64>,
+    /// Settings from the source's `zoo.cfg`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub source_settings: BTreeMap<String, String>,
+    /// Settings that its servers have reported.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub observed_settings: BTreeMap<String, String>,
 }
 
 impl ZkImportPhase {
     /// The phase in words.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Copying => "copying",
             Self::CatchingUp => "catching up",

@@ -19,28 +19,28 @@ impl fmt::Debug for PathKey {
 
 /// A path to look up, without owning it.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct At<'p> {
+pub(super) struct PathRef<'p> {
     path: &'p str,
     parent: &'p str,
     name: &'p str,
 }
 
-impl<'p> At<'p> {
+impl<'p> PathRef<'p> {
     pub(super) fn new(path: &'p str) -> Self {
-        let (parent, name) = parts(path);
+        let (parent, name) = split_path(path);
         Self { path, parent, name }
     }
 }
 
 /// The position of the child `name` of `parent`, whether it exists or not.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Below<'p> {
+pub(super) struct ChildRef<'p> {
     pub(super) parent: &'p str,
     pub(super) name: &'p str,
 }
 
 /// Parent and name. The root is its own parent, with an empty name.
-fn parts(path: &str) -> (&str, &str) {
+fn split_path(path: &str) -> (&str, &str) {
     // Every comparison on the way down the tree calls this, and names are short: a search by
     // machine words would take longer, and so would a reverse iterator.
     let bytes = path.as_bytes();
@@ -68,7 +68,7 @@ fn order_whole(a: (&str, (&str, &str)), b: (&str, (&str, &str))) -> Ordering {
 
 impl Ord for PathKey {
     fn cmp(&self, other: &Self) -> Ordering {
-        order_whole((&self.0, parts(&self.0)), (&other.0, parts(&other.0)))
+        order_whole((&self.0, split_path(&self.0)), (&other.0, split_path(&other.0)))
     }
 }
 
@@ -78,16 +78,16 @@ impl PartialOrd for PathKey {
     }
 }
 
-impl Equivalent<PathKey> for At<'_> {
+impl Equivalent<PathKey> for PathRef<'_> {
     fn equivalent(&self, key: &PathKey) -> bool {
         *self.path == *key.0
     }
 }
 
-impl Comparable<PathKey> for At<'_> {
+impl Comparable<PathKey> for PathRef<'_> {
     fn compare(&self, key: &PathKey) -> Ordering {
         let own = (self.path, (self.parent, self.name));
-        order_whole(own, (&key.0, parts(&key.0))).then_with(|| match self.parent {
+        order_whole(own, (&key.0, split_path(&key.0))).then_with(|| match self.parent {
             // Clients may ask for `//a`, which has the same parts as `/a` but does not exist.
             "/" => self.path.len().cmp(&key.0.len()),
             _ => Ordering::Equal,
@@ -95,22 +95,22 @@ impl Comparable<PathKey> for At<'_> {
     }
 }
 
-impl Equivalent<PathKey> for Below<'_> {
+impl Equivalent<PathKey> for ChildRef<'_> {
     fn equivalent(&self, key: &PathKey) -> bool {
         self.compare(key) == Ordering::Equal
     }
 }
 
-impl Comparable<PathKey> for Below<'_> {
+impl Comparable<PathKey> for ChildRef<'_> {
     fn compare(&self, key: &PathKey) -> Ordering {
-        order((self.parent, self.name), parts(&key.0))
+        order((self.parent, self.name), split_path(&key.0))
     }
 }
 
 impl PathKey {
     /// The name, if this is a child of `parent`.
     pub(super) fn name_below(&self, parent: &str) -> Option<&str> {
-        let (above, name) = parts(&self.0);
+        let (above, name) = split_path(&self.0);
         (above == parent).then_some(name)
     }
 }
@@ -131,11 +131,11 @@ mod tests {
             let expected = split(&a).cmp(&split(&b));
             let keys = [&a, &b].map(|path| PathKey(path.as_str().into()));
             proptest::prop_assert_eq!(keys[0].cmp(&keys[1]), expected);
-            let at = At::new(&a).compare(&keys[1]);
+            let at = PathRef::new(&a).compare(&keys[1]);
             let root = split(&a).0 == "/" && expected == Ordering::Equal;
             proptest::prop_assert_eq!(at, if root { a.len().cmp(&b.len()) } else { expected });
             let (parent, name) = split(&a);
-            let below = Below { parent: &parent, name: &name };
+            let below = ChildRef { parent: &parent, name: &name };
             proptest::prop_assert_eq!(below.compare(&keys[1]), expected);
         }
     }

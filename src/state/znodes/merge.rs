@@ -6,13 +6,13 @@ use super::acl;
 use super::import::{ZkImport, refuse};
 use super::import_step::{ZkExisting, ZkImportPhase};
 use super::node::Znode;
-use super::tree::Tree;
-use crate::jute::op::Owner;
+use super::tree::ZnodeTree;
+use crate::jute::op::EphemeralOwner;
 use crate::jute::{StatPersisted, path};
-use crate::state::apply::Change;
+use crate::state::apply::ApplyContext;
 use crate::state::{Rejected, RejectedCode};
 
-impl Change<'_> {
+impl ApplyContext<'_> {
     /// See [`super::ZkImportStep::Merge`]. If it is refused, nothing changes.
     pub(super) fn zk_merge(
         &mut self,
@@ -26,25 +26,25 @@ impl Change<'_> {
                 refuse(RejectedCode::Invalid, format!("{what} {place:?}: {error}"))
             })?;
         }
-        let mut copy = std::mem::replace(&mut import.tree, Tree::empty());
+        let mut copy = std::mem::replace(&mut import.tree, ZnodeTree::empty());
         if copy.get(only).is_none() {
             return Err(Rejected::not_found("node in the source", only));
         }
         let whole = at == "/" && only == "/";
         if whole && matches!(existing, ZkExisting::Refuse | ZkExisting::Replace) {
             if existing == ZkExisting::Refuse {
-                self.zk_must_be_new()?;
+                self.zk_check_unused()?;
             }
             // Quotas are only included if the whole tree is merged, and are not counted before this
             // phase.
             if import.status.phase == ZkImportPhase::CatchingUp {
                 copy.quota_count_all();
             }
-            self.zk_put_tree(copy);
+            self.zk_put_imported(copy, None);
             return Ok(());
         }
         let nodes: Vec<(String, Znode)> =
-            part(&copy, at, only).map(|(path, node)| (path, node.clone())).collect();
+            merged_nodes(&copy, at, only).map(|(path, node)| (path, node.clone())).collect();
         if nodes.is_empty() {
             let message = format!(
                 "nothing of {only} can come here: ephemeral nodes and those of /zookeeper stay \
@@ -52,7 +52,7 @@ impl Change<'_> {
             );
             return Err(refuse(RejectedCode::Invalid, message));
         }
-        may_be_put(&self.state.zk, at, &nodes, existing)?;
+        check_targets(&self.state.zk, at, &nodes, existing)?;
 
         let zxid = self.state.zk.zxid.max(copy.zxid) + 1;
         let now = self.stamp.at.0 as i64;
@@ -62,7 +62,7 @@ impl Change<'_> {
             live.clear(at, zxid);
         }
         let before = live.nodes.clone();
-        live.make_above(at, zxid, now);
+        live.create_parents(at, zxid, now);
         for (path, node) in nodes {
             let acl = copy.acls.list(node.acl());
             match live.get(&path) {
@@ -83,16 +83,17 @@ impl Change<'_> {
                 None => {
                     let acl = live.acls.id_of(acl);
                     let mut stat = node.persisted();
-                    if had.get(&super::key::At::new(&path)).is_some() {
+                    if had.get(&super::key::PathRef::new(&path)).is_some() {
                         // Clients that restore a watch recognize by these that it is another znode.
                         (stat.mzxid, stat.pzxid) = (zxid, zxid);
                     }
                     let node = Znode::new(&path, node.data(), acl, stat);
                     let parent = path::split(&path).map_or("/", |(parent, _)| parent);
                     // An imported parent has already counted its children.
-                    match path == at || before.get(&super::key::At::new(parent)).is_some() {
-                        true => live.insert_counted(&path, node, zxid),
-                        false => live.insert(&path, node),
+                    if path == at || before.get(&super::key::PathRef::new(parent)).is_some() {
+                        live.insert_counted(&path, node, zxid)
+                    } else {
+                        live.insert(&path, node)
                     }
                 }
             }
@@ -106,7 +107,13 @@ impl Change<'_> {
 impl ZkImport {
     /// Number and size in bytes of the znodes that a merge into `live` brings; see
     /// [`super::ZkImportStep::Merge`].
-    pub fn merged(&self, live: &Tree, at: &str, only: &str, existing: ZkExisting) -> (u64, u64) {
+    pub fn merge_size(
+        &self,
+        live: &ZnodeTree,
+        at: &str,
+        only: &str,
+        existing: ZkExisting,
+    ) -> (u64, u64) {
         let whole = at == "/" && only == "/";
         if whole && matches!(existing, ZkExisting::Refuse | ZkExisting::Replace) {
             return (self.tree.node_count() as u64, self.tree.data_bytes());
@@ -115,7 +122,7 @@ impl ZkImport {
             ZkExisting::Keep => live.get(path).is_some(),
             _ => path == "/" && !whole,
         };
-        let nodes = part(&self.tree, at, only).filter(|(path, _)| !stays(path));
+        let nodes = merged_nodes(&self.tree, at, only).filter(|(path, _)| !stays(path));
         nodes.fold((0, 0), |(nodes, bytes), (path, node)| {
             (nodes + 1, bytes + (path.len() + node.data_len()) as u64)
         })
@@ -123,20 +130,20 @@ impl ZkImport {
 }
 
 /// The znodes at and below `only` that are merged into an existing tree, with their target paths.
-fn part<'t>(
-    copy: &'t Tree,
+fn merged_nodes<'t>(
+    copy: &'t ZnodeTree,
     at: &'t str,
     only: &'t str,
 ) -> impl Iterator<Item = (String, &'t Znode)> {
     let nodes = copy.walk(only).filter(|(path, node)| {
         // System znodes stay as they are, and ephemeral ones have no session here.
-        !path::is_within(path, "/zookeeper") && !matches!(node.owner(), Owner::Session(_))
+        !path::is_within(path, "/zookeeper") && !matches!(node.owner(), EphemeralOwner::Session(_))
     });
-    nodes.map(move |(path, node)| (place_of(path, at, only), node))
+    nodes.map(move |(path, node)| (target_path(path, at, only), node))
 }
 
 /// The target path of a znode at or below `only`.
-fn place_of(path: &str, at: &str, only: &str) -> String {
+fn target_path(path: &str, at: &str, only: &str) -> String {
     let below = if only == "/" { path } else { &path[only.len()..] };
     match (at, below) {
         (at, "" | "/") => at.to_owned(),
@@ -146,8 +153,8 @@ fn place_of(path: &str, at: &str, only: &str) -> String {
 }
 
 /// Refuses if a znode exists and must not be changed, or can't have children.
-fn may_be_put(
-    live: &Tree,
+fn check_targets(
+    live: &ZnodeTree,
     at: &str,
     nodes: &[(String, Znode)],
     existing: ZkExisting,
@@ -159,8 +166,9 @@ fn may_be_put(
         let message = format!("there is a node {path} already; say what to do with --existing");
         return Err(refuse(RejectedCode::Conflict, message));
     }
-    let mortal =
-        |path: &str| live.get(path).is_some_and(|node| matches!(node.owner(), Owner::Session(_)));
+    let mortal = |path: &str| {
+        live.get(path).is_some_and(|node| matches!(node.owner(), EphemeralOwner::Session(_)))
+    };
     let parents = nodes.iter().filter_map(|(path, _)| path::split(path)).map(|(above, _)| above);
     let replaced = |path: &&str| existing == ZkExisting::Replace && path::is_within(path, at);
     let above_at = std::iter::successors(path::split(at), |(above, _)| path::split(above));
@@ -174,7 +182,7 @@ fn may_be_put(
     }
 }
 
-impl Tree {
+impl ZnodeTree {
     /// Removes everything at and below `top`, except for the root and the znodes of every ensemble.
     fn clear(&mut self, top: &str, zxid: i64) {
         let old: Vec<Arc<str>> = self
@@ -203,7 +211,7 @@ impl Tree {
     }
 
     /// Creates the missing parents of `path`.
-    fn make_above(&mut self, path: &str, zxid: i64, at: i64) {
+    fn create_parents(&mut self, path: &str, zxid: i64, at: i64) {
         let mut missing = Vec::new();
         let mut next = path::split(path);
         while let Some((above, _)) = next

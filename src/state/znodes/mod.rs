@@ -15,30 +15,35 @@ mod key;
 mod merge;
 mod node;
 mod ops;
+mod origin;
 mod quota;
 mod reads;
 mod reconfig;
 mod replay;
 mod requests;
+mod restore;
+mod revoked;
 mod rows;
 mod session;
 mod siblings;
 mod sorted_map;
 mod tree;
 
-pub use self::acl::Asker;
-pub use self::compare::Comparison;
+pub use self::acl::Requester;
+pub use self::compare::TreeComparison;
 pub use self::import::ZkImport;
 pub use self::import_step::{
     ROW_ACL, ROW_NODE, ROW_SESSION, ZkExisting, ZkImportPhase, ZkImportStatus, ZkImportStep,
-    ZkPortSeen,
+    ZkOpenPort,
 };
 pub use self::node::Znode;
-pub use self::reconfig::ZkMember;
+pub use self::origin::{ExpiredSession, TreeOrigin};
+pub use self::reconfig::{CONFIG, ZkMember, without_client_addresses};
 pub use self::requests::{ZkBatch, ZkCaller, ZkReply, ZkRequest};
+pub use self::revoked::RevokedSessions;
 pub(super) use self::rows::{RowReader, ZkRow, write_all};
 pub use self::session::{Session, imported_password};
-pub use self::tree::{FIRST_ZXID, Tree, Walk, ZnodeChange, ZnodeChangeKind};
+pub use self::tree::{FIRST_ZXID, TreeWalk, ZnodeChange, ZnodeChangeKind, ZnodeTree};
 
 use crate::jute::digest;
 

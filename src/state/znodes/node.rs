@@ -8,14 +8,14 @@ use triomphe::ThinArc;
 use super::acl::AclId;
 use super::digest;
 use crate::jute::file::NodeRow;
-use crate::jute::op::Owner;
+use crate::jute::op::EphemeralOwner;
 use crate::jute::{Stat, StatPersisted};
 
 /// Maximum size of data that is stored together with the numbers. Larger data has its own
 /// allocation, so that a change of a number does not copy it.
-const DATA_WITHIN: usize = 512;
+const INLINE_DATA_BYTES: usize = 512;
 /// Maximum size of most znodes' data.
-const SHORT: usize = 128;
+const SHORT_DATA_BYTES: usize = 128;
 /// The maximum size of the packed numbers: six of 64 bits, six of 32, and a byte with their length
 /// and whether there is data. Internal.
 const NUMBERS_MAX: usize = 6 * 10 + 6 * 5 + 1;
@@ -23,15 +23,15 @@ const NUMBERS_MAX: usize = 6 * 10 + 6 * 5 + 1;
 const HAS_DATA: u8 = 0x80;
 
 /// Data with its own allocation.
-type Apart = ThinArc<(), u8>;
+type HeapData = ThinArc<(), u8>;
 
 /// A znode without its path and children. Clones share it.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Znode(ThinArc<Option<Apart>, u8>);
+pub struct Znode(ThinArc<Option<HeapData>, u8>);
 
 /// The numbers of a znode.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Numbers {
+pub(super) struct ZnodeFields {
     pub(super) stat: StatPersisted,
     pub(super) acl: AclId,
     pub(super) children: u32,
@@ -41,7 +41,7 @@ pub(super) struct Numbers {
     has_data: bool,
 }
 
-impl Numbers {
+impl ZnodeFields {
     /// Packs the numbers: seven bits per byte, lowest first, with the eighth set except in the last
     /// one. Their length comes first.
     fn pack(&self, out: &mut [u8]) -> usize {
@@ -62,12 +62,12 @@ impl Numbers {
         put(u64::from(self.crc));
         put(ephemeral_owner.cast_unsigned());
         put(czxid.cast_unsigned());
-        put(near(czxid, mzxid));
-        put(near(czxid, pzxid));
+        put(encode_delta(czxid, mzxid));
+        put(encode_delta(czxid, pzxid));
         put(ctime.cast_unsigned());
-        put(near(ctime, mtime));
+        put(encode_delta(ctime, mtime));
         for version in [version, cversion, aversion] {
-            put(near(0, version.into()));
+            put(encode_delta(0, version.into()));
         }
         out[0] = at as u8 | if self.has_data { HAS_DATA } else { 0 };
         at
@@ -84,10 +84,10 @@ impl Numbers {
         let (children, acl, crc) = (next() as u32, next() as AclId, next() as u32);
         let ephemeral_owner = next().cast_signed();
         let czxid = next().cast_signed();
-        let (mzxid, pzxid) = (far(czxid, next()), far(czxid, next()));
+        let (mzxid, pzxid) = (decode_delta(czxid, next()), decode_delta(czxid, next()));
         let ctime = next().cast_signed();
-        let mtime = far(ctime, next());
-        let [version, cversion, aversion] = [(); 3].map(|()| far(0, next()) as i32);
+        let mtime = decode_delta(ctime, next());
+        let [version, cversion, aversion] = [(); 3].map(|()| decode_delta(0, next()) as i32);
         let stat = StatPersisted {
             czxid,
             mzxid,
@@ -122,13 +122,13 @@ fn number(bytes: &[u8], mut at: usize) -> (u64, usize) {
 }
 
 /// The distance of `value` from `base`, encoded so that small ones are short in both directions.
-fn near(base: i64, value: i64) -> u64 {
+fn encode_delta(base: i64, value: i64) -> u64 {
     let more = value.wrapping_sub(base);
     ((more << 1) ^ (more >> 63)).cast_unsigned()
 }
 
 /// The value with this distance from `base`.
-fn far(base: i64, distance: u64) -> i64 {
+fn decode_delta(base: i64, distance: u64) -> i64 {
     let more = (distance >> 1).cast_signed() ^ -(distance & 1).cast_signed();
     base.wrapping_add(more)
 }
@@ -136,53 +136,54 @@ fn far(base: i64, distance: u64) -> i64 {
 impl Znode {
     /// A znode at `path` without children.
     pub(super) fn new(path: &str, data: Option<&[u8]>, acl: AclId, stat: StatPersisted) -> Self {
-        let numbers = Numbers { stat, acl, children: 0, crc: 0, has_data: false };
+        let numbers = ZnodeFields { stat, acl, children: 0, crc: 0, has_data: false };
         Self::with_data(path, numbers, data)
     }
 
     /// A znode at `path` with these numbers; the checksum is computed.
-    pub(super) fn with_data(path: &str, mut numbers: Numbers, data: Option<&[u8]>) -> Self {
+    pub(super) fn with_data(path: &str, mut numbers: ZnodeFields, data: Option<&[u8]>) -> Self {
         numbers.crc = digest::of(path, data, &numbers.stat);
         numbers.has_data = data.is_some();
         match data {
-            Some(long) if long.len() > DATA_WITHIN => {
-                Self::put_together(&numbers, Some(Apart::from_header_and_slice((), long)), &[])
+            Some(long) if long.len() > INLINE_DATA_BYTES => {
+                Self::assemble(&numbers, Some(HeapData::from_header_and_slice((), long)), &[])
             }
-            data => Self::put_together(&numbers, None, data.unwrap_or_default()),
+            data => Self::assemble(&numbers, None, data.unwrap_or_default()),
         }
     }
 
     /// The znode at `path` with other numbers; the checksum is computed.
-    pub(super) fn with_numbers(&self, path: &str, mut numbers: Numbers) -> Self {
+    pub(super) fn with_numbers(&self, path: &str, mut numbers: ZnodeFields) -> Self {
         numbers.crc = digest::of(path, self.data(), &numbers.stat);
         self.renumbered(&numbers)
     }
 
     /// The znode with another number of children, which the checksum does not cover.
     pub(super) fn with_children(&self, children: u32) -> Self {
-        self.renumbered(&Numbers { children, ..self.numbers() })
+        self.renumbered(&ZnodeFields { children, ..self.numbers() })
     }
 
-    fn renumbered(&self, numbers: &Numbers) -> Self {
+    fn renumbered(&self, numbers: &ZnodeFields) -> Self {
         let apart = self.0.header.header.clone();
         let within = if apart.is_none() { self.data() } else { None };
-        Self::put_together(numbers, apart, within.unwrap_or_default())
+        Self::assemble(numbers, apart, within.unwrap_or_default())
     }
 
-    fn put_together(numbers: &Numbers, apart: Option<Apart>, within: &[u8]) -> Self {
+    fn assemble(numbers: &ZnodeFields, apart: Option<HeapData>, within: &[u8]) -> Self {
         // Most data is short, and a larger buffer would have to be cleared each time.
-        match within.len() <= SHORT {
-            true => Self::put_together_in::<{ NUMBERS_MAX + SHORT }>(numbers, apart, within),
-            false => Self::put_together_in::<{ NUMBERS_MAX + DATA_WITHIN }>(numbers, apart, within),
+        if within.len() <= SHORT_DATA_BYTES {
+            Self::assemble_in::<{ NUMBERS_MAX + SHORT_DATA_BYTES }>(numbers, apart, within)
+        } else {
+            Self::assemble_in::<{ NUMBERS_MAX + INLINE_DATA_BYTES }>(numbers, apart, within)
         }
     }
 
-    fn put_together_in<const MOST: usize>(
-        numbers: &Numbers,
-        apart: Option<Apart>,
+    fn assemble_in<const CAPACITY: usize>(
+        numbers: &ZnodeFields,
+        apart: Option<HeapData>,
         within: &[u8],
     ) -> Self {
-        let mut bytes = [0; MOST];
+        let mut bytes = [0; CAPACITY];
         let end = numbers.pack(&mut bytes);
         let whole = end + within.len();
         bytes[end..whole].copy_from_slice(within);
@@ -190,8 +191,8 @@ impl Znode {
     }
 
     /// All numbers.
-    pub(super) fn numbers(&self) -> Numbers {
-        Numbers::unpack(&self.0.slice)
+    pub(super) fn numbers(&self) -> ZnodeFields {
+        ZnodeFields::unpack(&self.0.slice)
     }
 
     /// The `nth` of the packed numbers.
@@ -233,8 +234,8 @@ impl Znode {
     }
 
     /// The owner.
-    pub fn owner(&self) -> Owner {
-        Owner::of(self.nth(3).cast_signed())
+    pub fn owner(&self) -> EphemeralOwner {
+        EphemeralOwner::of(self.nth(3).cast_signed())
     }
 
     /// The stat as stored in files.
@@ -245,12 +246,12 @@ impl Znode {
     /// The stat for clients. The stored number only counts created children, the one for clients
     /// created and deleted ones. The owner of containers and znodes with a TTL is hidden.
     pub fn stat(&self) -> Stat {
-        let Numbers { stat, children, .. } = self.numbers();
+        let ZnodeFields { stat, children, .. } = self.numbers();
         let StatPersisted { czxid, mzxid, ctime, mtime, version, aversion, pzxid, .. } = stat;
         let num_children = i32::try_from(children).unwrap_or(i32::MAX);
         let cversion = stat.cversion.wrapping_mul(2).wrapping_sub(num_children);
-        let ephemeral_owner = match Owner::of(stat.ephemeral_owner) {
-            Owner::Session(session) => session,
+        let ephemeral_owner = match EphemeralOwner::of(stat.ephemeral_owner) {
+            EphemeralOwner::Session(session) => session,
             _ => 0,
         };
         let data_length = i32::try_from(self.data_len()).unwrap_or(i32::MAX);
@@ -320,7 +321,7 @@ mod tests {
             ints in prop::array::uniform3(int()),
             acl in any::<u32>(),
             children in prop_oneof![Just(u32::MAX), any::<u32>()],
-            length in prop::option::of(prop_oneof![0..3usize, Just(DATA_WITHIN), 0..2000usize]),
+            length in prop::option::of(prop_oneof![0..3usize, Just(INLINE_DATA_BYTES), 0..2000usize]),
         ) {
             let (stat, data) = (stat_of(longs, ints), length.map(|length| vec![0xab; length]));
             let node = Znode::new("/a", data.as_deref(), acl, stat);
@@ -331,10 +332,10 @@ mod tests {
                 prop_assert_eq!(node.data_len(), length.unwrap_or(0));
                 prop_assert_eq!(node.acl(), acl);
                 prop_assert_eq!(node.children(), children);
-                prop_assert_eq!(node.owner(), Owner::of(stat.ephemeral_owner));
+                prop_assert_eq!(node.owner(), EphemeralOwner::of(stat.ephemeral_owner));
                 prop_assert_eq!(node.crc(), digest::of("/a", data.as_deref(), &stat));
             }
-            let other = Numbers { stat: StatPersisted::default(), ..grown.numbers() };
+            let other = ZnodeFields { stat: StatPersisted::default(), ..grown.numbers() };
             let other = grown.with_numbers("/a", other);
             prop_assert_eq!(other.data(), data.as_deref());
             prop_assert_eq!(other.numbers().children, children);
@@ -344,7 +345,7 @@ mod tests {
 
     #[test]
     fn long_data_are_not_copied_with_the_numbers() {
-        let node = Znode::new("/a", Some(&[7; DATA_WITHIN + 1]), 1, StatPersisted::default());
+        let node = Znode::new("/a", Some(&[7; INLINE_DATA_BYTES + 1]), 1, StatPersisted::default());
         let place = |node: &Znode| node.data().map(<[u8]>::as_ptr);
         assert_eq!(place(&node.with_children(9)), place(&node));
     }

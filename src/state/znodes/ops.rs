@@ -1,12 +1,12 @@
 //! Clients' operations, validated in the same order as in ZooKeeper's `PrepRequestProcessor`, so
 //! that the same request fails for the same reason.
 
-use super::acl::{self, Asker};
+use super::acl::{self, Requester};
 use super::node::Znode;
-use super::tree::Tree;
+use super::tree::ZnodeTree;
 use crate::jute::op::{
-    CreateMode, ErrorCode, Op, Owner, PERM_ADMIN, PERM_CREATE, PERM_DELETE, PERM_READ, PERM_WRITE,
-    TTL_MS_MAX,
+    CreateMode, EphemeralOwner, ErrorCode, Op, PERM_ADMIN, PERM_CREATE, PERM_DELETE, PERM_READ,
+    PERM_WRITE, TTL_MS_MAX,
 };
 use crate::jute::reply::{CreateReply, DataReply, MultiReply, MultiResult, PathReply, StatReply};
 use crate::jute::request::{
@@ -16,9 +16,9 @@ use crate::jute::request::{
 use crate::jute::{Acl, Field, Stat, StatPersisted, path};
 
 /// The context of a request.
-pub(super) struct Work<'t> {
-    pub(super) tree: &'t mut Tree,
-    pub(super) asker: Asker<'t>,
+pub(super) struct OpContext<'t> {
+    pub(super) tree: &'t mut ZnodeTree,
+    pub(super) requester: Requester<'t>,
     /// The owner of created ephemeral znodes; 0: none can be created.
     pub(super) session: i64,
     /// The zxid of the change.
@@ -30,24 +30,24 @@ pub(super) struct Work<'t> {
 }
 
 /// The result of a successful operation.
-pub(super) enum Done {
+pub(super) enum OpOutcome {
     Nothing,
     Checked,
-    Made { path: String, stat: Stat, want_stat: bool },
+    Created { path: String, stat: Stat, want_stat: bool },
     Stat(Stat),
     Data { data: Vec<u8>, stat: Stat },
-    Multi(Vec<Result<Done, ErrorCode>>),
+    Multi(Vec<Result<OpOutcome, ErrorCode>>),
 }
 
-impl Done {
+impl OpOutcome {
     /// The encoded reply.
     pub(super) fn to_bytes(&self) -> Vec<u8> {
         match self {
             Self::Nothing | Self::Checked => Vec::new(),
-            Self::Made { path, stat, want_stat: true } => {
+            Self::Created { path, stat, want_stat: true } => {
                 CreateReply { path, stat: *stat }.to_bytes()
             }
-            Self::Made { path, .. } => PathReply { path }.to_bytes(),
+            Self::Created { path, .. } => PathReply { path }.to_bytes(),
             Self::Stat(stat) => StatReply { stat: *stat }.to_bytes(),
             Self::Data { data, stat } => DataReply { data: Some(data), stat: *stat }.to_bytes(),
             Self::Multi(results) => {
@@ -60,12 +60,18 @@ impl Done {
         }
     }
 
+    /// Whether an operation of a multi has to be sent again on a new connection, and so all of it.
+    pub(super) fn has_lost_connection(&self) -> bool {
+        let Self::Multi(results) = self else { return false };
+        results.iter().any(|result| matches!(result, Err(ErrorCode::ConnectionLoss)))
+    }
+
     fn in_multi(&self) -> MultiResult<'_> {
         match self {
-            Self::Made { path, stat, want_stat: true } => {
+            Self::Created { path, stat, want_stat: true } => {
                 MultiResult::Create2(CreateReply { path, stat: *stat })
             }
-            Self::Made { path, .. } => MultiResult::Create(PathReply { path }),
+            Self::Created { path, .. } => MultiResult::Create(PathReply { path }),
             Self::Stat(stat) => MultiResult::SetData(StatReply { stat: *stat }),
             // These can't be part of a multi.
             Self::Data { .. } | Self::Multi(_) => {
@@ -94,9 +100,9 @@ fn next_version(now: i32, wanted: i32) -> Result<i32, ErrorCode> {
     Ok(now.wrapping_add(1))
 }
 
-impl Work<'_> {
+impl OpContext<'_> {
     /// Applies the operation.
-    pub(super) fn carry_out(&mut self, op: Op, body: &[u8]) -> Result<Done, ErrorCode> {
+    pub(super) fn execute(&mut self, op: Op, body: &[u8]) -> Result<OpOutcome, ErrorCode> {
         match op {
             Op::Create | Op::Create2 | Op::CreateContainer => {
                 self.create(op, &CreateRequest::from_bytes(body)?, -1)
@@ -108,13 +114,13 @@ impl Work<'_> {
             Op::SetAcl => self.set_acl(&SetAclRequest::from_bytes(body)?),
             Op::Reconfig => self.reconfig(&ReconfigRequest::from_bytes(body)?),
             Op::Check => self.check(&VersionRequest::from_bytes(body)?),
-            Op::Multi => Ok(Done::Multi(self.multi(&MultiRequest::from_bytes(body)?))),
+            Op::Multi => Ok(OpOutcome::Multi(self.multi(&MultiRequest::from_bytes(body)?))),
             _ => Err(ErrorCode::Unimplemented),
         }
     }
 
     /// Applies all operations or none.
-    fn multi(&mut self, request: &MultiRequest<'_>) -> Vec<Result<Done, ErrorCode>> {
+    fn multi(&mut self, request: &MultiRequest<'_>) -> Vec<Result<OpOutcome, ErrorCode>> {
         let before = self.tree.clone();
         let mut results = Vec::with_capacity(request.ops.len());
         let mut failed = false;
@@ -149,16 +155,21 @@ impl Work<'_> {
         results
     }
 
-    pub(super) fn allowed(&self, acl: &[Acl], perms: i32) -> Result<(), ErrorCode> {
-        if acl::allows(acl, perms, self.asker) { Ok(()) } else { Err(ErrorCode::NoAuth) }
+    pub(super) fn check_permission(&self, acl: &[Acl], perms: i32) -> Result<(), ErrorCode> {
+        if acl::allows(acl, perms, self.requester) { Ok(()) } else { Err(ErrorCode::NoAuth) }
     }
 
-    fn create_ttl(&mut self, request: CreateTtlRequest<'_>) -> Result<Done, ErrorCode> {
+    fn create_ttl(&mut self, request: CreateTtlRequest<'_>) -> Result<OpOutcome, ErrorCode> {
         let CreateTtlRequest { path, data, acl, flags, ttl } = request;
         self.create(Op::CreateTtl, &CreateRequest { path, data, acl, flags }, ttl)
     }
 
-    fn create(&mut self, op: Op, request: &CreateRequest<'_>, ttl: i64) -> Result<Done, ErrorCode> {
+    fn create(
+        &mut self,
+        op: Op,
+        request: &CreateRequest<'_>,
+        ttl: i64,
+    ) -> Result<OpOutcome, ErrorCode> {
         let mode = CreateMode::of(request.flags).ok_or(ErrorCode::BadArguments)?;
         let ttl_fits = if mode.ttl { (1..=TTL_MS_MAX).contains(&ttl) } else { ttl < 0 };
         if !ttl_fits {
@@ -171,19 +182,20 @@ impl Work<'_> {
             return Err(ErrorCode::BadArguments);
         }
         let above = if above.is_empty() { "/" } else { above };
-        let acl = acl::complete(&request.acl, self.asker)?;
+        let acl = acl::normalize(&request.acl, self.requester)?;
         let parent = self.tree.get(above).ok_or(ErrorCode::NoNode)?.clone();
-        self.allowed(&self.tree.acl_of(&parent), PERM_CREATE)?;
+        self.check_permission(&self.tree.acl_of(&parent), PERM_CREATE)?;
         let made = parent.persisted().cversion;
-        let path = match mode.sequential {
-            true => format!("{}{made:010}", request.path),
-            false => request.path.to_owned(),
+        let path = if mode.sequential {
+            format!("{}{made:010}", request.path)
+        } else {
+            request.path.to_owned()
         };
         check_path(&path)?;
         if self.tree.get(&path).is_some() {
             return Err(ErrorCode::NodeExists);
         }
-        if matches!(parent.owner(), Owner::Session(_)) {
+        if matches!(parent.owner(), EphemeralOwner::Session(_)) {
             return Err(ErrorCode::NoChildrenForEphemerals);
         }
         let bytes = request.data.map_or(0, <[u8]>::len);
@@ -192,11 +204,15 @@ impl Work<'_> {
         }
         self.tree.quota_may_count(&path, self.at)?;
         let owner = match op {
-            Op::CreateContainer => Owner::Container,
-            Op::CreateTtl if mode.ttl => Owner::Ttl(ttl),
+            Op::CreateContainer => EphemeralOwner::Container,
+            Op::CreateTtl if mode.ttl => EphemeralOwner::Ttl(ttl),
             _ if mode.ephemeral && self.session == 0 => return Err(ErrorCode::BadArguments),
-            _ if mode.ephemeral => Owner::Session(self.session),
-            _ => Owner::Persistent,
+            // Clients retry after this error, which no other one makes them do.
+            _ if mode.ephemeral && self.tree.revoked.blocks(above) => {
+                return Err(ErrorCode::ConnectionLoss);
+            }
+            _ if mode.ephemeral => EphemeralOwner::Session(self.session),
+            _ => EphemeralOwner::Persistent,
         };
         let stat = StatPersisted {
             czxid: self.zxid,
@@ -216,10 +232,10 @@ impl Work<'_> {
         self.tree.insert(&path, Znode::new(&path, request.data, acl, stat));
         self.tree.quota_count(&path, self.at);
         let stat = self.tree.get(&path).map(|node| node.stat()).unwrap_or_default();
-        Ok(Done::Made { path, stat, want_stat: op != Op::Create })
+        Ok(OpOutcome::Created { path, stat, want_stat: op != Op::Create })
     }
 
-    fn delete(&mut self, request: &VersionRequest<'_>) -> Result<Done, ErrorCode> {
+    fn delete(&mut self, request: &VersionRequest<'_>) -> Result<OpOutcome, ErrorCode> {
         let path = request.path;
         let Some((above, _)) = path.rsplit_once('/') else { return Err(ErrorCode::BadArguments) };
         if path.contains('\0') || is_special(path) {
@@ -227,33 +243,33 @@ impl Work<'_> {
         }
         let above = if above.is_empty() { "/" } else { above };
         let parent = self.tree.get(above).ok_or(ErrorCode::NoNode)?;
-        self.allowed(&self.tree.acl_of(parent), PERM_DELETE)?;
+        self.check_permission(&self.tree.acl_of(parent), PERM_DELETE)?;
         let node = self.tree.get(path).ok_or(ErrorCode::NoNode)?;
         next_version(node.persisted().version, request.version)?;
         if node.children() > 0 {
             return Err(ErrorCode::NotEmpty);
         }
         self.remove(path, above);
-        Ok(Done::Nothing)
+        Ok(OpOutcome::Nothing)
     }
 
     /// Deletes an expired znode: an empty container, or one whose TTL is over.
-    fn reap(&mut self, request: &PathRequest<'_>) -> Result<Done, ErrorCode> {
+    fn reap(&mut self, request: &PathRequest<'_>) -> Result<OpOutcome, ErrorCode> {
         let node = self.tree.get(request.path).ok_or(ErrorCode::NoNode)?;
         if node.children() > 0 {
             return Err(ErrorCode::NotEmpty);
         }
         let over = match node.owner() {
-            Owner::Container => node.persisted().cversion > 0,
-            Owner::Ttl(ttl) => node.persisted().mtime.saturating_add(ttl) <= self.at,
-            Owner::Persistent | Owner::Session(_) => false,
+            EphemeralOwner::Container => node.persisted().cversion > 0,
+            EphemeralOwner::Ttl(ttl) => node.persisted().mtime.saturating_add(ttl) <= self.at,
+            EphemeralOwner::Persistent | EphemeralOwner::Session(_) => false,
         };
         let above = path::split(request.path).ok_or(ErrorCode::BadArguments)?.0;
         if !over {
             return Err(ErrorCode::BadVersion);
         }
         self.remove(request.path, above);
-        Ok(Done::Nothing)
+        Ok(OpOutcome::Nothing)
     }
 
     pub(super) fn remove(&mut self, path: &str, above: &str) {
@@ -262,11 +278,11 @@ impl Work<'_> {
         self.tree.change_stat(above, |stat| stat.pzxid = stat.pzxid.max(zxid));
     }
 
-    fn set_data(&mut self, request: &SetDataRequest<'_>) -> Result<Done, ErrorCode> {
+    fn set_data(&mut self, request: &SetDataRequest<'_>) -> Result<OpOutcome, ErrorCode> {
         let path = request.path;
         check_path(path)?;
         let node = self.tree.get(path).ok_or(ErrorCode::NoNode)?;
-        self.allowed(&self.tree.acl_of(node), PERM_WRITE)?;
+        self.check_permission(&self.tree.acl_of(node), PERM_WRITE)?;
         if self.enforce_quota {
             let more = request.data.map_or(0, <[u8]>::len) as i64 - node.data_len() as i64;
             self.tree.quota_check(path, 0, more)?;
@@ -276,27 +292,27 @@ impl Work<'_> {
         self.stat(path)
     }
 
-    fn set_acl(&mut self, request: &SetAclRequest<'_>) -> Result<Done, ErrorCode> {
+    fn set_acl(&mut self, request: &SetAclRequest<'_>) -> Result<OpOutcome, ErrorCode> {
         let path = request.path;
         check_path(path)?;
-        let acl = acl::complete(&request.acl, self.asker)?;
+        let acl = acl::normalize(&request.acl, self.requester)?;
         let node = self.tree.get(path).ok_or(ErrorCode::NoNode)?;
-        self.allowed(&self.tree.acl_of(node), PERM_ADMIN)?;
+        self.check_permission(&self.tree.acl_of(node), PERM_ADMIN)?;
         let version = next_version(node.persisted().aversion, request.version)?;
         let acl = self.tree.acls.id_of(acl);
         self.tree.set_acl(path, acl, version);
         self.stat(path)
     }
 
-    fn check(&mut self, request: &VersionRequest<'_>) -> Result<Done, ErrorCode> {
+    fn check(&mut self, request: &VersionRequest<'_>) -> Result<OpOutcome, ErrorCode> {
         check_path(request.path)?;
         let node = self.tree.get(request.path).ok_or(ErrorCode::NoNode)?;
-        self.allowed(&self.tree.acl_of(node), PERM_READ)?;
+        self.check_permission(&self.tree.acl_of(node), PERM_READ)?;
         next_version(node.persisted().version, request.version)?;
-        Ok(Done::Checked)
+        Ok(OpOutcome::Checked)
     }
 
-    fn stat(&self, path: &str) -> Result<Done, ErrorCode> {
-        self.tree.get(path).map(|node| Done::Stat(node.stat())).ok_or(ErrorCode::NoNode)
+    fn stat(&self, path: &str) -> Result<OpOutcome, ErrorCode> {
+        self.tree.get(path).map(|node| OpOutcome::Stat(node.stat())).ok_or(ErrorCode::NoNode)
     }
 }

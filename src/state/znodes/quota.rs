@@ -1,5 +1,9 @@
 //! Quotas: usage below a path is counted in a znode under `/zookeeper/quota`. As in ZooKeeper, only
 //! the nearest ancestor with a quota applies.
+//!
+//! Creating counters is rate-limited, since each makes every server walk a subtree in apply. The
+//! visited znodes are a debt in the state that decreases with time. While it is high, only requests
+//! for such counters are refused (`ThrottledOp`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,7 +11,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::node::Znode;
-use super::tree::Tree;
+use super::tree::ZnodeTree;
 use crate::jute::op::ErrorCode;
 use crate::jute::path;
 use crate::limits::{ZK_RECOUNTED_NODES_MAX, ZK_RECOUNTED_NODES_PER_SECOND};
@@ -18,7 +22,7 @@ const STATS: &str = "zookeeper_stats";
 
 /// The limits or the usage of a quota; -1: not set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Figures {
+struct QuotaValues {
     count: i64,
     bytes: i64,
     hard_count: i64,
@@ -28,22 +32,22 @@ struct Figures {
 /// Limits how often usage is counted: creating a znode for usage makes every server walk the
 /// subtree, and clients could repeat that.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub(super) struct Recounts {
+pub(super) struct RecountLimiter {
     /// The number of visited znodes that still count; it decreases by
     /// [`ZK_RECOUNTED_NODES_PER_SECOND`].
     debt: u64,
     /// The time of the last change, in milliseconds since 1970.
     at: i64,
-    /// Whether there are imported figures that were not counted here.
+    /// Whether there is imported usage that orch has not counted.
     owed: bool,
 }
 
-impl Recounts {
-    pub(super) fn is_nothing(&self) -> bool {
+impl RecountLimiter {
+    pub(super) fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
-    pub(super) fn move_time(&mut self, by: i64) {
+    pub(super) fn shift_time(&mut self, by: i64) {
         if self.debt > 0 {
             self.at = self.at.saturating_add(by);
         }
@@ -56,8 +60,8 @@ impl Recounts {
 }
 
 /// Parses `count=1,bytes=2`, with `=` or `;` and possibly more after it.
-fn read(text: &[u8]) -> Figures {
-    let mut figures = Figures { count: -1, bytes: -1, hard_count: -1, hard_bytes: -1 };
+fn parse_values(text: &[u8]) -> QuotaValues {
+    let mut figures = QuotaValues { count: -1, bytes: -1, hard_count: -1, hard_bytes: -1 };
     let text = std::str::from_utf8(text).unwrap_or_default();
     for field in text.split([',', ';']) {
         let Some((name, value)) = field.split_once('=') else { continue };
@@ -77,19 +81,19 @@ fn stats_path(top: &str) -> String {
     format!("{QUOTA}{top}/{STATS}")
 }
 
-fn figures(count: i64, bytes: i64) -> String {
+fn format_values(count: i64, bytes: i64) -> String {
     format!("count={count},bytes={bytes}")
 }
 
 #[cfg(test)]
-impl Recounts {
+impl RecountLimiter {
     /// Adds this number of visited znodes.
     pub(super) fn of(debt: u64, at: u64) -> Self {
         Self { debt, at: at as i64, owed: false }
     }
 }
 
-impl Tree {
+impl ZnodeTree {
     /// The nearest path with a quota, at or above `path`.
     fn quota_over(&self, path: &str) -> Option<Arc<str>> {
         if self.quotas.is_empty() {
@@ -109,9 +113,9 @@ impl Tree {
         let Some(top) = self.quota_over(path) else { return };
         let stats = stats_path(&top);
         let Some(node) = self.get(&stats) else { return };
-        let had = read(node.data().unwrap_or_default());
+        let had = parse_values(node.data().unwrap_or_default());
         let (count, bytes) = (had.count.saturating_add(count), had.bytes.saturating_add(bytes));
-        self.set_own_data(&stats, figures(count, bytes).as_bytes());
+        self.set_own_data(&stats, format_values(count, bytes).as_bytes());
     }
 
     /// The path that a znode under `/zookeeper/quota` belongs to, and the znode's name.
@@ -138,12 +142,12 @@ impl Tree {
             count += 1;
             bytes += node.data_len() as i64;
         }
-        self.set_own_data(made, figures(count, bytes).as_bytes());
+        self.set_own_data(made, format_values(count, bytes).as_bytes());
         let debt = self.recounts.debt_at(now).saturating_add(count as u64);
-        self.recounts = Recounts { debt, at: now, owed: false };
+        self.recounts = RecountLimiter { debt, at: now, owed: false };
     }
 
-    /// Counts all quotas again if there are imported figures.
+    /// Counts all quotas again if there is imported usage.
     pub(super) fn quota_settle(&mut self) {
         if self.recounts.owed {
             self.quota_count_all();
@@ -186,12 +190,12 @@ impl Tree {
             close(&mut open);
         }
         for (top, (count, bytes)) in found {
-            self.set_own_data(&stats_path(&top), figures(count, bytes).as_bytes());
+            self.set_own_data(&stats_path(&top), format_values(count, bytes).as_bytes());
         }
     }
 
     /// Records the quota of a new znode, without counting.
-    pub(super) fn quota_note(&mut self, path: &str) {
+    pub(super) fn quota_register(&mut self, path: &str) {
         if let Some((top, LIMITS)) = Self::quota_node(path) {
             self.quotas.insert(Arc::from(top));
         }
@@ -224,7 +228,7 @@ impl Tree {
         let Some(top) = self.quota_over(path) else { return Ok(()) };
         let figures = |name| {
             let node = self.get(&format!("{QUOTA}{top}/{name}"));
-            node.map(|node| read(node.data().unwrap_or_default()))
+            node.map(|node| parse_values(node.data().unwrap_or_default()))
         };
         let (Some(limits), Some(stats)) = (figures(LIMITS), figures(STATS)) else { return Ok(()) };
         let over = |limit: i64, now: i64, more: i64| {

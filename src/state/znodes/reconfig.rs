@@ -1,20 +1,29 @@
 //! The server list in `/zookeeper/config`, which clients can follow to find servers. The members of
 //! the Raft cluster don't depend on it: the leader keeps it equal to them, unless the super user
-//! has changed it.
+//! has changed it or it is that of an imported ensemble.
 
 use std::collections::BTreeMap;
 
-use super::ops::{Done, Work};
+use super::ops::{OpContext, OpOutcome};
 use super::requests::ZkRequest;
-use super::tree::Tree;
-use crate::jute::Field;
-use crate::jute::op::{ErrorCode, Op, PERM_WRITE};
-use crate::jute::request::{ReconfigRequest, SetDataRequest};
+use super::tree::ZnodeTree;
+use crate::jute::op::{ErrorCode, Op, PERM_READ, PERM_WRITE};
+use crate::jute::request::{CreateRequest, ReconfigRequest, SetDataRequest};
+use crate::jute::{Acl, Field};
+use crate::state::State;
 
-pub(super) const CONFIG: &str = "/zookeeper/config";
+/// The znode with the server list.
+pub const CONFIG: &str = "/zookeeper/config";
+
+/// A list, or a line of it, without the addresses for clients. Clients that follow the list keep
+/// their connect strings then.
+pub fn without_client_addresses(list: &str) -> String {
+    let lines = list.split('\n').map(|line| line.split(';').next().unwrap_or_default());
+    lines.collect::<Vec<_>>().join("\n")
+}
 
 /// Parses a configuration: its lines `server.N=…`, by N, and its version.
-fn read(text: &str) -> (BTreeMap<u32, String>, i64) {
+fn parse_config(text: &str) -> (BTreeMap<u32, String>, i64) {
     let mut servers = BTreeMap::new();
     let mut version = 0;
     for line in text.lines() {
@@ -67,10 +76,18 @@ impl ZkMember {
     }
 }
 
-impl Tree {
+impl State {
+    /// Whether the list is still as the source of an imported tree had it.
+    pub fn zk_list_is_imported(&self) -> bool {
+        let written = self.zk.get(CONFIG).map_or(0, |node| node.persisted().mzxid);
+        !self.zk.lists_members() && self.zk_imported_at().is_some_and(|zxid| written < zxid)
+    }
+}
+
+impl ZnodeTree {
     fn config(&self) -> (BTreeMap<u32, String>, i64) {
         let data = self.get(CONFIG).and_then(|node| node.data().map(<[u8]>::to_vec));
-        read(&String::from_utf8_lossy(&data.unwrap_or_default()))
+        parse_config(&String::from_utf8_lossy(&data.unwrap_or_default()))
     }
 
     /// The lines of the list, with the one of its version.
@@ -84,7 +101,12 @@ impl Tree {
         !self.config().0.is_empty()
     }
 
-    /// The number in the list of the server that others reach at `peers`.
+    /// Whether the list has an address for clients.
+    pub fn lists_client_addresses(&self) -> bool {
+        self.config().0.values().any(|line| line.contains(';'))
+    }
+
+    /// The number in the list of the server with the address `peers`.
     pub fn listed_number(&self, peers: &str) -> Option<u32> {
         let member = ZkMember { peers: peers.to_owned(), clients: None, reachable: true };
         number_of(&self.config().0, &member.entry())
@@ -99,8 +121,8 @@ impl Tree {
     }
 
     /// The request that makes the list equal to the cluster's members, as far as these have an
-    /// endpoint; none if it already is.
-    pub fn list_members(&self, members: &[ZkMember]) -> Option<ZkRequest> {
+    /// endpoint; none if it already is. `for_clients`: with the addresses of these endpoints.
+    pub fn list_members(&self, members: &[ZkMember], for_clients: bool) -> Option<ZkRequest> {
         let (known, _) = self.config();
         let known = if self.lists_members() { known } else { BTreeMap::new() };
         let mut servers: BTreeMap<u32, String> = BTreeMap::new();
@@ -114,6 +136,8 @@ impl Tree {
                 _ if !member.reachable => known.get(&number).cloned(),
                 clients => clients.as_ref().map(|at| format!("server.{number}={entry};{at}")),
             };
+            let line =
+                if for_clients { line } else { line.as_deref().map(without_client_addresses) };
             servers.extend(line.map(|line| (number, line)));
         }
         if servers == known {
@@ -121,14 +145,23 @@ impl Tree {
         }
         let mut lines: Vec<String> = servers.into_values().collect();
         lines.push(format!("version={:x}", self.zxid()));
-        let (data, node) = (lines.join("\n"), self.get(CONFIG)?);
-        let version = node.persisted().version;
-        let set = SetDataRequest { path: CONFIG, data: Some(data.as_bytes()), version };
-        Some(ZkRequest::Op { caller: 0, op: Op::SetData.number(), body: set.to_bytes() })
+        let list = lines.join("\n");
+        let (path, data) = (CONFIG, Some(list.as_bytes()));
+        let (op, body) = match self.get(CONFIG) {
+            Some(node) => {
+                let version = node.persisted().version;
+                (Op::SetData, SetDataRequest { path, data, version }.to_bytes())
+            }
+            None => {
+                let acl = vec![Acl { perms: PERM_READ, ..Acl::open() }];
+                (Op::Create, CreateRequest { path, data, acl, flags: 0 }.to_bytes())
+            }
+        };
+        Some(ZkRequest::Op { caller: 0, op: op.number(), body })
     }
 }
 
-/// The number of the server whose entry begins so.
+/// The number of the server whose line begins with `entry`.
 fn number_of(servers: &BTreeMap<u32, String>, entry: &str) -> Option<u32> {
     let is = |line: &str| {
         let value = line.split_once('=').map_or("", |(_, value)| value);
@@ -137,12 +170,15 @@ fn number_of(servers: &BTreeMap<u32, String>, entry: &str) -> Option<u32> {
     servers.iter().find(|(_, line)| is(line)).map(|(number, _)| *number)
 }
 
-impl Work<'_> {
+impl OpContext<'_> {
     /// Changes the server list. Only for the super user, unless the znode's ACL permits others.
-    pub(super) fn reconfig(&mut self, request: &ReconfigRequest<'_>) -> Result<Done, ErrorCode> {
+    pub(super) fn reconfig(
+        &mut self,
+        request: &ReconfigRequest<'_>,
+    ) -> Result<OpOutcome, ErrorCode> {
         let node = self.tree.get(CONFIG).ok_or(ErrorCode::NoNode)?.clone();
         let text = String::from_utf8_lossy(node.data().unwrap_or_default()).into_owned();
-        let (mut servers, version) = read(&text);
+        let (mut servers, version) = parse_config(&text);
         if request.config_id != -1 && request.config_id != version {
             return Err(ErrorCode::BadVersion);
         }
@@ -158,13 +194,13 @@ impl Work<'_> {
         for number in request.leaving.split(',').filter(|number| !number.is_empty()) {
             servers.remove(&number.trim().parse().map_err(|_| ErrorCode::BadArguments)?);
         }
-        self.allowed(&self.tree.acl_of(&node), PERM_WRITE)?;
+        self.check_permission(&self.tree.acl_of(&node), PERM_WRITE)?;
         let mut lines: Vec<String> = servers.into_values().collect();
         lines.push(format!("version={:x}", self.zxid));
         let data = lines.join("\n");
         let version = node.persisted().version.wrapping_add(1);
         self.tree.set_data(CONFIG, Some(data.as_bytes()), version, self.zxid, self.at);
         let stat = self.tree.get(CONFIG).map(|node| node.stat()).unwrap_or_default();
-        Ok(Done::Data { data: data.into_bytes(), stat })
+        Ok(OpOutcome::Data { data: data.into_bytes(), stat })
     }
 }

@@ -4,12 +4,12 @@
 use super::acl::AclId;
 use super::node::Znode;
 use super::session::{Session, imported_password};
-use super::tree::Tree;
-use crate::jute::op::{CONTAINER_OWNER, Owner};
+use super::tree::ZnodeTree;
+use crate::jute::op::{CONTAINER_OWNER, EphemeralOwner};
 use crate::jute::txn::{CreateKind, CreateTxn, Transaction, Txn, TxnHeader};
 use crate::jute::{Acl, Error, Reader, StatPersisted, path};
 
-impl Tree {
+impl ZnodeTree {
     /// Applies a transaction.
     ///
     /// # Errors
@@ -88,7 +88,7 @@ impl Tree {
                 CreateKind::Persistent => 0,
                 CreateKind::Ephemeral => header.client_id,
                 CreateKind::Container => CONTAINER_OWNER,
-                CreateKind::Ttl(ttl) => Owner::Ttl(ttl).number(),
+                CreateKind::Ttl(ttl) => EphemeralOwner::Ttl(ttl).number(),
             };
             let stat = StatPersisted {
                 czxid: header.zxid,

@@ -2,14 +2,14 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::acl::Asker;
-use super::ops::{Done, Work};
+use super::acl::Requester;
+use super::ops::{OpContext, OpOutcome};
 use super::session::{Session, imported_password};
 use crate::jute::op::{ErrorCode, Op};
 use crate::jute::reply::ConnectReply;
 use crate::jute::{Field, Id, path};
 use crate::limits::{ZK_PASSING_READS_BYTES_MAX, ZK_PASSING_READS_PER_CALLER_MAX};
-use crate::state::apply::Change;
+use crate::state::apply::ApplyContext;
 use crate::state::backlog::FollowUp;
 use crate::state::format::SECOND;
 use crate::state::{Command, Rejected, Reply, cost};
@@ -112,7 +112,7 @@ pub struct ZkReply {
     /// The newest zxid when it was applied.
     pub zxid: i64,
     /// The error code; see [`ErrorCode`]. `ConnectionLoss` makes the client reconnect: the response
-    /// was too large, or the endpoint is closed.
+    /// was too large, the endpoint is closed, or ephemeral znodes have to wait for revoked sessions.
     pub err: i32,
     /// The record of the reply; empty after an error. For sessions: [`ConnectReply`].
     #[serde(with = "serde_bytes")]
@@ -120,13 +120,13 @@ pub struct ZkReply {
 }
 
 /// The remaining size for responses to reads.
-struct Room {
+struct ReadBudget {
     all: usize,
     /// For each client, so that one can't use up the limit of others.
     callers: Vec<usize>,
 }
 
-impl Room {
+impl ReadBudget {
     fn take(&mut self, caller: usize, bytes: usize) -> Option<()> {
         let own = self.callers.get_mut(caller)?;
         *own = own.checked_sub(bytes)?;
@@ -135,31 +135,36 @@ impl Room {
     }
 }
 
-impl Change<'_> {
+impl ApplyContext<'_> {
     pub(crate) fn zk_requests(&mut self, batch: &ZkBatch) -> Result<Reply, Rejected> {
-        let mut room = Room {
+        let mut budget = ReadBudget {
             all: ZK_PASSING_READS_BYTES_MAX,
             callers: vec![ZK_PASSING_READS_PER_CALLER_MAX; batch.callers.len()],
         };
         // The server that the clients are connected to may not know yet that the endpoint is
         // closed.
-        let kept_away = self.state.zk_clients_are_elsewhere();
+        let kept_away = self.state.zk_endpoint_is_closed();
         let requests = batch.requests.iter();
         let replies = requests.map(|request| {
             if kept_away && request.is_of_client(batch) {
                 let err = ErrorCode::ConnectionLoss.number();
                 return ZkReply { zxid: self.state.zk.zxid, err, body: Vec::new() };
             }
-            self.zk_request(batch, request, &mut room)
+            self.zk_request(batch, request, &mut budget)
         });
         Ok(Reply::Zk(replies.collect()))
     }
 
-    /// Applies a request. `room` limits the responses to reads.
-    fn zk_request(&mut self, batch: &ZkBatch, request: &ZkRequest, room: &mut Room) -> ZkReply {
+    /// Applies a request. `budget` limits the responses to reads.
+    fn zk_request(
+        &mut self,
+        batch: &ZkBatch,
+        request: &ZkRequest,
+        budget: &mut ReadBudget,
+    ) -> ZkReply {
         let (err, body) = match request {
             ZkRequest::Op { caller, op, body } => {
-                match self.zk_op(batch, *caller, *op, body, room) {
+                match self.zk_op(batch, *caller, *op, body, budget) {
                     Ok(body) => (ErrorCode::Ok, body),
                     Err(code) => (code, Vec::new()),
                 }
@@ -184,7 +189,7 @@ impl Change<'_> {
         place: u32,
         op: i32,
         body: &[u8],
-        room: &mut Room,
+        budget: &mut ReadBudget,
     ) -> Result<Vec<u8>, ErrorCode> {
         let caller = batch.callers.get(place as usize).ok_or(ErrorCode::SystemError)?;
         if caller.session != 0 {
@@ -197,26 +202,30 @@ impl Change<'_> {
             }
         }
         let op = Op::of(op).ok_or(ErrorCode::Unimplemented)?;
-        let asker = Asker { ids: &caller.ids, superuser: caller.superuser };
+        let requester = Requester { ids: &caller.ids, superuser: caller.superuser };
         if matches!(op, Op::Exists | Op::GetData | Op::GetAcl) {
             // Older servers ask for no permission here.
             let unchecked = op == Op::Exists && self.state.format() < SECOND;
-            let asker = Asker { superuser: asker.superuser || unchecked, ..asker };
-            let answer = self.state.zk.passing_read(op, body, asker)?;
-            room.take(place as usize, answer.len()).ok_or(ErrorCode::ConnectionLoss)?;
+            let requester = Requester { superuser: requester.superuser || unchecked, ..requester };
+            let answer = self.state.zk.logged_read(op, body, requester)?;
+            budget.take(place as usize, answer.len()).ok_or(ErrorCode::ConnectionLoss)?;
             return Ok(answer);
         }
         let zxid = self.state.zk.zxid + 1;
-        let mut work = Work {
+        let mut work = OpContext {
             tree: &mut self.state.zk,
-            asker,
+            requester,
             session: caller.session,
             zxid,
             at: self.stamp.at.0 as i64,
             enforce_quota: batch.enforce_quota,
         };
-        let done = work.carry_out(op, body)?;
-        let changed = !matches!(&done, Done::Multi(results) if results.iter().any(Result::is_err));
+        let done = work.execute(op, body)?;
+        if done.has_lost_connection() {
+            return Err(ErrorCode::ConnectionLoss);
+        }
+        let changed =
+            !matches!(&done, OpOutcome::Multi(results) if results.iter().any(Result::is_err));
         if changed {
             self.state.zk.zxid = zxid;
         }
@@ -251,10 +260,18 @@ impl Change<'_> {
         timeout: i32,
         attachment: u64,
     ) -> ConnectReply {
-        match self.state.zk.sessions.get_mut(&id) {
+        // Its client has lost its connection, and learns of the end now.
+        if self.state.zk.revoked.get(id).is_some_and(|session| session.password == password) {
+            self.zk_end_session(id);
+        }
+        let tree = &mut self.state.zk;
+        match tree.sessions.get_mut(&id) {
             Some(session) if session.password == password => {
-                let password = session.password;
+                let (password, was_waiting) = (session.password, session.is_waiting());
                 *session = Session { timeout, password, attachment }.into();
+                if was_waiting {
+                    tree.count_reconnected();
+                }
                 ConnectReply {
                     protocol_version: 0,
                     timeout,
@@ -268,7 +285,7 @@ impl Change<'_> {
     }
 
     fn zk_close(&mut self, id: i64, attachment: u64) -> ErrorCode {
-        match self.state.zk.sessions.get(&id) {
+        match self.state.zk.live_or_revoked_session(id) {
             None => ErrorCode::SessionExpired,
             Some(session) if session.attachment != attachment => ErrorCode::SessionMoved,
             Some(_) => {
@@ -278,8 +295,13 @@ impl Change<'_> {
         }
     }
 
-    /// Ends a session and deletes its ephemeral znodes, as one transaction.
+    /// Ends a session and deletes its ephemeral znodes, as one transaction; a revoked one has
+    /// none left.
     fn zk_end_session(&mut self, id: i64) {
+        if self.state.zk.revoked.get(id).is_some() {
+            self.work.add_each(self.state.zk.revoked.remove(id), cost::ROW);
+            return;
+        }
         self.work.add_each(self.state.zk.ephemerals_of(id).count(), 2 * cost::ROW);
         let tree = &mut self.state.zk;
         tree.zxid += 1;
@@ -289,9 +311,11 @@ impl Change<'_> {
     /// Ends expired sessions, except for those that have reconnected meanwhile.
     pub(crate) fn zk_expire(&mut self, sessions: &[(i64, u64)]) -> Result<Reply, Rejected> {
         let rest = |sessions| FollowUp::Rows(Box::new(Command::ExpireZkSessions { sessions }));
-        self.each(sessions, rest, |change, (id, attachment)| {
-            let known = change.state.zk.sessions.get(id);
+        self.for_each_bounded(sessions, rest, |change, (id, attachment)| {
+            let tree = &mut change.state.zk;
+            let known = tree.live_or_revoked_session(*id);
             if known.is_some_and(|session| session.attachment == *attachment) {
+                tree.count_expired(*id);
                 change.zk_end_session(*id);
             }
         });
@@ -299,7 +323,7 @@ impl Change<'_> {
     }
 }
 
-impl super::Tree {
+impl super::ZnodeTree {
     /// Removes a session and deletes its ephemeral znodes.
     pub(super) fn end_session(&mut self, id: i64, zxid: i64) {
         self.sessions.remove(&id);

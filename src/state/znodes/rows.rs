@@ -5,10 +5,11 @@ use serde::{Deserialize, Serialize};
 use super::acl::AclId;
 use super::import::ZkImport;
 use super::import_step::{ROW_NODE, ZkImportStatus};
-use super::quota::Recounts;
+use super::origin::TreeOrigin;
+use super::quota::RecountLimiter;
 use super::session::Session;
-use super::siblings::{Brought, Siblings};
-use super::tree::Tree;
+use super::siblings::{ImportedZnode, SiblingBatch};
+use super::tree::ZnodeTree;
 use crate::jute::file::NodeRow;
 use crate::jute::{Acl, Field, Reader};
 use crate::limits::ZK_ROWS_BYTES;
@@ -33,6 +34,8 @@ pub(crate) enum ZkRow {
     End,
     /// The previous tree is the copy of this import; with the source's numbers of ACLs.
     Import(String, Box<ZkImportStatus>, Vec<(i64, AclId)>),
+    /// A revoked session, once for each parent of its ephemeral znodes.
+    Revoked(i64, Session, String),
 }
 
 /// The fields of a tree besides its rows.
@@ -43,14 +46,16 @@ pub(crate) struct ZkHead {
     next_acl: AclId,
     /// The number of changes that clients could follow; the changes are not in a snapshot.
     change_count: u64,
-    #[serde(default, skip_serializing_if = "Recounts::is_nothing")]
-    recounts: Recounts,
+    #[serde(default, skip_serializing_if = "RecountLimiter::is_empty")]
+    recounts: RecountLimiter,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    origin: Option<Box<TreeOrigin>>,
 }
 
 /// Passes the rows of a tree to `put`. Without znodes, their digest represents them, which is
 /// updated with every change.
 fn write_rows<E>(
-    tree: &Tree,
+    tree: &ZnodeTree,
     with_nodes: bool,
     mut put: impl FnMut(ZkRow) -> Result<(), E>,
 ) -> Result<(), E> {
@@ -60,12 +65,18 @@ fn write_rows<E>(
         next_acl: tree.acls.next(),
         change_count: tree.change_count,
         recounts: tree.recounts,
+        origin: tree.origin().cloned().map(Box::new),
     }))?;
     for (id, acl) in tree.acls.rows() {
         put(ZkRow::Acl(id, acl.to_vec()))?;
     }
     for (id, session) in &tree.sessions {
         put(ZkRow::Session(*id, Session::clone(session)))?;
+    }
+    for (id, session) in tree.revoked.sessions() {
+        for parent in tree.revoked.parents_of(id) {
+            put(ZkRow::Revoked(id, Session::clone(session), parent.to_string()))?;
+        }
     }
     if !with_nodes {
         return put(ZkRow::Digest(tree.digest(), tree.sum, tree.node_count() as u64));
@@ -88,13 +99,13 @@ fn write_rows<E>(
 /// Rebuilds trees from rows.
 #[derive(Debug)]
 pub(crate) struct RowReader {
-    tree: Tree,
+    tree: ZnodeTree,
     next_acl: AclId,
 }
 
 impl Default for RowReader {
     fn default() -> Self {
-        Self { tree: Tree::empty(), next_acl: 0 }
+        Self { tree: ZnodeTree::empty(), next_acl: 0 }
     }
 }
 
@@ -106,11 +117,12 @@ impl RowReader {
     pub(crate) fn put(&mut self, state: &mut State, row: ZkRow) -> Result<(), &'static str> {
         match row {
             ZkRow::Head(head) => {
-                self.tree = Tree::empty();
+                self.tree = ZnodeTree::empty();
                 self.tree.zxid = head.zxid;
                 self.tree.last_session = head.last_session;
                 self.tree.change_count = head.change_count;
                 self.tree.recounts = head.recounts;
+                self.tree.origin = head.origin.map(Into::into);
                 self.next_acl = head.next_acl;
             }
             ZkRow::Acl(id, acl) => {
@@ -121,8 +133,11 @@ impl RowReader {
             ZkRow::Session(id, session) => {
                 self.tree.sessions.insert(id, session.into());
             }
+            ZkRow::Revoked(id, session, parent) => {
+                self.tree.revoked.insert(id, session.into(), parent.into());
+            }
             ZkRow::Nodes(bytes) => {
-                let (mut reader, mut siblings) = (Reader::new(&bytes), Siblings::default());
+                let (mut reader, mut siblings) = (Reader::new(&bytes), SiblingBatch::default());
                 while !reader.rest().is_empty() {
                     reader.take(1).map_err(|_| "a node that can't be read")?;
                     let row: NodeRow<'_> =
@@ -133,19 +148,20 @@ impl RowReader {
                     if !path.starts_with('/') {
                         return Err(MISPLACED);
                     }
-                    let added = siblings.add(&mut self.tree, Brought { path, data, acl, stat });
+                    let added =
+                        siblings.add(&mut self.tree, ImportedZnode { path, data, acl, stat });
                     added.map_err(|_| MISPLACED)?;
                 }
-                siblings.put(&mut self.tree).map_err(|_| MISPLACED)?;
+                siblings.flush(&mut self.tree).map_err(|_| MISPLACED)?;
             }
             ZkRow::Digest(..) => return Err("a checksum's row"),
             ZkRow::End => {
                 self.tree.acls.set_next(self.next_acl);
-                state.zk = std::mem::replace(&mut self.tree, Tree::empty());
+                state.zk = std::mem::replace(&mut self.tree, ZnodeTree::empty());
             }
             ZkRow::Import(name, status, keys) => {
                 // Copies come before the tree that clients see.
-                let tree = std::mem::replace(&mut state.zk, Tree::empty());
+                let tree = std::mem::replace(&mut state.zk, ZnodeTree::empty());
                 let acl_keys = keys.into_iter().collect();
                 let import = ZkImport { status: *status, tree, acl_keys };
                 state.zk_imports.insert(name, import.into());

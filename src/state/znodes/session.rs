@@ -14,6 +14,13 @@ pub struct Session {
     pub attachment: u64,
 }
 
+impl Session {
+    /// Whether it was imported, and its client has not reconnected yet.
+    pub fn is_waiting(&self) -> bool {
+        self.attachment == 0
+    }
+}
+
 /// The password that ZooKeeper gives to a session with this ID: the first 16 bytes of
 /// `java.util.Random`, seeded with the ID and a constant.
 pub fn imported_password(id: i64) -> [u8; 16] {

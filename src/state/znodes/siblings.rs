@@ -6,21 +6,21 @@ use std::sync::Arc;
 use super::acl::AclId;
 use super::key::PathKey;
 use super::node::Znode;
-use super::tree::Tree;
+use super::tree::ZnodeTree;
 use crate::jute::StatPersisted;
 
 /// A znode that can't be inserted; the tree can't be used then.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Misplaced {
+pub(super) enum InsertError {
     /// Its parent is missing.
     Orphan(Arc<str>),
     /// It exists already.
-    Twice(Arc<str>),
+    Duplicate(Arc<str>),
 }
 
 /// A znode to insert.
 #[derive(Debug, Clone)]
-pub(super) struct Brought<'a> {
+pub(super) struct ImportedZnode<'a> {
     pub(super) path: &'a str,
     pub(super) data: Option<&'a [u8]>,
     pub(super) acl: AclId,
@@ -30,42 +30,46 @@ pub(super) struct Brought<'a> {
 /// Znodes with the same parent, to be inserted together. They arrive in any order, since servers
 /// iterate over hash tables, and are inserted by name, so that siblings are adjacent in memory too.
 #[derive(Debug, Default)]
-pub(super) struct Siblings<'a> {
+pub(super) struct SiblingBatch<'a> {
     /// The common start of all paths, including the last slash; empty for the root.
-    above: &'a str,
-    nodes: Vec<Brought<'a>>,
+    prefix: &'a str,
+    nodes: Vec<ImportedZnode<'a>>,
     /// The start of each name, and its index in `nodes`.
     order: Vec<(u128, u32)>,
 }
 
 /// The part of a path before the name, including the slash.
-fn above(path: &str) -> &str {
+fn parent_prefix(path: &str) -> &str {
     let name = path.bytes().rev().take_while(|byte| *byte != b'/').count();
     if path.len() > 1 { &path[..path.len() - name] } else { "" }
 }
 
 /// The first bytes of a name as a number with the same order; few names agree in all of them.
-fn beginning(name: &str) -> u128 {
+fn sort_prefix(name: &str) -> u128 {
     let mut first = [0; 16];
     let length = name.len().min(first.len());
     first[..length].copy_from_slice(&name.as_bytes()[..length]);
     u128::from_be_bytes(first)
 }
 
-impl<'a> Siblings<'a> {
+impl<'a> SiblingBatch<'a> {
     /// Adds a znode. If it has another parent than those before it, they are inserted into `tree`
     /// first.
     ///
     /// # Errors
     /// The one that can't be inserted.
-    pub(super) fn add(&mut self, tree: &mut Tree, node: Brought<'a>) -> Result<(), Misplaced> {
-        let above = above(node.path);
-        if above != self.above {
-            self.put(tree)?;
-            self.above = above;
+    pub(super) fn add(
+        &mut self,
+        tree: &mut ZnodeTree,
+        node: ImportedZnode<'a>,
+    ) -> Result<(), InsertError> {
+        let above = parent_prefix(node.path);
+        if above != self.prefix {
+            self.flush(tree)?;
+            self.prefix = above;
         }
         // A chunk has far fewer.
-        self.order.push((beginning(&node.path[above.len()..]), self.nodes.len() as u32));
+        self.order.push((sort_prefix(&node.path[above.len()..]), self.nodes.len() as u32));
         self.nodes.push(node);
         Ok(())
     }
@@ -74,7 +78,7 @@ impl<'a> Siblings<'a> {
     ///
     /// # Errors
     /// The one that can't be inserted.
-    pub(super) fn put(&mut self, tree: &mut Tree) -> Result<(), Misplaced> {
+    pub(super) fn flush(&mut self, tree: &mut ZnodeTree) -> Result<(), InsertError> {
         let Self { nodes, order, .. } = self;
         let path = |place: u32| nodes[place as usize].path;
         let by_name =
@@ -84,11 +88,11 @@ impl<'a> Siblings<'a> {
         }
         let mut made: Vec<(PathKey, Znode)> = Vec::with_capacity(nodes.len());
         for (_, place) in order.drain(..) {
-            let Brought { path, data, acl, stat } = nodes[place as usize];
+            let ImportedZnode { path, data, acl, stat } = nodes[place as usize];
             if let Some((PathKey(last), _)) = made.last()
                 && **last == *path
             {
-                return Err(Misplaced::Twice(last.clone()));
+                return Err(InsertError::Duplicate(last.clone()));
             }
             made.push((PathKey(Arc::from(path)), Znode::new(path, data, acl, stat)));
         }

@@ -12,23 +12,23 @@ use equivalent::Comparable;
 use triomphe::Arc;
 
 /// Maximum number of entries of a leaf, and of children of a branch.
-const FULL: usize = 16;
+const NODE_CAPACITY: usize = 16;
 /// Minimum number of entries per node after a bulk insertion, if there are enough: leaves space for
 /// a few more.
-const FILLED: usize = FULL - 2;
+const BULK_FILL: usize = NODE_CAPACITY - 2;
 /// A node with fewer entries after a removal is merged with its neighbour, if possible.
-const SPARSE: usize = FULL / 4;
+const MERGE_THRESHOLD: usize = NODE_CAPACITY / 4;
 /// Maximum number of levels: even with two children each, there would be more entries than fit into
 /// memory.
 const LEVELS: usize = 48;
 
-type Leaf<K, V> = ArrayVec<(K, V), FULL>;
+type Leaf<K, V> = ArrayVec<(K, V), NODE_CAPACITY>;
 /// Children, each with a key that is not above any of its own, and above all those before it. The
 /// first child's key is ignored.
-type Branch<K, V> = ArrayVec<(K, Node<K, V>), FULL>;
+type Branch<K, V> = ArrayVec<(K, BTreeNode<K, V>), NODE_CAPACITY>;
 
 #[derive(Debug, Clone)]
-enum Node<K, V> {
+enum BTreeNode<K, V> {
     Leaf(Arc<Leaf<K, V>>),
     Branch(Arc<Branch<K, V>>),
 }
@@ -36,21 +36,21 @@ enum Node<K, V> {
 /// The map.
 #[derive(Debug, Clone)]
 pub(super) struct SortedMap<K, V> {
-    root: Option<Node<K, V>>,
+    root: Option<BTreeNode<K, V>>,
     len: usize,
 }
 
 /// The result of inserting an entry.
-enum Put<K, V> {
+enum InsertOutcome<K, V> {
     Added,
     Replaced(V),
     /// It was added, and the node was split: this part comes after it.
-    Split(K, Node<K, V>),
+    Split(K, BTreeNode<K, V>),
 }
 
 /// The child that contains `key`, if any does.
 fn child_of<K, V, Q: Comparable<K> + ?Sized>(branch: &Branch<K, V>, key: &Q) -> usize {
-    match place_among(&branch[1..], key) {
+    match search(&branch[1..], key) {
         Ok(place) => place + 1,
         Err(place) => place,
     }
@@ -58,7 +58,7 @@ fn child_of<K, V, Q: Comparable<K> + ?Sized>(branch: &Branch<K, V>, key: &Q) -> 
 
 /// The position of `key` in a node, whether it exists or not. The standard library's search makes
 /// all comparisons, to avoid branches; here comparisons are the expensive part.
-fn place_among<K, T, Q: Comparable<K> + ?Sized>(items: &[(K, T)], key: &Q) -> Result<usize, usize> {
+fn search<K, T, Q: Comparable<K> + ?Sized>(items: &[(K, T)], key: &Q) -> Result<usize, usize> {
     let (mut from, mut to) = (0, items.len());
     while from < to {
         let middle = from.midpoint(to);
@@ -72,14 +72,18 @@ fn place_among<K, T, Q: Comparable<K> + ?Sized>(items: &[(K, T)], key: &Q) -> Re
 }
 
 /// Inserts `item` at `place`, and returns the part that no longer fits.
-fn put_at<T>(items: &mut ArrayVec<T, FULL>, place: usize, item: T) -> Option<ArrayVec<T, FULL>> {
+fn insert_at<T>(
+    items: &mut ArrayVec<T, NODE_CAPACITY>,
+    place: usize,
+    item: T,
+) -> Option<ArrayVec<T, NODE_CAPACITY>> {
     if !items.is_full() {
         items.insert(place, item);
         return None;
     }
-    let at = if place == FULL { FULL } else { FULL / 2 };
-    let mut behind: ArrayVec<T, FULL> = items.drain(at..).collect();
-    if place <= at && place < FULL {
+    let at = if place == NODE_CAPACITY { NODE_CAPACITY } else { NODE_CAPACITY / 2 };
+    let mut behind: ArrayVec<T, NODE_CAPACITY> = items.drain(at..).collect();
+    if place <= at && place < NODE_CAPACITY {
         items.insert(place, item);
     } else {
         behind.insert(place - at, item);
@@ -88,8 +92,10 @@ fn put_at<T>(items: &mut ArrayVec<T, FULL>, place: usize, item: T) -> Option<Arr
 }
 
 /// Splits items into nodes, of which the first always exists.
-fn cut<T>(items: Vec<T>) -> (ArrayVec<T, FULL>, Vec<ArrayVec<T, FULL>>) {
-    let pieces = if items.len() <= FULL { 1 } else { items.len().div_ceil(FILLED) };
+fn split_into_nodes<T>(
+    items: Vec<T>,
+) -> (ArrayVec<T, NODE_CAPACITY>, Vec<ArrayVec<T, NODE_CAPACITY>>) {
+    let pieces = if items.len() <= NODE_CAPACITY { 1 } else { items.len().div_ceil(BULK_FILL) };
     let (each, more) = (items.len() / pieces, items.len() % pieces);
     let mut items = items.into_iter();
     let mut piece = |number| items.by_ref().take(each + usize::from(number < more)).collect();
@@ -97,7 +103,7 @@ fn cut<T>(items: Vec<T>) -> (ArrayVec<T, FULL>, Vec<ArrayVec<T, FULL>>) {
     (first, (1..pieces).map(piece).collect())
 }
 
-impl<K: Ord + Clone, V: Clone> Node<K, V> {
+impl<K: Ord + Clone, V: Clone> BTreeNode<K, V> {
     fn leaf(entries: Leaf<K, V>) -> Option<(K, Self)> {
         let low = entries.first()?.0.clone();
         Some((low, Self::Leaf(Arc::new(entries))))
@@ -115,29 +121,32 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
         }
     }
 
-    fn insert(&mut self, key: K, value: V) -> Put<K, V> {
+    fn insert(&mut self, key: K, value: V) -> InsertOutcome<K, V> {
         match self {
             Self::Leaf(leaf) => {
                 let leaf = Arc::make_mut(leaf);
-                let place = match place_among(leaf, &key) {
+                let place = match search(leaf, &key) {
                     Ok(place) => {
-                        return Put::Replaced(std::mem::replace(&mut leaf[place].1, value));
+                        return InsertOutcome::Replaced(std::mem::replace(
+                            &mut leaf[place].1,
+                            value,
+                        ));
                     }
                     Err(place) => place,
                 };
-                match put_at(leaf, place, (key, value)).and_then(Self::leaf) {
-                    Some((low, behind)) => Put::Split(low, behind),
-                    None => Put::Added,
+                match insert_at(leaf, place, (key, value)).and_then(Self::leaf) {
+                    Some((low, behind)) => InsertOutcome::Split(low, behind),
+                    None => InsertOutcome::Added,
                 }
             }
             Self::Branch(branch) => {
                 let branch = Arc::make_mut(branch);
                 let place = child_of(branch, &key);
                 match branch[place].1.insert(key, value) {
-                    Put::Split(low, behind) => {
-                        match put_at(branch, place + 1, (low, behind)).and_then(Self::branch) {
-                            Some((low, behind)) => Put::Split(low, behind),
-                            None => Put::Added,
+                    InsertOutcome::Split(low, behind) => {
+                        match insert_at(branch, place + 1, (low, behind)).and_then(Self::branch) {
+                            Some((low, behind)) => InsertOutcome::Split(low, behind),
+                            None => InsertOutcome::Added,
                         }
                     }
                     put => put,
@@ -178,26 +187,27 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
                     }
                 }
                 all.extend(run.by_ref().take(left));
-                let (first, more) = cut(all);
+                let (first, more) = split_into_nodes(all);
                 *leaf = first;
                 more.into_iter().filter_map(Self::leaf).collect()
             }
             Self::Branch(branch) => {
                 let branch = Arc::make_mut(branch);
                 let mut old = std::mem::take(branch).into_iter().peekable();
-                let mut all = Vec::with_capacity(2 * FULL);
+                let mut all = Vec::with_capacity(2 * NODE_CAPACITY);
                 while let Some((low, mut child)) = old.next() {
                     let next = old.peek().map(|(low, _)| low);
                     let end = next.or(end);
                     let ours = |entry: &(K, V)| end.is_none_or(|end| entry.0 < *end);
-                    let more = match run.as_slice().first().is_some_and(ours) {
-                        true => child.extend(run, end, added, twice),
-                        false => Vec::new(),
+                    let more = if run.as_slice().first().is_some_and(ours) {
+                        child.extend(run, end, added, twice)
+                    } else {
+                        Vec::new()
                     };
                     all.push((low, child));
                     all.extend(more);
                 }
-                let (first, more) = cut(all);
+                let (first, more) = split_into_nodes(all);
                 *branch = first;
                 more.into_iter().filter_map(Self::branch).collect()
             }
@@ -209,14 +219,14 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
         match self {
             Self::Leaf(leaf) => {
                 let leaf = Arc::make_mut(leaf);
-                place_among(leaf, key).ok().map(|place| leaf.remove(place))
+                search(leaf, key).ok().map(|place| leaf.remove(place))
             }
             Self::Branch(branch) => {
                 let branch = Arc::make_mut(branch);
                 let place = child_of(branch, key);
                 let removed = branch[place].1.remove(key);
-                if branch[place].1.len() < SPARSE {
-                    Self::join(branch, place);
+                if branch[place].1.len() < MERGE_THRESHOLD {
+                    Self::merge_child(branch, place);
                 }
                 removed
             }
@@ -225,14 +235,14 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
 
     /// Merges a child with its neighbour if both fit into one node with space left; an empty one is
     /// removed.
-    fn join(branch: &mut Branch<K, V>, place: usize) {
+    fn merge_child(branch: &mut Branch<K, V>, place: usize) {
         if branch[place].1.len() == 0 {
             branch.remove(place);
             return;
         }
         let left = place.saturating_sub(1);
         let [(_, a), (low, b), ..] = &mut branch[left..] else { return };
-        if a.len() + b.len() > FULL - SPARSE {
+        if a.len() + b.len() > NODE_CAPACITY - MERGE_THRESHOLD {
             return;
         }
         match (a, b) {
@@ -270,11 +280,11 @@ impl<K, V> SortedMap<K, V> {
         let mut node = self.root.as_ref()?;
         loop {
             match node {
-                Node::Leaf(leaf) => {
-                    let (own, value) = &leaf[place_among(leaf, key).ok()?];
+                BTreeNode::Leaf(leaf) => {
+                    let (own, value) = &leaf[search(leaf, key).ok()?];
                     return Some((own, value));
                 }
-                Node::Branch(branch) => node = &branch[child_of(branch, key)].1,
+                BTreeNode::Branch(branch) => node = &branch[child_of(branch, key)].1,
             }
         }
     }
@@ -288,7 +298,7 @@ impl<K, V> SortedMap<K, V> {
     pub(super) fn iter(&self) -> Iter<'_, K, V> {
         let mut iter = Iter { leaf: [].iter(), above: ArrayVec::new() };
         if let Some(root) = &self.root {
-            iter.go_down(root);
+            iter.descend(root);
         }
         iter
     }
@@ -304,15 +314,15 @@ impl<K, V> SortedMap<K, V> {
         let mut next = self.root.as_ref();
         while let Some(node) = next {
             next = match node {
-                Node::Leaf(leaf) => {
-                    let place = match place_among(leaf, key) {
+                BTreeNode::Leaf(leaf) => {
+                    let place = match search(leaf, key) {
                         Ok(place) => place + usize::from(behind),
                         Err(place) => place,
                     };
                     iter.leaf = leaf[place..].iter();
                     None
                 }
-                Node::Branch(branch) => {
+                BTreeNode::Branch(branch) => {
                     let place = child_of(branch, key);
                     iter.above.push(branch[place + 1..].iter());
                     Some(&branch[place].1)
@@ -329,11 +339,11 @@ impl<K: Ord + Clone, V: Clone> SortedMap<K, V> {
         let mut node = self.root.as_mut()?;
         loop {
             match node {
-                Node::Leaf(leaf) => {
-                    let place = place_among(leaf, key).ok()?;
+                BTreeNode::Leaf(leaf) => {
+                    let place = search(leaf, key).ok()?;
                     return Some(&mut Arc::make_mut(leaf)[place].1);
                 }
-                Node::Branch(branch) => {
+                BTreeNode::Branch(branch) => {
                     let place = child_of(branch, key);
                     node = &mut Arc::make_mut(branch)[place].1;
                 }
@@ -348,9 +358,9 @@ impl<K: Ord + Clone, V: Clone> SortedMap<K, V> {
             return None;
         };
         match root.insert(key, value) {
-            Put::Replaced(before) => return Some(before),
-            Put::Added => {}
-            Put::Split(low, behind) => self.grow(vec![(low, behind)]),
+            InsertOutcome::Replaced(before) => return Some(before),
+            InsertOutcome::Added => {}
+            InsertOutcome::Split(low, behind) => self.grow(vec![(low, behind)]),
         }
         self.len += 1;
         None
@@ -360,7 +370,7 @@ impl<K: Ord + Clone, V: Clone> SortedMap<K, V> {
     /// has the new value.
     pub(super) fn extend_sorted(&mut self, entries: Vec<(K, V)>) -> Option<K> {
         let (mut added, mut twice) = (0, None);
-        let root = self.root.get_or_insert_with(|| Node::Leaf(Arc::new(Leaf::new())));
+        let root = self.root.get_or_insert_with(|| BTreeNode::Leaf(Arc::new(Leaf::new())));
         debug_assert!(entries.is_sorted_by(|a, b| a.0 < b.0), "they are in order");
         let mut run = entries.into_iter();
         let more = root.extend(&mut run, None, &mut added, &mut twice);
@@ -370,15 +380,15 @@ impl<K: Ord + Clone, V: Clone> SortedMap<K, V> {
     }
 
     /// Adds a level above the root, with the nodes that come after it.
-    fn grow(&mut self, mut behind: Vec<(K, Node<K, V>)>) {
+    fn grow(&mut self, mut behind: Vec<(K, BTreeNode<K, V>)>) {
         while !behind.is_empty() {
             let Some(root) = self.root.take() else { return };
             // The first key is ignored.
             let low = behind[0].0.clone();
             let all = std::iter::once((low, root)).chain(behind).collect();
-            let (first, more) = cut(all);
-            self.root = Some(Node::Branch(Arc::new(first)));
-            behind = more.into_iter().filter_map(Node::branch).collect();
+            let (first, more) = split_into_nodes(all);
+            self.root = Some(BTreeNode::Branch(Arc::new(first)));
+            behind = more.into_iter().filter_map(BTreeNode::branch).collect();
         }
     }
 
@@ -388,7 +398,7 @@ impl<K: Ord + Clone, V: Clone> SortedMap<K, V> {
         self.get(key)?;
         let removed = self.root.as_mut()?.remove(key)?;
         self.len -= 1;
-        while let Some(Node::Branch(branch)) = &self.root
+        while let Some(BTreeNode::Branch(branch)) = &self.root
             && branch.len() <= 1
         {
             self.root = branch.first().map(|(_, child)| child.clone());
@@ -414,18 +424,18 @@ impl<'m, K, V> IntoIterator for &'m SortedMap<K, V> {
 pub(super) struct Iter<'m, K, V> {
     leaf: std::slice::Iter<'m, (K, V)>,
     /// The remaining children of each branch above it, topmost first.
-    above: ArrayVec<std::slice::Iter<'m, (K, Node<K, V>)>, LEVELS>,
+    above: ArrayVec<std::slice::Iter<'m, (K, BTreeNode<K, V>)>, LEVELS>,
 }
 
 impl<'m, K, V> Iter<'m, K, V> {
-    fn go_down(&mut self, mut node: &'m Node<K, V>) {
+    fn descend(&mut self, mut node: &'m BTreeNode<K, V>) {
         loop {
             match node {
-                Node::Leaf(leaf) => {
+                BTreeNode::Leaf(leaf) => {
                     self.leaf = leaf.iter();
                     return;
                 }
-                Node::Branch(branch) => {
+                BTreeNode::Branch(branch) => {
                     let mut children = branch.iter();
                     let Some((_, first)) = children.next() else { return };
                     self.above.push(children);
@@ -445,7 +455,7 @@ impl<'m, K, V> Iterator for Iter<'m, K, V> {
                 return Some((key, value));
             }
             match self.above.last_mut()?.next() {
-                Some((_, node)) => self.go_down(node),
+                Some((_, node)) => self.descend(node),
                 None => {
                     self.above.pop();
                 }
@@ -465,7 +475,7 @@ mod tests {
     impl<K: Ord + Clone, V: Clone> SortedMap<K, V> {
         /// Checks the shape, and returns the number of entries.
         fn check(
-            node: &Node<K, V>,
+            node: &BTreeNode<K, V>,
             low: Option<&K>,
             end: Option<&K>,
             level: usize,
@@ -473,12 +483,12 @@ mod tests {
             let within =
                 |key: &K| low.is_none_or(|low| low <= key) && end.is_none_or(|end| key < end);
             match node {
-                Node::Leaf(leaf) => {
+                BTreeNode::Leaf(leaf) => {
                     assert!(leaf.iter().all(|(key, _)| within(key)));
                     assert!(leaf.is_sorted_by(|a, b| a.0 < b.0));
                     (leaf.len(), level)
                 }
-                Node::Branch(branch) => {
+                BTreeNode::Branch(branch) => {
                     assert!(!branch.is_empty());
                     assert!(branch[1..].iter().all(|(key, _)| within(key)));
                     assert!(branch[1..].is_sorted_by(|a, b| a.0 < b.0));
@@ -609,15 +619,15 @@ mod tests {
         }
         map.check_all();
         let leaves = |map: &SortedMap<u32, ()>| {
-            fn of(node: &Node<u32, ()>) -> usize {
+            fn of(node: &BTreeNode<u32, ()>) -> usize {
                 match node {
-                    Node::Leaf(_) => 1,
-                    Node::Branch(branch) => branch.iter().map(|(_, child)| of(child)).sum(),
+                    BTreeNode::Leaf(_) => 1,
+                    BTreeNode::Branch(branch) => branch.iter().map(|(_, child)| of(child)).sum(),
                 }
             }
             map.root.as_ref().map_or(0, of)
         };
-        assert_eq!(leaves(&map), 10_000_usize.div_ceil(FULL));
+        assert_eq!(leaves(&map), 10_000_usize.div_ceil(NODE_CAPACITY));
         let mut map = SortedMap::new();
         for first in (0..10_000_u32).step_by(1000) {
             assert_eq!(
@@ -626,11 +636,11 @@ mod tests {
             );
         }
         map.check_all();
-        assert!(leaves(&map) <= 10_000 / (FULL / 2), "{}", leaves(&map));
+        assert!(leaves(&map) <= 10_000 / (NODE_CAPACITY / 2), "{}", leaves(&map));
     }
 
     #[test]
-    fn a_key_that_was_there_is_told() {
+    fn a_key_that_was_there_is_reported() {
         let mut map = SortedMap::new();
         assert_eq!(map.extend_sorted(vec![(1, 'a'), (3, 'b')]), None);
         assert_eq!(map.extend_sorted(vec![(2, 'd'), (3, 'e')]), Some(3));

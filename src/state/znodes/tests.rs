@@ -4,12 +4,13 @@ mod batches;
 mod clients;
 mod imports;
 mod members;
+mod moves;
 mod quotas;
 mod siblings;
 mod tree;
 
 pub(crate) use self::imports::one_of_each;
-use super::{Tree, ZkBatch, ZkCaller, ZkReply, ZkRequest};
+use super::{ZkBatch, ZkCaller, ZkReply, ZkRequest, ZnodeTree};
 use crate::jute::op::{ErrorCode, Op};
 use crate::jute::reply::ConnectReply;
 use crate::jute::request::{CreateRequest, CreateTtlRequest, SetDataRequest, VersionRequest};
@@ -33,7 +34,7 @@ impl World {
         world
     }
 
-    fn tree(&self) -> &Tree {
+    fn tree(&self) -> &ZnodeTree {
         self.state.zk()
     }
 

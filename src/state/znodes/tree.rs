@@ -8,31 +8,35 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet, Vector};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::acl::{self, AclId, AclTable, Asker};
+use super::acl::{self, AclId, AclTable, Requester};
 use super::digest;
-use super::key::{At, Below, PathKey};
-use super::node::{Numbers, Znode};
-use super::quota::Recounts;
+use super::key::{ChildRef, PathKey, PathRef};
+use super::node::{Znode, ZnodeFields};
+use super::origin::TreeOrigin;
+use super::quota::RecountLimiter;
+use super::revoked::RevokedSessions;
 use super::session::Session;
-use super::siblings::Misplaced;
+use super::siblings::InsertError;
 use super::sorted_map::SortedMap;
 use crate::jute::file::{AclRow, NodeRow, OPEN_ACL_KEY};
-use crate::jute::op::{Owner, PERM_READ};
+use crate::jute::op::{EphemeralOwner, PERM_READ};
 use crate::jute::{Acl, StatPersisted, path};
 use crate::limits::{ZK_CHANGES_BYTES_KEPT, ZK_CHANGES_KEPT};
 
 /// The first zxid of a tree that was not imported.
 pub const FIRST_ZXID: i64 = 1 << 32;
 
-/// Changes that each new one can displace.
+/// The number of old changes that each new one can evict.
 const CHANGES_DROPPED_AT_ONCE: usize = 2;
 
 /// A tree of znodes.
 #[derive(Debug, Clone)]
-pub struct Tree {
+pub struct ZnodeTree {
     pub(super) nodes: SortedMap<PathKey, Znode>,
     pub(super) acls: AclTable,
     pub(super) sessions: OrdMap<i64, Arc<Session>>,
+    pub(super) revoked: RevokedSessions,
+    pub(super) origin: Option<Arc<TreeOrigin>>,
     /// The newest zxid.
     pub(super) zxid: i64,
     /// The newest session ID.
@@ -40,16 +44,16 @@ pub struct Tree {
     // Ephemeral znodes by session; derived from the above.
     pub(super) ephemerals: OrdSet<(i64, Arc<str>)>,
     /// Containers and znodes with a TTL.
-    pub(super) mortals: OrdSet<Arc<str>>,
+    pub(super) expirable: OrdSet<Arc<str>>,
     /// Paths with a quota.
     pub(super) quotas: OrdSet<Arc<str>>,
     /// Limits the counting of usage for quotas.
-    pub(super) recounts: Recounts,
+    pub(super) recounts: RecountLimiter,
     pub(super) digest: u64,
     /// The difference between the digests with an ASCII character set and with UTF-8.
-    pub(super) digest_ascii_more: u64,
+    pub(super) digest_ascii_delta: u64,
     /// The same for ISO 8859-1.
-    pub(super) digest_latin1_more: u64,
+    pub(super) digest_latin1_delta: u64,
     /// The sum of all znodes with their ACLs; the digest covers neither these nor anything below
     /// `/zookeeper`.
     pub(super) sum: u64,
@@ -75,15 +79,15 @@ pub struct ZnodeChange {
     /// The ACL at that time; none: open to everybody.
     acl: Option<Arc<[Acl]>>,
     /// The parent's ACL at that time, if the names of its children have changed.
-    above: Option<Arc<[Acl]>>,
+    parent_acl: Option<Arc<[Acl]>>,
 }
 
 impl ZnodeChange {
-    /// Whether `asker` was permitted to read the znode at that time, or its parent with
+    /// Whether `requester` was permitted to read the znode at that time, or its parent with
     /// `of_children`.
-    pub fn is_for(&self, of_children: bool, asker: Asker<'_>) -> bool {
-        let acl = if of_children { &self.above } else { &self.acl };
-        acl.as_ref().is_none_or(|acl| acl::allows(acl, PERM_READ, asker))
+    pub fn is_visible_to(&self, of_children: bool, requester: Requester<'_>) -> bool {
+        let acl = if of_children { &self.parent_acl } else { &self.acl };
+        acl.as_ref().is_none_or(|acl| acl::allows(acl, PERM_READ, requester))
     }
 }
 
@@ -98,7 +102,7 @@ pub enum ZnodeChangeKind {
     Data,
 }
 
-impl Default for Tree {
+impl Default for ZnodeTree {
     fn default() -> Self {
         let mut tree = Self::empty();
         tree.zxid = FIRST_ZXID;
@@ -119,22 +123,24 @@ impl Default for Tree {
     }
 }
 
-impl Tree {
+impl ZnodeTree {
     /// A tree without a root, for an import.
     pub(super) fn empty() -> Self {
         Self {
             nodes: SortedMap::new(),
             acls: AclTable::default(),
             sessions: OrdMap::new(),
+            revoked: RevokedSessions::default(),
+            origin: None,
             zxid: 0,
             last_session: 0,
             ephemerals: OrdSet::new(),
-            mortals: OrdSet::new(),
+            expirable: OrdSet::new(),
             quotas: OrdSet::new(),
-            recounts: Recounts::default(),
+            recounts: RecountLimiter::default(),
             digest: 0,
-            digest_ascii_more: 0,
-            digest_latin1_more: 0,
+            digest_ascii_delta: 0,
+            digest_latin1_delta: 0,
             sum: 0,
             bytes: 0,
             changes: Vector::new(),
@@ -145,11 +151,11 @@ impl Tree {
 
     /// The znode at a path.
     pub fn get(&self, path: &str) -> Option<&Znode> {
-        self.nodes.get(&At::new(path))
+        self.nodes.get(&PathRef::new(path))
     }
 
     pub(super) fn key(&self, path: &str) -> Option<(&PathKey, &Znode)> {
-        self.nodes.get_key_value(&At::new(path))
+        self.nodes.get_key_value(&PathRef::new(path))
     }
 
     /// The ACL of a znode.
@@ -157,14 +163,14 @@ impl Tree {
         self.acls.list(node.acl())
     }
 
-    /// Whether `asker` has any of the permissions in the bits of `perms`.
-    pub fn allows(&self, node: &Znode, perms: i32, asker: Asker<'_>) -> bool {
-        node.acl() == acl::OPEN || acl::allows(&self.acl_of(node), perms, asker)
+    /// Whether `requester` has any of the permissions in the bits of `perms`.
+    pub fn allows(&self, node: &Znode, perms: i32, requester: Requester<'_>) -> bool {
+        node.acl() == acl::OPEN || acl::allows(&self.acl_of(node), perms, requester)
     }
 
-    /// The ACL of a znode as `asker` may see it.
-    pub fn acl_shown(&self, node: &Znode, asker: Asker<'_>) -> Vec<Acl> {
-        acl::shown(&self.acl_of(node), asker)
+    /// The ACL of a znode as `requester` may see it.
+    pub fn redacted_acl(&self, node: &Znode, requester: Requester<'_>) -> Vec<Acl> {
+        acl::redact(&self.acl_of(node), requester)
     }
 
     /// All ACLs except for the open one, with their keys for a ZooKeeper snapshot.
@@ -195,8 +201,8 @@ impl Tree {
         // Like in `get`, clients may use an empty path for the root.
         let parent = if parent.is_empty() { "/" } else { parent };
         let from = match after {
-            None => Bound::Included(&Below { parent, name: "" }),
-            Some(name) => Bound::Excluded(&Below { parent, name }),
+            None => Bound::Included(&ChildRef { parent, name: "" }),
+            Some(name) => Bound::Excluded(&ChildRef { parent, name }),
         };
         self.nodes
             .iter_from(from)
@@ -206,8 +212,11 @@ impl Tree {
     }
 
     /// All znodes at and below a path, parents before their children.
-    pub fn walk<'t>(&'t self, top: &str) -> Walk<'t> {
-        Walk { tree: self, next: self.key(top).map(|(key, _)| key.0.clone()).into_iter().collect() }
+    pub fn walk<'t>(&'t self, top: &str) -> TreeWalk<'t> {
+        TreeWalk {
+            tree: self,
+            next: self.key(top).map(|(key, _)| key.0.clone()).into_iter().collect(),
+        }
     }
 
     /// The newest zxid.
@@ -222,12 +231,12 @@ impl Tree {
 
     /// The digest as computed by servers with an ASCII character set.
     pub fn digest_ascii(&self) -> u64 {
-        self.digest.wrapping_add(self.digest_ascii_more)
+        self.digest.wrapping_add(self.digest_ascii_delta)
     }
 
     /// The digest as computed by servers with the character set ISO 8859-1.
     pub fn digest_latin1(&self) -> u64 {
-        self.digest.wrapping_add(self.digest_latin1_more)
+        self.digest.wrapping_add(self.digest_latin1_delta)
     }
 
     /// The number of znodes.
@@ -274,8 +283,8 @@ impl Tree {
     }
 
     /// Containers and znodes with a TTL.
-    pub fn mortals(&self) -> impl Iterator<Item = &Arc<str>> {
-        self.mortals.iter()
+    pub fn expirable(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.expirable.iter()
     }
 
     /// All sessions, by ID.
@@ -308,7 +317,7 @@ impl Tree {
 
     /// Replaces `before`: starts a new epoch, as after an election, so that readers of its changes
     /// notice the gap.
-    pub(crate) fn follow(&mut self, before: &Self) {
+    pub(crate) fn take_over_from(&mut self, before: &Self) {
         self.zxid = ((self.zxid.max(before.zxid) >> 32) + 1) << 32;
         self.last_session = self.last_session.max(before.last_session);
         self.change_count = before.change_count + ZK_CHANGES_KEPT as u64 + 1;
@@ -317,16 +326,22 @@ impl Tree {
     }
 
     /// An ACL as a change stores it.
-    fn list_then(&self, id: AclId) -> Option<Arc<[Acl]>> {
+    fn acl_for_change(&self, id: AclId) -> Option<Arc<[Acl]>> {
         (id != acl::OPEN).then(|| self.acls.list(id))
     }
 
-    fn note(&mut self, path: &Arc<str>, zxid: i64, kind: ZnodeChangeKind, acl: Option<Arc<[Acl]>>) {
+    fn record_change(
+        &mut self,
+        path: &Arc<str>,
+        zxid: i64,
+        kind: ZnodeChangeKind,
+        acl: Option<Arc<[Acl]>>,
+    ) {
         let above = match kind {
             ZnodeChangeKind::Data => None,
             _ => path::split(path).and_then(|(above, _)| self.get(above)),
         };
-        let above = above.and_then(|above| self.list_then(above.acl()));
+        let above = above.and_then(|above| self.acl_for_change(above.acl()));
         self.changes_bytes += path.len();
         // A few at a time: readers need a moment for the changes of a large transaction.
         for _ in 0..CHANGES_DROPPED_AT_ONCE {
@@ -338,25 +353,31 @@ impl Tree {
             let dropped = self.changes.pop_front();
             self.changes_bytes -= dropped.map_or(0, |oldest| oldest.path.len());
         }
-        self.changes.push_back(ZnodeChange { path: path.clone(), zxid, kind, acl, above });
+        self.changes.push_back(ZnodeChange {
+            path: path.clone(),
+            zxid,
+            kind,
+            acl,
+            parent_acl: above,
+        });
         self.change_count += 1;
     }
 
     fn count(&mut self, path: &str, node: &Znode) {
-        if digest::counts(path) {
+        if digest::is_included(path) {
             self.digest = self.digest.wrapping_add(u64::from(node.crc()));
             self.count_narrow(path, node, u64::wrapping_add);
         }
-        self.sum = self.sum.wrapping_add(share(node));
+        self.sum = self.sum.wrapping_add(sum_term(node));
         self.bytes += node.data_len() as u64;
     }
 
     fn uncount(&mut self, path: &str, node: &Znode) {
-        if digest::counts(path) {
+        if digest::is_included(path) {
             self.digest = self.digest.wrapping_sub(u64::from(node.crc()));
             self.count_narrow(path, node, u64::wrapping_sub);
         }
-        self.sum = self.sum.wrapping_sub(share(node));
+        self.sum = self.sum.wrapping_sub(sum_term(node));
         self.bytes -= node.data_len() as u64;
     }
 
@@ -367,8 +388,8 @@ impl Tree {
         }
         let (data, stat) = (node.data(), node.persisted());
         for (more, narrow) in [
-            (&mut self.digest_ascii_more, digest::of_ascii(path, data, &stat)),
-            (&mut self.digest_latin1_more, digest::of_latin1(path, data, &stat)),
+            (&mut self.digest_ascii_delta, digest::of_ascii(path, data, &stat)),
+            (&mut self.digest_latin1_delta, digest::of_latin1(path, data, &stat)),
         ] {
             *more = change(*more, u64::from(narrow).wrapping_sub(u64::from(node.crc())));
         }
@@ -376,19 +397,34 @@ impl Tree {
 
     /// Inserts a new znode and counts it in its parent, if there is one.
     pub(super) fn insert(&mut self, path: &str, node: Znode) {
-        let (zxid, acl) = (node.persisted().czxid, self.list_then(node.acl()));
+        let (zxid, acl) = (node.persisted().czxid, self.acl_for_change(node.acl()));
         let path: Arc<str> = Arc::from(path);
         self.insert_as_is(path.clone(), node);
-        self.note(&path, zxid, ZnodeChangeKind::Created, acl);
+        self.record_change(&path, zxid, ZnodeChangeKind::Created, acl);
         self.quota_after_insert(&path);
     }
 
-    /// Like [`Tree::insert`], without watches and quotas: for imports.
+    /// Like [`ZnodeTree::insert`], without watches and quotas: for imports.
     pub(super) fn insert_as_is(&mut self, path: Arc<str>, node: Znode) {
-        self.note_node(&path, &node);
-        self.acls.keep(node.acl(), 1);
+        self.index_node(&path, &node);
+        self.acls.retain(node.acl(), 1);
         self.count_children(&path, |children| children + 1);
         self.nodes.insert(PathKey(path), node);
+    }
+
+    /// Makes a znode equal to that of another tree, or removes it if that has none. Children stay,
+    /// and so does their parent.
+    pub(super) fn copy_node(&mut self, from: &Self, path: &str) {
+        let children = self.get(path).map_or(0, Znode::children);
+        if children > 0 && from.get(path).is_none() {
+            return;
+        }
+        self.remove(path, self.zxid);
+        if let Some(node) = from.get(path) {
+            let acl = self.acls.id_of(from.acl_of(node));
+            let node = Znode::new(path, node.data(), acl, node.persisted());
+            self.insert_as_is(Arc::from(path), node.with_children(children));
+        }
     }
 
     /// Inserts sorted siblings of an import.
@@ -398,81 +434,84 @@ impl Tree {
     pub(super) fn insert_siblings(
         &mut self,
         nodes: Vec<(PathKey, Znode)>,
-    ) -> Result<(), Misplaced> {
+    ) -> Result<(), InsertError> {
         let Some((PathKey(first), _)) = nodes.first() else { return Ok(()) };
         let more = u32::try_from(nodes.len()).unwrap_or(u32::MAX);
         if !self.count_children(first, |children| children.saturating_add(more)) {
-            return Err(Misplaced::Orphan(first.clone()));
+            return Err(InsertError::Orphan(first.clone()));
         }
         for (PathKey(path), node) in &nodes {
-            self.note_node(path, node);
+            self.index_node(path, node);
         }
         for alike in nodes.chunk_by(|(_, a), (_, b)| a.acl() == b.acl()) {
-            self.acls.keep(alike[0].1.acl(), alike.len() as u64);
+            self.acls.retain(alike[0].1.acl(), alike.len() as u64);
         }
         let twice = self.nodes.extend_sorted(nodes);
-        twice.map_or(Ok(()), |PathKey(path)| Err(Misplaced::Twice(path)))
+        twice.map_or(Ok(()), |PathKey(path)| Err(InsertError::Duplicate(path)))
     }
 
     /// Adds a znode to the counts and indexes.
-    fn note_node(&mut self, path: &Arc<str>, node: &Znode) {
+    fn index_node(&mut self, path: &Arc<str>, node: &Znode) {
         self.count(path, node);
         self.bytes += path.len() as u64;
         match node.owner() {
-            Owner::Session(session) => {
+            EphemeralOwner::Session(session) => {
                 self.ephemerals.insert((session, path.clone()));
             }
-            Owner::Container | Owner::Ttl(_) => {
-                self.mortals.insert(path.clone());
+            EphemeralOwner::Container | EphemeralOwner::Ttl(_) => {
+                self.expirable.insert(path.clone());
             }
-            Owner::Persistent => {}
+            EphemeralOwner::Persistent => {}
         }
-        self.quota_note(path);
+        self.quota_register(path);
     }
 
     /// Changes the number of children of a znode's parent. Returns whether the parent exists; the
     /// root needs none.
     fn count_children(&mut self, path: &str, change: impl FnOnce(u32) -> u32) -> bool {
         let Some((parent, _)) = path::split(path) else { return true };
-        let Some(parent) = self.nodes.get_mut(&At::new(parent)) else { return false };
+        let Some(parent) = self.nodes.get_mut(&PathRef::new(parent)) else { return false };
         *parent = parent.with_children(change(parent.children()));
         true
     }
 
     /// Removes a znode.
     pub(super) fn remove(&mut self, path: &str, zxid: i64) -> Option<Znode> {
-        let (key, node) = self.nodes.remove_with_key(&At::new(path))?;
+        let (key, node) = self.nodes.remove_with_key(&PathRef::new(path))?;
         let path = key.0;
         self.uncount(&path, &node);
         self.bytes -= path.len() as u64;
-        let acl = self.list_then(node.acl());
-        self.acls.drop_one(node.acl());
+        let acl = self.acl_for_change(node.acl());
+        self.acls.release(node.acl());
         match node.owner() {
-            Owner::Session(session) => {
+            EphemeralOwner::Session(session) => {
                 self.ephemerals.remove(&(session, path.clone()));
             }
-            Owner::Container | Owner::Ttl(_) => {
-                self.mortals.remove(&path);
+            EphemeralOwner::Container | EphemeralOwner::Ttl(_) => {
+                self.expirable.remove(&path);
             }
-            Owner::Persistent => {}
+            EphemeralOwner::Persistent => {}
         }
         self.count_children(&path, |children| children.saturating_sub(1));
-        self.note(&path, zxid, ZnodeChangeKind::Deleted, acl);
+        self.record_change(&path, zxid, ZnodeChangeKind::Deleted, acl);
         self.quota_after_remove(&path, &node);
         Some(node)
     }
 
-    /// Moves the times of znodes with a TTL, which counts from their last change.
-    pub(crate) fn move_times(&mut self, by: i64) {
-        for path in &self.mortals.clone() {
-            if self.get(path).is_some_and(|node| matches!(node.owner(), Owner::Ttl(_))) {
+    /// Shifts the times of znodes with a TTL, which counts from their last change.
+    pub(crate) fn shift_times(&mut self, by: i64) {
+        for path in &self.expirable.clone() {
+            if self.get(path).is_some_and(|node| matches!(node.owner(), EphemeralOwner::Ttl(_))) {
                 self.change_stat(path, |stat| {
                     stat.ctime = stat.ctime.saturating_add(by);
                     stat.mtime = stat.mtime.saturating_add(by);
                 });
             }
         }
-        self.recounts.move_time(by);
+        self.recounts.shift_time(by);
+        if let Some(origin) = self.origin.as_mut().map(Arc::make_mut) {
+            origin.at = origin.at.shifted(by);
+        }
     }
 
     /// Changes a znode's stat.
@@ -490,7 +529,7 @@ impl Tree {
         at: i64,
     ) {
         let Some((key, node)) = self.key(path) else { return };
-        let (key, before, acl) = (key.0.clone(), node.data_len(), self.list_then(node.acl()));
+        let (key, before, acl) = (key.0.clone(), node.data_len(), self.acl_for_change(node.acl()));
         self.replace(path, |node| {
             let mut numbers = node.numbers();
             numbers.stat.version = version;
@@ -498,7 +537,7 @@ impl Tree {
             numbers.stat.mtime = at;
             Znode::with_data(path, numbers, data)
         });
-        self.note(&key, zxid, ZnodeChangeKind::Data, acl);
+        self.record_change(&key, zxid, ZnodeChangeKind::Data, acl);
         self.quota_after_set(&key, before, data.map_or(0, <[u8]>::len));
     }
 
@@ -510,15 +549,15 @@ impl Tree {
     /// Replaces a znode's ACL.
     pub(super) fn set_acl(&mut self, path: &str, acl: AclId, version: i32) {
         let Some(before) = self.get(path).map(Znode::acl) else { return };
-        self.acls.keep(acl, 1);
+        self.acls.retain(acl, 1);
         self.change(path, |numbers| {
             numbers.acl = acl;
             numbers.stat.aversion = version;
         });
-        self.acls.drop_one(before);
+        self.acls.release(before);
     }
 
-    fn change(&mut self, path: &str, change: impl FnOnce(&mut Numbers)) {
+    fn change(&mut self, path: &str, change: impl FnOnce(&mut ZnodeFields)) {
         self.replace(path, |node| {
             let mut numbers = node.numbers();
             change(&mut numbers);
@@ -527,7 +566,7 @@ impl Tree {
     }
 
     fn replace(&mut self, path: &str, new: impl FnOnce(&Znode) -> Znode) {
-        let Some(node) = self.nodes.get_mut(&At::new(path)) else { return };
+        let Some(node) = self.nodes.get_mut(&PathRef::new(path)) else { return };
         let after = new(node);
         let before = std::mem::replace(node, after.clone());
         self.uncount(path, &before);
@@ -536,18 +575,18 @@ impl Tree {
 }
 
 /// Its part of the tree's sum.
-fn share(node: &Znode) -> u64 {
+fn sum_term(node: &Znode) -> u64 {
     xxh3_64(&(u64::from(node.crc()) << 32 | u64::from(node.acl())).to_be_bytes())
 }
 
-/// See [`Tree::walk`].
+/// See [`ZnodeTree::walk`].
 #[derive(Debug)]
-pub struct Walk<'t> {
-    tree: &'t Tree,
+pub struct TreeWalk<'t> {
+    tree: &'t ZnodeTree,
     next: Vec<Arc<str>>,
 }
 
-impl<'t> Iterator for Walk<'t> {
+impl<'t> Iterator for TreeWalk<'t> {
     type Item = (&'t str, &'t Znode);
 
     fn next(&mut self) -> Option<Self::Item> {

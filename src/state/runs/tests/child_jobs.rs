@@ -84,17 +84,17 @@ fn a_timeout_or_a_cancel_stops_the_batch_job_and_a_paused_run_waits() {
     let mut played = Played::new(DAILY);
     played.load(AllocStatus::Complete);
     ["mon", "tue", "wed", "thu"].into_iter().for_each(|day| played.start_day(day));
-    played.control("daily.3", Verb::Pause);
+    played.control("daily.3", RunVerb::Pause);
     played.wait(Millis::from_secs(3600));
     assert_eq!(
         played.outcome("daily.1"),
         "failed: load failed: took longer than its timeout of 1h"
     );
     assert_eq!(played.loader().spec().tasks[0].environment["DAY"], "tue");
-    played.control("daily.2", Verb::Cancel);
+    played.control("daily.2", RunVerb::Cancel);
     assert_eq!(played.load(AllocStatus::Complete), "thu");
     assert!(!played.loader().active());
-    played.control("daily.3", Verb::Resume);
+    played.control("daily.3", RunVerb::Resume);
     assert_eq!(played.load(AllocStatus::Complete), "wed");
     assert_eq!(played.outcome("daily.3"), "succeeded");
 }
@@ -157,7 +157,7 @@ fn the_inner_run_cleans_up_first() {
     let mut played = Played::new(NESTED);
     played.start("outer", &[]).unwrap();
     let [mail] = played.place_as(["mail"]);
-    played.control("outer.1", Verb::Cancel);
+    played.control("outer.1", RunVerb::Cancel);
     played.stop(mail);
     let [undo] = played.place_as(["undo"]);
     played.succeed(undo);
@@ -188,7 +188,9 @@ fn a_set_without_effect_is_found_before_a_run() {
             format!("job: b\n{target}\n---\njob: a\nsteps: {{ it: {{ job: b, set: {set} }} }}");
         let jobs = read(&file, Format::Yaml).unwrap();
         let step = &jobs[1].workflow.as_ref().unwrap().steps[0];
-        let crate::model::workflow::Action::Job(step) = &step.action else { panic!("{step:?}") };
+        let crate::model::workflow::StepAction::Job(step) = &step.action else {
+            panic!("{step:?}")
+        };
         let found = check_set(step, &jobs[0]).err().unwrap_or_default();
         assert!(
             found.contains(problem) && found.is_empty() == problem.is_empty(),

@@ -43,22 +43,22 @@ fn a_timeout_is_a_failure_and_cleanup_steps_run() {
     );
     assert_eq!(played.outcome("a.1"), "failed: took longer than its timeout of 1m");
     assert_eq!(played.run("a.1").started_at, started_at);
-    assert_eq!(played.state.runs.untold().count(), 1);
+    assert_eq!(played.state.runs.unnotified().count(), 1);
     played.place_as(["pager"]);
 }
 
 #[test]
 fn a_cancel_runs_cleanup_steps_also_in_a_paused_run() {
     let (mut played, work) = working();
-    played.control("a.1", Verb::Pause);
-    assert!(played.control("a.1", Verb::Cancel));
+    played.control("a.1", RunVerb::Pause);
+    assert!(played.control("a.1", RunVerb::Cancel));
     played.stop(work);
     let [tidy] = played.place_as(["tidy"]);
-    assert!(!played.control("a.1", Verb::Cancel));
+    assert!(!played.control("a.1", RunVerb::Cancel));
     played.wait(Millis::from_secs(90));
     played.succeed(tidy);
     assert_eq!(played.outcome("a.1"), "cancelled: cancelled by ann");
-    assert_eq!(played.state.runs.untold().count(), 0);
+    assert_eq!(played.state.runs.unnotified().count(), 0);
     played.retry("a.1", None).unwrap();
     played.place_as(["work"]);
 }
@@ -66,30 +66,31 @@ fn a_cancel_runs_cleanup_steps_also_in_a_paused_run() {
 #[test]
 fn a_cleanup_that_fails_is_reported() {
     let (mut played, work) = working();
-    played.control("a.1", Verb::Cancel);
+    played.control("a.1", RunVerb::Cancel);
     played.stop(work);
     let [tidy] = played.place_as(["tidy"]);
     played.fail(tidy);
     assert!(played.outcome("a.1").starts_with("failed: cancelled by ann; tidy failed"));
-    assert_eq!(played.state.runs.untold().count(), 1);
+    assert_eq!(played.state.runs.unnotified().count(), 1);
 }
 
 #[test]
 fn a_cleanup_ends_with_its_time_or_at_once() {
     let (mut played, work) = working();
-    played.control("a.1", Verb::CancelNow);
+    played.control("a.1", RunVerb::CancelNow);
     played.stop(work);
     assert_eq!(played.outcome("a.1"), "cancelled: cancelled by ann");
     for is_late in [true, false] {
         let (mut played, work) = working();
-        played.control("a.1", Verb::Cancel);
+        played.control("a.1", RunVerb::Cancel);
         played.stop(work);
         let [tidy] = played.place_as(["tidy"]);
         played.wait(Millis::from_secs(599));
-        assert!(played.state.alloc(tidy).unwrap().wanted());
-        match is_late {
-            true => played.wait(Millis::from_secs(1)),
-            false => assert!(played.control("a.1", Verb::CancelNow)),
+        assert!(played.state.alloc(tidy).unwrap().is_active());
+        if is_late {
+            played.wait(Millis::from_secs(1))
+        } else {
+            assert!(played.control("a.1", RunVerb::CancelNow))
         }
         played.stop(tidy);
         let outcome = played.outcome("a.1");
@@ -112,7 +113,7 @@ fn a_step_that_ends_well_after_its_timeout_has_failed() {
 #[test]
 fn a_step_that_finishes_during_a_cancel_is_not_repeated() {
     let (mut played, work) = working();
-    played.control("a.1", Verb::CancelNow);
+    played.control("a.1", RunVerb::CancelNow);
     played.succeed(work);
     played.retry("a.1", None).unwrap();
     played.place_as(["test"]);

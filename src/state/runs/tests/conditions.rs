@@ -101,7 +101,7 @@ steps:
         played.report(count, AllocStatus::Complete, &[("bad", "0")]);
         let it = played.run("a.1").steps[4].clone();
         let wanted = if holds { "running" } else { "skipped" };
-        assert_eq!(it.status.word(), wanted, "{condition}: {}", it.reason);
+        assert_eq!(it.status.as_str(), wanted, "{condition}: {}", it.reason);
     }
 }
 
@@ -116,15 +116,15 @@ fn a_paused_run_gives_up_its_place_in_a_group() {
     };
     let (first, _) = only(&mut played);
     // While it waits for its turn.
-    played.control("a.2", Verb::Pause);
+    played.control("a.2", RunVerb::Pause);
     played.succeed(first);
     // With its place, before it has a node.
-    played.control("a.3", Verb::Pause);
+    played.control("a.3", RunVerb::Pause);
     let (fourth, number) = only(&mut played);
     assert_eq!(number, 4);
     // Its task keeps the place, but not its next attempt.
-    played.control("a.4", Verb::Pause);
-    played.control("a.2", Verb::Resume);
+    played.control("a.4", RunVerb::Pause);
+    played.control("a.2", RunVerb::Resume);
     played.place_as([]);
     played.fail(fourth);
     assert_eq!(only(&mut played).1, 2, "it was first");

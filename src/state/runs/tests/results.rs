@@ -32,7 +32,7 @@ steps:
     let attempt = played.attempt(again);
     assert_eq!((attempt.number, &attempt.before[..]), (2, &failed[..1]), "for its checkpoint");
     // Also after a cancel in between.
-    played.control("a.1", Verb::CancelNow);
+    played.control("a.1", RunVerb::CancelNow);
     played.succeed(again);
     assert_eq!(played.steps("a.1"), "mail cancelled, sum cancelled");
     played.retry("a.1", None).unwrap();
@@ -114,7 +114,7 @@ steps:
         played.succeed(alloc);
     }
     let [report] = played.place_as(["report"]);
-    let shown = |all: &[crate::model::run::Files]| -> Vec<String> {
+    let shown = |all: &[crate::model::run::StepArtifacts]| -> Vec<String> {
         all.iter().map(|files| format!("{} {:?}", files.step, files.replaces)).collect()
     };
     let attempt = played.attempt(report);

@@ -6,7 +6,7 @@ use crate::state::projects::ProjectChange;
 use crate::state::variables::{VariableChange, VariableEdit};
 
 impl Played {
-    fn edit(&mut self, layer: Layer, path: &str, value: Option<&str>) -> Applied {
+    fn edit(&mut self, layer: Layer, path: &str, value: Option<&str>) -> ApplyOutcome {
         let put = |value: &str| VariableEdit::Put { value: value.into(), json: false, lock: None };
         let edit = value.map_or(VariableEdit::Delete, put);
         self.apply(VariableChange::new((layer, path.parse().unwrap()), edit, None).into())
@@ -23,7 +23,7 @@ impl Played {
     }
 
     fn outcomes(&self, job: &str) -> Vec<&'static str> {
-        self.state.runs.of(&job.parse().unwrap()).map(|run| run.status.word()).collect()
+        self.state.runs.of(&job.parse().unwrap()).map(|run| run.status.as_str()).collect()
     }
 }
 
@@ -92,7 +92,7 @@ trigger: { event: failed, job: a }
         played.outcome("a.1"),
         "failed: could not start: input n: \"go\" is not a valid number"
     );
-    assert_eq!(played.state.runs.untold().count(), 1);
+    assert_eq!(played.state.runs.unnotified().count(), 1);
     played.place_as(["pager"]);
     for from in [None, Some("a")] {
         assert!(played.retry("a.1", from).unwrap_err().message.contains("start a new run"));
@@ -169,10 +169,10 @@ fn a_restored_project_has_its_pauses_and_webhooks() {
     let project = job.project.clone();
     played.start("shop/a", &[]).unwrap();
     played.work();
-    played.change(RunChange::Hook { job: job.clone(), hook: Some(Hook::default()) }).unwrap();
-    let of = Selection { project: project.clone(), job: Some(job.name.clone()), run: None };
-    played.change(RunChange::Control { of, verb: Verb::Pause, by: String::new() }).unwrap();
-    let saved = played.state.runs.of_job(&job).cloned();
+    played.change(RunChange::Hook { job: job.clone(), hook: Some(HookSecret::default()) }).unwrap();
+    let of = RunSelection { project: project.clone(), job: Some(job.name.clone()), run: None };
+    played.change(RunChange::Control { of, verb: RunVerb::Pause, by: String::new() }).unwrap();
+    let saved = played.state.runs.workflow_state(&job).cloned();
     let mut bytes = Vec::new();
     snapshot::write(&played.state.of_project(&project).unwrap(), &mut bytes).unwrap();
     let (length, checksum) = (bytes.len() as u64, xxhash_rust::xxh3::xxh3_64(&bytes));
@@ -182,18 +182,23 @@ fn a_restored_project_has_its_pauses_and_webhooks() {
         let other = ProjectChange::Restore { length, checksum };
         let other = Command::ChangeProject { project: "other".parse().unwrap(), change: other };
         assert!(played.apply(other).reply.is_err());
-        assert!(played.apply(Command::RestoreCommit { length, checksum: 0 }).reply.is_err());
-        played.apply(Command::RestoreCommit { length, checksum }).reply.unwrap();
-        assert_eq!(played.state.restored_last_at(), None);
+        assert!(
+            played
+                .apply(Command::RestoreCommit { length, checksum: 0, keep_zk: false })
+                .reply
+                .is_err()
+        );
+        played.apply(Command::RestoreCommit { length, checksum, keep_zk: false }).reply.unwrap();
+        assert_eq!(played.state.last_chunk_at(), None);
     };
     played.change(RunChange::Hook { job: job.clone(), hook: None }).unwrap();
     restore(&mut played);
-    assert_eq!(played.state.runs.of_job(&job).unwrap().hook, None, "it was revoked");
+    assert_eq!(played.state.runs.workflow_state(&job).unwrap().hook, None, "it was revoked");
     let change = ProjectChange::Delete { cascade: true };
     played.apply(Command::ChangeProject { project, change }).reply.unwrap();
     let (allocs, jobs) = (Vec::new(), vec![job.clone()]);
     played.apply(Command::CollectGarbage { allocs, jobs, replies_before: Timestamp(0) });
-    assert_eq!(played.state.runs.of_job(&job), None);
+    assert_eq!(played.state.runs.workflow_state(&job), None);
     restore(&mut played);
-    assert_eq!(played.state.runs.of_job(&job).cloned(), saved);
+    assert_eq!(played.state.runs.workflow_state(&job).cloned(), saved);
 }

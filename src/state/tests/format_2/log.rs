@@ -18,7 +18,7 @@ pub(super) fn values(pairs: &[(&str, Value)]) -> BTreeMap<String, Value> {
 }
 
 pub(super) fn specs(yaml: &str) -> Vec<Arc<JobSpec>> {
-    job_file::read(yaml, Format::Yaml).unwrap().into_iter().map(Arc::new).collect()
+    jobfile::read(yaml, Format::Yaml).unwrap().into_iter().map(Arc::new).collect()
 }
 
 pub(super) fn project(name: &str) -> Layer {
@@ -58,8 +58,8 @@ impl Log {
         self.runs(RunChange::Answer { run, step, yes, answers, by: "bob".into() });
     }
 
-    pub(super) fn control(&mut self, job: Option<&str>, run: Option<u32>, verb: Verb) {
-        let of = Selection { project: ProjectName::default(), job: job.map(parsed), run };
+    pub(super) fn control(&mut self, job: Option<&str>, run: Option<u32>, verb: RunVerb) {
+        let of = RunSelection { project: ProjectName::default(), job: job.map(parsed), run };
         self.runs(RunChange::Control { of, verb, by: "ann".into() });
     }
 
@@ -67,11 +67,11 @@ impl Log {
         self.apply(Command::ChangeProject { project: parsed(name), change });
     }
 
-    pub(super) fn create(&mut self, name: &str, edit: Edit, inactive: bool) {
+    pub(super) fn create(&mut self, name: &str, edit: SettingsPatch, inactive: bool) {
         self.project(name, ProjectChange::Create { edit: edit.into(), inactive, by: "ann".into() });
     }
 
-    pub(super) fn rules(&mut self, change: RuleChange) {
+    pub(super) fn rules(&mut self, change: PolicyChange) {
         self.apply(Command::ChangeRules(Box::new(change)));
     }
 
@@ -89,7 +89,7 @@ impl Log {
         let mut change = VariableChange::new(key, edit, None);
         if self.state.needs_check(&change) {
             change.checked =
-                Some(self.state.layers().fingerprint(&change.key.0, &Meter::unlimited()));
+                Some(self.state.layers().fingerprint(&change.key.0, &WorkMeter::unlimited()));
         }
         change
     }
@@ -151,7 +151,7 @@ impl Log {
         let (task, attempt) = (&spec.tasks[0], alloc.grant.attempt.as_ref());
         let fails: u32 = task.environment.get("FAILS").map_or(0, |count| parsed(count));
         let stays = matches!(spec.kind, JobKind::Service { .. } | JobKind::System);
-        let status = if !alloc.wanted() {
+        let status = if !alloc.is_active() {
             AllocStatus::Stopped
         } else if stays || task.environment.contains_key("HANGS") {
             AllocStatus::Running

@@ -58,7 +58,7 @@ pub(super) fn workflows(log: &mut Log) {
     // Variables and webhooks as triggers.
     log.put(project("default"), "go", "1");
     log.put(project("default"), "go", "2");
-    let hook = Hook { digest: Digest([3; 32]), sealed: vec![1, 2], at: Timestamp(0) };
+    let hook = HookSecret { digest: Digest([3; 32]), sealed: vec![1, 2], at: Timestamp(0) };
     for (job, hook) in [("listener", Some(hook.clone())), ("queue", None), ("shop", Some(hook))] {
         log.runs(RunChange::Hook { job: id(job), hook });
     }
@@ -66,16 +66,16 @@ pub(super) fn workflows(log: &mut Log) {
     // A pause, a cancellation that reaches nested runs, and a lost node.
     log.start("release", &[("shards", Value::Int(1))]);
     log.place();
-    log.control(None, None, Verb::Pause);
+    log.control(None, None, RunVerb::Pause);
     log.work();
-    log.control(Some("release"), Some(4), Verb::Resume);
-    log.control(None, None, Verb::Resume);
+    log.control(Some("release"), Some(4), RunVerb::Resume);
+    log.control(None, None, RunVerb::Resume);
     log.place();
     let (node, agent_id) = (parsed("n1"), Node::example("n1").agent_id);
     log.apply(Command::SetNodeState { node, agent_id, state: NodeState::Lost, reason: "".into() });
     log.apply(register("n1"));
     log.place();
-    log.control(Some("release"), None, Verb::Cancel);
+    log.control(Some("release"), None, RunVerb::Cancel);
     log.work_for(5);
     log.apply(Command::StopJob { job: id("gates"), purge: true });
     log.collect_garbage();
@@ -176,15 +176,16 @@ pub(super) fn variables(log: &mut Log) {
     for (key, path) in [("first", "new"), ("first", "new"), ("second", "new"), ("first", "old")] {
         let change = log.checked(cluster(), path, json("1", None));
         let change = VariableChange { if_index: Some(0), ..change };
-        log.request(&Request::once(key.into(), change.into()).unwrap());
+        log.request(&Request::idempotent(key.into(), change.into()).unwrap());
     }
     log.apply(Command::StopJob { job: id("shop/web"), purge: true });
     log.remove_stopped();
     log.put(cluster(), "db/port", "8432");
 }
 
-fn policy(name: &str, project: Option<&str>, checks: Vec<Check>) -> Policy {
-    let rules = checks.into_iter().map(|check| Rule { check, message: "ask Ann".into() }).collect();
+fn policy(name: &str, project: Option<&str>, checks: Vec<PolicyCheck>) -> Policy {
+    let rules =
+        checks.into_iter().map(|check| PolicyRule { check, message: "ask Ann".into() }).collect();
     Policy { name: parsed(name), project: project.map(parsed), rules, scanner: None }
 }
 
@@ -212,13 +213,13 @@ fn put_secret(id: SecretId, version: u64, key: u8) -> SecretChange {
     SecretChange::Put { id, version }
 }
 
-fn binding(role: &str, subject: &str, project: Option<&str>) -> Binding {
-    Binding { role: parsed(role), subject: parsed(subject), project: project.map(parsed) }
+fn binding(role: &str, subject: &str, project: Option<&str>) -> RoleBinding {
+    RoleBinding { role: parsed(role), subject: parsed(subject), project: project.map(parsed) }
 }
 
 pub(super) fn projects(log: &mut Log) {
     log.apply(register("n1"));
-    let edit = Edit {
+    let edit = SettingsPatch {
         description: Some("the shop".into()),
         labels: [("team".into(), Some("a".into())), ("old".into(), None)].into(),
         members: [(parsed("ci"), Some(Role::Developer))].into(),
@@ -233,8 +234,8 @@ pub(super) fn projects(log: &mut Log) {
     };
     log.access(AccessChange::CreateToken { token: token("ci", 1, None), replace: false });
     log.create("shop", edit, true);
-    log.create("shop", Edit::default(), false);
-    log.create("lab", Edit::default(), false);
+    log.create("shop", SettingsPatch::default(), false);
+    log.create("lab", SettingsPatch::default(), false);
     let job = |name: &str, keys: &str| format!("{{ job: {name}, project: shop, {keys} }}");
     let good = "image: 'shop/a:1', labels: { team: a }, replicas: 2";
     log.submit(&job("web", good));
@@ -243,19 +244,19 @@ pub(super) fn projects(log: &mut Log) {
     log.settle("shop/web");
     // Each rule refuses a job.
     let checks = vec![
-        Check::NoProcesses,
-        Check::Images(vec!["shop/*".into()]),
-        Check::Labels(vec!["team".into()]),
-        Check::Capabilities(vec!["CHOWN".into()]),
-        Check::NoPrivileged,
-        Check::NoHostNetwork,
-        Check::HostPaths(vec!["/srv/shared".into()]),
-        Check::Largest(Quota([(Measure::Cpu, 2000)].into())),
-        Check::MinReplicas(2),
+        PolicyCheck::NoProcesses,
+        PolicyCheck::Images(vec!["shop/*".into()]),
+        PolicyCheck::Labels(vec!["team".into()]),
+        PolicyCheck::Capabilities(vec!["CHOWN".into()]),
+        PolicyCheck::NoPrivileged,
+        PolicyCheck::NoHostNetwork,
+        PolicyCheck::HostPaths(vec!["/srv/shared".into()]),
+        PolicyCheck::Largest(Quota([(Measure::Cpu, 2000)].into())),
+        PolicyCheck::MinReplicas(2),
     ];
-    let pinned = policy("pinned", Some("lab"), vec![Check::Digest]);
-    log.rules(RuleChange::Put(vec![policy("base", Some("shop"), checks).into(), pinned.into()]));
-    log.rules(RuleChange::Put(vec![policy("lost", Some("nowhere"), Vec::new()).into()]));
+    let pinned = policy("pinned", Some("lab"), vec![PolicyCheck::Digest]);
+    log.rules(PolicyChange::Put(vec![policy("base", Some("shop"), checks).into(), pinned.into()]));
+    log.rules(PolicyChange::Put(vec![policy("lost", Some("nowhere"), Vec::new()).into()]));
     log.submit("{ job: web, project: lab, image: 'a:1', replicas: 1 }");
     for keys in ["command: x", "image: other", "image: 'shop/a:1'"] {
         log.submit(&job("bad", keys));
@@ -271,18 +272,20 @@ pub(super) fn projects(log: &mut Log) {
         log.submit(&job("bad", &format!("{good}, {keys}")));
     }
     log.apply(Command::ScaleJob { job: id("shop/web"), replicas: 1 });
-    log.rules(RuleChange::Remove((Some(parsed("lab")), parsed("pinned"))));
+    log.rules(PolicyChange::Remove((Some(parsed("lab")), parsed("pinned"))));
     // A scanner refuses an image, and allows it later.
     let url = "http://scanner.example".into();
-    let scanner = Some(Scanner { url, timeout: Millis(500), allows_if_silent: false });
-    log.rules(RuleChange::Put(vec![Policy { scanner, ..policy("scan", None, Vec::new()) }.into()]));
+    let scanner = Some(ImageScanner { url, timeout: Millis(500), allows_if_silent: false });
+    log.rules(PolicyChange::Put(vec![
+        Policy { scanner, ..policy("scan", None, Vec::new()) }.into(),
+    ]));
     let scan = |image: &str| ((None, parsed("scan")), image.to_owned());
     for allowed in [false, true] {
         log.submit(&job("api", good));
-        log.rules(RuleChange::Ask(vec![scan("shop/a:1"), scan("shop/b:1")]));
+        log.rules(PolicyChange::Ask(vec![scan("shop/a:1"), scan("shop/b:1")]));
         let (digest, message) = (Some("sha256:00ff".into()), "one finding".into());
-        let verdict = Verdict { allowed, digest, message, at: Timestamp(0) };
-        log.rules(RuleChange::Judge(scan("shop/a:1"), verdict));
+        let verdict = ScanVerdict { allowed, digest, message, at: Timestamp(0) };
+        log.rules(PolicyChange::Judge(scan("shop/a:1"), verdict));
     }
     log.submit(&job("api", &format!("{good}, depends_on: [web]")));
     let steps =
@@ -299,10 +302,13 @@ pub(super) fn projects(log: &mut Log) {
     log.apply(RoleChange::Bind(binding("viewer", "token:ci", Some("shop"))));
     let saved = log.state.of_project(&parsed("shop")).unwrap();
     for edit in [
-        Edit { max: [(Measure::Jobs, Some(3))].into(), ..Edit::default() },
-        Edit { guaranteed: [(Measure::Cpu, Some(9000))].into(), ..Edit::default() },
-        Edit { max_priority: Some(10), ..Edit::default() },
-        Edit { isolate: Some(false), exclusive: Some(true), ..Edit::default() },
+        SettingsPatch { max: [(Measure::Jobs, Some(3))].into(), ..SettingsPatch::default() },
+        SettingsPatch {
+            guaranteed: [(Measure::Cpu, Some(9000))].into(),
+            ..SettingsPatch::default()
+        },
+        SettingsPatch { max_priority: Some(10), ..SettingsPatch::default() },
+        SettingsPatch { isolate: Some(false), exclusive: Some(true), ..SettingsPatch::default() },
     ] {
         log.project("shop", ProjectChange::Set(edit.into()));
     }
@@ -332,43 +338,43 @@ pub(super) fn projects(log: &mut Log) {
 
 fn declaration(plan: Option<u64>) -> Arc<Declaration> {
     let (version, unmet) = (Timestamp(plan.unwrap_or(99)), vec!["fetch".to_owned()]);
-    let (kind, json) = (app::Kind::App, "{}".into());
+    let (kind, json) = (app::DefinitionKind::App, "{}".into());
     Arc::new(Declaration { kind, json, version, configured_at: Timestamp(1), unmet, plan })
 }
 
 /// What a plan does to an app: its name, the verb, and the keys of its job.
-type AppChange<'a> = (&'a str, app::Verb, &'a str);
+type AppChange<'a> = (&'a str, app::ActionKind, &'a str);
 
 /// The next plan, with the changes of each of its steps.
-fn plan(state: &State, steps: &[&[AppChange<'_>]]) -> Deploy {
+fn plan(state: &State, steps: &[&[AppChange<'_>]]) -> MarathonDeploy {
     let number = state.marathon().last().0 + 1;
     let write = |(name, verb, keys): &AppChange<'_>| {
         let known = state.job(&id(name)).map(|job| job.current());
         let before = known.and_then(|known| {
-            Some(Former { spec: known.spec.clone(), declaration: known.marathon.clone()? })
+            Some(FormerVersion { spec: known.spec.clone(), declaration: known.marathon.clone()? })
         });
         let change = match (verb, known) {
-            (app::Verb::Scale, Some(_)) => JobChange::Scaled,
+            (app::ActionKind::Scale, Some(_)) => JobChange::Scaled,
             _ => JobChange::Updated,
         };
-        let after = (*verb != app::Verb::Stop).then(|| Target {
+        let after = (*verb != app::ActionKind::Stop).then(|| TargetVersion {
             spec: specs(&format!("{{ job: {name}, {keys} }}")).remove(0),
             declaration: declaration(Some(number)),
             change,
             leave: if change == JobChange::Scaled { vec![0] } else { Vec::new() },
         });
         let if_version = known.map_or(0, |known| known.version);
-        Write { id: format!("/{name}"), job: id(name), if_version, before, after }
+        JobWrite { id: format!("/{name}"), job: id(name), if_version, before, after }
     };
-    let action = |(name, verb, _): &AppChange<'_>| Action {
+    let action = |(name, verb, _): &AppChange<'_>| PlanAction {
         verb: *verb,
-        kind: if *name == "cache" { app::Kind::Pod } else { app::Kind::App },
+        kind: if *name == "cache" { app::DefinitionKind::Pod } else { app::DefinitionKind::App },
         id: format!("/{name}"),
         job: id(name),
     };
     let (version, project) = (Timestamp(number), ProjectName::default());
     let group = Group { project: project.clone(), version, json: "{}".into() };
-    let plan = Plan {
+    let plan = DeploymentPlan {
         number,
         version,
         project,
@@ -377,7 +383,7 @@ fn plan(state: &State, steps: &[&[AppChange<'_>]]) -> Deploy {
         client: "10.0.0.1".into(),
         steps: steps.iter().map(|step| step.iter().map(action).collect()).collect(),
     };
-    Deploy {
+    MarathonDeploy {
         plan: plan.into(),
         writes: steps.iter().copied().flatten().map(write).collect(),
         declares: Vec::new(),
@@ -387,14 +393,14 @@ fn plan(state: &State, steps: &[&[AppChange<'_>]]) -> Deploy {
 }
 
 pub(super) fn marathon_plans(log: &mut Log) {
-    use app::Verb::{Restart, Scale, Start, Stop};
+    use app::ActionKind::{Restart, Scale, Start, Stop};
     let deploy = |log: &mut Log, steps: &[&[AppChange<'_>]]| {
         log.apply(MarathonChange::Deploy(plan(&log.state, steps)));
     };
     log.apply(register("n1"));
     log.apply(MarathonChange::Serve { server: parsed("s1"), address: "10.0.0.1:8080".into() });
     let request = "GET /v2/apps".into();
-    let call = Anonymous { at: Timestamp(5), request, role: Some(Role::Developer) };
+    let call = AnonymousRequest { at: Timestamp(5), request, role: Some(Role::Developer) };
     log.apply(MarathonChange::Anonymous { from: "10.0.0.2".into(), call });
     // A diamond of dependencies, whose jobs settle in another order than their steps.
     let api = "image: 'a:1', replicas: 2, depends_on: { db: healthy, cache: started }";
@@ -418,7 +424,7 @@ pub(super) fn marathon_plans(log: &mut Log) {
     stale.writes[1].if_version = 7;
     log.apply(MarathonChange::Deploy(stale));
     let first = log.state.marathon().record(1).unwrap().plan.clone();
-    log.apply(MarathonChange::Deploy(Deploy { plan: first, ..plan(&log.state, &[]) }));
+    log.apply(MarathonChange::Deploy(MarathonDeploy { plan: first, ..plan(&log.state, &[]) }));
     // Superseded, rolled back, cancelled and failed plans.
     let [api_2, api_3] = ["a:2", "a:3"].map(|image| api.replace("a:1", image));
     deploy(log, &[&[("api", Restart, &api_2)], &[("web", Restart, &web.replace("w:1", "w:2"))]]);
@@ -447,12 +453,15 @@ pub(super) fn marathon_plans(log: &mut Log) {
     let failed = log.state.live_of(&id("cache")).next().unwrap().id;
     log.apply(report("n1", failed.0, AllocStatus::Failed));
     log.apply(MarathonChange::ResetDelay { job: id("cache") });
-    let declare =
-        |if_version| Declare { job: id("db"), if_version, declaration: declaration(None) };
+    let declare = |if_version| VersionDeclaration {
+        job: id("db"),
+        if_version,
+        declaration: declaration(None),
+    };
     log.apply(MarathonChange::Declare(declare(1)));
     log.apply(MarathonChange::Declare(declare(2)));
     let removal = plan(&log.state, &[&[("web", Stop, "")], &[("idle", Stop, "")]]);
-    log.apply(MarathonChange::Deploy(Deploy { declares: vec![declare(1)], ..removal }));
+    log.apply(MarathonChange::Deploy(MarathonDeploy { declares: vec![declare(1)], ..removal }));
     log.remove_stopped();
     // The last snapshot has a plan at its second step.
     deploy(
@@ -503,22 +512,25 @@ pub(super) fn access_and_certificates(log: &mut Log) {
         log.access(AccessChange::CreateToken { token: token(name, secret, None), replace });
     }
     log.access(AccessChange::RevokeToken { name: parsed("a") });
-    for (host, origin) in [("shop.example", Origin::Acme), ("old.example", Origin::Given)] {
+    for (host, origin) in
+        [("shop.example", CertificateOrigin::Acme), ("old.example", CertificateOrigin::Given)]
+    {
         log.certificates(CertificateChange::Put(Certificate {
             hosts: vec![parsed(host), parsed(&format!("*.{host}"))],
-            chain: vec![Bytes(vec![1; 10])],
-            sealed_key: Bytes(vec![7; 40]),
+            chain: vec![RawBytes(vec![1; 10])],
+            sealed_key: RawBytes(vec![7; 40]),
             origin,
             valid_from: Timestamp(1000),
             valid_until: later,
         }));
     }
     log.certificates(CertificateChange::Remove(parsed("old.example")));
-    let account = Account { directory: "https://acme.example".into(), sealed: Bytes(vec![5]) };
+    let account =
+        AcmeAccount { directory: "https://acme.example".into(), sealed: RawBytes(vec![5]) };
     log.certificates(CertificateChange::SetAccount(account));
     log.certificates(CertificateChange::SetAnswers(vec![("token".into(), "answer".into())]));
     let (host, reason) = (parsed("new.example"), "timeout".into());
-    log.certificates(CertificateChange::Failed(Failure {
+    log.certificates(CertificateChange::Failed(IssuanceFailure {
         host,
         attempts: 2,
         reason,
@@ -551,7 +563,7 @@ pub(super) fn secrets_and_roles(log: &mut Log) {
             changed_by: changed_by(),
         }));
     }
-    let provider = Provider {
+    let provider = OidcProvider {
         url: "https://sso.example".into(),
         authorities: Some("pem".into()),
         client_id: Some("orch".into()),
@@ -564,9 +576,10 @@ pub(super) fn secrets_and_roles(log: &mut Log) {
         require: [("hd".into(), "example".into())].into(),
         ttl: Millis::from_secs(3600),
     };
-    for (name, proof) in
-        [("sso", Proof::Oidc(provider.into())), ("cards", Proof::Certificates("pem".into()))]
-    {
+    for (name, proof) in [
+        ("sso", AuthMethod::Oidc(provider.into())),
+        ("cards", AuthMethod::Certificates("pem".into())),
+    ] {
         let issuer = Issuer { name: parsed(name), proof, changed_at, changed_by: changed_by() };
         log.apply(RoleChange::PutIssuer(issuer));
     }
@@ -575,7 +588,7 @@ pub(super) fn secrets_and_roles(log: &mut Log) {
         log.apply(RoleChange::Bind(binding("web", subject, Some("default"))));
     }
     let user = User { issuer: parsed("sso"), name: "ann".into(), groups: ["web".into()].into() };
-    let token = ApiToken { holder: Some(Holder::User(user)), ..token("login-1", 2, None) };
+    let token = ApiToken { holder: Some(TokenHolder::User(user)), ..token("login-1", 2, None) };
     log.access(AccessChange::CreateToken { token, replace: false });
     log.apply(RoleChange::Unbind(binding("web", "token:ci", Some("default"))));
     log.apply(RoleChange::Remove(parsed("web")));
@@ -583,9 +596,9 @@ pub(super) fn secrets_and_roles(log: &mut Log) {
     log.apply(RoleChange::RemoveIssuer(parsed("cards")));
     // A snapshot whose key the cluster no longer has.
     let (length, checksum) = log.upload(&saved);
-    log.apply(Command::RestoreCommit { length, checksum });
+    log.apply(Command::RestoreCommit { length, checksum, keep_zk: false });
     let (length, checksum) = log.upload(&saved);
-    log.apply(SecretChange::RestoreWithoutKeys { length, checksum });
+    log.apply(SecretChange::RestoreWithoutKeys { length, checksum, keep_zk: false });
 }
 
 pub(super) fn jobs(log: &mut Log) {
@@ -607,7 +620,7 @@ pub(super) fn jobs(log: &mut Log) {
     let saved = log.state.clone();
     log.apply(Command::StopJob { job: id("db"), purge: true });
     let (length, checksum) = log.upload(&saved);
-    log.apply(Command::RestoreCommit { length, checksum });
+    log.apply(Command::RestoreCommit { length, checksum, keep_zk: false });
     log.apply(Command::RequestPart { id: 12, number: 1, bytes: vec![1] });
 }
 
@@ -645,10 +658,10 @@ pub(super) fn zookeeper(log: &mut Log) {
     }
     // A migration needs a tree that no client has used.
     let (length, checksum) = log.upload(&empty());
-    log.apply(Command::RestoreCommit { length, checksum });
+    log.apply(Command::RestoreCommit { length, checksum, keep_zk: false });
     for (name, end) in [("back", ZkImportStep::RolledBack), ("move", ZkImportStep::Finish)] {
         copy(log, name, true);
-        step(log, name, ZkImportStep::CutOver { at: zxid, attempt: Some(0) });
+        step(log, name, ZkImportStep::CutOver { at: zxid, attempt: Some(0), grace: None });
         step(log, name, end);
     }
 }

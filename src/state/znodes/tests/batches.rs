@@ -95,7 +95,7 @@ fn answers_to_reads_in_a_batch_have_a_bound() {
     let data = vec![b'x'; 1 << 20];
     world.set("/a", &data, -1).unwrap();
     let body = WatchRequest { path: "/a", watch: false }.to_bytes();
-    assert_eq!(world.tree().may_pass(Op::GetData, &body), None, "too large to travel");
+    assert_eq!(world.tree().logged_read_size(Op::GetData, &body), None, "too large to travel");
     let other = world.open();
     let read = |caller| ZkRequest::Op { caller, op: Op::GetData.number(), body: body.clone() };
     // A client that makes the node small again takes nothing from others.
@@ -118,13 +118,13 @@ fn answers_to_reads_in_a_batch_have_a_bound() {
 fn only_small_reads_without_a_watch_may_travel_with_writes() {
     let world = World::new();
     let watch = |watch| WatchRequest { path: "/zookeeper", watch }.to_bytes();
-    assert!(world.tree().may_pass(Op::GetData, &watch(false)).is_some());
-    assert_eq!(world.tree().may_pass(Op::GetData, &watch(true)), None);
-    assert_eq!(world.tree().may_pass(Op::GetChildren, &watch(false)), None);
-    assert_eq!(world.tree().may_pass(Op::GetData, b"no record"), None);
+    assert!(world.tree().logged_read_size(Op::GetData, &watch(false)).is_some());
+    assert_eq!(world.tree().logged_read_size(Op::GetData, &watch(true)), None);
+    assert_eq!(world.tree().logged_read_size(Op::GetChildren, &watch(false)), None);
+    assert_eq!(world.tree().logged_read_size(Op::GetData, b"no record"), None);
     // A list of its own may be long.
     let config = PathRequest { path: "/zookeeper/config" }.to_bytes();
-    assert_eq!(world.tree().may_pass(Op::GetAcl, &config), None);
+    assert_eq!(world.tree().logged_read_size(Op::GetAcl, &config), None);
 }
 
 /// Something that a client may do.

@@ -7,7 +7,7 @@ use crate::jute::request::{SetAclRequest, WatchRequest};
 use crate::limits::ZK_CHANGES_BYTES_KEPT;
 use crate::model::node::Node;
 use crate::state::format::SECOND;
-use crate::state::znodes::{Asker, ZkImportStep};
+use crate::state::znodes::{Requester, ZkImportStep};
 
 fn path_of(body: &[u8]) -> String {
     PathReply::from_bytes(body).expect("a path").path.to_owned()
@@ -219,22 +219,28 @@ fn a_change_is_for_those_who_could_read_the_node_then() {
         world.ask_as(root.clone(), op, body).unwrap();
     }
     let (alice, bob) = ([alice], [id("digest", "bob:hash")]);
-    let asker = |ids| Asker { ids, superuser: false };
-    let told: Vec<(bool, bool)> = world
+    let requester = |ids| Requester { ids, superuser: false };
+    let notified: Vec<(bool, bool)> = world
         .tree()
         .changes_since(seen)
         .unwrap()
         .map(|change| {
-            assert!(change.is_for(false, asker(&alice)) && change.is_for(true, asker(&alice)));
-            (change.is_for(false, asker(&bob)), change.is_for(true, asker(&bob)))
+            assert!(
+                change.is_visible_to(false, requester(&alice))
+                    && change.is_visible_to(true, requester(&alice))
+            );
+            (
+                change.is_visible_to(false, requester(&bob)),
+                change.is_visible_to(true, requester(&bob)),
+            )
         })
         .collect();
     // Of the node itself, and of the children of the one above.
-    assert_eq!(told, [(false, true), (true, true), (false, true), (true, false)]);
+    assert_eq!(notified, [(false, true), (true, true), (false, true), (true, false)]);
 }
 
 #[test]
-fn a_checksum_tells_which_node_has_which_access_list() {
+fn a_checksum_shows_which_node_has_which_access_list() {
     let read = Acl { perms: PERM_READ, ..Acl::open() };
     let create_only = Acl { perms: PERM_CREATE, ..Acl::open() };
     let world = |first: &Acl, second: &Acl| {
@@ -251,18 +257,18 @@ fn a_checksum_tells_which_node_has_which_access_list() {
 }
 
 #[test]
-fn what_clients_write_is_news_to_nobody_else() {
+fn what_clients_write_wakes_no_other_component() {
     let mut world = World::new();
     let before = world.state.clone();
     world.create("/a", 0).unwrap();
-    assert!(!world.state.has_news_since(&before));
+    assert!(!world.state.has_cluster_changes_since(&before));
     let node = Node::example("n1").spec;
     let start = ZkImportStep::Start { source: "zk://a".to_owned(), live: false, again: false };
     let import = Command::ImportZk { name: "all".to_owned(), step: Box::new(start) };
-    for news in [Command::RegisterNode { spec: node }, import] {
+    for cluster_command in [Command::RegisterNode { spec: node }, import] {
         let before = world.state.clone();
-        world.run(news);
-        assert!(world.state.has_news_since(&before));
+        world.run(cluster_command);
+        assert!(world.state.has_cluster_changes_since(&before));
     }
 }
 

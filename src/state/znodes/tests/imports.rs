@@ -21,7 +21,7 @@ use crate::state::{Rejected, RejectedCode};
 pub(super) const S: i64 = 5 << 32 | 0x10;
 /// Of the first copy: the log's entry that began it.
 pub(super) const G: u64 = 1;
-const SESSION: i64 = 0x1000_0000_0000_0007;
+pub(super) const SESSION: i64 = 0x1000_0000_0000_0007;
 
 pub(super) fn node(path: &str, data: &[u8], acl: i64, stat: StatPersisted) -> Vec<u8> {
     let mut bytes = vec![ROW_NODE];
@@ -33,7 +33,7 @@ fn owned(ephemeral_owner: i64) -> StatPersisted {
     StatPersisted { ephemeral_owner, czxid: 3, mzxid: 3, pzxid: 3, ..StatPersisted::default() }
 }
 
-/// A session, an access list, and a few nodes, in two lots.
+/// A session, an ACL, and a few znodes, in two chunks.
 pub(super) fn rows() -> [Vec<u8>; 2] {
     let mut first = vec![ROW_SESSION];
     SessionRow { id: SESSION, timeout: 9_000 }.write(&mut first);
@@ -105,7 +105,7 @@ fn compared(behind: i64, difference: Option<String>) -> ZkImportStep {
 }
 
 pub(super) fn cut_over(behind: i64) -> ZkImportStep {
-    ZkImportStep::CutOver { at: S + behind, attempt: None }
+    ZkImportStep::CutOver { at: S + behind, attempt: None, grace: None }
 }
 
 fn abort(open: bool) -> ZkImportStep {
@@ -160,8 +160,8 @@ impl Imports {
     pub(super) fn copied(live: bool, fuzzy: bool) -> Self {
         let mut imports = Self::default();
         imports.takes(start(live, false));
-        for (number, lot) in (0..).zip(rows()) {
-            imports.takes(chunk(number, lot));
+        for (number, row_chunk) in (0..).zip(rows()) {
+            imports.takes(chunk(number, row_chunk));
         }
         imports.takes(copied(fuzzy));
         imports
@@ -178,8 +178,8 @@ impl Imports {
 
     fn cut_other_over(&mut self) {
         let generation = self.other(start(true, false));
-        for (chunk, lot) in (0..).zip(rows()) {
-            self.other(rows_of(generation, chunk, lot));
+        for (chunk, row_chunk) in (0..).zip(rows()) {
+            self.other(rows_of(generation, chunk, row_chunk));
         }
         self.other(ZkImportStep::Copied { generation, zxid: S, fuzzy: false });
         self.other(cut_over(0));
@@ -202,14 +202,14 @@ impl Imports {
 }
 
 #[test]
-fn lots_come_in_order_and_repeats_change_nothing() {
+fn batches_come_in_order_and_repeats_change_nothing() {
     let mut imports = Imports::default();
     imports.takes(start(false, false));
     let [first, second] = rows();
     imports.refuses(chunk(1, second.clone()), RejectedCode::Conflict);
     imports.takes(chunk(0, first.clone()));
     imports.takes(chunk(0, first.clone()));
-    // Whoever begins again goes on.
+    // A second start resumes the import.
     imports.takes(start(false, false));
     assert_eq!(imports.status().next_chunk, 1);
     imports.takes(chunk(1, second.clone()));
@@ -254,7 +254,7 @@ fn transactions_are_absolute() {
     assert_eq!(stat("/app/new").czxid, S + 2);
     assert_eq!(import.tree.session(SESSION).unwrap().timeout, 5_000);
     assert_eq!((import.tree.zxid(), import.status.transactions), (S + 8, 8));
-    // Lost answers: the same ones come again and are refused, or are passed over in a larger lot.
+    // After lost replies, repeated transactions are refused, or skipped within a larger chunk.
     imports.refuses(behind(0, txns(None).concat()), RejectedCode::Conflict);
     let digest = imports.import().tree.digest();
     imports.takes(behind(8, txns(None).concat()));
@@ -376,7 +376,7 @@ fn two_copies_differ_where_anything_does() {
     let tree = &same.import().tree;
     assert_eq!(tree.difference(&Imports::copied(true, false).import().tree), None);
     let acl = vec![Acl { perms: 3, id: id("world", "anyone") }];
-    for (txn, told) in [
+    for (txn, error_text) in [
         (made("/app/new", CreateKind::Persistent, 8), "/app"),
         (set("/app/odd", 1), "/app/odd"),
         (Txn::Delete("/app/odd"), "/app"),
@@ -388,8 +388,8 @@ fn two_copies_differ_where_anything_does() {
         for difference in
             [tree.difference(&other.import().tree), other.import().tree.difference(tree)]
         {
-            let difference = difference.expect(told);
-            assert!(difference.contains(told), "{difference}");
+            let difference = difference.expect(error_text);
+            assert!(difference.contains(error_text), "{difference}");
         }
     }
     // Each server has its own there.
@@ -487,7 +487,7 @@ fn clients_go_over_and_back() {
     imports.takes(ZkImportStep::RolledBack);
     assert_eq!(imports.import().tree.digest(), now);
     assert!(imports.import().tree.get("/app/here").is_some());
-    assert_eq!(imports.state.zk().node_count(), Tree::default().node_count());
+    assert_eq!(imports.state.zk().node_count(), ZnodeTree::default().node_count());
     assert!(imports.status().keeps_closed, "their tree is elsewhere");
     imports.takes(abort(false));
     assert_eq!(imports.import().tree.node_count(), 0);
@@ -542,12 +542,12 @@ fn what_was_sent_for_an_earlier_copy_has_no_place_in_a_later_one() {
 #[test]
 fn an_attempt_that_was_called_off_comes_to_nothing() {
     let mut imports = Imports::copied(true, false);
-    let attempt = |attempt| ZkImportStep::CutOver { at: S, attempt: Some(attempt) };
+    let attempt = |attempt| ZkImportStep::CutOver { at: S, attempt: Some(attempt), grace: None };
     imports.takes(ZkImportStep::CallOff);
     imports.refuses(attempt(0), RejectedCode::Conflict);
     assert_eq!(imports.status().attempt, 1);
     imports.takes(attempt(1));
-    // Whoever calls off what was carried out learns so.
+    // Cancelling a completed cutover is refused.
     imports.refuses(ZkImportStep::CallOff, RejectedCode::Conflict);
     assert_eq!(imports.status().phase, ZkImportPhase::CutOver);
 }
@@ -557,11 +557,11 @@ fn an_attempt_does_not_outlive_its_copy() {
     let mut imports = Imports::copied(true, false);
     imports.takes(ZkImportStep::Anew { generation: G, why: String::new() });
     let generation = imports.status().generation;
-    for (number, lot) in (0..).zip(rows()) {
-        imports.takes(rows_of(generation, number, lot));
+    for (number, row_chunk) in (0..).zip(rows()) {
+        imports.takes(rows_of(generation, number, row_chunk));
     }
     imports.takes(ZkImportStep::Copied { generation, zxid: S, fuzzy: false });
-    let of_the_first = ZkImportStep::CutOver { at: S, attempt: Some(0) };
+    let of_the_first = ZkImportStep::CutOver { at: S, attempt: Some(0), grace: None };
     imports.refuses(of_the_first, RejectedCode::Conflict);
 }
 
@@ -595,11 +595,12 @@ fn ports_that_were_seen_open_are_remembered_within_bounds() {
 #[test]
 fn what_cannot_be_read_is_named() {
     let mut imports = Imports::copied(true, true);
-    let told = |imports: &mut Imports, step: ZkImportStep| imports.step(step).unwrap_err().message;
+    let error_text =
+        |imports: &mut Imports, step: ZkImportStep| imports.step(step).unwrap_err().message;
     let whole = transaction(1, set("/app/odd", 1), None);
     // Its data are cut off within.
     let cut = Some(&whole[4..whole.len() - 6]).to_bytes();
-    let message = told(&mut imports, behind(0, cut));
+    let message = error_text(&mut imports, behind(0, cut));
     assert!(message.contains(&format!("{:#x} (node \"/app/odd\")", S + 1)), "{message}");
     // One change of several is of no known kind, and the first one is fine.
     let mut fine = Vec::new();
@@ -609,17 +610,17 @@ fn what_cannot_be_read_is_named() {
         SubTxn { op: Op::SetData.number(), data: Some(fine.as_slice()) },
         SubTxn { op: Op::SetAcl.number(), data: Some(odd.as_slice()) },
     ];
-    let message = told(&mut imports, behind(0, transaction(1, Txn::Multi(subs), None)));
+    let message = error_text(&mut imports, behind(0, transaction(1, Txn::Multi(subs), None)));
     assert!(message.contains("(node \"/app/odd\")"), "{message}");
     let long = format!("/{}", "x".repeat(5_000));
     let whole = transaction(1, set(&long, 1), None);
     let cut = Some(&whole[4..whole.len() - 6]).to_bytes();
-    let message = told(&mut imports, behind(0, cut));
+    let message = error_text(&mut imports, behind(0, cut));
     assert!(message.len() < 500, "{message}");
     let mut rows = Imports::default();
     rows.takes(start(false, false));
     let row = node("/app", b"data", -1, owned(0));
-    let message = told(&mut rows, chunk(0, row[..row.len() - 9].to_vec()));
+    let message = error_text(&mut rows, chunk(0, row[..row.len() - 9].to_vec()));
     assert!(message.contains("the node \"/app\" can't be read"), "{message}");
 }
 

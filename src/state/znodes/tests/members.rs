@@ -14,7 +14,7 @@ fn root() -> ZkCaller {
 
 /// Writes the list, as the leader does; whether it was another one.
 fn list(world: &mut World, members: &[ZkMember]) -> bool {
-    let Some(request) = world.tree().list_members(members) else { return false };
+    let Some(request) = world.tree().list_members(members, true) else { return false };
     let reply = world.batch(vec![root()], vec![request]).remove(0);
     assert_eq!(reply.err, 0);
     assert!(world.tree().lists_members());

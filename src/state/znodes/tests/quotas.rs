@@ -11,13 +11,13 @@ use crate::jute::request::{MultiOp, MultiRequest};
 use crate::jute::txn::{CreateKind, Txn};
 use crate::limits::ZK_RECOUNTED_NODES_MAX;
 use crate::state::snapshot;
-use crate::state::znodes::quota::Recounts;
+use crate::state::znodes::quota::RecountLimiter;
 use crate::state::znodes::{ZkExisting, ZkImportStep};
 
 const LIMITS: &str = "/zookeeper/quota/app/zookeeper_limits";
 const STATS: &str = "/zookeeper/quota/app/zookeeper_stats";
 
-fn figures(tree: &Tree, stats: &str) -> String {
+fn figures(tree: &ZnodeTree, stats: &str) -> String {
     let node = tree.get(stats).unwrap_or_else(|| panic!("no {stats}"));
     String::from_utf8(node.data().expect("figures").to_vec()).expect("text")
 }
@@ -36,7 +36,7 @@ impl World {
 #[test]
 fn counting_anew_has_its_price_and_time_pays_it() {
     let mut world = World::with_app();
-    world.state.zk.recounts = Recounts::of(ZK_RECOUNTED_NODES_MAX - 1, world.now);
+    world.state.zk.recounts = RecountLimiter::of(ZK_RECOUNTED_NODES_MAX - 1, world.now);
     world.create(STATS, 0).unwrap();
     assert_eq!(figures(world.tree(), STATS), "count=3,bytes=12");
     world.delete(STATS).unwrap();
@@ -60,7 +60,7 @@ fn counting_anew_has_its_price_and_time_pays_it() {
 #[test]
 fn a_multi_that_fails_has_counted_all_the_same() {
     let mut world = World::with_app();
-    world.state.zk.recounts = Recounts::of(ZK_RECOUNTED_NODES_MAX - 7, world.now);
+    world.state.zk.recounts = RecountLimiter::of(ZK_RECOUNTED_NODES_MAX - 7, world.now);
     let body = |ops| MultiRequest { ops }.to_bytes();
     let one = CreateRequest { path: STATS, data: None, acl: vec![Acl::open()], flags: 0 };
     let gone = VersionRequest { path: STATS, version: -1 };
@@ -146,8 +146,8 @@ fn what_is_brought_is_counted_when_it_is_whole() {
     for fuzzy in [true, false] {
         let mut imports = Imports::default();
         imports.takes(start(true, false));
-        for (number, lot) in (0..).zip(rows_with_quotas()) {
-            imports.takes(chunk(number, lot));
+        for (number, row_chunk) in (0..).zip(rows_with_quotas()) {
+            imports.takes(chunk(number, row_chunk));
         }
         imports.takes(copied(fuzzy));
         if fuzzy {
@@ -170,8 +170,8 @@ fn what_goes_in_whole_is_counted_and_a_part_brings_no_quotas() {
     let goes_in = |exact: bool, only: &str| {
         let mut imports = Imports::default();
         imports.takes(start(false, false));
-        for (number, lot) in (0..).zip(rows_with_quotas()) {
-            imports.takes(chunk(number, lot));
+        for (number, row_chunk) in (0..).zip(rows_with_quotas()) {
+            imports.takes(chunk(number, row_chunk));
         }
         imports.takes(copied(true));
         if exact {

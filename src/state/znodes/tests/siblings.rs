@@ -7,13 +7,13 @@ use super::tree;
 use crate::jute::file::SessionRow;
 use crate::jute::op::CONTAINER_OWNER;
 use crate::jute::{Field, StatPersisted};
-use crate::state::znodes::{ROW_SESSION, Tree, ZkImport, Znode};
+use crate::state::znodes::{ROW_SESSION, ZkImport, Znode, ZnodeTree};
 
 const SESSION: i64 = 0x1_0000;
 
 /// Their rows, cut where `cuts` say, come to this tree.
-fn brought(rows: &[Vec<u8>], cuts: &[usize]) -> Result<Tree, String> {
-    let mut import = ZkImport::beside();
+fn brought(rows: &[Vec<u8>], cuts: &[usize]) -> Result<ZnodeTree, String> {
+    let mut import = ZkImport::standalone();
     let mut session = vec![ROW_SESSION];
     SessionRow { id: SESSION, timeout: 9_000 }.write(&mut session);
     import.add_rows(&session)?;
@@ -61,7 +61,7 @@ proptest! {
         let rows: Vec<Vec<u8>> = paths.iter().map(row).collect();
         let tree = brought(&rows, &cuts).unwrap();
         tree::assert_whole(&tree);
-        let mut one_by_one = Tree::empty();
+        let mut one_by_one = ZnodeTree::empty();
         one_by_one.sessions.clone_from(&tree.sessions);
         for path in &paths {
             let place = if path.is_empty() { "/" } else { path };

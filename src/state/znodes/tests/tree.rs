@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::jute::op::Owner;
+use crate::jute::op::EphemeralOwner;
 use crate::jute::path;
-use crate::state::znodes::{Tree, digest};
+use crate::state::znodes::{ZnodeTree, digest};
 
 /// Counts, indexes and the digest are what a fresh look at all nodes comes to.
-pub(super) fn assert_whole(tree: &Tree) {
+pub(super) fn assert_whole(tree: &ZnodeTree) {
     let (mut sum, mut ascii, mut latin1, mut bytes) = (0_u64, 0_u64, 0_u64, 0_u64);
     let mut children = BTreeMap::<String, u32>::new();
     let (mut ephemerals, mut mortals) = (Vec::new(), Vec::new());
@@ -17,7 +17,7 @@ pub(super) fn assert_whole(tree: &Tree) {
         walked += 1;
         bytes += (node.data_len() + path.len()) as u64;
         assert_eq!(node.crc(), digest::of(path, node.data(), &node.persisted()), "{path}");
-        if digest::counts(path) {
+        if digest::is_included(path) {
             sum = sum.wrapping_add(u64::from(node.crc()));
             let crc = digest::of_ascii(path, node.data(), &node.persisted());
             ascii = ascii.wrapping_add(u64::from(crc));
@@ -29,9 +29,11 @@ pub(super) fn assert_whole(tree: &Tree) {
             *children.entry(parent.to_owned()).or_default() += 1;
         }
         match node.owner() {
-            Owner::Session(session) => ephemerals.push((session, Arc::<str>::from(path))),
-            Owner::Container | Owner::Ttl(_) => mortals.push(Arc::<str>::from(path)),
-            Owner::Persistent => {}
+            EphemeralOwner::Session(session) => ephemerals.push((session, Arc::<str>::from(path))),
+            EphemeralOwner::Container | EphemeralOwner::Ttl(_) => {
+                mortals.push(Arc::<str>::from(path))
+            }
+            EphemeralOwner::Persistent => {}
         }
     }
     assert_eq!(walked, tree.node_count(), "every node is reached from the root");
@@ -46,7 +48,7 @@ pub(super) fn assert_whole(tree: &Tree) {
     ephemerals.sort();
     mortals.sort();
     assert_eq!(tree.ephemerals.iter().cloned().collect::<Vec<_>>(), ephemerals);
-    assert_eq!(tree.mortals.iter().cloned().collect::<Vec<_>>(), mortals);
+    assert_eq!(tree.expirable.iter().cloned().collect::<Vec<_>>(), mortals);
     for (session, path) in &ephemerals {
         assert!(tree.session(*session).is_some(), "{path} has outlived its session");
     }
@@ -56,7 +58,7 @@ pub(super) fn assert_whole(tree: &Tree) {
 
 #[test]
 fn a_new_tree_has_what_every_ensemble_has() {
-    let tree = Tree::default();
+    let tree = ZnodeTree::default();
     assert_whole(&tree);
     let paths: Vec<&str> = tree.walk("/").map(|(path, _)| path).collect();
     assert_eq!(paths, ["/", "/zookeeper", "/zookeeper/config", "/zookeeper/quota"]);

@@ -86,7 +86,7 @@ fn who_gets_a_child_takes_note_of_it() {
         let mut imports = Imports::copied(false, false);
         make_here(&mut imports, &[("/app", 0), ("/app/here", 0)]);
         let before = imports.state.zk().clone();
-        let shown = |tree: &Tree, path: &str| tree.get(path).unwrap().stat();
+        let shown = |tree: &ZnodeTree, path: &str| tree.get(path).unwrap().stat();
         imports.takes(merge("/app", "/app", existing));
         let tree = imports.state.zk();
         let parent = if existing == ZkExisting::Replace { "/" } else { "/app" };
@@ -94,9 +94,9 @@ fn who_gets_a_child_takes_note_of_it() {
         assert!(shown(tree, parent).cversion > shown(&before, parent).cversion, "{existing:?}");
         let app = tree.get("/app").unwrap().persisted();
         assert!(app.cversion >= 7, "{existing:?}");
-        // Or whoever watched it would come back and not hear that it is another.
-        let is_news = app.mzxid == tree.zxid() && app.pzxid == tree.zxid();
-        assert!(is_news || existing != ZkExisting::Replace, "{app:?}");
+        // Otherwise a client that reconnects with a watch would miss the replacement.
+        let is_new_change = app.mzxid == tree.zxid() && app.pzxid == tree.zxid();
+        assert!(is_new_change || existing != ZkExisting::Replace, "{app:?}");
     }
 }
 

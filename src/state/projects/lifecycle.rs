@@ -7,32 +7,36 @@ use crate::limits::{APPLIED_PATTERNS_MAX, PROJECTS_MAX, REQUEST_WORK_MAX};
 use crate::model::constraint::Constraint;
 use crate::model::job::{JobKind, TaskRuntime};
 use crate::model::name::{JobId, ProjectName};
-use crate::model::project::{Edit, Project, ProjectState, Settings};
+use crate::model::project::{Project, ProjectSettings, ProjectState, SettingsPatch};
 use crate::model::quota::Measure;
 use crate::model::variable::Layer;
 use crate::model::work;
 use crate::state::access::AccessChange;
-use crate::state::apply::Change;
+use crate::state::apply::ApplyContext;
 use crate::state::backlog::FollowUp;
 use crate::state::bulk::JobAction;
 use crate::state::event::ProjectEvent;
 use crate::state::{Command, Event, Job, Rejected, RejectedCode, Reply, State, cost};
 
 /// Maximum number of things of one kind in a message.
-const NAMED: usize = 5;
+const NAMES_PER_MESSAGE: usize = 5;
 
 fn conflict<T>(message: String) -> Result<T, Rejected> {
     Err(Rejected::new(RejectedCode::Conflict, message))
 }
 
 /// `2 jobs (db, web)`; none without names.
-fn listed(kind: (&str, &str), mut names: impl Iterator<Item = impl ToString>) -> Option<String> {
-    let first: Vec<String> = names.by_ref().take(NAMED).map(|name| name.to_string()).collect();
+fn format_list(
+    kind: (&str, &str),
+    mut names: impl Iterator<Item = impl ToString>,
+) -> Option<String> {
+    let first: Vec<String> =
+        names.by_ref().take(NAMES_PER_MESSAGE).map(|name| name.to_string()).collect();
     let shown = first.join(", ");
     match first.len() + names.count() {
         0 => None,
         1 => Some(format!("1 {} ({shown})", kind.0)),
-        count @ ..=NAMED => Some(format!("{count} {} ({shown})", kind.1)),
+        count @ ..=NAMES_PER_MESSAGE => Some(format!("{count} {} ({shown})", kind.1)),
         count => Some(format!("{count} {} ({shown}, …)", kind.1)),
     }
 }
@@ -52,8 +56,8 @@ impl State {
         }
     }
 
-    /// Refuses what users do to the jobs of a project that is read-only. Submissions, variables and
-    /// policies are checked where they are applied.
+    /// Refuses users' commands on the jobs of a project that is read-only. Submissions, variables
+    /// and policies are checked where they are applied.
     pub(crate) fn check_project_of(&self, command: &Command) -> Result<(), Rejected> {
         match command {
             Command::StopJob { job, .. }
@@ -68,16 +72,20 @@ impl State {
     }
 
     /// Refuses settings that contradict the cluster, or the project's jobs.
-    pub(super) fn check_guarantee(&self, old: &Settings, new: &Settings) -> Result<(), Rejected> {
+    pub(super) fn check_guarantee(
+        &self,
+        old: &ProjectSettings,
+        new: &ProjectSettings,
+    ) -> Result<(), Rejected> {
         let others = self.projects.guaranteed().minus(old.guaranteed.resources());
         let raised = |(measure, amount): &(Measure, u64)| {
             *amount > old.guaranteed.get(*measure).unwrap_or(0)
         };
-        for (measure, amount) in new.guaranteed.each().filter(raised) {
+        for (measure, amount) in new.guaranteed.amounts().filter(raised) {
             let (all, taken) = (measure.of(self.capacity()), measure.of(others));
             if amount > all.saturating_sub(taken) {
-                let [amount, left, all, taken] =
-                    [amount, all.saturating_sub(taken), all, taken].map(|one| measure.text(one));
+                let [amount, left, all, taken] = [amount, all.saturating_sub(taken), all, taken]
+                    .map(|one| measure.format_amount(one));
                 return conflict(format!(
                     "guaranteed {measure}={amount} exceeds the cluster: its nodes have {all}, and \
                      other projects are guaranteed {taken}; use at most {left}, or add nodes"
@@ -87,8 +95,8 @@ impl State {
         Ok(())
     }
 
-    /// Refuses settings that the project's jobs don't keep.
-    fn check_jobs(&self, project: &Project, new: &Settings) -> Result<(), Rejected> {
+    /// Refuses settings that the project's jobs violate.
+    fn check_jobs(&self, project: &Project, new: &ProjectSettings) -> Result<(), Rejected> {
         for (id, job) in self.jobs_of(&project.name).filter(|(_, job)| !job.purged) {
             let (spec, active) = (job.spec(), job.active());
             // A deployment may revert to where it began.
@@ -97,9 +105,10 @@ impl State {
             let parts =
                 from.into_iter().flat_map(|from| job.spec_of(from).parts()).chain(spec.parts());
             let priority = parts.map(|part| part.priority).max().unwrap_or(0);
-            if let Some(most) = new.max_priority.filter(|most| active && priority > *most) {
+            if let Some(allowed) = new.max_priority.filter(|allowed| active && priority > *allowed)
+            {
                 return conflict(format!(
-                    "max_priority {most} is below the priority {priority} of job {id}; submit the job \
+                    "max_priority {allowed} is below the priority {priority} of job {id}; submit the job \
                      with a lower one first"
                 ));
             }
@@ -115,24 +124,27 @@ impl State {
         Ok(())
     }
 
-    /// What keeps a project from being deleted.
+    /// The objects that keep a project from being deleted.
     fn contents(&self, name: &ProjectName) -> Vec<String> {
         let jobs = self.jobs_of(name).filter(|(_, job)| !job.purged);
         let variables = self.variables.of_project(name).map(|((_, path), _)| path);
         let policies = self.rules.of(Some(name)).map(|policy| policy.name.to_string());
         let tokens = self.access.tokens().filter(|token| token.project.as_ref() == Some(name));
         let each = [
-            listed(("job", "jobs"), jobs.map(|(id, _)| &id.name)),
-            listed(("variable", "variables"), variables),
-            listed(("secret", "secrets"), self.secrets.of(name).map(|(id, _)| id.name.to_string())),
-            listed(("policy", "policies"), policies),
-            listed(("token", "tokens"), tokens.map(|token| token.name.to_string())),
+            format_list(("job", "jobs"), jobs.map(|(id, _)| &id.name)),
+            format_list(("variable", "variables"), variables),
+            format_list(
+                ("secret", "secrets"),
+                self.secrets.of(name).map(|(id, _)| id.name.to_string()),
+            ),
+            format_list(("policy", "policies"), policies),
+            format_list(("token", "tokens"), tokens.map(|token| token.name.to_string())),
         ];
         each.into_iter().flatten().collect()
     }
 }
 
-impl Change<'_> {
+impl ApplyContext<'_> {
     pub(crate) fn change_project(
         &mut self,
         name: &ProjectName,
@@ -185,7 +197,11 @@ impl Change<'_> {
         Ok(())
     }
 
-    fn edited(&self, old: &Settings, edit: &Edit) -> Result<Settings, Rejected> {
+    fn apply_edit(
+        &self,
+        old: &ProjectSettings,
+        edit: &SettingsPatch,
+    ) -> Result<ProjectSettings, Rejected> {
         let new = old.edited(edit).map_err(|why| Rejected::new(RejectedCode::Invalid, why))?;
         if edit.nodes.is_some() {
             self.check_patterns("nodes", &new.nodes)?;
@@ -200,7 +216,7 @@ impl Change<'_> {
     fn create(
         &mut self,
         name: &ProjectName,
-        edit: &Edit,
+        edit: &SettingsPatch,
         inactive: bool,
         by: &str,
     ) -> Result<(), Rejected> {
@@ -210,7 +226,7 @@ impl Change<'_> {
         }
         self.state.put_project(Project {
             state: if inactive { ProjectState::Inactive } else { ProjectState::Active },
-            settings: self.edited(&Settings::default(), edit)?,
+            settings: self.apply_edit(&ProjectSettings::default(), edit)?,
             created_by: by.to_owned(),
             ..Project::new(name.clone(), self.stamp.at)
         });
@@ -218,10 +234,10 @@ impl Change<'_> {
         Ok(())
     }
 
-    fn set(&mut self, project: Project, edit: &Edit) -> Result<(), Rejected> {
+    fn set(&mut self, project: Project, edit: &SettingsPatch) -> Result<(), Rejected> {
         let name = project.name.clone();
         self.state.check_writable(&name)?;
-        let settings = self.edited(&project.settings, edit)?;
+        let settings = self.apply_edit(&project.settings, edit)?;
         if settings == project.settings {
             return Ok(());
         }
@@ -255,7 +271,7 @@ impl Change<'_> {
         self.state.jobs_of(name).map(|(id, job)| (id.clone(), job.clone())).collect()
     }
 
-    fn enter(&mut self, project: Project, state: ProjectState, change: ProjectEvent) {
+    fn set_project_state(&mut self, project: Project, state: ProjectState, change: ProjectEvent) {
         if project.state != state {
             self.emit_project_event(&project.name, change, "");
             self.state.put_project(Project { state, state_since: self.stamp.at, ..project });
@@ -265,10 +281,10 @@ impl Change<'_> {
     fn start(&mut self, project: Project) -> Result<(), Rejected> {
         self.state.check_writable(&project.name)?;
         if project.state != ProjectState::Active {
-            let changed = self.state.runs.forget_planned(&project.name);
+            let changed = self.state.runs.clear_planned(&project.name);
             self.work.add_each(changed, cost::ROW);
         }
-        self.enter(project, ProjectState::Active, ProjectEvent::Started);
+        self.set_project_state(project, ProjectState::Active, ProjectEvent::Started);
         Ok(())
     }
 
@@ -278,7 +294,7 @@ impl Change<'_> {
         if project.state == ProjectState::Inactive {
             return conflict(format!("project {name} is inactive, and has nothing to pause"));
         }
-        self.enter(project, ProjectState::Paused, ProjectEvent::Paused);
+        self.set_project_state(project, ProjectState::Paused, ProjectEvent::Paused);
         if stop {
             self.each_job(&self.job_ids(&name), &JobAction::StopAllocs);
         }
@@ -296,8 +312,8 @@ impl Change<'_> {
         }
         // Its guarantee and its nodes are free for others.
         let guaranteed = Default::default();
-        let settings = Settings { guaranteed, exclusive: false, ..project.settings.clone() };
-        self.enter(
+        let settings = ProjectSettings { guaranteed, exclusive: false, ..project.settings.clone() };
+        self.set_project_state(
             Project { settings, ..project },
             ProjectState::Completed,
             ProjectEvent::Completed,
@@ -318,7 +334,7 @@ impl Change<'_> {
                 contents.join(", ")
             ));
         }
-        self.enter(project, ProjectState::Deleting, ProjectEvent::Deleting);
+        self.set_project_state(project, ProjectState::Deleting, ProjectEvent::Deleting);
         self.work
             .add_each(self.state.roles.rows_count() + self.state.access.rows_count(), cost::SCAN);
         self.work.add_each(self.state.secrets.of(&name).count(), cost::ROW);
@@ -343,16 +359,16 @@ impl Change<'_> {
         let known = self.state.variables.clone();
         for key in known.keys_below(&Layer::Project(name.clone())) {
             if self.must_pause() {
-                return self.later(FollowUp::RemoveVariables(name.clone()));
+                return self.defer(FollowUp::RemoveVariables(name.clone()));
             }
             self.work.add(cost::ROW);
             self.state.variables.remove(key);
         }
-        self.end_deletion(name);
+        self.finish_deletion(name);
     }
 
     /// Removes a project that is being deleted, once its last job and variable are gone.
-    pub(crate) fn end_deletion(&mut self, name: &ProjectName) {
+    pub(crate) fn finish_deletion(&mut self, name: &ProjectName) {
         let state = self.state.projects.get(name).map(|project| project.state);
         let variables = || self.state.variables.keys_below(&Layer::Project(name.clone()));
         if state == Some(ProjectState::Deleting)

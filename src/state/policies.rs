@@ -1,5 +1,5 @@
-//! Policies, and the verdicts of their scanners. The leader asks a scanner about each image that waits
-//! here; what it says enters the log, and apply only accepts jobs whose images have a verdict.
+//! Policies, and the verdicts of their scanners. The leader sends each pending image to its
+//! scanner; the verdict enters the log, and apply only accepts jobs whose images have one.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,54 +8,54 @@ use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
 use super::event::PolicyEvent;
-use super::projects::Origin;
-use super::{Change, Event, Rejected, RejectedCode, Reply, State, cost};
+use super::projects::SpecOrigin;
+use super::{ApplyContext, Event, Rejected, RejectedCode, Reply, State, cost};
 use crate::limits::{CHECK_WORK_MS, MESSAGE_BYTES_MAX, POLICIES_MAX, SCANS_MAX, VERDICT_MS};
 use crate::model::job::{JobSpec, TaskRuntime};
 use crate::model::name::{PolicyName, ProjectName};
-use crate::model::rules::{Check, CheckSize, Policy, PolicyId, Verdict, images};
+use crate::model::policy::{CheckSize, Policy, PolicyCheck, PolicyId, ScanVerdict, images};
 use crate::model::time::Millis;
-use crate::model::work::Meter;
+use crate::model::work::WorkMeter;
 
-/// Refusals that one message names.
-const NAMED: usize = 10;
+/// Maximum number of refusals in one message.
+const REFUSALS_PER_MESSAGE: usize = 10;
 
 /// An image for the scanner of a policy.
 pub type Scan = (PolicyId, String);
 
 /// A change of policies.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum RuleChange {
+pub enum PolicyChange {
     /// Adds policies, or replaces those of the same name.
     Put(Vec<Arc<Policy>>),
     /// Removes one.
     Remove(PolicyId),
-    /// Has the leader ask scanners.
+    /// Requests scans, which the leader performs.
     Ask(Vec<Scan>),
-    /// What a scanner has said.
-    Judge(Scan, Verdict),
+    /// Records a scanner's verdict.
+    Judge(Scan, ScanVerdict),
 }
 
 /// All policies.
 #[derive(Debug, Clone, Default)]
-pub struct Rules {
+pub struct PolicyTable {
     policies: OrdMap<PolicyId, Arc<Policy>>,
-    asked: OrdSet<Scan>,
-    verdicts: OrdMap<Scan, Verdict>,
+    pending_scans: OrdSet<Scan>,
+    verdicts: OrdMap<Scan, ScanVerdict>,
 }
 
 /// A row of a snapshot.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) enum RuleRow {
+pub(super) enum PolicyTableRow {
     Policy(Arc<Policy>),
     Asked(Scan),
-    Verdict(Scan, Verdict),
+    Verdict(Scan, ScanVerdict),
 }
 
-impl Rules {
-    /// Moves the ends of verdicts.
-    pub(super) fn move_times(&mut self, by: i64) {
-        super::time::change_each(&mut self.verdicts, |one| one.at = one.at.moved(by));
+impl PolicyTable {
+    /// Shifts the expiry of verdicts.
+    pub(super) fn shift_times(&mut self, by: i64) {
+        super::time::change_each(&mut self.verdicts, |one| one.at = one.at.shifted(by));
     }
 
     /// A policy.
@@ -78,14 +78,17 @@ impl Rules {
         from.map(|(_, policy)| policy).take_while(move |policy| policy.project == project)
     }
 
-    /// The policies that a project's jobs have to keep.
-    pub fn over(&self, project: &ProjectName) -> impl Iterator<Item = &Arc<Policy>> + use<'_> {
+    /// The policies that apply to a project's jobs.
+    pub fn applying_to(
+        &self,
+        project: &ProjectName,
+    ) -> impl Iterator<Item = &Arc<Policy>> + use<'_> {
         self.of(None).chain(self.of(Some(project)))
     }
 
     /// The images that wait for a scanner.
-    pub fn asked(&self) -> &OrdSet<Scan> {
-        &self.asked
+    pub fn pending_scans(&self) -> &OrdSet<Scan> {
+        &self.pending_scans
     }
 
     pub(super) fn put(&mut self, policy: Arc<Policy>) {
@@ -95,14 +98,15 @@ impl Rules {
         self.policies.insert(policy.id(), policy);
     }
 
-    /// Removes a policy with what its scanner has said.
+    /// Removes a policy with its scanner's verdicts.
     fn remove(&mut self, id: &PolicyId) {
         self.policies.remove(id);
-        self.asked = self.asked.iter().filter(|(of, _)| of != id).cloned().collect();
-        self.forget_verdicts(|(of, _), _| of == id);
+        self.pending_scans =
+            self.pending_scans.iter().filter(|(of, _)| of != id).cloned().collect();
+        self.remove_verdicts(|(of, _), _| of == id);
     }
 
-    fn forget_verdicts(&mut self, is_over: impl Fn(&Scan, &Verdict) -> bool) {
+    fn remove_verdicts(&mut self, is_over: impl Fn(&Scan, &ScanVerdict) -> bool) {
         for (scan, _) in self.verdicts.clone().iter().filter(|(scan, one)| is_over(scan, one)) {
             self.verdicts.remove(scan);
         }
@@ -114,24 +118,24 @@ impl Rules {
         }
     }
 
-    pub(super) fn rows(&self) -> impl Iterator<Item = RuleRow> {
-        let policies = self.policies.values().cloned().map(RuleRow::Policy);
+    pub(super) fn rows(&self) -> impl Iterator<Item = PolicyTableRow> {
+        let policies = self.policies.values().cloned().map(PolicyTableRow::Policy);
         let verdicts = self.verdicts.iter();
         policies
-            .chain(self.asked.iter().cloned().map(RuleRow::Asked))
-            .chain(verdicts.map(|(scan, one)| RuleRow::Verdict(scan.clone(), one.clone())))
+            .chain(self.pending_scans.iter().cloned().map(PolicyTableRow::Asked))
+            .chain(verdicts.map(|(scan, one)| PolicyTableRow::Verdict(scan.clone(), one.clone())))
     }
 
-    /// The scans that a change may have to go through.
+    /// The number of scans that a change may have to iterate over.
     pub(super) fn scans_count(&self) -> usize {
-        self.asked.len() + self.verdicts.len()
+        self.pending_scans.len() + self.verdicts.len()
     }
 
-    pub(super) fn put_row(&mut self, row: RuleRow) {
+    pub(super) fn put_row(&mut self, row: PolicyTableRow) {
         match row {
-            RuleRow::Policy(policy) => self.put(policy),
-            RuleRow::Asked(scan) => drop(self.asked.insert(scan)),
-            RuleRow::Verdict(scan, verdict) => drop(self.verdicts.insert(scan, verdict)),
+            PolicyTableRow::Policy(policy) => self.put(policy),
+            PolicyTableRow::Asked(scan) => drop(self.pending_scans.insert(scan)),
+            PolicyTableRow::Verdict(scan, verdict) => drop(self.verdicts.insert(scan, verdict)),
         }
     }
 }
@@ -142,7 +146,7 @@ fn refused(spec: &JobSpec, why: &str) -> Rejected {
 
 impl State {
     /// Policies.
-    pub fn rules(&self) -> &Rules {
+    pub fn rules(&self) -> &PolicyTable {
         &self.rules
     }
 
@@ -150,11 +154,11 @@ impl State {
     fn count_rules(
         &self,
         spec: &JobSpec,
-        wanted: impl Fn(&Check) -> bool,
-        meter: &Meter,
+        wanted: impl Fn(&PolicyCheck) -> bool,
+        meter: &WorkMeter,
     ) -> Result<(), Rejected> {
         let mut size = None;
-        for rule in self.rules.over(&spec.project).flat_map(|policy| &policy.rules) {
+        for rule in self.rules.applying_to(&spec.project).flat_map(|policy| &policy.rules) {
             meter.add(cost::SCAN);
             if wanted(&rule.check) {
                 meter.add(rule.check.work(*size.get_or_insert_with(|| CheckSize::of(spec))));
@@ -177,10 +181,11 @@ impl State {
     }
 
     /// Refuses a job that breaks a rule.
-    pub(super) fn check_rules(&self, spec: &JobSpec, meter: &Meter) -> Result<(), Rejected> {
+    pub(super) fn check_rules(&self, spec: &JobSpec, meter: &WorkMeter) -> Result<(), Rejected> {
         self.count_rules(spec, |_| true, meter)?;
-        let all = self.rules.over(&spec.project).flat_map(|policy| self.refusals(policy, spec));
-        let said: Vec<String> = all.take(NAMED).collect();
+        let all =
+            self.rules.applying_to(&spec.project).flat_map(|policy| self.refusals(policy, spec));
+        let said: Vec<String> = all.take(REFUSALS_PER_MESSAGE).collect();
         if said.is_empty() { Ok(()) } else { Err(refused(spec, &said.join("; "))) }
     }
 
@@ -188,11 +193,11 @@ impl State {
     pub(super) fn check_by(
         &self,
         spec: &JobSpec,
-        wanted: impl Fn(&Check) -> bool,
-        meter: &Meter,
+        wanted: impl Fn(&PolicyCheck) -> bool,
+        meter: &WorkMeter,
     ) -> Result<(), Rejected> {
         self.count_rules(spec, &wanted, meter)?;
-        let mut policies = self.rules.over(&spec.project);
+        let mut policies = self.rules.applying_to(&spec.project);
         let why = self.within_bounds(&spec.project, |bounds| {
             policies.find_map(|policy| policy.refusal_by(spec, bounds, &wanted))
         });
@@ -205,11 +210,12 @@ impl State {
         job.map(|job| images(job.spec())).unwrap_or_default()
     }
 
-    /// What scanners have to say before a job is submitted; nothing if rules refuse it anyway.
+    /// The scans that a job needs before it is submitted; none if rules refuse it anyway.
     pub fn scans_for(&self, spec: &Arc<JobSpec>) -> Vec<Scan> {
         let scans = self.scans(spec, &self.current_images(spec));
         let is_refused = || {
-            self.check_rules(&self.with_defaults(spec, Origin::New), &self.check_meter()).is_err()
+            self.check_rules(&self.with_defaults(spec, SpecOrigin::New), &self.check_meter())
+                .is_err()
         };
         if scans.is_empty() || is_refused() { Vec::new() } else { scans }
     }
@@ -220,19 +226,20 @@ impl State {
     }
 
     fn each_scan(&self, spec: &JobSpec, known: &BTreeSet<&str>) -> impl Iterator<Item = Scan> {
-        let policies = self.rules.over(&spec.project).filter(|policy| policy.scanner.is_some());
+        let policies =
+            self.rules.applying_to(&spec.project).filter(|policy| policy.scanner.is_some());
         policies.flat_map(|policy| {
             let new = images(spec).into_iter().filter(|image| !known.contains(image));
             new.map(|image| (policy.id(), image.to_owned()))
         })
     }
 
-    fn verdict(&self, scan: &Scan) -> Option<&Verdict> {
+    fn verdict(&self, scan: &Scan) -> Option<&ScanVerdict> {
         self.rules.verdicts.get(scan).filter(|one| self.last.at.since(one.at) <= Millis(VERDICT_MS))
     }
 
     /// The job with the digests that scanners have allowed, so that a tag can't be moved afterwards.
-    pub(super) fn scanned(
+    pub(super) fn with_scanned_digests(
         &self,
         spec: &Arc<JobSpec>,
         known: &BTreeSet<&str>,
@@ -272,31 +279,33 @@ impl State {
     }
 }
 
-impl Change<'_> {
-    pub(super) fn change_rules(&mut self, change: &RuleChange) -> Result<Reply, Rejected> {
+impl ApplyContext<'_> {
+    pub(super) fn change_policies(&mut self, change: &PolicyChange) -> Result<Reply, Rejected> {
         match change {
-            RuleChange::Put(policies) => {
-                self.wholly(|change| policies.iter().try_for_each(|one| change.put_policy(one)))?;
+            PolicyChange::Put(policies) => {
+                self.atomically(|change| {
+                    policies.iter().try_for_each(|one| change.put_policy(one))
+                })?;
             }
-            RuleChange::Remove(id) => {
+            PolicyChange::Remove(id) => {
                 self.state.rules.get(id).ok_or_else(|| Rejected::not_found("policy", &id.1))?;
                 id.0.iter().try_for_each(|project| self.state.check_writable(project))?;
                 self.state.rules.remove(id);
-                self.tell_policy(id, PolicyEvent::Removed, String::new());
+                self.emit_policy(id, PolicyEvent::Removed, String::new());
             }
-            RuleChange::Ask(scans) => {
-                if self.state.rules.asked.len() + scans.len() > SCANS_MAX {
+            PolicyChange::Ask(scans) => {
+                if self.state.rules.pending_scans.len() + scans.len() > SCANS_MAX {
                     let message = format!("{SCANS_MAX} images wait for scanners; try again later");
                     return Err(Rejected::new(RejectedCode::TooLarge, message));
                 }
-                scans.iter().for_each(|scan| self.ask_scanner(scan));
+                scans.iter().for_each(|scan| self.request_scan(scan));
             }
-            RuleChange::Judge(scan, verdict) => self.judge(scan, verdict),
+            PolicyChange::Judge(scan, verdict) => self.record_verdict(scan, verdict),
         }
         Ok(Reply::Done)
     }
 
-    fn tell_policy(&mut self, (project, name): &PolicyId, change: PolicyEvent, message: String) {
+    fn emit_policy(&mut self, (project, name): &PolicyId, change: PolicyEvent, message: String) {
         let (project, name) = (project.clone(), name.clone());
         self.emit(Event::PolicyChanged { project, name, change, message });
     }
@@ -315,43 +324,43 @@ impl Change<'_> {
                 format!("policy {}: there are {POLICIES_MAX} already, the limit", policy.name);
             return Err(Rejected::new(RejectedCode::TooLarge, message));
         }
-        self.tell_policy(&policy.id(), PolicyEvent::Written, String::new());
+        self.emit_policy(&policy.id(), PolicyEvent::Written, String::new());
         Ok(())
     }
 
-    fn ask_scanner(&mut self, scan: &Scan) {
+    fn request_scan(&mut self, scan: &Scan) {
         let rules = &mut self.state.rules;
         let has_scanner = rules.get(&scan.0).is_some_and(|policy| policy.scanner.is_some());
         if has_scanner
-            && rules.asked.len() < SCANS_MAX
-            && rules.asked.insert(scan.clone()).is_none()
+            && rules.pending_scans.len() < SCANS_MAX
+            && rules.pending_scans.insert(scan.clone()).is_none()
         {
-            self.tell_policy(&scan.0, PolicyEvent::Scanning, scan.1.clone());
+            self.emit_policy(&scan.0, PolicyEvent::Scanning, scan.1.clone());
         }
     }
 
-    /// Asks about those images of a job that have no verdict.
-    pub(super) fn ask_scanners(&mut self, spec: &JobSpec, known: &BTreeSet<&str>) {
+    /// Requests scans for those images of a job that have no verdict.
+    pub(super) fn request_scans(&mut self, spec: &JobSpec, known: &BTreeSet<&str>) {
         for scan in self.state.scans(spec, known) {
             self.work.add(cost::LOOKUP);
             if self.state.verdict(&scan).is_none() {
-                self.ask_scanner(&scan);
+                self.request_scan(&scan);
             }
         }
     }
 
-    fn judge(&mut self, scan: &Scan, verdict: &Verdict) {
+    fn record_verdict(&mut self, scan: &Scan, verdict: &ScanVerdict) {
         let at = self.stamp.at;
         let rules = &mut self.state.rules;
-        if rules.asked.remove(scan).is_none() {
+        if rules.pending_scans.remove(scan).is_none() {
             return;
         }
-        rules.forget_verdicts(|_, known| at.since(known.at) > Millis(VERDICT_MS));
+        rules.remove_verdicts(|_, known| at.since(known.at) > Millis(VERDICT_MS));
         let message = &verdict.message[..verdict.message.floor_char_boundary(MESSAGE_BYTES_MAX)];
-        let told = format!("{}: {message}", scan.1);
+        let event_message = format!("{}: {message}", scan.1);
         let change = if verdict.allowed { PolicyEvent::Allowed } else { PolicyEvent::Refused };
-        let verdict = Verdict { at, message: message.to_owned(), ..verdict.clone() };
+        let verdict = ScanVerdict { at, message: message.to_owned(), ..verdict.clone() };
         rules.verdicts.insert(scan.clone(), verdict);
-        self.tell_policy(&scan.0, change, told);
+        self.emit_policy(&scan.0, change, event_message);
     }
 }

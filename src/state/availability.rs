@@ -1,33 +1,33 @@
 //! The availability that a service keeps during planned changes: a minimum of ready replicas.
 //! Planners may work on an older state than the one their commands are applied to. Stops that would
 //! break the minimum by then are skipped, and planned again from the current state.
+//!
+//! Planned stops are updates, moves, and drains before their deadline. The minimum is all replicas
+//! with start-first, and all but `max_parallel` with stop-first.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{Job, State};
 use crate::model::allocation::{Allocation, StopReason};
-use crate::model::job::{JobKind, UpdateOrder};
+use crate::model::job::JobKind;
 use crate::model::name::JobId;
 use crate::model::time::Timestamp;
 
 impl Job {
     /// The number of replicas of a service that can always receive traffic, if none fails.
-    pub fn promised(&self) -> u32 {
+    pub fn min_available(&self) -> u32 {
         let replicas = self.replicas();
-        match self.spec().order() {
-            UpdateOrder::StartFirst => replicas,
-            UpdateOrder::StopFirst => replicas.saturating_sub(self.spec().update.max_parallel),
-        }
+        replicas.saturating_sub(self.spec().unavailable_and_surge(replicas).0)
     }
 }
 
 /// The number of replicas that can receive traffic, by service: counted once for a command that
 /// stops many.
 #[derive(Debug, Default)]
-pub(super) struct Serving(BTreeMap<JobId, u32>);
+pub(super) struct ServingCounts(BTreeMap<JobId, u32>);
 
-impl Serving {
+impl ServingCounts {
     /// The services that were counted.
     pub(super) fn jobs(&self) -> impl Iterator<Item = &JobId> {
         self.0.keys()
@@ -37,12 +37,12 @@ impl Serving {
 impl State {
     /// Whether a stop would leave its service too few ready replicas. If not, the caller carries it
     /// out.
-    pub(super) fn breaks_promise(
+    pub(super) fn breaks_availability(
         &self,
         alloc: &Allocation,
         reason: StopReason,
         at: Timestamp,
-        serving: &mut Serving,
+        serving: &mut ServingCounts,
     ) -> bool {
         let Some(job) = self.job(&alloc.job) else { return false };
         let service = matches!(job.spec().kind, JobKind::Service { .. });
@@ -51,7 +51,7 @@ impl State {
             return false;
         }
         let serves = |other: &Arc<Allocation>| other.id != alloc.id && self.serves(job, other);
-        if !is_bound(reason) || self.overdue(alloc, reason, at) {
+        if !respects_availability(reason) || self.is_drain_overdue(alloc, reason, at) {
             match serving.0.get_mut(&alloc.job).filter(|_| self.is_bounded()) {
                 Some(known) if !self.live_in(&alloc.job, alloc.index).any(serves) => {
                     *known = known.saturating_sub(1);
@@ -74,7 +74,7 @@ impl State {
             places.dedup();
             places.len() as u32
         });
-        if *known <= job.promised() {
+        if *known <= job.min_available() {
             return true;
         }
         *known -= 1;
@@ -82,7 +82,7 @@ impl State {
     }
 
     /// After its deadline, a drain ignores the minimum.
-    fn overdue(&self, alloc: &Allocation, reason: StopReason, at: Timestamp) -> bool {
+    fn is_drain_overdue(&self, alloc: &Allocation, reason: StopReason, at: Timestamp) -> bool {
         let drain = self.node(&alloc.node).and_then(|node| node.drain.as_ref());
         let due = drain.and_then(|drain| Some(drain.since + drain.deadline?));
         reason == StopReason::Drained && due.is_some_and(|due| due <= at)
@@ -90,7 +90,7 @@ impl State {
 }
 
 /// Whether a planned stop for this reason has to respect the minimum.
-fn is_bound(reason: StopReason) -> bool {
+fn respects_availability(reason: StopReason) -> bool {
     match reason {
         StopReason::Updated
         | StopReason::Reverted

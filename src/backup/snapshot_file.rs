@@ -1,7 +1,7 @@
 //! Writes and checks saved snapshots: the state's bytes, then a magic word and their checksum, so
 //! that a damaged file is detected before it is restored.
 
-use std::io::{self, Read, Write};
+use std::io::{self, Read, Seek, SeekFrom, Write};
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::Xxh3;
@@ -67,6 +67,8 @@ pub struct SnapshotSummary {
     pub allocations: u64,
     /// Number of variables.
     pub variables: u64,
+    /// The ZooKeeper data in it.
+    pub zookeeper: SavedZkSummary,
     /// Index of the last event.
     pub last_event: u64,
     /// Size of the file in bytes.
@@ -75,14 +77,66 @@ pub struct SnapshotSummary {
     pub checksum: String,
 }
 
+/// The ZooKeeper data in a snapshot.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SavedZkSummary {
+    /// Number of znodes; none while a migration had no complete copy.
+    pub znodes: Option<u64>,
+    /// The digest of the znodes, as `orch zk stat` shows it.
+    pub digest: Option<String>,
+    /// The migration that kept the ZooKeeper endpoint closed, if one did.
+    pub migration: Option<SavedMigration>,
+}
+
+/// A migration in a snapshot.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SavedMigration {
+    pub name: String,
+    /// Its phase, in words.
+    pub phase: String,
+    /// Its ensemble.
+    pub source: String,
+}
+
+impl SavedZkSummary {
+    fn of(state: &State) -> Self {
+        let tree = state.zk_client_tree();
+        let closing = state.zk_imports().find(|(_, import)| import.closes_endpoint());
+        Self {
+            znodes: tree.map(|tree| tree.node_count() as u64),
+            digest: tree.map(|tree| format!("{:#018x}", tree.digest())),
+            migration: closing.map(|(name, import)| SavedMigration {
+                name: name.to_owned(),
+                phase: import.status.phase.as_str().to_owned(),
+                source: import.status.source.clone(),
+            }),
+        }
+    }
+}
+
+/// A snapshot whose checksum is right.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(untagged)]
+pub enum VerifiedSnapshot {
+    /// In a format that this release reads.
+    Known(Box<SnapshotSummary>),
+    /// In a newer one.
+    Newer {
+        /// Size of the file in bytes.
+        bytes: u64,
+        /// Checksum of the state, as 16 hexadecimal digits.
+        checksum: String,
+    },
+}
+
 /// Counts the bytes and computes their checksum.
-struct Summed<T> {
+struct ChecksumStream<T> {
     inner: T,
     sum: Xxh3,
     bytes: u64,
 }
 
-impl<T> Summed<T> {
+impl<T> ChecksumStream<T> {
     fn new(inner: T) -> Self {
         Self { inner, sum: Xxh3::new(), bytes: 0 }
     }
@@ -93,7 +147,7 @@ impl<T> Summed<T> {
     }
 }
 
-impl<W: Write> Write for Summed<W> {
+impl<W: Write> Write for ChecksumStream<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let written = self.inner.write(bytes)?;
         self.count(&bytes[..written]);
@@ -105,7 +159,7 @@ impl<W: Write> Write for Summed<W> {
     }
 }
 
-impl<R: Read> Read for Summed<R> {
+impl<R: Read> Read for ChecksumStream<R> {
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
         let read = self.inner.read(bytes)?;
         self.count(&bytes[..read]);
@@ -139,8 +193,8 @@ pub fn check(trailer: &[u8], found: u64) -> Result<(), SnapshotFileError> {
 /// # Errors
 /// Writing to `out` failed.
 pub fn write(state: &State, out: impl Write) -> Result<(), SnapshotFileError> {
-    let mut out = Summed::new(out);
-    snapshot::write_to_keep(state, &mut out)?;
+    let mut out = ChecksumStream::new(out);
+    snapshot::write_for_backup(state, &mut out)?;
     let checksum = out.sum.digest();
     out.inner.write_all(&trailer(checksum))?;
     out.inner.flush()?;
@@ -155,8 +209,30 @@ pub fn inspect(input: impl Read) -> Result<SnapshotSummary, SnapshotFileError> {
     inspect_up_to(input, RESTORE_BYTES_MAX)
 }
 
+/// Like [`inspect`], but checks only the checksum of a snapshot in a newer format: backups continue
+/// when the servers are upgraded before the program that saves them.
+///
+/// # Errors
+/// See [`SnapshotFileError`].
+pub fn verify(mut input: impl Read + Seek) -> Result<VerifiedSnapshot, SnapshotFileError> {
+    use snapshot::SnapshotError::{Format, Version};
+    match inspect(&mut input) {
+        Err(SnapshotFileError::Snapshot(Format { .. } | Version(_))) => {}
+        known => return known.map(|summary| VerifiedSnapshot::Known(Box::new(summary))),
+    }
+    let bytes = input.seek(SeekFrom::End(0))?;
+    input.rewind()?;
+    let mut state =
+        ChecksumStream::new(input.by_ref().take(bytes.saturating_sub(TRAILER_BYTES as u64)));
+    io::copy(&mut state, &mut io::sink())?;
+    let (found, mut rest) = (state.sum.digest(), Vec::new());
+    input.read_to_end(&mut rest)?;
+    check(&rest, found)?;
+    Ok(VerifiedSnapshot::Newer { bytes, checksum: format!("{found:016x}") })
+}
+
 fn inspect_up_to(input: impl Read, max: u64) -> Result<SnapshotSummary, SnapshotFileError> {
-    let mut input = Summed::new(input);
+    let mut input = ChecksumStream::new(input);
     let state = snapshot::read(&mut input)?;
     let (found, bytes) = (input.sum.digest(), input.bytes);
     // Reads one byte more than expected, to detect trailing data.
@@ -175,6 +251,7 @@ fn inspect_up_to(input: impl Read, max: u64) -> Result<SnapshotSummary, Snapshot
         nodes: state.nodes().count() as u64,
         allocations: state.allocs().count() as u64,
         variables: state.variables().count() as u64,
+        zookeeper: SavedZkSummary::of(&state),
         last_event: state.last_event(),
         bytes: bytes + TRAILER_BYTES as u64,
         checksum: format!("{found:016x}"),
@@ -199,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn a_summary_tells_what_was_saved() {
+    fn a_summary_shows_what_was_saved() {
         let file = saved();
         let summary = inspect(file.as_slice()).unwrap();
         assert_eq!((summary.index, summary.nodes, summary.jobs), (7, 1, 0));
@@ -207,11 +284,34 @@ mod tests {
     }
 
     #[test]
+    fn a_snapshot_in_a_newer_format_is_verified_by_its_checksum() {
+        let mut state = State::default();
+        let stamp = Stamp { index: 7, at: crate::model::time::Timestamp(1000) };
+        let format = crate::state::format::FORMAT + 1;
+        state.apply(stamp, &Command::RaiseFormat { format }.into()).reply.unwrap();
+        let mut file = Vec::new();
+        write(&state, &mut file).unwrap();
+        assert!(inspect(file.as_slice()).is_err());
+        let verified = verify(io::Cursor::new(&file)).unwrap();
+        assert!(
+            matches!(verified, VerifiedSnapshot::Newer { bytes, .. } if bytes == file.len() as u64)
+        );
+        for length in 0..file.len() {
+            assert!(verify(io::Cursor::new(&file[..length])).is_err(), "{length} bytes");
+        }
+        for place in 0..file.len() {
+            file[place] ^= 1;
+            assert!(verify(io::Cursor::new(&file)).is_err(), "byte {place}");
+            file[place] ^= 1;
+        }
+    }
+
+    #[test]
     fn what_could_not_be_restored_is_no_good_snapshot() {
         let file = saved();
-        let most = (file.len() - TRAILER_BYTES) as u64;
-        assert!(inspect_up_to(file.as_slice(), most).is_ok());
-        let refused = inspect_up_to(file.as_slice(), most - 1);
+        let max = (file.len() - TRAILER_BYTES) as u64;
+        assert!(inspect_up_to(file.as_slice(), max).is_ok());
+        let refused = inspect_up_to(file.as_slice(), max - 1);
         assert!(matches!(refused, Err(SnapshotFileError::TooLarge { .. })));
     }
 

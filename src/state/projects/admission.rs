@@ -1,36 +1,43 @@
-//! What a project makes of a job that is to run: it fills in defaults and configuration, and checks its
-//! ceiling, its names, its policies and its quota of jobs and volumes.
+//! Admission of a job that should run: fills in its project's defaults and configuration, and
+//! checks the project's ceiling, names, policies and quota of jobs and volumes.
+//!
+//! Every job that is submitted, adopted, started again or rolled back passes here. A revert does
+//! not: it keeps the version that still runs.
+//!
+//! Templates are rendered into the job's version. So a change of a variable is a deployment like
+//! any other, a rollback has the old values, and agents need no access to variables. Scanners run
+//! outside apply, which only checks their verdicts: each is an entry of the log.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::model::configuration::Paths;
+use crate::model::configuration::PathSet;
 use crate::model::job::{JobKind, JobSpec, TaskRuntime};
-use crate::model::project::{ISOLATED_VOLUME, Settings};
+use crate::model::project::{ISOLATED_VOLUME, ProjectSettings};
 use crate::model::quota::Measure;
 use crate::model::variable::Layer;
-use crate::model::work::{self, Meter};
-use crate::model::workflow::{On, Step, Trigger};
-use crate::state::apply::Change;
+use crate::model::work::{self, WorkMeter};
+use crate::model::workflow::{Step, Trigger, TriggerEvent};
+use crate::state::apply::ApplyContext;
 use crate::state::format::SECOND;
 use crate::state::variables::reads_too_much;
 use crate::state::{Rejected, RejectedCode, State, cost};
 
 /// Where a specification comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Origin {
+pub(crate) enum SpecOrigin {
     /// From a user.
     New,
     /// It was accepted before, and stays as it is.
-    Kept,
+    Stored,
 }
 
-impl Change<'_> {
+impl ApplyContext<'_> {
     /// See [`State::accept`].
     pub(crate) fn accept(
         &self,
         spec: &Arc<JobSpec>,
-        origin: Origin,
+        origin: SpecOrigin,
     ) -> Result<Arc<JobSpec>, Rejected> {
         self.work.add(work::of(spec));
         let limits = self.state.projects.get(&spec.project).map(|project| &project.settings.max);
@@ -41,19 +48,19 @@ impl Change<'_> {
         self.metered(|state, meter| state.accept(spec, origin, meter))
     }
 
-    /// An earlier version that runs again, with what its templates make now.
+    /// Admits an earlier version again, with its templates rendered again.
     pub(crate) fn accept_again(&self, spec: &Arc<JobSpec>) -> Result<Arc<JobSpec>, Rejected> {
-        let spec = self.accept(spec, Origin::Kept)?;
-        self.metered(|state, meter| state.configured(&spec, meter))
+        let spec = self.accept(spec, SpecOrigin::Stored)?;
+        self.metered(|state, meter| state.render_templates(&spec, meter))
     }
 
     /// Refuses an earlier version that has another value of a locked variable.
     pub(crate) fn check_locked_values(&self, spec: &JobSpec) -> Result<(), Rejected> {
         let id = spec.id();
         self.metered(|state, meter| {
-            let paths = Paths::of_tasks(&spec.tasks);
+            let paths = PathSet::of_tasks(&spec.tasks);
             let tree = state.variables.tree(&Layer::Job(id.clone()), &paths, meter);
-            let message = match spec.tasks.iter().find_map(|task| tree.broken_lock(task, meter)) {
+            let message = match spec.tasks.iter().find_map(|task| tree.violated_lock(task, meter)) {
                 _ if meter.is_exceeded() => format!("job {id}: {}", reads_too_much()),
                 Some(path) => format!(
                     "job {id}: that version has another value of variable {path}, which is locked; \
@@ -74,8 +81,8 @@ impl State {
     fn accept(
         &self,
         spec: &Arc<JobSpec>,
-        origin: Origin,
-        meter: &Meter,
+        origin: SpecOrigin,
+        meter: &WorkMeter,
     ) -> Result<Arc<JobSpec>, Rejected> {
         if self.format() < SECOND {
             return Ok(spec.clone());
@@ -93,9 +100,9 @@ impl State {
         }
         self.check_names(&spec, meter)?;
         self.check_rules(&spec, meter)?;
-        if origin == Origin::New {
-            spec = self.configured(&spec, meter)?;
-            spec = self.scanned(&spec, &self.current_images(&spec))?;
+        if origin == SpecOrigin::New {
+            spec = self.render_templates(&spec, meter)?;
+            spec = self.with_scanned_digests(&spec, &self.current_images(&spec))?;
         }
         Ok(spec)
     }
@@ -106,9 +113,10 @@ impl State {
     /// Why not.
     pub fn check_job(&self, spec: &Arc<JobSpec>) -> Result<(), Rejected> {
         let meter = self.check_meter();
-        let spec = self.accept(&self.with_defaults(spec, Origin::New), Origin::Kept, &meter)?;
+        let spec =
+            self.accept(&self.with_defaults(spec, SpecOrigin::New), SpecOrigin::Stored, &meter)?;
         self.check_routes(&spec)?;
-        self.configured(&spec, &meter).map(drop)
+        self.render_templates(&spec, &meter).map(drop)
     }
 
     /// A job with the number of replicas that it has now, if another system sets that.
@@ -125,15 +133,17 @@ impl State {
     }
 
     /// A new job with the defaults of its project.
-    pub(crate) fn with_defaults(&self, spec: &Arc<JobSpec>, origin: Origin) -> Arc<JobSpec> {
+    pub(crate) fn with_defaults(&self, spec: &Arc<JobSpec>, origin: SpecOrigin) -> Arc<JobSpec> {
         let mut spec = self.with_owned_replicas(spec);
-        if origin == Origin::New {
+        if origin == SpecOrigin::New {
             self.fill_compose_defaults(&mut spec);
         }
-        if let Some(project) = self.projects.get(&spec.project).filter(|_| origin == Origin::New) {
+        if let Some(project) =
+            self.projects.get(&spec.project).filter(|_| origin == SpecOrigin::New)
+        {
             let settings = &project.settings;
             if settings.max_priority.is_some() || !settings.defaults.is_empty() {
-                settings.fill(Arc::make_mut(&mut spec));
+                settings.apply_defaults(Arc::make_mut(&mut spec));
             }
             self.limit_memory(&mut spec, &settings.max);
         }
@@ -147,17 +157,18 @@ impl State {
             return;
         }
         let settings = self.projects.get(&spec.project).map(|project| &project.settings);
-        match settings.is_some_and(|own| own.has_quota() || !own.defaults.is_empty()) {
-            true => Arc::make_mut(spec).reserve_defaults(),
-            false => Arc::make_mut(spec).use_engine_cpu_weight(),
+        if settings.is_some_and(|own| own.has_quota() || !own.defaults.is_empty()) {
+            Arc::make_mut(spec).reserve_defaults()
+        } else {
+            Arc::make_mut(spec).use_engine_cpu_weight()
         }
     }
 
     /// Refuses a job that adds to the jobs or volumes of its project beyond their maximum.
-    fn check_counts(&self, spec: &JobSpec, settings: &Settings) -> Result<(), Rejected> {
+    fn check_counts(&self, spec: &JobSpec, settings: &ProjectSettings) -> Result<(), Rejected> {
         let (id, project) = (spec.id(), &spec.project);
-        for (measure, max) in settings.max.each() {
-            let others = || self.counted(project).filter(|other| other.name != spec.name);
+        for (measure, max) in settings.max.amounts() {
+            let others = || self.counted_specs(project).filter(|other| other.name != spec.name);
             let then = match measure {
                 Measure::Jobs => others().count() + 1,
                 Measure::Volumes => {
@@ -178,8 +189,12 @@ impl State {
         Ok(())
     }
 
-    /// The job with what its templates make now. Steps get theirs when they are placed.
-    fn configured(&self, spec: &Arc<JobSpec>, meter: &Meter) -> Result<Arc<JobSpec>, Rejected> {
+    /// The job with its templates rendered. Those of steps are rendered when they are placed.
+    fn render_templates(
+        &self,
+        spec: &Arc<JobSpec>,
+        meter: &WorkMeter,
+    ) -> Result<Arc<JobSpec>, Rejected> {
         if !spec.has_templates() {
             return Ok(spec.clone());
         }
@@ -190,9 +205,8 @@ impl State {
         };
         // An earlier step may write what is missing, and so does what starts a variable trigger.
         let is_certain = |step: &Step, task: &JobSpec| {
-            let paths = Paths::of_tasks(&task.tasks);
-            let writes =
-                |trigger: &Trigger| matches!(&trigger.on, On::Variable(path) if paths.meets(path));
+            let paths = PathSet::of_tasks(&task.tasks);
+            let writes = |trigger: &Trigger| matches!(&trigger.on, TriggerEvent::Variable(path) if paths.overlaps(path));
             step.needs.is_empty() && step.when.is_none() && !workflow.triggers.iter().any(writes)
         };
         let mut missing = self.variables.missing_in(&id, workflow, meter);
@@ -203,12 +217,12 @@ impl State {
     }
 }
 
-fn check_settings(spec: &JobSpec, settings: &Settings) -> Result<(), Rejected> {
+fn check_settings(spec: &JobSpec, settings: &ProjectSettings) -> Result<(), Rejected> {
     let (id, project) = (spec.id(), &spec.project);
     let priority = spec.parts().map(|part| part.priority).max().unwrap_or(0);
-    if let Some(most) = settings.max_priority.filter(|most| priority > *most) {
+    if let Some(allowed) = settings.max_priority.filter(|allowed| priority > *allowed) {
         let message = format!(
-            "job {id}: priority {priority} is above the ceiling of project {project}; use at most {most}"
+            "job {id}: priority {priority} is above the ceiling of project {project}; use at most {allowed}"
         );
         return Err(Rejected::new(RejectedCode::Refused, message));
     }

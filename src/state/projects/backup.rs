@@ -3,11 +3,11 @@
 
 use std::sync::Arc;
 
-use super::Origin;
+use super::SpecOrigin;
 use crate::model::name::ProjectName;
-use crate::model::project::{Project, ProjectState, Settings};
+use crate::model::project::{Project, ProjectSettings, ProjectState};
 use crate::model::variable::Layer;
-use crate::state::apply::Change;
+use crate::state::apply::ApplyContext;
 use crate::state::event::ProjectEvent;
 use crate::state::{Job, Rejected, RejectedCode, State};
 
@@ -19,7 +19,7 @@ impl State {
             cluster_id: self.cluster_id,
             format: self.format,
             last: self.last,
-            only: Some(name.clone()),
+            only_project: Some(name.clone()),
             ..Self::default()
         };
         part.put_project((**project).clone());
@@ -39,20 +39,20 @@ impl State {
 
     /// The project, if this is the state of a snapshot that has nothing else.
     pub fn only_project(&self) -> Option<&ProjectName> {
-        self.only.as_ref()
+        self.only_project.as_ref()
     }
 }
 
-impl Change<'_> {
-    /// Replaces a project with what `saved` has of it, wholly or not at all.
+impl ApplyContext<'_> {
+    /// Atomically replaces a project with its state in `saved`.
     pub(crate) fn restore_project(
         &mut self,
         name: &ProjectName,
         saved: &State,
     ) -> Result<(), Rejected> {
         let mut saved = State { format: self.state.format, ..saved.clone() };
-        if saved.only.is_none() {
-            saved.name_projects();
+        if saved.only_project.is_none() {
+            saved.ensure_projects();
         }
         let part = saved.of_project(name);
         let project = part.as_ref().and_then(|part| part.projects.get(name));
@@ -61,7 +61,7 @@ impl Change<'_> {
             let message = format!("the snapshot has no project {name}");
             return Err(Rejected::new(RejectedCode::NotFound, message));
         };
-        self.wholly(|change| change.replace(project, part))
+        self.atomically(|change| change.replace(project, part))
     }
 
     fn replace(&mut self, saved: &Project, part: &State) -> Result<(), Rejected> {
@@ -73,7 +73,8 @@ impl Change<'_> {
         let before = known.as_ref().map(|known| known.settings.clone()).unwrap_or_default();
         self.state.check_guarantee(&before, &saved.settings)?;
         // Who may do what stays as it is.
-        let settings = Settings { members: before.members.clone(), ..saved.settings.clone() };
+        let settings =
+            ProjectSettings { members: before.members.clone(), ..saved.settings.clone() };
         let user = known.and_then(|known| known.user);
         // Writable until its jobs are back.
         let state = ProjectState::Active;
@@ -94,7 +95,7 @@ impl Change<'_> {
         // Without its own quota and policies, which may be newer than jobs that it had.
         let bounds = self.state.projects.get(name).map(|project| (**project).clone());
         let bounds = bounds.unwrap_or_else(|| saved.clone());
-        let settings = Settings { max: Default::default(), ..bounds.settings.clone() };
+        let settings = ProjectSettings { max: Default::default(), ..bounds.settings.clone() };
         self.state.put_project(Project { settings, ..bounds.clone() });
         for (id, job) in &part.jobs {
             self.claim_restored(id, job);
@@ -107,7 +108,7 @@ impl Change<'_> {
                 self.state.put_job(id.clone(), Arc::new(Job { deployments, ..stopped }));
             }
             if job.active() {
-                let spec = self.accept(job.spec(), Origin::Kept)?;
+                let spec = self.accept(job.spec(), SpecOrigin::Stored)?;
                 self.store_job(&spec, job.current().marathon.clone())?;
             }
         }

@@ -1,0 +1,83 @@
+//! What restoring a snapshot does to znodes, sessions and migrations.
+//!
+//! A live session never sees the tree go back: if the znodes change, all sessions end, and those with
+//! ephemeral znodes stay `revoked` for a while.
+//!
+//! The restore does not wait for their clients. Migrations and the server list describe the
+//! outside, and are not restored.
+
+use super::import_step::ZkImportPhase;
+use super::reconfig::CONFIG;
+use super::tree::ZnodeTree;
+use crate::state::{Rejected, RejectedCode, State};
+
+impl State {
+    /// The znodes of ZooKeeper's clients: during a migration its copy; none until that is complete.
+    pub fn zk_client_tree(&self) -> Option<&ZnodeTree> {
+        use ZkImportPhase::{CatchingUp, Copying, Following, RolledBack, Stopped};
+        let migrations = || self.zk_imports.values().filter(|import| import.status.live);
+        let open = migrations().find(|import| import.is_open());
+        match open.or_else(|| migrations().find(|import| import.status.keeps_closed)) {
+            Some(import) if matches!(import.status.phase, Following | RolledBack) => {
+                Some(&import.tree)
+            }
+            Some(import) if matches!(import.status.phase, Copying | CatchingUp | Stopped) => None,
+            _ => Some(&self.zk),
+        }
+    }
+
+    /// Takes tree, sessions and imports from the state that this one replaces.
+    pub(crate) fn keep_zk_of(&mut self, now: &Self) {
+        self.zk = now.zk.clone();
+        self.zk_imports = now.zk_imports.clone();
+    }
+
+    /// Prepares the tree and the imports of this state, which is from a snapshot, to replace those of
+    /// `now`.
+    pub(crate) fn restore_zk_over(&mut self, now: &Self) -> Result<(), Rejected> {
+        let same_cluster = self.cluster_id == now.cluster_id;
+        // Where clients and their ensemble are now does not go back with the state.
+        if same_cluster || now.zk_imports.values().any(|import| import.status.live) {
+            if self.zk_endpoint_is_closed() && now.zk_imported_at().is_some() {
+                self.zk = self.zk_client_tree().cloned().ok_or_else(incomplete_copy)?;
+                self.zk.finalize_import(now.format());
+            }
+            self.zk_imports = now.zk_imports.clone();
+            // Nor does the server list.
+            if now.zk.origin.is_some() || self.zk.origin.is_none() {
+                self.zk.copy_node(&now.zk, CONFIG);
+                self.zk.origin = now.zk.origin.clone();
+            }
+        }
+        let closes = self.zk_endpoint_is_closed() && !now.zk_endpoint_is_closed();
+        if self.zk.has_same_znodes(&now.zk) && !closes {
+            self.zk = now.zk.clone();
+            return Ok(());
+        }
+        self.zk.take_over_from(&now.zk);
+        let saved: Vec<i64> = self.zk.sessions.keys().copied().collect();
+        for id in saved {
+            self.zk.end_session(id, self.zk.zxid);
+        }
+        self.zk.revoke_sessions_of(&now.zk);
+        Ok(())
+    }
+}
+
+fn incomplete_copy() -> Rejected {
+    let message = "the snapshot was saved while a migration had no complete copy of ZooKeeper's \
+                   tree, and clients use that tree now; restore it with --keep-zk";
+    Rejected::new(RejectedCode::Conflict, message)
+}
+
+impl ZnodeTree {
+    fn has_same_znodes(&self, other: &Self) -> bool {
+        self.node_count() == other.node_count()
+            && self.nodes.iter().zip(&other.nodes).all(|((path, a), (other_path, b))| {
+                path == other_path
+                    && a.persisted() == b.persisted()
+                    && a.data() == b.data()
+                    && self.acl_of(a) == other.acl_of(b)
+            })
+    }
+}
