@@ -2,18 +2,18 @@
 
 use super::Pass;
 use super::dependencies::waits_for;
-use super::places::places;
-use super::replicas::{Again, again, rests};
-use super::scheduler::{Ask, Prepared};
+use super::replicas::{RescheduleTime, is_backing_off, reschedule_time};
+use super::scheduler::{PlacementRequest, PreparedNodes};
+use super::slots::slots;
 use crate::model::allocation::{AllocStatus, Allocation, StopReason};
 use crate::model::job::JobKind;
 use crate::model::name::JobId;
 use crate::model::time::Millis;
 use crate::state::Job;
 
-pub(super) fn look<'s>(pass: &mut Pass<'s>, id: &'s JobId, job: &'s Job) {
+pub(super) fn plan<'s>(pass: &mut Pass<'s>, id: &'s JobId, job: &'s Job) {
     let JobKind::Batch { timeout, completions, parallelism, .. } = job.spec().kind else { return };
-    let mut places = places(pass.state, id, job);
+    let mut places = slots(pass.state, id, job);
     let mut live = 0;
     for (index, place) in &places {
         for alloc in &place.old {
@@ -24,9 +24,9 @@ pub(super) fn look<'s>(pass: &mut Pass<'s>, id: &'s JobId, job: &'s Job) {
                 pass.stop(alloc.id, StopReason::ScaledDown);
             }
         }
-        live += (place.new.len() + place.old.len() + place.leaving.len()) as u32;
+        live += (place.new.len() + place.old.len() + place.stopping.len()) as u32;
         if let Some(timeout) = timeout {
-            end_overdue(pass, timeout, &place.new);
+            stop_overdue(pass, timeout, &place.new);
         }
     }
     if waits_for(pass.state, job).is_some() {
@@ -37,21 +37,21 @@ pub(super) fn look<'s>(pass: &mut Pass<'s>, id: &'s JobId, job: &'s Job) {
             return;
         }
         let place = places.entry(index).or_default();
-        let busy = place.wanted().next().is_some() || !place.leaving.is_empty();
+        let busy = place.desired().next().is_some() || !place.stopping.is_empty();
         let done = place.last_new.is_some_and(|last| last.status == AllocStatus::Complete);
-        if busy || done || rests(pass, place.turned_down) {
+        if busy || done || is_backing_off(pass, place.refused) {
             continue;
         }
-        match place.last_new.map_or(Again::Now, |last| again(job, last)) {
-            Again::At(at) if at > pass.inputs.now => {
-                pass.plan.look_at(at);
+        match place.last_new.map_or(RescheduleTime::Now, |last| reschedule_time(job, last)) {
+            RescheduleTime::At(at) if at > pass.inputs.now => {
+                pass.plan.schedule_replan(at);
                 continue;
             }
             // `state` decides whether attempts are left when the run ends.
-            Again::Now | Again::At(_) | Again::Never(_) => {}
+            RescheduleTime::Now | RescheduleTime::At(_) | RescheduleTime::Never(_) => {}
         }
         live += 1;
-        pass.asks.push(Ask {
+        pass.requests.push(PlacementRequest {
             id,
             version: job.current().version,
             spec: job.spec(),
@@ -59,22 +59,22 @@ pub(super) fn look<'s>(pass: &mut Pass<'s>, id: &'s JobId, job: &'s Job) {
             node: None,
             previous: place.last_new.or(place.last()),
             failed: None,
-            turned_down: place.turned_down,
-            prepared: Prepared::default(),
+            refused: place.refused,
+            prepared: PreparedNodes::default(),
             now: pass.inputs.now,
             step: None,
         });
     }
 }
 
-fn end_overdue(pass: &mut Pass<'_>, timeout: Millis, allocs: &[&Allocation]) {
+fn stop_overdue(pass: &mut Pass<'_>, timeout: Millis, allocs: &[&Allocation]) {
     for alloc in allocs {
         let Some(began) = alloc.began_at else { continue };
         let due = began + timeout;
         if due <= pass.inputs.now {
             pass.stop(alloc.id, StopReason::TimedOut);
         } else {
-            pass.plan.look_at(due);
+            pass.plan.schedule_replan(due);
         }
     }
 }

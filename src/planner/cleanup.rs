@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Pass;
 use crate::limits::{
     ENDED_ALLOCATION_KEPT_MS, ENDED_ALLOCATIONS_KEPT_PER_JOB, ENDED_ALLOCATIONS_KEPT_PER_REPLICA,
-    GONE_KEPT_MS, IDEMPOTENCY_KEPT_MS, RESTORE_WAIT_MS, STOPS_PER_COMMAND_MAX,
+    GONE_KEPT_MS, IDEMPOTENCY_KEPT_MS, RESTORE_TIMEOUT_MS, STOPS_PER_COMMAND_MAX,
 };
 use crate::model::allocation::AllocStatus;
 use crate::model::job::JobKind;
@@ -15,7 +15,7 @@ use crate::model::project::ProjectState;
 use crate::model::time::{Millis, Timestamp};
 use crate::state::{Command, Job};
 
-pub(super) fn look(pass: &mut Pass<'_>, id: &JobId, job: &Job) {
+pub(super) fn plan(pass: &mut Pass<'_>, id: &JobId, job: &Job) {
     let now = pass.inputs.now;
     if job.spec().kind == JobKind::Workflow {
         // The end of a run removes what is too old.
@@ -43,14 +43,14 @@ pub(super) fn look(pass: &mut Pass<'_>, id: &JobId, job: &Job) {
             continue;
         }
         let unwanted = !job.active() || (has_places && alloc.index >= job.replicas());
-        if unwanted && is_over(alloc.changed_at, ENDED_ALLOCATION_KEPT_MS, now) {
+        if unwanted && is_expired(alloc.changed_at, ENDED_ALLOCATION_KEPT_MS, now) {
             allocs.push(alloc.id);
         } else if job.active()
             && job.runs_current(alloc.version)
             && alloc.status == AllocStatus::Complete
         {
             // Otherwise the run would be repeated.
-        } else if alloc.turned_down() {
+        } else if alloc.was_rejected() {
             // It never ran, and only the last attempt is of interest.
             allocs.extend(turned_down.insert(alloc.index, alloc.id));
         } else {
@@ -70,7 +70,7 @@ pub(super) fn look(pass: &mut Pass<'_>, id: &JobId, job: &Job) {
         pass.state.needed_by(id).next().is_some()
             || pass.state.jobs().any(|(other, job)| other.project == id.project && starts(job))
     };
-    let may_go = is_batch && !job.active() && is_over(changed_at, GONE_KEPT_MS, now);
+    let may_go = is_batch && !job.active() && is_expired(changed_at, GONE_KEPT_MS, now);
     // A completed project is there to be read.
     let is_kept = || {
         let project = pass.state.projects().get(&id.project);
@@ -93,34 +93,34 @@ pub(super) fn look(pass: &mut Pass<'_>, id: &JobId, job: &Job) {
     pass.plan.commands.push(Command::CollectGarbage { allocs, jobs, replies_before });
 }
 
-fn is_over(since: Timestamp, kept_ms: u64, now: Timestamp) -> bool {
+fn is_expired(since: Timestamp, kept_ms: u64, now: Timestamp) -> bool {
     since + Millis(kept_ms) <= now
 }
 
-/// Objects that belong to no job, for a full pass.
-pub(super) fn look_at_rest(pass: &mut Pass<'_>) {
+/// Expires objects that belong to no job; part of a full pass.
+pub(super) fn plan_global(pass: &mut Pass<'_>) {
     let now = pass.inputs.now;
     let replies_before = now - Millis(IDEMPOTENCY_KEPT_MS);
     if pass.state.has_replies_before(replies_before) {
         let (allocs, jobs) = (Vec::new(), Vec::new());
         pass.plan.commands.push(Command::CollectGarbage { allocs, jobs, replies_before });
     }
-    if pass.state.restored_last_at().is_some_and(|at| is_over(at, RESTORE_WAIT_MS, now)) {
+    if pass.state.last_chunk_at().is_some_and(|at| is_expired(at, RESTORE_TIMEOUT_MS, now)) {
         // A first chunk discards the others.
         pass.plan.commands.push(Command::RestoreChunk { offset: 0, bytes: Vec::new() });
     }
-    nodes(pass);
+    expire_nodes(pass);
 }
 
 /// Expires lost nodes, since nodes may come and go under new names.
-fn nodes(pass: &mut Pass<'_>) {
+fn expire_nodes(pass: &mut Pass<'_>) {
     let state = pass.state;
     let is_gone = |node: &&Node| {
         // An operator made it ineligible, which must still hold when it reconnects.
         let is_kept_back = !node.eligible && node.drain.is_none();
         node.state != NodeState::Ready
             && !is_kept_back
-            && is_over(node.state_since, GONE_KEPT_MS, pass.inputs.now)
+            && is_expired(node.state_since, GONE_KEPT_MS, pass.inputs.now)
             && state.allocs_on(&node.name).all(|alloc| alloc.ended())
     };
     let mut gone: BTreeSet<&NodeName> =

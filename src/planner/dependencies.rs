@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::model::allocation::{AllocStatus, Allocation};
-use crate::model::dependency::{Condition, Dependency};
+use crate::model::dependency::{Dependency, DependencyCondition};
 use crate::model::deployment::DeploymentStatus;
 use crate::model::job::{JobKind, JobSpec, UpdateStrategy};
 use crate::model::name::JobId;
@@ -11,7 +11,7 @@ use crate::model::time::Timestamp;
 use crate::state::{Job, JobOutcome, State};
 
 /// Why a job has to wait for another one, as a clause: `db is not healthy yet (1 of 3 replicas
-/// ready)`. None if it may start, or has started: then it goes on whatever happens to the others.
+/// ready)`. None if it may start, or has started: then it continues whatever happens to the others.
 pub fn waits_for(state: &State, job: &Job) -> Option<String> {
     pending(state, job).next().map(|(_, why)| why)
 }
@@ -19,7 +19,7 @@ pub fn waits_for(state: &State, job: &Job) -> Option<String> {
 /// The dependencies that a job waits for, each with the reason.
 fn pending<'s>(state: &'s State, job: &'s Job) -> impl Iterator<Item = (&'s Dependency, String)> {
     let spec = job.spec();
-    let waits = !spec.depends_on.is_empty() && begun(state, job).is_none();
+    let waits = !spec.depends_on.is_empty() && first_placed_at(state, job).is_none();
     // In Marathon, dependencies ordered only what one deployment changed.
     let counts = move |needed: &&Dependency| {
         waits
@@ -28,7 +28,7 @@ fn pending<'s>(state: &'s State, job: &'s Job) -> impl Iterator<Item = (&'s Depe
                 || state.marathon().holder(&needed.job) == job.plan())
     };
     let all = spec.depends_on.iter().filter(counts);
-    all.filter_map(|needed| Some((needed, unmet(state, spec, needed)?)))
+    all.filter_map(|needed| Some((needed, unmet_reason(state, spec, needed)?)))
 }
 
 /// Why a dependency will not be met without an operator.
@@ -68,27 +68,27 @@ pub fn blocked_by<'s>(state: &'s State, job: &'s Job) -> Option<(&'s JobId, Bloc
     missing
 }
 
-fn blocker(state: &State, job: &Job, until: Condition) -> Option<Blocker> {
+fn blocker(state: &State, job: &Job, until: DependencyCondition) -> Option<Blocker> {
     let latest = state.latest_deployment(job).filter(|latest| job.runs_current(latest.version));
     match job.spec().kind {
         _ if job.outcome == Some(JobOutcome::Failed) => Some(Blocker::Failed),
         _ if job.stopped => Some(Blocker::Stopped),
         JobKind::Batch { .. } => None,
-        _ if until == Condition::Completed => Some(Blocker::NeverCompletes),
+        _ if until == DependencyCondition::Completed => Some(Blocker::NeverCompletes),
         JobKind::Service { replicas: 0 } => Some(Blocker::ScaledToZero),
         _ => (latest?.status == DeploymentStatus::Failed).then_some(Blocker::Failed),
     }
 }
 
 /// When the first replica of the current version was placed.
-fn begun(state: &State, job: &Job) -> Option<Timestamp> {
+fn first_placed_at(state: &State, job: &Job) -> Option<Timestamp> {
     let id = job.spec().id();
     let of_this = state.allocs_of(&id).filter(|alloc| job.runs_current(alloc.version));
     of_this.map(|alloc| alloc.created_at).min()
 }
 
 /// Since when the current version could start; none if it depends on no job.
-pub(super) fn free_since(state: &State, job: &Job) -> Option<Timestamp> {
+pub(super) fn unblocked_since(state: &State, job: &Job) -> Option<Timestamp> {
     let spec = job.spec();
     if spec.depends_on.is_empty() {
         return None;
@@ -97,12 +97,12 @@ pub(super) fn free_since(state: &State, job: &Job) -> Option<Timestamp> {
         let allocs = state.allocs_of(&needed.job);
         allocs.map(|alloc| alloc.ready_since.max(alloc.changed_at)).max()
     };
-    begun(state, job).or_else(|| spec.depends_on.iter().filter_map(changed).max())
+    first_placed_at(state, job).or_else(|| spec.depends_on.iter().filter_map(changed).max())
 }
 
 /// Why a dependency is not met.
-pub fn unmet(state: &State, spec: &JobSpec, needed: &Dependency) -> Option<String> {
-    let name = needed.job.from_within(&spec.project);
+pub fn unmet_reason(state: &State, spec: &JobSpec, needed: &Dependency) -> Option<String> {
+    let name = needed.job.relative_to(&spec.project);
     let Some(job) = state.job(&needed.job) else {
         return (!needed.optional).then(|| format!("there is no job {name} yet"));
     };
@@ -111,20 +111,22 @@ pub fn unmet(state: &State, spec: &JobSpec, needed: &Dependency) -> Option<Strin
         (Some(JobOutcome::Complete), _) => return None,
         (Some(JobOutcome::Failed), _) => return Some(format!("{name} has failed")),
         (None, _) if job.stopped => return Some(format!("{name} is stopped")),
-        (None, Condition::Completed) => {
+        (None, DependencyCondition::Completed) => {
             return Some(match job.spec().kind {
                 JobKind::Batch { .. } => format!("{name} has not completed yet"),
                 _ => format!("{name} is no batch job, and never completes: use healthy"),
             });
         }
-        (None, Condition::Started | Condition::Healthy) => {}
+        (None, DependencyCondition::Started | DependencyCondition::Healthy) => {}
     }
     // A job that restarts to learn the new addresses must not find old ones.
     let is_old =
         |alloc: &Allocation| !job.runs_current(alloc.version) && alloc.disconnected_at.is_none();
     let is_active = state.latest_deployment(job).is_some_and(|latest| latest.active());
     if needed.restart
-        && state.live_of(&needed.job).any(|alloc| is_old(alloc) && (is_active || !alloc.wanted()))
+        && state
+            .live_of(&needed.job)
+            .any(|alloc| is_old(alloc) && (is_active || !alloc.is_active()))
     {
         return Some(format!("{name} is being updated"));
     }
@@ -135,8 +137,8 @@ pub fn unmet(state: &State, spec: &JobSpec, needed: &Dependency) -> Option<Strin
         .latest_deployment(job)
         .is_some_and(|latest| latest.status == DeploymentStatus::Running && rolls);
     let stays = |alloc: &Allocation| !is_updated || job.runs_current(alloc.version);
-    let live = || state.live_of(&needed.job).filter(|alloc| alloc.wanted() && stays(alloc));
-    if needed.until == Condition::Started {
+    let live = || state.live_of(&needed.job).filter(|alloc| alloc.is_active() && stays(alloc));
+    if needed.until == DependencyCondition::Started {
         let runs = live().any(|alloc| alloc.status == AllocStatus::Running);
         return (!runs).then(|| format!("{name} has not started yet"));
     }

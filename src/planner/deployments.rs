@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use super::Pass;
 use super::dependencies::waits_for;
-use super::places::places;
 use super::progress::{
-    self, deadline, never_fails, promotable_since, replaces_something, settled, unpromoted,
+    self, deadline, is_settled, is_unpromoted, never_fails, promotable_since,
+    replaces_healthy_version,
 };
 use super::replicas::system_nodes;
-use super::scheduler::{Ask, Fleet, Prepared};
+use super::scheduler::{Fleet, PlacementRequest, PreparedNodes};
+use super::slots::slots;
 use super::system;
 use crate::model::allocation::{AllocStatus, Allocation, Desired, StopReason};
 use crate::model::deployment::{Deployment, DeploymentStatus};
@@ -22,7 +23,7 @@ use crate::state::{Command, Job, State};
 
 /// What a job's deployment allows now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Mode {
+pub(super) enum DeploymentMode {
     /// Every replica keeps its version.
     Keep,
     /// This number of replicas run the new version beside the old one.
@@ -37,46 +38,46 @@ pub(super) enum Mode {
 }
 
 /// What the deployment allows now.
-pub(super) fn mode(state: &State, job: &Job, deployment: Option<&Deployment>) -> Mode {
-    if waits_for(state, job).is_some() || state.at_rest(&job.spec().project).is_some() {
-        return Mode::Keep;
+pub(super) fn mode(state: &State, job: &Job, deployment: Option<&Deployment>) -> DeploymentMode {
+    if waits_for(state, job).is_some() || state.inactive_block(&job.spec().project).is_some() {
+        return DeploymentMode::Keep;
     }
-    let Some(deployment) = deployment else { return Mode::Roll };
+    let Some(deployment) = deployment else { return DeploymentMode::Roll };
     match deployment.status {
-        DeploymentStatus::Successful | DeploymentStatus::Superseded => return Mode::Roll,
+        DeploymentStatus::Successful | DeploymentStatus::Superseded => return DeploymentMode::Roll,
         // Both sets are kept complete.
         DeploymentStatus::Paused | DeploymentStatus::Failed
             if matches!(job.spec().update.strategy, UpdateStrategy::BlueGreen { .. })
                 && deployment.promoted_at.is_some()
-                && replaces_something(job, deployment) =>
+                && replaces_healthy_version(job, deployment) =>
         {
-            return Mode::Switched { old_until: None };
+            return DeploymentMode::Switched { old_until: None };
         }
-        DeploymentStatus::Paused | DeploymentStatus::Failed => return Mode::Keep,
+        DeploymentStatus::Paused | DeploymentStatus::Failed => return DeploymentMode::Keep,
         DeploymentStatus::Running => {}
     }
-    if unpromoted(job, deployment) {
-        return Mode::Beside(state.set_size(job));
+    if is_unpromoted(job, deployment) {
+        return DeploymentMode::Beside(state.set_size(job));
     }
     match (job.spec().update.strategy, deployment.promoted_at) {
         (UpdateStrategy::BlueGreen { keep_old, .. }, Some(at))
-            if replaces_something(job, deployment) =>
+            if replaces_healthy_version(job, deployment) =>
         {
-            Mode::Switched { old_until: Some(at + keep_old) }
+            DeploymentMode::Switched { old_until: Some(at + keep_old) }
         }
-        _ => Mode::Roll,
+        _ => DeploymentMode::Roll,
     }
 }
 
 /// Updates the status of a job's newest deployment; returns whether this changes what is allowed.
-pub(super) fn turns(pass: &mut Pass<'_>, id: &JobId, job: &Job) -> bool {
+pub(super) fn update_status(pass: &mut Pass<'_>, id: &JobId, job: &Job) -> bool {
     let Some(deployment) = pass.state.latest_deployment(job) else { return false };
     let late = deployment.status == DeploymentStatus::Failed;
     if !(deployment.active() || late) || !job.active() {
         return false;
     }
     let (all_ready, old) = coverage(pass, id, job);
-    let waiting = unpromoted(job, deployment);
+    let waiting = is_unpromoted(job, deployment);
     // A service without replicas says nothing about a version that was aborted.
     let of_none = late && job.replicas() == 0 && job.spec().kind != JobKind::System;
     if all_ready && old == 0 && !waiting && !of_none {
@@ -93,7 +94,7 @@ pub(super) fn turns(pass: &mut Pass<'_>, id: &JobId, job: &Job) -> bool {
                 pass.plan.commands.push(Command::PromoteDeployment { deployment });
                 return true;
             }
-            pass.plan.look_at(since + after);
+            pass.plan.schedule_replan(since + after);
         }
         return false;
     }
@@ -101,9 +102,9 @@ pub(super) fn turns(pass: &mut Pass<'_>, id: &JobId, job: &Job) -> bool {
         Some(why) => why,
         None if all_ready && !waiting => return false,
         None => match deadline(pass.state, job, deployment).0 {
-            Some(until) if until <= pass.inputs.now => no_progress(pass, job, deployment),
+            Some(until) if until <= pass.inputs.now => no_progress_message(pass, job, deployment),
             Some(until) => {
-                pass.plan.look_at(until);
+                pass.plan.schedule_replan(until);
                 return false;
             }
             None => return false,
@@ -124,30 +125,30 @@ fn coverage(pass: &Pass<'_>, id: &JobId, job: &Job) -> (bool, usize) {
     let (mut old, mut stay) = (0, false);
     // Nodes on which a system job stays as it is because the new version's images can't be had.
     let mut unfetched = 0;
-    for alloc in pass.state.allocs_of(id).filter(|alloc| alloc.wanted()) {
+    for alloc in pass.state.allocs_of(id).filter(|alloc| alloc.is_active()) {
         if !job.runs_current(alloc.version) {
             // A replica of a system job stays as it is if its node is not eligible for new work.
             let node = pass.state.node(&alloc.node);
-            let stays =
-                job.spec().kind == JobKind::System && node.is_some_and(|node| !node.takes_work());
+            let stays = job.spec().kind == JobKind::System
+                && node.is_some_and(|node| !node.is_schedulable());
             let fails = job.spec().kind == JobKind::System
                 && !stays
                 && pass.cannot_fetch(id, job, &alloc.node);
             unfetched += usize::from(fails);
             old += usize::from(!stays && !fails);
             stay |= stays;
-        } else if settled(pass.state, pass.inputs.now, job, alloc) {
+        } else if is_settled(pass.state, pass.inputs.now, job, alloc) {
             places.insert(alloc.index);
             nodes.insert(&alloc.node);
         }
     }
-    if unfetched > broken_nodes(pass.state, job, nodes.len()) {
+    if unfetched > tolerated_node_failures(pass.state, job, nodes.len()) {
         old += unfetched;
     }
     let all = match job.spec().kind {
         JobKind::System => {
             let waits = |node: &&Arc<Node>| {
-                !nodes.contains(&node.name) && !system::cannot_have(pass.state, id, job, node)
+                !nodes.contains(&node.name) && !system::is_skipped(pass.state, id, job, node)
             };
             let waiting: Vec<_> = system_nodes(pass.state, job).filter(waits).collect();
             let fails = |node: &&Arc<Node>| {
@@ -156,13 +157,13 @@ fn coverage(pass: &Pass<'_>, id: &JobId, job: &Job) -> (bool, usize) {
             };
             waiting.is_empty()
                 || (!nodes.is_empty()
-                    && waiting.len() <= broken_nodes(pass.state, job, nodes.len())
+                    && waiting.len() <= tolerated_node_failures(pass.state, job, nodes.len())
                     && waiting.iter().all(fails))
         }
         _ => {
             let missing: Vec<u32> =
                 (0..job.replicas()).filter(|index| !places.contains(index)).collect();
-            missing.is_empty() || (!places.is_empty() && have_no_room(pass, id, job, &missing))
+            missing.is_empty() || (!places.is_empty() && lack_capacity(pass, id, job, &missing))
         }
     };
     // If no node is eligible for new work, nothing shows that the version works.
@@ -171,14 +172,14 @@ fn coverage(pass: &Pass<'_>, id: &JobId, job: &Job) -> (bool, usize) {
 
 /// Whether replicas are missing for reasons other than the new version: their node was lost or they
 /// were preempted, and no node has enough free capacity. They are placed later.
-fn have_no_room(pass: &Pass<'_>, id: &JobId, job: &Job, missing: &[u32]) -> bool {
+fn lack_capacity(pass: &Pass<'_>, id: &JobId, job: &Job, missing: &[u32]) -> bool {
     let state = pass.state;
     let from = state.latest_deployment(job).and_then(|latest| job.version(latest.from?));
     let had = from.map_or(0, |from| match from.spec.kind {
         JobKind::Service { replicas } => replicas,
         _ => 0,
     });
-    let places = places(state, id, job);
+    let places = slots(state, id, job);
     let is_blameless = |last: &Allocation| {
         let had_to_go = matches!(
             last.desired,
@@ -201,15 +202,15 @@ fn have_no_room(pass: &Pass<'_>, id: &JobId, job: &Job, missing: &[u32]) -> bool
     let has_data = job.spec().has_local_data();
     let home = |index: &u32| job.homes.get(index).filter(|_| has_data);
     let is_away = |index: &u32| {
-        home(index).is_some_and(|home| !state.node(home).is_some_and(|node| node.takes_work()))
+        home(index).is_some_and(|home| !state.node(home).is_some_and(|node| node.is_schedulable()))
     };
     // Without local data, all replicas have the same choice of nodes.
-    let has_no_room = |index: &u32| {
+    let lacks_capacity = |index: &u32| {
         let (version, spec, now) = (job.current().version, job.spec(), pass.inputs.now);
         let (node, previous, failed, turned_down) = (None, None, None, None);
         let index = *index;
-        let prepared = Prepared::default();
-        let ask = Ask {
+        let prepared = PreparedNodes::default();
+        let request = PlacementRequest {
             id,
             version,
             spec,
@@ -217,22 +218,24 @@ fn have_no_room(pass: &Pass<'_>, id: &JobId, job: &Job, missing: &[u32]) -> bool
             node,
             previous,
             failed,
-            turned_down,
+            refused: turned_down,
             prepared,
             now,
             step: None,
         };
         let mut fleet = Fleet::new(state);
         // Capacity is being freed, so that it will be placed soon.
-        home(&index).is_none() && fleet.place(&ask).is_err() && fleet.make_room(&ask).is_none()
+        home(&index).is_none()
+            && fleet.place(&request).is_err()
+            && fleet.free_capacity(&request).is_none()
     };
     missing.iter().all(went)
-        && (missing.iter().all(is_away) || missing.first().is_some_and(has_no_room))
+        && (missing.iter().all(is_away) || missing.first().is_some_and(lacks_capacity))
 }
 
-/// So many of a system job's nodes may be unable to run its new version while so many copies do:
-/// one in ten. Of few nodes none, since each is too much to lose.
-fn broken_nodes(state: &State, job: &Job, copies: usize) -> usize {
+/// The number of nodes that may fail to run a system job's new version while `copies` replicas run
+/// it: one in ten. None in a cluster of few nodes, where each one matters.
+fn tolerated_node_failures(state: &State, job: &Job, copies: usize) -> usize {
     match system_nodes(state, job).nth(3) {
         Some(_) => (copies / 10).max(1),
         None => 0,
@@ -258,26 +261,26 @@ fn failed_replica(
     // Only replicas that stayed ready count, since one that exits at once may be ready for a
     // moment.
     let others_do = state.allocs_of(id).any(|alloc| {
-        of_this(alloc) && alloc.wanted() && settled(pass.state, pass.inputs.now, job, alloc)
+        of_this(alloc) && alloc.is_active() && is_settled(pass.state, pass.inputs.now, job, alloc)
     });
-    if !others_do && let Some((index, node, why)) = pass.unfetched(id, job) {
+    if !others_do && let Some((index, node, why)) = pass.fetch_failure(id, job) {
         return Some(format!("{}.{index} on {node}: {why}", id.name));
     }
     let mut failures = state.allocs_of(id).filter(|alloc| {
         alloc.status == AllocStatus::Failed && of_this(alloc) && (!others_do || alloc.failures > 0)
     });
     let failed = failures.next()?;
-    if job.spec().kind == JobKind::System && others_do && !unpromoted(job, deployment) {
+    if job.spec().kind == JobKind::System && others_do && !is_unpromoted(job, deployment) {
         let nodes: BTreeSet<_> = failures.chain([failed]).map(|alloc| &alloc.node).collect();
         let copies = state.allocs_of(id).filter(|alloc| of_this(alloc) && alloc.available());
-        if nodes.len() <= broken_nodes(state, job, copies.count()) {
+        if nodes.len() <= tolerated_node_failures(state, job, copies.count()) {
             return None;
         }
     }
-    Some(format!("{}.{} on {}: {}", id.name, failed.index, failed.node, trouble(failed)))
+    Some(format!("{}.{} on {}: {}", id.name, failed.index, failed.node, failure_message(failed)))
 }
 
-fn trouble(alloc: &Allocation) -> String {
+fn failure_message(alloc: &Allocation) -> String {
     let error = alloc.tasks.values().map(|task| &task.error).find(|error| !error.is_empty());
     match (alloc.message.as_str(), error) {
         ("", Some(error)) => error.clone(),
@@ -286,7 +289,7 @@ fn trouble(alloc: &Allocation) -> String {
     }
 }
 
-fn no_progress(pass: &Pass<'_>, job: &Job, deployment: &Deployment) -> String {
+fn no_progress_message(pass: &Pass<'_>, job: &Job, deployment: &Deployment) -> String {
     let waits = progress::progress(pass.state, pass.inputs.now, job, deployment).waits;
     let deadline = job.spec().update.deadline;
     match waits {

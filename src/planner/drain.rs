@@ -1,11 +1,13 @@
 //! Drains nodes: stops batch jobs only at the deadline, and system jobs last. Services are moved by
 //! `service`, which keeps enough replicas ready.
+//!
+//! Where replacements can't start first, a drain stops only as many replicas as fit elsewhere.
 
 use super::Pass;
 use crate::model::allocation::{Allocation, StopReason};
 use crate::model::job::JobKind;
 
-pub(super) fn look(pass: &mut Pass<'_>) {
+pub(super) fn plan(pass: &mut Pass<'_>) {
     let state = pass.state;
     for node in state.nodes() {
         let Some(drain) = &node.drain else { continue };
@@ -17,11 +19,11 @@ pub(super) fn look(pass: &mut Pass<'_>) {
         let due = drain.deadline.map(|deadline| drain.since + deadline);
         let overdue = due.is_some_and(|due| due <= pass.inputs.now);
         if let Some(due) = due.filter(|_| !overdue) {
-            pass.plan.look_at(due);
+            pass.plan.schedule_replan(due);
         }
         let kind = |alloc: &Allocation| state.job(&alloc.job).map(|job| job.spec().kind);
         let only_system = left.iter().all(|alloc| kind(alloc) == Some(JobKind::System));
-        for alloc in left.iter().filter(|alloc| alloc.wanted()) {
+        for alloc in left.iter().filter(|alloc| alloc.is_active()) {
             let stops = match kind(alloc) {
                 Some(JobKind::System) => overdue || only_system,
                 Some(JobKind::Batch { .. } | JobKind::Workflow) | None => overdue,

@@ -5,6 +5,8 @@
 
 #[cfg(test)]
 use crate as planner;
+#[cfg(test)]
+use orch_jobfile as jobfile;
 use orch_model::{self as model, limits};
 use orch_state as state;
 
@@ -15,32 +17,32 @@ mod deployments;
 mod drain;
 mod liveness;
 mod pass;
-mod places;
+mod slots;
 mod probation;
 pub mod progress;
 mod queue;
 mod replicas;
 pub mod scheduler;
 mod service;
-mod successors;
+mod replacements;
 mod system;
 mod workflow;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use self::pass::Pass;
-pub use self::pass::{kept, plan};
-pub use self::replicas::{Again, GROUP_WAIT, again};
+pub use self::pass::{node_reservation, plan};
+pub use self::replacements::{NodeImages, PrefetchStatus, Replacement, Replacements};
+pub use self::replicas::{GROUP_PLACEMENT_DELAY, RescheduleTime, reschedule_time};
 pub use self::scheduler::rebalance;
-use self::scheduler::{Refusal, Refusals};
-pub use self::successors::{Fetch, ImagesOn, Successor, Successors};
+use self::scheduler::{NodeRefusal, NodeRefusals};
 use crate::model::name::{JobId, NodeName};
 use crate::model::time::{Millis, Timestamp};
 use crate::state::Command;
 
-/// The jobs that a pass looks at.
+/// The jobs that a pass plans.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Scope {
+pub struct PlanScope {
     /// All jobs; `jobs` is ignored.
     pub all: bool,
     /// Only these jobs.
@@ -49,15 +51,15 @@ pub struct Scope {
 
 /// Inputs of the planners besides the state.
 #[derive(Debug, Clone, Default)]
-pub struct Inputs {
+pub struct PlanInputs {
     /// The cluster time.
     pub now: Timestamp,
     /// When this leader received the last heartbeat of each node's agent.
-    pub last_heard: BTreeMap<NodeName, Timestamp>,
+    pub last_heartbeat: BTreeMap<NodeName, Timestamp>,
     /// A node without heartbeats for longer is lost.
     pub node_timeout: Millis,
-    /// Successors that are being prepared; none: all images are where they are needed.
-    pub successors: Option<Successors>,
+    /// Replacements that are being prepared; none: all images are where they are needed.
+    pub replacements: Option<Replacements>,
 }
 
 /// Replicas of a job that can't be placed now.
@@ -66,13 +68,16 @@ pub struct Unplaced {
     /// The number of replicas.
     pub count: u32,
     /// Why the nodes refused the last of them.
-    pub refusals: Refusals,
+    pub refusals: NodeRefusals,
 }
 
 impl Unplaced {
     /// Whether capacity is being freed for the last of them.
-    pub fn is_expected(&self) -> bool {
-        matches!(self.refusals.main(), Some(Refusal::BeingFreed { .. } | Refusal::Kept { .. }))
+    pub fn is_capacity_pending(&self) -> bool {
+        matches!(
+            self.refusals.most_frequent(),
+            Some(NodeRefusal::BeingFreed { .. } | NodeRefusal::ReservedForJob { .. })
+        )
     }
 }
 
@@ -83,22 +88,22 @@ pub struct Plan {
     pub commands: Vec<Command>,
     /// Jobs with unplaced replicas: plan again when nodes change.
     pub unplaced: BTreeMap<JobId, Unplaced>,
-    /// Successors whose images have to be fetched or kept: all of the jobs that were planned.
-    pub successors: BTreeMap<(JobId, u32), Successor>,
+    /// Replacements whose images have to be fetched or kept, for all jobs that were planned.
+    pub replacements: BTreeMap<(JobId, u32), Replacement>,
     /// When to plan again at the latest, for deadlines and delays.
-    pub next_look: Option<Timestamp>,
+    pub replan_at: Option<Timestamp>,
     /// Only node states changed: no job was planned, and all must be once this is applied.
     pub only_nodes: bool,
 }
 
 impl Plan {
     /// Requests another pass at `at`.
-    fn look_at(&mut self, at: Timestamp) {
-        self.next_look = Some(self.next_look.map_or(at, |known| known.min(at)));
+    fn schedule_replan(&mut self, at: Timestamp) {
+        self.replan_at = Some(self.replan_at.map_or(at, |known| known.min(at)));
     }
 
     /// Counts a replica that no node can take.
-    fn cannot_place(&mut self, job: &JobId, refusals: Refusals) -> &mut Unplaced {
+    fn add_unplaced(&mut self, job: &JobId, refusals: NodeRefusals) -> &mut Unplaced {
         let known = self.unplaced.entry(job.clone());
         let known = known.or_insert_with(|| Unplaced { count: 0, refusals });
         known.count += 1;

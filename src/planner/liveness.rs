@@ -6,8 +6,8 @@ use crate::limits::STOPS_PER_COMMAND_MAX;
 use crate::model::node::NodeState;
 use crate::state::Command;
 
-/// Gives up allocations on lost nodes once `disconnect.replace_after` of their job has passed.
-fn end_waiting(pass: &mut Pass<'_>) {
+/// Marks allocations on lost nodes as lost once `disconnect.replace_after` of their job has passed.
+fn expire_disconnected(pass: &mut Pass<'_>) {
     let mut allocs = Vec::new();
     for node in pass.state.nodes().filter(|node| node.state != NodeState::Ready) {
         for alloc in pass.state.allocs_on(&node.name).filter(|alloc| !alloc.ended()) {
@@ -17,7 +17,7 @@ fn end_waiting(pass: &mut Pass<'_>) {
             if until <= pass.inputs.now {
                 allocs.push(alloc.id);
             } else {
-                pass.plan.look_at(until);
+                pass.plan.schedule_replan(until);
             }
         }
     }
@@ -26,15 +26,15 @@ fn end_waiting(pass: &mut Pass<'_>) {
     }
 }
 
-pub(super) fn look(pass: &mut Pass<'_>) {
-    end_waiting(pass);
+pub(super) fn plan(pass: &mut Pass<'_>) {
+    expire_disconnected(pass);
     let inputs = pass.inputs;
     for node in pass.state.nodes().filter(|node| node.state == NodeState::Ready) {
         // It registered after the list was made, so it is connected.
-        let Some(heard) = inputs.last_heard.get(&node.name) else { continue };
-        let silence = inputs.now.since(*heard);
+        let Some(heartbeat_at) = inputs.last_heartbeat.get(&node.name) else { continue };
+        let silence = inputs.now.since(*heartbeat_at);
         if silence < inputs.node_timeout {
-            pass.plan.look_at(*heard + inputs.node_timeout);
+            pass.plan.schedule_replan(*heartbeat_at + inputs.node_timeout);
             continue;
         }
         pass.plan.commands.push(Command::SetNodeState {

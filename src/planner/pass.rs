@@ -1,12 +1,12 @@
-//! One pass: runs all planners, places the replicas they ask for, and returns the commands.
+//! One pass: runs all planners, places the replicas they request, and returns the commands.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::replicas::made_way;
-use super::scheduler::{Ask, Fleet, Prepared, Refusal, Refusals};
+use super::replicas::was_stopped_for_update;
+use super::scheduler::{Fleet, NodeRefusal, NodeRefusals, PlacementRequest, PreparedNodes};
 use super::{
-    Inputs, Plan, Scope, cleanup, deployments, drain, liveness, probation, queue, replicas,
+    Plan, PlanInputs, PlanScope, cleanup, deployments, drain, liveness, probation, queue, replicas,
     workflow,
 };
 use crate::limits::STOPS_PER_COMMAND_MAX;
@@ -21,9 +21,9 @@ use crate::state::{Command, Job, State};
 /// State shared by the planners of one pass.
 pub(super) struct Pass<'s> {
     pub(super) state: &'s State,
-    pub(super) inputs: &'s Inputs,
+    pub(super) inputs: &'s PlanInputs,
     pub(super) plan: Plan,
-    pub(super) asks: Vec<Ask<'s>>,
+    pub(super) requests: Vec<PlacementRequest<'s>>,
     pub(super) stops: Vec<(AllocId, StopReason)>,
     pub(super) given_up: Vec<(AllocId, String)>,
     /// The fleet including replicas that had to leave a node and are not placed yet; created when
@@ -32,15 +32,20 @@ pub(super) struct Pass<'s> {
 }
 
 impl<'s> Pass<'s> {
-    /// The node that can take a replica when its previous allocation has stopped, besides all that
-    /// were chosen before; none if others have to make room for it first.
-    pub(super) fn room_after(&mut self, ask: &Ask<'s>) -> Result<Option<NodeName>, Refusals> {
+    /// The node that can take a replica once its previous allocation has stopped, in addition to
+    /// all replicas chosen before; none if other allocations have to free capacity first.
+    pub(super) fn node_after_stop(
+        &mut self,
+        request: &PlacementRequest<'s>,
+    ) -> Result<Option<NodeName>, NodeRefusals> {
         let (state, now) = (self.state, self.inputs.now);
         let fleet = self.displaced.get_or_insert_with(|| with_displaced(state, now));
-        match fleet.place_after(ask) {
+        match fleet.place_after(request) {
             Ok(placed) => Ok(Some(placed.node)),
-            // What has to leave its node can stay until there is room.
-            Err(_) if !ask.leaves(state) && fleet.make_room(ask).is_some() => Ok(None),
+            // A replica that has to leave its node can stay until there is free capacity.
+            Err(_) if !request.must_leave_node(state) && fleet.free_capacity(request).is_some() => {
+                Ok(None)
+            }
             Err(refusals) => Err(refusals),
         }
     }
@@ -53,7 +58,7 @@ impl<'s> Pass<'s> {
         self.given_up.push((alloc, why));
     }
 
-    fn jobs(&self, scope: &Scope) -> Vec<(&'s JobId, &'s Job)> {
+    fn jobs(&self, scope: &PlanScope) -> Vec<(&'s JobId, &'s Job)> {
         if scope.all {
             return self.state.jobs().map(|(id, job)| (id, &**job)).collect();
         }
@@ -81,15 +86,15 @@ fn with_displaced(state: &State, now: Timestamp) -> Fleet<'_> {
         if !matches!(job.spec().kind, JobKind::Service { .. }) {
             continue;
         }
-        if !(alloc.desired == Desired::Stop(StopReason::Drained) || made_way(alloc))
-            || state.live_in(id, index).any(|other| other.wanted())
+        if !(alloc.desired == Desired::Stop(StopReason::Drained) || was_stopped_for_update(alloc))
+            || state.live_in(id, index).any(|other| other.is_active())
             || !seen.insert((id, index))
         {
             continue;
         }
         let (version, spec) = (job.current().version, job.spec());
         // If it can't be placed, it takes no capacity.
-        let _ = fleet.place(&Ask {
+        let _ = fleet.place(&PlacementRequest {
             id,
             version,
             spec,
@@ -97,8 +102,8 @@ fn with_displaced(state: &State, now: Timestamp) -> Fleet<'_> {
             node: None,
             previous: Some(alloc),
             failed: None,
-            turned_down: None,
-            prepared: Prepared::default(),
+            refused: None,
+            prepared: PreparedNodes::default(),
             now,
             step: None,
         });
@@ -107,36 +112,36 @@ fn with_displaced(state: &State, now: Timestamp) -> Fleet<'_> {
 }
 
 /// Runs all planners.
-pub fn plan(state: &State, inputs: &Inputs, scope: &Scope) -> Plan {
+pub fn plan(state: &State, inputs: &PlanInputs, scope: &PlanScope) -> Plan {
     let plan = Plan::default();
-    let (asks, stops, given_up) = (Vec::new(), Vec::new(), Vec::new());
-    let mut pass = Pass { state, inputs, plan, asks, stops, given_up, displaced: None };
-    liveness::look(&mut pass);
+    let (requests, stops, given_up) = (Vec::new(), Vec::new(), Vec::new());
+    let mut pass = Pass { state, inputs, plan, requests, stops, given_up, displaced: None };
+    liveness::plan(&mut pass);
     if !pass.plan.commands.is_empty() {
         // The consequences are planned on the new state.
         pass.plan.only_nodes = true;
         return pass.plan;
     }
-    workflow::timers(&mut pass);
+    workflow::plan_timers(&mut pass);
     let jobs = pass.jobs(scope);
-    let at_rest = scope.all.then(|| at_rest(state));
+    let at_rest = scope.all.then(|| is_idle(state));
     for (id, job) in jobs.iter().filter(|(id, job)| !at_rest.as_ref().is_some_and(|is| is(id, job)))
     {
         // If the deployment's status changes, its replicas are planned on the new state.
-        if !deployments::turns(&mut pass, id, job) {
-            replicas::look(&mut pass, id, job);
+        if !deployments::update_status(&mut pass, id, job) {
+            replicas::plan(&mut pass, id, job);
         }
     }
-    pass.keep_successors(&jobs);
-    drain::look(&mut pass);
+    pass.retain_replacements(&jobs);
+    drain::plan(&mut pass);
     for (id, job) in &jobs {
-        cleanup::look(&mut pass, id, job);
+        cleanup::plan(&mut pass, id, job);
     }
     if scope.all {
-        probation::look(&mut pass);
-        cleanup::look_at_rest(&mut pass);
+        probation::plan(&mut pass);
+        cleanup::plan_global(&mut pass);
     }
-    let Pass { mut plan, mut stops, given_up, asks, .. } = pass;
+    let Pass { mut plan, mut stops, given_up, requests, .. } = pass;
     for allocs in given_up.chunks(STOPS_PER_COMMAND_MAX) {
         plan.commands.push(Command::GiveUpAllocs { allocs: allocs.to_vec() });
     }
@@ -147,12 +152,12 @@ pub fn plan(state: &State, inputs: &Inputs, scope: &Scope) -> Plan {
             plan.commands.push(Command::StopAllocs { stops: stops.to_vec() });
         }
     }
-    queue::place(state, asks, &mut plan);
+    queue::place(state, requests, &mut plan);
     plan
 }
 
-/// The services that a full pass has nothing to do for: nearly all, most of the time.
-fn at_rest(state: &State) -> impl Fn(&JobId, &Job) -> bool + '_ {
+/// Matches the services that a full pass can skip: usually nearly all.
+fn is_idle(state: &State) -> impl Fn(&JobId, &Job) -> bool + '_ {
     let is_special = |node: &&Arc<Node>| {
         node.drain.is_some()
             || node.runtimes_since.is_some()
@@ -173,12 +178,12 @@ fn at_rest(state: &State) -> impl Fn(&JobId, &Job) -> bool + '_ {
     }
 }
 
-/// A job that has waited for so long that a node is kept for it, and that node.
-pub fn kept(state: &State, now: Timestamp) -> Option<(JobId, NodeName)> {
-    let inputs = Inputs { now, node_timeout: Millis(u64::MAX), ..Inputs::default() };
-    let unplaced = plan(state, &inputs, &Scope { all: true, ..Scope::default() }).unplaced;
-    unplaced.into_iter().find_map(|(job, unplaced)| match unplaced.refusals.main()? {
-        Refusal::Kept { node } => Some((job, node.clone())),
+/// A job that has waited for so long that a node is reserved for it, and that node.
+pub fn node_reservation(state: &State, now: Timestamp) -> Option<(JobId, NodeName)> {
+    let inputs = PlanInputs { now, node_timeout: Millis(u64::MAX), ..PlanInputs::default() };
+    let unplaced = plan(state, &inputs, &PlanScope { all: true, ..PlanScope::default() }).unplaced;
+    unplaced.into_iter().find_map(|(job, unplaced)| match unplaced.refusals.most_frequent()? {
+        NodeRefusal::ReservedForJob { node } => Some((job, node.clone())),
         _ => None,
     })
 }

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::dependencies::{free_since, waits_for};
+use super::dependencies::{unblocked_since, waits_for};
 use super::scheduler::explain_replica;
 use crate::model::allocation::{AllocStatus, Allocation};
 use crate::model::deployment::{Deployment, DeploymentStatus};
@@ -14,7 +14,7 @@ use crate::state::{Job, State};
 
 /// The progress of a deployment.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Progress {
+pub struct ProgressReport {
     /// Replicas that will run the version in the end.
     pub wanted: u32,
     /// Replicas that already run the version, ready or not.
@@ -24,15 +24,15 @@ pub struct Progress {
     /// Replicas of other versions that keep running for now.
     pub old: u32,
     /// What it is waiting for; none if it is finished.
-    pub waits: Option<Wait>,
+    pub waits: Option<PendingCondition>,
 }
 
 /// What a deployment is waiting for.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Wait {
+pub struct PendingCondition {
     /// A phrase that fits after "waiting for": `web.3 to become ready`.
     pub what: String,
-    /// Since when.
+    /// When the wait began.
     pub since: Timestamp,
     /// When the wait ends by itself.
     pub until: Option<Timestamp>,
@@ -41,19 +41,24 @@ pub struct Wait {
 }
 
 /// The current progress of a deployment.
-pub fn progress(state: &State, now: Timestamp, job: &Job, deployment: &Deployment) -> Progress {
+pub fn progress(
+    state: &State,
+    now: Timestamp,
+    job: &Job,
+    deployment: &Deployment,
+) -> ProgressReport {
     let id = &deployment.job;
     let spec = job.spec();
     let wanted = match spec.kind {
         JobKind::System => super::replicas::system_nodes(state, job).count() as u32,
         _ => job.replicas(),
     };
-    let mut progress = Progress { wanted, updated: 0, ready: 0, old: 0, waits: None };
+    let mut progress = ProgressReport { wanted, updated: 0, ready: 0, old: 0, waits: None };
     let mut coming: Option<&Allocation> = None;
-    for alloc in state.allocs_of(id).filter(|alloc| alloc.wanted()) {
+    for alloc in state.allocs_of(id).filter(|alloc| alloc.is_active()) {
         if !job.runs_current(alloc.version) {
             progress.old += 1;
-        } else if settled(state, now, job, alloc) {
+        } else if is_settled(state, now, job, alloc) {
             progress.updated += 1;
             progress.ready += 1;
         } else {
@@ -62,19 +67,19 @@ pub fn progress(state: &State, now: Timestamp, job: &Job, deployment: &Deploymen
         }
     }
     if deployment.active() {
-        progress.waits = Some(wait(state, now, job, deployment, &progress, coming));
+        progress.waits = Some(current_wait(state, now, job, deployment, &progress, coming));
     }
     progress
 }
 
-/// So many others are asked whether one of them has told it. Where thousands start at once, none
-/// has for a moment, and each would ask all. Internal.
+/// Maximum number of other replicas that are checked for one that has passed `min_healthy`. When
+/// thousands start at once, none has at first, and the search would be quadratic. Internal.
 const PROVEN_BY_MAX: usize = 100;
 
 /// Whether a replica counts: it has been ready for `min_healthy`. If the job has no check, that
 /// time only detects containers that exit at once, and one replica that passed it is enough for the
 /// whole version.
-pub(super) fn settled(state: &State, now: Timestamp, job: &Job, alloc: &Allocation) -> bool {
+pub(super) fn is_settled(state: &State, now: Timestamp, job: &Job, alloc: &Allocation) -> bool {
     let spec = job.spec();
     let for_long = |alloc: &Allocation| {
         alloc.available() && now.since(alloc.ready_since) >= spec.update.min_healthy
@@ -85,69 +90,73 @@ pub(super) fn settled(state: &State, now: Timestamp, job: &Job, alloc: &Allocati
     spec.update.min_healthy == spec.min_healthy_default()
         && state
             .newest_of(&alloc.job)
-            .filter(|other| other.wanted())
+            .filter(|other| other.is_active())
             .take(PROVEN_BY_MAX)
             .any(|other| for_long(other) && job.runs_alike(other.version, alloc.version))
 }
 
-/// How long an old replica that was ready before may take to be so again, before it counts as one
-/// that nothing is lost with. Where all wait for the same thing (a database that changes its
-/// leader), a rollout must not end them all at once.
-const STUMBLE: Millis = Millis::from_secs(30);
+/// How long an old replica that was ready may be unready before it can be stopped without loss. If
+/// all replicas wait for the same thing (a database that changes its leader), a deployment must not
+/// stop them all at once.
+const UNREADY_GRACE_PERIOD: Millis = Millis::from_secs(30);
 
-/// From when on an old replica can be stopped without loss because it receives no traffic; none if
-/// it does.
-pub(super) fn spent_from(alloc: &Allocation) -> Option<Timestamp> {
+/// When an old replica can be stopped without loss because it receives no traffic; none if it does.
+pub(super) fn expendable_at(alloc: &Allocation) -> Option<Timestamp> {
     if alloc.available() {
         return None;
     }
     let was_ready = alloc.ready || alloc.ready_since > alloc.created_at;
-    if !alloc.wanted() || alloc.status != AllocStatus::Running || !was_ready {
+    if !alloc.is_active() || alloc.status != AllocStatus::Running || !was_ready {
         return Some(Timestamp(0));
     }
-    Some(alloc.disconnected_at.unwrap_or(alloc.ready_since) + STUMBLE)
+    Some(alloc.disconnected_at.unwrap_or(alloc.ready_since) + UNREADY_GRACE_PERIOD)
 }
 
 /// Whether it is a canary or blue-green deployment that is not promoted yet.
-pub(super) fn unpromoted(job: &Job, deployment: &Deployment) -> bool {
+pub(super) fn is_unpromoted(job: &Job, deployment: &Deployment) -> bool {
     let has_places = job.replicas() > 0 || job.spec().kind == JobKind::System;
     job.spec().update.strategy != UpdateStrategy::Rolling
-        && replaces_something(job, deployment)
+        && replaces_healthy_version(job, deployment)
         && deployment.promoted_at.is_none()
         && has_places
 }
 
 /// Whether there was a healthy version that differs.
-pub(super) fn replaces_something(job: &Job, deployment: &Deployment) -> bool {
+pub(super) fn replaces_healthy_version(job: &Job, deployment: &Deployment) -> bool {
     deployment.from.is_some_and(|from| !job.runs_current(from))
 }
 
-fn wait(
+fn current_wait(
     state: &State,
     now: Timestamp,
     job: &Job,
     deployment: &Deployment,
-    progress: &Progress,
+    progress: &ProgressReport,
     coming: Option<&Allocation>,
-) -> Wait {
+) -> PendingCondition {
     let spec = job.spec();
     let name = &deployment.job.name;
     if deployment.status == DeploymentStatus::Paused {
         let what = format!("an operator to resume it: orch deploy resume {name}");
-        return Wait { what, since: deployment.changed_at, until: None, then: String::new() };
+        return PendingCondition {
+            what,
+            since: deployment.changed_at,
+            until: None,
+            then: String::new(),
+        };
     }
-    if let Some(why) = state.at_rest(&spec.project) {
+    if let Some(why) = state.inactive_block(&spec.project) {
         let (what, since) = (format!("its project: {why}"), deployment.started_at);
-        return Wait { what, since, until: None, then: String::new() };
+        return PendingCondition { what, since, until: None, then: String::new() };
     }
     if let Some(why) = waits_for(state, job) {
         let (what, since) = (format!("another job: {why}"), deployment.started_at);
-        return Wait { what, since, until: None, then: String::new() };
+        return PendingCondition { what, since, until: None, then: String::new() };
     }
     let set = state.set_size(job);
-    let waiting = unpromoted(job, deployment);
+    let waiting = is_unpromoted(job, deployment);
     if waiting && progress.ready >= set {
-        return promotion(state, now, job, deployment);
+        return promotion_wait(state, now, job, deployment);
     }
     let (until, then) = deadline(state, job, deployment);
     let (what, since) = match coming {
@@ -156,7 +165,7 @@ fn wait(
             let what = format!("{name}.{} to stay ready for {left}", alloc.index);
             let until = alloc.ready_since + left;
             let then = "the replica counts as healthy".to_owned();
-            return Wait { what, since: alloc.ready_since, until: Some(until), then };
+            return PendingCondition { what, since: alloc.ready_since, until: Some(until), then };
         }
         Some(alloc) => {
             let message = match alloc.message.as_str() {
@@ -167,11 +176,13 @@ fn wait(
         }
         None if progress.updated < progress.wanted.min(if waiting { set } else { u32::MAX }) => {
             let (first, previous) = first_missing(state, job, deployment);
-            let room = explain_replica(state, spec, first, previous);
-            let what = if room.fits.is_empty() {
-                format!("a node that can take another replica ({})", room.refusals)
+            let explanation = explain_replica(state, spec, first, previous);
+            let what = if explanation.fits.is_empty() {
+                format!("a node that can take another replica ({})", explanation.refusals)
             } else if previous.is_some() && spec.order() == UpdateOrder::StopFirst {
-                format!("{name}.{first} to make way: its successor's image is fetched first")
+                let has_files = spec.tasks.iter().any(|task| !task.options.fetch.is_empty());
+                let what = if has_files { "files are" } else { "image is" };
+                format!("{name}.{first} to make way: its successor's {what} fetched first")
             } else {
                 "the next replica to be placed".to_owned()
             };
@@ -181,7 +192,7 @@ fn wait(
             (UpdateStrategy::BlueGreen { keep_old, .. }, Some(at)) if progress.old > 0 => {
                 let what = "keep_old to pass before the old replicas stop".to_owned();
                 let then = "the old replicas are stopped".to_owned();
-                return Wait { what, since: at, until: Some(at + keep_old), then };
+                return PendingCondition { what, since: at, until: Some(at + keep_old), then };
             }
             _ => {
                 let what = if progress.old > 0 {
@@ -193,7 +204,7 @@ fn wait(
             }
         },
     };
-    Wait { what, since, until, then }
+    PendingCondition { what, since, until, then }
 }
 
 /// The first replica that is not updated, and its current allocation.
@@ -202,7 +213,7 @@ fn first_missing<'s>(
     job: &Job,
     deployment: &Deployment,
 ) -> (u32, Option<&'s Allocation>) {
-    let wanted = || state.allocs_of(&deployment.job).filter(|alloc| alloc.wanted());
+    let wanted = || state.allocs_of(&deployment.job).filter(|alloc| alloc.is_active());
     let new: BTreeSet<u32> =
         wanted().filter(|alloc| job.runs_current(alloc.version)).map(|alloc| alloc.index).collect();
     let first = (0..job.replicas()).find(|index| !new.contains(index)).unwrap_or(u32::MAX);
@@ -224,7 +235,7 @@ pub(super) fn deadline(
     let update = &job.spec().update;
     let same = deployment.from.is_some_and(|from| job.runs_current(from));
     let project = &deployment.job.project;
-    let waits = || waits_for(state, job).is_some() || state.at_rest(project).is_some();
+    let waits = || waits_for(state, job).is_some() || state.inactive_block(project).is_some();
     if same
         || deployment.status != DeploymentStatus::Running
         || waits()
@@ -244,21 +255,19 @@ pub(super) fn deadline(
         _ => state
             .allocs_of(&deployment.job)
             .filter(|alloc| job.runs_current(alloc.version))
-            .map(|alloc| stirred_at(state, alloc))
+            .map(|alloc| last_activity_at(state, alloc))
             // There may be more to do since then.
             .chain([job.current().at])
             .max(),
     };
     let since = deployment.progress_at.max(stumbled.unwrap_or_default());
-    let since = since.max(free_since(state, job).unwrap_or_default());
+    let since = since.max(unblocked_since(state, job).unwrap_or_default());
     let since = state.projects().get(project).map_or(since, |own| since.max(own.state_since));
     // The next replica is only replaced when the last one has been ready for `min_healthy`.
-    let turn = match deployment.progress_at > deployment.started_at {
-        true => update.min_healthy,
-        false => Millis(0),
-    };
+    let turn =
+        if deployment.progress_at > deployment.started_at { update.min_healthy } else { Millis(0) };
     // With stop-first, the old replica has to stop first.
-    let stops = match deployment.from.filter(|_| !job.lets_overlap()) {
+    let stops = match deployment.from.filter(|_| !job.allows_overlap()) {
         Some(from) => {
             let old = job.policies_of(from);
             let grace = old.tasks.iter().map(|task| task.stop_grace).max().unwrap_or_default();
@@ -270,17 +279,22 @@ pub(super) fn deadline(
 }
 
 /// When a replica of a complete set was last placed, stopped or disconnected. Failures don't count.
-fn stirred_at(state: &State, alloc: &Allocation) -> Timestamp {
+fn last_activity_at(state: &State, alloc: &Allocation) -> Timestamp {
     match alloc.status {
         AllocStatus::Failed => Timestamp(0),
-        _ if alloc.turned_down() => Timestamp(0),
+        _ if alloc.was_rejected() => Timestamp(0),
         _ if alloc.ended() => alloc.changed_at,
-        _ if !alloc.wanted() => state.stamp().at,
+        _ if !alloc.is_active() => state.stamp().at,
         _ => alloc.ready_since.max(alloc.disconnected_at.unwrap_or_default()),
     }
 }
 
-fn promotion(state: &State, now: Timestamp, job: &Job, deployment: &Deployment) -> Wait {
+fn promotion_wait(
+    state: &State,
+    now: Timestamp,
+    job: &Job,
+    deployment: &Deployment,
+) -> PendingCondition {
     let name = &deployment.job.name;
     let since = promotable_since(state, now, job, deployment).unwrap_or(deployment.progress_at);
     let (until, then) = match job.spec().update.strategy.promotion() {
@@ -290,7 +304,7 @@ fn promotion(state: &State, now: Timestamp, job: &Job, deployment: &Deployment) 
         _ => (None, String::new()),
     };
     let what = format!("promotion: orch deploy promote {name}");
-    Wait { what, since, until, then }
+    PendingCondition { what, since, until, then }
 }
 
 /// Since when all replicas of a canary or second set count.
@@ -304,7 +318,7 @@ pub(super) fn promotable_since(
     // Replicas beyond the desired number are being stopped.
     let has_place = |index: u32| job.spec().kind == JobKind::System || index < job.replicas();
     for alloc in state.allocs_of(&deployment.job).filter(|alloc| has_place(alloc.index)) {
-        if job.runs_current(alloc.version) && settled(state, now, job, alloc) {
+        if job.runs_current(alloc.version) && is_settled(state, now, job, alloc) {
             let at = now.min(alloc.ready_since + job.spec().update.min_healthy);
             let first = ready.entry(alloc.index).or_insert(at);
             *first = at.min(*first);

@@ -11,12 +11,12 @@ use crate::model::node::Node;
 use crate::model::time::{Millis, Timestamp};
 use crate::state::{Job, State};
 
-pub(super) fn look<'s>(pass: &mut Pass<'s>, id: &'s JobId, job: &'s Job) {
+pub(super) fn plan<'s>(pass: &mut Pass<'s>, id: &'s JobId, job: &'s Job) {
     if !job.active() {
         if pass.state.ends_after(id).is_some() {
             return;
         }
-        let left: Vec<_> = pass.state.allocs_of(id).filter(|alloc| alloc.wanted()).collect();
+        let left: Vec<_> = pass.state.allocs_of(id).filter(|alloc| alloc.is_active()).collect();
         for alloc in left {
             pass.stop(alloc.id, StopReason::JobStopped);
         }
@@ -26,16 +26,16 @@ pub(super) fn look<'s>(pass: &mut Pass<'s>, id: &'s JobId, job: &'s Job) {
         return;
     }
     match job.spec().kind {
-        JobKind::System => system::look(pass, id, job),
-        JobKind::Service { .. } => service::look(pass, id, job),
-        JobKind::Batch { .. } => batch::look(pass, id, job),
-        JobKind::Workflow => workflow::look(pass, id, job),
+        JobKind::System => system::plan(pass, id, job),
+        JobKind::Service { .. } => service::plan(pass, id, job),
+        JobKind::Batch { .. } => batch::plan(pass, id, job),
+        JobKind::Workflow => workflow::plan(pass, id, job),
     }
 }
 
-/// Time after the last job of a group was submitted until the first is placed: a file has all of them,
-/// and they need room on one node.
-pub const GROUP_WAIT: Millis = Millis(250);
+/// Delay from the submission of a group's last job until its first placement: the jobs of a file
+/// arrive together, and all have to fit on one node.
+pub const GROUP_PLACEMENT_DELAY: Millis = Millis(250);
 
 /// Whether more jobs of its group may follow, before any of them runs.
 fn waits_for_group(pass: &mut Pass<'_>, id: &JobId, job: &Job) -> bool {
@@ -45,49 +45,50 @@ fn waits_for_group(pass: &mut Pass<'_>, id: &JobId, job: &Job) -> bool {
         return false;
     }
     let submitted = pass.state.group(&id.project, group).map(|(_, job)| job.current().at).max();
-    let next = submitted.map(|at| at + GROUP_WAIT).filter(|at| *at > pass.inputs.now);
+    let next = submitted.map(|at| at + GROUP_PLACEMENT_DELAY).filter(|at| *at > pass.inputs.now);
     if let Some(at) = next {
-        pass.plan.look_at(at);
+        pass.plan.schedule_replan(at);
     }
     next.is_some()
 }
 
 /// The shortest and the longest delay after an agent has refused a placement because something else
 /// uses the port.
-const NEXT_TRY: Millis = Millis::from_secs(1);
+const PORT_RETRY_DELAY: Millis = Millis::from_secs(1);
 /// Internal.
-const NEXT_TRY_MAX: Millis = Millis::from_secs(60);
-/// So many ports are tried one after the other before the delay grows.
-const TRIED_AT_ONCE: u64 = 64;
+const PORT_RETRY_DELAY_MAX: Millis = Millis::from_secs(60);
+/// The number of ports that are tried before the delay grows.
+const PORT_ATTEMPTS_BEFORE_BACKOFF: u64 = 64;
 
 /// Whether a replica has to wait because its last placement was refused.
-pub(super) fn rests(pass: &mut Pass<'_>, turned_down: Option<&Allocation>) -> bool {
-    let next = turned_down.map(|tried| tried.created_at + pause_after(pass.state, tried));
+pub(super) fn is_backing_off(pass: &mut Pass<'_>, turned_down: Option<&Allocation>) -> bool {
+    let next = turned_down.map(|tried| tried.created_at + retry_delay(pass.state, tried));
     let next = next.filter(|at| *at > pass.inputs.now);
     if let Some(at) = next {
-        pass.plan.look_at(at);
+        pass.plan.schedule_replan(at);
     }
     next.is_some()
 }
 
-/// Grows with the time for which nothing but refusals came, once every port had its turn.
-fn pause_after(state: &State, tried: &Allocation) -> Millis {
+/// The delay after a refused placement. Once every port was tried, it grows with the time for which
+/// all placements were refused.
+fn retry_delay(state: &State, tried: &Allocation) -> Millis {
     let range = state.node(&tried.node).map_or(1, |node| {
         let (first, last) = node.port_range;
         u64::from(last.saturating_sub(first)) + 1
     });
     let others = state.allocs_of(&tried.job).filter(|alloc| alloc.index == tried.index);
-    let ran = others.filter(|alloc| !alloc.turned_down()).map(|alloc| alloc.changed_at);
+    let ran = others.filter(|alloc| !alloc.was_rejected()).map(|alloc| alloc.changed_at);
     let asked = state.job(&tried.job).map(|job| job.current().at);
     let since = ran.chain(asked).max().unwrap_or(tried.created_at);
     let in_vain = tried.created_at.since(since).0;
-    let first_round = NEXT_TRY.0 * range.min(TRIED_AT_ONCE);
-    Millis(in_vain.saturating_sub(first_round) / 2).clamp(NEXT_TRY, NEXT_TRY_MAX)
+    let first_round = PORT_RETRY_DELAY.0 * range.min(PORT_ATTEMPTS_BEFORE_BACKOFF);
+    Millis(in_vain.saturating_sub(first_round) / 2).clamp(PORT_RETRY_DELAY, PORT_RETRY_DELAY_MAX)
 }
 
 /// When an ended allocation may be replaced.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Again {
+pub enum RescheduleTime {
     /// Immediately.
     Now,
     /// At this time, after failures.
@@ -97,9 +98,9 @@ pub enum Again {
 }
 
 /// When an ended allocation may be replaced by an identical one.
-pub fn again(job: &Job, last: &Allocation) -> Again {
-    if last.status != AllocStatus::Failed || job.forgives(last) {
-        return Again::Now;
+pub fn reschedule_time(job: &Job, last: &Allocation) -> RescheduleTime {
+    if last.status != AllocStatus::Failed || job.is_delay_reset(last) {
+        return RescheduleTime::Now;
     }
     let policy = &job.policies_of(last.version).reschedule;
     let batch = matches!(job.spec().kind, JobKind::Batch { .. });
@@ -111,18 +112,18 @@ pub fn again(job: &Job, last: &Allocation) -> Again {
             0 => "1 attempt".to_owned(),
             more => format!("{} attempts within {}", u64::from(more) + 1, policy.within),
         };
-        return Again::Never(format!("gave up after {tries}; restart the job to retry"));
+        return RescheduleTime::Never(format!("gave up after {tries}; restart the job to retry"));
     }
     let factor = policy.factor.map_or(2.0, |factor| f64::from(factor) / 1000.0);
     let grown = policy.delay_min.0 as f64 * factor.powf(f64::from(last.failures));
     let delay = (grown as u64).min(policy.delay_max.0);
     // Up to a tenth is added, so that replicas that failed together are not rescheduled together.
     let jitter = last.id.0.wrapping_mul(2_654_435_761) % (delay / 10 + 1);
-    Again::At(last.changed_at + Millis(delay + jitter))
+    RescheduleTime::At(last.changed_at + Millis(delay + jitter))
 }
 
 /// Whether it was stopped for another version.
-pub(super) fn made_way(last: &Allocation) -> bool {
+pub(super) fn was_stopped_for_update(last: &Allocation) -> bool {
     matches!(last.desired, Desired::Stop(StopReason::Updated | StopReason::Reverted))
 }
 
@@ -132,6 +133,6 @@ pub(super) fn system_nodes<'s>(
     job: &'s Job,
 ) -> impl Iterator<Item = &'s Arc<Node>> {
     state.nodes().filter(move |node| {
-        node.takes_work() && refusal_when_empty(state, job.spec(), node).is_none()
+        node.is_schedulable() && refusal_when_empty(state, job.spec(), node).is_none()
     })
 }

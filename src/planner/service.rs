@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 
 use super::Pass;
 use super::dependencies::waits_for;
-use super::deployments::{Mode, mode};
-use super::places::{Place, places};
-use super::progress::{settled, spent_from, unpromoted};
-use super::replicas::{Again, again, made_way, rests};
-use super::scheduler::{Ask, refusal_when_empty};
-use super::successors::Way;
+use super::deployments::{DeploymentMode, mode};
+use super::progress::{expendable_at, is_settled, is_unpromoted};
+use super::replacements::ReplacementReadiness;
+use super::replicas::{RescheduleTime, is_backing_off, reschedule_time, was_stopped_for_update};
+use super::scheduler::{PlacementRequest, refusal_when_empty};
+use super::slots::{ReplicaSlot, slots};
 use crate::model::allocation::{AllocStatus, Allocation, Health, StopReason};
 use crate::model::deployment::Deployment;
 use crate::model::job::UpdateOrder;
@@ -21,71 +21,82 @@ use crate::state::Job;
 
 /// If two allocations run for the same replica, the time that the older one has to become ready
 /// before the newer one, which is ready, is kept.
-const RETURN_WAIT: Millis = Millis::from_secs(30);
+const RECONNECT_READY_TIMEOUT: Millis = Millis::from_secs(30);
 
 /// The time that a node may lack a runtime before its allocations are replaced, so that an engine
 /// can be upgraded.
-const RUNTIME_WAIT: Millis = Millis::from_secs(300);
+const MISSING_RUNTIME_TIMEOUT: Millis = Millis::from_secs(300);
 
-pub(super) fn look<'s>(pass: &mut Pass<'s>, id: &'s JobId, job: &'s Job) {
+pub(super) fn plan<'s>(pass: &mut Pass<'s>, id: &'s JobId, job: &'s Job) {
     let wanted = job.replicas();
-    let mut places = places(pass.state, id, job);
-    for (_, place) in places.extract_if(wanted.., |_, _| true) {
-        for alloc in place.wanted() {
+    let mut slots = slots(pass.state, id, job);
+    for (_, slot) in slots.extract_if(wanted.., |_, _| true) {
+        for alloc in slot.desired() {
             pass.stop(alloc.id, StopReason::ScaledDown);
         }
     }
     let deployment = pass.state.latest_deployment(job).map(|latest| &**latest);
-    let mut turn = Turn::new(pass, id, job, deployment, wanted);
-    for place in places.values_mut() {
-        turn.resolve_doubles(place);
+    let mut turn = ServicePass::new(pass, id, job, deployment, wanted);
+    for slot in slots.values_mut() {
+        turn.resolve_duplicates(slot);
     }
-    turn.count(&places);
+    turn.count(&slots);
     for index in 0..wanted {
-        turn.look_at(index, places.entry(index).or_default());
+        turn.plan_replica(index, slots.entry(index).or_default());
     }
-    turn.go_on(&mut places);
+    turn.advance_deployment(&mut slots);
 }
 
 /// The planning of one service.
-struct Turn<'p, 's> {
+struct ServicePass<'p, 's> {
     pass: &'p mut Pass<'s>,
     id: &'s JobId,
     job: &'s Job,
     deployment: Option<&'s Deployment>,
-    mode: Mode,
+    mode: DeploymentMode,
     /// The current version can't start yet.
-    waits: bool,
-    wanted: u32,
+    blocked: bool,
+    desired: u32,
     /// The number of replicas that receive traffic, without those that this pass stops.
     ready: u32,
     /// The number of replicas that are being changed, including those of this pass.
     in_flight: u32,
     /// The number of those with a replacement.
-    successors: u32,
+    replacements: u32,
 }
 
-impl<'s> Turn<'_, 's> {
+impl<'s> ServicePass<'_, 's> {
     fn new<'p>(
         pass: &'p mut Pass<'s>,
         id: &'s JobId,
         job: &'s Job,
         deployment: Option<&'s Deployment>,
         wanted: u32,
-    ) -> Turn<'p, 's> {
+    ) -> ServicePass<'p, 's> {
         let mode = mode(pass.state, job, deployment);
         let waits = waits_for(pass.state, job).is_some();
         let (ready, in_flight, successors) = (0, 0, 0);
-        Turn { pass, id, job, deployment, mode, waits, wanted, ready, in_flight, successors }
+        ServicePass {
+            pass,
+            id,
+            job,
+            deployment,
+            mode,
+            blocked: waits,
+            desired: wanted,
+            ready,
+            in_flight,
+            replacements: successors,
+        }
     }
 
-    fn stop(&mut self, place: &mut Place<'s>, alloc: &'s Allocation, reason: StopReason) {
-        place.leaves(alloc);
+    fn stop(&mut self, slot: &mut ReplicaSlot<'s>, alloc: &'s Allocation, reason: StopReason) {
+        slot.mark_stopping(alloc);
         self.pass.stop(alloc.id, reason);
     }
 
-    fn settled(&self, alloc: &Allocation) -> bool {
-        settled(self.pass.state, self.pass.inputs.now, self.job, alloc)
+    fn is_settled(&self, alloc: &Allocation) -> bool {
+        is_settled(self.pass.state, self.pass.inputs.now, self.job, alloc)
     }
 
     /// Whether an allocation receives traffic.
@@ -93,47 +104,50 @@ impl<'s> Turn<'_, 's> {
         self.pass.state.serves(self.job, alloc)
     }
 
-    fn room_for_more(&self) -> bool {
-        self.in_flight < self.job.spec().update.max_parallel
+    fn max_parallel(&self) -> u32 {
+        self.job.spec().max_parallel(self.desired)
+    }
+
+    fn can_update_more(&self) -> bool {
+        self.in_flight < self.max_parallel()
     }
 
     /// Whether enough replicas stay ready if `alloc` stops; then it counts as stopped.
-    fn may_stop(&mut self, place: &Place<'s>, alloc: &Allocation) -> bool {
-        let another = place
-            .wanted()
-            .any(|other| other.id != alloc.id && self.settled(other) && self.serves(other));
+    fn may_stop(&mut self, slot: &ReplicaSlot<'s>, alloc: &Allocation) -> bool {
+        let another = slot
+            .desired()
+            .any(|other| other.id != alloc.id && self.is_settled(other) && self.serves(other));
         if !self.serves(alloc) || another {
             return true;
         }
-        let allowed = self.ready > self.job.promised();
+        let allowed = self.ready > self.job.min_available();
         self.ready -= u32::from(allowed);
         allowed
     }
 
     /// Whether a replacement could be placed: the replica's data may be on a node that is not
     /// eligible for new work.
-    fn has_way_on(&self, index: u32) -> bool {
+    fn can_place_replacement(&self, index: u32) -> bool {
         let spec = self.job.spec();
         let home = self.job.homes.get(&index).filter(|_| spec.has_local_data());
         home.is_none_or(|home| {
             let node = self.pass.state.node(home);
             node.is_some_and(|node| {
-                node.takes_work() && refusal_when_empty(self.pass.state, spec, node).is_none()
+                node.is_schedulable() && refusal_when_empty(self.pass.state, spec, node).is_none()
             })
         })
     }
 
     /// Handles two allocations of the same replica and version without a move: the node of the
     /// older one was lost and has reconnected. The older one is kept if it is healthy.
-    fn resolve_doubles(&mut self, place: &mut Place<'s>) {
+    fn resolve_duplicates(&mut self, slot: &mut ReplicaSlot<'s>) {
         for current in [true, false] {
-            let mut these = if current { place.new.clone() } else { place.old.clone() };
-            these.retain(|alloc| self.why_it_leaves(alloc).is_none());
+            let mut these = if current { slot.new.clone() } else { slot.old.clone() };
+            these.retain(|alloc| self.move_reason(alloc).is_none());
             let moved = |alloc: &Allocation| {
                 let previous = alloc.previous;
-                place
-                    .wanted()
-                    .any(|other| previous == Some(other.id) && self.why_it_leaves(other).is_some())
+                slot.desired()
+                    .any(|other| previous == Some(other.id) && self.move_reason(other).is_some())
             };
             these.retain(|alloc| !moved(alloc));
             let versions_differ = these.iter().any(|alloc| !self.runs_alike(alloc, these[0]));
@@ -142,19 +156,19 @@ impl<'s> Turn<'_, 's> {
             }
             let oldest = these[0];
             let newer_is_well = these[1..].iter().any(|alloc| alloc.available());
-            let waited = self.pass.inputs.now.since(oldest.changed_at) >= RETURN_WAIT;
+            let waited = self.pass.inputs.now.since(oldest.changed_at) >= RECONNECT_READY_TIMEOUT;
             // Otherwise it exited meanwhile, and was restarted after its replacement had started.
             let ran_on = these[1..].iter().filter(|newer| newer.available()).all(|newer| {
                 newer.started_at().is_none_or(|began| oldest.started_at() <= Some(began))
             });
             if oldest.available() && ran_on {
                 for newer in &these[1..] {
-                    self.stop(place, newer, StopReason::Reconnected);
+                    self.stop(slot, newer, StopReason::Reconnected);
                 }
             } else if newer_is_well && (waited || oldest.available()) {
-                self.stop(place, oldest, StopReason::NodeLost);
+                self.stop(slot, oldest, StopReason::NodeLost);
             } else if !waited {
-                self.pass.plan.look_at(oldest.changed_at + RETURN_WAIT);
+                self.pass.plan.schedule_replan(oldest.changed_at + RECONNECT_READY_TIMEOUT);
             }
         }
     }
@@ -164,170 +178,172 @@ impl<'s> Turn<'_, 's> {
     }
 
     /// Why an allocation has to move; none if it does not.
-    fn why_it_leaves(&self, alloc: &Allocation) -> Option<StopReason> {
+    fn move_reason(&self, alloc: &Allocation) -> Option<StopReason> {
         let node = self.pass.state.node(&alloc.node);
         let drained = node.is_some_and(|node| node.drain.is_some());
         let now = self.pass.inputs.now;
-        let moving = alloc.moving.as_ref().filter(|moving| !moving.is_over(now));
+        let moving = alloc.moving.as_ref().filter(|moving| !moving.has_expired(now));
         let moved = moving.map(|moving| moving.reason);
-        let unfit = self.unfit_from(alloc).filter(|from| *from <= now);
-        let barred = node.and_then(|node| self.pass.state.projects().bars(&self.id.project, node));
-        let is_unfit = unfit.is_some() || barred.is_some() || self.is_left_alone(alloc);
-        match drained {
-            true => Some(StopReason::Drained),
-            false => moved.or(is_unfit.then_some(StopReason::NodeUnfit)),
+        let unfit = self.runtime_deadline(alloc).filter(|from| *from <= now);
+        let barred =
+            node.and_then(|node| self.pass.state.projects().exclusion(&self.id.project, node));
+        let is_unfit = unfit.is_some() || barred.is_some() || self.is_separated(alloc);
+        if drained {
+            Some(StopReason::Drained)
+        } else {
+            moved.or(is_unfit.then_some(StopReason::NodeUnfit))
         }
     }
 
     /// Whether a job with which it has to run, or its group, is on other nodes now.
-    fn is_left_alone(&self, alloc: &Allocation) -> bool {
+    fn is_separated(&self, alloc: &Allocation) -> bool {
         let group = self.pass.state.group_node(self.id, self.job.spec());
         if group.is_some_and(|node| *node != alloc.node) {
             return true;
         }
         self.job.spec().placement.with.iter().any(|other| {
-            let nodes = || self.pass.state.live_of(other).filter(|other| other.wanted());
+            let nodes = || self.pass.state.live_of(other).filter(|other| other.is_active());
             nodes().next().is_some() && nodes().all(|other| other.node != alloc.node)
         })
     }
 
     /// When to replace an allocation whose node lacks its runtime. None while its checks pass, or
     /// if two must never run: it may still be running.
-    fn unfit_from(&self, alloc: &Allocation) -> Option<Timestamp> {
+    fn runtime_deadline(&self, alloc: &Allocation) -> Option<Timestamp> {
         let node = self.pass.state.node(&alloc.node)?;
         let mut tasks = self.job.spec_of(alloc.version).tasks.iter();
-        let is_offered = tasks.all(|task| node.runtimes.contains(task.runtime.word()));
-        let is_heard = node.state == NodeState::Ready;
+        let is_offered = tasks.all(|task| node.runtimes.contains(task.runtime.as_str()));
+        let is_connected = node.state == NodeState::Ready;
         let is_well = alloc.health == Health::Healthy;
-        if is_offered || !is_heard || is_well || !self.job.lets_overlap() {
+        if is_offered || !is_connected || is_well || !self.job.allows_overlap() {
             return None;
         }
-        Some(alloc.health_since.max(node.runtimes_since?) + RUNTIME_WAIT)
+        Some(alloc.health_since.max(node.runtimes_since?) + MISSING_RUNTIME_TIMEOUT)
     }
 
-    fn count(&mut self, places: &BTreeMap<u32, Place<'s>>) {
-        let rolling = matches!(self.mode, Mode::Roll);
-        let start_first = self.job.spec().order() == UpdateOrder::StartFirst;
-        for index in 0..self.wanted {
-            let Some(place) = places.get(&index) else {
+    fn count(&mut self, slots: &BTreeMap<u32, ReplicaSlot<'s>>) {
+        let rolling = matches!(self.mode, DeploymentMode::Roll);
+        let start_first = self.job.min_available() == self.desired;
+        for index in 0..self.desired {
+            let Some(slot) = slots.get(&index) else {
                 self.in_flight += u32::from(!start_first);
                 continue;
             };
-            let unsettled = |alloc: &Allocation| !self.settled(alloc);
+            let unsettled = |alloc: &Allocation| !self.is_settled(alloc);
             let coming = match self.mode {
                 // The second set is placed anyway.
-                Mode::Beside(_) => {
-                    place.old.len() > 1 && place.old.iter().any(|alloc| unsettled(alloc))
+                DeploymentMode::Beside(_) => {
+                    slot.old.len() > 1 && slot.old.iter().any(|alloc| unsettled(alloc))
                 }
-                _ => place.wanted().count() > 1 && place.wanted().any(unsettled),
+                _ => slot.desired().count() > 1 && slot.desired().any(unsettled),
             };
-            let fresh = rolling && place.new.iter().any(|alloc| unsettled(alloc));
-            let serves = place.wanted().any(|alloc| self.serves(alloc));
+            let fresh = rolling && slot.new.iter().any(|alloc| unsettled(alloc));
+            let serves = slot.desired().any(|alloc| self.serves(alloc));
             // A replica that is only kept as a reserve is not in progress: it waits until its turn
             // comes.
             let stands_by =
-                !serves && place.new.is_empty() && place.old.iter().any(|alloc| alloc.available());
+                !serves && slot.new.is_empty() && slot.old.iter().any(|alloc| alloc.available());
             // Nor is one that can't be placed: continuing with the others does no harm.
-            let waits_for_room = place.is_vacant()
-                && place.last_new.is_none_or(|last| last.status != AllocStatus::Failed)
+            let waits_for_capacity = slot.is_vacant()
+                && slot.last_new.is_none_or(|last| last.status != AllocStatus::Failed)
                 && start_first;
             self.ready += u32::from(serves);
-            self.successors += u32::from(coming);
-            let idle = serves || stands_by || waits_for_room;
+            self.replacements += u32::from(coming);
+            let idle = serves || stands_by || waits_for_capacity;
             self.in_flight += u32::from(!idle || coming || fresh);
-            for alloc in place.wanted().filter(|alloc| alloc.available()) {
+            for alloc in slot.desired().filter(|alloc| alloc.available()) {
                 let at = alloc.ready_since + self.job.spec().update.min_healthy;
                 if at > self.pass.inputs.now {
                     // No event announces that it has been ready for long enough.
-                    self.pass.plan.look_at(at);
+                    self.pass.plan.schedule_replan(at);
                 }
             }
         }
     }
 
     /// Plans a single replica, independently of the others.
-    fn look_at(&mut self, index: u32, place: &mut Place<'s>) {
-        self.end_what_is_replaced(index, place);
-        let unfit = place.wanted().filter_map(|alloc| self.unfit_from(alloc));
+    fn plan_replica(&mut self, index: u32, slot: &mut ReplicaSlot<'s>) {
+        self.stop_replaced(index, slot);
+        let unfit = slot.desired().filter_map(|alloc| self.runtime_deadline(alloc));
         for at in unfit.filter(|at| *at > self.pass.inputs.now).collect::<Vec<_>>() {
-            self.pass.plan.look_at(at);
+            self.pass.plan.schedule_replan(at);
         }
         let leaving: Vec<_> =
-            place.wanted().filter_map(|a| Some((a, self.why_it_leaves(a)?))).collect();
+            slot.desired().filter_map(|a| Some((a, self.move_reason(a)?))).collect();
         for (alloc, why) in leaving {
-            self.move_away(index, place, alloc, why);
+            self.move_away(index, slot, alloc, why);
         }
-        if place.wanted().next().is_none() {
-            self.fill(index, place);
-        } else if place.old.is_empty() && self.keeps_old() {
+        if slot.desired().next().is_none() {
+            self.fill(index, slot);
+        } else if slot.old.is_empty() && self.keeps_old() {
             // The new version runs beside the old one, and does not replace it yet.
-            self.fill_with_old(index, place);
+            self.fill_with_old(index, slot);
         }
     }
 
     /// Stops old allocations that have a replacement, or receive no traffic.
-    fn end_what_is_replaced(&mut self, index: u32, place: &mut Place<'s>) {
+    fn stop_replaced(&mut self, index: u32, slot: &mut ReplicaSlot<'s>) {
         let why = match self.deployment.and_then(|deployment| deployment.reverts) {
             Some(_) => StopReason::Reverted,
             None => StopReason::Updated,
         };
         let serves_nobody =
             |alloc: &&Allocation| self.pass.state.was_never_promoted(self.job, alloc);
-        for alloc in place.old.iter().copied().filter(serves_nobody).collect::<Vec<_>>() {
-            self.stop(place, alloc, why);
+        for alloc in slot.old.iter().copied().filter(serves_nobody).collect::<Vec<_>>() {
+            self.stop(slot, alloc, why);
         }
-        let new_is_well = place.new.iter().any(|alloc| self.settled(alloc));
+        let new_is_well = slot.new.iter().any(|alloc| self.is_settled(alloc));
         let over = match self.mode {
-            Mode::Roll => true,
-            Mode::Switched { old_until: Some(at) } if at <= self.pass.inputs.now => true,
-            Mode::Switched { old_until } => {
-                if let Some(at) = old_until.filter(|_| !place.old.is_empty()) {
-                    self.pass.plan.look_at(at);
+            DeploymentMode::Roll => true,
+            DeploymentMode::Switched { old_until: Some(at) } if at <= self.pass.inputs.now => true,
+            DeploymentMode::Switched { old_until } => {
+                if let Some(at) = old_until.filter(|_| !slot.old.is_empty()) {
+                    self.pass.plan.schedule_replan(at);
                 }
                 false
             }
             // With a second set, and while the deployment is paused or has failed, the newest
             // incomplete version is stopped, and the healthy one is kept.
-            Mode::Beside(_) | Mode::Keep => {
-                self.end_leftovers(index, place);
+            DeploymentMode::Beside(_) | DeploymentMode::Keep => {
+                self.stop_leftovers(index, slot);
                 false
             }
         };
         if !over {
             return;
         }
-        self.end_spare(place, why);
-        for alloc in place.old.clone() {
+        self.stop_spare_versions(slot, why);
+        for alloc in slot.old.clone() {
             // An allocation without traffic can be replaced at no cost.
-            let spent = spent_from(alloc);
+            let spent = expendable_at(alloc);
             let is_spent = spent.is_some_and(|from| from <= self.pass.inputs.now);
-            if new_is_well || (is_spent && self.has_way_on(index)) {
-                self.stop(place, alloc, why);
+            if new_is_well || (is_spent && self.can_place_replacement(index)) {
+                self.stop(slot, alloc, why);
             } else if let Some(from) = spent.filter(|from| *from > self.pass.inputs.now) {
-                self.pass.plan.look_at(from);
+                self.pass.plan.schedule_replan(from);
             }
         }
     }
 
-    /// Where rollouts that did not end left several versions, one is enough until its successor is
-    /// there: the one to go back to, or what has done longest. The others may have the room that
-    /// the successor needs.
-    fn end_spare(&mut self, place: &mut Place<'s>, why: StopReason) {
+    /// If unfinished deployments left several old versions, keeps only one until its replacement
+    /// runs: the one to revert to, or else the oldest that serves. The others may hold capacity
+    /// that the replacement needs.
+    fn stop_spare_versions(&mut self, slot: &mut ReplicaSlot<'s>, why: StopReason) {
         let does = |alloc: &&&Allocation| {
-            self.settled(alloc) && self.serves(alloc) && self.why_it_leaves(alloc).is_none()
+            self.is_settled(alloc) && self.serves(alloc) && self.move_reason(alloc).is_none()
         };
-        let proven = |alloc: &&&Allocation| (!self.runs_as_before(alloc), alloc.id);
-        let Some(stays) = place.old.iter().filter(does).min_by_key(proven).copied() else {
+        let proven = |alloc: &&&Allocation| (!self.runs_revert_target(alloc), alloc.id);
+        let Some(stays) = slot.old.iter().filter(does).min_by_key(proven).copied() else {
             return;
         };
-        let others = place.old.iter().filter(|alloc| !self.runs_alike(alloc, stays));
+        let others = slot.old.iter().filter(|alloc| !self.runs_alike(alloc, stays));
         for alloc in others.copied().collect::<Vec<_>>() {
-            self.stop(place, alloc, why);
+            self.stop(slot, alloc, why);
         }
     }
 
     /// Whether it is identical to the version to revert to.
-    fn runs_as_before(&self, alloc: &Allocation) -> bool {
+    fn runs_revert_target(&self, alloc: &Allocation) -> bool {
         let from = self.deployment.and_then(|deployment| deployment.from);
         let both =
             from.and_then(|from| self.job.version(from)).zip(self.job.version(alloc.version));
@@ -335,18 +351,18 @@ impl<'s> Turn<'_, 's> {
     }
 
     /// Of several old versions beside the new one, only the one to revert to is kept.
-    fn end_leftovers(&mut self, index: u32, place: &mut Place<'s>) {
-        if place.old.len() < 2 {
+    fn stop_leftovers(&mut self, index: u32, slot: &mut ReplicaSlot<'s>) {
+        if slot.old.len() < 2 {
             return;
         }
-        if !place.old.iter().any(|alloc| self.runs_as_before(alloc) && alloc.available()) {
+        if !slot.old.iter().any(|alloc| self.runs_revert_target(alloc) && alloc.available()) {
             return;
         }
-        let strangers = place.old.iter().filter(|alloc| !self.runs_as_before(alloc));
+        let strangers = slot.old.iter().filter(|alloc| !self.runs_revert_target(alloc));
         let strangers: Vec<_> = strangers.copied().collect();
         tracing::debug!(job = %self.id, index, "stopping leftovers of an earlier deployment");
         for alloc in strangers {
-            self.stop(place, alloc, StopReason::Updated);
+            self.stop(slot, alloc, StopReason::Updated);
         }
     }
 
@@ -354,71 +370,74 @@ impl<'s> Turn<'_, 's> {
     fn move_away(
         &mut self,
         index: u32,
-        place: &mut Place<'s>,
+        slot: &mut ReplicaSlot<'s>,
         alloc: &'s Allocation,
         why: StopReason,
     ) {
         let current = self.job.runs_current(alloc.version);
-        if why == StopReason::Drained && self.overdue(alloc) {
+        if why == StopReason::Drained && self.is_drain_overdue(alloc) {
             self.ready -= u32::from(alloc.available() && self.ready > 0);
-            self.stop(place, alloc, why);
+            self.stop(slot, alloc, why);
             return;
         }
         // Its data is on that node: it stays there, or until the drain's deadline.
         if self.job.spec().has_local_data() {
             return;
         }
-        let others: Vec<_> = place
-            .wanted()
+        let others: Vec<_> = slot
+            .desired()
             .filter(|other| other.id != alloc.id && self.runs_alike(other, alloc))
             .collect();
-        let stays = |other: &&&Allocation| self.why_it_leaves(other).is_none();
+        let stays = |other: &&&Allocation| self.move_reason(other).is_none();
         if let Some(other) = others.iter().find(stays) {
             // The replacement takes over when it counts.
-            if self.settled(other) || !alloc.available() {
-                self.stop(place, alloc, why);
+            if self.is_settled(other) || !alloc.available() {
+                self.stop(slot, alloc, why);
             }
             return;
         }
         // The allocation that it should have replaced still exists, and gets another replacement.
         if others.iter().any(|other| other.id < alloc.id && other.available()) {
-            self.stop(place, alloc, why);
+            self.stop(slot, alloc, why);
             return;
         }
         // The new version replaces it soon, or it is only a reserve.
-        let is_ending = matches!(self.mode, Mode::Roll | Mode::Switched { old_until: Some(_) });
+        let is_ending = matches!(
+            self.mode,
+            DeploymentMode::Roll | DeploymentMode::Switched { old_until: Some(_) }
+        );
         let soon_gone = !current && is_ending;
         if soon_gone && alloc.available() {
             return;
         }
         if !alloc.available() {
-            self.stop(place, alloc, why);
+            self.stop(slot, alloc, why);
             return;
         }
         let order = self.job.spec().order();
-        let room = match order {
+        let can_proceed = match order {
             // An unhealthy replica that is moved loses nothing.
-            UpdateOrder::StartFirst => self.successors < self.job.spec().update.max_parallel,
-            UpdateOrder::StopFirst => self.room_for_more(),
+            UpdateOrder::StartFirst => self.replacements < self.max_parallel(),
+            UpdateOrder::StopFirst => self.can_update_more(),
         };
-        if !room || self.delayed(index, place, current) {
+        if !can_proceed || self.is_delayed(index, slot, current) {
             return;
         }
         match order {
             UpdateOrder::StartFirst => {
                 self.in_flight += 1;
-                self.successors += 1;
-                self.ask(index, place, alloc.version, Some(alloc));
+                self.replacements += 1;
+                self.request_placement(index, slot, alloc.version, Some(alloc));
             }
             UpdateOrder::StopFirst => {
                 let ready = self.ready;
-                if !self.may_stop(place, alloc) {
+                if !self.may_stop(slot, alloc) {
                     return;
                 }
-                let ask = self.ask_for(index, place, alloc.version, Some(alloc));
-                if self.pass.way_for(&ask) == Way::Clear {
+                let request = self.placement_request(index, slot, alloc.version, Some(alloc));
+                if self.pass.prepare_replacement(&request) == ReplacementReadiness::Ready {
                     self.in_flight += 1;
-                    self.stop(place, alloc, why);
+                    self.stop(slot, alloc, why);
                 } else {
                     self.ready = ready;
                 }
@@ -426,95 +445,98 @@ impl<'s> Turn<'_, 's> {
         }
     }
 
-    fn overdue(&mut self, alloc: &Allocation) -> bool {
+    fn is_drain_overdue(&mut self, alloc: &Allocation) -> bool {
         let drain = self.pass.state.node(&alloc.node).and_then(|node| node.drain.as_ref());
         let Some(due) = drain.and_then(|drain| Some(drain.since + drain.deadline?)) else {
             return false;
         };
         let overdue = due <= self.pass.inputs.now;
         if !overdue {
-            self.pass.plan.look_at(due);
+            self.pass.plan.schedule_replan(due);
         }
         overdue
     }
 
     /// Places a missing replica with the version that it should have now.
-    fn fill(&mut self, index: u32, place: &Place<'s>) {
-        if !place.leaving.is_empty() && !self.job.lets_overlap() {
+    fn fill(&mut self, index: u32, slot: &ReplicaSlot<'s>) {
+        if !slot.stopping.is_empty() && !self.job.allows_overlap() {
             return;
         }
-        let version = self.version_for(index, place);
+        let version = self.version_for(index, slot);
         let current = self.job.runs_current(version);
-        if (current && self.waits) || self.delayed(index, place, current) {
+        if (current && self.blocked) || self.is_delayed(index, slot, current) {
             return;
         }
-        let same = if current { place.last_new } else { place.last_old };
-        self.ask(index, place, version, same.or(place.last()));
+        let same = if current { slot.last_new } else { slot.last_old };
+        self.request_placement(index, slot, version, same.or(slot.last()));
     }
 
     /// Whether the old version is kept complete while the new one runs beside it.
     fn keeps_old(&self) -> bool {
-        let unpromoted = self.deployment.is_some_and(|latest| unpromoted(self.job, latest));
-        matches!(self.mode, Mode::Beside(_)) || (self.mode == Mode::Keep && unpromoted)
+        let unpromoted = self.deployment.is_some_and(|latest| is_unpromoted(self.job, latest));
+        matches!(self.mode, DeploymentMode::Beside(_))
+            || (self.mode == DeploymentMode::Keep && unpromoted)
     }
 
-    fn fill_with_old(&mut self, index: u32, place: &Place<'s>) {
+    fn fill_with_old(&mut self, index: u32, slot: &ReplicaSlot<'s>) {
         let back = self.deployment.and_then(|deployment| deployment.from);
         let Some(back) = back.filter(|back| !self.job.runs_current(*back)) else { return };
-        if !self.delayed(index, place, false) {
-            self.ask(index, place, back, place.last_old);
+        if !self.is_delayed(index, slot, false) {
+            self.request_placement(index, slot, back, slot.last_old);
         }
     }
 
-    /// The version for a missing replica: the previous one until its turn comes.
-    fn version_for(&self, index: u32, place: &Place<'s>) -> u64 {
+    /// The version for a missing replica: the previous one until the deployment reaches it.
+    fn version_for(&self, index: u32, slot: &ReplicaSlot<'s>) -> u64 {
         let current = self.job.current().version;
         let back = self.deployment.and_then(|deployment| deployment.from);
         let Some(back) = back.filter(|back| !self.job.runs_current(*back)) else { return current };
-        let gone = place.leaving.iter().copied().chain(place.last()).max_by_key(|a| a.id);
+        let gone = slot.stopping.iter().copied().chain(slot.last()).max_by_key(|a| a.id);
         let goes_on = match self.mode {
             // It may have stopped for a version that was superseded by one that can't start yet.
-            _ if self.waits => false,
+            _ if self.blocked => false,
             // The old version would be replaced at once.
-            Mode::Roll | Mode::Switched { .. } => true,
-            Mode::Keep => {
-                gone.is_some_and(|gone| made_way(gone) || self.job.runs_current(gone.version))
-            }
+            DeploymentMode::Roll | DeploymentMode::Switched { .. } => true,
+            DeploymentMode::Keep => gone.is_some_and(|gone| {
+                was_stopped_for_update(gone) || self.job.runs_current(gone.version)
+            }),
             // A replica beside the old version is placed in its turn, unless it can't be placed.
-            Mode::Beside(count) => index < count && place.last_old.is_some_and(|old| old.gave_up),
+            DeploymentMode::Beside(count) => {
+                index < count && slot.last_old.is_some_and(|old| old.gave_up)
+            }
         };
         if goes_on { current } else { back }
     }
 
     /// Whether the replica has to wait after failures, or gave up.
-    fn delayed(&mut self, index: u32, place: &Place<'s>, current: bool) -> bool {
-        if rests(self.pass, place.turned_down) {
+    fn is_delayed(&mut self, index: u32, slot: &ReplicaSlot<'s>, current: bool) -> bool {
+        if is_backing_off(self.pass, slot.refused) {
             return true;
         }
-        let last = if current { place.last_new } else { place.last_old };
+        let last = if current { slot.last_new } else { slot.last_old };
         let Some(last) = last else { return false };
         // Failures from before the deployment don't count.
         if current && self.deployment.is_some_and(|latest| last.changed_at < latest.started_at) {
             return false;
         }
-        match again(self.job, last) {
-            Again::Now => false,
-            Again::At(at) if at <= self.pass.inputs.now => false,
-            Again::At(at) => {
-                self.pass.plan.look_at(at);
+        match reschedule_time(self.job, last) {
+            RescheduleTime::Now => false,
+            RescheduleTime::At(at) if at <= self.pass.inputs.now => false,
+            RescheduleTime::At(at) => {
+                self.pass.plan.schedule_replan(at);
                 true
             }
             // A running allocation still gets another attempt at a replacement from time to time.
-            Again::Never(_) if place.wanted().next().is_some() => {
+            RescheduleTime::Never(_) if slot.desired().next().is_some() => {
                 let policy = &self.job.policies_of(last.version).reschedule;
                 let at = last.changed_at + policy.delay_max;
                 let waits = at > self.pass.inputs.now;
                 if waits {
-                    self.pass.plan.look_at(at);
+                    self.pass.plan.schedule_replan(at);
                 }
                 waits
             }
-            Again::Never(why) => {
+            RescheduleTime::Never(why) => {
                 if !last.gave_up {
                     tracing::debug!(job = %self.id, index, "gave up rescheduling");
                     self.pass.give_up(last.id, why);
@@ -524,30 +546,30 @@ impl<'s> Turn<'_, 's> {
         }
     }
 
-    fn ask(
+    fn request_placement(
         &mut self,
         index: u32,
-        place: &Place<'s>,
+        slot: &ReplicaSlot<'s>,
         version: u64,
         previous: Option<&'s Allocation>,
     ) {
-        let ask = self.ask_for(index, place, version, previous);
-        self.pass.asks.push(ask);
+        let request = self.placement_request(index, slot, version, previous);
+        self.pass.requests.push(request);
     }
 
-    fn ask_for(
+    fn placement_request(
         &self,
         index: u32,
-        place: &Place<'s>,
+        slot: &ReplicaSlot<'s>,
         version: u64,
         previous: Option<&'s Allocation>,
-    ) -> Ask<'s> {
+    ) -> PlacementRequest<'s> {
         // Of versions with identical replicas, the newest is used.
         let current = self.job.current().version;
         let version = if self.job.runs_current(version) { current } else { version };
         let after = |last: &&Allocation| previous.is_some_and(|previous| last.id > previous.id);
-        let failed = place.last().filter(|last| last.status == AllocStatus::Failed).filter(after);
-        Ask {
+        let failed = slot.last().filter(|last| last.status == AllocStatus::Failed).filter(after);
+        PlacementRequest {
             id: self.id,
             version,
             spec: self.job.spec_of(version),
@@ -555,79 +577,123 @@ impl<'s> Turn<'_, 's> {
             node: None,
             previous,
             failed,
-            turned_down: place.turned_down,
-            prepared: self.pass.prepared(self.id, index, version),
+            refused: slot.refused,
+            prepared: self.pass.prepared_nodes(self.id, index, version),
             now: self.pass.inputs.now,
             step: None,
         }
     }
 
     /// Takes the next steps of the deployment, as far as enough replicas stay ready.
-    fn go_on(&mut self, places: &mut BTreeMap<u32, Place<'s>>) {
+    fn advance_deployment(&mut self, slots: &mut BTreeMap<u32, ReplicaSlot<'s>>) {
         let rolling = match self.mode {
-            Mode::Keep => return,
-            Mode::Beside(_) => false,
-            Mode::Roll | Mode::Switched { .. } => true,
+            DeploymentMode::Keep => return,
+            DeploymentMode::Beside(_) => false,
+            DeploymentMode::Roll | DeploymentMode::Switched { .. } => true,
         };
-        let mut turns: Vec<u32> = places
+        let mut turns: Vec<u32> = slots
             .iter()
-            .filter(|(_, place)| place.new.is_empty() && !place.old.is_empty())
+            .filter(|(_, slot)| slot.new.is_empty() && !slot.old.is_empty())
             .map(|(index, _)| *index)
             .collect();
-        if let Mode::Beside(count) = self.mode {
+        if let DeploymentMode::Beside(count) = self.mode {
             turns.retain(|index| *index < count);
         }
         // Replicas that have to leave their node first, those last whose images can't be had.
         turns.sort_by_key(|index| {
-            let leaves = |alloc: &Allocation| self.why_it_leaves(alloc).is_some();
-            let place = &places[index];
+            let leaves = |alloc: &Allocation| self.move_reason(alloc).is_some();
+            let slot = &slots[index];
             let waits = self.pass.waits_for_images(self.id, *index, self.job.current().version);
-            (waits, !place.old.iter().any(|alloc| leaves(alloc)), *index)
+            (waits, !slot.old.iter().any(|alloc| leaves(alloc)), *index)
         });
+        let limits = self.job.spec().unavailable_and_surge(self.desired);
+        if let (DeploymentMode::Roll, (1.., 1..)) = (self.mode, limits) {
+            return self.roll_mixed(slots, turns, limits);
+        }
         // For other replicas of the job: no node can take them.
-        let mut no_room = false;
+        let mut no_capacity = false;
         // So many have their images fetched while others are being replaced.
-        let mut ahead = self.job.spec().update.max_parallel.saturating_mul(2);
+        let mut ahead = self.max_parallel().saturating_mul(2);
         for index in turns {
-            let Some(place) = places.get_mut(&index) else { continue };
-            if self.delayed(index, place, true) {
+            let Some(slot) = slots.get_mut(&index) else { continue };
+            if self.is_delayed(index, slot, true) {
                 continue;
             }
-            let Some(old) = place.old.iter().copied().max_by_key(|a| (a.available(), a.id)) else {
+            let Some(old) = slot.old.iter().copied().max_by_key(|a| (a.available(), a.id)) else {
                 continue;
             };
             let version = self.job.current().version;
             if !rolling {
-                self.ask(index, place, version, Some(old));
+                self.request_placement(index, slot, version, Some(old));
                 continue;
             }
             let order = match self.mode {
                 // The old set is kept.
-                Mode::Switched { old_until: None } => UpdateOrder::StartFirst,
+                DeploymentMode::Switched { old_until: None } => UpdateOrder::StartFirst,
                 _ => self.job.spec().order(),
             };
-            let room = self.room_for_more();
-            if ahead == 0 || (!room && order == UpdateOrder::StartFirst) {
+            let can_proceed = self.can_update_more();
+            if ahead == 0 || (!can_proceed && order == UpdateOrder::StartFirst) {
                 break;
             }
             match order {
                 UpdateOrder::StartFirst => {
                     self.in_flight += 1;
-                    self.ask(index, place, version, Some(old));
+                    self.request_placement(index, slot, version, Some(old));
                 }
                 UpdateOrder::StopFirst => {
-                    if !self.has_way_on(index) || no_room {
+                    if !self.can_place_replacement(index) || no_capacity {
                         continue;
                     }
-                    let ask = self.ask_for(index, place, version, Some(old));
-                    let way = self.pass.way_for(&ask);
-                    no_room = way == Way::NoRoom && ask.is_like_others(self.pass.state);
-                    ahead = ahead.saturating_sub(u32::from(!room || way != Way::Clear));
-                    if room && way == Way::Clear && self.may_stop(place, old) {
+                    let request = self.placement_request(index, slot, version, Some(old));
+                    let readiness = self.pass.prepare_replacement(&request);
+                    no_capacity = readiness == ReplacementReadiness::NoCapacity
+                        && request.is_interchangeable(self.pass.state);
+                    ahead = ahead.saturating_sub(u32::from(
+                        !can_proceed || readiness != ReplacementReadiness::Ready,
+                    ));
+                    if can_proceed
+                        && readiness == ReplacementReadiness::Ready
+                        && self.may_stop(slot, old)
+                    {
                         self.in_flight += 1;
-                        self.stop(place, old, StopReason::Updated);
+                        self.stop(slot, old, StopReason::Updated);
                     }
                 }
+            }
+        }
+    }
+
+    /// Replaces some replicas stop-first, and others start-first. Stops come first: on a full
+    /// cluster only they make progress, also for the last replica.
+    fn roll_mixed(
+        &mut self,
+        slots: &mut BTreeMap<u32, ReplicaSlot<'s>>,
+        turns: Vec<u32>,
+        (unavailable, surge): (u32, u32),
+    ) {
+        let mut stops =
+            unavailable.saturating_sub(self.in_flight.saturating_sub(self.replacements));
+        let mut starts = surge.saturating_sub(self.replacements);
+        let version = self.job.current().version;
+        for index in turns {
+            let Some(slot) = slots.get_mut(&index).filter(|_| stops + starts > 0) else { break };
+            let old = slot.old.iter().copied().max_by_key(|alloc| (alloc.available(), alloc.id));
+            let Some(old) = old.filter(|_| !self.is_delayed(index, slot, true)) else { continue };
+            if stops > 0 && self.can_place_replacement(index) {
+                stops -= 1;
+                let request = self.placement_request(index, slot, version, Some(old));
+                if self.pass.prepare_replacement(&request) != ReplacementReadiness::Ready {
+                    continue;
+                }
+                if self.may_stop(slot, old) {
+                    self.stop(slot, old, StopReason::Updated);
+                    continue;
+                }
+            }
+            if starts > 0 {
+                starts -= 1;
+                self.request_placement(index, slot, version, Some(old));
             }
         }
     }

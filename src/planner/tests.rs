@@ -11,8 +11,8 @@ use crate::model::allocation::{
 use crate::model::deployment::{Deployment, DeploymentId, DeploymentStatus};
 use crate::model::image::Image;
 use crate::model::job::{
-    JobKind, JobSpec, PortSpec, Promotion, Protocol, PullPolicy, TaskRuntime, TaskSpec,
-    UpdateOrder, UpdatePolicy, UpdateStrategy,
+    CountOrPercent, JobKind, JobSpec, PortSpec, Promotion, Protocol, PullPolicy, TaskRuntime,
+    TaskSpec, UpdateLimits, UpdateOrder, UpdatePolicy, UpdateStrategy,
 };
 use crate::model::name::AllocId;
 use crate::model::node::{Node, NodeState};
@@ -28,8 +28,9 @@ mod property;
 mod sets;
 mod shares;
 mod shortage;
-mod successors;
-mod upkeep;
+mod replacements;
+mod surge;
+mod maintenance;
 
 /// A cluster without clocks and wires.
 struct Cluster {
@@ -42,7 +43,7 @@ struct Cluster {
     /// Nodes whose work has been started once more.
     rebooted: BTreeSet<NodeName>,
     /// What the leader knows about successors.
-    successors: Successors,
+    successors: Replacements,
     /// Nodes that can't fetch images.
     cut_off: BTreeSet<NodeName>,
     /// What all image names stand for on each node.
@@ -59,7 +60,7 @@ impl Cluster {
             slow: 0,
             seen: BTreeMap::new(),
             rebooted: BTreeSet::new(),
-            successors: Successors::default(),
+            successors: Replacements::default(),
             cut_off: BTreeSet::new(),
             images: BTreeMap::new(),
         };
@@ -108,11 +109,12 @@ impl Cluster {
 
     fn plan(&self) -> Plan {
         // As the leader does it: only who is overdue is named.
-        let last_heard = self.silent.iter().map(|name| (name.clone(), Timestamp(0))).collect();
+        let last_heartbeat = self.silent.iter().map(|name| (name.clone(), Timestamp(0))).collect();
         let node_timeout = Millis::from_secs(10);
         let successors = Some(self.successors.clone());
-        let inputs = Inputs { now: self.now, last_heard, node_timeout, successors };
-        plan(&self.state, &inputs, &Scope { all: true, ..Scope::default() })
+        let inputs =
+            PlanInputs { now: self.now, last_heartbeat, node_timeout, replacements: successors };
+        plan(&self.state, &inputs, &PlanScope { all: true, ..PlanScope::default() })
     }
 
     /// Asks the agents for the images that the plan needs; whether any was missing.
@@ -120,14 +122,15 @@ impl Cluster {
         if plan.only_nodes {
             return false;
         }
-        let scope = Scope { all: true, ..Scope::default() };
-        let asked = self.successors.planned(&scope, plan, self.now);
+        let scope = PlanScope { all: true, ..PlanScope::default() };
+        let asked = self.successors.record_plan(&scope, plan, self.now);
         for on in &asked {
-            let outcome = match self.cut_off.contains(&on.node) {
-                true => Err("image a:1 can't be pulled: no route".to_owned()),
-                false => Ok(()),
+            let outcome = if self.cut_off.contains(&on.node) {
+                Err("image a:1 can't be pulled: no route".to_owned())
+            } else {
+                Ok(())
             };
-            assert!(self.successors.answered(on, outcome, self.now));
+            assert!(self.successors.record_response(on, outcome, self.now));
         }
         !asked.is_empty()
     }
@@ -154,9 +157,9 @@ impl Cluster {
             } else {
                 self.apply(command.clone());
                 if let Command::StopAllocs { stops } = &command {
-                    let refused = stops
-                        .iter()
-                        .find(|(id, _)| self.state.alloc(*id).is_some_and(|alloc| alloc.wanted()));
+                    let refused = stops.iter().find(|(id, _)| {
+                        self.state.alloc(*id).is_some_and(|alloc| alloc.is_active())
+                    });
                     assert_eq!(refused, None, "a plan on the newest state holds");
                 }
             }
@@ -167,15 +170,15 @@ impl Cluster {
             }
             let seen = self.seen.entry(alloc.id).or_default();
             *seen += 1;
-            if alloc.wanted() && alloc.status == AllocStatus::Pending && *seen <= self.slow {
+            if alloc.is_active() && alloc.status == AllocStatus::Pending && *seen <= self.slow {
                 busy = true;
                 continue;
             }
             let in_reach = self.state.node(&alloc.node).is_some_and(|n| !n.runtimes.is_empty());
-            if !in_reach && (!alloc.wanted() || alloc.status == AllocStatus::Pending) {
+            if !in_reach && (!alloc.is_active() || alloc.status == AllocStatus::Pending) {
                 continue;
             }
-            let status = if alloc.wanted() { fate(alloc) } else { AllocStatus::Stopped };
+            let status = if alloc.is_active() { fate(alloc) } else { AllocStatus::Stopped };
             let is_well = status == AllocStatus::Running && in_reach;
             let health = if is_well { Health::Healthy } else { Health::Unknown };
             if alloc.status == status && alloc.health == health {
@@ -225,7 +228,7 @@ impl Cluster {
         let end = self.now + time;
         while self.now < end {
             self.settle();
-            let next = self.plan().next_look.unwrap_or(end);
+            let next = self.plan().replan_at.unwrap_or(end);
             self.now = next.max(self.now + Millis(1)).min(end);
         }
         self.settle();
@@ -234,7 +237,7 @@ impl Cluster {
     fn running(&self, job: &str) -> Vec<&Arc<Allocation>> {
         let id: JobId = job.parse().expect("a job id");
         self.state.jobs_from(&id).next().map(|(id, _)| id).map_or_else(Vec::new, |id| {
-            self.state.allocs_of(id).filter(|alloc| alloc.wanted()).collect()
+            self.state.allocs_of(id).filter(|alloc| alloc.is_active()).collect()
         })
     }
 
@@ -244,7 +247,7 @@ impl Cluster {
             let mut used = crate::state::NodeUse::default();
             let mut ports = 0;
             for alloc in self.state.allocs_on(&node.name).filter(|alloc| !alloc.ended()) {
-                used.take(alloc);
+                used.reserve(alloc);
                 ports += alloc.reserved_ports.len();
             }
             assert_eq!(used, self.state.node_use(&node.name), "the index is the sum");
@@ -259,7 +262,7 @@ impl Cluster {
             let mut places: BTreeMap<_, Vec<&Allocation>> = BTreeMap::new();
             // What came back with a lost node may stand beside its replacement for a while.
             let returned = |a: &Allocation| a.notes.iter().any(|n| n.text.starts_with("lost"));
-            let wanted = self.state.allocs_of(id).filter(|alloc| alloc.wanted());
+            let wanted = self.state.allocs_of(id).filter(|alloc| alloc.is_active());
             for alloc in wanted.filter(|alloc| !returned(alloc) && alloc.grant.attempt.is_none()) {
                 let runs_as = job.version(alloc.version).map(|version| version.runs_as);
                 places.entry((alloc.index, runs_as)).or_default().push(alloc);
@@ -320,12 +323,8 @@ impl Cluster {
             }
             let before = self.available(&id, &BTreeSet::new());
             let after = self.available(&id, &stops);
-            let promised = match job.spec().order() {
-                UpdateOrder::StartFirst => job.replicas(),
-                UpdateOrder::StopFirst => {
-                    job.replicas().saturating_sub(job.spec().update.max_parallel)
-                }
-            };
+            let (unavailable, _) = job.spec().unavailable_and_surge(job.replicas());
+            let promised = job.replicas().saturating_sub(unavailable);
             assert!(
                 after == before || after >= promised,
                 "{id}: {before} were healthy, {after} are left, {promised} were promised"
@@ -585,7 +584,7 @@ fn what_an_engine_ran_that_stays_away_is_replaced_without_a_gap() {
         let running = cluster.running("web");
         assert!(running.len() == 2 && running.iter().all(|alloc| alloc.available()));
         let moved = running.iter().all(|alloc| alloc.node.to_string() == "n0");
-        // Where two must never run, nobody can tell whether it is safe.
+        // With stop-first, it is unknown whether a replacement is safe.
         assert_eq!(moved, order == UpdateOrder::StartFirst);
         cluster.apply(Command::RegisterNode { spec: with_engine });
         cluster.live_through(Millis::from_secs(60));

@@ -1,55 +1,57 @@
-//! Workflows: finds nodes for steps that can run, and starts what the clock says. What follows from the
-//! end of a step is decided in `state/runs`.
+//! Workflows: finds nodes for steps that can run, and fires timers and schedules. What follows from
+//! the end of a step is decided in `state/runs`.
+//!
+//! A repeated or late command finds another state, and changes nothing.
 
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::Pass;
-use super::scheduler::{Ask, Prepared};
+use super::scheduler::{PlacementRequest, PreparedNodes};
 use crate::limits::MISSED_RUNS_MAX;
 use crate::model::allocation::StopReason;
 use crate::model::name::JobId;
 use crate::model::run::RunId;
-use crate::model::schedule::{Missed, Schedule};
+use crate::model::schedule::{MissedRunPolicy, Schedule};
 use crate::model::time::{Millis, Timestamp};
-use crate::model::workflow::Action;
+use crate::model::workflow::StepAction;
 use crate::state::runs::RunChange;
 use crate::state::{Command, Job};
 
 /// Cells of one step that are placed in one pass.
-const AT_ONCE: usize = 1000;
+const CELLS_PER_PASS: usize = 1000;
 /// A run that starts later than this counts as missed.
-const LATE: Millis = Millis::from_secs(60);
+const MISSED_RUN_THRESHOLD: Millis = Millis::from_secs(60);
 
-/// Has everything done that is due.
-pub(super) fn timers(pass: &mut Pass<'_>) {
+/// Proposes to fire the timers that are due.
+pub(super) fn plan_timers(pass: &mut Pass<'_>) {
     let now = pass.inputs.now;
     match pass.state.runs().next_timer() {
         Some(at) if at <= now => {
             let due = RunChange::Timers { up_to: now };
             pass.plan.commands.push(Command::ChangeRuns(Box::new(due)));
         }
-        Some(at) => pass.plan.look_at(at),
+        Some(at) => pass.plan.schedule_replan(at),
         None => {}
     }
 }
 
-pub(super) fn look<'s>(pass: &mut Pass<'s>, id: &'s JobId, job: &'s Job) {
-    schedules(pass, id, job);
+pub(super) fn plan<'s>(pass: &mut Pass<'s>, id: &'s JobId, job: &'s Job) {
+    plan_schedules(pass, id, job);
     // The job had another type before.
     let replicas = pass.state.allocs_of(id).filter(|alloc| alloc.grant.attempt.is_none());
-    let replicas = replicas.filter(|alloc| alloc.wanted());
+    let replicas = replicas.filter(|alloc| alloc.is_active());
     pass.stops.extend(replicas.map(|alloc| (alloc.id, StopReason::Updated)));
     let runs = pass.state.runs();
     for (version, step, cells) in runs.ready(id) {
         let mut cells = cells.peekable();
         let first = cells.peek().map(|(number, _)| RunId { job: id.clone(), number: *number });
         let run = first.and_then(|first| runs.get(&first));
-        let Some(Action::Task(task)) =
+        let Some(StepAction::Task(task)) =
             run.and_then(|run| run.workflow.steps.get(usize::from(step))).map(|step| &step.action)
         else {
             continue;
         };
-        pass.asks.extend(cells.take(AT_ONCE).map(|(number, cell)| Ask {
+        pass.requests.extend(cells.take(CELLS_PER_PASS).map(|(number, cell)| PlacementRequest {
             id,
             version,
             spec: &task.spec,
@@ -57,24 +59,26 @@ pub(super) fn look<'s>(pass: &mut Pass<'s>, id: &'s JobId, job: &'s Job) {
             node: None,
             previous: None,
             failed: None,
-            turned_down: None,
-            prepared: Prepared::default(),
+            refused: None,
+            prepared: PreparedNodes::default(),
             now: pass.inputs.now,
             step: Some((step, cell)),
         }));
     }
 }
 
-fn schedules(pass: &mut Pass<'_>, id: &JobId, job: &Job) {
+fn plan_schedules(pass: &mut Pass<'_>, id: &JobId, job: &Job) {
     let Some(workflow) = &job.spec().workflow else { return };
-    let of_job = pass.state.runs().of_job(id);
-    if of_job.is_some_and(|of_job| of_job.paused) || pass.state.at_rest(&id.project).is_some() {
+    let of_job = pass.state.runs().workflow_state(id);
+    if of_job.is_some_and(|of_job| of_job.paused)
+        || pass.state.inactive_block(&id.project).is_some()
+    {
         return;
     }
     let (version, now) = (job.current().version, pass.inputs.now);
     for (trigger, _, schedule) in workflow.schedules() {
         let planned = of_job.and_then(|of_job| of_job.planned.get(&trigger));
-        let delay = delay(id, schedule);
+        let delay = splay_delay(id, schedule);
         let (expected, times, next) = match planned.filter(|planned| planned.version == version) {
             None => {
                 // A change of the job leaves out no time that was due before it.
@@ -88,15 +92,15 @@ fn schedules(pass: &mut Pass<'_>, id: &JobId, job: &Job) {
             Some(planned) => {
                 let Some(next) = planned.next else { continue };
                 if next + delay > now {
-                    pass.plan.look_at(next + delay);
+                    pass.plan.schedule_replan(next + delay);
                     continue;
                 }
-                let (times, after) = due(schedule, next, now - delay);
+                let (times, after) = due_times(schedule, next, now - delay);
                 (Some(next), times, after)
             }
         };
         if let Some(next) = next {
-            pass.plan.look_at(next + delay);
+            pass.plan.schedule_replan(next + delay);
         }
         let job = id.clone();
         let due = RunChange::Due { job, version, trigger, expected, times, next };
@@ -109,36 +113,41 @@ fn skips_a_time(schedule: &Schedule, planned: Option<Timestamp>, now: Timestamp)
     schedule.next(now).is_some_and(|first| planned.is_none_or(|planned| first < planned))
 }
 
-/// By how much a job starts later, so that not all start at the same time.
-fn delay(id: &JobId, schedule: &Schedule) -> Millis {
+/// The delay of a job's scheduled runs, so that not all jobs start at the same time.
+fn splay_delay(id: &JobId, schedule: &Schedule) -> Millis {
     Millis(xxh3_64(id.to_string().as_bytes()) % (schedule.splay.0 + 1))
 }
 
 /// The times from `next` to `now` that have a run, and the first one after them.
-fn due(
+fn due_times(
     schedule: &Schedule,
     next: Timestamp,
     now: Timestamp,
 ) -> (Vec<Timestamp>, Option<Timestamp>) {
-    let count = if schedule.missed == Missed::All { MISSED_RUNS_MAX } else { 1 };
-    let mut times = newest(schedule, next, now, count);
+    let count = if schedule.missed == MissedRunPolicy::All { MISSED_RUNS_MAX } else { 1 };
+    let mut times = latest_times(schedule, next, now, count);
     if times.len() < count {
         times.insert(0, next);
     }
     let after = schedule.next(now);
-    if schedule.missed == Missed::None {
-        // After an outage, the last time of a frequent schedule is always less than `LATE` ago.
+    if schedule.missed == MissedRunPolicy::None {
+        // After an outage, the last time of a frequent schedule is always less than `MISSED_RUN_THRESHOLD` ago.
         let is_superseded = |at: Timestamp| {
             at != next && after.is_some_and(|after| after.since(now) < now.since(at))
         };
-        times.retain(|at| now.since(*at) <= LATE && !is_superseded(*at));
+        times.retain(|at| now.since(*at) <= MISSED_RUN_THRESHOLD && !is_superseded(*at));
     }
     (times, after)
 }
 
 /// The last `count` times after `after` and up to `now`. Bisects the span, since there may be years
 /// of times in it.
-fn newest(schedule: &Schedule, after: Timestamp, now: Timestamp, count: usize) -> Vec<Timestamp> {
+fn latest_times(
+    schedule: &Schedule,
+    after: Timestamp,
+    now: Timestamp,
+    count: usize,
+) -> Vec<Timestamp> {
     let times_after = |start: Timestamp| -> Vec<Timestamp> {
         schedule.times_after(start).take_while(|at| *at <= now).take(count + 1).collect()
     };
@@ -159,12 +168,12 @@ fn newest(schedule: &Schedule, after: Timestamp, now: Timestamp, count: usize) -
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::schedule::Times;
+    use crate::model::schedule::Recurrence;
 
     const HOUR: Millis = Millis::from_secs(3600);
 
-    fn every(period: Millis, missed: Missed) -> Schedule {
-        Schedule { missed, ..Schedule::new(Times::Every { period, from: Timestamp(0) }) }
+    fn every(period: Millis, missed: MissedRunPolicy) -> Schedule {
+        Schedule { missed, ..Schedule::new(Recurrence::Every { period, from: Timestamp(0) }) }
     }
 
     fn at(hours: u64) -> Timestamp {
@@ -173,66 +182,71 @@ mod tests {
 
     #[test]
     fn what_was_missed_is_made_up_for_as_the_schedule_says() {
-        let found = |missed, now: Timestamp| due(&every(HOUR, missed), at(3), now);
+        let found = |missed, now: Timestamp| due_times(&every(HOUR, missed), at(3), now);
         // In time.
-        for missed in [Missed::One, Missed::None, Missed::All] {
+        for missed in [MissedRunPolicy::One, MissedRunPolicy::None, MissedRunPolicy::All] {
             assert_eq!(found(missed, at(3) + Millis(5)), (vec![at(3)], Some(at(4))));
         }
         // Half an hour after the third of three.
         let late = at(5) + Millis::from_secs(1800);
-        assert_eq!(found(Missed::One, late), (vec![at(5)], Some(at(6))));
-        assert_eq!(found(Missed::None, late), (vec![], Some(at(6))));
-        assert_eq!(found(Missed::All, late), (vec![at(3), at(4), at(5)], Some(at(6))));
+        assert_eq!(found(MissedRunPolicy::One, late), (vec![at(5)], Some(at(6))));
+        assert_eq!(found(MissedRunPolicy::None, late), (vec![], Some(at(6))));
+        assert_eq!(found(MissedRunPolicy::All, late), (vec![at(3), at(4), at(5)], Some(at(6))));
         // The third one just in time.
-        assert_eq!(found(Missed::One, at(5)), (vec![at(5)], Some(at(6))));
-        assert_eq!(found(Missed::None, at(5)), (vec![at(5)], Some(at(6))));
+        assert_eq!(found(MissedRunPolicy::One, at(5)), (vec![at(5)], Some(at(6))));
+        assert_eq!(found(MissedRunPolicy::None, at(5)), (vec![at(5)], Some(at(6))));
     }
 
     #[test]
     fn the_newest_times_run_after_a_long_outage() {
         for last in [101, 102, 103, 104, 100_000] {
-            let found = |missed| due(&every(HOUR, missed), at(3), at(last) + Millis(70_000));
+            let found = |missed| due_times(&every(HOUR, missed), at(3), at(last) + Millis(70_000));
             let newest = (3.max(last - 99)..=last).map(at).collect();
-            assert_eq!(found(Missed::All), (newest, Some(at(last + 1))));
-            assert_eq!(found(Missed::One), (vec![at(last)], Some(at(last + 1))));
-            assert_eq!(found(Missed::None), (vec![], Some(at(last + 1))));
+            assert_eq!(found(MissedRunPolicy::All), (newest, Some(at(last + 1))));
+            assert_eq!(found(MissedRunPolicy::One), (vec![at(last)], Some(at(last + 1))));
+            assert_eq!(found(MissedRunPolicy::None), (vec![], Some(at(last + 1))));
         }
         // Each minute in January, from 1970 to the summer of 1972.
-        let january = Schedule::new(Times::Cron("* * * 1 *".parse().unwrap()));
+        let january = Schedule::new(Recurrence::Cron("* * * 1 *".parse().unwrap()));
         let (february, now) = (at((730 + 31) * 24), at(900 * 24));
         let before = |minutes: u64| february - Millis::from_secs(minutes * 60);
-        assert_eq!(due(&january, at(0), now).0, [before(1)]);
-        let all = Schedule { missed: Missed::All, ..january };
-        assert_eq!(due(&all, at(0), now).0, (1..=100).rev().map(before).collect::<Vec<_>>());
+        assert_eq!(due_times(&january, at(0), now).0, [before(1)]);
+        let all = Schedule { missed: MissedRunPolicy::All, ..january };
+        assert_eq!(due_times(&all, at(0), now).0, (1..=100).rev().map(before).collect::<Vec<_>>());
         // Each second for fifty years, and an end before now.
-        let ended = Schedule { until: Some(at(440_000)), ..every(Millis(1000), Missed::One) };
-        assert_eq!(due(&ended, at(0), at(500_000)), (vec![at(440_000)], None));
+        let ended =
+            Schedule { until: Some(at(440_000)), ..every(Millis(1000), MissedRunPolicy::One) };
+        assert_eq!(due_times(&ended, at(0), at(500_000)), (vec![at(440_000)], None));
     }
 
     #[test]
     fn a_frequent_schedule_can_miss_times() {
         let seconds = |count: u64| Timestamp(count * 1000);
-        let found =
-            |missed, next, now| due(&every(Millis(60_000), missed), seconds(next), seconds(now)).0;
-        assert_eq!(found(Missed::None, 60, 645), []);
-        assert_eq!(found(Missed::One, 60, 645), [seconds(600)]);
-        assert_eq!(found(Missed::None, 60, 605), [seconds(600)]);
+        let found = |missed, next, now| {
+            due_times(&every(Millis(60_000), missed), seconds(next), seconds(now)).0
+        };
+        assert_eq!(found(MissedRunPolicy::None, 60, 645), []);
+        assert_eq!(found(MissedRunPolicy::One, 60, 645), [seconds(600)]);
+        assert_eq!(found(MissedRunPolicy::None, 60, 605), [seconds(600)]);
         // Late, without an outage.
-        assert_eq!(found(Missed::None, 600, 645), [seconds(600)]);
+        assert_eq!(found(MissedRunPolicy::None, 600, 645), [seconds(600)]);
     }
 
     #[test]
     fn a_long_splay_delays_each_time_and_misses_none() {
         let id = JobId { project: Default::default(), name: "report".parse().unwrap() };
-        for missed in [Missed::One, Missed::None, Missed::All] {
+        for missed in [MissedRunPolicy::One, MissedRunPolicy::None, MissedRunPolicy::All] {
             let period = Millis(10_000);
             let schedule = Schedule { splay: HOUR, ..every(period, missed) };
-            let delay = delay(&id, &schedule);
-            assert!(delay > LATE && delay <= HOUR);
+            let delay = splay_delay(&id, &schedule);
+            assert!(delay > MISSED_RUN_THRESHOLD && delay <= HOUR);
             for next in schedule.times_after(at(1)).take(3) {
                 let now = next + delay + Millis(20);
                 assert!(!skips_a_time(&schedule, Some(next), now));
-                assert_eq!(due(&schedule, next, now - delay), (vec![next], Some(next + period)));
+                assert_eq!(
+                    due_times(&schedule, next, now - delay),
+                    (vec![next], Some(next + period))
+                );
             }
         }
     }

@@ -2,27 +2,27 @@
 
 use super::fleet::refusal_now;
 use super::preempt::being_freed;
-use super::score::Crowd;
-use super::{Ask, Prepared, Refusal, Refusals, refusal_when_empty};
+use super::score::ReplicaSpread;
+use super::{NodeRefusal, NodeRefusals, PlacementRequest, PreparedNodes, refusal_when_empty};
 use crate::model::allocation::Allocation;
 use crate::model::job::{JobSpec, UpdateOrder};
 use crate::model::name::NodeName;
-use crate::model::quota::Held;
+use crate::model::quota::QuotaUsage;
 use crate::state::{NodeUse, State};
 
 /// Which nodes can take another replica of a job, and why the others can't.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Explanation {
+pub struct PlacementExplanation {
     /// Nodes that can take it now.
     pub fits: Vec<NodeName>,
     /// Why the others can't.
-    pub refusals: Refusals,
+    pub refusals: NodeRefusals,
     /// No node could take it, not even an empty one.
     pub never: bool,
 }
 
 /// Checks every node for another replica of a job.
-pub fn explain(state: &State, spec: &JobSpec) -> Explanation {
+pub fn explain(state: &State, spec: &JobSpec) -> PlacementExplanation {
     explain_replica(state, spec, u32::MAX, None)
 }
 
@@ -34,12 +34,12 @@ pub fn explain_replica(
     spec: &JobSpec,
     index: u32,
     previous: Option<&Allocation>,
-) -> Explanation {
+) -> PlacementExplanation {
     let id = spec.id();
-    let mut crowd = Crowd::new(state, &id, spec);
+    let mut replica_spread = ReplicaSpread::new(state, &id, spec);
     let now = state.stamp().at;
     let (version, node, failed, turned_down) = (0, None, None, None);
-    let ask = Ask {
+    let request = PlacementRequest {
         id: &id,
         version,
         spec,
@@ -47,15 +47,15 @@ pub fn explain_replica(
         node,
         previous,
         failed,
-        turned_down,
-        prepared: Prepared::default(),
+        refused: turned_down,
+        prepared: PreparedNodes::default(),
         now,
         step: None,
     };
-    if let Some(previous) = ask.predecessor() {
-        crowd.leave(state, previous);
+    if let Some(previous) = request.replaced() {
+        replica_spread.remove(state, previous);
     }
-    let stops = ask.predecessor().filter(|_| spec.order() == UpdateOrder::StopFirst);
+    let stops = request.replaced().filter(|_| spec.order() == UpdateOrder::StopFirst);
     let used = |node: &NodeName| {
         let mut used = state.node_use(node);
         if let Some(previous) = stops.filter(|previous| previous.node == *node) {
@@ -64,49 +64,55 @@ pub fn explain_replica(
         used
     };
     let held = state.projects().held(&id.project);
-    let held = stops.map_or(held, |previous| held.minus(Held::one(previous.reserved)));
-    if let Some(hindrance) = state.hindrance(&id.project, held, spec.reserved()) {
+    let held = stops.map_or(held, |previous| held.minus(QuotaUsage::one(previous.reserved)));
+    if let Some(block) = state.placement_block(&id.project, held, spec.reserved()) {
         let never = state.nodes().all(|node| refusal_when_empty(state, spec, node).is_some());
-        let refusals = Refusals::only(Refusal::Project(hindrance));
-        return Explanation { fits: Vec::new(), refusals, never };
+        let refusals = NodeRefusals::only(NodeRefusal::Project(block));
+        return PlacementExplanation { fits: Vec::new(), refusals, never };
     }
-    if let Some(home) = ask.home(state) {
-        return at_home(state, &ask, home, &used(home), &crowd);
+    if let Some(home) = request.home(state) {
+        return explain_on_home(state, &request, home, &used(home), &replica_spread);
     }
-    let mut explanation = Explanation { never: true, ..Explanation::default() };
+    let mut explanation = PlacementExplanation { never: true, ..PlacementExplanation::default() };
     for node in state.nodes() {
         if refusal_when_empty(state, spec, node).is_none() {
             explanation.never = false;
         }
-        match refusal_now(state, &ask, node, &used(&node.name), &crowd) {
+        match refusal_now(state, &request, node, &used(&node.name), &replica_spread) {
             None => explanation.fits.push(node.name.clone()),
             Some(refusal) => explanation.refusals.add(refusal),
         }
     }
     if explanation.fits.is_empty()
-        && let Some(node) = being_freed(state, &ask, &crowd)
+        && let Some(node) = being_freed(state, &request, &replica_spread)
     {
-        explanation.refusals = Refusals::only(Refusal::BeingFreed { node });
+        explanation.refusals = NodeRefusals::only(NodeRefusal::BeingFreed { node });
     }
     explanation
 }
 
-fn at_home(
+fn explain_on_home(
     state: &State,
-    ask: &Ask<'_>,
+    request: &PlacementRequest<'_>,
     home: &NodeName,
     used: &NodeUse,
-    crowd: &Crowd<'_>,
-) -> Explanation {
+    replica_spread: &ReplicaSpread<'_>,
+) -> PlacementExplanation {
     let why = match state.node(home) {
         None => None,
-        Some(node) => match refusal_now(state, ask, node, used, crowd) {
-            None => return Explanation { fits: vec![home.clone()], ..Explanation::default() },
+        Some(node) => match refusal_now(state, request, node, used, replica_spread) {
+            None => {
+                return PlacementExplanation {
+                    fits: vec![home.clone()],
+                    ..PlacementExplanation::default()
+                };
+            }
             Some(refusal) => Some(Box::new(refusal)),
         },
     };
-    let never =
-        state.node(home).is_some_and(|node| refusal_when_empty(state, ask.spec, node).is_some());
-    let refusals = Refusals::only(Refusal::Data { node: home.clone(), why });
-    Explanation { fits: Vec::new(), refusals, never }
+    let never = state
+        .node(home)
+        .is_some_and(|node| refusal_when_empty(state, request.spec, node).is_some());
+    let refusals = NodeRefusals::only(NodeRefusal::Data { node: home.clone(), why });
+    PlacementExplanation { fits: Vec::new(), refusals, never }
 }

@@ -15,10 +15,10 @@ mod suitable;
 mod victims;
 
 pub use self::accounts::share;
-pub use self::explain::{Explanation, explain, explain_replica};
+pub use self::explain::{PlacementExplanation, explain, explain_replica};
 pub(super) use self::fleet::Fleet;
-pub(super) use self::preempt::Room;
-pub use self::refusal::{Refusal, Refusals, refusal_when_empty};
+pub(super) use self::preempt::PendingCapacity;
+pub use self::refusal::{NodeRefusal, NodeRefusals, refusal_when_empty};
 use crate::model::allocation::{AllocStatus, Allocation, Desired, Move};
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::{GroupName, JobId, NodeName, ProjectName};
@@ -27,7 +27,7 @@ use crate::state::State;
 
 /// A replica to place.
 #[derive(Debug, Clone)]
-pub(crate) struct Ask<'s> {
+pub(crate) struct PlacementRequest<'s> {
     pub(crate) id: &'s JobId,
     pub(crate) version: u64,
     pub(crate) spec: &'s JobSpec,
@@ -40,72 +40,73 @@ pub(crate) struct Ask<'s> {
     /// The last replacement, if it failed, possibly because of its node.
     pub(crate) failed: Option<&'s Allocation>,
     /// The last attempt, if an agent refused it.
-    pub(crate) turned_down: Option<&'s Allocation>,
+    pub(crate) refused: Option<&'s Allocation>,
     /// Where its images are.
-    pub(crate) prepared: Prepared<'s>,
+    pub(crate) prepared: PreparedNodes<'s>,
     /// The time of the request.
     pub(crate) now: Timestamp,
     /// Workflows: step and cell of the run, whose number is `index`.
     pub(crate) step: Option<(u16, u32)>,
 }
 
-/// What is equal for replicas that nodes treat alike: job, version and step.
-pub(crate) type Alike<'s> = (&'s JobId, u64, Option<u16>);
+/// Job, version and step: replicas with the same key fit on the same nodes.
+pub(crate) type EquivalenceKey<'s> = (&'s JobId, u64, Option<u16>);
 
 /// Nodes that were asked to fetch the images of a replica.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Prepared<'s> {
+pub(crate) struct PreparedNodes<'s> {
     /// The one that was chosen.
-    pub(crate) on: Option<&'s NodeName>,
+    pub(crate) chosen: Option<&'s NodeName>,
     /// One that could not fetch them.
-    pub(crate) not_on: Option<&'s NodeName>,
+    pub(crate) failed: Option<&'s NodeName>,
 }
 
-impl<'s> Ask<'s> {
-    /// What it shares with other replicas of its job.
-    pub(crate) fn alike(&self) -> Alike<'s> {
+impl<'s> PlacementRequest<'s> {
+    /// The key that it shares with equivalent replicas of its job.
+    pub(crate) fn equivalence_key(&self) -> EquivalenceKey<'s> {
         (self.id, self.version, self.step.map(|(step, _)| step))
     }
 
     /// The running allocation that it replaces.
-    pub(crate) fn predecessor(&self) -> Option<&'s Allocation> {
+    pub(crate) fn replaced(&self) -> Option<&'s Allocation> {
         self.previous.filter(|previous| !previous.ended())
     }
 
     /// Whether the previous allocation has to leave its node.
-    pub(crate) fn leaves(&self, state: &State) -> bool {
+    pub(crate) fn must_leave_node(&self, state: &State) -> bool {
         let drained =
             |alloc: &Allocation| state.node(&alloc.node).is_some_and(|node| node.drain.is_some());
-        self.avoid().is_some() || self.predecessor().is_some_and(drained)
+        self.avoid().is_some() || self.replaced().is_some_and(drained)
     }
 
     /// The node that the previous allocation has to leave.
     fn avoid(&self) -> Option<&'s NodeName> {
-        self.predecessor().filter(|alloc| alloc.moves(self.now)).map(|alloc| &alloc.node)
+        self.replaced().filter(|alloc| alloc.is_moving(self.now)).map(|alloc| &alloc.node)
     }
 
     /// The move of the previous allocation, if it is or was being moved.
-    fn moved(&self) -> Option<&'s Move> {
+    fn previous_move(&self) -> Option<&'s Move> {
         let previous = self.previous?;
         let moving = previous.moving.as_ref()?;
         let for_that = previous.desired == Desired::Stop(moving.reason);
-        (for_that || (!previous.ended() && previous.moves(self.now))).then_some(moving)
+        (for_that || (!previous.ended() && previous.is_moving(self.now))).then_some(moving)
     }
 
     /// The node that was chosen for the move.
-    fn wish(&self) -> Option<&'s NodeName> {
-        self.moved()?.to.as_ref()
+    fn move_target(&self) -> Option<&'s NodeName> {
+        self.previous_move()?.to.as_ref()
     }
 
     /// Whether the previous allocation failed on this node, or had to leave it.
-    fn is_better_elsewhere(&self, node: &NodeName) -> bool {
+    fn is_penalized(&self, node: &NodeName) -> bool {
         if self.failed.is_some_and(|failed| failed.node == *node)
-            || self.prepared.not_on == Some(node)
+            || self.prepared.failed == Some(node)
         {
             return true;
         }
         self.previous.is_some_and(|last| {
-            last.node == *node && (last.status == AllocStatus::Failed || self.moved().is_some())
+            last.node == *node
+                && (last.status == AllocStatus::Failed || self.previous_move().is_some())
         })
     }
 
@@ -124,7 +125,7 @@ impl<'s> Ask<'s> {
 
     /// The node with its anonymous volumes, which is chosen whenever it can take the replica.
     fn volume_node(&self, state: &'s State) -> Option<&'s NodeName> {
-        if !self.spec.is_compose() || self.moved().is_some() {
+        if !self.spec.is_compose() || self.previous_move().is_some() {
             return None;
         }
         // A replica that release 0.2.0 has started has not reported whether it has any.
@@ -135,11 +136,11 @@ impl<'s> Ask<'s> {
     }
 
     /// Whether all other replicas of the job would be refused for the same reasons.
-    pub(crate) fn is_like_others(&self, state: &'s State) -> bool {
+    pub(crate) fn is_interchangeable(&self, state: &'s State) -> bool {
         // A replacement only differs from an additional replica if there is a limit per node.
         let placement = &self.spec.placement;
         let is_limited = placement.max_per_node.is_some() || placement.limits_values();
-        let successor = self.predecessor().is_some() && is_limited;
+        let successor = self.replaced().is_some() && is_limited;
         let anywhere = self.node.is_none() && self.home(state).is_none();
         anywhere && self.avoid().is_none() && !successor
     }

@@ -1,46 +1,47 @@
 //! Chooses free host ports for a replica.
 
 use super::fleet::seed;
-use super::{Ask, Refusal};
+use super::{NodeRefusal, PlacementRequest};
 use crate::model::job::Protocol;
 use crate::model::node::Node;
 use crate::state::NodeUse;
 
 /// If a node has at most this number of ports, the next one in order is tried after one that was in
 /// use; otherwise a random one.
-const TRIED_IN_TURN: u64 = 64;
+const SEQUENTIAL_PORT_RANGE: u64 = 64;
 
 /// Chooses a host port for each of the job's ports.
 pub(super) fn choose_ports(
-    ask: &Ask<'_>,
+    request: &PlacementRequest<'_>,
     node: &Node,
     used: &NodeUse,
-) -> Result<Vec<u16>, Refusal> {
+) -> Result<Vec<u16>, NodeRefusal> {
     let mut taken = used.ports.clone();
     let (first, last) = node.port_range;
     let count = u64::from(last.saturating_sub(first)) + 1;
     // Something that is not ours may hold a port of the last try. Where there are few, one after
     // the other is tried; among many, chance finds a free one sooner.
-    let tried = ask.turned_down.filter(|tried| tried.node == node.name && count <= TRIED_IN_TURN);
+    let tried =
+        request.refused.filter(|tried| tried.node == node.name && count <= SEQUENTIAL_PORT_RANGE);
     let tried = tried.and_then(|tried| {
-        let is_fixed = |port| ask.spec.ports().any(|known| known.host == Some(port));
+        let is_fixed = |port| request.spec.ports().any(|known| known.host == Some(port));
         let mut ports = tried.reserved_ports.iter().map(|(port, _)| *port);
         ports.find(|port| (first..=last).contains(port) && !is_fixed(*port))
     });
     let mut next = match tried {
         Some(port) => u64::from(port - first) + 1,
-        None => seed(ask) % count,
+        None => seed(request) % count,
     };
     let mut ports = Vec::new();
     // Fixed ports first, so that no chosen port takes their number.
-    for port in ask.spec.ports() {
+    for port in request.spec.ports() {
         if let Some(fixed) = port.host
             && taken.insert((fixed, port.protocol)).is_some()
         {
-            return Err(Refusal::PortTaken { port: fixed });
+            return Err(NodeRefusal::PortTaken { port: fixed });
         }
     }
-    for port in ask.spec.ports() {
+    for port in request.spec.ports() {
         if let Some(fixed) = port.host {
             ports.push(fixed);
             continue;
@@ -49,7 +50,7 @@ pub(super) fn choose_ports(
         let chosen = (0..count)
             .map(|i| first.saturating_add(((next + i) % count) as u16))
             .find(|number| free(number, port.protocol))
-            .ok_or(Refusal::NoPortFree)?;
+            .ok_or(NodeRefusal::NoPortFree)?;
         taken.insert((chosen, port.protocol));
         next = u64::from(chosen - first) + 1;
         ports.push(chosen);

@@ -17,12 +17,9 @@ use crate::model::node::Node;
 use crate::model::time::Timestamp;
 use crate::state::{AllocMove, Job, NodeUse, State};
 
-/// A proposed move.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Proposal {
-    /// The allocation.
+pub struct MoveProposal {
     pub alloc: AllocId,
-    /// Its job.
     pub job: JobId,
     /// Its replica number.
     pub index: u32,
@@ -34,8 +31,8 @@ pub struct Proposal {
     pub why: String,
 }
 
-impl From<&Proposal> for AllocMove {
-    fn from(proposal: &Proposal) -> Self {
+impl From<&MoveProposal> for AllocMove {
+    fn from(proposal: &MoveProposal) -> Self {
         Self {
             alloc: proposal.alloc,
             reason: StopReason::Rebalanced,
@@ -46,63 +43,63 @@ impl From<&Proposal> for AllocMove {
 
 /// The minimum gain of a move that spreads nothing more evenly, in thousandths. Separating two
 /// replicas gains 6000, all of a job's preferences together 4000.
-const WORTH_MIN: i64 = 3000;
+const GAIN_MIN: i64 = 3000;
 /// Maximum number of nodes that are examined for emptying. Internal.
 const EMPTYING_NODES_MAX: usize = 32;
 
 /// The best moves, at most `max_moves`. Only healthy replicas of services are moved, without local
 /// data, and of jobs without an active deployment or other changes.
-pub fn propose(state: &State, now: Timestamp, max_moves: u32) -> Vec<Proposal> {
-    let mut desk = Desk::new(state, max_moves.min(REBALANCE_MOVES_MAX) as usize);
+pub fn propose(state: &State, now: Timestamp, max_moves: u32) -> Vec<MoveProposal> {
+    let mut rebalance = RebalanceState::new(state, max_moves.min(REBALANCE_MOVES_MAX) as usize);
     // One job at a time, since each team refers to all nodes.
     for (id, job) in state.jobs() {
-        if !desk.has_time() {
+        if !rebalance.has_moves_left() {
             break;
         }
-        let Some(mut team) = Team::new(state, now, id, job) else { continue };
-        while desk.has_time()
-            && let Some(found) = team.best(&desk)
+        let Some(mut job_replicas) = JobReplicas::new(state, now, id, job) else { continue };
+        while rebalance.has_moves_left()
+            && let Some(found) = job_replicas.best_move(&rebalance)
         {
-            let why = team.why(found);
-            desk.carry_out(&mut team, found, why);
+            let why = job_replicas.move_reason(found);
+            rebalance.apply_move(&mut job_replicas, found, why);
         }
     }
-    desk.empty_nodes(now);
-    desk.moves
+    rebalance.empty_nodes(now);
+    rebalance.moves
 }
 
 /// The placement of everything, including the moves so far.
 #[derive(Clone)]
-struct Desk<'s> {
+struct RebalanceState<'s> {
     state: &'s State,
     /// Reserved resources while moved replicas run twice: everything has to fit.
-    meanwhile: BTreeMap<&'s NodeName, NodeUse>,
+    during: BTreeMap<&'s NodeName, NodeUse>,
     /// Reserved resources after the moves.
     after: BTreeMap<&'s NodeName, NodeUse>,
     /// The number of allocations on each node after the moves, without system jobs.
-    work: BTreeMap<&'s NodeName, usize>,
-    moves: Vec<Proposal>,
-    most: usize,
+    alloc_counts: BTreeMap<&'s NodeName, usize>,
+    moves: Vec<MoveProposal>,
+    max_moves: usize,
 }
 
 /// The replicas of a job.
-struct Team<'s> {
+struct JobReplicas<'s> {
     id: &'s JobId,
     spec: &'s JobSpec,
-    members: Vec<Member<'s>>,
+    members: Vec<MovableReplica<'s>>,
     /// The nodes that match the job.
-    sites: Vec<Site<'s>>,
+    candidates: Vec<CandidateNode<'s>>,
     /// For each subject to spread over, the number of replicas per value.
     spread: Vec<BTreeMap<Option<&'s str>, i64>>,
 }
 
 #[derive(Clone, Copy)]
-struct Member<'s> {
+struct MovableReplica<'s> {
     alloc: &'s Allocation,
-    site: usize,
+    candidate: usize,
 }
 
-struct Site<'s> {
+struct CandidateNode<'s> {
     node: &'s Node,
     values: Vec<Option<&'s str>>,
     /// The score of the preferences in thousandths.
@@ -114,20 +111,20 @@ struct Site<'s> {
 type Gain = (i64, i64);
 
 #[derive(Clone, Copy)]
-struct Found {
+struct CandidateMove {
     member: usize,
     to: usize,
     gain: Gain,
 }
 
 /// Whether replicas of the job may be moved now.
-fn is_calm(state: &State, now: Timestamp, id: &JobId, job: &Job) -> bool {
+fn is_movable(state: &State, now: Timestamp, id: &JobId, job: &Job) -> bool {
     let spec = job.spec();
     let service = matches!(spec.kind, JobKind::Service { .. });
     let deploys = state.latest_deployment(job).is_some_and(|latest| latest.active());
     let calm = |alloc: &Arc<Allocation>| {
         let settled = now.since(alloc.ready_since) >= spec.update.min_healthy;
-        alloc.available() && settled && !alloc.moves(now) && job.runs_current(alloc.version)
+        alloc.available() && settled && !alloc.is_moving(now) && job.runs_current(alloc.version)
     };
     job.active()
         && service
@@ -140,23 +137,23 @@ fn is_calm(state: &State, now: Timestamp, id: &JobId, job: &Job) -> bool {
         && state.live_of(id).all(calm)
 }
 
-impl<'s> Team<'s> {
+impl<'s> JobReplicas<'s> {
     /// None if the job may not be moved now.
     fn new(state: &'s State, now: Timestamp, id: &'s JobId, job: &'s Job) -> Option<Self> {
         let spec = &**job.spec();
-        if !is_calm(state, now, id, job) {
+        if !is_movable(state, now, id, job) {
             return None;
         }
-        let mut sites: Vec<Site<'s>> = Vec::new();
+        let mut sites: Vec<CandidateNode<'s>> = Vec::new();
         let mut site_of = BTreeMap::new();
         for node in state.nodes() {
-            if refusal::before_use(state, spec, node).is_some() {
+            if refusal::static_job_refusal(state, spec, node).is_some() {
                 continue;
             }
             let values = spec.placement.spread.iter().map(|subject| subject.of(node)).collect();
             let preference = (score::preference(spec, node) * 1000.0).round() as i64;
             site_of.insert(&node.name, sites.len());
-            sites.push(Site { node, values, preference, members: 0 });
+            sites.push(CandidateNode { node, values, preference, members: 0 });
         }
         let mut members = Vec::new();
         let mut spread = vec![BTreeMap::new(); spec.placement.spread.len()];
@@ -166,9 +163,9 @@ impl<'s> Team<'s> {
                 *counts.entry(*values).or_default() += 1;
             }
             sites[site].members += 1;
-            members.push(Member { alloc, site });
+            members.push(MovableReplica { alloc, candidate: site });
         }
-        (!members.is_empty()).then_some(Self { id, spec, members, sites, spread })
+        (!members.is_empty()).then_some(Self { id, spec, members, candidates: sites, spread })
     }
 
     fn count(&self, subject: usize, value: Option<&str>) -> i64 {
@@ -176,7 +173,7 @@ impl<'s> Team<'s> {
     }
 
     fn gain(&self, from: usize, to: usize) -> Gain {
-        let (from, to) = (&self.sites[from], &self.sites[to]);
+        let (from, to) = (&self.candidates[from], &self.candidates[to]);
         let even = (0..self.spread.len())
             .filter(|subject| from.values[*subject] != to.values[*subject])
             .map(|subject| {
@@ -190,40 +187,42 @@ impl<'s> Team<'s> {
     }
 
     /// Whether any move can have a gain.
-    fn has_wishes(&self) -> bool {
+    fn can_improve(&self) -> bool {
         let uneven = |(subject, counts): (usize, &BTreeMap<Option<&str>, i64>)| {
-            let most = counts.values().max().copied().unwrap_or(0);
+            let upper = counts.values().max().copied().unwrap_or(0);
             let least =
-                self.sites.iter().map(|site| self.count(subject, site.values[subject])).min();
-            most - least.unwrap_or(0) > 1
+                self.candidates.iter().map(|site| self.count(subject, site.values[subject])).min();
+            upper - least.unwrap_or(0) > 1
         };
         self.spread.iter().enumerate().any(uneven)
-            || self.sites.iter().any(|site| site.members > 1)
+            || self.candidates.iter().any(|site| site.members > 1)
             || !self.spec.placement.prefer.is_empty()
     }
 
     /// The move with the highest gain that fits.
-    fn best(&self, desk: &Desk<'s>) -> Option<Found> {
-        if !self.has_wishes() {
+    fn best_move(&self, rebalance: &RebalanceState<'s>) -> Option<CandidateMove> {
+        if !self.can_improve() {
             return None;
         }
-        let mut best: Option<(Found, u64)> = None;
+        let mut best: Option<(CandidateMove, u64)> = None;
         let mut seen = None;
         for (member, known) in self.members.iter().enumerate().rev() {
             // Replicas on the same node are equivalent.
-            if seen.replace(known.site) == Some(known.site) || desk.has_moved(known.alloc.id) {
+            if seen.replace(known.candidate) == Some(known.candidate)
+                || rebalance.has_moved(known.alloc.id)
+            {
                 continue;
             }
-            for to in 0..self.sites.len() {
-                let gain = self.gain(known.site, to);
-                let worth = gain.0 > 0 || (gain.0 == 0 && gain.1 >= WORTH_MIN);
-                let key = |found: &Found, share: u64| (found.gain, share);
-                let share = desk.share(self.sites[to].node);
-                let found = Found { member, to, gain };
+            for to in 0..self.candidates.len() {
+                let gain = self.gain(known.candidate, to);
+                let worth = gain.0 > 0 || (gain.0 == 0 && gain.1 >= GAIN_MIN);
+                let key = |found: &CandidateMove, share: u64| (found.gain, share);
+                let share = rebalance.share(self.candidates[to].node);
+                let found = CandidateMove { member, to, gain };
                 let better = best
                     .as_ref()
                     .is_none_or(|(old, old_share)| key(&found, share) > key(old, *old_share));
-                if to != known.site && worth && better && desk.fits(self, to) {
+                if to != known.candidate && worth && better && rebalance.fits(self, to) {
                     best = Some((found, share));
                 }
             }
@@ -231,8 +230,9 @@ impl<'s> Team<'s> {
         best.map(|(found, _)| found)
     }
 
-    fn why(&self, found: Found) -> String {
-        let (from, to) = (&self.sites[self.members[found.member].site], &self.sites[found.to]);
+    fn move_reason(&self, found: CandidateMove) -> String {
+        let (from, to) =
+            (&self.candidates[self.members[found.member].candidate], &self.candidates[found.to]);
         let named = |value: Option<&str>| value.unwrap_or("(none)").to_owned();
         if found.gain.0 > 0 {
             let differing = |subject: &usize| from.values[*subject] != to.values[*subject];
@@ -263,18 +263,18 @@ impl<'s> Team<'s> {
     }
 
     fn move_member(&mut self, member: usize, to: usize) {
-        let from = std::mem::replace(&mut self.members[member].site, to);
+        let from = std::mem::replace(&mut self.members[member].candidate, to);
         for (subject, counts) in self.spread.iter_mut().enumerate() {
-            *counts.entry(self.sites[from].values[subject]).or_default() -= 1;
-            *counts.entry(self.sites[to].values[subject]).or_default() += 1;
+            *counts.entry(self.candidates[from].values[subject]).or_default() -= 1;
+            *counts.entry(self.candidates[to].values[subject]).or_default() += 1;
         }
-        self.sites[from].members -= 1;
-        self.sites[to].members += 1;
+        self.candidates[from].members -= 1;
+        self.candidates[to].members += 1;
     }
 }
 
-impl<'s> Desk<'s> {
-    fn new(state: &'s State, most: usize) -> Self {
+impl<'s> RebalanceState<'s> {
+    fn new(state: &'s State, upper: usize) -> Self {
         let uses: BTreeMap<_, _> =
             state.nodes().map(|node| (&node.name, state.node_use(&node.name))).collect();
         let mut work: BTreeMap<&NodeName, usize> = BTreeMap::new();
@@ -283,11 +283,18 @@ impl<'s> Desk<'s> {
                 state.job(&alloc.job).is_some_and(|job| job.spec().kind == JobKind::System);
             *work.entry(&alloc.node).or_default() += usize::from(!system);
         }
-        Self { state, meanwhile: uses.clone(), after: uses, work, moves: Vec::new(), most }
+        Self {
+            state,
+            during: uses.clone(),
+            after: uses,
+            alloc_counts: work,
+            moves: Vec::new(),
+            max_moves: upper,
+        }
     }
 
-    fn has_time(&self) -> bool {
-        self.moves.len() < self.most
+    fn has_moves_left(&self) -> bool {
+        self.moves.len() < self.max_moves
     }
 
     /// A moved replica is not moved again, since its resources are only free when the move is
@@ -305,37 +312,54 @@ impl<'s> Desk<'s> {
     }
 
     /// Whether another replica fits, in addition to all present and arriving ones.
-    fn fits(&self, team: &Team<'s>, to: usize) -> bool {
-        let site = &team.sites[to];
-        if team.spec.placement.max_per_node.is_some_and(|most| site.members >= i64::from(most)) {
+    fn fits(&self, job_replicas: &JobReplicas<'s>, to: usize) -> bool {
+        let site = &job_replicas.candidates[to];
+        if job_replicas
+            .spec
+            .placement
+            .max_per_node
+            .is_some_and(|upper| site.members >= i64::from(upper))
+        {
             return false;
         }
-        let Some(used) = self.meanwhile.get(&site.node.name) else { return false };
+        let Some(used) = self.during.get(&site.node.name) else { return false };
         let (first, last) = site.node.port_range;
         let range = usize::from(last.saturating_sub(first)) + 1;
         let taken = |host: u16, protocol| used.ports.contains(&(host, protocol));
-        site.node.resources.minus(used.resources).lacks(team.spec.reserved()).is_none()
-            && used.ports.len() + team.spec.ports().count() <= range
-            && !team.spec.ports().any(|p| p.host.is_some_and(|host| taken(host, p.protocol)))
+        site.node.resources.minus(used.resources).lacks(job_replicas.spec.reserved()).is_none()
+            && used.ports.len() + job_replicas.spec.ports().count() <= range
+            && !job_replicas
+                .spec
+                .ports()
+                .any(|p| p.host.is_some_and(|host| taken(host, p.protocol)))
     }
 
-    fn carry_out(&mut self, team: &mut Team<'s>, found: Found, why: String) {
-        let member = team.members[found.member];
-        let (from, to) = (team.sites[member.site].node, team.sites[found.to].node);
-        for uses in [&mut self.meanwhile, &mut self.after] {
+    fn apply_move(
+        &mut self,
+        job_replicas: &mut JobReplicas<'s>,
+        found: CandidateMove,
+        why: String,
+    ) {
+        let member = job_replicas.members[found.member];
+        let (from, to) = (
+            job_replicas.candidates[member.candidate].node,
+            job_replicas.candidates[found.to].node,
+        );
+        for uses in [&mut self.during, &mut self.after] {
             let used = uses.entry(&to.name).or_default();
             used.resources = used.resources.plus(member.alloc.reserved);
-            let fixed = team.spec.ports().filter_map(|port| Some((port.host?, port.protocol)));
+            let fixed =
+                job_replicas.spec.ports().filter_map(|port| Some((port.host?, port.protocol)));
             used.ports.extend(fixed);
         }
         self.after.entry(&from.name).or_default().release(member.alloc);
-        *self.work.entry(&to.name).or_default() += 1;
-        let left = self.work.entry(&from.name).or_default();
+        *self.alloc_counts.entry(&to.name).or_default() += 1;
+        let left = self.alloc_counts.entry(&from.name).or_default();
         *left = left.saturating_sub(1);
-        team.move_member(found.member, found.to);
-        self.moves.push(Proposal {
+        job_replicas.move_member(found.member, found.to);
+        self.moves.push(MoveProposal {
             alloc: member.alloc.id,
-            job: team.id.clone(),
+            job: job_replicas.id.clone(),
             index: member.alloc.index,
             from: from.name.clone(),
             to: to.name.clone(),
@@ -345,78 +369,85 @@ impl<'s> Desk<'s> {
 
     /// Empties nodes whose replicas fit on fuller ones, starting with the least used.
     fn empty_nodes(&mut self, now: Timestamp) {
-        let work = |desk: &Self, node: &Node| desk.work.get(&node.name).copied().unwrap_or(0);
+        let work = |rebalance: &Self, node: &Node| {
+            rebalance.alloc_counts.get(&node.name).copied().unwrap_or(0)
+        };
         let mut nodes: Vec<&'s Node> = self
             .state
             .nodes()
             .map(|node| &**node)
-            .filter(|node| (1..=self.most).contains(&work(self, node)))
+            .filter(|node| (1..=self.max_moves).contains(&work(self, node)))
             .collect();
         nodes.sort_by_key(|node| (work(self, node), self.share(node), &node.name));
         let mut tries = 0;
         for node in nodes {
-            let room = self.most - self.moves.len();
-            if room == 0 || tries == EMPTYING_NODES_MAX {
+            let moves_left = self.max_moves - self.moves.len();
+            if moves_left == 0 || tries == EMPTYING_NODES_MAX {
                 return;
             }
-            if work(self, node) > room {
+            if work(self, node) > moves_left {
                 continue;
             }
-            let Some(mut teams) = self.movable(now, node) else { continue };
-            let all = teams.iter().enumerate().flat_map(|(at, team)| {
-                let here = team.members.iter().enumerate();
+            let Some(mut all_replicas) = self.movable_jobs(now, node) else { continue };
+            let all = all_replicas.iter().enumerate().flat_map(|(at, job_replicas)| {
+                let here = job_replicas.members.iter().enumerate();
                 here.filter(|(_, known)| known.alloc.node == node.name).map(move |(i, _)| (at, i))
             });
             let all = all.collect();
             tries += 1;
-            self.empty(node, all, &mut teams);
+            self.empty(node, all, &mut all_replicas);
         }
     }
 
     /// The jobs on a node, if all its replicas can be moved.
-    fn movable(&self, now: Timestamp, node: &'s Node) -> Option<Vec<Team<'s>>> {
+    fn movable_jobs(&self, now: Timestamp, node: &'s Node) -> Option<Vec<JobReplicas<'s>>> {
         let live = self.state.allocs_on(&node.name).filter(|alloc| !alloc.ended());
         let system = |job: &Job| job.spec().kind == JobKind::System;
         let work = live.filter(|alloc| !self.state.job(&alloc.job).is_some_and(|job| system(job)));
         let work: Vec<_> = work.collect();
         // A replica that is already being moved is no longer where the team assumes.
         let busy = self.moves.iter().any(|known| work.iter().any(|alloc| alloc.job == known.job));
-        if busy || self.work.get(&node.name).copied() != Some(work.len()) {
+        if busy || self.alloc_counts.get(&node.name).copied() != Some(work.len()) {
             return None;
         }
         let jobs: BTreeSet<&JobId> = work.iter().map(|alloc| &alloc.job).collect();
         let jobs: Option<Vec<_>> =
             jobs.into_iter().map(|id| self.state.jobs_from(id).next()).collect();
         let jobs =
-            jobs.filter(|jobs| jobs.iter().all(|(id, job)| is_calm(self.state, now, id, job)));
-        jobs?.into_iter().map(|(id, job)| Team::new(self.state, now, id, job)).collect()
+            jobs.filter(|jobs| jobs.iter().all(|(id, job)| is_movable(self.state, now, id, job)));
+        jobs?.into_iter().map(|(id, job)| JobReplicas::new(self.state, now, id, job)).collect()
     }
 
     /// Moves all replicas of a node to fuller ones, or none.
-    fn empty(&mut self, node: &'s Node, all: Vec<(usize, usize)>, teams: &mut [Team<'s>]) {
+    fn empty(
+        &mut self,
+        node: &'s Node,
+        all: Vec<(usize, usize)>,
+        all_replicas: &mut [JobReplicas<'s>],
+    ) {
         let before = self.clone();
         let count = all.len();
         let share = self.share(node);
-        let by_size = |(team, member): &(usize, usize)| {
-            let reserved = teams[*team].members[*member].alloc.reserved;
+        let by_size = |(job_replicas, member): &(usize, usize)| {
+            let reserved = all_replicas[*job_replicas].members[*member].alloc.reserved;
             Reverse((reserved.memory, reserved.cpu_milli))
         };
         let mut all = all;
         all.sort_by_key(by_size);
         for (at, member) in all {
-            let team = &mut teams[at];
-            let from = team.members[member].site;
-            let to = (0..team.sites.len())
+            let job_replicas = &mut all_replicas[at];
+            let from = job_replicas.members[member].candidate;
+            let to = (0..job_replicas.candidates.len())
                 .filter(|to| *to != from)
                 .filter(|to| {
-                    let name = &team.sites[*to].node.name;
-                    let fuller = before.share(team.sites[*to].node) >= share;
-                    fuller && before.work.get(name).is_some_and(|work| *work > 0)
+                    let name = &job_replicas.candidates[*to].node.name;
+                    let fuller = before.share(job_replicas.candidates[*to].node) >= share;
+                    fuller && before.alloc_counts.get(name).is_some_and(|work| *work > 0)
                 })
-                .filter(|to| team.gain(from, *to) >= (0, 0) && self.fits(team, *to))
+                .filter(|to| job_replicas.gain(from, *to) >= (0, 0) && self.fits(job_replicas, *to))
                 .max_by_key(|to| {
-                    let node = team.sites[*to].node;
-                    (team.gain(from, *to), self.share(node), Reverse(&node.name))
+                    let node = job_replicas.candidates[*to].node;
+                    (job_replicas.gain(from, *to), self.share(node), Reverse(&node.name))
                 });
             let Some(to) = to else {
                 *self = before;
@@ -424,8 +455,8 @@ impl<'s> Desk<'s> {
             };
             let what = if count == 1 { "its only replica fits" } else { "all its replicas fit" };
             let why = format!("{} can be emptied: {what} on fuller nodes", node.name);
-            let gain = team.gain(from, to);
-            self.carry_out(team, Found { member, to, gain }, why);
+            let gain = job_replicas.gain(from, to);
+            self.apply_move(job_replicas, CandidateMove { member, to, gain }, why);
         }
     }
 }
@@ -439,7 +470,7 @@ mod tests {
     use crate::model::resources::Resources;
     use crate::state::Command;
 
-    fn moved(world: &mut World, moves: &[Proposal]) {
+    fn moved(world: &mut World, moves: &[MoveProposal]) {
         let moves_command = Command::MoveAllocs { moves: moves.iter().map(Into::into).collect() };
         world.apply(moves_command);
         for proposal in moves {
@@ -514,8 +545,8 @@ mod tests {
         let moves = propose(&world.state, world.now, 10);
         assert_eq!(moves.iter().map(|known| known.job.to_string()).collect::<Vec<_>>(), ["web"]);
         assert_eq!(moves[0].why, "n0 has 2 of the replicas, n1 has 0");
-        let ask = Command::MoveAllocs { moves: moves.iter().map(Into::into).collect() };
-        world.apply(ask);
+        let request = Command::MoveAllocs { moves: moves.iter().map(Into::into).collect() };
+        world.apply(request);
         assert_eq!(propose(&world.state, world.now, 10), [], "it is on its way");
     }
 
@@ -525,18 +556,18 @@ mod tests {
         cpu: u64,
         spread: bool,
         prefers: Option<bool>,
-        most: Option<u32>,
+        upper: Option<u32>,
     }
 
     fn wish() -> impl Strategy<Value = Wish> {
         let prefers = prop::option::weighted(0.3, any::<bool>());
         (1..5_u32, 1..6_u64, any::<bool>(), prefers, prop::option::weighted(0.2, 1..3_u32))
-            .prop_map(|(replicas, cpu, spread, prefers, most)| Wish {
+            .prop_map(|(replicas, cpu, spread, prefers, upper)| Wish {
                 replicas,
                 cpu: cpu * 100,
                 spread,
                 prefers,
-                most,
+                upper,
             })
     }
 
@@ -549,7 +580,7 @@ mod tests {
         fn it_ends_without_to_and_fro(
             wishes in prop::collection::vec(wish(), 1..5),
             away in prop::collection::btree_set(0..5_usize, 1..4),
-            most in 1..12_u32,
+            upper in 1..12_u32,
         ) {
             let mut world = World::new(&[2000; 5]);
             for node in &away {
@@ -560,7 +591,7 @@ mod tests {
                 if wish.spread {
                     spec = spread(spec);
                 }
-                spec.placement.max_per_node = wish.most;
+                spec.placement.max_per_node = wish.upper;
                 spec.placement.prefer.extend(wish.prefers.map(|zone| crate::model::job::Preference {
                     rule: if zone { "attr.zone == a" } else { "node.name == n4" }.parse().unwrap(),
                     weight: 60,
@@ -577,8 +608,8 @@ mod tests {
             let mut left: std::collections::BTreeSet<(String, u32, NodeName)> = Default::default();
             let mut rounds = 0;
             loop {
-                let moves = propose(&world.state, world.now, most);
-                prop_assert!(moves.len() <= most as usize);
+                let moves = propose(&world.state, world.now, upper);
+                prop_assert!(moves.len() <= upper as usize);
                 if moves.is_empty() {
                     break;
                 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::refusal::refusal_of_job;
 use crate::model::allocation::Allocation;
-use crate::model::constraint::Subject;
+use crate::model::constraint::NodeProperty;
 use crate::model::job::{JobKind, JobSpec, Placement};
 use crate::model::name::{AllocId, JobId, NodeName};
 use crate::model::node::Node;
@@ -13,39 +13,39 @@ use crate::model::resources::Resources;
 use crate::state::{NodeUse, State};
 
 /// The distribution of a job's replicas. For spreading, those that are being stopped don't count.
-pub(super) struct Crowd<'s> {
+pub(super) struct ReplicaSpread<'s> {
     nodes: BTreeMap<NodeName, u32>,
     total: u32,
     /// For each subject to spread over, the number of replicas per value.
-    spread: Vec<(&'s Subject, BTreeMap<Option<String>, u32>)>,
+    spread: Vec<(&'s NodeProperty, BTreeMap<Option<String>, u32>)>,
     /// The same for the subjects of `max_per` and `same`.
-    limited: Vec<(&'s Subject, BTreeMap<Option<String>, u32>)>,
+    limited: Vec<(&'s NodeProperty, BTreeMap<Option<String>, u32>)>,
     /// The allocations that were counted.
     counted: BTreeSet<AllocId>,
     /// The nodes of the jobs with which it has to run.
     with: Vec<(&'s JobId, BTreeSet<NodeName>)>,
     /// Replicas whose data decides where they run.
-    at_home: BTreeSet<u32>,
+    homed: BTreeSet<u32>,
     /// Where its group runs.
     group_node: Option<NodeName>,
-    /// While the group runs nowhere: all of its jobs, which need room on the same node.
+    /// While the group runs nowhere: all of its jobs, which have to fit on the same node.
     group: Vec<Arc<JobSpec>>,
 }
 
-impl<'s> Crowd<'s> {
+impl<'s> ReplicaSpread<'s> {
     pub(super) fn new(state: &State, job: &JobId, spec: &'s JobSpec) -> Self {
         let spread = spec.placement.spread.iter().map(|subject| (subject, BTreeMap::new()));
         let limited = spec.placement.max_per.keys().chain(&spec.placement.same);
         let nodes_of = |other: &JobId| {
-            let wanted = state.live_of(other).filter(|alloc| alloc.wanted());
+            let wanted = state.live_of(other).filter(|alloc| alloc.is_active());
             wanted.map(|alloc| alloc.node.clone()).collect()
         };
         let group_node = state.group_node(job, spec).cloned();
         let group = spec.placement.together.as_ref().filter(|_| group_node.is_none());
         let group = group.into_iter().flat_map(|group| state.group(&job.project, group));
         let homes = state.job(job).filter(|_| spec.has_local_data()).map(|job| job.homes.keys());
-        let mut crowd = Self {
-            at_home: homes.into_iter().flatten().copied().collect(),
+        let mut replica_spread = Self {
+            homed: homes.into_iter().flatten().copied().collect(),
             group: group.map(|(_, job)| job.spec().clone()).collect(),
             group_node,
             with: spec.placement.with.iter().map(|other| (other, nodes_of(other))).collect(),
@@ -57,21 +57,22 @@ impl<'s> Crowd<'s> {
         };
         let live = || state.live_of(job);
         let replaced: BTreeSet<AllocId> =
-            live().filter(|alloc| alloc.wanted()).filter_map(|alloc| alloc.previous).collect();
+            live().filter(|alloc| alloc.is_active()).filter_map(|alloc| alloc.previous).collect();
         // If two can't run at the same time, one that is being stopped still occupies its node.
-        let overlap = state.job(job).is_some_and(|job| job.lets_overlap());
+        let overlap = state.job(job).is_some_and(|job| job.allows_overlap());
         for alloc in live() {
-            let leaves =
-                !alloc.wanted() || alloc.moves(state.stamp().at) || replaced.contains(&alloc.id);
+            let leaves = !alloc.is_active()
+                || alloc.is_moving(state.stamp().at)
+                || replaced.contains(&alloc.id);
             let Some(node) = state.node(&alloc.node) else { continue };
             if !leaves {
-                crowd.counted.insert(alloc.id);
-                crowd.add(node);
+                replica_spread.counted.insert(alloc.id);
+                replica_spread.add(node);
             } else if !overlap {
-                *crowd.nodes.entry(node.name.clone()).or_default() += 1;
+                *replica_spread.nodes.entry(node.name.clone()).or_default() += 1;
             }
         }
-        crowd
+        replica_spread
     }
 
     pub(super) fn add(&mut self, node: &Node) {
@@ -84,7 +85,7 @@ impl<'s> Crowd<'s> {
 
     /// Stops counting an allocation whose replacement is being placed; returns whether it was
     /// counted.
-    pub(super) fn leave(&mut self, state: &State, alloc: &Allocation) -> bool {
+    pub(super) fn remove(&mut self, state: &State, alloc: &Allocation) -> bool {
         let Some(node) = state.node(&alloc.node) else { return false };
         if !self.counted.remove(&alloc.id) {
             return false;
@@ -99,7 +100,7 @@ impl<'s> Crowd<'s> {
     }
 
     /// Counts an allocation again whose replacement could not be placed.
-    pub(super) fn stay(&mut self, state: &State, alloc: &Allocation) {
+    pub(super) fn restore(&mut self, state: &State, alloc: &Allocation) {
         if let Some(node) = state.node(&alloc.node)
             && self.counted.insert(alloc.id)
         {
@@ -108,11 +109,11 @@ impl<'s> Crowd<'s> {
     }
 
     /// The rule of `max_per` or `same` that one more replica on the node would break.
-    pub(super) fn breaks(&self, placement: &Placement, node: &Node) -> Option<String> {
+    pub(super) fn violated_rule(&self, placement: &Placement, node: &Node) -> Option<String> {
         self.limited.iter().find_map(|(subject, counts)| {
             let here = counts.get(&subject.of(node).map(str::to_owned)).copied().unwrap_or(0);
             match placement.max_per.get(subject) {
-                Some(most) if here >= *most => Some(format!("max_per {subject}: {most}")),
+                Some(max) if here >= *max => Some(format!("max_per {subject}: {max}")),
                 _ => (placement.same.contains(subject) && here == 0 && self.total > 0)
                     .then(|| format!("same {subject}")),
             }
@@ -120,7 +121,7 @@ impl<'s> Crowd<'s> {
     }
 
     /// A job with which it has to run, and that has no replica on the node.
-    pub(super) fn misses(&self, node: &NodeName) -> Option<&'s JobId> {
+    pub(super) fn missing_companion(&self, node: &NodeName) -> Option<&'s JobId> {
         self.with.iter().find(|(_, nodes)| !nodes.contains(node)).map(|(other, _)| *other)
     }
 
@@ -129,11 +130,11 @@ impl<'s> Crowd<'s> {
     }
 
     pub(super) fn has_home(&self, index: u32) -> bool {
-        self.at_home.contains(&index)
+        self.homed.contains(&index)
     }
 
-    /// Another job of the group was placed there.
-    pub(super) fn gather(&mut self, node: &NodeName) {
+    /// Records the node on which another job of the group was placed.
+    pub(super) fn set_group_node(&mut self, node: &NodeName) {
         self.group_node = Some(node.clone());
     }
 
@@ -151,14 +152,14 @@ impl<'s> Crowd<'s> {
             && self.group.iter().all(|spec| refusal_of_job(spec, node).is_none())
     }
 
-    pub(super) fn on(&self, node: &NodeName) -> u32 {
+    pub(super) fn count_on(&self, node: &NodeName) -> u32 {
         self.nodes.get(node).copied().unwrap_or(0)
     }
 
     /// 0 if no replica has the same value, -1 for each subject in which all have.
-    pub(super) fn alike(&self, node: &Node) -> f64 {
+    pub(super) fn spread_score(&self, node: &Node) -> f64 {
         let total = f64::from(self.total.max(1));
-        let count = |(subject, counts): &(&Subject, BTreeMap<Option<String>, u32>)| {
+        let count = |(subject, counts): &(&NodeProperty, BTreeMap<Option<String>, u32>)| {
             counts.get(&subject.of(node).map(str::to_owned)).copied().unwrap_or(0)
         };
         self.spread.iter().map(|spread| -f64::from(count(spread)) / total).sum()
@@ -166,24 +167,30 @@ impl<'s> Crowd<'s> {
 }
 
 /// Subtracted for a node on which the previous allocation failed, or which it had to leave.
-pub(super) const BETTER_ELSEWHERE: f64 = 4.0;
+pub(super) const PREVIOUS_NODE_PENALTY: f64 = 4.0;
 
 /// Subtracted for a node that can't take the job's whole group.
-const TOO_SMALL_FOR_ALL: f64 = 16.0;
+const GROUP_MISFIT_PENALTY: f64 = 16.0;
 
 /// The maximum result of [`node`]. Internal.
 pub(super) const NODE_MAX: f64 = 1.0;
 
 /// The score of the job's preferences, equal for all nodes of a group.
-pub(super) fn wishes(alike: f64, preference: f64) -> f64 {
+pub(super) fn group_score(alike: f64, preference: f64) -> f64 {
     4.0 * alike + 2.0 * preference
 }
 
 /// The score of a single node.
-pub(super) fn node(spec: &JobSpec, node: &Node, used: &NodeUse, crowd: &Crowd<'_>) -> f64 {
+pub(super) fn node(
+    spec: &JobSpec,
+    node: &Node,
+    used: &NodeUse,
+    replica_spread: &ReplicaSpread<'_>,
+) -> f64 {
     // 0 for the first replica on a node, then -1/2, -2/3, …
-    let apart = 1.0 / (1.0 + f64::from(crowd.on(&node.name))) - 1.0;
-    let room = if crowd.fits_together(node, used) { 0.0 } else { TOO_SMALL_FOR_ALL };
+    let apart = 1.0 / (1.0 + f64::from(replica_spread.count_on(&node.name))) - 1.0;
+    let group_penalty =
+        if replica_spread.fits_together(node, used) { 0.0 } else { GROUP_MISFIT_PENALTY };
     let reserved = spec.reserved();
     let packed = packing(node.resources, used.resources.plus(reserved));
     // Replicas that reserve no memory never fill a node, so that best fit would put all on one.
@@ -191,7 +198,7 @@ pub(super) fn node(spec: &JobSpec, node: &Node, used: &NodeUse, crowd: &Crowd<'_
         0 => (1.0 - packed) / (1.0 + f64::from(used.unreserved)),
         _ => packed,
     };
-    fit + 3.0 * apart - room
+    fit + 3.0 * apart - group_penalty
 }
 
 /// Best fit: prefers nodes that are fuller after this replica, so that large gaps remain (BestFit

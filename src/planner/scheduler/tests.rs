@@ -65,8 +65,8 @@ impl World {
         previous: Option<AllocId>,
     ) -> Result<NodeName, String> {
         let state = self.state.clone();
-        let ask = ask(&state, job, index, previous);
-        let row = Fleet::new(&state).place(&ask).map_err(|refusals| refusals.to_string())?;
+        let request = ask(&state, job, index, previous);
+        let row = Fleet::new(&state).place(&request).map_err(|refusals| refusals.to_string())?;
         let node = row.node.clone();
         self.put(row);
         Ok(node)
@@ -133,7 +133,7 @@ impl World {
 
     pub(super) fn zones(&self, job: &str) -> BTreeMap<String, u32> {
         let mut zones = BTreeMap::new();
-        for alloc in self.state.allocs_of(&job.parse().unwrap()).filter(|alloc| alloc.wanted()) {
+        for alloc in self.state.allocs_of(&job.parse().unwrap()).filter(|alloc| alloc.is_active()) {
             let node = self.state.node(&alloc.node).unwrap();
             *zones.entry(node.attributes["zone"].clone()).or_default() += 1;
         }
@@ -141,10 +141,15 @@ impl World {
     }
 }
 
-fn ask<'s>(state: &'s State, job: &str, index: u32, previous: Option<AllocId>) -> Ask<'s> {
+fn ask<'s>(
+    state: &'s State,
+    job: &str,
+    index: u32,
+    previous: Option<AllocId>,
+) -> PlacementRequest<'s> {
     let id = job.parse().unwrap();
     let (id, job) = state.jobs_from(&id).next().unwrap();
-    Ask {
+    PlacementRequest {
         id,
         version: job.current().version,
         spec: job.spec(),
@@ -152,8 +157,8 @@ fn ask<'s>(state: &'s State, job: &str, index: u32, previous: Option<AllocId>) -
         node: None,
         previous: previous.and_then(|id| state.alloc(id)).map(|alloc| &**alloc),
         failed: None,
-        turned_down: None,
-        prepared: Prepared::default(),
+        refused: None,
+        prepared: PreparedNodes::default(),
         now: state.stamp().at,
         step: None,
     }
@@ -174,6 +179,8 @@ pub(super) fn service(name: &str, replicas: u32, cpu: u64, priority: u8) -> JobS
 }
 
 pub(super) fn with_data(mut spec: JobSpec) -> JobSpec {
+    let (image, pull) = ("db:1".to_owned(), crate::model::job::PullPolicy::default());
+    spec.tasks[0].runtime = TaskRuntime::Docker { image, pull, registry: None };
     spec.tasks[0].volumes.push(VolumeMount {
         source: VolumeSource::Named("data".into()),
         target: "/data".into(),
@@ -256,7 +263,7 @@ fn scaling_down_keeps_the_way_home() {
 
 #[test]
 fn spread_stays_even_over_rollouts_and_losses() {
-    // Three nodes in each zone: one that is lost leaves room apart from the others.
+    // Three nodes in each zone, so that the spread can be kept when one is lost.
     let mut world = World::new(&[4000; 9]);
     world.submit(&spread(service("web", 6, 200, 50)));
     for index in 0..6 {
@@ -279,7 +286,7 @@ fn spread_stays_even_over_rollouts_and_losses() {
             .map(|alloc| (alloc.index, alloc.id))
             .collect();
         for (index, id) in gone {
-            if !world.state.replica(&"web".parse().unwrap(), index).unwrap().wanted() {
+            if !world.state.replica(&"web".parse().unwrap(), index).unwrap().is_active() {
                 world.place("web", index, Some(id)).unwrap();
             }
         }
@@ -339,7 +346,7 @@ fn what_moves_leaves_its_node_for_the_one_that_was_chosen() {
 }
 
 #[test]
-fn the_weaker_give_way_and_room_that_is_being_freed_is_kept() {
+fn the_weaker_give_way_and_capacity_that_is_being_freed_is_kept() {
     let mut world = World::new(&[1000, 1000]);
     world.submit(&service("low", 4, 500, 10));
     for index in 0..4 {
@@ -348,20 +355,20 @@ fn the_weaker_give_way_and_room_that_is_being_freed_is_kept() {
     world.submit(&service("high", 1, 900, 80));
     world.submit(&service("mid", 1, 500, 50));
     let plan = |world: &World| {
-        let inputs = crate::planner::Inputs {
+        let inputs = crate::planner::PlanInputs {
             now: world.now,
             node_timeout: Millis::from_secs(10),
             ..Default::default()
         };
-        let scope = crate::planner::Scope { all: true, ..Default::default() };
+        let scope = crate::planner::PlanScope { all: true, ..Default::default() };
         crate::planner::plan(&world.state, &inputs, &scope)
     };
     let preemptions = |plan: &crate::planner::Plan| -> Vec<(String, usize)> {
-        let told = |command: &Command| match command {
+        let reported = |command: &Command| match command {
             Command::PreemptAllocs { victims, by } => Some((by.to_string(), victims.len())),
             _ => None,
         };
-        plan.commands.iter().filter_map(told).collect()
+        plan.commands.iter().filter_map(reported).collect()
     };
     let first = plan(&world);
     assert_eq!(preemptions(&first), [("high".to_owned(), 2), ("mid".to_owned(), 1)]);
@@ -375,9 +382,9 @@ fn the_weaker_give_way_and_room_that_is_being_freed_is_kept() {
         .cloned()
         .collect();
     assert_eq!(victims.len(), 3);
-    let told = &victims[0].notes.last().unwrap().text;
-    assert_eq!(told, "stopping: preempted by high, whose priority is 80 and this one's 10",);
-    // One after another they end; nobody takes the room, nobody else gives way.
+    let reported = &victims[0].notes.last().unwrap().text;
+    assert_eq!(reported, "stopping: preempted by high, whose priority is 80 and this one's 10",);
+    // The victims end one by one; no other job takes the capacity, and no more are preempted.
     for victim in &victims {
         let again = plan(&world);
         assert_eq!(preemptions(&again), [], "it waits");
@@ -445,17 +452,17 @@ proptest! {
             let mut spec = port(service(&format!("h{i}"), 1, held.cpu, held.priority), held.port);
             spec.placement.require = vec![format!("node.name == n{}", held.node).parse().unwrap()];
             world.submit(&spec);
-            // What finds no room is not there.
+            // A replica that does not fit is left out.
             let _ = world.place(&format!("h{i}"), 0, None);
         }
         world.submit(&port(service("new", 1, cpu * 100, priority), wants_port));
         let state = world.state.clone();
-        let ask = ask(&state, "new", 0, None);
+        let request = ask(&state, "new", 0, None);
         let mut fleet = Fleet::new(&state);
-        if fleet.place(&ask).is_ok() {
+        if fleet.place(&request).is_ok() {
             return Ok(());
         }
-        let room = fleet.make_room(&ask);
+        let pending = fleet.free_capacity(&request);
         let mut best: Option<(usize, Vec<u8>)> = None;
         for node in state.nodes() {
             let live: Vec<_> = state.allocs_on(&node.name).filter(|a| !a.ended()).collect();
@@ -479,8 +486,8 @@ proptest! {
                 }
             }
         }
-        let found = room.map(|room| {
-            let mut priorities: Vec<u8> = room
+        let found = pending.map(|pending| {
+            let mut priorities: Vec<u8> = pending
                 .victims
                 .iter()
                 .map(|id| state.job(&state.alloc(*id).unwrap().job).unwrap().spec().priority)
@@ -524,31 +531,31 @@ fn a_node_that_is_lost_too_often_waits_longer_each_time() {
     assert_eq!(again.reason, format!("on probation until {until}"));
 
     let end_it = |world: &World| {
-        let inputs = crate::planner::Inputs {
+        let inputs = crate::planner::PlanInputs {
             now: world.now,
             node_timeout: Millis::from_secs(10),
             ..Default::default()
         };
-        let scope = crate::planner::Scope { all: true, ..Default::default() };
+        let scope = crate::planner::PlanScope { all: true, ..Default::default() };
         let plan = crate::planner::plan(&world.state, &inputs, &scope);
         let end = Command::EndProbation { node: "n0".parse().unwrap() };
-        (plan.commands.contains(&end), plan.next_look)
+        (plan.commands.contains(&end), plan.replan_at)
     };
     assert_eq!(end_it(&world), (false, node.probation_until));
     world.now = world.now + Millis(30 * minute.0);
     assert!(end_it(&world).0);
     world.apply(Command::EndProbation { node: name.clone() });
     let node = world.state.node(&name).unwrap().clone();
-    assert!(node.takes_work() && node.reason.is_empty() && node.losses.is_empty());
+    assert!(node.is_schedulable() && node.reason.is_empty() && node.losses.is_empty());
     assert_eq!(world.place("web", 0, None).unwrap(), name);
 
     // By hand it ends at once, and old losses are forgotten.
     for _ in 0..3 {
         comes_and_goes(&mut world);
     }
-    assert!(!world.state.node(&name).unwrap().takes_work());
+    assert!(!world.state.node(&name).unwrap().is_schedulable());
     world.apply(Command::SetEligibility { node: name.clone(), eligible: true });
-    assert!(world.state.node(&name).unwrap().takes_work());
+    assert!(world.state.node(&name).unwrap().is_schedulable());
     assert_eq!(comes_and_goes(&mut world), None);
 }
 

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use super::Ask;
+use super::PlacementRequest;
 use crate::limits::PREEMPTION_STEPS_MAX;
 use crate::model::allocation::Allocation;
 use crate::model::name::AllocId;
@@ -13,7 +13,7 @@ use crate::state::NodeUse;
 type Amounts = [u64; 5];
 
 /// The allocations to stop on one node.
-pub(super) struct Verdict {
+pub(super) struct VictimSet {
     pub(super) victims: Vec<AllocId>,
     /// Their priorities, highest first.
     pub(super) priorities: Vec<u8>,
@@ -21,7 +21,7 @@ pub(super) struct Verdict {
     waste: u64,
 }
 
-impl Verdict {
+impl VictimSet {
     /// The smaller the better: fewest allocations, then lowest priorities, least waste, and newest.
     pub(super) fn key(&self) -> impl Ord + use<'_> {
         (self.victims.len(), &self.priorities, self.waste, Reverse(&self.victims))
@@ -29,38 +29,38 @@ impl Verdict {
 }
 
 #[derive(Clone, Copy)]
-struct Candidate {
+struct VictimCandidate {
     id: AllocId,
     priority: u8,
-    gives: Amounts,
+    frees: Amounts,
 }
 
 /// Searches the allocations to stop on one node.
-pub(super) struct Search {
+pub(super) struct VictimSearch {
     /// Those with a fixed port that the replica needs.
-    must: Vec<Candidate>,
+    required: Vec<VictimCandidate>,
     /// The others: lowest priority first, then newest.
-    may: Vec<Candidate>,
-    /// What the allocations in `may` have to free.
+    optional: Vec<VictimCandidate>,
+    /// What the allocations in `optional` have to free.
     needs: Amounts,
     capacity: Amounts,
 }
 
-impl Search {
+impl VictimSearch {
     pub(super) fn new(
-        ask: &Ask<'_>,
+        request: &PlacementRequest<'_>,
         node: &Node,
         used: &NodeUse,
         weaker: &[(u8, &Allocation)],
     ) -> Self {
         let (first, last) = node.port_range;
-        let chosen = ask.spec.ports().filter(|port| port.host.is_none()).count() as u64;
+        let chosen = request.spec.ports().filter(|port| port.host.is_none()).count() as u64;
         let in_range = |ports: &mut dyn Iterator<Item = u16>| {
             ports.filter(|port| (first..=last).contains(port)).count() as u64
         };
         let range = u64::from(last.saturating_sub(first)) + 1;
         let ports_used = in_range(&mut used.ports.iter().map(|(port, _)| *port));
-        let (all, reserved) = (node.resources, ask.spec.reserved());
+        let (all, reserved) = (node.resources, request.spec.reserved());
         let lack = |all: u64, used: u64, more: u64| (used.saturating_add(more)).saturating_sub(all);
         let mut needs = [
             lack(all.cpu_milli, used.resources.cpu_milli, reserved.cpu_milli),
@@ -80,8 +80,8 @@ impl Search {
                 held.gpu.into(),
                 in_range(&mut alloc.reserved_ports.iter().map(|(port, _)| *port)),
             ];
-            let candidate = Candidate { id: alloc.id, priority: *priority, gives };
-            let in_the_way = ask.spec.ports().any(|port| {
+            let candidate = VictimCandidate { id: alloc.id, priority: *priority, frees: gives };
+            let in_the_way = request.spec.ports().any(|port| {
                 port.host.is_some_and(|host| alloc.reserved_ports.contains(&(host, port.protocol)))
             });
             if in_the_way {
@@ -92,17 +92,17 @@ impl Search {
             }
         }
         may.sort_by_key(|candidate| (candidate.priority, Reverse(candidate.id)));
-        Self { must, may, needs, capacity }
+        Self { required: must, optional: may, needs, capacity }
     }
 
     /// The minimum number of allocations that can be enough.
-    pub(super) fn at_least(&self) -> usize {
-        self.must.len() + self.fewest_of_the_rest()
+    pub(super) fn min_victims(&self) -> usize {
+        self.required.len() + self.min_optional_victims()
     }
 
-    fn fewest_of_the_rest(&self) -> usize {
+    fn min_optional_victims(&self) -> usize {
         let fewest = |kind: usize| {
-            let mut gives: Vec<u64> = self.may.iter().map(|one| one.gives[kind]).collect();
+            let mut gives: Vec<u64> = self.optional.iter().map(|one| one.frees[kind]).collect();
             gives.sort_unstable_by_key(|gives| Reverse(*gives));
             let mut left = self.needs[kind];
             gives
@@ -117,12 +117,12 @@ impl Search {
         (0..self.needs.len()).map(fewest).max().unwrap_or(0)
     }
 
-    /// The best choice of at most `most` allocations.
-    pub(super) fn run(&self, most: usize) -> Option<Verdict> {
+    /// The best choice of at most `max_victims` allocations.
+    pub(super) fn run(&self, max_victims: usize) -> Option<VictimSet> {
         let mut steps = 0;
-        let least = self.fewest_of_the_rest();
-        for count in least..=self.may.len() {
-            if self.must.len() + count > most {
+        let least = self.min_optional_victims();
+        for count in least..=self.optional.len() {
+            if self.required.len() + count > max_victims {
                 return None;
             }
             let mut best = None;
@@ -131,7 +131,7 @@ impl Search {
                 return best;
             }
             if steps >= PREEMPTION_STEPS_MAX {
-                return Some(self.greedy()).filter(|found| found.victims.len() <= most);
+                return Some(self.greedy()).filter(|found| found.victims.len() <= max_victims);
             }
         }
         None
@@ -145,61 +145,68 @@ impl Search {
         needs: Amounts,
         chosen: &mut Vec<usize>,
         steps: &mut usize,
-        best: &mut Option<Verdict>,
+        best: &mut Option<VictimSet>,
     ) {
         if count == 0 {
             if needs == [0; 5] {
-                let found = self.verdict(chosen);
+                let found = self.victim_set(chosen);
                 if best.as_ref().is_none_or(|known| found.key() < known.key()) {
                     *best = Some(found);
                 }
             }
             return;
         }
-        for at in from..self.may.len().saturating_sub(count - 1) {
+        for at in from..self.optional.len().saturating_sub(count - 1) {
             *steps += 1;
             if *steps >= PREEMPTION_STEPS_MAX {
                 return;
             }
             chosen.push(at);
-            self.choose(count - 1, at + 1, minus(needs, self.may[at].gives), chosen, steps, best);
+            self.choose(
+                count - 1,
+                at + 1,
+                minus(needs, self.optional[at].frees),
+                chosen,
+                steps,
+                best,
+            );
             chosen.pop();
         }
     }
 
     /// For too many combinations: adds allocations by priority, lowest first, until they are
     /// enough.
-    pub(super) fn greedy(&self) -> Verdict {
+    pub(super) fn greedy(&self) -> VictimSet {
         let mut chosen: Vec<usize> = Vec::new();
         let mut needs = self.needs;
-        for (at, candidate) in self.may.iter().enumerate() {
+        for (at, candidate) in self.optional.iter().enumerate() {
             if needs == [0; 5] {
                 break;
             }
-            needs = minus(needs, candidate.gives);
+            needs = minus(needs, candidate.frees);
             chosen.push(at);
         }
         // Then removes unnecessary ones, highest priority first.
         for at in chosen.clone().into_iter().rev() {
             let rest = chosen.iter().filter(|other| **other != at);
-            let enough = rest.fold(self.needs, |needs, at| minus(needs, self.may[*at].gives));
+            let enough = rest.fold(self.needs, |needs, at| minus(needs, self.optional[*at].frees));
             if enough == [0; 5] {
                 chosen.retain(|other| *other != at);
             }
         }
-        self.verdict(&chosen)
+        self.victim_set(&chosen)
     }
 
-    fn verdict(&self, chosen: &[usize]) -> Verdict {
-        let all = || self.must.iter().chain(chosen.iter().map(|at| &self.may[*at]));
+    fn victim_set(&self, chosen: &[usize]) -> VictimSet {
+        let all = || self.required.iter().chain(chosen.iter().map(|at| &self.optional[*at]));
         let mut priorities: Vec<u8> = all().map(|one| one.priority).collect();
         priorities.sort_unstable_by_key(|priority| Reverse(*priority));
         let mut victims: Vec<AllocId> = all().map(|one| one.id).collect();
         victims.sort_unstable();
-        let spare = chosen.iter().fold([0_u64; 5], |sum, at| plus(sum, self.may[*at].gives));
+        let spare = chosen.iter().fold([0_u64; 5], |sum, at| plus(sum, self.optional[*at].frees));
         let spare = minus(spare, self.needs);
         let share = |kind: usize| spare[kind].saturating_mul(1000) / self.capacity[kind].max(1);
-        Verdict { victims, priorities, waste: (0..3).map(share).sum() }
+        VictimSet { victims, priorities, waste: (0..3).map(share).sum() }
     }
 }
 

@@ -33,9 +33,8 @@ fn a_run_that_came_back_and_is_complete_is_not_repeated() {
     let spec = cluster.state.node(&first.node).unwrap().spec.clone();
     cluster.apply(Command::RegisterNode { spec });
     for _ in 0..10 {
-        cluster.step(|alloc| match alloc.id == first.id {
-            true => AllocStatus::Complete,
-            false => AllocStatus::Running,
+        cluster.step(|alloc| {
+            if alloc.id == first.id { AllocStatus::Complete } else { AllocStatus::Running }
         });
         cluster.now = cluster.now + Millis::from_secs(10);
     }
@@ -48,10 +47,9 @@ fn a_job_that_wants_fewer_runs_than_it_has_is_complete() {
     let mut cluster = Cluster::new(2);
     cluster.submit(runs(5));
     for _ in 0..3 {
-        cluster.step(|alloc| match alloc.index < 3 {
-            true => AllocStatus::Complete,
-            false => AllocStatus::Running,
-        });
+        cluster.step(
+            |alloc| if alloc.index < 3 { AllocStatus::Complete } else { AllocStatus::Running },
+        );
     }
     assert_eq!((outcome(&cluster), cluster.running("bills").len()), (None, 2));
     cluster.submit(runs(3));
@@ -62,9 +60,9 @@ fn a_job_that_wants_fewer_runs_than_it_has_is_complete() {
     );
 }
 
-/// A node has room for eight.
+/// A node has capacity for eight.
 #[test]
-fn who_room_is_made_for_is_told_so_though_another_of_the_job_finds_none() {
+fn who_capacity_is_made_for_is_informed_though_another_of_the_job_finds_none() {
     let mut cluster = Cluster::new(1);
     let mut weak = service("web", 8);
     weak.priority = 20;
@@ -77,5 +75,5 @@ fn who_room_is_made_for_is_told_so_though_another_of_the_job_finds_none() {
     let plan = cluster.plan();
     assert!(plan.commands.iter().any(|command| matches!(command, Command::PreemptAllocs { .. })));
     let unplaced = &plan.unplaced[&"ledger".parse().unwrap()];
-    assert_eq!((unplaced.count, unplaced.is_expected()), (2, true), "{unplaced:?}");
+    assert_eq!((unplaced.count, unplaced.is_capacity_pending()), (2, true), "{unplaced:?}");
 }

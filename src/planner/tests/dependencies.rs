@@ -1,25 +1,28 @@
 //! Scenarios of jobs that need others.
 
-use super::upkeep::name;
+use super::maintenance::name;
 use super::*;
-use crate::model::dependency::{Condition, Dependency};
+use crate::model::dependency::{Dependency, DependencyCondition};
 use crate::model::job::{VolumeMount, VolumeSource};
-use crate::planner::GROUP_WAIT;
+use crate::planner::GROUP_PLACEMENT_DELAY;
 
 fn id(name: &str) -> JobId {
     name.parse().unwrap()
 }
 
-fn after(mut spec: JobSpec, needed: &str, until: Condition) -> JobSpec {
+fn after(mut spec: JobSpec, needed: &str, until: DependencyCondition) -> JobSpec {
     spec.depends_on.push(Dependency { job: id(needed), until, optional: false, restart: false });
     spec
 }
 
 /// Agents on which some jobs do not come up.
 fn settle_but(cluster: &mut Cluster, broken: &[&str]) {
-    while cluster.step(|alloc| match broken.contains(&alloc.job.name.as_str()) {
-        true => AllocStatus::Starting,
-        false => AllocStatus::Running,
+    while cluster.step(|alloc| {
+        if broken.contains(&alloc.job.name.as_str()) {
+            AllocStatus::Starting
+        } else {
+            AllocStatus::Running
+        }
     }) {
         cluster.now = cluster.now + Millis(100);
     }
@@ -28,7 +31,7 @@ fn settle_but(cluster: &mut Cluster, broken: &[&str]) {
 #[test]
 fn a_job_starts_after_those_that_it_depends_on() {
     let mut cluster = Cluster::new(3);
-    cluster.submit(after(service("web", 2), "db", Condition::Healthy));
+    cluster.submit(after(service("web", 2), "db", DependencyCondition::Healthy));
     cluster.settle();
     assert!(cluster.running("web").is_empty());
     assert_eq!(cluster.waits("web"), "another job: there is no job db yet");
@@ -49,7 +52,7 @@ fn a_job_starts_after_those_that_it_depends_on() {
     cluster.settle();
     assert_eq!(cluster.running("web").len(), 3);
     // A new version waits again, while the old one goes on.
-    let mut newer = after(service("web", 3), "db", Condition::Healthy);
+    let mut newer = after(service("web", 3), "db", DependencyCondition::Healthy);
     newer.tasks[0].command = vec!["serve".into(), "better".into()];
     cluster.submit(newer);
     cluster.settle();
@@ -63,7 +66,7 @@ fn a_job_starts_after_those_that_it_depends_on() {
 #[test]
 fn a_job_waits_for_a_run_that_succeeds() {
     let mut cluster = Cluster::new(1);
-    cluster.submit(after(service("web", 1), "setup", Condition::Completed));
+    cluster.submit(after(service("web", 1), "setup", DependencyCondition::Completed));
     cluster.submit(job("setup", JobKind::once(None)));
     cluster.settle();
     assert_eq!(cluster.waits("web"), "another job: setup has not completed yet");
@@ -83,14 +86,14 @@ fn a_job_waits_for_a_run_that_succeeds() {
 fn a_new_version_waits_for_those_that_are_updated_with_it() {
     let mut cluster = Cluster::new(2);
     cluster.submit(service("db", 1));
-    cluster.submit(after(service("web", 1), "db", Condition::Healthy));
+    cluster.submit(after(service("web", 1), "db", DependencyCondition::Healthy));
     cluster.settle();
     let changed = |mut spec: JobSpec| {
         spec.tasks[0].command = vec!["new".into()];
         spec
     };
     cluster.submit(changed(service("db", 1)));
-    cluster.submit(changed(after(service("web", 1), "db", Condition::Healthy)));
+    cluster.submit(changed(after(service("web", 1), "db", DependencyCondition::Healthy)));
     cluster.step(|_| AllocStatus::Running);
     assert!(cluster.running("web").iter().all(|alloc| alloc.version == 1), "too early");
     cluster.live_through(Millis::from_secs(10));
@@ -104,7 +107,7 @@ fn a_new_version_waits_for_those_that_are_updated_with_it() {
 fn what_others_depend_on_stops_last() {
     let mut cluster = Cluster::new(1);
     cluster.submit(service("db", 1));
-    cluster.submit(after(service("web", 1), "db", Condition::Started));
+    cluster.submit(after(service("web", 1), "db", DependencyCondition::Started));
     cluster.settle();
     for job in ["web", "db"] {
         cluster.apply(Command::StopJob { job: id(job), purge: true });
@@ -119,7 +122,7 @@ fn what_others_depend_on_stops_last() {
 #[test]
 fn jobs_that_would_wait_for_each_other_are_refused() {
     let mut cluster = Cluster::new(1);
-    cluster.submit(after(service("web", 1), "db", Condition::Started));
+    cluster.submit(after(service("web", 1), "db", DependencyCondition::Started));
     let mut db = service("db", 1);
     db.placement.with = vec![id("web")];
     let command = Command::SubmitJob { spec: Arc::new(db), if_version: None };
@@ -129,7 +132,7 @@ fn jobs_that_would_wait_for_each_other_are_refused() {
 }
 
 #[test]
-fn a_group_runs_on_one_node_with_room_for_all_of_it() {
+fn a_group_runs_on_one_node_with_capacity_for_all_of_it() {
     let mut cluster = Cluster::new(3);
     let grouped = |name: &str, replicas: u32| {
         let mut spec = service(name, replicas);
@@ -160,7 +163,7 @@ fn a_group_runs_on_one_node_with_room_for_all_of_it() {
         cluster.step(|_| AllocStatus::Running);
         cluster.now = cluster.now + Millis(50);
     }
-    cluster.live_through(GROUP_WAIT);
+    cluster.live_through(GROUP_PLACEMENT_DELAY);
     let first = node_of_all(&cluster);
     assert!(!full.contains(&first));
     // They leave together.

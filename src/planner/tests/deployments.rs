@@ -179,7 +179,7 @@ fn a_second_set_takes_over_and_the_old_one_stays_warm() {
 }
 
 #[test]
-fn what_several_rollouts_left_takes_no_room_from_the_next() {
+fn what_several_rollouts_left_takes_no_capacity_from_the_next() {
     let order = Some(UpdateOrder::StartFirst);
     let min_healthy = Millis::from_secs(20);
     let update = UpdatePolicy { order, max_parallel: 3, min_healthy, ..UpdatePolicy::default() };
@@ -393,8 +393,8 @@ fn what_always_fails_is_given_up_in_the_end() {
     let last = cluster.state.replica(&web(), 0).unwrap().clone();
     assert!(last.gave_up);
     assert_eq!(last.failures, 3);
-    let told = last.notes.last().unwrap().text.clone();
-    assert_eq!(told, "gave up after 4 attempts within 1d; restart the job to retry");
+    let last_note = last.notes.last().unwrap().text.clone();
+    assert_eq!(last_note, "gave up after 4 attempts within 1d; restart the job to retry");
     cluster.apply(Command::RestartJob { job: web() });
     cluster.settle();
     assert_eq!(cluster.running("web").len(), 1);
@@ -725,7 +725,7 @@ fn a_system_job_that_was_given_up_is_mended_by_the_next_version() {
 }
 
 #[test]
-fn the_first_replica_tells_for_all_whether_a_version_without_checks_runs() {
+fn the_first_replica_shows_for_all_whether_a_version_without_checks_runs() {
     let (mut old, mut new) = web_and_its_next(4, UpdatePolicy::default());
     old.update.min_healthy = old.min_healthy_default();
     new.update.min_healthy = new.min_healthy_default();
@@ -759,7 +759,7 @@ fn a_placement_that_an_agent_turns_down_is_no_failure_of_the_version() {
                 1 => AllocStatus::Running,
                 _ => AllocStatus::Stopped,
             });
-            let allocs = cluster.state.allocs_of(&web()).filter(|alloc| alloc.turned_down());
+            let allocs = cluster.state.allocs_of(&web()).filter(|alloc| alloc.was_rejected());
             tried.extend(allocs.map(|alloc| (alloc.node.clone(), alloc.reserved_ports.clone())));
             assert_eq!(tried.len(), tries);
         }
@@ -785,9 +785,12 @@ fn a_rollout_has_time_for_each_replica_after_the_last_one_has_proven_itself() {
     cluster.submit(version("better"));
     for _ in 0..100 {
         let now = cluster.now;
-        cluster.step(|alloc| match now.since(alloc.created_at) < Millis::from_secs(150) {
-            true => AllocStatus::Starting,
-            false => AllocStatus::Running,
+        cluster.step(|alloc| {
+            if now.since(alloc.created_at) < Millis::from_secs(150) {
+                AllocStatus::Starting
+            } else {
+                AllocStatus::Running
+            }
         });
         cluster.now = now + Millis::from_secs(10);
     }

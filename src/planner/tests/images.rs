@@ -1,9 +1,9 @@
 //! Scenarios of pinned images, anonymous volumes, and restarts after a dependency.
 
-use super::upkeep::name;
+use super::maintenance::name;
 use super::*;
+use crate::jobfile::{Format, read};
 use crate::model::image::{ImageChoice, ImageConfig, ImageRef};
-use crate::model::job_file::{Format, read};
 use crate::model::node::NodeSpec;
 use crate::planner::dependencies::{Blocker, blocked_by};
 use crate::state::format::THIRD;

@@ -52,6 +52,9 @@ fn a_delay_grows_by_its_factor() {
     cluster.settle();
     let alloc = (**cluster.running("web")[0]).clone();
     let failed = Allocation { status: AllocStatus::Failed, failures: 2, ..alloc };
-    let Again::At(at) = again(cluster.state.job(&failed.job).unwrap(), &failed) else { panic!() };
+    let RescheduleTime::At(at) = reschedule_time(cluster.state.job(&failed.job).unwrap(), &failed)
+    else {
+        panic!()
+    };
     assert!((22_500..=24_750).contains(&at.since(failed.changed_at).0));
 }

@@ -14,7 +14,7 @@ enum Happening {
     Move { nth: u8 },
     Stop { job: u8 },
     Silence { node: u8 },
-    Hear { node: u8 },
+    Reconnect { node: u8 },
     Drain { node: u8 },
     Eligible { node: u8 },
     Fail { nth: u8 },
@@ -36,8 +36,17 @@ fn update() -> impl Strategy<Value = UpdatePolicy> {
         Just(Some(UpdateOrder::StopFirst)),
         Just(Some(UpdateOrder::StartFirst))
     ];
-    (strategy, order, 1..3_u32, 0..20_u64, any::<bool>()).prop_map(
-        |(strategy, order, max_parallel, min_healthy, auto_revert)| UpdatePolicy {
+    let limits = (1..3_u32, 0..60_u32).prop_map(|(count, percent)| UpdateLimits {
+        max_unavailable: CountOrPercent::Count(count),
+        max_surge: CountOrPercent::Percent(percent),
+    });
+    (strategy, order, 1..3_u32, 0..20_u64, any::<bool>(), limits).prop_map(
+        |(strategy, order, max_parallel, min_healthy, auto_revert, limits)| UpdatePolicy {
+            limits: Some(limits).filter(|_| {
+                order.is_none()
+                    && max_parallel > 1
+                    && !matches!(strategy, UpdateStrategy::BlueGreen { .. })
+            }),
             strategy,
             order,
             max_parallel,
@@ -62,7 +71,7 @@ fn happening() -> impl Strategy<Value = Happening> {
         (0..9_u8).prop_map(|nth| Happening::Move { nth }),
         (0..3_u8).prop_map(|job| Happening::Stop { job }),
         (0..4_u8).prop_map(|node| Happening::Silence { node }),
-        (0..4_u8).prop_map(|node| Happening::Hear { node }),
+        (0..4_u8).prop_map(|node| Happening::Reconnect { node }),
         (0..4_u8).prop_map(|node| Happening::Drain { node }),
         (0..4_u8).prop_map(|node| Happening::Eligible { node }),
         (0..9_u8).prop_map(|nth| Happening::Fail { nth }),
@@ -111,7 +120,7 @@ proptest! {
                     cluster.ask(Command::ScaleJob { job: numbered(job), replicas });
                 }
                 Happening::Move { nth } => {
-                    let alloc = cluster.state.allocs().filter(|a| a.wanted()).nth(nth.into());
+                    let alloc = cluster.state.allocs().filter(|a| a.is_active()).nth(nth.into());
                     let alloc = alloc.map(|alloc| alloc.id);
                     let moves = alloc.map(|alloc| AllocMove {
                         alloc,
@@ -135,7 +144,7 @@ proptest! {
                 Happening::Silence { node: i } => {
                     cluster.silent.insert(node(i));
                 }
-                Happening::Hear { node: i } => {
+                Happening::Reconnect { node: i } => {
                     cluster.silent.remove(&node(i));
                     let spec = cluster.state.node(&node(i)).unwrap().spec.clone();
                     cluster.apply(Command::RegisterNode { spec });
@@ -147,7 +156,7 @@ proptest! {
                     cluster.apply(Command::SetEligibility { node: node(i), eligible: true });
                 }
                 Happening::Fail { nth } => {
-                    let victim = cluster.state.allocs().filter(|a| a.wanted()).nth(nth.into());
+                    let victim = cluster.state.allocs().filter(|a| a.is_active()).nth(nth.into());
                     let victim = victim.map(|alloc| alloc.id);
                     cluster.step(|a| {
                         if Some(a.id) == victim { AllocStatus::Failed } else { AllocStatus::Running }

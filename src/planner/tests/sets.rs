@@ -57,10 +57,9 @@ fn a_promoted_set_serves_on_until_the_one_before_is_back() {
     // One place never gets well, so that the deployment is not over when the old set has gone.
     let sick = cluster.running("web").iter().rfind(|a| a.version == 2).unwrap().id;
     for _ in 0..40 {
-        cluster.step(|alloc| match alloc.id == sick {
-            true => AllocStatus::Starting,
-            false => AllocStatus::Running,
-        });
+        cluster.step(
+            |alloc| if alloc.id == sick { AllocStatus::Starting } else { AllocStatus::Running },
+        );
         cluster.now = cluster.now + Millis::from_secs(3);
     }
     assert_eq!(versions(&cluster).iter().filter(|version| **version == 2).count(), 2);
@@ -102,9 +101,12 @@ fn scaling_down_promotes_no_set_that_is_not_there() {
     cluster.settle();
     cluster.submit(new);
     // Of the second set only those are ready that are to go.
-    let fate = |alloc: &Allocation| match alloc.version > 1 && alloc.index < 3 {
-        true => AllocStatus::Starting,
-        false => AllocStatus::Running,
+    let fate = |alloc: &Allocation| {
+        if alloc.version > 1 && alloc.index < 3 {
+            AllocStatus::Starting
+        } else {
+            AllocStatus::Running
+        }
     };
     for turn in 0..20 {
         if turn == 10 {
@@ -157,9 +159,9 @@ fn a_set_that_was_never_promoted_serves_nobody_on_its_way_out() {
     assert_eq!(versions(&cluster), [1, 1, 1]);
 }
 
-/// Each of the two nodes has room for eight.
+/// Each of the two nodes has capacity for eight.
 #[test]
-fn a_set_that_was_never_promoted_keeps_no_room_from_the_one_before() {
+fn a_set_that_was_never_promoted_keeps_no_capacity_from_the_one_before() {
     let strategy =
         UpdateStrategy::BlueGreen { promote: Promotion::Manual, keep_old: Millis::from_secs(60) };
     let update = UpdatePolicy { strategy, ..UpdatePolicy::default() };

@@ -1,11 +1,12 @@
-//! Scenarios and properties of projects: guarantees, maximums, borrowing, and the order of what waits.
+//! Scenarios and properties of projects: guarantees, maximums, borrowing, and the order of the
+//! queue.
 
 use super::*;
 use crate::limits::OVERDUE_MS;
 use crate::model::allocation::Desired;
 use crate::model::name::ProjectName;
-use crate::model::project::{Edit, ProjectState};
-use crate::model::quota::{Measure, QuotaEdit, pairs};
+use crate::model::project::{ProjectState, SettingsPatch};
+use crate::model::quota::{Measure, QuotaEdit, parse_pairs};
 use crate::state::format::FORMAT;
 use crate::state::projects::ProjectChange;
 
@@ -14,7 +15,7 @@ fn project(name: &str) -> ProjectName {
 }
 
 fn quota(text: &str) -> QuotaEdit {
-    let each = pairs(text).unwrap().into_iter();
+    let each = parse_pairs(text).unwrap().into_iter();
     each.map(|(measure, amount)| (measure, amount.map(|text| measure.read(text).unwrap())))
         .collect()
 }
@@ -23,8 +24,8 @@ fn change(name: &str, change: ProjectChange) -> Command {
     Command::ChangeProject { project: project(name), change }
 }
 
-fn limits(guaranteed: &str, max: &str) -> Edit {
-    Edit { guaranteed: quota(guaranteed), max: quota(max), ..Edit::default() }
+fn limits(guaranteed: &str, max: &str) -> SettingsPatch {
+    SettingsPatch { guaranteed: quota(guaranteed), max: quota(max), ..SettingsPatch::default() }
 }
 
 /// A job whose replicas reserve whole cores; `id` is `project/name`.
@@ -48,12 +49,12 @@ impl Cluster {
         cluster
     }
 
-    fn create(&mut self, name: &str, edit: Edit) {
+    fn create(&mut self, name: &str, edit: SettingsPatch) {
         let (edit, by) = (Box::new(edit), String::new());
         self.apply(change(name, ProjectChange::Create { edit, inactive: false, by }));
     }
 
-    fn set(&mut self, name: &str, edit: Edit) -> bool {
+    fn set(&mut self, name: &str, edit: SettingsPatch) -> bool {
         self.ask(change(name, ProjectChange::Set(Box::new(edit))))
     }
 
@@ -125,8 +126,8 @@ fn what_was_borrowed_is_taken_back_whatever_its_priority() {
     let victims = cluster.stopped_for(StopReason::Reclaimed);
     assert_eq!(victims.len(), 3);
     for victim in victims {
-        let told = |text: &str| victim.notes.iter().any(|note| note.text.contains(text));
-        assert!(told("project shop is guaranteed cpu=3"), "{:?}", victim.notes);
+        let has_note = |text: &str| victim.notes.iter().any(|note| note.text.contains(text));
+        assert!(has_note("project shop is guaranteed cpu=3"), "{:?}", victim.notes);
     }
 }
 
@@ -185,7 +186,7 @@ fn lost_nodes_shrink_guarantees_in_proportion() {
 #[test]
 fn what_is_free_is_shared_by_priority_then_by_weight() {
     let mut cluster = Cluster::shared(3);
-    cluster.create("shop", Edit { weight: Some(3), ..Edit::default() });
+    cluster.create("shop", SettingsPatch { weight: Some(3), ..SettingsPatch::default() });
     for spec in [work("lab/train", 20, 50), work("shop/web", 20, 50), work("blog/web", 4, 60)] {
         cluster.submit(spec);
     }
@@ -227,9 +228,8 @@ fn a_large_job_does_not_wait_for_ever_behind_small_ones() {
         assert!(cluster.now.since(began) < Millis(2 * OVERDUE_MS), "{}", cluster.why("shop/large"));
         cluster.now = cluster.now + Millis::from_secs(60);
         let oldest = cluster.running("lab/small").iter().map(|alloc| alloc.id).min();
-        cluster.step(|alloc| match Some(alloc.id) == oldest {
-            true => AllocStatus::Complete,
-            false => AllocStatus::Running,
+        cluster.step(|alloc| {
+            if Some(alloc.id) == oldest { AllocStatus::Complete } else { AllocStatus::Running }
         });
         cluster.settle();
     }
@@ -258,7 +258,7 @@ fn a_paused_project_places_nothing_and_goes_on_when_started() {
 fn exclusive_nodes_run_their_project_and_no_other() {
     let mut cluster = Cluster::shared(3);
     let nodes = Some(vec!["attr.zone == a".parse().unwrap()]);
-    cluster.create("lab", Edit { nodes, ..Edit::default() });
+    cluster.create("lab", SettingsPatch { nodes, ..SettingsPatch::default() });
     let nodes_of = |cluster: &Cluster, job| -> BTreeSet<String> {
         cluster.running(job).iter().map(|alloc| alloc.node.to_string()).collect()
     };
@@ -267,7 +267,7 @@ fn exclusive_nodes_run_their_project_and_no_other() {
     assert_eq!(nodes_of(&cluster, "lab/train"), ["n0".to_owned()].into());
     assert_eq!(nodes_of(&cluster, "shop/web").len(), 3);
     cluster.run(work("shop/web", 0, 50));
-    cluster.set("lab", Edit { exclusive: Some(true), ..Edit::default() });
+    cluster.set("lab", SettingsPatch { exclusive: Some(true), ..SettingsPatch::default() });
     cluster.run(work("shop/web", 10, 100));
     assert_eq!(cluster.counts(["shop/web", "lab/train"]), [8, 2]);
     assert!(cluster.why("shop/web").contains("project lab"), "{}", cluster.why("shop/web"));
@@ -288,7 +288,7 @@ enum Happening {
 }
 
 fn happening() -> impl Strategy<Value = Happening> {
-    let (team, maybe) = (|| 0..TEAMS.len(), |most| prop::option::weighted(0.6, 0..most));
+    let (team, maybe) = (|| 0..TEAMS.len(), |upper| prop::option::weighted(0.6, 0..upper));
     let project = prop_oneof![
         2 => Just(ProjectChange::Start),
         1 => any::<bool>().prop_map(|stop| ProjectChange::Pause { stop }),
@@ -321,7 +321,7 @@ impl Cluster {
             assert!(new == 0 || held + new * 1000 <= max, "{team} exceeds its maximum");
             assert!(new == 0 || known.state == ProjectState::Active, "{team} is not active");
             let was_wanted =
-                |alloc: &Allocation| before.alloc(alloc.id).is_some_and(|a| a.wanted());
+                |alloc: &Allocation| before.alloc(alloc.id).is_some_and(|a| a.is_active());
             let reclaimed = Desired::Stop(StopReason::Reclaimed);
             let taken = all().filter(|alloc| alloc.desired == reclaimed && was_wanted(alloc));
             let (taken, had) = (taken.count() as u64, wanted_of(&before, &team));
@@ -339,7 +339,11 @@ impl Cluster {
                 let cpu = |cores: Option<u64>| [(Measure::Cpu, cores.map(|n| n * 1000))].into();
                 self.set(
                     TEAMS[team],
-                    Edit { guaranteed: cpu(guaranteed), max: cpu(max), ..Edit::default() },
+                    SettingsPatch {
+                        guaranteed: cpu(guaranteed),
+                        max: cpu(max),
+                        ..SettingsPatch::default()
+                    },
                 );
             }
             Happening::Project(team, what) => drop(self.apply(change(TEAMS[team], what))),
@@ -351,9 +355,12 @@ impl Cluster {
                 self.apply(Command::RegisterNode { spec });
             }
             Happening::Crash(each) => {
-                self.fair_step(|alloc| match alloc.id.0 % each == 0 && alloc.available() {
-                    true => AllocStatus::Failed,
-                    false => AllocStatus::Running,
+                self.fair_step(|alloc| {
+                    if alloc.id.0 % each == 0 && alloc.available() {
+                        AllocStatus::Failed
+                    } else {
+                        AllocStatus::Running
+                    }
                 });
             }
             Happening::Steps(count) => {
@@ -366,7 +373,7 @@ impl Cluster {
 }
 
 fn wanted_of(state: &State, team: &ProjectName) -> u64 {
-    state.allocs().filter(|alloc| alloc.job.project == *team && alloc.wanted()).count() as u64
+    state.allocs().filter(|alloc| alloc.job.project == *team && alloc.is_active()).count() as u64
 }
 
 /// The whole cores that a project is guaranteed with the nodes that are ready.
@@ -387,7 +394,7 @@ proptest! {
         happenings in prop::collection::vec(happening(), 1..40),
     ) {
         let mut cluster = Cluster::shared(NODES);
-        TEAMS.into_iter().for_each(|team| cluster.create(team, Edit::default()));
+        TEAMS.into_iter().for_each(|team| cluster.create(team, SettingsPatch::default()));
         happenings.into_iter().for_each(|happening| cluster.happen(happening));
         // Beyond the delays after failures, and the probation of nodes.
         for _ in 0..4 {

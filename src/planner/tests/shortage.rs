@@ -1,6 +1,6 @@
 //! Scenarios of deployments with too little capacity or broken nodes.
 
-use super::upkeep::{database, name};
+use super::maintenance::{database, name};
 use super::*;
 use crate::model::constraint::Constraint;
 
@@ -33,7 +33,7 @@ fn a_rollout_goes_on_without_the_replica_of_a_lost_node() {
         let replicas = cluster.running("web");
         assert_eq!(replicas.iter().filter(|a| a.version == 2 && a.available()).count(), 4);
 
-        // It is filled as soon as a node comes that has room.
+        // The replica is placed as soon as a node with free capacity joins.
         cluster.apply(Command::RegisterNode { spec: Node::example("n5").spec });
         cluster.live_through(Millis::from_secs(60));
         assert_eq!(cluster.running("web").iter().filter(|a| a.version == 2).count(), 5);
@@ -41,7 +41,7 @@ fn a_rollout_goes_on_without_the_replica_of_a_lost_node() {
 }
 
 #[test]
-fn more_replicas_than_have_room_are_no_success() {
+fn more_replicas_than_have_capacity_are_no_success() {
     let mut cluster = Cluster::new(3);
     cluster.submit(one_each(3, "one"));
     cluster.settle();
@@ -81,9 +81,12 @@ fn a_broken_node_takes_no_system_job_back_from_all_others() {
     let (mut cluster, next) = logs_and_its_next();
     cluster.submit(next);
     let broken = name("n3");
-    let fate = |alloc: &Allocation| match alloc.version == 2 && alloc.node == broken {
-        true => AllocStatus::Failed,
-        false => AllocStatus::Running,
+    let fate = |alloc: &Allocation| {
+        if alloc.version == 2 && alloc.node == broken {
+            AllocStatus::Failed
+        } else {
+            AllocStatus::Running
+        }
     };
     for _ in 0..100 {
         cluster.step(fate);

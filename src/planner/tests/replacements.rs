@@ -1,7 +1,8 @@
-//! Scenarios in which a replica has to stop before its successor starts, whose images its node lacks.
+//! Scenarios in which a replica has to stop before its replacement starts, whose images its node
+//! lacks.
 
 use super::deployments::{web, web_and_its_next};
-use super::upkeep::name;
+use super::maintenance::name;
 use super::*;
 
 /// `web` with so many replicas, and its next version; each stops first.

@@ -10,7 +10,7 @@ pub(super) fn name(node: &str) -> NodeName {
 
 impl Cluster {
     /// An agent says how one is.
-    fn tell(&mut self, alloc: &Allocation, status: AllocStatus, ready: bool) {
+    fn report_status(&mut self, alloc: &Allocation, status: AllocStatus, ready: bool) {
         let node = self.state.node(&alloc.node).unwrap().clone();
         let report = AllocReport {
             id: alloc.id,
@@ -48,7 +48,7 @@ pub(super) fn database() -> JobSpec {
 }
 
 #[test]
-fn a_replica_with_data_on_a_node_gets_its_room_back() {
+fn a_replica_with_data_on_a_node_gets_its_capacity_back() {
     let mut cluster = Cluster::new(1);
     cluster.submit(database());
     cluster.settle();
@@ -77,15 +77,15 @@ fn a_rollout_does_not_end_what_is_not_ready_for_a_moment() {
     let old: Vec<Allocation> =
         cluster.running("web").iter().map(|alloc| Allocation::clone(alloc)).collect();
     for alloc in &old {
-        cluster.tell(alloc, AllocStatus::Running, false);
+        cluster.report_status(alloc, AllocStatus::Running, false);
     }
     assert_eq!(cluster.stops(), 0);
-    assert!(cluster.plan().next_look.is_some_and(|at| at <= cluster.now + Millis::from_secs(30)));
+    assert!(cluster.plan().replan_at.is_some_and(|at| at <= cluster.now + Millis::from_secs(30)));
     // It stays away: nothing is lost with them.
     cluster.now = cluster.now + Millis::from_secs(30);
     assert_eq!(cluster.stops(), 10);
     for alloc in &old {
-        cluster.tell(alloc, AllocStatus::Running, true);
+        cluster.report_status(alloc, AllocStatus::Running, true);
     }
     cluster.settle();
     assert_eq!(cluster.deployment("web").status, DeploymentStatus::Successful);
@@ -99,7 +99,7 @@ fn what_is_complete_does_not_run_again_when_its_node_is_removed_or_another_comes
     cluster.settle();
     let first = Allocation::clone(cluster.running("bills")[0]);
     let second = Allocation::clone(cluster.running("bills")[1]);
-    cluster.tell(&first, AllocStatus::Complete, false);
+    cluster.report_status(&first, AllocStatus::Complete, false);
     let silence = |cluster: &mut Cluster, node: &NodeName| {
         cluster.silent.insert(node.clone());
         cluster.now = cluster.now + Millis::from_secs(11);
@@ -115,7 +115,7 @@ fn what_is_complete_does_not_run_again_when_its_node_is_removed_or_another_comes
     let running = cluster.running("bills");
     let again = running.iter().find(|alloc| alloc.index == second.index).unwrap();
     let again = Allocation::clone(again);
-    cluster.tell(&again, AllocStatus::Complete, false);
+    cluster.report_status(&again, AllocStatus::Complete, false);
     cluster.silent.clear();
     let spec = cluster.state.node(&second.node).unwrap().spec.clone();
     cluster.apply(Command::RegisterNode { spec });
@@ -157,7 +157,7 @@ fn a_sick_replica_elsewhere_holds_up_no_drain() {
     cluster.settle();
     let sick = Allocation::clone(cluster.running("web")[2]);
     let moves = cluster.running("web")[0].node.clone();
-    cluster.tell(&sick, AllocStatus::Running, false);
+    cluster.report_status(&sick, AllocStatus::Running, false);
     cluster.apply(Command::DrainNode { node: moves.clone(), deadline: None });
     cluster.settle();
     assert!(cluster.state.allocs_on(&moves).all(|alloc| alloc.ended()));
@@ -272,9 +272,9 @@ fn a_move_that_came_to_nothing_keeps_the_next_version_off_no_node() {
     assert_eq!(cluster.deployment("web").status, DeploymentStatus::Successful);
 }
 
-/// Each node has room for eight.
+/// Each node has capacity for eight.
 #[test]
-fn a_drain_stops_no_more_than_there_is_room_for_elsewhere() {
+fn a_drain_stops_no_more_than_there_is_capacity_for_elsewhere() {
     let mut cluster = Cluster::new(1);
     for (name, port) in [("a", 8081), ("b", 8082), ("c", 8083)] {
         let mut fixed = service(name, 1);
@@ -313,9 +313,13 @@ fn a_successor_that_fails_is_tried_on_another_node() {
     for _ in 0..60 {
         let successor = cluster.running("web").iter().find(|a| a.node != name("n0")).cloned();
         bad = bad.or(successor.map(|alloc| alloc.node.clone()));
-        cluster.step(|alloc| match Some(&alloc.node) == bad.as_ref() || bad.is_none() {
-            true if alloc.node != name("n0") => AllocStatus::Failed,
-            _ => AllocStatus::Running,
+        cluster.step(|alloc| {
+            let is_bad = Some(&alloc.node) == bad.as_ref() || bad.is_none();
+            if is_bad && alloc.node != name("n0") {
+                AllocStatus::Failed
+            } else {
+                AllocStatus::Running
+            }
         });
         bad = bad.or_else(|| {
             let all = cluster.state.allocs();
@@ -329,7 +333,7 @@ fn a_successor_that_fails_is_tried_on_another_node() {
 }
 
 #[test]
-fn the_next_copy_of_a_system_job_has_the_room_of_the_last() {
+fn the_next_copy_of_a_system_job_has_the_capacity_of_the_last() {
     let mut cluster = Cluster::new(1);
     cluster.submit(job("logs", JobKind::System));
     cluster.settle();
@@ -358,10 +362,9 @@ fn data_is_where_a_replica_first_ran_not_where_it_was_to() {
     let bad = cluster.state.allocs().next().unwrap().node.clone();
     for _ in 0..30 {
         cluster.now = cluster.now + Millis::from_secs(1);
-        cluster.step(|alloc| match alloc.node == bad {
-            true => AllocStatus::Failed,
-            false => AllocStatus::Running,
-        });
+        cluster.step(
+            |alloc| if alloc.node == bad { AllocStatus::Failed } else { AllocStatus::Running },
+        );
     }
     let home = cluster.running("db")[0].node.clone();
     assert_ne!(home, bad);
@@ -393,9 +396,8 @@ fn a_replica_does_not_answer_for_successors_that_failed_while_it_ran() {
     let deadline = Some(Millis::from_secs(60));
     cluster.apply(Command::DrainNode { node: name("n0"), deadline });
     for _ in 0..59 {
-        cluster.step(|alloc| match alloc.node == name("n0") {
-            true => AllocStatus::Running,
-            false => AllocStatus::Failed,
+        cluster.step(|alloc| {
+            if alloc.node == name("n0") { AllocStatus::Running } else { AllocStatus::Failed }
         });
         cluster.now = cluster.now + Millis::from_secs(1);
     }

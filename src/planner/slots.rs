@@ -10,30 +10,30 @@ use crate::state::{Job, State};
 /// should run. Beside it there may be one of another version, or the replacement of one that is
 /// being moved.
 #[derive(Debug, Default)]
-pub(super) struct Place<'s> {
+pub(super) struct ReplicaSlot<'s> {
     /// Should run, and are identical to the current version; oldest first.
     pub(super) new: Vec<&'s Allocation>,
     /// Should run, and differ from the current version; oldest first.
     pub(super) old: Vec<&'s Allocation>,
     /// Are being stopped.
-    pub(super) leaving: Vec<&'s Allocation>,
+    pub(super) stopping: Vec<&'s Allocation>,
     /// The last ended one that is identical to the current version.
     pub(super) last_new: Option<&'s Allocation>,
     /// The last ended one that differs from the current version.
     pub(super) last_old: Option<&'s Allocation>,
-    /// The newest one, if its agent refused it: it counts as no previous allocation.
-    pub(super) turned_down: Option<&'s Allocation>,
+    /// The newest one, if its agent refused it; it does not count as a previous allocation.
+    pub(super) refused: Option<&'s Allocation>,
 }
 
-impl<'s> Place<'s> {
+impl<'s> ReplicaSlot<'s> {
     /// All that should run.
-    pub(super) fn wanted(&self) -> impl Iterator<Item = &'s Allocation> + '_ {
+    pub(super) fn desired(&self) -> impl Iterator<Item = &'s Allocation> + '_ {
         self.new.iter().chain(&self.old).copied()
     }
 
     /// Whether it has no allocation that has not ended.
     pub(super) fn is_vacant(&self) -> bool {
-        self.wanted().next().is_none() && self.leaving.is_empty()
+        self.desired().next().is_none() && self.stopping.is_empty()
     }
 
     /// The newest one that has ended.
@@ -42,10 +42,10 @@ impl<'s> Place<'s> {
     }
 
     /// Records that an allocation was ordered to stop.
-    pub(super) fn leaves(&mut self, leaving: &'s Allocation) {
+    pub(super) fn mark_stopping(&mut self, leaving: &'s Allocation) {
         self.new.retain(|alloc| alloc.id != leaving.id);
         self.old.retain(|alloc| alloc.id != leaving.id);
-        self.leaving.push(leaving);
+        self.stopping.push(leaving);
     }
 }
 
@@ -54,19 +54,19 @@ fn is_complete(alloc: &Allocation) -> bool {
 }
 
 /// All replicas of a job that have, or had, an allocation.
-pub(super) fn places<'s>(state: &'s State, id: &JobId, job: &Job) -> BTreeMap<u32, Place<'s>> {
-    let mut places: BTreeMap<u32, Place<'s>> = BTreeMap::new();
+pub(super) fn slots<'s>(state: &'s State, id: &JobId, job: &Job) -> BTreeMap<u32, ReplicaSlot<'s>> {
+    let mut places: BTreeMap<u32, ReplicaSlot<'s>> = BTreeMap::new();
     for alloc in state.allocs_of(id) {
         let place = places.entry(alloc.index).or_default();
         // Sorted by ID, so the last one is the newest.
-        place.turned_down = Some(&**alloc).filter(|alloc| alloc.turned_down());
-        if place.turned_down.is_some() {
+        place.refused = Some(&**alloc).filter(|alloc| alloc.was_rejected());
+        if place.refused.is_some() {
             continue;
         }
         let current = job.runs_current(alloc.version);
         // An allocation may end after its failed replacements.
         let ended_before = |last: &Allocation| last.changed_at > alloc.changed_at;
-        match (alloc.ended(), alloc.wanted(), current) {
+        match (alloc.ended(), alloc.is_active(), current) {
             // A complete run stays complete, whatever was started while its node was lost.
             (true, _, true) if place.last_new.is_some_and(is_complete) => {}
             (true, _, true) if place.last_new.is_some_and(ended_before) => {}
@@ -75,7 +75,7 @@ pub(super) fn places<'s>(state: &'s State, id: &JobId, job: &Job) -> BTreeMap<u3
             (true, _, false) => place.last_old = Some(alloc),
             (_, true, true) => place.new.push(alloc),
             (_, true, false) => place.old.push(alloc),
-            (_, false, _) => place.leaving.push(alloc),
+            (_, false, _) => place.stopping.push(alloc),
         }
     }
     places
