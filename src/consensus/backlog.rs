@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::core::Core;
-use super::handle::{Committed, View};
+use super::handle::{CommittedReply, View};
 use crate::limits::BACKLOG_WAIT_MS;
 use crate::state::{Command, Rejected, RejectedCode, Reply};
 
-/// Pause after an entry that could not be written.
+/// Delay after an entry that could not be written.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Whether a request has to be proposed again.
@@ -20,12 +20,12 @@ pub(super) fn is_postponed(reply: &Result<Reply, Rejected>) -> bool {
 }
 
 /// The number of an entry's first requests that were not postponed.
-pub(super) fn applied(replies: &[Result<Reply, Rejected>]) -> usize {
+pub(super) fn applied_count(replies: &[Result<Reply, Rejected>]) -> usize {
     replies.iter().position(is_postponed).unwrap_or(replies.len())
 }
 
-/// The size of the next entry after one that had room for so many requests. With all that are left,
-/// each would be written again and again.
+/// The size of the next entry after one in which this many requests were applied. If it had all
+/// remaining requests, each would be written many times.
 pub(super) fn next_batch(applied: usize) -> usize {
     2 * applied.max(1)
 }
@@ -39,9 +39,9 @@ pub(super) fn unmarked(reply: Reply) -> Reply {
 }
 
 impl Core {
-    /// Waits a while for the rest of a request, so that its caller sees all that follows from it.
-    pub(super) async fn finished(&self, committed: Committed) -> Committed {
-        let Committed { reply: Reply::Unfinished(reply), index } = committed else {
+    /// Waits a while for the rest of a request, so that its caller sees all of its effects.
+    pub(super) async fn wait_finished(&self, committed: CommittedReply) -> CommittedReply {
+        let CommittedReply { reply: Reply::Unfinished(reply), index } = committed else {
             return committed;
         };
         let mut views = self.views.clone();
@@ -49,17 +49,17 @@ impl Core {
         let done = async { views.wait_for(is_done).await.map(|view| view.applied_index) };
         // The request is in the log, and any leader finishes it.
         let done = tokio::time::timeout(Duration::from_millis(BACKLOG_WAIT_MS), done).await;
-        Committed { reply: *reply, index: done.ok().and_then(Result::ok).unwrap_or(index) }
+        CommittedReply { reply: *reply, index: done.ok().and_then(Result::ok).unwrap_or(index) }
     }
 }
 
 /// On the leader: proposes entries that continue the backlog, one at a time, so that other requests
 /// come in between.
 pub(super) async fn drain(core: Arc<Core>) {
-    let (mut news, mut leadership) = (core.news.clone(), core.leadership.clone());
+    let (mut event_views, mut leadership) = (core.event_views.clone(), core.leadership.clone());
     let work = async {
         while leadership.wait_for(|now| now.ready).await.is_ok()
-            && news.wait_for(|view| view.state.backlog() > 0).await.is_ok()
+            && event_views.wait_for(|view| view.state.backlog() > 0).await.is_ok()
         {
             let leads = leadership.borrow().ready;
             if leads && core.write_one(Command::Continue).await.is_err() {

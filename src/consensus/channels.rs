@@ -6,12 +6,12 @@ use std::error::Error;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 use tonic::{ConnectError, Request, Status};
 
 use super::peers::CallError;
 use crate::limits::RPC_MESSAGE_BYTES_MAX;
-use crate::net::{self, SharedNet};
+use crate::net::{KeepAlive, MemberClient, SharedNet};
 use crate::rpc::v1::cluster_client::ClusterClient;
 use crate::rpc::v1::raft_client::RaftClient;
 
@@ -20,7 +20,7 @@ pub(super) const TO: &str = "orch-to";
 /// Metadata: the ID of the caller's cluster.
 pub(super) const CLUSTER: &str = "orch-cluster";
 /// Metadata: another server has forwarded the request.
-pub(super) const PASSED_ON: &str = "orch-passed-on";
+pub(super) const FORWARDED: &str = "orch-passed-on";
 /// Metadata of an error: nothing was done, and a retry is safe.
 pub(super) const NOT_DONE: &str = "orch-not-done";
 pub(super) use crate::rpc::RETIRED;
@@ -33,7 +33,7 @@ const WINDOW_BYTES: u32 = 8 << 20;
 
 /// The purpose of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Line {
+pub(super) enum ChannelKind {
     Append,
     Heartbeat,
     Snapshot,
@@ -44,7 +44,7 @@ pub(super) enum Line {
 #[derive(Debug, Clone)]
 pub(super) struct Channels {
     net: SharedNet,
-    known: Arc<Mutex<BTreeMap<(String, Line), Channel>>>,
+    known: Arc<Mutex<BTreeMap<(String, ChannelKind), Channel>>>,
 }
 
 impl Channels {
@@ -53,35 +53,39 @@ impl Channels {
     }
 
     /// A channel that connects on its first use, and reconnects when necessary.
-    fn channel(&self, addr: &str, line: Line) -> Result<Channel, CallError> {
+    fn channel(&self, addr: &str, kind: ChannelKind) -> Result<Channel, CallError> {
         let mut channels = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        let key = (addr.to_owned(), line);
+        let key = (addr.to_owned(), kind);
         if let Some(channel) = channels.get(&key) {
             return Ok(channel.clone());
         }
-        let endpoint = Endpoint::from_shared(format!("http://{addr}"))
-            .map_err(|error| {
-                CallError::Refused(format!("{addr:?} is not a valid address: {error}"))
-            })?
-            .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
-            .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
-            .keep_alive_while_idle(true)
-            .initial_stream_window_size(WINDOW_BYTES)
-            .initial_connection_window_size(WINDOW_BYTES);
-        let channel = net::channel(&self.net, &endpoint, CONNECT_TIMEOUT);
+        let keep_alive = KeepAlive {
+            interval: KEEP_ALIVE_INTERVAL,
+            timeout: KEEP_ALIVE_TIMEOUT,
+            while_idle: true,
+        };
+        let channel = MemberClient::new(&self.net, CONNECT_TIMEOUT)
+            .keep_alive(keep_alive)
+            .window_bytes(WINDOW_BYTES)
+            .lazy(addr)
+            .map_err(|error| CallError::Refused(error.to_string()))?;
         channels.insert(key, channel.clone());
         Ok(channel)
     }
 
-    pub(super) fn raft(&self, addr: &str, line: Line) -> Result<RaftClient<Channel>, CallError> {
-        let client = RaftClient::new(self.channel(addr, line)?);
+    pub(super) fn raft(
+        &self,
+        addr: &str,
+        kind: ChannelKind,
+    ) -> Result<RaftClient<Channel>, CallError> {
+        let client = RaftClient::new(self.channel(addr, kind)?);
         Ok(client
             .max_decoding_message_size(RPC_MESSAGE_BYTES_MAX)
             .max_encoding_message_size(RPC_MESSAGE_BYTES_MAX))
     }
 
     pub(super) fn cluster(&self, addr: &str) -> Result<ClusterClient<Channel>, CallError> {
-        let client = ClusterClient::new(self.channel(addr, Line::Control)?);
+        let client = ClusterClient::new(self.channel(addr, ChannelKind::Control)?);
         Ok(client
             .max_decoding_message_size(RPC_MESSAGE_BYTES_MAX)
             .max_encoding_message_size(RPC_MESSAGE_BYTES_MAX))
@@ -139,7 +143,7 @@ mod tests {
             _: String,
             within: Duration,
         ) -> BoxFuture<'static, io::Result<Connection>> {
-            Box::pin(async move { Err(net::silence(within)) })
+            Box::pin(async move { Err(crate::net::timeout_error(within)) })
         }
     }
 

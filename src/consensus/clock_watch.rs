@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::background::Ticker;
 use super::core::Core;
-use super::keeper::Ticks;
 use crate::limits::CLOCK_DIFFERENCE_MS;
 use crate::model::time::ahead_or_behind;
 
@@ -14,9 +14,9 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const WARNING_INTERVAL: Duration = Duration::from_secs(3600);
 
 pub(super) async fn run(core: Arc<Core>) {
-    let mut ticks = Ticks::every(CHECK_INTERVAL);
+    let mut ticks = Ticker::every(CHECK_INTERVAL);
     let mut warned_at: Option<Instant> = None;
-    while ticks.go_on(&core).await {
+    while ticks.tick(&core).await {
         // A server that is still applying its log may not know yet that cluster time was set.
         let is_behind = core.raft_metrics(|metrics| {
             metrics.last_applied.map(|id| id.leader_id.term) != Some(metrics.current_term)

@@ -10,35 +10,37 @@ use tokio::time::Instant;
 
 use super::core::Core;
 use super::formats;
-use super::peers::{Answer, Call, CallError, PeerStatus};
+use super::peers::{CallError, PeerCall, PeerReply, PeerStatus};
 use crate::limits::{BATCH_REQUESTS_MAX, REQUEST_BYTES_MAX};
 use crate::state::codec::{self, BatchWriter};
 
 /// Timeout of a request that is forwarded to the leader.
-const PASS_ON_TIMEOUT: Duration = Duration::from_secs(60);
+const FORWARD_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Core {
     /// Answers `call`. Calls that only the leader can answer are forwarded, unless they already
     /// were.
-    pub(super) async fn answer(
+    pub(super) async fn handle_call(
         self: &Arc<Self>,
-        call: Call,
-        passed_on: bool,
-    ) -> Result<Answer, CallError> {
+        call: PeerCall,
+        forwarded: bool,
+    ) -> Result<PeerReply, CallError> {
         match call {
-            Call::Status => Ok(Answer::Status(Box::new(self.status()))),
-            Call::Propose(requests) => self.propose_for_another(&requests).await,
-            Call::ReadIndex => self.read_index().await.map(Answer::ReadIndex),
-            call if self.leads() => match call {
-                Call::Join(join) => self.admit(join).await,
-                Call::Remove { name } => self.remove(&name).await,
-                Call::Transfer { to } => self.transfer(&to).await,
-                Call::Status | Call::Propose(_) | Call::ReadIndex => {
+            PeerCall::Status => Ok(PeerReply::Status(Box::new(self.status()))),
+            PeerCall::Propose(requests) => self.propose_forwarded(&requests).await,
+            PeerCall::ReadIndex => self.read_index().await.map(PeerReply::ReadIndex),
+            call if self.is_leader() => match call {
+                PeerCall::Join(join) => self.admit(join).await,
+                PeerCall::Remove { name } => self.remove(&name).await,
+                PeerCall::Transfer { to } => self.transfer(&to).await,
+                PeerCall::Status | PeerCall::Propose(_) | PeerCall::ReadIndex => {
                     Err(CallError::NotDone("unexpected request".to_owned()))
                 }
             },
             call => match self.other_leader() {
-                Some(leader) if !passed_on => self.ask(&leader, call, true, PASS_ON_TIMEOUT).await,
+                Some(leader) if !forwarded => {
+                    self.call_peer(&leader, call, true, FORWARD_TIMEOUT).await
+                }
                 _ => Err(CallError::NotDone("this server knows no leader".to_owned())),
             },
         }
@@ -63,12 +65,13 @@ impl Core {
             checksum_index,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             format: self.tuning().format,
-            zk: self.zk_addrs.get().cloned().unwrap_or_default(),
+            zk: self.zk_endpoint.get().cloned().unwrap_or_default(),
             clock_offset,
+            controller_errors: self.controller_errors.recent(),
         }
     }
 
-    async fn propose_for_another(&self, requests: &[Bytes]) -> Result<Answer, CallError> {
+    async fn propose_forwarded(&self, requests: &[Bytes]) -> Result<PeerReply, CallError> {
         if requests.is_empty() || requests.len() > BATCH_REQUESTS_MAX {
             let message = format!("invalid batch of {} requests", requests.len());
             return Err(CallError::Refused(message));
@@ -80,7 +83,7 @@ impl Core {
             let decoded = codec::decode_request(request);
             if let Ok(decoded) = &decoded {
                 // The state of this server may lag behind, and have an older format.
-                formats::may_write(decoded, self.view().state.format())
+                formats::check_writable(decoded, self.view().state.format())
                     .map_err(CallError::NotDone)?;
             }
             if !fits || decoded.is_err() {
@@ -92,7 +95,7 @@ impl Core {
         }
         let deadline = Instant::now() + self.tuning().propose_deadline;
         let (index, replies) = self.write(writer.finish().into(), deadline).await?;
-        Ok(Answer::Proposed { index, replies })
+        Ok(PeerReply::Proposed { index, replies })
     }
 
     /// The role of a member for `orch server ls`, given the servers in `reached` that have
@@ -105,7 +108,7 @@ impl Core {
         // A server without a majority does not lead, even if it still believes so.
         let leads = |leader: &u64| {
             let majority = |set: &BTreeSet<u64>| set.intersection(reached).count() * 2 > set.len();
-            self.hears_leader() && (*leader != self.me.id || voters.iter().all(majority))
+            self.is_leader_reachable() && (*leader != self.me.id || voters.iter().all(majority))
         };
         if leader.filter(leads) == Some(id) {
             "leader"
@@ -117,7 +120,7 @@ impl Core {
     }
 
     /// Whether this server is a voter, as far as it knows.
-    pub(super) fn votes(&self) -> bool {
+    pub(super) fn is_voter(&self) -> bool {
         self.raft_metrics(|metrics| {
             matches!(
                 metrics.state,

@@ -85,7 +85,7 @@ impl Tuning {
     /// Limits the log for a server with this much memory, so that an unreachable follower can't
     /// exhaust that of the others.
     #[must_use]
-    pub fn within(self, memory: Option<u64>) -> Self {
+    pub fn limit_to_memory(self, memory: Option<u64>) -> Self {
         let share = memory.map_or(u64::MAX, |memory| (memory / LOG_SHARE).max(LOG_BYTES_MIN));
         Self { log_bytes_max: self.log_bytes_max.min(share), ..self }
     }
@@ -108,7 +108,7 @@ impl Tuning {
             // committed.
             enable_leader_restore: Some(false),
             max_payload_entries: 1024,
-            // `keeper` makes the snapshots, since it also considers their size.
+            // `background` makes the snapshots, since it also considers their size.
             snapshot_policy: openraft::SnapshotPolicy::Never,
             max_in_snapshot_log_to_keep: u64::MAX,
             replication_lag_threshold: self.snapshot_entries.saturating_mul(2),
@@ -151,10 +151,10 @@ mod tests {
 
     #[test]
     fn a_small_server_keeps_less_log_for_followers_that_are_away() {
-        let most = |memory| Tuning::default().within(memory).log_bytes_max;
-        assert_eq!(most(None), Tuning::default().log_bytes_max);
-        assert_eq!(most(Some(64 << 30)), Tuning::default().log_bytes_max);
-        assert_eq!(most(Some(512 << 20)), 64 << 20);
-        assert_eq!(most(Some(1 << 20)), LOG_BYTES_MIN);
+        let log_bytes_max = |memory| Tuning::default().limit_to_memory(memory).log_bytes_max;
+        assert_eq!(log_bytes_max(None), Tuning::default().log_bytes_max);
+        assert_eq!(log_bytes_max(Some(64 << 30)), Tuning::default().log_bytes_max);
+        assert_eq!(log_bytes_max(Some(512 << 20)), 64 << 20);
+        assert_eq!(log_bytes_max(Some(1 << 20)), LOG_BYTES_MIN);
     }
 }

@@ -13,31 +13,32 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::config::{Config, Tuning};
-use super::followers::Followers;
+use super::controller::ControllerErrors;
+use super::followers::FollowerTracker;
 use super::handle::{Leadership, ReadError, View};
 use super::large::OwnReplies;
-use super::log_disk::Identity;
-use super::peers::{Answer, Call, CallError, Peers, ZkAddrs};
-use super::proposer::Pending;
+use super::log_disk::ServerIdentity;
+use super::peers::{CallError, PeerCall, PeerReply, Peers, ZkEndpoint};
+use super::proposer::PendingProposal;
 use super::raft_log::RaftLog;
 use super::snapshot_store::SnapshotStore;
 use super::state_machine::StateMachine;
 use super::state_time::StateTime;
 use super::types::{StoredMembership, TypeConfig};
-use crate::ground::Ground;
+use crate::env::Env;
 use crate::model::server::Server;
 use crate::model::time::{Millis, Timestamp};
 use crate::observe::metrics::Metrics;
 
-/// A leader without a heartbeat for this long is not one any more, since heartbeats are far more
-/// frequent.
-const LEADER_SILENT: Duration = Duration::from_secs(2);
+/// A leader counts as unreachable after this long without a heartbeat, since heartbeats are far
+/// more frequent.
+const LEADER_CONTACT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Timeout for the last answers of a leader that has transferred leadership.
-const LAST_ANSWERS: Duration = Duration::from_millis(500);
+const HANDOVER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A pending linearizable read.
-pub(super) type Reader = oneshot::Sender<Result<View, ReadError>>;
+pub(super) type PendingRead = oneshot::Sender<Result<View, ReadError>>;
 
 /// Indexes and checksums of the last checkpoints, oldest first.
 pub(super) type Checksums = VecDeque<(u64, u64)>;
@@ -49,37 +50,38 @@ pub(super) struct Core {
     pub(super) log: RaftLog,
     pub(super) snapshots: SnapshotStore,
     pub(super) views: watch::Receiver<View>,
-    pub(super) news: watch::Receiver<View>,
+    pub(super) event_views: watch::Receiver<View>,
     pub(super) leadership: watch::Receiver<Leadership>,
     pub(super) checksums: watch::Receiver<Checksums>,
     pub(super) peers: Arc<dyn Peers>,
-    pub(super) proposals: mpsc::Sender<Pending>,
+    pub(super) proposals: mpsc::Sender<PendingProposal>,
     pub(super) proposal_bytes: Arc<Semaphore>,
     /// One permit per batch that may be in flight.
-    pub(super) turns: Arc<Semaphore>,
+    pub(super) batch_permits: Arc<Semaphore>,
     /// Held by the large request that is in progress.
-    pub(super) large_turn: Semaphore,
+    pub(super) large_permit: Semaphore,
     /// Shared with the state machine.
     pub(super) own_replies: OwnReplies,
-    pub(super) readers: mpsc::Sender<Reader>,
+    pub(super) readers: mpsc::Sender<PendingRead>,
     pub(super) fatal: watch::Sender<Option<String>>,
-    pub(super) identity: Mutex<Identity>,
+    pub(super) identity: Mutex<ServerIdentity>,
     /// Same as in `identity`, for the transport.
     pub(super) cluster_id: Arc<AtomicU64>,
     /// Shared with the transport.
-    pub(super) followers: Arc<Followers>,
-    /// The last message from a leader.
-    pub(super) heard: Mutex<Instant>,
+    pub(super) followers: Arc<FollowerTracker>,
+    /// The time of the last message from a leader.
+    pub(super) last_leader_contact: Mutex<Instant>,
     /// Notified when a connection from a leader has ended.
-    pub(super) line_ended: Notify,
+    pub(super) leader_disconnected: Notify,
     pub(super) stopping: CancellationToken,
     pub(super) tasks: TaskTracker,
-    pub(super) ground: Ground,
+    pub(super) env: Env,
     /// Shared with the transport, which sends it to the other servers.
     pub(super) time: Arc<StateTime>,
     pub(super) metrics: Metrics,
     /// Returned with this server's status.
-    pub(super) zk_addrs: OnceLock<ZkAddrs>,
+    pub(super) controller_errors: ControllerErrors,
+    pub(super) zk_endpoint: OnceLock<ZkEndpoint>,
 }
 
 impl std::fmt::Debug for Core {
@@ -94,8 +96,8 @@ impl Core {
     }
 
     /// Reads Raft's metrics.
-    pub(super) fn raft_metrics<T>(&self, look: impl FnOnce(&RaftMetrics<TypeConfig>) -> T) -> T {
-        look(&self.raft.metrics().borrow_watched())
+    pub(super) fn raft_metrics<T>(&self, inspect: impl FnOnce(&RaftMetrics<TypeConfig>) -> T) -> T {
+        inspect(&self.raft.metrics().borrow_watched())
     }
 
     /// The newest membership, committed or not.
@@ -110,7 +112,7 @@ impl Core {
         servers.collect()
     }
 
-    pub(super) fn leads(&self) -> bool {
+    pub(super) fn is_leader(&self) -> bool {
         self.raft_metrics(|metrics| metrics.state == ServerState::Leader)
     }
 
@@ -140,14 +142,14 @@ impl Core {
     fn times(&self) -> (Timestamp, Millis) {
         let view = self.views.borrow();
         let back = view.state.time_set().back;
-        self.time.was_set_back(back);
-        (self.time.now_behind(view.state.log_time()), back)
+        self.time.record_set_back(back);
+        (self.time.now_at_least(view.state.log_time()), back)
     }
 
     /// By how many milliseconds this server's clock is ahead of log time, once a leader has sent
     /// that.
     pub(super) fn clock_offset(&self) -> Option<i64> {
-        self.time.told().map(|_| self.ground.clock.now().ahead_of(self.log_time()))
+        self.time.leader_time().map(|_| self.env.clock.now().ahead_of(self.log_time()))
     }
 
     /// The same of cluster time, for a clock with this offset.
@@ -155,24 +157,24 @@ impl Core {
         offset.saturating_add_unsigned(self.views.borrow().state.time_set().back.0)
     }
 
-    pub(super) async fn ask(
+    pub(super) async fn call_peer(
         &self,
         server: &Server,
-        call: Call,
-        passed_on: bool,
+        call: PeerCall,
+        forwarded: bool,
         timeout: Duration,
-    ) -> Result<Answer, CallError> {
-        self.peers.call(&server.rpc_addr, server.id, call, passed_on, timeout).await
+    ) -> Result<PeerReply, CallError> {
+        self.peers.call(&server.rpc_addr, server.id, call, forwarded, timeout).await
     }
 
     /// Sends a request to `leader`, and cancels it when another server becomes the leader. If the
     /// leader's host has failed, nothing else ends the request, and others wait for it.
-    pub(super) async fn ask_while_it_leads(
+    pub(super) async fn call_while_leader(
         &self,
         leader: &Server,
-        call: Call,
+        call: PeerCall,
         timeout: Duration,
-    ) -> Result<Answer, CallError> {
+    ) -> Result<PeerReply, CallError> {
         let mut leadership = self.leadership.clone();
         let replaced = async {
             let by_another =
@@ -180,10 +182,10 @@ impl Core {
             if leadership.wait_for(by_another).await.is_err() {
                 std::future::pending::<()>().await;
             }
-            tokio::time::sleep(LAST_ANSWERS).await;
+            tokio::time::sleep(HANDOVER_TIMEOUT).await;
         };
         tokio::select! {
-            answer = self.ask(leader, call, true, timeout) => answer,
+            answer = self.call_peer(leader, call, true, timeout) => answer,
             () = replaced => {
                 let message = format!("{} did not answer and is no longer the leader", leader.name);
                 Err(CallError::Unknown(message))
@@ -192,7 +194,7 @@ impl Core {
     }
 
     /// Changes this server's identity on disk.
-    pub(super) async fn change_identity(&self, change: impl FnOnce(&mut Identity)) {
+    pub(super) async fn change_identity(&self, change: impl FnOnce(&mut ServerIdentity)) {
         let mut changed = self.identity();
         change(&mut changed);
         if changed == self.identity() {
@@ -205,23 +207,23 @@ impl Core {
         self.cluster_id.store(changed.cluster_id, Ordering::Relaxed);
     }
 
-    pub(super) fn identity(&self) -> Identity {
+    pub(super) fn identity(&self) -> ServerIdentity {
         *self.identity.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The last message from a leader.
-    pub(super) fn heard(&self) -> Instant {
-        *self.heard.lock().unwrap_or_else(PoisonError::into_inner)
+    /// The time of the last message from a leader.
+    pub(super) fn last_leader_contact(&self) -> Instant {
+        *self.last_leader_contact.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Whether the leader that Raft names is reachable.
-    pub(super) fn hears_leader(&self) -> bool {
-        self.leads() || self.heard().elapsed() < LEADER_SILENT
+    pub(super) fn is_leader_reachable(&self) -> bool {
+        self.is_leader() || self.last_leader_contact().elapsed() < LEADER_CONTACT_TIMEOUT
     }
 
     /// Records a message from a leader.
-    pub(super) fn hear(&self) {
-        *self.heard.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
+    pub(super) fn record_leader_contact(&self) {
+        *self.last_leader_contact.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
     }
 
     /// Stops the server because of an error.
@@ -237,13 +239,13 @@ impl Core {
     }
 
     /// Why this server is stopping; none if it is not.
-    pub(super) fn why_stopping(&self) -> Option<String> {
+    pub(super) fn stop_reason(&self) -> Option<String> {
         let asked = || self.stopping.is_cancelled().then(|| "shutdown requested".to_owned());
         self.fatal.borrow().clone().or_else(asked)
     }
 
     /// Waits until this server has applied `index`.
-    pub(super) async fn applied(&self, index: u64) -> Result<View, ReadError> {
+    pub(super) async fn wait_applied(&self, index: u64) -> Result<View, ReadError> {
         let mut views = self.views.clone();
         let view = views.wait_for(|view| view.applied_index >= index).await;
         view.map(|view| view.clone())
@@ -251,7 +253,7 @@ impl Core {
     }
 
     /// Waits for a change of leadership, at most for `pause`.
-    pub(super) async fn leader_change(&self, pause: Duration) {
+    pub(super) async fn wait_leader_change(&self, pause: Duration) {
         let mut leadership = self.leadership.clone();
         leadership.mark_unchanged();
         let until = Instant::now() + pause;

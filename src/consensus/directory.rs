@@ -7,8 +7,8 @@ use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
+use crate::env::disk::sync_directory;
 use crate::fault::{self, Point};
-use crate::ground::disk::sync_directory;
 
 /// A directory for files that are written once.
 pub trait Directory: Send + Sync + Debug + 'static {

@@ -1,4 +1,4 @@
-//! What the transport needs to know about followers beyond what openraft passes to it.
+//! The state of followers that the transport needs beyond what openraft passes to it.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -6,18 +6,18 @@ use std::sync::{Mutex, PoisonError};
 
 /// The addresses and progress of followers.
 #[derive(Debug, Default)]
-pub(super) struct Followers {
+pub(super) struct FollowerTracker {
     addresses: Mutex<BTreeMap<u64, String>>,
-    let_go_before: AtomicU64,
+    abandon_before: AtomicU64,
     /// For each member, a term in which this server was the leader, and the last entry that the
     /// member acknowledged in it.
     acknowledged: Mutex<BTreeMap<u64, (u64, u64)>>,
 }
 
-impl Followers {
+impl FollowerTracker {
     /// Sets the addresses of the members. openraft keeps using the address with which a connection
     /// was created.
-    pub(super) fn are_at(&self, addresses: BTreeMap<u64, String>) {
+    pub(super) fn set_addresses(&self, addresses: BTreeMap<u64, String>) {
         *self.addresses.lock().unwrap_or_else(PoisonError::into_inner) = addresses;
     }
 
@@ -27,7 +27,7 @@ impl Followers {
     }
 
     /// Records that a member has acknowledged entry `index` to the leader of `term`.
-    pub(super) fn acknowledges(&self, id: u64, term: u64, index: u64) {
+    pub(super) fn record_ack(&self, id: u64, term: u64, index: u64) {
         let mut known = self.acknowledged.lock().unwrap_or_else(PoisonError::into_inner);
         let known = known.entry(id).or_insert((term, index));
         *known = (*known).max((term, index));
@@ -41,12 +41,12 @@ impl Followers {
 
     /// The log is too long: followers without this entry are no longer waited for, and get a
     /// snapshot. 0: all are waited for.
-    pub(super) fn let_go_before(&self, index: u64) {
-        self.let_go_before.store(index, Ordering::Relaxed);
+    pub(super) fn abandon_before(&self, index: u64) {
+        self.abandon_before.store(index, Ordering::Relaxed);
     }
 
     /// Whether a follower with entries up to `matched` is no longer waited for.
-    pub(super) fn is_let_go(&self, matched: u64) -> bool {
-        matched < self.let_go_before.load(Ordering::Relaxed)
+    pub(super) fn is_abandoned(&self, matched: u64) -> bool {
+        matched < self.abandon_before.load(Ordering::Relaxed)
     }
 }

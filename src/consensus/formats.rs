@@ -7,31 +7,29 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::background::Ticker;
 use super::core::Core;
-use super::keeper::Ticks;
-use super::peers::{Answer, Call};
+use super::peers::{PeerCall, PeerReply};
 use crate::fault;
 use crate::limits::REQUEST_BYTES_MAX;
 use crate::state::format::FORMAT;
 use crate::state::{Command, Request};
 
-const INTERVAL: Duration = Duration::from_secs(1);
-const ASK_TIMEOUT: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Checks that a cluster whose servers all support `format` can apply the request.
 ///
 /// # Errors
-/// What to do if not.
-pub(super) fn may_write(request: &Request, format: u32) -> Result<(), String> {
+/// A message with the remedy.
+pub(super) fn check_writable(request: &Request, format: u32) -> Result<(), String> {
     let command = &request.command;
-    let needed = match fault::names("NEW_COMMAND", command.word()) {
-        true => FORMAT + 1,
-        false => command.format(),
-    };
+    let needed =
+        if fault::names("NEW_COMMAND", command.as_str()) { FORMAT + 1 } else { command.format() };
     if needed <= format {
         return Ok(());
     }
-    let word = command.word();
+    let word = command.as_str();
     Err(format!(
         "not all servers support this request yet ({word} needs format {needed}, and the cluster \
          uses {format}); upgrade every server to this release (see `orch server ls -o wide`), \
@@ -40,7 +38,7 @@ pub(super) fn may_write(request: &Request, format: u32) -> Result<(), String> {
 }
 
 /// Why a request of this size can't be sent in parts: not all servers support them.
-pub(super) fn not_in_parts(bytes: usize) -> String {
+pub(super) fn parts_unsupported(bytes: usize) -> String {
     format!(
         "not all servers support requests of this size yet ({bytes} bytes; the maximum is \
          {REQUEST_BYTES_MAX} until then); upgrade every server to this release (see `orch server \
@@ -51,8 +49,8 @@ pub(super) fn not_in_parts(bytes: usize) -> String {
 /// Checks that a server that supports formats up to `known` can run in a cluster of that format.
 ///
 /// # Errors
-/// What to do if not.
-pub(super) fn must_know(format: u32, known: u32) -> Result<(), String> {
+/// A message with the remedy.
+pub(super) fn check_supported(format: u32, known: u32) -> Result<(), String> {
     if format <= known {
         return Ok(());
     }
@@ -65,13 +63,13 @@ pub(super) fn must_know(format: u32, known: u32) -> Result<(), String> {
 
 /// On the leader: raises the cluster's format to the newest that all members support.
 pub(super) async fn raise(core: Arc<Core>) {
-    let mut ticks = Ticks::every(INTERVAL);
-    while ticks.go_on(&core).await {
+    let mut ticks = Ticker::every(CHECK_INTERVAL);
+    while ticks.tick(&core).await {
         let now = core.view().state.format();
         if now >= core.tuning().format || !core.leadership.borrow().ready {
             continue;
         }
-        let Some(format) = known_to_all(&core).await else { continue };
+        let Some(format) = common_format(&core).await else { continue };
         if format > now && core.write_one(Command::RaiseFormat { format }).await.is_ok() {
             tracing::info!(
                 from = now,
@@ -84,11 +82,11 @@ pub(super) async fn raise(core: Arc<Core>) {
 
 /// The newest common format; none if a member does not answer. A server that joins meanwhile
 /// without supporting it can't read the log, and stops.
-async fn known_to_all(core: &Core) -> Option<u32> {
+async fn common_format(core: &Core) -> Option<u32> {
     let others = core.members().into_iter().filter(|server| server.id != core.me.id);
     let asked = others.map(|server| async move {
-        match core.ask(&server, Call::Status, true, ASK_TIMEOUT).await {
-            Ok(Answer::Status(status)) => Some(status.format),
+        match core.call_peer(&server, PeerCall::Status, true, STATUS_TIMEOUT).await {
+            Ok(PeerReply::Status(status)) => Some(status.format),
             _ => None,
         }
     });

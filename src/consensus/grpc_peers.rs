@@ -8,11 +8,13 @@ use futures::future::BoxFuture;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
-use super::channels::{Channels, NOT_DONE, PASSED_ON, RETIRED, addressed, never_sent};
-use super::lines::Lines;
-use super::peers::{Answer, Call, CallError, JoinCall, PeerStatus, Peers, ZkAddrs};
+use super::channels::{Channels, FORWARDED, NOT_DONE, RETIRED, addressed, never_sent};
+use super::controller::ControllerError;
+use super::peers::{CallError, JoinCall, PeerCall, PeerReply, PeerStatus, Peers, ZkEndpoint};
+use super::stream_pool::StreamPool;
 use crate::model::name::NameError;
 use crate::model::server::Server;
+use crate::model::time::Timestamp;
 use crate::rpc::v1::answer::To;
 use crate::rpc::v1::cluster_client::ClusterClient;
 use crate::rpc::v1::question::Of;
@@ -27,7 +29,7 @@ use crate::state::codec;
 pub(super) struct GrpcPeers {
     channels: Channels,
     cluster_id: Arc<AtomicU64>,
-    lines: Lines,
+    streams: StreamPool,
 }
 
 impl Peers for GrpcPeers {
@@ -35,14 +37,14 @@ impl Peers for GrpcPeers {
         &self,
         addr: &str,
         id: u64,
-        call: Call,
-        passed_on: bool,
+        call: PeerCall,
+        forwarded: bool,
         timeout: Duration,
-    ) -> BoxFuture<'static, Result<Answer, CallError>> {
+    ) -> BoxFuture<'static, Result<PeerReply, CallError>> {
         let (peers, addr) = (self.clone(), addr.to_owned());
         Box::pin(async move {
-            let way = WayTo { id, passed_on, timeout };
-            let asked = tokio::time::timeout(timeout, peers.ask(&addr, way, call)).await;
+            let options = CallOptions { id, forwarded, timeout };
+            let asked = tokio::time::timeout(timeout, peers.send_call(&addr, options, call)).await;
             asked.unwrap_or_else(|_| {
                 Err(CallError::Unknown(format!("{addr} did not answer in time")))
             })
@@ -51,15 +53,15 @@ impl Peers for GrpcPeers {
 }
 
 #[derive(Clone, Copy)]
-struct WayTo {
+struct CallOptions {
     id: u64,
-    passed_on: bool,
+    forwarded: bool,
     timeout: Duration,
 }
 
 impl GrpcPeers {
     pub(super) fn new(channels: Channels, cluster_id: Arc<AtomicU64>) -> Self {
-        Self { channels, cluster_id, lines: Lines::default() }
+        Self { channels, cluster_id, streams: StreamPool::default() }
     }
 
     fn cluster(&self) -> u64 {
@@ -67,23 +69,23 @@ impl GrpcPeers {
     }
 
     /// Sends a frequent request over an open stream.
-    async fn ask_often(
+    async fn call_on_stream(
         &self,
         mut client: ClusterClient<Channel>,
         addr: &str,
-        way: WayTo,
+        options: CallOptions,
         of: Of,
     ) -> Result<To, CallError> {
-        let place = (addr, way.id, self.cluster());
-        let answer = match self.lines.ask(client.clone(), place, of.clone()).await {
+        let place = (addr, options.id, self.cluster());
+        let answer = match self.streams.call(client.clone(), place, of.clone()).await {
             // An older server, which needs separate calls.
             Err(status) if status.code() == Code::Unimplemented => match of {
                 Of::Propose(message) => {
-                    let answer = client.propose(self.request(way, message)).await;
+                    let answer = client.propose(self.request(options, message)).await;
                     answer.map(|answer| To::Propose(answer.into_inner()))
                 }
                 Of::ReadIndex(message) => {
-                    let answer = client.read_index(self.request(way, message)).await;
+                    let answer = client.read_index(self.request(options, message)).await;
                     answer.map(|answer| To::ReadIndex(answer.into_inner()))
                 }
             },
@@ -92,64 +94,69 @@ impl GrpcPeers {
         answer.map_err(|status| error_of(addr, &status))
     }
 
-    fn request<T>(&self, way: WayTo, message: T) -> Request<T> {
-        let mut request = addressed(message, way.id, self.cluster());
-        request.set_timeout(way.timeout);
-        if way.passed_on {
-            request.metadata_mut().insert(PASSED_ON, 1.into());
+    fn request<T>(&self, options: CallOptions, message: T) -> Request<T> {
+        let mut request = addressed(message, options.id, self.cluster());
+        request.set_timeout(options.timeout);
+        if options.forwarded {
+            request.metadata_mut().insert(FORWARDED, 1.into());
         }
         request
     }
 
-    async fn ask(&self, addr: &str, way: WayTo, call: Call) -> Result<Answer, CallError> {
+    async fn send_call(
+        &self,
+        addr: &str,
+        options: CallOptions,
+        call: PeerCall,
+    ) -> Result<PeerReply, CallError> {
         let mut client = self.channels.cluster(addr)?;
         let failed = |status: Status| error_of(addr, &status);
         Ok(match call {
-            Call::Propose(requests) => {
+            PeerCall::Propose(requests) => {
                 let of = Of::Propose(ProposeRequest { requests });
-                read_answer(self.ask_often(client, addr, way, of).await?)?
+                read_answer(self.call_on_stream(client, addr, options, of).await?)?
             }
-            Call::ReadIndex => {
+            PeerCall::ReadIndex => {
                 let of = Of::ReadIndex(ReadIndexRequest {});
-                read_answer(self.ask_often(client, addr, way, of).await?)?
+                read_answer(self.call_on_stream(client, addr, options, of).await?)?
             }
-            Call::Status => {
-                let request = self.request(way, StatusRequest {});
+            PeerCall::Status => {
+                let request = self.request(options, StatusRequest {});
                 let reply = client.status(request).await.map_err(failed)?.into_inner();
                 let status = PeerStatus::try_from(reply)
                     .map_err(|error| CallError::Unknown(error.to_string()))?;
-                Answer::Status(Box::new(status))
+                PeerReply::Status(Box::new(status))
             }
-            Call::Join(JoinCall { server, cluster_id, version, format }) => {
+            PeerCall::Join(JoinCall { server, cluster_id, version, format }) => {
                 let server = Some(server.into());
                 let message = JoinRequest { server, version, cluster_id, format };
-                let reply = client.join(self.request(way, message)).await.map_err(failed)?;
-                Answer::Joined { cluster_id: reply.into_inner().cluster_id }
+                let reply = client.join(self.request(options, message)).await.map_err(failed)?;
+                PeerReply::Joined { cluster_id: reply.into_inner().cluster_id }
             }
-            Call::Remove { name } => {
-                let request = self.request(way, RemoveServerRequest { name });
+            PeerCall::Remove { name } => {
+                let request = self.request(options, RemoveServerRequest { name });
                 client.remove_server(request).await.map_err(failed)?;
-                Answer::Removed
+                PeerReply::Removed
             }
-            Call::Transfer { to } => {
-                let request = self.request(way, TransferLeadershipRequest { to });
+            PeerCall::Transfer { to } => {
+                let request = self.request(options, TransferLeadershipRequest { to });
                 let reply = client.transfer_leadership(request).await.map_err(failed)?;
-                Answer::Transferred { leader: reply.into_inner().leader }
+                PeerReply::Transferred { leader: reply.into_inner().leader }
             }
         })
     }
 }
 
-fn read_answer(answer: To) -> Result<Answer, CallError> {
+fn read_answer(answer: To) -> Result<PeerReply, CallError> {
     let reply = match answer {
         To::Propose(reply) => reply,
-        To::ReadIndex(reply) => return Ok(Answer::ReadIndex(reply.index)),
+        To::ReadIndex(reply) => return Ok(PeerReply::ReadIndex(reply.index)),
     };
     let replies: Result<Vec<_>, _> =
         reply.replies.iter().map(|reply| codec::from_bytes(reply)).collect();
     // The leader has applied the requests; only its answer can't be decoded.
     let replies = replies.map_err(|error| CallError::Unknown(error.to_string()))?;
-    Ok(Answer::Proposed { index: reply.index, replies })
+    Ok(PeerReply::Proposed { index: reply.index, replies })
 }
 
 fn error_of(addr: &str, status: &Status) -> CallError {
@@ -188,7 +195,15 @@ impl From<PeerStatus> for StatusReply {
             format: status.format,
             zk_addr: status.zk.plain.unwrap_or_default(),
             zk_tls_addr: status.zk.tls.unwrap_or_default(),
+            zk_settings: status.zk.settings,
             clock_offset_ms: status.clock_offset,
+            controller_errors: status
+                .controller_errors
+                .into_iter()
+                .map(|ControllerError { controller, at, message }| {
+                    crate::rpc::v1::ControllerError { controller, at_ms: at.0, message }
+                })
+                .collect(),
         }
     }
 }
@@ -210,9 +225,19 @@ impl TryFrom<StatusReply> for PeerStatus {
             version: crate::state::format::release(reply.version, reply.format),
             format: reply.format,
             clock_offset: reply.clock_offset_ms,
-            zk: ZkAddrs {
+            controller_errors: reply
+                .controller_errors
+                .into_iter()
+                .map(|error| ControllerError {
+                    controller: error.controller,
+                    at: Timestamp(error.at_ms),
+                    message: error.message,
+                })
+                .collect(),
+            zk: ZkEndpoint {
                 plain: Some(reply.zk_addr).filter(|addr| !addr.is_empty()),
                 tls: Some(reply.zk_tls_addr).filter(|addr| !addr.is_empty()),
+                settings: reply.zk_settings,
             },
         })
     }

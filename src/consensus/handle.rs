@@ -1,4 +1,8 @@
 //! The handle that other modules use.
+//!
+//! Most components follow `Consensus::event_views`, not every view of the state: ZooKeeper's
+//! clients write thousands of times a second, which doesn't concern planners, agent streams and
+//! readers of events.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,12 +10,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
+use super::controller::{ControllerError, Supervisor};
 use super::core::Core;
 use super::formats;
-use super::peers::{Answer, Call, CallError, ZkAddrs};
-use super::proposer::Pending;
-use crate::ground::Ground;
+use super::peers::{CallError, PeerCall, PeerReply, ZkEndpoint};
+use super::proposer::PendingProposal;
+use crate::env::Env;
 use crate::limits::REQUEST_BYTES_MAX;
 use crate::model::server::Server;
 use crate::model::time::Timestamp;
@@ -19,13 +25,12 @@ use crate::state::{Rejected, RejectedCode, Reply, Request, State, codec};
 
 /// Timeout for the status of a member.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(700);
-/// Pause before a request to the leader is retried.
-const RETRY_PAUSE: Duration = Duration::from_millis(50);
+/// Delay before a request to the leader is retried.
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// A consistent view of the state. Cheap to clone and to keep.
 #[derive(Debug, Clone)]
 pub struct View {
-    /// The state.
     pub state: Arc<State>,
     /// The index of the last log entry applied to it.
     pub applied_index: u64,
@@ -33,7 +38,7 @@ pub struct View {
 
 /// A request that is committed and applied.
 #[derive(Debug, Clone)]
-pub struct Committed {
+pub struct CommittedReply {
     /// The state machine's reply.
     pub reply: Reply,
     /// The index of its log entry.
@@ -84,7 +89,6 @@ pub enum ReadError {
 /// The leadership, as this server knows it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Leadership {
-    /// The term.
     pub term: u64,
     /// The leader; none if none is known.
     pub leader: Option<Server>,
@@ -95,9 +99,10 @@ pub struct Leadership {
 
 /// The status of a member, as seen by this server.
 #[derive(Debug, Clone)]
-pub struct ServerStatus {
-    /// The member.
+pub struct MemberStatus {
     pub server: Server,
+    /// Recent errors of its controllers; none if it is unreachable.
+    pub controller_errors: Vec<ControllerError>,
     /// `leader`, `follower` or `learner`.
     pub role: &'static str,
     /// The index of its last log entry, if it responded.
@@ -110,8 +115,8 @@ pub struct ServerStatus {
     pub version: Option<String>,
     /// The newest format that it supports, if it responded.
     pub format: Option<u32>,
-    /// The addresses of its ZooKeeper endpoint, if it responded.
-    pub zk: ZkAddrs,
+    /// Its ZooKeeper endpoint, if it responded.
+    pub zk: ZkEndpoint,
     /// By how many milliseconds its clock is ahead of cluster time, if it has reported that.
     pub clock_ahead: Option<i64>,
 }
@@ -123,7 +128,7 @@ pub struct Consensus {
 }
 
 impl Consensus {
-    pub(super) fn of(core: Arc<Core>) -> Self {
+    pub(super) fn from_core(core: Arc<Core>) -> Self {
         Self { core }
     }
 
@@ -135,19 +140,23 @@ impl Consensus {
     ///
     /// # Errors
     /// See [`ProposeError`].
-    pub async fn propose(&self, request: Request) -> Result<Committed, ProposeError> {
+    pub async fn propose(&self, request: Request) -> Result<CommittedReply, ProposeError> {
         let bytes = self.encoded_any(&request)?;
         drop(request);
-        let committed = match bytes.len() > REQUEST_BYTES_MAX {
-            true => Box::pin(self.propose_in_parts(bytes, None)).await?,
-            false => self.propose_encoded(bytes).await?,
+        let committed = if bytes.len() > REQUEST_BYTES_MAX {
+            Box::pin(self.propose_in_parts(bytes, None)).await?
+        } else {
+            self.propose_encoded(bytes).await?
         };
-        Ok(self.core.finished(committed).await)
+        Ok(self.core.wait_finished(committed).await)
     }
 
     /// Proposes an encoded request that fits into one log entry.
-    pub(super) async fn propose_encoded(&self, request: Bytes) -> Result<Committed, ProposeError> {
-        if let Some(outcome) = self.core.propose_at_once(&request).await {
+    pub(super) async fn propose_encoded(
+        &self,
+        request: Bytes,
+    ) -> Result<CommittedReply, ProposeError> {
+        if let Some(outcome) = self.core.propose_unbatched(&request).await {
             return outcome;
         }
         let answer = self.queue(request).await?;
@@ -159,7 +168,7 @@ impl Consensus {
     ///
     /// # Errors
     /// See [`ProposeError`].
-    pub async fn propose_entry(&self, entry: Bytes) -> Result<Committed, ProposeError> {
+    pub async fn propose_entry(&self, entry: Bytes) -> Result<CommittedReply, ProposeError> {
         if entry.len() - codec::FIRST_REQUEST_AT.min(entry.len()) > REQUEST_BYTES_MAX {
             let request = entry.slice(codec::FIRST_REQUEST_AT..);
             drop(entry);
@@ -169,7 +178,7 @@ impl Consensus {
     }
 
     /// Like [`Consensus::propose_entry`], for an entry that is not sent in parts.
-    pub(super) async fn queue_entry(&self, entry: Bytes) -> Result<Committed, ProposeError> {
+    pub(super) async fn queue_entry(&self, entry: Bytes) -> Result<CommittedReply, ProposeError> {
         let request = entry.slice(codec::FIRST_REQUEST_AT.min(entry.len())..);
         let answer = self.queue_with(request, Some(entry)).await?;
         answer.await.unwrap_or_else(|_| Err(stopping()))
@@ -183,7 +192,7 @@ impl Consensus {
     pub async fn propose_many(
         &self,
         requests: Vec<Request>,
-    ) -> Vec<Result<Committed, ProposeError>> {
+    ) -> Vec<Result<CommittedReply, ProposeError>> {
         let mut answers = Vec::with_capacity(requests.len());
         for request in &requests {
             answers.push(match self.encoded(request) {
@@ -198,7 +207,7 @@ impl Consensus {
                 Err(error) => Err(error),
             };
             outcomes.push(match answer {
-                Ok(committed) => Ok(self.core.finished(committed).await),
+                Ok(committed) => Ok(self.core.wait_finished(committed).await),
                 Err(error) => Err(error),
             });
         }
@@ -220,7 +229,7 @@ impl Consensus {
         encode: impl FnOnce(&Request) -> Result<Vec<u8>, codec::CodecError>,
         request: &Request,
     ) -> Result<Bytes, ProposeError> {
-        formats::may_write(request, self.core.view().state.format())
+        formats::check_writable(request, self.core.view().state.format())
             .map_err(|why| ProposeError::Rejected(Rejected::new(RejectedCode::Conflict, why)))?;
         let bytes = encode(request);
         bytes.map(Bytes::from).map_err(|error| ProposeError::TooLarge(error.to_string()))
@@ -229,7 +238,7 @@ impl Consensus {
     async fn queue(
         &self,
         request: Bytes,
-    ) -> Result<oneshot::Receiver<Result<Committed, ProposeError>>, ProposeError> {
+    ) -> Result<oneshot::Receiver<Result<CommittedReply, ProposeError>>, ProposeError> {
         self.queue_with(request, None).await
     }
 
@@ -237,7 +246,7 @@ impl Consensus {
         &self,
         request: Bytes,
         entry: Option<Bytes>,
-    ) -> Result<oneshot::Receiver<Result<Committed, ProposeError>>, ProposeError> {
+    ) -> Result<oneshot::Receiver<Result<CommittedReply, ProposeError>>, ProposeError> {
         if self.core.stopping.is_cancelled() {
             return Err(stopping());
         }
@@ -245,7 +254,7 @@ impl Consensus {
         let permit = self.core.proposal_bytes.clone().acquire_many_owned(bytes).await;
         let permit = permit.map_err(|_| stopping())?;
         let (answer, receiver) = oneshot::channel();
-        let pending = Pending { request, entry, answer, _permit: permit };
+        let pending = PendingProposal { request, entry, answer, _permit: permit };
         self.core.proposals.send(pending).await.map_err(|_| stopping())?;
         Ok(receiver)
     }
@@ -268,7 +277,7 @@ impl Consensus {
     /// not wait for entries that are being applied, which can take seconds.
     pub async fn confirm_leadership(&self) {
         while self.core.read_index().await.is_err() {
-            self.core.leader_change(RETRY_PAUSE).await;
+            self.core.wait_leader_change(RETRY_DELAY).await;
         }
     }
 
@@ -279,20 +288,21 @@ impl Consensus {
 
     /// Like [`Consensus::views`], without notifications for changes that only concern ZooKeeper
     /// clients: they write thousands of times a second, and would wake every component.
-    pub fn news(&self) -> watch::Receiver<View> {
-        self.core.news.clone()
+    pub fn event_views(&self) -> watch::Receiver<View> {
+        self.core.event_views.clone()
     }
 
-    /// Returns once no leader has responded for `patience`. Raft keeps naming an unreachable one.
-    pub async fn cut_off(&self, patience: Duration) {
-        let mut heard = Instant::now();
-        while heard.elapsed() < patience {
+    /// Returns once no leader has responded for `max_silence`. Raft keeps naming an unreachable
+    /// one.
+    pub async fn wait_leader_lost(&self, max_silence: Duration) {
+        let mut last_contact = Instant::now();
+        while last_contact.elapsed() < max_silence {
             match self.read(Consistency::Linearizable).await {
                 Ok(_) => {
-                    heard = Instant::now();
-                    tokio::time::sleep(patience / 2).await;
+                    last_contact = Instant::now();
+                    tokio::time::sleep(max_silence / 2).await;
                 }
-                Err(_) => tokio::time::sleep(patience / 20).await,
+                Err(_) => tokio::time::sleep(max_silence / 20).await,
             }
         }
     }
@@ -307,14 +317,14 @@ impl Consensus {
         self.core.me.clone()
     }
 
-    /// Sets the addresses of this server's ZooKeeper endpoint, once, for its status.
-    pub fn tell_zk_addrs(&self, addrs: ZkAddrs) {
-        let _ = self.core.zk_addrs.set(addrs);
+    /// Sets this server's ZooKeeper endpoint, once, for its status.
+    pub fn set_zk_endpoint(&self, endpoint: ZkEndpoint) {
+        let _ = self.core.zk_endpoint.set(endpoint);
     }
 
     /// The environment of this server.
-    pub fn ground(&self) -> &Ground {
-        &self.core.ground
+    pub fn env(&self) -> &Env {
+        &self.core.env
     }
 
     /// The ID of the cluster; 0 until this server knows it.
@@ -322,14 +332,25 @@ impl Consensus {
         self.core.identity().cluster_id
     }
 
-    /// The status of all members, who are asked for it.
-    pub async fn servers(&self) -> Vec<ServerStatus> {
+    /// A supervisor whose controllers run until `stop`. `leadership` is that of
+    /// [`Scope::Leader`](super::controller::Scope::Leader).
+    pub fn supervisor(
+        &self,
+        leadership: watch::Receiver<Leadership>,
+        stop: CancellationToken,
+    ) -> Supervisor {
+        let errors = self.core.controller_errors.clone();
+        Supervisor { leadership, raft_leadership: self.leadership(), errors, stop }
+    }
+
+    /// Requests the status of all members.
+    pub async fn servers(&self) -> Vec<MemberStatus> {
         let asked = self.core.members().into_iter().map(|server| async move {
             let status = if server.id == self.core.me.id {
                 Some(self.core.status())
             } else {
-                match self.core.ask(&server, Call::Status, true, STATUS_TIMEOUT).await {
-                    Ok(Answer::Status(status)) => Some(*status),
+                match self.core.call_peer(&server, PeerCall::Status, true, STATUS_TIMEOUT).await {
+                    Ok(PeerReply::Status(status)) => Some(*status),
                     _ => None,
                 }
             };
@@ -338,7 +359,7 @@ impl Consensus {
         let answers = futures::future::join_all(asked).await;
         let reached = answers.iter().filter(|(_, status)| status.is_some());
         let reached = reached.map(|(server, _)| server.id).collect();
-        let statuses = answers.into_iter().map(|(server, status)| ServerStatus {
+        let statuses = answers.into_iter().map(|(server, status)| MemberStatus {
             role: self.core.role(server.id, &reached),
             server,
             last_log_index: status.as_ref().map(|status| status.last_log_index),
@@ -349,6 +370,10 @@ impl Consensus {
             clock_ahead: status
                 .as_ref()
                 .and_then(|status| Some(self.core.clock_ahead(status.clock_offset?))),
+            controller_errors: status
+                .iter()
+                .flat_map(|status| status.controller_errors.clone())
+                .collect(),
             zk: status.map(|status| status.zk).unwrap_or_default(),
         });
         let mut servers: Vec<_> = statuses.collect();
@@ -357,8 +382,13 @@ impl Consensus {
     }
 
     /// Whether the leader that Raft names is reachable; Raft keeps naming one that is not.
-    pub fn hears_leader(&self) -> bool {
-        self.core.hears_leader()
+    pub fn is_leader_reachable(&self) -> bool {
+        self.core.is_leader_reachable()
+    }
+
+    /// Whether this server is alone and has not raised the format yet, as while it creates a cluster.
+    pub fn is_raising_format_alone(&self) -> bool {
+        self.core.view().state.format() < self.core.tuning().format && self.members().len() == 1
     }
 
     /// All members.
@@ -376,7 +406,7 @@ impl Consensus {
     /// # Errors
     /// If no server has that name, or the remaining ones would have no majority.
     pub async fn remove_server(&self, name: &str) -> Result<(), ProposeError> {
-        self.ask_leader(Call::Remove { name: name.to_owned() }).await.map(|_| ())
+        self.call_leader(PeerCall::Remove { name: name.to_owned() }).await.map(|_| ())
     }
 
     /// Transfers leadership to a server, by default the most up-to-date one; returns its name.
@@ -384,20 +414,20 @@ impl Consensus {
     /// # Errors
     /// If no server has that name, or it did not take over in time.
     pub async fn transfer_leadership(&self, to: Option<&str>) -> Result<String, ProposeError> {
-        let call = Call::Transfer { to: to.unwrap_or_default().to_owned() };
-        match self.ask_leader(call).await? {
-            Answer::Transferred { leader } => Ok(leader),
+        let call = PeerCall::Transfer { to: to.unwrap_or_default().to_owned() };
+        match self.call_leader(call).await? {
+            PeerReply::Transferred { leader } => Ok(leader),
             _ => Err(ProposeError::Unknown("unexpected answer from the leader".to_owned())),
         }
     }
 
-    async fn ask_leader(&self, call: Call) -> Result<Answer, ProposeError> {
+    async fn call_leader(&self, call: PeerCall) -> Result<PeerReply, ProposeError> {
         let deadline = Instant::now() + self.core.tuning().propose_deadline;
         let answer = loop {
-            match self.core.answer(call.clone(), false).await {
+            match self.core.handle_call(call.clone(), false).await {
                 // A new leader that is not ready, or a transfer in progress.
                 Err(CallError::NotDone(_)) if Instant::now() < deadline => {
-                    self.core.leader_change(RETRY_PAUSE).await;
+                    self.core.wait_leader_change(RETRY_DELAY).await;
                 }
                 answer => break answer,
             }
@@ -424,11 +454,11 @@ impl Consensus {
     pub async fn checksum_now(&self) -> std::io::Result<(u64, u64)> {
         let view = self.core.view();
         let (index, state) = (view.applied_index, view.state);
-        Ok((index, self.core.ground.offload.run(move || state.checksum()).await?))
+        Ok((index, self.core.env.offload.run(move || state.checksum()).await?))
     }
 
-    /// Cluster time plus as much as it was ever set back: for log entries, and for what has to end
-    /// on time although the state does not have it.
+    /// Log time: cluster time plus the total by which it was set back. For log entries, and for
+    /// deadlines outside the state that have to expire on time.
     pub fn log_time(&self) -> Timestamp {
         self.core.log_time()
     }

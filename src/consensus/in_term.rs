@@ -13,7 +13,7 @@ use crate::state::{Rejected, Reply, Request};
 
 /// Requests that are committed and applied.
 #[derive(Debug, Clone)]
-pub struct Decided {
+pub struct CommittedReplies {
     /// The state machine's replies, in the order of the requests.
     pub replies: Vec<Result<Reply, Rejected>>,
     /// The index of the last log entry with any of them; 0 if there were none.
@@ -65,7 +65,7 @@ impl Consensus {
         &self,
         term: u64,
         requests: &[Request],
-    ) -> Result<Decided, ProposeError> {
+    ) -> Result<CommittedReplies, ProposeError> {
         let encoded: Result<Vec<Bytes>, _> =
             requests.iter().map(|request| self.encoded(request)).collect();
         self.propose_encoded_in_term(term, &encoded?).await
@@ -75,16 +75,17 @@ impl Consensus {
         &self,
         term: u64,
         requests: &[Bytes],
-    ) -> Result<Decided, ProposeError> {
+    ) -> Result<CommittedReplies, ProposeError> {
         let core = self.core();
-        let mut decided = Decided { replies: Vec::with_capacity(requests.len()), index: 0 };
+        let mut decided =
+            CommittedReplies { replies: Vec::with_capacity(requests.len()), index: 0 };
         let mut max = usize::MAX;
         while decided.replies.len() < requests.len() {
             let mut rest = &requests[decided.replies.len()..];
             let mut writer = BatchWriter::new(core.log_time());
             while let Some((first, others)) = rest.split_first()
                 && writer.len() < max
-                && writer.has_room(first.len())
+                && writer.has_capacity(first.len())
             {
                 writer.push(first);
                 rest = others;
@@ -97,7 +98,7 @@ impl Consensus {
                 let message = "the number of replies does not match the requests".to_owned();
                 return Err(ProposeError::Unknown(message));
             }
-            let applied = backlog::applied(&replies);
+            let applied = backlog::applied_count(&replies);
             max = if applied < count || max < usize::MAX {
                 backlog::next_batch(applied)
             } else {

@@ -4,6 +4,8 @@
 //! So no entry and no message between servers is large, and heartbeats and other requests get
 //! through in between. The reply can be large too, and is not sent: every server computes it, and
 //! the one that received the request takes it from its own state machine ([`OwnReplies`]).
+//!
+//! A ZooKeeper client, for example, may write 50 MB at once.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -13,22 +15,22 @@ use bytes::Bytes;
 use futures::StreamExt;
 use tokio::sync::oneshot;
 
+use super::background::Ticker;
 use super::core::Core;
-use super::handle::{Committed, Consensus, ProposeError};
-use super::keeper::Ticks;
+use super::handle::{CommittedReply, Consensus, ProposeError};
 use super::{backlog, formats};
-use crate::limits::{REQUEST_PART_BYTES, REQUEST_PARTS_IN_FLIGHT, REQUEST_PARTS_WAIT_MS};
+use crate::limits::{REQUEST_PART_BYTES, REQUEST_PARTS_IN_FLIGHT, REQUEST_PARTS_TIMEOUT_MS};
 use crate::model::time::Millis;
 use crate::state::{Command, Rejected, RejectedCode, Reply, Request, codec};
 
 /// How often a part without an answer is sent again; more than once does no harm.
-const TRIES: usize = 3;
+const ATTEMPTS: usize = 3;
 /// How long to wait for the reply if the leader's answer did not arrive.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
-/// Interval at which the leader looks for abandoned requests.
+/// Interval at which the leader checks for abandoned requests.
 const CLEAN_INTERVAL: Duration = Duration::from_secs(10);
 /// Free bytes before a part, for the head of its log entry.
-const ROOM_BEFORE_PART: usize = 256;
+const PART_HEADER_BYTES: usize = 256;
 
 /// The index of a log entry, and the reply to its request.
 type Outcome = (u64, Result<Reply, Rejected>);
@@ -38,19 +40,19 @@ type Outcome = (u64, Result<Reply, Rejected>);
 pub struct OwnReplies(Arc<Mutex<BTreeMap<u64, oneshot::Sender<Outcome>>>>);
 
 impl OwnReplies {
-    fn with<T>(&self, look: impl FnOnce(&mut BTreeMap<u64, oneshot::Sender<Outcome>>) -> T) -> T {
-        look(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+    fn with<T>(&self, access: impl FnOnce(&mut BTreeMap<u64, oneshot::Sender<Outcome>>) -> T) -> T {
+        access(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    fn expect(&self, id: u64) -> Expected {
+    fn expect(&self, id: u64) -> ExpectedReply {
         let (sender, reply) = oneshot::channel();
         self.with(|waiting| waiting.insert(id, sender));
-        Expected { replies: self.clone(), id, reply }
+        ExpectedReply { replies: self.clone(), id, reply }
     }
 
-    /// Passes on the reply to a large request, if this server has sent it. Returns the reply that
+    /// Delivers the reply to a large request, if this server has sent it. Returns the reply that
     /// the leader sends.
-    pub(super) fn pass_on(
+    pub(super) fn deliver(
         &self,
         command: &Command,
         index: u64,
@@ -70,23 +72,23 @@ impl OwnReplies {
 }
 
 /// A reply that has not arrived yet; no longer expected when dropped.
-struct Expected {
+struct ExpectedReply {
     replies: OwnReplies,
     id: u64,
     reply: oneshot::Receiver<Outcome>,
 }
 
-impl Drop for Expected {
+impl Drop for ExpectedReply {
     fn drop(&mut self) {
         self.replies.with(|waiting| waiting.remove(&self.id));
     }
 }
 
 fn part(bytes: &[u8], id: u64, number: u32) -> (Request, Vec<u8>) {
-    let mut behind_room = Vec::with_capacity(ROOM_BEFORE_PART + bytes.len());
-    behind_room.resize(ROOM_BEFORE_PART, 0);
-    behind_room.extend_from_slice(bytes);
-    (Command::RequestPart { id, number, bytes: Vec::new() }.into(), behind_room)
+    let mut padded = Vec::with_capacity(PART_HEADER_BYTES + bytes.len());
+    padded.resize(PART_HEADER_BYTES, 0);
+    padded.extend_from_slice(bytes);
+    (Command::RequestPart { id, number, bytes: Vec::new() }.into(), padded)
 }
 
 impl Consensus {
@@ -98,19 +100,19 @@ impl Consensus {
         &self,
         request: Bytes,
         term: Option<u64>,
-    ) -> Result<Committed, ProposeError> {
+    ) -> Result<CommittedReply, ProposeError> {
         let core = self.core();
         let length = request.len();
         if core.view().state.format() < (Command::WholeRequest { id: 0, parts: 0 }).format() {
             return Err(ProposeError::Rejected(Rejected::new(
                 RejectedCode::Conflict,
-                formats::not_in_parts(length),
+                formats::parts_unsupported(length),
             )));
         }
         // One at a time, so that their memory is bounded on all servers.
-        let turn = core.large_turn.acquire().await;
+        let turn = core.large_permit.acquire().await;
         let _turn = turn.map_err(|_| ProposeError::Stopping("shutdown requested".to_owned()))?;
-        let id = core.ground.clock.random();
+        let id = core.env.clock.random();
         let ranges = (0..length).step_by(REQUEST_PART_BYTES);
         let parts = ranges.len() as u32;
         let consensus = self.clone();
@@ -131,14 +133,14 @@ impl Consensus {
     async fn propose_part(self, id: u64, number: u32, bytes: Bytes) -> Result<(), ProposeError> {
         let mut tries = 0;
         loop {
-            let (request, behind_room) = part(&bytes, id, number);
+            let (request, padded) = part(&bytes, id, number);
             let now = self.log_time();
-            let (entry, begin) = codec::encode_around(now, &request, behind_room, ROOM_BEFORE_PART)
+            let (entry, begin) = codec::encode_around(now, &request, padded, PART_HEADER_BYTES)
                 .map_err(|error| ProposeError::TooLarge(error.to_string()))?;
             tries += 1;
             match self.queue_entry(Bytes::from(entry).slice(begin..)).await {
                 Ok(_) => return Ok(()),
-                Err(ProposeError::Unknown(_)) if tries < TRIES => {}
+                Err(ProposeError::Unknown(_)) if tries < ATTEMPTS => {}
                 // The request itself was not proposed.
                 Err(ProposeError::Unknown(why)) => return Err(ProposeError::NoLeader(why)),
                 Err(error) => return Err(error),
@@ -152,7 +154,7 @@ impl Consensus {
         id: u64,
         parts: u32,
         term: Option<u64>,
-    ) -> Result<Committed, ProposeError> {
+    ) -> Result<CommittedReply, ProposeError> {
         let core = self.core();
         let mut expected = core.own_replies.expect(id);
         let whole = self.encoded(&Request::from(Command::WholeRequest { id, parts }))?;
@@ -163,7 +165,7 @@ impl Consensus {
         let outcome = match proposed {
             Ok(index) => {
                 // It is applied on this server too, unless that got a snapshot instead.
-                let applied = core.applied(index).await;
+                let applied = core.wait_applied(index).await;
                 applied.map_err(|error| ProposeError::Stopping(error.to_string()))?;
                 expected.reply.try_recv().ok()
             }
@@ -180,22 +182,24 @@ impl Consensus {
             return Err(ProposeError::Unknown(why.to_owned()));
         };
         // Callers with a reply have to find its change in the view.
-        core.applied(index).await.map_err(|error| ProposeError::Stopping(error.to_string()))?;
-        Ok(Committed { reply: reply?, index })
+        core.wait_applied(index)
+            .await
+            .map_err(|error| ProposeError::Stopping(error.to_string()))?;
+        Ok(CommittedReply { reply: reply?, index })
     }
 }
 
 /// On the leader: drops the parts of requests whose server has given up or failed.
-pub(super) async fn clean(core: Arc<Core>) {
-    let mut ticks = Ticks::every(CLEAN_INTERVAL);
-    while ticks.go_on(&core).await {
+pub(super) async fn drop_abandoned(core: Arc<Core>) {
+    let mut ticks = Ticker::every(CLEAN_INTERVAL);
+    while ticks.tick(&core).await {
         if !core.leadership.borrow().ready {
             continue;
         }
         let (state, now) = (core.view().state, core.state_time());
         let abandoned = state
             .incomplete_requests()
-            .filter(|(_, at)| *at + Millis(REQUEST_PARTS_WAIT_MS) <= now)
+            .filter(|(_, at)| *at + Millis(REQUEST_PARTS_TIMEOUT_MS) <= now)
             .map(|(id, _)| id);
         let ids: Vec<u64> = abandoned.collect();
         if !ids.is_empty() {

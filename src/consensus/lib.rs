@@ -4,7 +4,7 @@
 //! server is opened, at `log_disk` for what replaces disk and network in simulation.
 
 use crate as consensus;
-use orch_ground::{self as ground, clock, fault, net, observe};
+use orch_env::{self as env, clock, fault, net, observe};
 use orch_model::{self as model, limits};
 use orch_rpc as rpc;
 use orch_state as state;
@@ -14,6 +14,7 @@ mod channels;
 mod clock_watch;
 mod cluster;
 pub mod config;
+pub mod controller;
 mod core;
 pub mod directory;
 mod followers;
@@ -21,9 +22,9 @@ mod formats;
 mod grpc_peers;
 mod handle;
 mod in_term;
-mod keeper;
+mod background;
 mod large;
-mod lines;
+mod stream_pool;
 pub mod log_disk;
 pub mod log_store;
 mod membership;
@@ -39,19 +40,19 @@ mod start;
 mod tests;
 pub mod state_machine;
 mod state_time;
-mod succession;
+mod fast_failover;
 mod transport;
 pub mod types;
-mod witness;
+mod apply_observer;
 
+pub use self::apply_observer::ApplyObserver;
 pub use self::config::{Config, OpenError, StartError, Tuning};
 pub use self::handle::{
-    Committed, Consensus, Consistency, Leadership, ProposeError, ReadError, ServerStatus, View,
+    CommittedReply, Consensus, Consistency, Leadership, MemberStatus, ProposeError, ReadError, View,
 };
-pub use self::in_term::Decided;
-pub use self::peers::ZkAddrs;
+pub use self::in_term::CommittedReplies;
+pub use self::peers::ZkEndpoint;
 pub use self::raft_log::RaftLog;
-pub use self::runtime::Runtime;
-pub use self::services::{Door, Services};
+pub use self::runtime::RaftRuntime;
+pub use self::services::{ConsensusServices, RaftService};
 pub use self::start::Storage;
-pub use self::witness::Witness;

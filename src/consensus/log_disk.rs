@@ -1,7 +1,7 @@
 //! Where the log is stored: sled in production, a simulated disk in simulation.
 //!
-//! A disk serves a queue of jobs: it carries them out in order, many at a time, and answers each
-//! once it would survive a power failure.
+//! A disk serves a queue of jobs: it executes them in order, many at a time, and answers each once
+//! it would survive a power failure.
 
 use openraft::storage::IOFlushed;
 use serde::{Deserialize, Serialize};
@@ -11,8 +11,7 @@ use super::types::{Entry, LogId, TypeConfig, Vote};
 
 /// The contents of a disk when it was opened.
 #[derive(Debug, Default)]
-pub struct Loaded {
-    /// The vote.
+pub struct LoadedLog {
     pub vote: Option<Vote>,
     /// The last entry known to be committed; later ones may be as well.
     pub committed: Option<LogId>,
@@ -24,7 +23,7 @@ pub struct Loaded {
 
 /// The identity of a server, stored with its log: with an emptied directory, it is a new server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Identity {
+pub struct ServerIdentity {
     /// The format of the directory.
     pub format: u32,
     /// A random ID, created with the directory.
@@ -40,7 +39,6 @@ pub struct Identity {
 pub enum LogOp {
     /// Appends entries, with the last committed one if it has changed.
     Append {
-        /// The entries.
         entries: Vec<Entry>,
         /// Same as [`LogOp::Committed`].
         committed: Option<LogId>,
@@ -55,28 +53,28 @@ pub enum LogOp {
     /// causes a sync.
     Committed(LogId),
     /// Saves the identity.
-    SaveIdentity(Identity),
+    SaveIdentity(ServerIdentity),
     /// Stops the service when everything before it is durable.
     Close,
 }
 
 /// The receiver of the result of a change.
 #[derive(Default)]
-pub enum Done {
-    /// None.
+pub enum Completion {
+    /// The result is not needed.
     #[default]
-    Unasked,
+    Ignored,
     /// openraft.
     Flushed(IOFlushed<TypeConfig>),
     /// A waiting task.
     Signal(oneshot::Sender<std::io::Result<()>>),
 }
 
-impl Done {
+impl Completion {
     /// Sends the result.
     pub fn complete(self, result: std::io::Result<()>) {
         match self {
-            Self::Unasked => {}
+            Self::Ignored => {}
             Self::Flushed(callback) => callback.io_completed(result),
             Self::Signal(sender) => {
                 // The receiver may be gone.
@@ -86,7 +84,7 @@ impl Done {
     }
 }
 
-impl std::fmt::Debug for Done {
+impl std::fmt::Debug for Completion {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Done")
     }
@@ -95,10 +93,9 @@ impl std::fmt::Debug for Done {
 /// A change with the receiver of its result.
 #[derive(Debug)]
 pub struct LogJob {
-    /// The change.
     pub op: LogOp,
-    /// Who wants to know.
-    pub done: Done,
+    /// The receiver of its result.
+    pub done: Completion,
 }
 
 /// The storage of a log.

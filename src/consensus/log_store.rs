@@ -27,10 +27,10 @@ use serde::Serialize;
 use tokio::sync::mpsc;
 
 use self::frame::{FrameWriter, read_frame};
-pub use self::open::Opened;
-use self::writer::Writer;
+pub use self::open::OpenedLog;
+use self::writer::LogStoreWriter;
 use super::log_disk::{LogDisk, LogJob};
-use crate::ground::disk::is_full;
+use crate::env::disk::is_full;
 use crate::state::codec;
 
 /// Names of sled's trees.
@@ -56,14 +56,10 @@ pub enum LogOpenError {
         "{dir} is in use by another process; is this server running already? \
          Stop it, or give this one another --data-dir"
     )]
-    Locked {
-        /// The directory.
-        dir: PathBuf,
-    },
+    Locked { dir: PathBuf },
     /// The file system failed.
     #[error("{dir}: {error}{}", remedy(error))]
     Io {
-        /// The directory.
         dir: PathBuf,
         /// The cause.
         error: io::Error,
@@ -76,7 +72,6 @@ pub enum LogOpenError {
          new one (`orch snapshot restore FILE`)"
     )]
     Damaged {
-        /// The directory.
         dir: PathBuf,
         /// What is damaged.
         what: String,
@@ -87,7 +82,6 @@ pub enum LogOpenError {
          server with the release that wrote it, or a newer one"
     )]
     Newer {
-        /// The directory.
         dir: PathBuf,
         /// Its format.
         format: u32,
@@ -98,15 +92,12 @@ pub enum LogOpenError {
 
 /// The remedy for an error of the file system, appended to its message.
 fn remedy(error: &io::Error) -> &'static str {
-    match is_full(error) {
-        true => "; free disk space and start the server again",
-        false => "",
-    }
+    if is_full(error) { "; free disk space and start the server again" } else { "" }
 }
 
 /// An open log directory.
 pub struct LogStore {
-    writer: Writer,
+    writer: LogStoreWriter,
 }
 
 impl LogDisk for LogStore {
@@ -136,14 +127,14 @@ impl SyncHandle {
 }
 
 /// Encodes a value of the tree `META`: its checksum, then MessagePack.
-fn sealed<T: Serialize>(value: &T) -> io::Result<Vec<u8>> {
+fn encode_meta<T: Serialize>(value: &T) -> io::Result<Vec<u8>> {
     let body = codec::to_bytes(value).map_err(io::Error::other)?;
     let mut bytes = crc32fast::hash(&body).to_be_bytes().to_vec();
     bytes.extend_from_slice(&body);
     Ok(bytes)
 }
 
-fn unsealed<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Option<T> {
+fn decode_meta<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     let (crc, body) = bytes.split_first_chunk()?;
     if crc32fast::hash(body) != u32::from_be_bytes(*crc) {
         return None;

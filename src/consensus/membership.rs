@@ -1,4 +1,7 @@
-//! Membership changes, as the leader carries them out. Each can be retried at any point.
+//! Membership changes, as the leader executes them. Each can be retried at any point.
+//!
+//! A change has two steps. If the leader that began it fails, the next one completes it. Until
+//! then, a new server has no vote.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,7 +14,7 @@ use openraft::{ChangeMembers, Precondition};
 use tokio::time::Instant;
 
 use super::core::Core;
-use super::peers::{Answer, Call, CallError, JoinCall};
+use super::peers::{CallError, JoinCall, PeerCall, PeerReply};
 use super::types::{LogId, Member, StoredMembership, TypeConfig, Vote};
 use crate::limits::SERVERS_MAX;
 use crate::model::server::Server;
@@ -28,7 +31,7 @@ const CATCH_UP_ENTRIES: u64 = 64;
 const STATUS_TIMEOUT: Duration = Duration::from_millis(1000);
 /// Timeout for a new leader to take over.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
-const PAUSE: Duration = Duration::from_millis(20);
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 type Change = ChangeMembers<u64, Member>;
 
@@ -38,7 +41,7 @@ fn by_name(membership: &StoredMembership, name: &str) -> Option<(u64, Member)> {
     nodes.find(|(_, member)| member.name == name).map(|(id, member)| (*id, member.clone()))
 }
 
-fn votes(membership: &StoredMembership, id: u64) -> bool {
+fn is_voter(membership: &StoredMembership, id: u64) -> bool {
     membership.voter_ids().any(|voter| voter == id)
 }
 
@@ -107,13 +110,13 @@ impl Core {
                     return Err(CallError::NotDone(error.to_string()));
                 }
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 
     /// Adds a server: first as a learner, then as a voter when it has caught up. Members also use
     /// it to update their addresses, and to learn that they were removed.
-    pub(super) async fn admit(&self, join: JoinCall) -> Result<Answer, CallError> {
+    pub(super) async fn admit(&self, join: JoinCall) -> Result<PeerReply, CallError> {
         let JoinCall { server, cluster_id, version, format } = join;
         // A new server that became the leader before its own admission was answered knows its
         // cluster only from the state, and must not refuse itself.
@@ -135,9 +138,10 @@ impl Core {
         }
         // The newest state, since the server may have been removed just now.
         let index = self.read_index().await?;
-        let view = self.applied(index).await.map_err(|why| CallError::NotDone(why.to_string()))?;
+        let view =
+            self.wait_applied(index).await.map_err(|why| CallError::NotDone(why.to_string()))?;
         if view.state.retired_server(server.id).is_some() {
-            return Err(self.retired(&server));
+            return Err(self.retired_error(&server));
         }
         let ours_format = view.state.format();
         if format < ours_format {
@@ -150,9 +154,9 @@ impl Core {
         }
         let (id, member) = (server.id, Member::from(&server));
         self.change_members(true, |membership| self.decide_admission(membership, &server)).await?;
-        self.caught_up(id).await?;
+        self.wait_caught_up(id).await?;
         self.change_members(true, |membership| {
-            if votes(membership, id) {
+            if is_voter(membership, id) {
                 return Ok(None);
             }
             match membership.get_node(&id) {
@@ -164,12 +168,12 @@ impl Core {
             }
         })
         .await?;
-        Ok(Answer::Joined { cluster_id: ours })
+        Ok(PeerReply::Joined { cluster_id: ours })
     }
 
     /// The error for a removed server. As long as its vote may be needed to remove it, it has to
     /// keep running.
-    fn retired(&self, server: &Server) -> CallError {
+    fn retired_error(&self, server: &Server) -> CallError {
         let counts = |members: &StoredMembership| members.get_node(&server.id).is_some();
         if self.raft_metrics(|metrics| counts(&metrics.committed_membership_config)) {
             let message = format!("server {} is being removed from the cluster", server.name);
@@ -191,7 +195,7 @@ impl Core {
         let name = &member.name;
         if self.view().state.retired_server(server.id).is_some() {
             // It was removed while it was being added.
-            return Err(self.retired(server));
+            return Err(self.retired_error(server));
         }
         match by_name(membership, name) {
             Some((id, _)) if id != server.id => {
@@ -216,7 +220,7 @@ impl Core {
     }
 
     /// Waits until a member has nearly all of the log.
-    async fn caught_up(&self, id: u64) -> Result<(), CallError> {
+    async fn wait_caught_up(&self, id: u64) -> Result<(), CallError> {
         let deadline = Instant::now() + CATCH_UP_TIMEOUT;
         let mut metrics = self.raft.metrics();
         loop {
@@ -251,7 +255,7 @@ impl Core {
     }
 
     /// Removes a member permanently.
-    pub(super) async fn remove(self: &Arc<Self>, name: &str) -> Result<Answer, CallError> {
+    pub(super) async fn remove(self: &Arc<Self>, name: &str) -> Result<PeerReply, CallError> {
         let membership = self.membership();
         let Some((id, member)) = by_name(&membership, name) else {
             let names: Vec<&str> =
@@ -262,27 +266,27 @@ impl Core {
         // Once the removal is in the log, it is permanent, and the rest is done as soon as
         // possible.
         if self.view().state.retired_server(id).is_some() {
-            self.take_out(id).await?;
-            return Ok(Answer::Removed);
+            self.remove_from_membership(id).await?;
+            return Ok(PeerReply::Removed);
         }
-        self.can_do_without(&membership, id, name).await.map_err(CallError::Refused)?;
+        self.check_majority_without(&membership, id, name).await.map_err(CallError::Refused)?;
         if id == self.me.id {
             // The next leader completes it.
             self.transfer("").await?;
             let leader = self.other_leader().ok_or_else(|| {
                 CallError::NotDone("leadership is being transferred; try again".to_owned())
             })?;
-            let call = Call::Remove { name: name.to_owned() };
-            return self.ask(&leader, call, true, CHANGE_TIMEOUT).await;
+            let call = PeerCall::Remove { name: name.to_owned() };
+            return self.call_peer(&leader, call, true, CHANGE_TIMEOUT).await;
         }
         let name = member.server(id).map_err(|error| CallError::Refused(error.to_string()))?.name;
         self.write_one(Command::RetireServer { id, name }).await?;
-        self.take_out(id).await?;
-        Ok(Answer::Removed)
+        self.remove_from_membership(id).await?;
+        Ok(PeerReply::Removed)
     }
 
     /// Whether a majority of the other voters is running.
-    async fn can_do_without(
+    async fn check_majority_without(
         &self,
         membership: &StoredMembership,
         id: u64,
@@ -304,16 +308,16 @@ impl Core {
         Ok(())
     }
 
-    async fn take_out(&self, id: u64) -> Result<(), CallError> {
+    async fn remove_from_membership(&self, id: u64) -> Result<(), CallError> {
         let membership = self.membership();
         // Other servers may have failed or been removed since the decision. While its vote is
         // needed, the server has to remain a voter.
-        if let Some(member) = membership.get_node(&id).filter(|_| votes(&membership, id)) {
-            let able = self.can_do_without(&membership, id, &member.name).await;
+        if let Some(member) = membership.get_node(&id).filter(|_| is_voter(&membership, id)) {
+            let able = self.check_majority_without(&membership, id, &member.name).await;
             able.map_err(CallError::NotDone)?;
         }
         self.change_members(false, |membership| {
-            Ok(if votes(membership, id) {
+            Ok(if is_voter(membership, id) {
                 Some(Change::RemoveVoters(BTreeSet::from([id])))
             } else if membership.get_node(&id).is_some() {
                 Some(Change::RemoveNodes(BTreeSet::from([id])))
@@ -326,12 +330,12 @@ impl Core {
 
     /// Completes removals whose leader failed between the two steps: the retired server would
     /// refuse to run, but still count as a voter.
-    pub(super) async fn take_out_retired(&self) {
+    pub(super) async fn remove_retired(&self) {
         let state = self.view().state;
         let members = self.membership();
         let retired = members.nodes().map(|(id, _)| *id);
         for id in retired.filter(|id| state.retired_server(*id).is_some()) {
-            if let Err(error) = self.take_out(id).await {
+            if let Err(error) = self.remove_from_membership(id).await {
                 tracing::warn!(%error, "a retired server is still a member; retrying");
             }
         }
@@ -343,7 +347,7 @@ impl Core {
         let servers = servers.filter_map(|(id, member)| member.server(*id).ok());
         let asked = servers.map(|server| async move {
             let up = server.id == self.me.id
-                || self.ask(&server, Call::Status, true, STATUS_TIMEOUT).await.is_ok();
+                || self.call_peer(&server, PeerCall::Status, true, STATUS_TIMEOUT).await.is_ok();
             up.then_some(server)
         });
         futures::future::join_all(asked).await.into_iter().flatten().collect()
@@ -366,13 +370,13 @@ impl Core {
     /// Transfers leadership to the member with that name, by default to the most up-to-date one.
     /// Runs to its end even if the caller gives up, since openraft's leader accepts no writes
     /// meanwhile.
-    pub(super) async fn transfer(self: &Arc<Self>, to: &str) -> Result<Answer, CallError> {
+    pub(super) async fn transfer(self: &Arc<Self>, to: &str) -> Result<PeerReply, CallError> {
         let (core, to) = (self.clone(), to.to_owned());
-        let handed_over = self.tasks.spawn(async move { core.hand_over(&to).await });
+        let handed_over = self.tasks.spawn(async move { core.run_transfer(&to).await });
         handed_over.await.unwrap_or_else(|error| Err(CallError::NotDone(error.to_string())))
     }
 
-    async fn hand_over(&self, to: &str) -> Result<Answer, CallError> {
+    async fn run_transfer(&self, to: &str) -> Result<PeerReply, CallError> {
         let membership = self.membership();
         let voters: BTreeSet<u64> = membership.voter_ids().collect();
         let target = if to.is_empty() {
@@ -390,7 +394,7 @@ impl Core {
             let target =
                 target.ok_or_else(|| CallError::Refused(format!("{to} is not a voting server")))?;
             if target.id == self.me.id {
-                return Ok(Answer::Transferred { leader: to.to_owned() });
+                return Ok(PeerReply::Transferred { leader: to.to_owned() });
             }
             if self.reachable(&membership, &BTreeSet::from([target.id])).await.is_empty() {
                 let message = format!("server {to} does not answer and can't take over");
@@ -400,6 +404,7 @@ impl Core {
         };
         let stopped =
             |error: openraft::errors::Fatal<TypeConfig>| CallError::NotDone(error.to_string());
+        let own_vote = self.raft_metrics(|metrics| metrics.vote);
         self.raft.trigger().transfer_leader(target.id).await.map_err(stopped)?;
         let mut leadership = self.leadership.clone();
         let taken = leadership
@@ -407,16 +412,20 @@ impl Core {
         let taken = tokio::time::timeout(TRANSFER_TIMEOUT, taken).await;
         let taken = taken.ok().and_then(Result::ok).and_then(|now| now.leader.clone());
         match taken {
-            Some(leader) => Ok(Answer::Transferred { leader: leader.name.to_string() }),
+            Some(leader) => Ok(PeerReply::Transferred { leader: leader.name.to_string() }),
             None => {
                 // After a transfer has begun, openraft's leader accepts no writes for the rest of
                 // its term. So it steps down in favor of the next term, and starts an election
                 // itself.
-                let term = self.raft_metrics(|metrics| metrics.current_term) + 1;
-                let mut request = VoteRequest::new(Vote::new(term, target.id), self.log.last());
-                request.leadership_transfer = true;
-                let gave_way = self.raft.vote(request).await;
-                gave_way.map_err(|error| CallError::NotDone(error.to_string()))?;
+                // Not if that term is over: the target may lead by now, and a leader that finds a
+                // higher vote for itself neither leads nor starts an election.
+                if self.raft_metrics(|metrics| metrics.vote == own_vote) {
+                    let vote = Vote::new(own_vote.leader_id.term + 1, target.id);
+                    let mut request = VoteRequest::new(vote, self.log.last());
+                    request.leadership_transfer = true;
+                    let gave_way = self.raft.vote(request).await;
+                    gave_way.map_err(|error| CallError::NotDone(error.to_string()))?;
+                }
                 let name = &target.name;
                 Err(CallError::NotDone(format!("server {name} did not take over in time")))
             }

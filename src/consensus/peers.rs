@@ -7,12 +7,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 
+use super::controller::ControllerError;
 use crate::model::server::Server;
 use crate::state::{Rejected, Reply};
 
 /// A request to another server.
 #[derive(Debug, Clone)]
-pub enum Call {
+pub enum PeerCall {
     /// To the leader: propose these encoded requests in one entry.
     Propose(Vec<Bytes>),
     /// To the leader: up to which index does a server have to apply for a linearizable read?
@@ -22,10 +23,7 @@ pub enum Call {
     /// Join the cluster, or update a member's addresses.
     Join(JoinCall),
     /// Remove a member.
-    Remove {
-        /// Its name.
-        name: String,
-    },
+    Remove { name: String },
     /// Transfer leadership.
     Transfer {
         /// The name of the new leader; empty: the most up-to-date server.
@@ -36,7 +34,6 @@ pub enum Call {
 /// The request of a server that joins.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JoinCall {
-    /// The server.
     pub server: Server,
     /// The ID of the cluster that it belongs to; 0: none.
     pub cluster_id: u64,
@@ -46,28 +43,28 @@ pub struct JoinCall {
     pub format: u32,
 }
 
-/// The answer to a [`Call`].
+/// The reply to a [`PeerCall`].
 #[derive(Debug, Clone)]
-pub enum Answer {
-    /// To [`Call::Propose`].
+pub enum PeerReply {
+    /// To [`PeerCall::Propose`].
     Proposed {
         /// The index of the entry.
         index: u64,
         /// The state machine's replies, in order.
         replies: Vec<Result<Reply, Rejected>>,
     },
-    /// To [`Call::ReadIndex`].
+    /// To [`PeerCall::ReadIndex`].
     ReadIndex(u64),
-    /// To [`Call::Status`].
+    /// To [`PeerCall::Status`].
     Status(Box<PeerStatus>),
-    /// To [`Call::Join`].
+    /// To [`PeerCall::Join`].
     Joined {
         /// The ID of the cluster.
         cluster_id: u64,
     },
-    /// To [`Call::Remove`].
+    /// To [`PeerCall::Remove`].
     Removed,
-    /// To [`Call::Transfer`].
+    /// To [`PeerCall::Transfer`].
     Transferred {
         /// The name of the new leader.
         leader: String,
@@ -77,7 +74,6 @@ pub enum Answer {
 /// The status of a server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerStatus {
-    /// The server.
     pub server: Server,
     /// The ID of its cluster; 0: none yet.
     pub cluster_id: u64,
@@ -97,19 +93,22 @@ pub struct PeerStatus {
     pub version: String,
     /// The newest format that it supports.
     pub format: u32,
-    /// The addresses of its ZooKeeper endpoint.
-    pub zk: ZkAddrs,
+    /// Its ZooKeeper endpoint.
+    pub zk: ZkEndpoint,
     /// By how many milliseconds its clock is ahead of log time, if it knows that.
     pub clock_offset: Option<i64>,
+    pub controller_errors: Vec<ControllerError>,
 }
 
-/// The addresses of a ZooKeeper endpoint, as `host:port`.
+/// A server's ZooKeeper endpoint; addresses are `host:port`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct ZkAddrs {
+pub struct ZkEndpoint {
     /// Without TLS.
     pub plain: Option<String>,
     /// With TLS.
     pub tls: Option<String>,
+    /// Its settings as JSON; none from releases up to 0.2.0.
+    pub settings: Option<String>,
 }
 
 /// Why a call failed.
@@ -139,8 +138,8 @@ pub trait Peers: Send + Sync + Debug + 'static {
         &self,
         addr: &str,
         id: u64,
-        call: Call,
-        passed_on: bool,
+        call: PeerCall,
+        forwarded: bool,
         timeout: Duration,
-    ) -> BoxFuture<'static, Result<Answer, CallError>>;
+    ) -> BoxFuture<'static, Result<PeerReply, CallError>>;
 }

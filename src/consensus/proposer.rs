@@ -1,5 +1,9 @@
 //! Batches requests into log entries while earlier entries are in flight; followers forward theirs
 //! to the leader.
+//!
+//! A lone request is not held back for batching. While little is in flight, the task that received
+//! it writes it as an entry of its own, or forwards it. Batches form where requests have to wait
+//! anyway.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,43 +18,43 @@ use tokio::time::Instant;
 
 use super::backlog;
 use super::core::Core;
-use super::handle::{Committed, ProposeError};
-use super::peers::{Answer, Call, CallError};
+use super::handle::{CommittedReply, ProposeError};
+use super::peers::{CallError, PeerCall, PeerReply};
 use super::types::Batch;
 use crate::model::server::Server;
-use crate::state::codec::{BatchWriter, stamped};
+use crate::state::codec::{BatchWriter, restamp};
 use crate::state::{Rejected, Reply};
 
-/// Pause before a request is retried while there is no leader.
-const RETRY_PAUSE: Duration = Duration::from_millis(25);
+/// Delay before a request is retried while there is no leader.
+const RETRY_DELAY: Duration = Duration::from_millis(25);
 
 /// A request in flight.
-pub(super) struct Pending {
+pub(super) struct PendingProposal {
     /// Encoded by `state::codec`.
     pub(super) request: Bytes,
     /// A log entry with only this request, if it exists already.
     pub(super) entry: Option<Bytes>,
-    pub(super) answer: oneshot::Sender<Result<Committed, ProposeError>>,
+    pub(super) answer: oneshot::Sender<Result<CommittedReply, ProposeError>>,
     /// Its share of the limit on queued bytes.
     pub(super) _permit: OwnedSemaphorePermit,
 }
 
 /// The index of a batch, and the state machine's reply to each request.
-type Done = (u64, Vec<Result<Reply, Rejected>>);
+type AppliedBatch = (u64, Vec<Result<Reply, Rejected>>);
 /// The result of a batch.
-type Outcome = Result<Done, ProposeError>;
+type Outcome = Result<AppliedBatch, ProposeError>;
 /// The result of one attempt, on one server.
-type Attempt = Result<Done, CallError>;
+type Attempt = Result<AppliedBatch, CallError>;
 
-pub(super) async fn run(core: Arc<Core>, mut queue: mpsc::Receiver<Pending>) {
+pub(super) async fn run(core: Arc<Core>, mut queue: mpsc::Receiver<PendingProposal>) {
     let mut in_flight = FuturesUnordered::new();
     // Already taken from the queue for the next batch.
-    let mut first: Option<Pending> = None;
+    let mut first: Option<PendingProposal> = None;
     loop {
         // Complete entries are not batched and need not wait for each other: their senders limit
         // themselves.
         if let Some(entry) = first.as_ref().and_then(|first| first.entry.clone()) {
-            in_flight.push(carry_out(
+            in_flight.push(commit_batch(
                 core.clone(),
                 first.take().into_iter().collect(),
                 entry,
@@ -60,11 +64,11 @@ pub(super) async fn run(core: Arc<Core>, mut queue: mpsc::Receiver<Pending>) {
         tokio::select! {
             biased;
             Some(()) = in_flight.next(), if !in_flight.is_empty() => {}
-            Ok(turn) = core.turns.clone().acquire_owned(), if first.is_some() => {
+            Ok(turn) = core.batch_permits.clone().acquire_owned(), if first.is_some() => {
                 let mut writer = BatchWriter::new(core.log_time());
                 let mut batch = Vec::new();
                 while let Some(next) = first.take().or_else(|| queue.try_recv().ok()) {
-                    if next.entry.is_some() || !writer.has_room(next.request.len()) {
+                    if next.entry.is_some() || !writer.has_capacity(next.request.len()) {
                         first = Some(next);
                         break;
                     }
@@ -72,7 +76,7 @@ pub(super) async fn run(core: Arc<Core>, mut queue: mpsc::Receiver<Pending>) {
                     batch.push(next);
                 }
                 core.metrics.raft_batch_requests.observe(batch.len() as f64);
-                in_flight.push(carry_out(core.clone(), batch, writer.finish().into(), Some(turn)));
+                in_flight.push(commit_batch(core.clone(), batch, writer.finish().into(), Some(turn)));
             }
             next = queue.recv(), if first.is_none() => match next {
                 Some(next) => first = Some(next),
@@ -85,9 +89,9 @@ pub(super) async fn run(core: Arc<Core>, mut queue: mpsc::Receiver<Pending>) {
     while in_flight.next().await.is_some() {}
 }
 
-async fn carry_out(
+async fn commit_batch(
     core: Arc<Core>,
-    mut batch: Vec<Pending>,
+    mut batch: Vec<PendingProposal>,
     mut entry: Bytes,
     _turn: Option<OwnedSemaphorePermit>,
 ) {
@@ -96,15 +100,15 @@ async fn carry_out(
     loop {
         let applied = match propose(&core, &batch[..count], entry).await {
             Ok((index, replies)) if replies.len() == count => {
-                let applied = backlog::applied(&replies);
+                let applied = backlog::applied_count(&replies);
                 for (pending, reply) in batch.drain(..applied).zip(replies) {
-                    let answer = reply.map(|reply| Committed { reply, index });
+                    let answer = reply.map(|reply| CommittedReply { reply, index });
                     let _ = pending.answer.send(answer.map_err(ProposeError::Rejected));
                 }
                 applied
             }
-            Ok(_) => return answer_all(batch, &unfit()),
-            Err(error) => return answer_all(batch, &error),
+            Ok(_) => return fail_all(batch, &reply_count_mismatch()),
+            Err(error) => return fail_all(batch, &error),
         };
         if batch.is_empty() {
             return;
@@ -127,26 +131,26 @@ pub(super) fn not_written(error: CallError) -> ProposeError {
     }
 }
 
-fn unfit() -> ProposeError {
+fn reply_count_mismatch() -> ProposeError {
     ProposeError::Unknown("the number of replies does not match the requests".to_owned())
 }
 
-fn answer_all(batch: Vec<Pending>, error: &ProposeError) {
+fn fail_all(batch: Vec<PendingProposal>, error: &ProposeError) {
     for pending in batch {
         let _ = pending.answer.send(Err(error.clone()));
     }
 }
 
 /// Retries until the outcome is known, or the time is up.
-async fn propose(core: &Core, batch: &[Pending], entry: Bytes) -> Outcome {
+async fn propose(core: &Core, batch: &[PendingProposal], entry: Bytes) -> Outcome {
     let deadline = Instant::now() + core.tuning().propose_deadline;
     let mut why = "none is elected".to_owned();
     loop {
-        let attempt = if core.leads() {
+        let attempt = if core.is_leader() {
             core.write(entry.clone(), deadline).await
         } else if let Some(leader) = core.other_leader() {
             let requests = batch.iter().map(|pending| pending.request.clone()).collect();
-            core.pass_on(&leader, requests, deadline).await
+            core.forward(&leader, requests, deadline).await
         } else {
             Err(CallError::NotDone(why.clone()))
         };
@@ -155,32 +159,32 @@ async fn propose(core: &Core, batch: &[Pending], entry: Bytes) -> Outcome {
             Err(CallError::NotDone(message)) => why = message,
             Err(error) => return Err(not_written(error)),
         }
-        if let Some(why) = core.why_stopping() {
+        if let Some(why) = core.stop_reason() {
             return Err(ProposeError::Stopping(why));
         }
-        if Instant::now() + RETRY_PAUSE >= deadline {
+        if Instant::now() + RETRY_DELAY >= deadline {
             return Err(ProposeError::NoLeader(why));
         }
-        core.leader_change(RETRY_PAUSE).await;
+        core.wait_leader_change(RETRY_DELAY).await;
     }
 }
 
 impl Core {
     /// Proposes a single request without the queue: while nothing is in flight, there is nothing to
     /// batch. None if it has to be queued.
-    pub(super) async fn propose_at_once(
+    pub(super) async fn propose_unbatched(
         &self,
         request: &Bytes,
-    ) -> Option<Result<Committed, ProposeError>> {
+    ) -> Option<Result<CommittedReply, ProposeError>> {
         if self.stopping.is_cancelled() {
             return None;
         }
-        let leader = if self.leads() { None } else { Some(self.other_leader()?) };
-        let _turn = self.turns.try_acquire().ok()?;
+        let leader = if self.is_leader() { None } else { Some(self.other_leader()?) };
+        let _turn = self.batch_permits.try_acquire().ok()?;
         self.metrics.raft_batch_requests.observe(1.0);
         let deadline = Instant::now() + self.tuning().propose_deadline;
         let attempt = match leader {
-            Some(leader) => self.pass_on(&leader, vec![request.clone()], deadline).await,
+            Some(leader) => self.forward(&leader, vec![request.clone()], deadline).await,
             None => {
                 let mut writer = BatchWriter::new(self.log_time());
                 writer.push(request);
@@ -193,17 +197,17 @@ impl Core {
             Err(error) => return Some(Err(not_written(error))),
         };
         Some(match replies.into_iter().next() {
-            Some(Ok(reply)) => Ok(Committed { reply, index }),
+            Some(Ok(reply)) => Ok(CommittedReply { reply, index }),
             Some(Err(rejected)) => Err(ProposeError::Rejected(rejected)),
-            None => Err(unfit()),
+            None => Err(reply_count_mismatch()),
         })
     }
 
     /// Forwards encoded requests to the leader, which writes them as one entry.
-    async fn pass_on(&self, leader: &Server, requests: Vec<Bytes>, deadline: Instant) -> Attempt {
+    async fn forward(&self, leader: &Server, requests: Vec<Bytes>, deadline: Instant) -> Attempt {
         let timeout = deadline.saturating_duration_since(Instant::now());
-        match self.ask_while_it_leads(leader, Call::Propose(requests), timeout).await? {
-            Answer::Proposed { index, replies } => Ok((index, replies)),
+        match self.call_while_leader(leader, PeerCall::Propose(requests), timeout).await? {
+            PeerReply::Proposed { index, replies } => Ok((index, replies)),
             _ => Err(CallError::Unknown("unexpected answer from the leader".to_owned())),
         }
     }
@@ -221,7 +225,7 @@ impl Core {
         deadline: Instant,
     ) -> Attempt {
         let started = Instant::now();
-        let entry = stamped(entry, self.log_time());
+        let entry = restamp(entry, self.log_time());
         let (responder, answer) = ProgressResponder::complete_only();
         let write = self.raft.write(Batch(entry)).responder(responder);
         let sent = match term {

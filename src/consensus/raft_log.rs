@@ -11,29 +11,29 @@ use openraft::base::OptionalSend;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use tokio::sync::{mpsc, oneshot};
 
-use super::log_disk::{Done, Identity, Loaded, LogDisk, LogJob, LogOp};
+use super::log_disk::{Completion, LoadedLog, LogDisk, LogJob, LogOp, ServerIdentity};
 use super::types::{Entry, LogId, TypeConfig, Vote, entry_bytes};
 use crate::limits::{LOG_JOBS_MAX, LOG_READ_BYTES_MAX};
 
 /// The log. Clones share it.
 #[derive(Debug, Clone)]
 pub struct RaftLog {
-    tail: Arc<RwLock<Tail>>,
+    tail: Arc<RwLock<LogTail>>,
     jobs: mpsc::Sender<LogJob>,
 }
 
 #[derive(Debug, Default)]
-struct Tail {
+struct LogTail {
     vote: Option<Vote>,
     committed: Option<LogId>,
-    /// The last committed entry that the disk knows.
-    committed_told: Option<LogId>,
+    /// The last committed entry that was sent to the disk.
+    committed_saved: Option<LogId>,
     last_purged: Option<LogId>,
     entries: VecDeque<Entry>,
     bytes: u64,
 }
 
-impl Tail {
+impl LogTail {
     /// The index of the first entry, or of the next one if there is none.
     fn first(&self) -> u64 {
         let purged = self.last_purged.map_or(0, |id| id.index + 1);
@@ -45,7 +45,7 @@ impl Tail {
     }
 
     /// The positions in `entries` of the indexes from `start` up to `end`.
-    fn places(&self, start: u64, end: u64) -> std::ops::Range<usize> {
+    fn positions(&self, start: u64, end: u64) -> std::ops::Range<usize> {
         let place = |index: u64| {
             let place = index.saturating_sub(self.first());
             usize::try_from(place).unwrap_or(usize::MAX).min(self.entries.len())
@@ -66,14 +66,14 @@ pub struct LogSize {
 
 impl RaftLog {
     /// Continues a log with the contents `loaded` from `disk`.
-    pub fn new(disk: Box<dyn LogDisk>, loaded: Loaded) -> Self {
+    pub fn new(disk: Box<dyn LogDisk>, loaded: LoadedLog) -> Self {
         let (jobs, queue) = mpsc::channel(LOG_JOBS_MAX);
         disk.serve(queue);
         let bytes = loaded.entries.iter().map(|entry| entry_bytes(entry) as u64).sum();
-        let tail = Tail {
+        let tail = LogTail {
             vote: loaded.vote,
             committed: loaded.committed,
-            committed_told: loaded.committed,
+            committed_saved: loaded.committed,
             last_purged: loaded.last_purged,
             entries: loaded.entries.into(),
             bytes,
@@ -81,31 +81,31 @@ impl RaftLog {
         Self { tail: Arc::new(RwLock::new(tail)), jobs }
     }
 
-    fn read<T>(&self, look: impl FnOnce(&Tail) -> T) -> T {
-        look(&self.tail.read().unwrap_or_else(PoisonError::into_inner))
+    fn read<T>(&self, inspect: impl FnOnce(&LogTail) -> T) -> T {
+        inspect(&self.tail.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    fn change<T>(&self, change: impl FnOnce(&mut Tail) -> T) -> T {
+    fn change<T>(&self, change: impl FnOnce(&mut LogTail) -> T) -> T {
         change(&mut self.tail.write().unwrap_or_else(PoisonError::into_inner))
     }
 
-    async fn queue(&self, op: LogOp, done: Done) -> io::Result<()> {
+    async fn queue(&self, op: LogOp, done: Completion) -> io::Result<()> {
         self.jobs.send(LogJob { op, done }).await.map_err(|_| closed())
     }
 
-    /// The last committed entry, if the disk does not know it yet: a hint that is written together
-    /// with something else.
-    fn news_of_committed(&self) -> Option<LogId> {
+    /// Takes the last committed entry, if it was not sent to the disk yet: a hint that is written
+    /// together with another change.
+    fn take_unsaved_committed(&self) -> Option<LogId> {
         self.change(|tail| {
-            let news = tail.committed.filter(|_| tail.committed != tail.committed_told);
-            tail.committed_told = tail.committed;
-            news
+            let unsaved = tail.committed.filter(|_| tail.committed != tail.committed_saved);
+            tail.committed_saved = tail.committed;
+            unsaved
         })
     }
 
-    async fn carry_out(&self, op: LogOp) -> io::Result<()> {
+    async fn execute(&self, op: LogOp) -> io::Result<()> {
         let (done, answer) = oneshot::channel();
-        self.queue(op, Done::Signal(done)).await?;
+        self.queue(op, Completion::Signal(done)).await?;
         answer.await.map_err(|_| closed())?
     }
 
@@ -116,12 +116,12 @@ impl RaftLog {
 
     /// The last entry, purged or not.
     pub fn last(&self) -> Option<LogId> {
-        self.read(Tail::last)
+        self.read(LogTail::last)
     }
 
     /// The end of the log, if it is before `index`, an entry that it had in `term`. Within one
     /// term, no entry is removed that was acknowledged to the leader.
-    pub fn lacks(&self, term: u64, index: u64) -> Option<u64> {
+    pub fn ends_before(&self, term: u64, index: u64) -> Option<u64> {
         self.read(|tail| {
             let is_its_term = tail.vote.is_some_and(|vote| vote.leader_id.term == term);
             let last = tail.last().map_or(0, |last| last.index);
@@ -137,7 +137,7 @@ impl RaftLog {
     /// The approximate size of the entries from `index` on, in bytes.
     pub fn bytes_from(&self, index: u64) -> u64 {
         self.read(|tail| {
-            let before = tail.entries.range(tail.places(tail.first(), index));
+            let before = tail.entries.range(tail.positions(tail.first(), index));
             tail.bytes - before.map(|entry| entry_bytes(entry) as u64).sum::<u64>()
         })
     }
@@ -146,7 +146,7 @@ impl RaftLog {
     /// entries up to `upto` stay; none if there is nothing to purge.
     pub fn purge_point(&self, upto: u64, entries: u64, bytes: u64) -> Option<u64> {
         self.read(|tail| {
-            let covered = tail.places(tail.first(), upto.saturating_add(1));
+            let covered = tail.positions(tail.first(), upto.saturating_add(1));
             let (mut kept, mut kept_bytes) = (0, 0);
             for place in covered.rev() {
                 let entry = &tail.entries[place];
@@ -164,15 +164,15 @@ impl RaftLog {
     ///
     /// # Errors
     /// If it could not be made durable.
-    pub async fn save_identity(&self, identity: Identity) -> io::Result<()> {
-        self.carry_out(LogOp::SaveIdentity(identity)).await
+    pub async fn save_identity(&self, identity: ServerIdentity) -> io::Result<()> {
+        self.execute(LogOp::SaveIdentity(identity)).await
     }
 
     /// Writes the last committed entry to the disk, if nothing else is written together with it.
-    pub fn tell_committed(&self) {
-        if let Some(committed) = self.news_of_committed() {
+    pub fn write_committed_hint(&self) {
+        if let Some(committed) = self.take_unsaved_committed() {
             // Only a hint: if the queue is full, it is left out.
-            let job = LogJob { op: LogOp::Committed(committed), done: Done::Unasked };
+            let job = LogJob { op: LogOp::Committed(committed), done: Completion::Ignored };
             let _ = self.jobs.try_send(job);
         }
     }
@@ -182,10 +182,10 @@ impl RaftLog {
     /// # Errors
     /// If it could not be made durable.
     pub async fn close(&self) -> io::Result<()> {
-        if let Some(committed) = self.news_of_committed() {
-            self.queue(LogOp::Committed(committed), Done::Unasked).await?;
+        if let Some(committed) = self.take_unsaved_committed() {
+            self.queue(LogOp::Committed(committed), Completion::Ignored).await?;
         }
-        self.carry_out(LogOp::Close).await
+        self.execute(LogOp::Close).await
     }
 }
 
@@ -208,7 +208,7 @@ impl RaftLogReader<TypeConfig> for RaftLog {
             Bound::Excluded(end) => *end,
             Bound::Unbounded => u64::MAX,
         };
-        Ok(self.read(|tail| tail.entries.range(tail.places(start, end)).cloned().collect()))
+        Ok(self.read(|tail| tail.entries.range(tail.positions(start, end)).cloned().collect()))
     }
 
     async fn limited_get_log_entries(
@@ -229,7 +229,7 @@ impl RaftLogReader<TypeConfig> for RaftLog {
                 bytes += entry_bytes(entry);
                 fits
             };
-            tail.entries.range(tail.places(start, end)).take_while(fits).cloned().collect()
+            tail.entries.range(tail.positions(start, end)).take_while(fits).cloned().collect()
         }))
     }
 
@@ -253,7 +253,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
-        self.carry_out(LogOp::SaveVote(*vote)).await?;
+        self.execute(LogOp::SaveVote(*vote)).await?;
         self.change(|tail| tail.vote = Some(*vote));
         Ok(())
     }
@@ -295,19 +295,19 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
             }
             Ok(())
         })?;
-        let committed = self.news_of_committed();
-        self.queue(LogOp::Append { entries, committed }, Done::Flushed(callback)).await
+        let committed = self.take_unsaved_committed();
+        self.queue(LogOp::Append { entries, committed }, Completion::Flushed(callback)).await
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {
         let from = last_log_id.map_or(0, |id| id.index + 1);
         self.change(|tail| {
-            let keep = tail.places(tail.first(), from).end;
+            let keep = tail.positions(tail.first(), from).end;
             let gone: u64 = tail.entries.range(keep..).map(|entry| entry_bytes(entry) as u64).sum();
             tail.bytes -= gone;
             tail.entries.truncate(keep);
         });
-        self.carry_out(LogOp::TruncateFrom(from)).await
+        self.execute(LogOp::TruncateFrom(from)).await
     }
 
     async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {
@@ -315,11 +315,11 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
             if tail.last_purged.is_some_and(|purged| purged >= log_id) {
                 return;
             }
-            let end = tail.places(tail.first(), log_id.index + 1).end;
+            let end = tail.positions(tail.first(), log_id.index + 1).end;
             let gone: u64 = tail.entries.drain(..end).map(|entry| entry_bytes(&entry) as u64).sum();
             tail.bytes -= gone;
             tail.last_purged = Some(log_id);
         });
-        self.queue(LogOp::Purge(log_id), Done::Unasked).await
+        self.queue(LogOp::Purge(log_id), Completion::Ignored).await
     }
 }

@@ -8,15 +8,15 @@ use openraft::errors::{LinearizableReadError, RaftError};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use super::core::{Core, Reader};
+use super::core::{Core, PendingRead};
 use super::handle::{ReadError, View};
-use super::peers::{Answer, Call, CallError};
+use super::peers::{CallError, PeerCall, PeerReply};
 
-const RETRY_PAUSE: Duration = Duration::from_millis(25);
+const RETRY_DELAY: Duration = Duration::from_millis(25);
 /// Timeout for the leader's answer.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(2);
 
-pub(super) async fn run(core: Arc<Core>, mut queue: mpsc::Receiver<Reader>) {
+pub(super) async fn run(core: Arc<Core>, mut queue: mpsc::Receiver<PendingRead>) {
     loop {
         let first = tokio::select! {
             biased;
@@ -40,11 +40,11 @@ async fn read(core: &Core) -> Result<View, ReadError> {
     let deadline = Instant::now() + core.tuning().propose_deadline;
     let mut why = "none is elected".to_owned();
     loop {
-        let index = if core.leads() {
+        let index = if core.is_leader() {
             core.read_index().await
         } else if let Some(leader) = core.other_leader() {
-            match core.ask_while_it_leads(&leader, Call::ReadIndex, ROUND_TIMEOUT).await {
-                Ok(Answer::ReadIndex(index)) => Ok(index),
+            match core.call_while_leader(&leader, PeerCall::ReadIndex, ROUND_TIMEOUT).await {
+                Ok(PeerReply::ReadIndex(index)) => Ok(index),
                 Ok(_) => Err(CallError::NotDone("unexpected answer from the leader".to_owned())),
                 Err(error) => Err(error),
             }
@@ -53,7 +53,7 @@ async fn read(core: &Core) -> Result<View, ReadError> {
         };
         match index {
             Ok(index) => {
-                let applied = tokio::time::timeout_at(deadline, core.applied(index)).await;
+                let applied = tokio::time::timeout_at(deadline, core.wait_applied(index)).await;
                 return applied.unwrap_or_else(|_| {
                     let message =
                         format!("this server lags behind: it has not applied entry {index} yet");
@@ -64,13 +64,13 @@ async fn read(core: &Core) -> Result<View, ReadError> {
             // A read changes nothing, so that a retry is always safe.
             Err(error) => why = error.to_string(),
         }
-        if let Some(why) = core.why_stopping() {
+        if let Some(why) = core.stop_reason() {
             return Err(ReadError::Stopping(why));
         }
-        if Instant::now() + RETRY_PAUSE >= deadline {
+        if Instant::now() + RETRY_DELAY >= deadline {
             return Err(ReadError::NoLeader(why));
         }
-        core.leader_change(RETRY_PAUSE).await;
+        core.wait_leader_change(RETRY_DELAY).await;
     }
 }
 

@@ -12,11 +12,10 @@ use rand::rngs::SmallRng;
 #[allow(deprecated, reason = "the adapter's own crate brings nothing else")]
 type Tokio = openraft::impls::TokioRuntime;
 
-/// The runtime.
 #[derive(Debug)]
-pub struct Runtime(Tokio);
+pub struct RaftRuntime(Tokio);
 
-impl AsyncRuntime for Runtime {
+impl AsyncRuntime for RaftRuntime {
     type JoinError = <Tokio as AsyncRuntime>::JoinError;
     type JoinHandle<T: OptionalSend + 'static> = <Tokio as AsyncRuntime>::JoinHandle<T>;
     type Sleep = <Tokio as AsyncRuntime>::Sleep;

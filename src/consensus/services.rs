@@ -12,11 +12,11 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tonic::{Code, Request, Response, Status, Streaming};
 
-use super::channels::{CLUSTER, NOT_DONE, PASSED_ON, RETIRED, TO, number};
+use super::channels::{CLUSTER, FORWARDED, NOT_DONE, RETIRED, TO, number};
 use super::core::Core;
-use super::peers::{Answer, Call, CallError, JoinCall};
+use super::fast_failover::LeaderConnection;
+use super::peers::{CallError, JoinCall, PeerCall, PeerReply};
 use super::snapshot_store::SnapshotData;
-use super::succession::LeaderLine;
 use super::types::{SnapshotMeta, TypeConfig, Vote};
 use crate::fault::{self, Point};
 use crate::limits::RPC_MESSAGE_BYTES_MAX;
@@ -34,25 +34,25 @@ use crate::state::codec;
 
 /// The services for a server's gRPC listener.
 #[derive(Debug, Clone)]
-pub struct Services {
+pub struct ConsensusServices {
     /// Raft's own messages.
-    pub raft: RaftServer<Door>,
+    pub raft: RaftServer<RaftService>,
     /// Other calls between servers.
-    pub cluster: ClusterServer<Door>,
+    pub cluster: ClusterServer<RaftService>,
 }
 
 /// Implements the services.
 #[derive(Debug, Clone)]
-pub struct Door(Arc<Core>);
+pub struct RaftService(Arc<Core>);
 
-impl Services {
+impl ConsensusServices {
     pub(super) fn new(core: Arc<Core>) -> Self {
-        let door = Door(core);
+        let service = RaftService(core);
         Self {
-            raft: RaftServer::new(door.clone())
+            raft: RaftServer::new(service.clone())
                 .max_decoding_message_size(RPC_MESSAGE_BYTES_MAX)
                 .max_encoding_message_size(RPC_MESSAGE_BYTES_MAX),
-            cluster: ClusterServer::new(door)
+            cluster: ClusterServer::new(service)
                 .max_decoding_message_size(RPC_MESSAGE_BYTES_MAX)
                 .max_encoding_message_size(RPC_MESSAGE_BYTES_MAX),
         }
@@ -72,7 +72,7 @@ fn fatal(error: Fatal<TypeConfig>) -> Status {
     Status::unavailable(format!("this server has failed: {error}"))
 }
 
-impl Door {
+impl RaftService {
     /// Checks that the request is for this server and from this cluster, since addresses are
     /// reused.
     #[allow(clippy::result_large_err, reason = "tonic's type")]
@@ -93,28 +93,28 @@ impl Door {
     /// The response to a vote request, with the cluster time if a leader has sent it: the candidate
     /// may have just started with a wrong clock.
     #[allow(clippy::result_large_err, reason = "tonic's type")]
-    fn voted(
+    fn vote_response(
         &self,
         answer: Result<VoteResponse<TypeConfig>, impl ToString>,
     ) -> Result<Response<RaftBytes>, Status> {
         let answer = pack(&answer.map_err(|error| Status::unavailable(error.to_string()))?)?;
-        let state_time_ms = self.0.time.told().map_or(0, |time| time.0);
+        let state_time_ms = self.0.time.leader_time().map_or(0, |time| time.0);
         Ok(Response::new(RaftBytes { state_time_ms, ..answer }))
     }
 }
 
 #[tonic::async_trait]
-impl Raft for Door {
+impl Raft for RaftService {
     async fn vote(&self, request: Request<RaftBytes>) -> Result<Response<RaftBytes>, Status> {
         self.check(&request)?;
         let answer = self.0.raft.vote(unpack(request.get_ref())?).await;
-        self.voted(answer)
+        self.vote_response(answer)
     }
 
     async fn pre_vote(&self, request: Request<RaftBytes>) -> Result<Response<RaftBytes>, Status> {
         self.check(&request)?;
         let answer = self.0.raft.pre_vote(unpack(request.get_ref())?).await;
-        self.voted(answer)
+        self.vote_response(answer)
     }
 
     type AppendStream = Pin<Box<dyn Stream<Item = Result<RaftBytes, Status>> + Send>>;
@@ -124,15 +124,15 @@ impl Raft for Door {
         request: Request<Streaming<RaftBytes>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
         self.check(&request)?;
-        let line = LeaderLine::new(self.0.clone());
+        let line = LeaderConnection::new(self.0.clone());
         let messages = (request.into_inner(), line);
         let input = futures::stream::unfold(messages, |(mut messages, line)| async {
             let bytes = messages.message().await.ok()??;
-            line.hear();
+            line.record_contact();
             // A message that can't be decoded also ends the stream.
             let rpc: AppendEntriesRequest<TypeConfig> = unpack(&bytes).ok()?;
-            line.tells_time(rpc.vote.leader_id.term, bytes.state_time_ms);
-            line.counts_on(rpc.vote.leader_id.term, bytes.acknowledged);
+            line.set_cluster_time(rpc.vote.leader_id.term, bytes.state_time_ms);
+            line.check_acknowledged(rpc.vote.leader_id.term, bytes.acknowledged);
             Some((rpc, (messages, line)))
         });
         let input = Box::pin(input);
@@ -171,7 +171,7 @@ fn incomplete(what: &str) -> Status {
     Status::invalid_argument(format!("incomplete snapshot: {what}"))
 }
 
-impl Door {
+impl RaftService {
     /// Writes a received snapshot to a file.
     async fn receive(
         &self,
@@ -186,13 +186,13 @@ impl Door {
             Status::resource_exhausted(why)
         };
         let (snapshots, meta) = (self.0.snapshots.clone(), meta.clone());
-        let offload = self.0.ground.offload;
+        let offload = self.0.env.offload;
         let begun = offload.run(move || snapshots.begin(&meta)).await;
         let mut writer = begun.and_then(|begun| begun).map_err(disk)?;
         let (mut length, mut expected) = (0, None);
         while expected.is_none() {
             let Some(piece) = pieces.message().await? else { break };
-            self.0.hear();
+            self.0.record_leader_contact();
             length += piece.data.len() as u64;
             expected = piece.length;
             if !piece.data.is_empty() {
@@ -225,39 +225,44 @@ fn status_of(error: CallError) -> Status {
     status
 }
 
-fn odd_answer() -> Status {
+fn unexpected_reply() -> Status {
     Status::internal("unexpected type of answer")
 }
 
-impl Door {
-    async fn hand_in<T>(&self, request: &Request<T>, call: Call) -> Result<Answer, Status> {
-        let passed_on = number(request, PASSED_ON) != 0;
-        self.0.answer(call, passed_on).await.map_err(status_of)
+impl RaftService {
+    async fn dispatch<T>(&self, request: &Request<T>, call: PeerCall) -> Result<PeerReply, Status> {
+        let forwarded = number(request, FORWARDED) != 0;
+        self.0.handle_call(call, forwarded).await.map_err(status_of)
     }
 
     async fn propose_for(&self, message: ProposeRequest) -> Result<ProposeReply, Status> {
-        match self.0.answer(Call::Propose(message.requests), true).await.map_err(status_of)? {
-            Answer::Proposed { index, replies } => {
+        match self
+            .0
+            .handle_call(PeerCall::Propose(message.requests), true)
+            .await
+            .map_err(status_of)?
+        {
+            PeerReply::Proposed { index, replies } => {
                 let replies: Result<Vec<_>, _> =
                     replies.iter().map(|reply| codec::to_bytes(reply).map(Into::into)).collect();
                 let replies = replies.map_err(|error| Status::internal(error.to_string()))?;
                 Ok(ProposeReply { replies, index })
             }
-            _ => Err(odd_answer()),
+            _ => Err(unexpected_reply()),
         }
     }
 
-    async fn index_to_read(&self) -> Result<ReadIndexReply, Status> {
-        match self.0.answer(Call::ReadIndex, true).await.map_err(status_of)? {
-            Answer::ReadIndex(index) => Ok(ReadIndexReply { index }),
-            _ => Err(odd_answer()),
+    async fn read_index_reply(&self) -> Result<ReadIndexReply, Status> {
+        match self.0.handle_call(PeerCall::ReadIndex, true).await.map_err(status_of)? {
+            PeerReply::ReadIndex(index) => Ok(ReadIndexReply { index }),
+            _ => Err(unexpected_reply()),
         }
     }
 
-    async fn answer(&self, question: rpc::Question) -> Result<rpc::Answer, Status> {
+    async fn handle_question(&self, question: rpc::Question) -> Result<rpc::Answer, Status> {
         let to = match question.of {
             Some(Of::Propose(message)) => To::Propose(self.propose_for(message).await?),
-            Some(Of::ReadIndex(_)) => To::ReadIndex(self.index_to_read().await?),
+            Some(Of::ReadIndex(_)) => To::ReadIndex(self.read_index_reply().await?),
             None => {
                 return Err(Status::invalid_argument(
                     "unknown request; is this server older than the other?",
@@ -269,7 +274,7 @@ impl Door {
 }
 
 #[tonic::async_trait]
-impl Cluster for Door {
+impl Cluster for RaftService {
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinReply>, Status> {
         let message = request.get_ref();
         let server = message.server.clone().map(Server::try_from);
@@ -278,10 +283,10 @@ impl Cluster for Door {
         let server = server.map_err(|error| Status::invalid_argument(error.to_string()))?;
         let (cluster_id, version) = (message.cluster_id, message.version.clone());
         let format = message.format;
-        let call = Call::Join(JoinCall { server, cluster_id, version, format });
-        match self.hand_in(&request, call).await? {
-            Answer::Joined { cluster_id } => Ok(Response::new(JoinReply { cluster_id })),
-            _ => Err(odd_answer()),
+        let call = PeerCall::Join(JoinCall { server, cluster_id, version, format });
+        match self.dispatch(&request, call).await? {
+            PeerReply::Joined { cluster_id } => Ok(Response::new(JoinReply { cluster_id })),
+            _ => Err(unexpected_reply()),
         }
     }
 
@@ -298,7 +303,7 @@ impl Cluster for Door {
         request: Request<ReadIndexRequest>,
     ) -> Result<Response<ReadIndexReply>, Status> {
         self.check(&request)?;
-        self.index_to_read().await.map(Response::new)
+        self.read_index_reply().await.map(Response::new)
     }
 
     type AskStream = Pin<Box<dyn Stream<Item = Result<rpc::Answer, Status>> + Send>>;
@@ -310,18 +315,18 @@ impl Cluster for Door {
         self.check(&request)?;
         let begin = Some((self.clone(), request.into_inner()));
         let answers = futures::stream::unfold(begin, |rest| async {
-            let (door, mut questions) = rest?;
+            let (service, mut questions) = rest?;
             let question = tokio::select! {
                 biased;
-                () = door.0.stopping.cancelled() => {
+                () = service.0.stopping.cancelled() => {
                     // A request in flight is not applied, and its caller has to know.
                     let stops = CallError::NotDone("this server is stopping".to_owned());
                     return Some((Err(status_of(stops)), None));
                 }
                 question = questions.message() => question.ok()??,
             };
-            let answer = door.answer(question).await;
-            let rest = answer.is_ok().then_some((door, questions));
+            let answer = service.handle_question(question).await;
+            let rest = answer.is_ok().then_some((service, questions));
             Some((answer, rest))
         });
         Ok(Response::new(Box::pin(answers)))
@@ -332,9 +337,9 @@ impl Cluster for Door {
         request: Request<StatusRequest>,
     ) -> Result<Response<StatusReply>, Status> {
         self.check(&request)?;
-        match self.hand_in(&request, Call::Status).await? {
-            Answer::Status(status) => Ok(Response::new((*status).into())),
-            _ => Err(odd_answer()),
+        match self.dispatch(&request, PeerCall::Status).await? {
+            PeerReply::Status(status) => Ok(Response::new((*status).into())),
+            _ => Err(unexpected_reply()),
         }
     }
 
@@ -343,9 +348,9 @@ impl Cluster for Door {
         request: Request<RemoveServerRequest>,
     ) -> Result<Response<RemoveServerReply>, Status> {
         let name = request.get_ref().name.clone();
-        match self.hand_in(&request, Call::Remove { name }).await? {
-            Answer::Removed => Ok(Response::new(RemoveServerReply {})),
-            _ => Err(odd_answer()),
+        match self.dispatch(&request, PeerCall::Remove { name }).await? {
+            PeerReply::Removed => Ok(Response::new(RemoveServerReply {})),
+            _ => Err(unexpected_reply()),
         }
     }
 
@@ -354,9 +359,11 @@ impl Cluster for Door {
         request: Request<TransferLeadershipRequest>,
     ) -> Result<Response<TransferLeadershipReply>, Status> {
         let to = request.get_ref().to.clone();
-        match self.hand_in(&request, Call::Transfer { to }).await? {
-            Answer::Transferred { leader } => Ok(Response::new(TransferLeadershipReply { leader })),
-            _ => Err(odd_answer()),
+        match self.dispatch(&request, PeerCall::Transfer { to }).await? {
+            PeerReply::Transferred { leader } => {
+                Ok(Response::new(TransferLeadershipReply { leader }))
+            }
+            _ => Err(unexpected_reply()),
         }
     }
 }

@@ -44,18 +44,18 @@ pub struct SnapshotData {
     store: SnapshotStore,
     name: String,
     /// Set until the snapshot is complete.
-    unfinished: Option<Arc<Unfinished>>,
+    unfinished: Option<Arc<UnfinishedFile>>,
 }
 
 /// The file of an incomplete snapshot, removed when dropped. A complete one has been renamed, so
 /// that there is nothing to remove.
 #[derive(Debug)]
-struct Unfinished {
+struct UnfinishedFile {
     directory: Arc<dyn Directory>,
     name: String,
 }
 
-impl Drop for Unfinished {
+impl Drop for UnfinishedFile {
     fn drop(&mut self) {
         let _ = self.directory.remove(&self.name);
     }
@@ -104,7 +104,7 @@ impl SnapshotStore {
 
     /// Continues after a failed snapshot, since the log still has its entries. Returns the previous
     /// one, which may be empty.
-    pub fn do_without(&self, error: &io::Error) -> (SnapshotMeta, SnapshotData) {
+    pub fn record_failure(&self, error: &io::Error) -> (SnapshotMeta, SnapshotData) {
         self.0.failures.fetch_add(1, Ordering::Relaxed);
         tracing::warn!(
             "no snapshot could be written to {}: {error}; free disk space there. The server continues with \
@@ -136,7 +136,7 @@ impl SnapshotStore {
         let name = format!("{number}{UNFINISHED}");
         let mut file = self.0.directory.create(&name)?;
         let directory = self.0.directory.clone();
-        let unfinished = Some(Arc::new(Unfinished { directory, name: name.clone() }));
+        let unfinished = Some(Arc::new(UnfinishedFile { directory, name: name.clone() }));
         let head = codec::to_bytes(meta).map_err(io::Error::other)?;
         file.write_all(MAGIC)?;
         file.write_all(&VERSION.to_be_bytes())?;

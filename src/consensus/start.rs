@@ -12,27 +12,29 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use super::apply_observer::ApplyObserver;
 use super::channels::Channels;
 use super::config::{Config, OpenError, StartError};
+use super::controller::ControllerErrors;
 use super::core::Core;
 use super::directory::{Directory, OsDirectory};
-use super::followers::Followers;
+use super::followers::FollowerTracker;
 use super::grpc_peers::GrpcPeers;
 use super::handle::{Consensus, Leadership, View};
 use super::large::OwnReplies;
-use super::log_disk::{Identity, Loaded, LogDisk};
+use super::log_disk::{LoadedLog, LogDisk, ServerIdentity};
 use super::log_store::{LogOpenError, LogStore};
-use super::peers::{Answer, Call, CallError};
+use super::peers::{CallError, PeerCall, PeerReply};
 use super::raft_log::RaftLog;
-use super::services::Services;
+use super::services::ConsensusServices;
 use super::snapshot_store::SnapshotStore;
-use super::state_machine::{StateMachine, Surroundings};
+use super::state_machine::{StateMachine, StateMachineDeps};
 use super::state_time::StateTime;
-use super::transport::Transport;
+use super::transport::RaftTransport;
 use super::types::Member;
-use super::witness::Witness;
-use super::{formats, keeper, large, proposer, reader, succession};
-use crate::ground::Ground;
+use super::{background, fast_failover, formats, large, proposer, reader};
+use crate::env::Env;
+use crate::env::retry::Backoff;
 use crate::limits::{PROPOSALS_BYTES_MAX, PROPOSALS_MAX, READS_MAX};
 use crate::model::server::Server;
 use crate::observe::metrics::Metrics;
@@ -40,9 +42,9 @@ use crate::state::State;
 
 /// Timeout of a request to join: the leader answers when the new member has caught up.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
-const JOIN_PAUSE_MIN: Duration = Duration::from_millis(100);
+const JOIN_RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
 /// Internal.
-const JOIN_PAUSE_MAX: Duration = Duration::from_secs(2);
+const JOIN_RETRY_DELAY_MAX: Duration = Duration::from_secs(2);
 /// Tasks that have not stopped by then are abandoned.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -51,13 +53,13 @@ pub struct Storage {
     /// Stores the log.
     pub disk: Box<dyn LogDisk>,
     /// The contents of the log.
-    pub loaded: Loaded,
+    pub loaded: LoadedLog,
     /// The identity of the server.
-    pub identity: Identity,
+    pub identity: ServerIdentity,
     /// Stores snapshots.
     pub directory: Arc<dyn Directory>,
     /// Receives every state, in simulation.
-    pub witness: Witness,
+    pub observer: ApplyObserver,
 }
 
 impl Storage {
@@ -80,7 +82,7 @@ impl Storage {
             loaded: opened.loaded,
             identity: opened.identity,
             directory: Arc::new(directory),
-            witness: Witness::default(),
+            observer: ApplyObserver::default(),
         })
     }
 }
@@ -93,12 +95,12 @@ impl Consensus {
     /// See [`OpenError`].
     pub async fn open(
         config: Config,
-        ground: Ground,
+        env: Env,
         metrics: Metrics,
-    ) -> Result<(Self, Services), OpenError> {
-        let new_id = ground.clock.random();
+    ) -> Result<(Self, ConsensusServices), OpenError> {
+        let new_id = env.clock.random();
         let storage = Storage::open(&config.data_dir, new_id, metrics.clone()).await?;
-        Self::open_on(storage, config, ground, metrics).await
+        Self::open_on(storage, config, env, metrics).await
     }
 
     /// Opens a server with the contents of `storage`.
@@ -108,16 +110,16 @@ impl Consensus {
     pub async fn open_on(
         storage: Storage,
         config: Config,
-        ground: Ground,
+        env: Env,
         metrics: Metrics,
-    ) -> Result<(Self, Services), OpenError> {
+    ) -> Result<(Self, ConsensusServices), OpenError> {
         let cluster_id = Arc::new(AtomicU64::new(storage.identity.cluster_id));
-        let channels = Channels::new(ground.members.clone());
+        let channels = Channels::new(env.members.clone());
         let peers = GrpcPeers::new(channels.clone(), cluster_id.clone());
-        let offload = ground.offload;
-        let time = Arc::new(StateTime::new(ground.clock.clone()));
-        let followers = Arc::new(Followers::default());
-        let network = Transport {
+        let offload = env.offload;
+        let time = Arc::new(StateTime::new(env.clock.clone()));
+        let followers = Arc::new(FollowerTracker::default());
+        let network = RaftTransport {
             channels,
             cluster_id: cluster_id.clone(),
             offload,
@@ -133,22 +135,22 @@ impl Consensus {
         let log = RaftLog::new(storage.disk, storage.loaded);
         let empty = View { state: Arc::new(State::default()), applied_index: 0 };
         let (publish_view, views) = watch::channel(empty.clone());
-        let (publish_news, news) = watch::channel(empty);
+        let (publish_event_views, event_views) = watch::channel(empty);
         let (publish_leadership, leadership) = watch::channel(Leadership::default());
         let (publish_checksum, checksums) = watch::channel(VecDeque::new());
         let (checkpoints, checkpoints_made) = mpsc::channel(1);
         let (proposals, proposed) = mpsc::channel(PROPOSALS_MAX);
         let (readers, reading) = mpsc::channel(READS_MAX);
         let own_replies = OwnReplies::default();
-        let state_machine = StateMachine::new(Surroundings {
+        let state_machine = StateMachine::new(StateMachineDeps {
             snapshots: snapshots.clone(),
             offload,
             views: publish_view,
-            news: publish_news,
+            event_views: publish_event_views,
             checkpoints,
             checkpoint_every: config.tuning.checkpoint_every.max(1),
             format: config.tuning.format,
-            witness: storage.witness,
+            observer: storage.observer,
             own_replies: own_replies.clone(),
             metrics: metrics.clone(),
         });
@@ -174,42 +176,43 @@ impl Consensus {
             log,
             snapshots,
             views,
-            news,
+            event_views,
             leadership,
             checksums,
             peers: Arc::new(peers),
             proposals,
             proposal_bytes: Arc::new(Semaphore::new(PROPOSALS_BYTES_MAX)),
-            turns: Arc::new(Semaphore::new(turns)),
-            large_turn: Semaphore::new(1),
+            batch_permits: Arc::new(Semaphore::new(turns)),
+            large_permit: Semaphore::new(1),
             own_replies,
             readers,
             fatal: watch::Sender::new(None),
             identity: Mutex::new(storage.identity),
             cluster_id,
             followers,
-            heard: Mutex::new(Instant::now()),
-            line_ended: Notify::new(),
+            last_leader_contact: Mutex::new(Instant::now()),
+            leader_disconnected: Notify::new(),
             stopping: CancellationToken::new(),
             tasks: TaskTracker::new(),
-            ground,
+            controller_errors: ControllerErrors::new(env.clock.clone(), metrics.clone()),
+            env,
             time,
             metrics,
-            zk_addrs: OnceLock::new(),
+            zk_endpoint: OnceLock::new(),
         });
-        core.tasks.spawn(keeper::follow_raft(core.clone(), publish_leadership));
+        core.tasks.spawn(background::follow_raft(core.clone(), publish_leadership));
         core.tasks.spawn(proposer::run(core.clone(), proposed));
         core.tasks.spawn(reader::run(core.clone(), reading));
-        core.tasks.spawn(succession::run(core.clone()));
-        core.tasks.spawn(keeper::compact(core.clone()));
-        core.tasks.spawn(keeper::checksum(core.clone(), checkpoints_made, publish_checksum));
-        core.tasks.spawn(keeper::compare_checksums(core.clone()));
+        core.tasks.spawn(fast_failover::run(core.clone()));
+        core.tasks.spawn(background::compact(core.clone()));
+        core.tasks.spawn(background::checksum(core.clone(), checkpoints_made, publish_checksum));
+        core.tasks.spawn(background::compare_checksums(core.clone()));
         core.tasks.spawn(super::clock_watch::run(core.clone()));
         core.tasks.spawn(formats::raise(core.clone()));
         core.tasks.spawn(super::backlog::drain(core.clone()));
-        core.tasks.spawn(large::clean(core.clone()));
-        let services = Services::new(core.clone());
-        Ok((Self::of(core), services))
+        core.tasks.spawn(large::drop_abandoned(core.clone()));
+        let services = ConsensusServices::new(core.clone());
+        Ok((Self::from_core(core), services))
     }
 
     /// Starts to take part in the cluster. With an empty directory, it creates or joins one, and
@@ -228,7 +231,7 @@ impl Consensus {
             started = core.start() => started,
         };
         if started.is_ok() {
-            core.tasks.spawn(keeper::stay_member(core.clone()));
+            core.tasks.spawn(background::maintain_membership(core.clone()));
         }
         started
     }
@@ -236,7 +239,7 @@ impl Consensus {
     /// Stops cleanly: transfers leadership, completes what is in flight, and closes the log.
     pub async fn shutdown(&self) {
         let core = self.core();
-        if core.leads() && core.membership().voter_ids().count() > 1 {
+        if core.is_leader() && core.membership().voter_ids().count() > 1 {
             match core.transfer("").await {
                 Ok(_) => {}
                 Err(error) => tracing::warn!(%error, "leadership could not be transferred"),
@@ -287,16 +290,16 @@ impl Core {
         let mut leadership = self.leadership.clone();
         let led = leadership.wait_for(|now| now.ready).await.map(|_| ());
         led.map_err(|error| stopped(&error))?;
-        self.found_cluster().await.map_err(|error| stopped(&error))
+        self.create_cluster_id().await.map_err(|error| stopped(&error))
     }
 
     async fn join(&self) -> Result<(), StartError> {
         self.change_identity(|identity| identity.joining = true).await;
-        let mut pause = JOIN_PAUSE_MIN;
+        let mut backoff = Backoff::new(JOIN_RETRY_DELAY_MIN, JOIN_RETRY_DELAY_MAX);
         for addr in self.config.join.iter().cycle() {
-            let call = Call::Join(self.join_call());
+            let call = PeerCall::Join(self.join_call());
             match self.peers.call(addr, 0, call, false, JOIN_TIMEOUT).await {
-                Ok(Answer::Joined { cluster_id }) => {
+                Ok(PeerReply::Joined { cluster_id }) => {
                     self.change_identity(|identity| {
                         identity.cluster_id = cluster_id;
                         identity.joining = false;
@@ -312,8 +315,7 @@ impl Core {
                     tracing::warn!(addr, message, "joining the cluster: retrying");
                 }
             }
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(JOIN_PAUSE_MAX);
+            backoff.wait().await;
         }
         Ok(())
     }

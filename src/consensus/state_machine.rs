@@ -11,16 +11,16 @@ use openraft::storage::{
 };
 use tokio::sync::{mpsc, watch};
 
+use super::apply_observer::ApplyObserver;
 use super::handle::View;
 use super::large::OwnReplies;
 use super::snapshot_store::{SnapshotData, SnapshotStore};
 use super::types::{
     Batch, LogId, Payload, Replies, SnapshotMeta, StoredMembership, TypeConfig, entry_bytes,
 };
-use super::witness::Witness;
 use super::{backlog, formats};
+use crate::env::Offload;
 use crate::fault::{self, Point};
-use crate::ground::Offload;
 use crate::observe::metrics::Metrics;
 use crate::state::{Command, Stamp, State, codec};
 
@@ -35,7 +35,6 @@ const BYTES_PER_TURN: usize = 256 << 10;
 /// The state at an index at which all servers compute its checksum.
 #[derive(Debug)]
 pub struct Checkpoint {
-    /// The index.
     pub index: u64,
     /// The state right after it.
     pub state: State,
@@ -50,26 +49,26 @@ pub struct StateMachine {
     snapshots: SnapshotStore,
     offload: Offload,
     views: watch::Sender<View>,
-    news: watch::Sender<View>,
+    event_views: watch::Sender<View>,
     checkpoints: mpsc::Sender<Checkpoint>,
     checkpoint_every: u64,
     format: u32,
     metrics: Metrics,
-    witness: Witness,
+    observer: ApplyObserver,
     own_replies: OwnReplies,
 }
 
-/// What a state machine needs.
+/// The dependencies of a state machine.
 #[derive(Debug)]
-pub struct Surroundings {
+pub struct StateMachineDeps {
     /// Stores snapshots.
     pub snapshots: SnapshotStore,
     /// Runs long computations.
     pub offload: Offload,
     /// Receives every new view.
     pub views: watch::Sender<View>,
-    /// Receives views only if there [are news](State::has_news_since).
-    pub news: watch::Sender<View>,
+    /// Receives views only if a change concerns more than ZooKeeper clients.
+    pub event_views: watch::Sender<View>,
     /// Receives checkpoints, unless it is still busy.
     pub checkpoints: mpsc::Sender<Checkpoint>,
     /// The number of indexes between two checkpoints.
@@ -77,7 +76,7 @@ pub struct Surroundings {
     /// The newest supported format.
     pub format: u32,
     /// Receives every state, in simulation.
-    pub witness: Witness,
+    pub observer: ApplyObserver,
     /// Receives the replies to this server's large requests.
     pub own_replies: OwnReplies,
     /// Counts what was applied.
@@ -86,16 +85,16 @@ pub struct Surroundings {
 
 impl StateMachine {
     /// An empty state; openraft fills it from the current snapshot and the log.
-    pub fn new(around: Surroundings) -> Self {
-        let Surroundings {
+    pub fn new(around: StateMachineDeps) -> Self {
+        let StateMachineDeps {
             snapshots,
             offload,
             views,
-            news,
+            event_views,
             checkpoints,
             checkpoint_every,
             format,
-            witness,
+            observer,
             own_replies,
             metrics,
         } = around;
@@ -106,12 +105,12 @@ impl StateMachine {
             snapshots,
             offload,
             views,
-            news,
+            event_views,
             checkpoints,
             checkpoint_every,
             format,
             metrics,
-            witness,
+            observer,
             own_replies,
         }
     }
@@ -120,10 +119,10 @@ impl StateMachine {
         let applied_index = self.last_applied.map_or(0, |id| id.index);
         let view = View { state: Arc::new(self.state.clone()), applied_index };
         self.views.send_replace(view.clone());
-        self.news.send_if_modified(|known| {
-            let are_news = view.state.has_news_since(&known.state);
+        self.event_views.send_if_modified(|known| {
+            let should_notify = view.state.has_cluster_changes_since(&known.state);
             *known = view;
-            are_news
+            should_notify
         });
         self.metrics.raft_backlog.set(i64::try_from(self.state.backlog()).unwrap_or(i64::MAX));
         self.metrics.raft_applied_index.set(i64::try_from(applied_index).unwrap_or(i64::MAX));
@@ -144,20 +143,20 @@ impl StateMachine {
             requests.iter().any(|request| matches!(request.command, Command::WholeRequest { .. }));
         for request in &requests {
             if let Command::RaiseFormat { format } = request.command {
-                formats::must_know(format, self.format).map_err(|why| {
+                formats::check_supported(format, self.format).map_err(|why| {
                     io::Error::new(io::ErrorKind::Unsupported, format!("entry {index}: {why}"))
                 })?;
             }
         }
-        let words: Vec<_> = requests.iter().map(|request| request.command.word()).collect();
+        let words: Vec<_> = requests.iter().map(|request| request.command.as_str()).collect();
         if requests.is_empty() {
-            self.state.pass(index);
+            self.state.skip_entry(index);
         }
         let (stamp, own_replies) = (Stamp { index, at }, self.own_replies.clone());
         let apply = move |state: &mut State| {
             let replies = requests.iter().zip(state.apply_entry(stamp, &requests));
             let replies =
-                replies.map(|(request, reply)| own_replies.pass_on(&request.command, index, reply));
+                replies.map(|(request, reply)| own_replies.deliver(&request.command, index, reply));
             Replies(replies.collect())
         };
         let replies = if is_long {
@@ -173,7 +172,7 @@ impl StateMachine {
         } else {
             apply(&mut self.state)
         };
-        for word in &words[..backlog::applied(&replies.0)] {
+        for word in &words[..backlog::applied_count(&replies.0)] {
             *counts.entry(word).or_default() += 1;
         }
         Ok(replies)
@@ -183,7 +182,7 @@ impl StateMachine {
         SnapshotMeta { last_log_id: self.last_applied, last_membership: self.membership.clone() }
     }
 
-    fn answer(
+    fn send_replies(
         &mut self,
         waiting: &mut Vec<(ApplyResponder<TypeConfig>, Replies)>,
         counts: &mut BTreeMap<&'static str, u64>,
@@ -227,18 +226,18 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             let index = entry.log_id.index;
             let replies = match entry.payload {
                 Payload::Blank => {
-                    self.state.pass(index);
+                    self.state.skip_entry(index);
                     Replies::default()
                 }
                 Payload::Normal(batch) => self.apply_batch(index, &batch, &mut counts).await?,
                 Payload::Membership(membership) => {
-                    self.state.pass(index);
+                    self.state.skip_entry(index);
                     self.membership = StoredMembership::new(Some(entry.log_id), membership);
                     Replies::default()
                 }
             };
             self.last_applied = Some(entry.log_id);
-            self.witness.show(index, &self.state);
+            self.observer.notify(index, &self.state);
             if index.is_multiple_of(self.checkpoint_every) {
                 // Skipped if the receiver is still busy.
                 let _ = self.checkpoints.try_send(Checkpoint { index, state: self.state.clone() });
@@ -253,10 +252,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             }
             if requests >= REQUESTS_PER_VIEW || unseen >= BYTES_PER_VIEW {
                 (requests, unseen) = (0, 0);
-                self.answer(&mut waiting, &mut counts);
+                self.send_replies(&mut waiting, &mut counts);
             }
         }
-        self.answer(&mut waiting, &mut counts);
+        self.send_replies(&mut waiting, &mut counts);
         Ok(())
     }
 
@@ -320,7 +319,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
         let (meta, snapshot) = match saved.and_then(|saved| saved) {
             Ok(snapshot) => (self.meta.clone(), snapshot),
             // An error would stop Raft, on all servers at about the same time.
-            Err(error) => self.snapshots.do_without(&error),
+            Err(error) => self.snapshots.record_failure(&error),
         };
         Ok(Snapshot { meta, snapshot })
     }

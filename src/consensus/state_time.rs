@@ -9,6 +9,8 @@
 //!
 //! Strictly, this is log time. It is ahead of cluster time by as much as an administrator has set
 //! that back ([`TimeSet`](crate::state::TimeSet)).
+//!
+//! An entry has the time of its creation, but never an earlier one than the entry before it.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -26,24 +28,24 @@ pub(super) struct StateTime {
     clock: SharedClock,
     /// By how many milliseconds it is meant to be ahead of the clock.
     set_back: AtomicU64,
-    known: Mutex<Option<Known>>,
+    known: Mutex<Option<TimeAnchor>>,
 }
 
 /// Microseconds since 1970 at a given uptime of the machine.
 #[derive(Debug, Clone, Copy)]
-struct Known {
+struct TimeAnchor {
     micros: u64,
     at: Duration,
     /// Whether it comes from a leader, or this server is one; otherwise it is only not behind the
     /// state.
-    is_told: bool,
+    is_from_leader: bool,
 }
 
 fn micros(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
 
-impl Known {
+impl TimeAnchor {
     /// The cluster time at a later uptime, at which the time of day is `day`.
     fn at(self, uptime: Duration, day: Timestamp) -> Self {
         let passed = micros(uptime.saturating_sub(self.at));
@@ -59,8 +61,8 @@ impl StateTime {
         Self { clock, set_back: AtomicU64::new(0), known: Mutex::new(None) }
     }
 
-    /// Notes by how much cluster time was set back in all. That only grows.
-    pub(super) fn was_set_back(&self, by: Millis) {
+    /// Records the total by which cluster time was set back. It only grows.
+    pub(super) fn record_set_back(&self, by: Millis) {
         self.set_back.fetch_max(by.0, Ordering::Relaxed);
     }
 
@@ -83,43 +85,43 @@ impl StateTime {
 
     /// The current cluster time, at least `stamp`, the time of the last change of the state.
     /// Otherwise it would stand still until then, and every timer with it.
-    pub(super) fn now_behind(&self, stamp: Timestamp) -> Timestamp {
+    pub(super) fn now_at_least(&self, stamp: Timestamp) -> Timestamp {
         let now = self.now();
         if now < stamp {
-            self.set(stamp, self.told().is_some());
+            self.set(stamp, self.leader_time().is_some());
         }
         now.max(stamp)
     }
 
     /// Sets the time that the leader has sent.
-    pub(super) fn hear(&self, now: Timestamp) {
+    pub(super) fn set_from_leader(&self, now: Timestamp) {
         self.set(now, true);
     }
 
     /// The current cluster time, if a leader has sent it since this server started.
-    pub(super) fn told(&self) -> Option<Timestamp> {
+    pub(super) fn leader_time(&self) -> Option<Timestamp> {
         let known = *self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        known.filter(|known| known.is_told).map(|_| self.now())
+        known.filter(|known| known.is_from_leader).map(|_| self.now())
     }
 
     /// Sets the time from the response to a vote request.
-    pub(super) fn learn(&self, now: Timestamp) {
-        if self.told().is_none() {
-            self.hear(now);
+    pub(super) fn set_from_vote(&self, now: Timestamp) {
+        if self.leader_time().is_none() {
+            self.set_from_leader(now);
         }
     }
 
-    fn set(&self, now: Timestamp, is_told: bool) {
+    fn set(&self, now: Timestamp, is_from_leader: bool) {
         let (micros, at) = (now.0.saturating_mul(1000), self.clock.uptime());
-        let known = Some(Known { micros, at, is_told });
+        let known = Some(TimeAnchor { micros, at, is_from_leader });
         *self.known.lock().unwrap_or_else(PoisonError::into_inner) = known;
     }
 
     /// Called when this server becomes the leader of a state that was last changed at `stamp`.
     pub(super) fn not_before(&self, stamp: Timestamp) {
         // Without a leader before it, what it has is from its log, and lacks the time that it was down.
-        let now = self.told().unwrap_or_else(|| self.now().max(self.day()));
-        self.hear(now.max(stamp));
+        let now = self.leader_time().unwrap_or_else(|| self.now().max(self.day()));
+        self.set_from_leader(now.max(stamp));
     }
 }
 
@@ -186,8 +188,8 @@ mod tests {
     fn a_time_that_was_set_back_stays_with_the_clock_after_a_restart() {
         let (hands, time) = at(10 * HOUR);
         // The log is applied: first what was written five hours ahead, then the correction.
-        time.now_behind(Timestamp(14 * HOUR));
-        time.was_set_back(Millis(5 * HOUR));
+        time.now_at_least(Timestamp(14 * HOUR));
+        time.record_set_back(Millis(5 * HOUR));
         time.not_before(Timestamp(14 * HOUR));
         hands.pass(1000);
         assert_eq!(time.now() - Millis(5 * HOUR), hands.now());
@@ -196,34 +198,34 @@ mod tests {
     #[test]
     fn a_state_that_is_ahead_takes_the_time_along() {
         let (hands, time) = at(10 * HOUR);
-        time.hear(Timestamp(10 * HOUR));
-        assert_eq!(time.now_behind(Timestamp(9 * HOUR)), Timestamp(10 * HOUR));
-        assert_eq!(time.now_behind(Timestamp(11 * HOUR)), Timestamp(11 * HOUR));
+        time.set_from_leader(Timestamp(10 * HOUR));
+        assert_eq!(time.now_at_least(Timestamp(9 * HOUR)), Timestamp(10 * HOUR));
+        assert_eq!(time.now_at_least(Timestamp(11 * HOUR)), Timestamp(11 * HOUR));
         hands.pass(1000);
-        assert_eq!(time.now_behind(Timestamp(11 * HOUR)), Timestamp(11 * HOUR + 990));
+        assert_eq!(time.now_at_least(Timestamp(11 * HOUR)), Timestamp(11 * HOUR + 990));
     }
 
     #[test]
     fn a_leader_with_a_wrong_clock_goes_on_with_the_time_of_the_one_before() {
         let (hands, time) = at(11 * HOUR);
-        time.hear(Timestamp(10 * HOUR));
+        time.set_from_leader(Timestamp(10 * HOUR));
         hands.pass(2000);
         time.not_before(Timestamp(9 * HOUR));
         assert_eq!(time.now(), Timestamp(10 * HOUR + 2020));
     }
 
     #[test]
-    fn a_server_that_has_heard_no_leader_learns_it_from_who_has() {
+    fn a_server_without_leader_contact_learns_it_from_a_peer() {
         let (_, fresh) = at(11 * HOUR);
         let (_, voter) = at(10 * HOUR);
-        // What it finds in its log tells nobody which time it is now.
-        fresh.now_behind(Timestamp(12 * HOUR));
-        assert_eq!((fresh.told(), voter.told()), (None, None));
-        voter.hear(Timestamp(13 * HOUR));
-        fresh.learn(voter.told().unwrap());
+        // A timestamp from its log does not determine the current time.
+        fresh.now_at_least(Timestamp(12 * HOUR));
+        assert_eq!((fresh.leader_time(), voter.leader_time()), (None, None));
+        voter.set_from_leader(Timestamp(13 * HOUR));
+        fresh.set_from_vote(voter.leader_time().unwrap());
         fresh.not_before(Timestamp(12 * HOUR));
         assert_eq!(fresh.now(), Timestamp(13 * HOUR));
-        fresh.learn(Timestamp(14 * HOUR));
+        fresh.set_from_vote(Timestamp(14 * HOUR));
         assert_eq!(fresh.now(), Timestamp(13 * HOUR), "it knows better");
     }
 

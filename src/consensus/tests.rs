@@ -8,14 +8,14 @@ use openraft::testing::log::{StoreBuilder, Suite};
 use tempfile::TempDir;
 use tokio::sync::{mpsc, watch};
 
+use super::apply_observer::ApplyObserver;
 use super::directory::{Directory, OsDirectory};
 use super::log_store::LogStore;
 use super::snapshot_store::SnapshotStore;
-use super::state_machine::{StateMachine, Surroundings};
+use super::state_machine::{StateMachine, StateMachineDeps};
 use super::types::{LogId, Membership, SnapshotMeta, StoredMembership, TypeConfig};
-use super::witness::Witness;
 use super::{RaftLog, View};
-use crate::ground::Offload;
+use crate::env::Offload;
 use crate::model::time::Timestamp;
 use crate::observe::metrics::Metrics;
 use crate::state::format::FORMAT;
@@ -40,15 +40,15 @@ impl StoreBuilder<TypeConfig, RaftLog, StateMachine, TempDir> for Builder {
         let opened = LogStore::open(&dir.path().join("raft"), 1, Metrics::new().unwrap()).unwrap();
         let directory = OsDirectory::open(&dir.path().join("snapshots")).unwrap();
         let empty = View { state: Arc::new(State::default()), applied_index: 0 };
-        let machine = StateMachine::new(Surroundings {
+        let machine = StateMachine::new(StateMachineDeps {
             snapshots: SnapshotStore::open(Arc::new(directory)).unwrap(),
             offload: Offload::Threads,
             views: watch::Sender::new(empty.clone()),
-            news: watch::Sender::new(empty),
+            event_views: watch::Sender::new(empty),
             checkpoints: mpsc::channel(1).0,
             checkpoint_every: 4,
             format: FORMAT,
-            witness: Witness::default(),
+            observer: ApplyObserver::default(),
             own_replies: Default::default(),
             metrics: Metrics::new().unwrap(),
         });

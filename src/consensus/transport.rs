@@ -1,5 +1,8 @@
 //! Raft's messages over gRPC: appends in one pipelined stream, heartbeats in another that stays
 //! open, snapshots separately; each on a connection of its own.
+//!
+//! Every linearizable read waits for heartbeats; see `stream_pool` for why an open stream is
+//! faster.
 
 use std::io::Read;
 use std::sync::Arc;
@@ -20,15 +23,16 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tonic::{Code, Status, Streaming};
 
-use super::channels::{Channels, Line, addressed};
-use super::followers::Followers;
+use super::channels::{ChannelKind, Channels, addressed};
+use super::followers::FollowerTracker;
 use super::peers::CallError;
 use super::snapshot_store::{SnapshotBody, SnapshotData};
 use super::state_machine::SmSnapshot;
 use super::state_time::StateTime;
 use super::types::{Member, TypeConfig, Vote};
-use crate::ground::Offload;
-use crate::limits::SNAPSHOT_PIECE_BYTES;
+use crate::env::Offload;
+use crate::env::retry::Backoff;
+use crate::limits::SNAPSHOT_CHUNK_BYTES;
 use crate::model::time::Timestamp;
 use crate::rpc::v1::{RaftBytes, SnapshotPiece};
 use crate::state::codec;
@@ -37,65 +41,72 @@ use crate::state::codec;
 /// interval.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval of checks whether an unresponsive follower is still waited for.
-const LOOK_AT_FOLLOWER: Duration = Duration::from_secs(1);
+const FOLLOWER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Delays before a snapshot is sent again to a server without free disk space, doubling.
-const NO_ROOM_MIN: Duration = Duration::from_secs(5);
+const DISK_FULL_RETRY_DELAY_MIN: Duration = Duration::from_secs(5);
 /// Internal.
-const NO_ROOM_MAX: Duration = Duration::from_secs(300);
+const DISK_FULL_RETRY_DELAY_MAX: Duration = Duration::from_secs(300);
 
 /// Creates the connections to other servers.
 #[derive(Debug, Clone)]
-pub(super) struct Transport {
+pub(super) struct RaftTransport {
     pub(super) channels: Channels,
     /// The ID of the cluster, once it is known.
     pub(super) cluster_id: Arc<AtomicU64>,
     pub(super) offload: Offload,
     /// Sent with every append, so that the next leader continues with it.
     pub(super) time: Arc<StateTime>,
-    pub(super) followers: Arc<Followers>,
+    pub(super) followers: Arc<FollowerTracker>,
 }
 
 /// A connection to one server, for one purpose.
 #[derive(Debug)]
-pub(super) struct Way {
-    transport: Transport,
+pub(super) struct PeerConnection {
+    transport: RaftTransport,
     target: u64,
     addr: String,
-    line: Line,
-    pulse: Option<Pulse>,
+    kind: ChannelKind,
+    heartbeats: Option<HeartbeatStream>,
     /// The delay before a snapshot is resent that the other server could not store.
-    pause: Duration,
+    snapshot_backoff: Backoff,
 }
 
 /// A stream on which each message is answered before the next one is sent. Every linearizable read
 /// waits for a round of heartbeats, which would otherwise each open a stream.
 #[derive(Debug)]
-struct Pulse {
+struct HeartbeatStream {
     messages: mpsc::Sender<RaftBytes>,
     answers: Streaming<RaftBytes>,
 }
 
-impl RaftNetworkFactory<TypeConfig> for Transport {
-    type Network = Way;
+impl RaftNetworkFactory<TypeConfig> for RaftTransport {
+    type Network = PeerConnection;
 
-    async fn new_client(&mut self, target: u64, node: &Member) -> Way {
-        self.way(target, node, Line::Append)
+    async fn new_client(&mut self, target: u64, node: &Member) -> PeerConnection {
+        self.connection(target, node, ChannelKind::Append)
     }
 
-    async fn new_heartbeat_client(&mut self, target: u64, node: &Member) -> Way {
-        self.way(target, node, Line::Heartbeat)
+    async fn new_heartbeat_client(&mut self, target: u64, node: &Member) -> PeerConnection {
+        self.connection(target, node, ChannelKind::Heartbeat)
     }
 
-    async fn new_snapshot_client(&mut self, target: u64, node: &Member) -> Way {
-        self.way(target, node, Line::Snapshot)
+    async fn new_snapshot_client(&mut self, target: u64, node: &Member) -> PeerConnection {
+        self.connection(target, node, ChannelKind::Snapshot)
     }
 }
 
-impl Transport {
-    fn way(&self, target: u64, node: &Member, line: Line) -> Way {
+impl RaftTransport {
+    fn connection(&self, target: u64, node: &Member, kind: ChannelKind) -> PeerConnection {
         let addr = node.rpc_addr.clone();
-        Way { transport: self.clone(), target, addr, line, pulse: None, pause: NO_ROOM_MIN }
+        PeerConnection {
+            transport: self.clone(),
+            target,
+            addr,
+            kind,
+            heartbeats: None,
+            snapshot_backoff: Backoff::new(DISK_FULL_RETRY_DELAY_MIN, DISK_FULL_RETRY_DELAY_MAX),
+        }
     }
 }
 
@@ -126,10 +137,10 @@ impl From<CallError> for RpcError {
     }
 }
 
-impl Transport {
-    /// A leader's message to `target`, with the cluster time and the last entry that the server has
-    /// acknowledged.
-    fn told(
+impl RaftTransport {
+    /// Encodes a leader's message to `target`, with the cluster time and the last entry that the
+    /// server has acknowledged.
+    fn encode_append(
         &self,
         target: u64,
         rpc: &AppendEntriesRequest<TypeConfig>,
@@ -140,17 +151,17 @@ impl Transport {
     }
 }
 
-impl Way {
+impl PeerConnection {
     fn addressed<T>(&self, message: T) -> tonic::Request<T> {
         addressed(message, self.target, self.transport.cluster_id.load(Ordering::Relaxed))
     }
 
     fn client(
         &self,
-        line: Line,
+        kind: ChannelKind,
     ) -> Result<crate::rpc::v1::raft_client::RaftClient<tonic::transport::Channel>, RpcError> {
         let now = self.transport.followers.address(self.target);
-        Ok(self.transport.channels.raft(now.as_ref().unwrap_or(&self.addr), line)?)
+        Ok(self.transport.channels.raft(now.as_ref().unwrap_or(&self.addr), kind)?)
     }
 
     fn request<T: Serialize>(
@@ -164,22 +175,22 @@ impl Way {
     }
 
     /// The response to a vote request, which may contain the cluster time.
-    fn voted(
+    fn decode_vote(
         &self,
         answer: Result<tonic::Response<RaftBytes>, Status>,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         let answer = answer.map_err(|status| failed(&status))?.into_inner();
         if answer.state_time_ms > 0 {
-            self.transport.time.learn(Timestamp(answer.state_time_ms));
+            self.transport.time.set_from_vote(Timestamp(answer.state_time_ms));
         }
         decode(&answer)
     }
 
-    async fn answers(
+    async fn open_append_stream(
         &self,
         messages: impl Stream<Item = RaftBytes> + Send + 'static,
     ) -> Result<Streaming<RaftBytes>, RpcError> {
-        let mut client = self.client(self.line)?;
+        let mut client = self.client(self.kind)?;
         let answers = tokio::time::timeout(SETUP_TIMEOUT, client.append(self.addressed(messages)))
             .await
             .map_err(|_| unreachable("no answer in time"))?
@@ -188,40 +199,40 @@ impl Way {
     }
 
     /// Sends a message on the open stream, and waits for its answer.
-    async fn beat(
+    async fn send_heartbeat(
         &mut self,
         rpc: &AppendEntriesRequest<TypeConfig>,
     ) -> Result<StreamAppendResult<TypeConfig>, RpcError> {
-        let message = self.transport.told(self.target, rpc)?;
+        let message = self.transport.encode_append(self.target, rpc)?;
         // Taken out meanwhile: if the caller gives up, this answer must not reach the next message.
-        let known = match self.pulse.take() {
-            Some(pulse) => pulse.beat(message.clone()).await.ok(),
+        let known = match self.heartbeats.take() {
+            Some(heartbeats) => heartbeats.exchange(message.clone()).await.ok(),
             None => None,
         };
-        let (pulse, answer) = match known {
+        let (heartbeats, answer) = match known {
             Some(known) => known,
             // The first message, or the other server has restarted since.
             None => {
                 let (mut messages, sent) = mpsc::channel(1);
                 messages.try_send(message).map_err(unreachable)?;
-                let answers = self.answers(sent).await?;
-                Pulse { messages, answers }.answered().await?
+                let answers = self.open_append_stream(sent).await?;
+                HeartbeatStream { messages, answers }.receive().await?
             }
         };
         let answer: StreamAppendResult<TypeConfig> = decode(&answer)?;
         // After an error, the other server sends nothing more.
-        self.pulse = answer.is_ok().then_some(pulse);
+        self.heartbeats = answer.is_ok().then_some(heartbeats);
         Ok(answer)
     }
 }
 
-impl Pulse {
-    async fn beat(mut self, message: RaftBytes) -> Result<(Self, RaftBytes), RpcError> {
+impl HeartbeatStream {
+    async fn exchange(mut self, message: RaftBytes) -> Result<(Self, RaftBytes), RpcError> {
         self.messages.try_send(message).map_err(unreachable)?;
-        self.answered().await
+        self.receive().await
     }
 
-    async fn answered(mut self) -> Result<(Self, RaftBytes), RpcError> {
+    async fn receive(mut self) -> Result<(Self, RaftBytes), RpcError> {
         match self.answers.message().await {
             Ok(Some(answer)) => Ok((self, answer)),
             Ok(None) => Err(unreachable("the stream ended")),
@@ -230,7 +241,7 @@ impl Pulse {
     }
 }
 
-impl RaftNetworkV2<TypeConfig> for Way {
+impl RaftNetworkV2<TypeConfig> for PeerConnection {
     type SnapshotData = SnapshotData;
 
     async fn append_entries(
@@ -259,10 +270,10 @@ impl RaftNetworkV2<TypeConfig> for Way {
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
         Box::pin(async move {
-            if self.line == Line::Heartbeat {
+            if self.kind == ChannelKind::Heartbeat {
                 let answers = futures::stream::unfold(Some((self, input)), |rest| async move {
                     let (way, mut input) = rest?;
-                    let answer = way.beat(&input.next().await?).await;
+                    let answer = way.send_heartbeat(&input.next().await?).await;
                     let goes_on = matches!(answer, Ok(Ok(_)));
                     Some((answer, goes_on.then_some((way, input))))
                 });
@@ -291,21 +302,22 @@ impl RaftNetworkV2<TypeConfig> for Way {
             let (followers, term) = (transport.followers.clone(), first_term);
             // A message that can't be encoded ends the stream, which counts as no progress.
             let messages = input
-                .map(move |rpc| transport.told(target, &rpc).ok())
+                .map(move |rpc| transport.encode_append(target, &rpc).ok())
                 .take_while(|message| std::future::ready(message.is_some()))
                 .filter_map(std::future::ready);
             let known = followers.clone();
-            let answers = self.answers(messages).await?.map(move |answer| match answer {
-                Ok(bytes) => {
-                    let answer = decode::<StreamAppendResult<TypeConfig>>(&bytes)?;
-                    if let Ok(Some(id)) = &answer {
-                        known.acknowledges(target, term, id.index);
+            let answers =
+                self.open_append_stream(messages).await?.map(move |answer| match answer {
+                    Ok(bytes) => {
+                        let answer = decode::<StreamAppendResult<TypeConfig>>(&bytes)?;
+                        if let Ok(Some(id)) = &answer {
+                            known.record_ack(target, term, id.index);
+                        }
+                        Ok(answer)
                     }
-                    Ok(answer)
-                }
-                Err(status) => Err(failed(&status)),
-            });
-            let answers: BoxStream<'s, _> = Box::pin(while_kept(answers, matched, followers));
+                    Err(status) => Err(failed(&status)),
+                });
+            let answers: BoxStream<'s, _> = Box::pin(until_abandoned(answers, matched, followers));
             Ok(answers)
         })
     }
@@ -316,8 +328,8 @@ impl RaftNetworkV2<TypeConfig> for Way {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         let request = self.request(&rpc, &option)?;
-        let answer = self.client(Line::Control)?.vote(request).await;
-        self.voted(answer)
+        let answer = self.client(ChannelKind::Control)?.vote(request).await;
+        self.decode_vote(answer)
     }
 
     async fn pre_vote(
@@ -326,8 +338,8 @@ impl RaftNetworkV2<TypeConfig> for Way {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         let request = self.request(&rpc, &option)?;
-        let answer = self.client(Line::Control)?.pre_vote(request).await;
-        self.voted(answer)
+        let answer = self.client(ChannelKind::Control)?.pre_vote(request).await;
+        self.decode_vote(answer)
     }
 
     async fn full_snapshot(
@@ -346,8 +358,8 @@ impl RaftNetworkV2<TypeConfig> for Way {
         let body = body.and_then(|body| body).map_err(|error| network(&error))?;
         let first = SnapshotPiece { head: head.into(), ..SnapshotPiece::default() };
         let first = futures::stream::once(std::future::ready(first));
-        let mut client = self.client(self.line).map_err(|error| network(&error))?;
-        let request = self.addressed(first.chain(pieces(self.transport.offload, body)));
+        let mut client = self.client(self.kind).map_err(|error| network(&error))?;
+        let request = self.addressed(first.chain(snapshot_chunks(self.transport.offload, body)));
         let mut cancel = std::pin::pin!(cancel);
         let answer = tokio::select! {
             biased;
@@ -357,13 +369,13 @@ impl RaftNetworkV2<TypeConfig> for Way {
         if let Err(status) = &answer
             && status.code() == Code::ResourceExhausted
         {
-            let (why, seconds) = (status.message(), self.pause.as_secs());
+            let delay = self.snapshot_backoff.next_delay();
+            let (why, seconds) = (status.message(), delay.as_secs());
             tracing::warn!("{why}; retrying in {seconds}s");
             tokio::select! {
                 closed = cancel => return Err(StreamingError::Closed(closed)),
-                () = tokio::time::sleep(self.pause) => {}
+                () = tokio::time::sleep(delay) => {}
             }
-            self.pause = (self.pause * 2).min(NO_ROOM_MAX);
         }
         let answer = answer.map_err(|status| network(&status))?.into_inner();
         codec::from_bytes(&answer.payload).map_err(|error| network(&error))
@@ -375,7 +387,7 @@ impl RaftNetworkV2<TypeConfig> for Way {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
         let request = self.request(&rpc, &option)?;
-        let answer = self.client(Line::Control)?.transfer_leader(request).await;
+        let answer = self.client(ChannelKind::Control)?.transfer_leader(request).await;
         decode(&answer.map_err(|status| failed(&status))?.into_inner())
     }
 }
@@ -383,19 +395,19 @@ impl RaftNetworkV2<TypeConfig> for Way {
 /// The answers of a follower with entries up to `matched`, until it is no longer waited for.
 /// openraft keeps all entries that it may still have to send, forever if the follower stops
 /// answering on an open connection.
-fn while_kept(
+fn until_abandoned(
     answers: impl Stream<Item = Result<StreamAppendResult<TypeConfig>, RpcError>> + Send,
     matched: u64,
-    followers: Arc<Followers>,
+    followers: Arc<FollowerTracker>,
 ) -> impl Stream<Item = Result<StreamAppendResult<TypeConfig>, RpcError>> + Send {
-    let look = tokio::time::interval(LOOK_AT_FOLLOWER);
-    let begin = Some((Box::pin(answers), matched, look));
+    let check_interval = tokio::time::interval(FOLLOWER_CHECK_INTERVAL);
+    let begin = Some((Box::pin(answers), matched, check_interval));
     futures::stream::unfold(begin, move |rest| {
         let followers = followers.clone();
         async move {
-            let (mut answers, mut matched, mut look) = rest?;
+            let (mut answers, mut matched, mut check_interval) = rest?;
             loop {
-                if followers.is_let_go(matched) {
+                if followers.is_abandoned(matched) {
                     let error =
                         unreachable("the follower is too far behind; sending a snapshot instead");
                     return Some((Err(error), None));
@@ -406,9 +418,9 @@ fn while_kept(
                         if let Ok(Ok(Some(id))) = &answer {
                             matched = matched.max(id.index);
                         }
-                        return Some((answer, Some((answers, matched, look))));
+                        return Some((answer, Some((answers, matched, check_interval))));
                     }
-                    _ = look.tick() => {}
+                    _ = check_interval.tick() => {}
                 }
             }
         }
@@ -417,15 +429,15 @@ fn while_kept(
 
 /// The bytes of a snapshot, followed by their total number. If it can't be read to its end, the
 /// last piece is missing, so that the receiver notices.
-fn pieces(
+fn snapshot_chunks(
     offload: Offload,
     body: SnapshotBody,
 ) -> impl Stream<Item = SnapshotPiece> + Send + 'static {
     futures::stream::unfold(Some((body, 0)), move |rest| async move {
         let (mut body, length) = rest?;
         let read = offload.run(move || {
-            let mut data = Vec::with_capacity(SNAPSHOT_PIECE_BYTES);
-            body.by_ref().take(SNAPSHOT_PIECE_BYTES as u64).read_to_end(&mut data)?;
+            let mut data = Vec::with_capacity(SNAPSHOT_CHUNK_BYTES);
+            body.by_ref().take(SNAPSHOT_CHUNK_BYTES as u64).read_to_end(&mut data)?;
             Ok::<_, std::io::Error>((body, data))
         });
         match read.await.and_then(|read| read) {
@@ -453,13 +465,13 @@ mod tests {
     #[tokio::test]
     async fn who_does_not_answer_is_let_go_when_the_log_is_too_long() {
         let at = |index| LogId::new_term_index(1, index);
-        let followers = Arc::new(Followers::default());
-        followers.let_go_before(5);
+        let followers = Arc::new(FollowerTracker::default());
+        followers.abandon_before(5);
         let answers =
             futures::stream::iter([Ok(Ok(Some(at(9))))]).chain(futures::stream::pending());
-        let mut answers = Box::pin(while_kept(answers, 5, followers.clone()));
+        let mut answers = Box::pin(until_abandoned(answers, 5, followers.clone()));
         assert!(matches!(answers.next().await, Some(Ok(Ok(Some(id)))) if id.index == 9));
-        followers.let_go_before(10);
+        followers.abandon_before(10);
         assert!(matches!(answers.next().await, Some(Err(RPCError::Unreachable(_)))));
         assert!(answers.next().await.is_none());
     }

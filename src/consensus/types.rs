@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::runtime::Runtime;
+use super::runtime::RaftRuntime;
 use crate::model::name::NameError;
 use crate::model::server::Server;
 use crate::state::{Rejected, Reply};
@@ -16,7 +16,7 @@ openraft::declare_raft_types!(
         NodeId = u64,
         Node = Member,
         LeaderId = openraft::impls::leader_id_std::LeaderId<u64, u64>,
-        AsyncRuntime = Runtime,
+        AsyncRuntime = RaftRuntime,
 );
 
 /// The position of an entry: term and index.
@@ -31,7 +31,6 @@ pub type StoredMembership = openraft::alias::StoredMembershipOf<TypeConfig>;
 pub type SnapshotMeta = openraft::alias::SnapshotMetaOf<TypeConfig>;
 /// The contents of an entry.
 pub type Payload = openraft::EntryPayload<Batch, u64, Member>;
-/// Members.
 pub type Membership = openraft::Membership<u64, Member>;
 
 /// A batch of requests, encoded by `state::codec`. Decoded only when it is applied.

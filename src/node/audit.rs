@@ -1,4 +1,4 @@
-//! Records what members and hosts that want to be ones ask for over gRPC: refused calls, admissions,
+//! Records gRPC calls of members and of joining hosts in the audit log: refused calls, admissions,
 //! certificates, secrets and keys.
 
 use std::task::{Context, Poll};
@@ -11,9 +11,9 @@ use tonic::{Code, Status};
 use tower::{Layer, Service};
 
 use crate::audit_log::AuditLog;
-use crate::auth::identity::Identity;
-use crate::auth::members::Caller;
-use crate::server::secrets::Opened;
+use crate::auth::identity::MemberIdentity;
+use crate::auth::members::GrpcCaller;
+use crate::server::secrets::service::AccessedSecrets;
 use crate::view::audit::AuditRow;
 
 /// Methods that are recorded whatever their outcome: all others only if they are refused, or
@@ -22,24 +22,24 @@ const RECORDED: [&str; 2] = ["/orch.v1.Admission/", "/orch.v1.Secrets/Exchange"]
 
 /// Records calls before they are answered. Without a log, everything passes.
 #[derive(Debug, Clone)]
-pub(super) struct Audited(pub(super) Option<AuditLog>);
+pub(super) struct AuditLayer(pub(super) Option<AuditLog>);
 
-impl<S> Layer<S> for Audited {
-    type Service = Recorded<S>;
+impl<S> Layer<S> for AuditLayer {
+    type Service = AuditService<S>;
 
-    fn layer(&self, inner: S) -> Recorded<S> {
-        Recorded { log: self.0.clone(), inner }
+    fn layer(&self, inner: S) -> AuditService<S> {
+        AuditService { log: self.0.clone(), inner }
     }
 }
 
-/// A service behind [`Audited`].
+/// A service behind [`AuditLayer`].
 #[derive(Debug, Clone)]
-pub(super) struct Recorded<S> {
+pub(super) struct AuditService<S> {
     log: Option<AuditLog>,
     inner: S,
 }
 
-impl<S, B> Service<Request<B>> for Recorded<S>
+impl<S, B> Service<Request<B>> for AuditService<S>
 where
     S: Service<Request<B>, Response = Response<Body>>,
     S::Future: Send + 'static,
@@ -56,7 +56,7 @@ where
     fn call(&mut self, request: Request<B>) -> Self::Future {
         let Some(log) = self.log.clone() else { return Either::Left(self.inner.call(request)) };
         let method = request.uri().path().to_owned();
-        let caller = request.extensions().get::<Caller>().cloned();
+        let caller = request.extensions().get::<GrpcCaller>().cloned();
         let answer = self.inner.call(request);
         let recorded = async move {
             let response = answer.await?;
@@ -72,13 +72,13 @@ where
 fn row(
     log: &AuditLog,
     method: String,
-    caller: Option<Caller>,
+    caller: Option<GrpcCaller>,
     response: &Response<Body>,
 ) -> Option<AuditRow> {
     // Only an error has its status in front of the body.
     let status = Status::from_header_map(response.headers());
     let refused = status.as_ref().is_some_and(|status| REFUSALS.contains(&status.code()));
-    let opened = response.extensions().get::<Opened>();
+    let opened = response.extensions().get::<AccessedSecrets>();
     if !refused && opened.is_none() && !RECORDED.iter().any(|known| method.starts_with(known)) {
         return None;
     }
@@ -90,12 +90,12 @@ fn row(
         status: Some(200),
         ..log.call()
     };
-    if let Some(Identity { member, issue }) = response.extensions().get::<Identity>() {
+    if let Some(MemberIdentity { member, issue }) = response.extensions().get::<MemberIdentity>() {
         row.what = format!("{} {member}", row.what);
         // The log entry of its admission.
         row.index = Some(*issue);
     }
-    if let Some(Opened(secrets)) = opened {
+    if let Some(AccessedSecrets(secrets)) = opened {
         row.what = format!("{} {secrets}", row.what);
     }
     if let Some(status) = status {

@@ -1,4 +1,4 @@
-//! Sends the audit log on to syslog and to a webhook: in order, and each row at least once.
+//! Forwards the audit log to syslog and to a webhook: in order, and each row at least once.
 
 mod certificate;
 mod syslog;
@@ -18,33 +18,34 @@ use tokio_util::sync::CancellationToken;
 
 use self::certificate::ClientCertificate;
 use crate::api::{GaugeSources, export_expiries};
-use crate::audit_log::{FILES, Tail};
+use crate::audit_log::{AuditTail, FILES};
 use crate::auth::client;
 use crate::auth::identity::expiries;
 use crate::config::AuditExport;
+use crate::env::root_cause;
 use crate::observe::metrics::Metrics;
 use crate::view::audit::AuditRow;
 
 /// Interval at which the files are checked for new rows.
-const LOOK_AGAIN: Duration = Duration::from_millis(500);
-/// Longest pause between two attempts. Internal.
-const PAUSE_MAX: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Maximum delay between two attempts. Internal.
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(30);
 /// Timeout of an attempt.
-const LIMIT: Duration = Duration::from_secs(30);
+const SEND_TIMEOUT: Duration = Duration::from_secs(30);
 
-struct Receiver {
+struct AuditReceiver {
     name: &'static str,
     url: Url,
-    transport: Transport,
+    transport: ExportTransport,
     certificate: Arc<ClientCertificate>,
 }
 
-enum Transport {
+enum ExportTransport {
     Syslog(Arc<ClientConfig>),
     Webhook(reqwest::Client, Option<String>),
 }
 
-/// Starts to send what the settings ask for, until `stop`.
+/// Starts the configured exports, until `stop`.
 pub(super) fn start(
     config: &AuditExport,
     data_dir: &Path,
@@ -53,7 +54,7 @@ pub(super) fn start(
 ) -> io::Result<()> {
     for receiver in receivers(config)? {
         let (name, certificate) = (receiver.name, receiver.certificate.clone());
-        let tail = Tail::open(data_dir.join(FILES), data_dir.join(format!("{FILES}.{name}")));
+        let tail = AuditTail::open(data_dir.join(FILES), data_dir.join(format!("{FILES}.{name}")));
         let (position, delivered) = watch::channel(tail);
         let authorities = config.authorities.as_ref().map(|all| expiries(all.certificates()));
         metrics.audit_lost.with_label_values(&[name]).reset();
@@ -75,7 +76,7 @@ pub(super) fn start(
     Ok(())
 }
 
-fn receivers(config: &AuditExport) -> io::Result<Vec<Receiver>> {
+fn receivers(config: &AuditExport) -> io::Result<Vec<AuditReceiver>> {
     let tls = || {
         let certificate = ClientCertificate::new(config.certificate.clone());
         let mut tls = client::config(config.authorities.as_ref()).map_err(io::Error::other)?;
@@ -88,8 +89,8 @@ fn receivers(config: &AuditExport) -> io::Result<Vec<Receiver>> {
     if let Some(url) = config.syslog.clone() {
         let (mut tls, certificate) = tls()?;
         tls.alpn_protocols.clear();
-        let transport = Transport::Syslog(Arc::new(tls));
-        receivers.push(Receiver { name: "syslog", url, transport, certificate });
+        let transport = ExportTransport::Syslog(Arc::new(tls));
+        receivers.push(AuditReceiver { name: "syslog", url, transport, certificate });
     }
     if let Some(url) = config.webhook.clone() {
         let (tls, certificate) = tls()?;
@@ -99,13 +100,13 @@ fn receivers(config: &AuditExport) -> io::Result<Vec<Receiver>> {
             http = http.no_proxy();
         }
         let http = http.tls_backend_preconfigured(tls).build().map_err(io::Error::other)?;
-        let transport = Transport::Webhook(http, config.token.clone());
-        receivers.push(Receiver { name: "webhook", url, transport, certificate });
+        let transport = ExportTransport::Webhook(http, config.token.clone());
+        receivers.push(AuditReceiver { name: "webhook", url, transport, certificate });
     }
     Ok(receivers)
 }
 
-async fn forward(receiver: Receiver, position: watch::Sender<Tail>, metrics: Metrics) {
+async fn forward(receiver: AuditReceiver, position: watch::Sender<AuditTail>, metrics: Metrics) {
     let name = receiver.name;
     let mut pause: Option<(Duration, String)> = None;
     // The number of the row that the receiver has to get next.
@@ -127,11 +128,13 @@ async fn forward(receiver: Receiver, position: watch::Sender<Tail>, metrics: Met
                 }
             }
             if !rows.is_empty() {
-                let sent = tokio::time::timeout(LIMIT, receiver.send(&rows)).await;
-                receiver.certificate.explained(sent.unwrap_or_else(|late| Err(late.into())))?;
+                let sent = tokio::time::timeout(SEND_TIMEOUT, receiver.send(&rows)).await;
+                receiver
+                    .certificate
+                    .finish_attempt(sent.unwrap_or_else(|late| Err(late.into())))?;
                 next = next.max(rows.last().and_then(number).map(|last| last.saturating_add(1)));
                 let done = ahead.clone();
-                tokio::task::spawn_blocking(move || done.delivered()).await??;
+                tokio::task::spawn_blocking(move || done.mark_delivered()).await??;
             }
             io::Result::Ok(ahead)
         };
@@ -148,19 +151,23 @@ async fn forward(receiver: Receiver, position: watch::Sender<Tail>, metrics: Met
                 if pause.as_ref().is_none_or(|(_, known)| *known != cause) {
                     tracing::warn!("can't send the audit log to its {name}: {cause}; retrying");
                 }
-                pause =
-                    Some((pause.map_or(LOOK_AGAIN, |(time, _)| PAUSE_MAX.min(2 * time)), cause));
+                pause = Some((
+                    pause.map_or(POLL_INTERVAL, |(time, _)| RETRY_DELAY_MAX.min(2 * time)),
+                    cause,
+                ));
             }
         }
-        tokio::time::sleep(pause.as_ref().map_or(LOOK_AGAIN, |(time, _)| *time)).await;
+        tokio::time::sleep(pause.as_ref().map_or(POLL_INTERVAL, |(time, _)| *time)).await;
     }
 }
 
-impl Receiver {
+impl AuditReceiver {
     async fn send(&self, rows: &[String]) -> io::Result<()> {
         match &self.transport {
-            Transport::Syslog(tls) => syslog::send(&self.url, (tls, &self.certificate), rows).await,
-            Transport::Webhook(http, token) => {
+            ExportTransport::Syslog(tls) => {
+                syslog::send(&self.url, (tls, &self.certificate), rows).await
+            }
+            ExportTransport::Webhook(http, token) => {
                 let mut request =
                     http.post(self.url.clone()).header(CONTENT_TYPE, "application/x-ndjson");
                 if let Some(token) = token {
@@ -169,7 +176,7 @@ impl Receiver {
                 // The URL may have a secret.
                 let answer = request.body(rows.join("\n") + "\n").send().await;
                 let answer =
-                    answer.map_err(|error| io::Error::other(cause(&error.without_url())))?;
+                    answer.map_err(|error| io::Error::other(root_cause(&error.without_url())))?;
                 match answer.status() {
                     status if status.is_success() => Ok(()),
                     status => Err(io::Error::other(format!("it answered {status}"))),
@@ -177,8 +184,4 @@ impl Receiver {
             }
         }
     }
-}
-
-fn cause(error: &dyn std::error::Error) -> String {
-    error.source().map_or_else(|| error.to_string(), cause)
 }

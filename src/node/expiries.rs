@@ -1,6 +1,6 @@
-//! Exports when the certificates expire that are not in the cluster's state.
+//! Exports the expiry times of certificates that are not in the cluster's state.
 
-use super::security::Security;
+use super::security::ServerSecurity;
 use crate::api::{GaugeSources, export_expiries};
 use crate::auth::identity::expiries;
 use crate::auth::web::certificates;
@@ -8,7 +8,7 @@ use crate::model::access::MemberRole;
 use crate::zookeeper::tls::TlsFiles;
 
 /// Those of this server, of the agents and proxies that it has seen, and of `--tls-cert`.
-pub(super) fn of_members(security: &Security, gauges: &GaugeSources) {
+pub(super) fn export_members(security: &ServerSecurity, gauges: &GaugeSources) {
     let (trust, web) = (security.trust.clone(), security.web.clone());
     gauges.add(move |metrics, state| {
         let hosted = trust.hosted.iter().map(|(_, credentials)| credentials);
@@ -26,14 +26,14 @@ pub(super) fn of_members(security: &Security, gauges: &GaugeSources) {
             exists && !state.access().refuses(member, identity.issue)
         });
         for (identity, end) in own.chain(seen) {
-            export_expiries(metrics, identity.member.role.word(), [(identity.member.name, end)]);
+            export_expiries(metrics, identity.member.role.as_str(), [(identity.member.name, end)]);
         }
         export_expiries(metrics, "tls_cert", expiries(&web.chain()));
     });
 }
 
 /// Those of the ZooKeeper endpoint, which reads its files once, at the start.
-pub(super) fn of_zookeeper(files: &TlsFiles, gauges: &GaugeSources) {
+pub(super) fn export_zookeeper(files: &TlsFiles, gauges: &GaugeSources) {
     let cert = files.pair.as_ref().map(|pair| &pair.cert);
     for (kind, path) in [("zk_tls_cert", cert), ("zk_tls_client_ca", files.client_ca.as_ref())] {
         // The endpoint reports a file that can't be read.

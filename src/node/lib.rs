@@ -8,7 +8,7 @@ use orch_audit as audit_log;
 use orch_auth as auth;
 use orch_config as config;
 use orch_consensus as consensus;
-use orch_ground::{self as ground, clock, net, observe};
+use orch_env::{self as env, clock, net, observe};
 use orch_migrate as migrate;
 use orch_model::{self as model, limits};
 use orch_network as network;
@@ -19,12 +19,16 @@ use orch_zookeeper as zookeeper;
 
 mod audit;
 mod audit_export;
+mod error;
 mod expiries;
-mod history;
+mod metrics_store;
 mod parts;
 mod process;
 mod proxy;
+mod running_server;
 mod security;
 
+pub use self::error::NodeError;
 pub use self::parts::Parts;
-pub use self::process::{Doors, NodeError, Server, join_agent};
+pub use self::process::join_agent;
+pub use self::running_server::{Server, ServerListeners};

@@ -1,39 +1,50 @@
 //! Runs servers and agents for the command line.
+//!
+//! `main` passes [`Parts`] to the CLI, which so does not build on what it starts. Otherwise a
+//! change in `api` or `agent` would recompile all commands.
 
 use futures::future::{BoxFuture, LocalBoxFuture};
 use tokio::sync::watch;
 
-use super::process::{self, NodeError};
+use super::error::NodeError;
+use super::process;
 use crate::agent::{self, AgentError};
-use crate::config::{self, Ended, Process, Stop};
-use crate::ground::Ground;
+use crate::config::{self, ProcessConfig, ProcessFailure, StopSignals};
+use crate::env::Env;
 
 /// Starts the servers and agents of this binary.
 #[derive(Debug, Clone, Copy)]
 pub struct Parts;
 
-impl config::Parts for Parts {
+impl config::ProcessRunner for Parts {
     fn run<'a>(
         &self,
-        process: watch::Receiver<Process>,
-        stop: Stop,
+        process: watch::Receiver<ProcessConfig>,
+        stop: StopSignals,
         started: Box<dyn FnOnce() + 'a>,
-    ) -> LocalBoxFuture<'a, Result<(), Ended>> {
+    ) -> LocalBoxFuture<'a, Result<(), ProcessFailure>> {
         Box::pin(async {
-            process::run(process, stop, started).await.map_err(|error| Ended {
+            process::run(process, stop, started).await.map_err(|error| ProcessFailure {
                 message: error.to_string(),
-                at_once: matches!(error, NodeError::StoppedAtOnce),
+                immediate: matches!(error, NodeError::StoppedAtOnce),
             })
         })
     }
 
-    fn check(&self, process: &Process) -> Result<(), String> {
-        process.agent.as_ref().map_or(Ok(()), agent::check).map_err(|error| error.to_string())
+    fn check(&self, process: &ProcessConfig) -> Result<(), String> {
+        process
+            .agent
+            .as_ref()
+            .map_or(Ok(()), agent::validate_config)
+            .map_err(|error| error.to_string())
     }
 
-    fn end_left(&self, agent: agent::Config) -> BoxFuture<'static, Result<bool, String>> {
+    fn stop_orphaned_replicas(
+        &self,
+        agent: agent::Config,
+    ) -> BoxFuture<'static, Result<bool, String>> {
         Box::pin(async {
-            match agent::end_left(agent, Ground::machine()).await {
+            match agent::stop_leftover_tasks(agent, Env::machine()).await {
                 Err(AgentError::InUse(_)) => Ok(false),
                 ended => ended.map_err(|error| error.to_string()),
             }

@@ -1,4 +1,5 @@
-//! A proxy of this process: makes it a member, keeps it up to date, and tells the servers what it does.
+//! A proxy of this process: makes it a member, keeps it up to date, and reports its status to the
+//! servers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -9,22 +10,22 @@ use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::process::NodeError;
+use super::error::NodeError;
 use super::security;
-use crate::agent::measure::{Outgoing, next_point};
+use crate::agent::measure::{MeasurementQueue, next_point};
 use crate::config::ProxyPart;
-use crate::ground::Ground;
+use crate::env::Env;
 use crate::limits::PROXY_REPORT_MS;
 use crate::model::access::{MemberId, MemberRole};
-use crate::model::proxy::{Config, Report};
+use crate::model::proxy::{Config, ProxyStatus};
 use crate::model::time::Timestamp;
 use crate::net::host_name;
 use crate::network::proxy::{
-    Certificates, Cluster, Issuer, Measured, Proxy, ServiceMeasured, Unsigned,
+    BackendMetrics, Certificates, Issuer, Proxy, ProxyMetrics, ProxyRpcClient, UntrustedIssuer,
 };
-use crate::network::{Services, Source, follow};
+use crate::network::{ServiceSource, Services, follow};
 use crate::series::names;
-use crate::series::{Batch, Group};
+use crate::series::{SampleBatch, SampleGroup};
 
 /// The copy of all services in the proxy's data directory.
 const FILE: &str = "services";
@@ -42,12 +43,12 @@ pub(super) struct RunningProxy {
 }
 
 impl RunningProxy {
-    /// Starts a proxy. `hosted` is its ground if there is a server in the same process, and whether that has
-    /// certificates.
+    /// Starts a proxy. `hosted` is its environment if there is a server in the same process, and
+    /// whether that has certificates.
     pub(super) async fn start(
         part: ProxyPart,
-        hosted: Option<(Ground, bool)>,
-        ground: &Ground,
+        hosted: Option<(Env, bool)>,
+        env: &Env,
     ) -> Result<Self, NodeError> {
         let ProxyPart { config, servers, joins } = part;
         let services = Services::default();
@@ -57,73 +58,73 @@ impl RunningProxy {
         // Before the first request comes.
         services.load(&file);
         let is_signed = joins.is_some() || hosted.as_ref().is_some_and(|(_, secure)| *secure);
-        let (ground, renewing) = match (hosted, &joins) {
+        let (env, renewing) = match (hosted, &joins) {
             (Some((hosted, _)), _) => (hosted, None),
             (None, Some(joins)) => {
                 let (dir, servers) = (&config.data_dir, servers.clone());
                 let own = member(&config);
-                let joined =
-                    security::join(own, joins, dir, move || servers.clone(), ground.clone());
-                let (ground, renewing) = joined.await?;
-                (ground, Some(renewing))
+                let joined = security::join(own, joins, dir, move || servers.clone(), env.clone());
+                let (env, renewing) = joined.await?;
+                (env, Some(renewing))
             }
-            (None, None) => (ground.clone(), None),
+            (None, None) => (env.clone(), None),
         };
         let end = CancellationToken::new();
-        let cluster = Cluster {
-            net: ground.members.clone(),
-            clock: ground.clock.clone(),
+        let cluster = ProxyRpcClient {
+            net: env.members.clone(),
+            clock: env.clock.clone(),
             configured: servers.clone(),
             services: services.clone(),
         };
-        let issuer: Arc<dyn Issuer> = match is_signed {
-            true => Arc::new(cluster.clone()),
-            false => Arc::new(Unsigned(ground.clock.clone())),
+        let issuer: Arc<dyn Issuer> = if is_signed {
+            Arc::new(cluster.clone())
+        } else {
+            Arc::new(UntrustedIssuer(env.clock.clone()))
         };
         let certificates = Certificates::new(issuer, Some(&config.data_dir))?;
         let (known, servers) = watch::channel(servers);
-        let source = Source {
-            net: ground.members.clone(),
-            clock: ground.clock.clone(),
+        let source = ServiceSource {
+            net: env.members.clone(),
+            clock: env.clock.clone(),
             servers: servers.clone(),
             file,
         };
         tokio::spawn(follow(source, services.clone(), end.clone()));
         tokio::spawn(cluster.clone().follow(certificates.clone(), end.clone()));
         let proxy = Proxy::start(config.clone(), services, certificates);
-        let teller = Teller {
-            started_at: ground.clock.now(),
+        let reporter = StatusReporter {
+            started_at: env.clock.now(),
             config,
             cluster,
             proxy: proxy.clone(),
             total: AtomicU64::new(0),
         };
-        let telling = async move {
-            let measuring = teller.measure(&ground, known, servers);
-            tokio::join!(teller.report(), measuring);
+        let reporting = async move {
+            let measuring = reporter.measure(&env, known, servers);
+            tokio::join!(reporter.report(), measuring);
         };
-        tokio::spawn(end.clone().run_until_cancelled_owned(telling));
+        tokio::spawn(end.clone().run_until_cancelled_owned(reporting));
         Ok(Self { proxy, _end: end.drop_guard(), _renewing: renewing })
     }
 
-    /// Lets what it passes on end, for a while.
+    /// Waits a while for forwarded traffic to finish.
     pub(super) async fn stop(self) {
         self.proxy.stop().await;
     }
 }
 
-/// Tells the servers what a proxy does.
-struct Teller {
+/// Reports a proxy's status to the servers.
+struct StatusReporter {
     started_at: Timestamp,
     config: Config,
-    cluster: Cluster,
+    cluster: ProxyRpcClient,
     proxy: Proxy,
     /// Requests until the last report.
     total: AtomicU64,
 }
 
-impl Teller {
-    /// Reports to all servers again and again.
+impl StatusReporter {
+    /// Reports to all servers periodically.
     async fn report(&self) {
         let mut tick = tokio::time::interval(Duration::from_millis(PROXY_REPORT_MS));
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -131,16 +132,16 @@ impl Teller {
         loop {
             tick.tick().await;
             let since = std::mem::replace(&mut before, Instant::now()).elapsed().as_secs_f64();
-            self.cluster.report(&self.now(since)).await;
+            self.cluster.report(&self.current_report(since)).await;
         }
     }
 
-    fn now(&self, since: f64) -> Report {
-        let measured = self.proxy.measured();
+    fn current_report(&self, since: f64) -> ProxyStatus {
+        let measured = self.proxy.metrics();
         let total = measured.services.iter().map(requests).sum::<u64>();
         let new = total.saturating_sub(self.total.swap(total, Relaxed));
         let address = self.config.address.filter(|address| !address.is_unspecified());
-        Report {
+        ProxyStatus {
             name: self.config.name.to_string(),
             address: address.map_or_else(host_name, |address| address.to_string()),
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -152,31 +153,31 @@ impl Teller {
         }
     }
 
-    /// Hands its counts to the servers that keep measurements.
+    /// Sends its counters to the servers that store measurements.
     async fn measure(
         &self,
-        ground: &Ground,
+        env: &Env,
         known: watch::Sender<Vec<String>>,
         servers: watch::Receiver<Vec<String>>,
     ) {
-        let (outgoing, _sending) = Outgoing::start(&self.config.name, ground, &servers);
+        let (outgoing, _sending) = MeasurementQueue::start(&self.config.name, env, &servers);
         loop {
-            let at = next_point(&ground.clock).await;
+            let at = next_point(&env.clock).await;
             let now = self.cluster.servers();
             known.send_if_modified(|known| {
                 let is_new = *known != now;
                 *known = now;
                 is_new
             });
-            let groups = groups(&self.proxy.measured());
+            let groups = groups(&self.proxy.metrics());
             let instance = self.config.name.to_string();
-            outgoing.put(Batch { at, instance, groups });
+            outgoing.put(SampleBatch { at, instance, groups });
         }
     }
 }
 
 /// Requests and connections since the start.
-fn requests(service: &ServiceMeasured) -> u64 {
+fn requests(service: &BackendMetrics) -> u64 {
     let own = service.replicas.iter();
     let own = own.map(|replica| replica.connections + counted(&replica.statuses));
     own.sum::<u64>() + counted(&service.refused)
@@ -187,8 +188,8 @@ fn counted(statuses: &[(&'static str, u64)]) -> u64 {
 }
 
 /// The counts as measurements.
-fn groups(measured: &Measured) -> Vec<Group> {
-    let mut own = Group::new([]);
+fn groups(measured: &ProxyMetrics) -> Vec<SampleGroup> {
+    let mut own = SampleGroup::new([]);
     own.add(names::PROXY_CLIENTS, measured.connections as f64);
     let mut groups = vec![own];
     for service in &measured.services {
@@ -199,7 +200,7 @@ fn groups(measured: &Measured) -> Vec<Group> {
                 (names::PORT, service.port.clone()),
             ]
         };
-        let mut group = Group::new(labels());
+        let mut group = SampleGroup::new(labels());
         group.add(names::PROXY_RETRIES, service.retries as f64);
         for (bound, count) in &service.times {
             let bound = if bound.is_finite() { bound.to_string() } else { "+Inf".to_owned() };
@@ -214,7 +215,7 @@ fn groups(measured: &Measured) -> Vec<Group> {
         groups.push(group);
         for replica in &service.replicas {
             let number = (names::REPLICA, replica.index.to_string());
-            let mut group = Group::new(labels().into_iter().chain([number]));
+            let mut group = SampleGroup::new(labels().into_iter().chain([number]));
             group.add(names::PROXY_ACTIVE, f64::from(replica.active));
             for (class, count) in &replica.statuses {
                 group.add_with(names::PROXY_REQUESTS, [("code", *class)], *count as f64);

@@ -5,106 +5,106 @@ use std::sync::Arc;
 
 use tokio_util::task::AbortOnDropHandle;
 
-use super::process::NodeError;
+use super::error::NodeError;
 use crate::api;
 use crate::auth::config::Config;
-use crate::auth::gate::{Refusal, Rules};
-use crate::auth::identity::Identity;
-use crate::auth::keys::Keys;
-use crate::auth::members::{Connections, MemberNet};
+use crate::auth::gate::{GateRules, RefusedCall};
+use crate::auth::identity::MemberIdentity;
+use crate::auth::keys::KeyStore;
+use crate::auth::members::{MemberConnections, MemberNet};
 use crate::auth::signer::Signer;
 use crate::auth::{agent, web};
 use crate::config::ServerPart;
 use crate::consensus::Consensus;
-use crate::ground::Ground;
+use crate::env::Env;
 use crate::model::access::{MemberId, MemberRole};
-use crate::server::trust::Trust;
+use crate::server::access::trust::TrustManager;
 
 /// A server's certificates, and how it presents itself to people and programs.
 #[derive(Debug)]
-pub(super) struct Security {
-    pub(super) trust: Trust,
+pub(super) struct ServerSecurity {
+    pub(super) trust: TrustManager,
     pub(super) web: Arc<web::WebCertificate>,
     pub(super) config: Config,
     /// Reads the files of `web` again.
     _follow: Option<AbortOnDropHandle<()>>,
 }
 
-impl Security {
+impl ServerSecurity {
     /// Opens a server's certificates; joins the cluster first if it has none.
     ///
     /// # Errors
     /// See [`NodeError`].
     pub(super) async fn open(
         config: Config,
-        keys: Arc<Keys>,
+        keys: Arc<KeyStore>,
         part: &ServerPart,
         hosted: Vec<MemberId>,
-        ground: &Ground,
+        env: &Env,
     ) -> Result<Self, NodeError> {
         let (dir, name) = (&part.consensus.data_dir, part.consensus.name.as_str());
-        let (net, clock) = (&ground.net, &ground.clock);
+        let (net, clock) = (&env.net, &env.clock);
         let signer = Arc::new(Signer::open(&config, keys, dir, name, net, clock).await?);
-        let credentials = signer.own()?;
+        let credentials = signer.own_credentials()?;
         let issue = credentials.identity().issue;
-        let signed = |member: MemberId| Ok((member.clone(), signer.hosted(&member, issue)?));
+        let signed =
+            |member: MemberId| Ok((member.clone(), signer.hosted_credentials(&member, issue)?));
         let hosted = hosted.into_iter().map(signed).collect::<Result<Vec<_>, NodeError>>()?;
         let web = web::WebCertificate::new(config.web.as_ref(), credentials.clone())?;
         let follow = config
             .web
             .clone()
-            .map(|files| AbortOnDropHandle::new(tokio::spawn(web.clone().follow(files))));
+            .map(|files| AbortOnDropHandle::new(tokio::spawn(web.clone().watch_files(files))));
         let api_url = format!("https://{}", part.consensus.api_addr);
-        let connections = Connections::default();
-        let trust = Trust { signer, credentials, hosted, connections, api_url };
+        let connections = MemberConnections::default();
+        let trust = TrustManager { signer, credentials, hosted, connections, api_url };
         Ok(Self { trust, web, config, _follow: follow })
     }
 
-    /// The same ground, with connections to members of this cluster only.
-    pub(super) fn ground(&self, ground: Ground) -> Ground {
+    /// The same environment, with connections to members of this cluster only.
+    pub(super) fn env(&self, env: Env) -> Env {
         let credentials = self.trust.credentials.clone();
-        let members =
-            MemberNet::shared(ground.net.clone(), credentials, self.config.accept_insecure);
-        Ground { members, ..ground }
+        let members = MemberNet::shared(env.net.clone(), credentials, self.config.accept_insecure);
+        Env { members, ..env }
     }
 
-    /// The ground of the agent or proxy in the same process.
-    pub(super) fn hosted_ground(&self, role: MemberRole, ground: Ground) -> Ground {
+    /// The environment of the agent or proxy in the same process.
+    pub(super) fn hosted_env(&self, role: MemberRole, env: Env) -> Env {
         let own = self.trust.hosted.iter().find(|(member, _)| member.role == role);
-        let Some((_, credentials)) = own else { return ground };
+        let Some((_, credentials)) = own else { return env };
         let also_clear = self.config.accept_insecure;
-        let members = MemberNet::shared(ground.net.clone(), credentials.clone(), also_clear);
-        Ground { members, ..ground }
+        let members = MemberNet::shared(env.net.clone(), credentials.clone(), also_clear);
+        Env { members, ..env }
     }
 
     /// How the API protects itself.
     ///
     /// # Errors
     /// TLS can't be set up.
-    pub(super) fn api(&self) -> Result<api::Security, NodeError> {
-        Ok(api::Security {
+    pub(super) fn api(&self) -> Result<api::ApiSecurity, NodeError> {
+        Ok(api::ApiSecurity {
             acceptor: web::acceptor(self.web.clone(), false)?,
-            asking: web::acceptor(self.web.clone(), true)?,
+            client_cert_acceptor: web::acceptor(self.web.clone(), true)?,
             names: [self.config.names.clone(), self.web.names()].concat(),
             accept_insecure: self.config.accept_insecure,
             signer: self.trust.signer.clone(),
         })
     }
 
-    /// How the server judges calls of members.
+    /// How the server authorizes calls of members.
     pub(super) fn rules(
         &self,
         consensus: &Consensus,
-        note: impl Fn(Refusal) + Send + Sync + 'static,
-    ) -> Rules {
+        note: impl Fn(RefusedCall) + Send + Sync + 'static,
+    ) -> GateRules {
         let views = consensus.views();
-        let revoked = move |identity: &Identity| {
+        let revoked = move |identity: &MemberIdentity| {
             views.borrow().state.access().refuses(&identity.member, identity.issue)
         };
-        Rules {
+        GateRules {
             accept_insecure: self.config.accept_insecure,
             revoked: Box::new(revoked),
-            note: Box::new(note),
+            on_refusal: Box::new(note),
         }
     }
 }
@@ -118,12 +118,12 @@ pub(super) async fn join(
     joins: &Config,
     dir: &Path,
     servers: impl Fn() -> Vec<String> + Send + Sync + 'static,
-    ground: Ground,
-) -> Result<(Ground, AbortOnDropHandle<()>), NodeError> {
-    let (dir, clock) = (dir.to_owned(), ground.clock.clone());
-    let credentials = agent::join_as(member, joins, &dir, &ground.net, &clock).await?;
-    let members = MemberNet::shared(ground.net.clone(), credentials.clone(), false);
-    let renewing = agent::keep_renewed(credentials, dir, members.clone(), servers, clock);
+    env: Env,
+) -> Result<(Env, AbortOnDropHandle<()>), NodeError> {
+    let (dir, clock) = (dir.to_owned(), env.clock.clone());
+    let credentials = agent::join_as(member, joins, &dir, &env.net, &clock).await?;
+    let members = MemberNet::shared(env.net.clone(), credentials.clone(), false);
+    let renewing = agent::renewal_loop(credentials, dir, members.clone(), servers, clock);
     let renewing = AbortOnDropHandle::new(tokio::spawn(renewing));
-    Ok((Ground { members, ..ground }, renewing))
+    Ok((Env { members, ..env }, renewing))
 }

@@ -1,55 +1,53 @@
-//! What was measured at one moment, as agents send it and as a server logs it.
+//! The samples of one moment, as agents send them and as a server logs them.
 
 use serde::{Deserialize, Serialize};
 
 use crate::limits::SERIES_BATCH_BYTES_MAX;
 
-/// Compresses best for its time.
-const LEVEL: i32 = 1;
+/// The best compression for the CPU time.
+const COMPRESSION_LEVEL: i32 = 1;
 
-/// What was measured at one moment.
+/// The samples of one moment.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
-pub struct Batch {
-    /// Milliseconds since 1970: a multiple of the grid's.
+pub struct SampleBatch {
+    /// Milliseconds since 1970: a multiple of the grid interval.
     pub at: i64,
     /// The node that measured it: a label of all samples. Empty if it was no node.
     pub instance: String,
-    /// What it is of.
-    pub groups: Vec<Group>,
+    /// The samples, grouped by shared labels.
+    pub groups: Vec<SampleGroup>,
 }
 
 /// Samples that share labels: those of a host, or of a replica.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
-pub struct Group {
+pub struct SampleGroup {
     /// Labels of all its samples.
     pub labels: Vec<(String, String)>,
-    /// The samples.
     pub samples: Vec<Sample>,
 }
 
-/// A number with its name.
+/// A value with the name of its series.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 pub struct Sample {
     /// The name of its series.
     pub name: String,
     /// Labels that others of the group don't have.
     pub labels: Vec<(String, String)>,
-    /// The number.
     pub value: f64,
 }
 
-/// Bytes that are no batch.
+/// Why a batch can't be packed or unpacked.
 #[derive(Debug, thiserror::Error)]
 pub enum BatchError {
-    /// They can't be unpacked.
+    /// The bytes can't be decoded.
     #[error("damaged measurements: {0}")]
     Damaged(String),
-    /// There are too many.
+    /// It exceeds the size limit.
     #[error("the measurements of one moment take more than {SERIES_BATCH_BYTES_MAX} bytes")]
     TooLarge,
 }
 
-impl Group {
+impl SampleGroup {
     /// Without samples.
     pub fn new(labels: impl IntoIterator<Item = (&'static str, String)>) -> Self {
         let labels = labels.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
@@ -74,24 +72,24 @@ impl Group {
     }
 }
 
-impl Batch {
-    /// In few bytes.
+impl SampleBatch {
+    /// Encodes and compresses the batch.
     ///
     /// # Errors
-    /// They are too many for the receiver.
+    /// It is too large for the receiver.
     pub fn pack(&self) -> Result<Vec<u8>, BatchError> {
         let damaged = |error: &dyn std::fmt::Display| BatchError::Damaged(error.to_string());
         let bytes = rmp_serde::to_vec(self).map_err(|error| damaged(&error))?;
         if bytes.len() > SERIES_BATCH_BYTES_MAX {
             return Err(BatchError::TooLarge);
         }
-        zstd::bulk::compress(&bytes, LEVEL).map_err(|error| damaged(&error))
+        zstd::bulk::compress(&bytes, COMPRESSION_LEVEL).map_err(|error| damaged(&error))
     }
 
-    /// The batch that was packed.
+    /// Decodes a packed batch.
     ///
     /// # Errors
-    /// The bytes are something else, or too many.
+    /// The bytes are not a batch, or it is too large.
     pub fn unpack(bytes: &[u8]) -> Result<Self, BatchError> {
         let damaged = |error: &dyn std::fmt::Display| BatchError::Damaged(error.to_string());
         let bytes = zstd::bulk::decompress(bytes, SERIES_BATCH_BYTES_MAX)
@@ -106,18 +104,19 @@ mod tests {
 
     #[test]
     fn a_batch_is_packed_within_bounds() {
-        let mut group = Group::new([("instance", "n1".to_owned())]);
+        let mut group = SampleGroup::new([("instance", "n1".to_owned())]);
         group.add("up", 1.0);
         group.add_with("bytes", [("device", "sda")], 0.5);
-        let mut batch = Batch { at: 15_000, instance: "n1".to_owned(), groups: vec![group] };
-        assert_eq!(Batch::unpack(&batch.pack().unwrap()).unwrap(), batch);
+        let mut batch = SampleBatch { at: 15_000, instance: "n1".to_owned(), groups: vec![group] };
+        assert_eq!(SampleBatch::unpack(&batch.pack().unwrap()).unwrap(), batch);
         for wrong in [&b""[..], b"junk", &batch.pack().unwrap()[..20]] {
-            assert!(matches!(Batch::unpack(wrong), Err(BatchError::Damaged(_))));
+            assert!(matches!(SampleBatch::unpack(wrong), Err(BatchError::Damaged(_))));
         }
         batch.groups[0].add(&"x".repeat(SERIES_BATCH_BYTES_MAX), 1.0);
         assert!(matches!(batch.pack(), Err(BatchError::TooLarge)));
         // What gets large only when it is unpacked is refused as well.
-        let bomb = zstd::bulk::compress(&vec![0; SERIES_BATCH_BYTES_MAX + 1], LEVEL).unwrap();
-        assert!(Batch::unpack(&bomb).is_err());
+        let bomb =
+            zstd::bulk::compress(&vec![0; SERIES_BATCH_BYTES_MAX + 1], COMPRESSION_LEVEL).unwrap();
+        assert!(SampleBatch::unpack(&bomb).is_err());
     }
 }

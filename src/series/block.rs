@@ -1,7 +1,7 @@
-//! A file with all series of one stretch of time, sorted, in chunks that are read one by one.
+//! A file with all series of one time span, sorted, in chunks that are read one by one.
 //!
-//! Each chunk has its series' labels and their columns, compressed apart, so that columns are only
-//! unpacked of series that are wanted. The index is at the end.
+//! Each chunk has its series' labels and their columns, compressed separately, so that only the
+//! columns of selected series are decompressed. The index is at the end.
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write as _};
@@ -15,70 +15,70 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
 use super::GRID_MS;
-use super::budget::{Budget, BudgetError};
+use super::budget::{BudgetError, QueryBudget};
 use super::column;
 use super::disk::sync_directory;
-use super::found::Found;
 use super::labels::Labels;
-use super::points::{Points, Row};
-use super::select::Selection;
+use super::points::{Points, Rollup};
+use super::select::SeriesSelection;
+use super::series_set::SeriesSet;
 use crate::limits::{SERIES_CHUNK_BYTES, SERIES_CHUNK_BYTES_MAX};
 
-/// At the begin and the end of the file; the digit is the format's version.
+/// At the start and the end of the file; the digit is the format's version.
 const MAGIC: &[u8; 8] = b"orch-ts1";
-/// Columns take little time at this level, and hardly get smaller above it.
-const LEVEL: i32 = 3;
+/// Columns compress quickly at this level, and hardly get smaller above it.
+const COMPRESSION_LEVEL: i32 = 3;
 /// The length of the index, its checksum, and the magic number.
 const FOOTER_BYTES: usize = 16;
 
-/// The columns of a series: the last numbers alone, or also minima, maxima, sums and counts.
+/// The columns of a series: the last values alone, or also minima, maxima, sums and counts.
 pub(crate) type Columns = Vec<ByteBuf>;
 
-/// The stretch of time of a block.
+/// The time span of a block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Span {
+pub(crate) struct BlockSpan {
     /// Milliseconds since 1970.
     pub(crate) start: i64,
-    /// Milliseconds for which each number stands.
+    /// The resolution: milliseconds per slot.
     pub(crate) every: i64,
-    /// Numbers that a series can have.
+    /// Slots per series.
     pub(crate) places: u32,
 }
 
-impl Span {
+impl BlockSpan {
     /// Where the next one starts.
     pub(crate) fn end(self) -> i64 {
         self.start + self.every * i64::from(self.places)
     }
 
-    /// The last time on the grid of what stands at this place.
-    pub(crate) fn time(self, place: u32) -> i64 {
-        self.start + self.every * (i64::from(place) + 1) - GRID_MS
+    /// The last grid time that a slot covers.
+    pub(crate) fn slot_time(self, slot: u32) -> i64 {
+        self.start + self.every * (i64::from(slot) + 1) - GRID_MS
     }
 
-    /// Where the number of this time is.
-    pub(crate) fn place(self, at: i64) -> Option<u32> {
-        let place = u32::try_from((at - self.start).div_euclid(self.every)).ok()?;
-        (place < self.places).then_some(place)
+    /// The slot of this time.
+    pub(crate) fn slot(self, at: i64) -> Option<u32> {
+        let slot = u32::try_from((at - self.start).div_euclid(self.every)).ok()?;
+        (slot < self.places).then_some(slot)
     }
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-struct Index {
-    span: Span,
-    chunks: Vec<Chunk>,
+struct BlockIndex {
+    span: BlockSpan,
+    chunks: Vec<ChunkMeta>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-struct Chunk {
+struct ChunkMeta {
     first: Labels,
     at: u64,
-    labels: Part,
-    columns: Part,
+    labels: SectionMeta,
+    columns: SectionMeta,
 }
 
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-struct Part {
+struct SectionMeta {
     packed: u32,
     bytes: u32,
     checksum: u32,
@@ -86,21 +86,21 @@ struct Part {
 
 /// A block that is being written.
 #[derive(Debug)]
-pub(crate) struct Writer {
+pub(crate) struct BlockWriter {
     path: PathBuf,
     file: BufWriter<File>,
     at: u64,
-    index: Index,
+    index: BlockIndex,
     labels: Vec<Labels>,
     columns: Vec<Columns>,
     bytes: usize,
 }
 
-impl Writer {
-    pub(crate) fn create(path: &Path, span: Span) -> io::Result<Self> {
+impl BlockWriter {
+    pub(crate) fn create(path: &Path, span: BlockSpan) -> io::Result<Self> {
         let mut file = BufWriter::new(File::create(path.with_extension("new"))?);
         file.write_all(MAGIC)?;
-        let index = Index { span, chunks: Vec::new() };
+        let index = BlockIndex { span, chunks: Vec::new() };
         let (labels, columns) = (Vec::new(), Vec::new());
         Ok(Self { path: path.to_owned(), file, at: 8, index, labels, columns, bytes: 0 })
     }
@@ -122,19 +122,24 @@ impl Writer {
         self.bytes = 0;
         let Some(first) = labels.first().cloned() else { return Ok(()) };
         let at = self.at;
-        let chunk = Chunk { first, at, labels: self.part(&labels)?, columns: self.part(&columns)? };
+        let chunk = ChunkMeta {
+            first,
+            at,
+            labels: self.write_section(&labels)?,
+            columns: self.write_section(&columns)?,
+        };
         self.index.chunks.push(chunk);
         Ok(())
     }
 
-    fn part(&mut self, value: &impl Serialize) -> io::Result<Part> {
+    fn write_section(&mut self, value: &impl Serialize) -> io::Result<SectionMeta> {
         let bytes = rmp_serde::to_vec(value).map_err(io::Error::other)?;
-        let packed = zstd::bulk::compress(&bytes, LEVEL)?;
+        let packed = zstd::bulk::compress(&bytes, COMPRESSION_LEVEL)?;
         self.file.write_all(&packed)?;
         self.at += packed.len() as u64;
         let length = |bytes: &[u8]| u32::try_from(bytes.len()).map_err(io::Error::other);
         let checksum = crc32fast::hash(&packed);
-        Ok(Part { packed: length(&packed)?, bytes: length(&bytes)?, checksum })
+        Ok(SectionMeta { packed: length(&packed)?, bytes: length(&bytes)?, checksum })
     }
 
     /// Makes the file durable under its name.
@@ -161,12 +166,12 @@ impl Writer {
 #[derive(Debug)]
 pub(crate) struct Block {
     pub(crate) path: PathBuf,
-    pub(crate) span: Span,
+    pub(crate) span: BlockSpan,
     pub(crate) bytes: u64,
     file: File,
-    chunks: Vec<Chunk>,
+    chunks: Vec<ChunkMeta>,
     /// Its damage has been logged.
-    told: AtomicBool,
+    warned: AtomicBool,
 }
 
 /// Why a chunk was not read to its end.
@@ -200,15 +205,16 @@ impl Block {
         if crc32fast::hash(&index) != checksum {
             return Err(damaged("its index is damaged"));
         }
-        let Index { span, chunks } = rmp_serde::from_slice(&index).map_err(io::Error::other)?;
+        let BlockIndex { span, chunks } =
+            rmp_serde::from_slice(&index).map_err(io::Error::other)?;
         if span.every < GRID_MS || span.places == 0 {
             return Err(damaged("it is of no time"));
         }
-        let (path, told) = (path.to_owned(), AtomicBool::new(false));
-        Ok(Self { path, span, bytes, file, chunks, told })
+        let (path, warned) = (path.to_owned(), AtomicBool::new(false));
+        Ok(Self { path, span, bytes, file, chunks, warned })
     }
 
-    fn part<T: DeserializeOwned>(&self, at: u64, part: Part) -> io::Result<T> {
+    fn read_section<T: DeserializeOwned>(&self, at: u64, part: SectionMeta) -> io::Result<T> {
         if part.packed.max(part.bytes) as usize > SERIES_CHUNK_BYTES_MAX {
             return Err(damaged("a part is too long"));
         }
@@ -221,8 +227,8 @@ impl Block {
         rmp_serde::from_slice(&bytes).map_err(io::Error::other)
     }
 
-    fn columns(&self, chunk: &Chunk) -> io::Result<Vec<Columns>> {
-        self.part(chunk.at + u64::from(chunk.labels.packed), chunk.columns)
+    fn columns(&self, chunk: &ChunkMeta) -> io::Result<Vec<Columns>> {
+        self.read_section(chunk.at + u64::from(chunk.labels.packed), chunk.columns)
     }
 
     /// The chunks that can have series of this name.
@@ -234,18 +240,18 @@ impl Block {
         begin.saturating_sub(1)..end
     }
 
-    /// Adds the numbers of wanted series after `from`, up to and including `to`.
+    /// Adds the samples of the selected series after `from`, up to and including `to`.
     pub(crate) fn select(
         &self,
-        wanted: &Selection,
+        selection: &SeriesSelection,
         (from, to): (i64, i64),
-        found: &mut Found,
-        budget: &Budget,
+        found: &mut SeriesSet,
+        budget: &QueryBudget,
     ) -> Result<(), BudgetError> {
-        for chunk in self.chunks.get(self.chunks_of(wanted.name())).unwrap_or_default() {
-            match self.select_in(chunk, wanted, (from, to), found, budget) {
+        for chunk in self.chunks.get(self.chunks_of(selection.name())).unwrap_or_default() {
+            match self.select_in(chunk, selection, (from, to), found, budget) {
                 Ok(()) => {}
-                Err(SelectError::Damaged(error)) => found.gaps.push(self.tell(&error)),
+                Err(SelectError::Damaged(error)) => found.gaps.push(self.report_damage(&error)),
                 Err(SelectError::Budget(error)) => return Err(error),
             }
         }
@@ -254,19 +260,19 @@ impl Block {
 
     fn select_in(
         &self,
-        chunk: &Chunk,
-        wanted: &Selection,
+        chunk: &ChunkMeta,
+        selection: &SeriesSelection,
         (from, to): (i64, i64),
-        found: &mut Found,
-        budget: &Budget,
+        found: &mut SeriesSet,
+        budget: &QueryBudget,
     ) -> Result<(), SelectError> {
-        let labels: Vec<Labels> = self.part(chunk.at, chunk.labels)?;
+        let labels: Vec<Labels> = self.read_section(chunk.at, chunk.labels)?;
         let mut columns = None;
         for (number, labels) in labels.into_iter().enumerate() {
-            if !wanted.wants(&labels, budget)? {
+            if !selection.matches(&labels, budget)? {
                 continue;
             }
-            if wanted.labels_only {
+            if selection.labels_only {
                 budget.reserve(found.put(labels, Points::default()))?;
                 continue;
             }
@@ -276,11 +282,11 @@ impl Block {
             };
             let columns = columns.get(number).ok_or_else(|| damaged("a column is missing"))?;
             let mut points = Points::default();
-            for (place, value, row) in self.numbers(columns) {
-                let at = self.span.time(place);
+            for (slot, value, row) in self.samples(columns) {
+                let at = self.span.slot_time(slot);
                 match row {
                     _ if at <= from || at > to => {}
-                    Some(row) => points.push_row(at, value, self.span.every, row),
+                    Some(row) => points.push_rollup(at, value, self.span.every, row),
                     None => points.push(at, value),
                 }
             }
@@ -291,31 +297,31 @@ impl Block {
         Ok(())
     }
 
-    /// The numbers of a series: place, last number, and the row for which it stands.
-    pub(crate) fn numbers(&self, columns: &Columns) -> Vec<(u32, f64, Option<Row>)> {
+    /// The samples of a series: slot, last value, and its rollup, if any.
+    pub(crate) fn samples(&self, columns: &Columns) -> Vec<(u32, f64, Option<Rollup>)> {
         let read = |index: usize| {
             let column = columns.get(index).map(|column| column.as_slice());
             column::read(column.unwrap_or_default(), self.span.places)
         };
         if self.span.every == GRID_MS {
-            return read(0).map(|(place, value)| (place, value, None)).collect();
+            return read(0).map(|(slot, value)| (slot, value, None)).collect();
         }
         if columns.len() < 5 {
-            return read(0).map(|(place, value)| (place, value, Some(Row::one(value)))).collect();
+            return read(0).map(|(slot, value)| (slot, value, Some(Rollup::one(value)))).collect();
         }
         let rows = read(0).zip(read(1)).zip(read(2)).zip(read(3)).zip(read(4));
-        rows.map(|(((((place, last), (_, min)), (_, max)), (_, sum)), (_, count))| {
-            (place, last, Some(Row { min, max, sum, count }))
+        rows.map(|(((((slot, last), (_, min)), (_, max)), (_, sum)), (_, count))| {
+            (slot, last, Some(Rollup { min, max, sum, count }))
         })
         .collect()
     }
 
-    /// Says that a part is lost, once in the log.
-    pub(crate) fn tell(&self, error: &io::Error) -> String {
+    /// Describes damage to the block, and logs it once.
+    pub(crate) fn report_damage(&self, error: &io::Error) -> String {
         let at = |at: i64| jiff::Timestamp::from_millisecond(at).unwrap_or_default();
         let (from, to) = (at(self.span.start), at(self.span.end()));
         let text = format!("measurements from {from} to {to} are incomplete here: {error}");
-        if !self.told.swap(true, Ordering::Relaxed) {
+        if !self.warned.swap(true, Ordering::Relaxed) {
             tracing::warn!(file = %self.path.display(), "{text}");
         }
         text
@@ -324,19 +330,19 @@ impl Block {
 
 /// Reads the series of a block in order.
 #[derive(Debug)]
-pub(crate) struct Reader<'a> {
+pub(crate) struct BlockReader<'a> {
     pub(crate) block: &'a Block,
     chunk: usize,
     series: std::vec::IntoIter<(Labels, Columns)>,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> BlockReader<'a> {
     pub(crate) fn new(block: &'a Block) -> Self {
         Self { block, chunk: 0, series: Vec::new().into_iter() }
     }
 }
 
-impl Iterator for Reader<'_> {
+impl Iterator for BlockReader<'_> {
     type Item = (Labels, Columns);
 
     fn next(&mut self) -> Option<(Labels, Columns)> {
@@ -346,12 +352,12 @@ impl Iterator for Reader<'_> {
             }
             let chunk = self.block.chunks.get(self.chunk)?;
             self.chunk += 1;
-            let labels = self.block.part::<Vec<Labels>>(chunk.at, chunk.labels);
+            let labels = self.block.read_section::<Vec<Labels>>(chunk.at, chunk.labels);
             match labels.and_then(|labels| Ok((labels, self.block.columns(chunk)?))) {
                 Ok((labels, columns)) => {
                     self.series = labels.into_iter().zip(columns).collect::<Vec<_>>().into_iter();
                 }
-                Err(error) => drop(self.block.tell(&error)),
+                Err(error) => drop(self.block.report_damage(&error)),
             }
         }
     }
@@ -363,19 +369,19 @@ mod tests {
     use super::column::Column;
     use super::*;
 
-    const SPAN: Span = Span { start: 3_600_000, every: GRID_MS, places: 240 };
+    const SPAN: BlockSpan = BlockSpan { start: 3_600_000, every: GRID_MS, places: 240 };
 
     fn labels(name: &str, number: u32) -> Labels {
         Labels::new(name, [("number", format!("{number:05}").as_str())])
     }
 
     fn block(path: &Path) -> Block {
-        let mut writer = Writer::create(path, SPAN).unwrap();
+        let mut writer = BlockWriter::create(path, SPAN).unwrap();
         for name in ["a", "b", "c"] {
             for number in 0..3000_u32 {
                 let mut column = Column::default();
-                for place in 0..240 {
-                    column.push(place, f64::from(number * place % 97));
+                for slot in 0..240 {
+                    column.push(slot, f64::from(number * slot % 97));
                 }
                 writer.add(labels(name, number), vec![ByteBuf::from(column.sealed())]).unwrap();
             }
@@ -383,12 +389,12 @@ mod tests {
         writer.finish().unwrap()
     }
 
-    fn select(block: &Block, matchers: Vec<Matcher>) -> Found {
+    fn select(block: &Block, matchers: Vec<Matcher>) -> SeriesSet {
         let range = (SPAN.start, SPAN.start + 30_000);
         let (from, to) = range;
-        let mut found = Found::default();
-        let wanted = Selection { matchers, from, to, labels_only: false };
-        block.select(&wanted, range, &mut found, &Budget::default()).unwrap();
+        let mut found = SeriesSet::default();
+        let selection = SeriesSelection { matchers, from, to, labels_only: false };
+        block.select(&selection, range, &mut found, &QueryBudget::default()).unwrap();
         found
     }
 
@@ -407,11 +413,11 @@ mod tests {
             (&found[1].points.at, &found[1].points.value),
             (&vec![3_615_000, 3_630_000], &vec![7.0, 14.0])
         );
-        assert_eq!(Reader::new(&block).count(), 9000);
+        assert_eq!(BlockReader::new(&block).count(), 9000);
     }
 
     #[test]
-    fn damage_takes_a_part_and_is_told() {
+    fn damage_takes_a_part_and_is_reported() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("block");
         let length = block(&path).bytes;

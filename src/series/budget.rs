@@ -1,7 +1,7 @@
 //! The memory and the cancellation of one query, from its text to its encoded answer.
 //!
 //! Memory is reserved before it is allocated, at the query and at its server. Loops whose rounds are
-//! not bounded by that memory call [`Budget::check`] in each round.
+//! not bounded by that memory call [`QueryBudget::check`] in each round.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -22,7 +22,7 @@ pub enum BudgetError {
         QUERY_MEMORY_BYTES_MAX / 1_000_000
     )]
     Memory,
-    /// Other queries have the memory that it needs.
+    /// Other queries use the memory that it needs.
     #[error("the memory for queries is in use by others; retry, or try another server")]
     Busy,
     /// One match of a regular expression could take minutes.
@@ -39,42 +39,42 @@ pub struct QueryMemory(Arc<AtomicUsize>);
 
 /// What one query may still use. Clones share it; the last one returns its memory to the server.
 #[derive(Debug, Clone)]
-pub struct Budget(Arc<Account>);
+pub struct QueryBudget(Arc<BudgetAccount>);
 
 #[derive(Debug)]
-struct Account {
+struct BudgetAccount {
     server: QueryMemory,
     cancellation: Cancellation,
     max: usize,
     used: AtomicUsize,
-    /// None: any number.
+    /// None: unlimited.
     checks_left: Option<AtomicUsize>,
 }
 
-impl Drop for Account {
+impl Drop for BudgetAccount {
     fn drop(&mut self) {
         self.server.0.fetch_sub(*self.used.get_mut(), Relaxed);
     }
 }
 
-impl Default for Budget {
+impl Default for QueryBudget {
     /// For a query that is alone in its process.
     fn default() -> Self {
         Self::new(&QueryMemory::default(), Cancellation::default())
     }
 }
 
-impl Budget {
+impl QueryBudget {
     /// For a query of a server.
     pub fn new(server: &QueryMemory, cancellation: Cancellation) -> Self {
         let (server, max, used) = (server.clone(), QUERY_MEMORY_BYTES_MAX, AtomicUsize::new(0));
-        Self(Arc::new(Account { server, cancellation, max, used, checks_left: None }))
+        Self(Arc::new(BudgetAccount { server, cancellation, max, used, checks_left: None }))
     }
 
     /// With this much memory, and cancelled after this many checks instead of by a clock: for runs
     /// that have to be repeatable.
     pub fn fixed(bytes: usize, checks: usize) -> Self {
-        Self(Arc::new(Account {
+        Self(Arc::new(BudgetAccount {
             server: QueryMemory::default(),
             cancellation: Cancellation::default(),
             max: bytes,
@@ -102,7 +102,7 @@ impl Budget {
     /// Reserves more memory.
     ///
     /// # Errors
-    /// There is not as much, or the query was cancelled.
+    /// There is not enough, or the query was cancelled.
     pub fn reserve(&self, bytes: usize) -> Result<(), BudgetError> {
         self.check()?;
         let used = self.used().saturating_add(bytes);
@@ -144,7 +144,7 @@ mod tests {
     #[test]
     fn queries_share_the_memory_of_their_server_and_leave_some_to_small_ones() {
         let server = QueryMemory::default();
-        let budget = || Budget::new(&server, Cancellation::default());
+        let budget = || QueryBudget::new(&server, Cancellation::default());
         let (first, second, small) = (budget(), budget(), budget());
         first.reserve(QUERY_MEMORY_BYTES_MAX).unwrap();
         assert_eq!(first.reserve(1), Err(BudgetError::Memory));

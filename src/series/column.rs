@@ -1,17 +1,17 @@
-//! One series of one stretch of time in few bytes.
+//! The compact encoding of one series over one time span.
 //!
-//! Numbers become integers in a unit that holds them exactly, and only what can't be foretold is
-//! written: the difference to the number before, or to where the last two lead. A zero stands before a
-//! count, of numbers that were as foretold, or of places without a number.
+//! Values become integers in a unit that holds them exactly, and only the residual of a prediction
+//! is written: the delta, or the delta of deltas. A zero precedes a run length, of values that were
+//! as predicted or of empty slots.
 
-/// Bits of the kind of a count.
-const KINDS: u32 = 1;
+/// Bits for the kind of a run length.
+const KIND_BITS: u32 = 1;
 /// Integers beyond it are not exact in floating-point numbers. Internal.
 const EXACT_MAX: f64 = 9_007_199_254_740_992.0;
 
-/// How numbers become integers. The first that holds all numbers of a column is taken.
+/// How values become integers. The first unit that holds all values of a column is used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Unit {
+enum ValueUnit {
     /// Of memory, 4 KiB each.
     Pages,
     Whole,
@@ -23,10 +23,16 @@ enum Unit {
     Bits,
 }
 
-const UNITS: [Unit; 6] =
-    [Unit::Pages, Unit::Whole, Unit::Hundredths, Unit::Millionths, Unit::Billionths, Unit::Bits];
+const UNITS: [ValueUnit; 6] = [
+    ValueUnit::Pages,
+    ValueUnit::Whole,
+    ValueUnit::Hundredths,
+    ValueUnit::Millionths,
+    ValueUnit::Billionths,
+    ValueUnit::Bits,
+];
 
-impl Unit {
+impl ValueUnit {
     /// None if the unit does not hold the number exactly.
     fn count(self, value: f64) -> Option<i64> {
         let scaled = match self {
@@ -57,20 +63,20 @@ impl Unit {
     }
 }
 
-/// What the next number is expected to be.
+/// Predicts the next value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-struct Guess {
-    /// Whether the last difference is expected again, as that of a counter.
+struct Predictor {
+    /// Whether the last delta is expected again, as for a counter.
     steady: bool,
-    /// Whether the numbers are bits, of which only the first differ.
+    /// Whether the values are raw bits, of which only the leading ones differ.
     bits: bool,
     last: i64,
     difference: i64,
 }
 
-impl Guess {
-    /// What is written for a number: 0 if it is the expected one.
-    fn surprise(self, count: i64) -> u64 {
+impl Predictor {
+    /// The residual that is written for a value: 0 if it is as predicted.
+    fn residual(self, count: i64) -> u64 {
         if self.bits {
             return (count ^ self.last).cast_unsigned().reverse_bits();
         }
@@ -79,16 +85,16 @@ impl Guess {
         ((by << 1) ^ (by >> 63)).cast_unsigned()
     }
 
-    fn count(self, surprise: u64) -> i64 {
+    fn count(self, residual: u64) -> i64 {
         if self.bits {
-            return surprise.reverse_bits().cast_signed() ^ self.last;
+            return residual.reverse_bits().cast_signed() ^ self.last;
         }
         let expected = self.last.wrapping_add(if self.steady { self.difference } else { 0 });
-        let by = (surprise >> 1).cast_signed() ^ -((surprise & 1).cast_signed());
+        let by = (residual >> 1).cast_signed() ^ -((residual & 1).cast_signed());
         expected.wrapping_add(by)
     }
 
-    fn saw(&mut self, count: i64) {
+    fn update(&mut self, count: i64) {
         self.difference = count.wrapping_sub(self.last);
         self.last = count;
     }
@@ -97,33 +103,33 @@ impl Guess {
 /// A column that is being written.
 #[derive(Debug, Clone)]
 pub(crate) struct Column {
-    /// The first byte is the unit, twice, and whether the guess is steady.
+    /// The first byte is twice the unit, plus whether the predictor is steady.
     bytes: Vec<u8>,
-    unit: Unit,
-    guess: Guess,
-    /// The place after the last number.
+    unit: ValueUnit,
+    predictor: Predictor,
+    /// The slot after the last value.
     next: u32,
-    /// Numbers as expected that are not written yet.
+    /// Values as predicted that are not written yet.
     expected: u32,
 }
 
 impl Default for Column {
     fn default() -> Self {
-        Self::new(Unit::Pages, false)
+        Self::new(ValueUnit::Pages, false)
     }
 }
 
 impl Column {
-    fn new(unit: Unit, steady: bool) -> Self {
+    fn new(unit: ValueUnit, steady: bool) -> Self {
         let head = (unit as u8) << 1 | u8::from(steady);
-        let guess = Guess { steady, bits: unit == Unit::Bits, ..Guess::default() };
-        Self { bytes: vec![head], unit, guess, next: 0, expected: 0 }
+        let predictor = Predictor { steady, bits: unit == ValueUnit::Bits, ..Predictor::default() };
+        Self { bytes: vec![head], unit, predictor, next: 0, expected: 0 }
     }
 
-    /// Appends a number. Returns false, and changes nothing, if there is already one at that place or
-    /// behind it.
-    pub(crate) fn push(&mut self, place: u32, value: f64) -> bool {
-        if place < self.next {
+    /// Appends a value. Returns false, and changes nothing, if there is already one in that slot or
+    /// a later one.
+    pub(crate) fn push(&mut self, slot: u32, value: f64) -> bool {
+        if slot < self.next {
             return false;
         }
         let count = match self.unit.count(value) {
@@ -131,40 +137,40 @@ impl Column {
             None => {
                 // Once a column has its unit, it keeps it, except for a few odd numbers.
                 let finer = UNITS.iter().skip(self.unit as usize + 1);
-                let all = |unit: &&Unit| {
+                let all = |unit: &&ValueUnit| {
                     unit.count(value).is_some()
-                        && self.numbers().all(|(_, value)| unit.count(value).is_some())
+                        && self.samples().all(|(_, value)| unit.count(value).is_some())
                 };
-                let unit = finer.copied().find(|unit| all(&unit)).unwrap_or(Unit::Bits);
-                *self = Self::of(unit, self.guess.steady, self.numbers());
+                let unit = finer.copied().find(|unit| all(&unit)).unwrap_or(ValueUnit::Bits);
+                *self = Self::of(unit, self.predictor.steady, self.samples());
                 unit.count(value).unwrap_or_default()
             }
         };
-        if place > self.next {
-            self.settle();
-            self.count(place - self.next, true);
+        if slot > self.next {
+            self.flush_run();
+            self.count(slot - self.next, true);
         }
-        match self.guess.surprise(count) {
+        match self.predictor.residual(count) {
             0 => self.expected += 1,
-            surprise => {
-                self.settle();
-                put(&mut self.bytes, surprise);
+            residual => {
+                self.flush_run();
+                put_varint(&mut self.bytes, residual);
             }
         }
-        self.guess.saw(count);
-        self.next = place + 1;
+        self.predictor.update(count);
+        self.next = slot + 1;
         true
     }
 
-    fn of(unit: Unit, steady: bool, numbers: impl Iterator<Item = (u32, f64)>) -> Self {
+    fn of(unit: ValueUnit, steady: bool, numbers: impl Iterator<Item = (u32, f64)>) -> Self {
         let mut column = Self::new(unit, steady);
-        for (place, value) in numbers {
-            column.push(place, value);
+        for (slot, value) in numbers {
+            column.push(slot, value);
         }
         column
     }
 
-    fn settle(&mut self) {
+    fn flush_run(&mut self) {
         if self.expected > 0 {
             let count = std::mem::take(&mut self.expected);
             self.count(count, false);
@@ -173,12 +179,12 @@ impl Column {
 
     fn count(&mut self, count: u32, empty: bool) {
         self.bytes.push(0);
-        put(&mut self.bytes, u64::from(count - 1) << KINDS | u64::from(empty));
+        put_varint(&mut self.bytes, u64::from(count - 1) << KIND_BITS | u64::from(empty));
     }
 
-    /// All numbers with their places.
-    pub(crate) fn numbers(&self) -> impl Iterator<Item = (u32, f64)> {
-        Numbers {
+    /// All values with their slots.
+    pub(crate) fn samples(&self) -> impl Iterator<Item = (u32, f64)> {
+        ColumnDecoder {
             bytes: &self.bytes[1..],
             unit: self.unit,
             expected: self.expected,
@@ -186,54 +192,55 @@ impl Column {
         }
     }
 
-    fn begin(&self) -> Numbers<'static> {
-        let Guess { steady, bits, .. } = self.guess;
-        let guess = Guess { steady, bits, ..Guess::default() };
-        Numbers { bytes: &[], unit: self.unit, guess, place: 0, run: 0, expected: 0 }
+    fn begin(&self) -> ColumnDecoder<'static> {
+        let Predictor { steady, bits, .. } = self.predictor;
+        let predictor = Predictor { steady, bits, ..Predictor::default() };
+        ColumnDecoder { bytes: &[], unit: self.unit, predictor, slot: 0, run: 0, expected: 0 }
     }
 
-    /// The bytes for a file: the shortest of those that hold the same numbers.
+    /// The bytes for a file: the shortest encoding of the same values.
     pub(crate) fn sealed(&self) -> Vec<u8> {
         let whole = |mut column: Self| {
-            column.settle();
+            column.flush_run();
             column.bytes
         };
         let unit = UNITS
             .into_iter()
-            .find(|unit| self.numbers().all(|(_, value)| unit.count(value).is_some()))
-            .unwrap_or(Unit::Bits);
-        let flat = whole(Self::of(unit, false, self.numbers()));
-        let steady = whole(Self::of(unit, true, self.numbers()));
+            .find(|unit| self.samples().all(|(_, value)| unit.count(value).is_some()))
+            .unwrap_or(ValueUnit::Bits);
+        let flat = whole(Self::of(unit, false, self.samples()));
+        let steady = whole(Self::of(unit, true, self.samples()));
         if steady.len() < flat.len() { steady } else { flat }
     }
 }
 
-/// The numbers of a sealed column, of at most `places` places. What is damaged ends it.
+/// The values of a sealed column with at most `places` slots. Stops at damaged data.
 pub(crate) fn read(bytes: &[u8], places: u32) -> impl Iterator<Item = (u32, f64)> {
     let (head, rest) = bytes.split_first().unwrap_or((&0, &[]));
-    let unit = UNITS.get(usize::from(head >> 1)).copied().unwrap_or(Unit::Bits);
-    let guess = Guess { steady: head & 1 == 1, bits: unit == Unit::Bits, ..Guess::default() };
-    Numbers { bytes: rest, unit, guess, place: 0, run: 0, expected: 0 }
-        .take_while(move |(place, _)| *place < places)
+    let unit = UNITS.get(usize::from(head >> 1)).copied().unwrap_or(ValueUnit::Bits);
+    let predictor =
+        Predictor { steady: head & 1 == 1, bits: unit == ValueUnit::Bits, ..Predictor::default() };
+    ColumnDecoder { bytes: rest, unit, predictor, slot: 0, run: 0, expected: 0 }
+        .take_while(move |(slot, _)| *slot < places)
 }
 
-struct Numbers<'a> {
+struct ColumnDecoder<'a> {
     bytes: &'a [u8],
-    unit: Unit,
-    guess: Guess,
-    place: u32,
-    /// Further numbers that are as expected.
+    unit: ValueUnit,
+    predictor: Predictor,
+    slot: u32,
+    /// Remaining values of the current run of predicted ones.
     run: u32,
-    /// The same behind the last byte.
+    /// Predicted values that follow the last byte.
     expected: u32,
 }
 
-impl Iterator for Numbers<'_> {
+impl Iterator for ColumnDecoder<'_> {
     type Item = (u32, f64);
 
     fn next(&mut self) -> Option<(u32, f64)> {
         loop {
-            let surprise = if self.run > 0 {
+            let residual = if self.run > 0 {
                 self.run -= 1;
                 0
             } else if self.bytes.is_empty() {
@@ -243,30 +250,30 @@ impl Iterator for Numbers<'_> {
                 self.expected -= 1;
                 0
             } else {
-                let surprise = take(&mut self.bytes)?;
-                if surprise == 0 {
-                    let count = take(&mut self.bytes)?;
-                    let length = u32::try_from(count >> KINDS).ok()?.checked_add(1)?;
+                let residual = take_varint(&mut self.bytes)?;
+                if residual == 0 {
+                    let count = take_varint(&mut self.bytes)?;
+                    let length = u32::try_from(count >> KIND_BITS).ok()?.checked_add(1)?;
                     if count & 1 == 1 {
-                        self.place = self.place.checked_add(length)?;
+                        self.slot = self.slot.checked_add(length)?;
                     } else {
                         self.run = length;
                     }
                     continue;
                 }
-                surprise
+                residual
             };
-            let count = self.guess.count(surprise);
-            self.guess.saw(count);
-            let place = self.place;
-            self.place = place.checked_add(1)?;
-            return Some((place, self.unit.value(count)));
+            let count = self.predictor.count(residual);
+            self.predictor.update(count);
+            let slot = self.slot;
+            self.slot = slot.checked_add(1)?;
+            return Some((slot, self.unit.value(count)));
         }
     }
 }
 
-/// Seven bits a byte, the lowest first.
-fn put(bytes: &mut Vec<u8>, mut number: u64) {
+/// Writes a varint: seven bits a byte, the lowest first.
+fn put_varint(bytes: &mut Vec<u8>, mut number: u64) {
     while number >= 0x80 {
         bytes.push(number as u8 | 0x80);
         number >>= 7;
@@ -274,7 +281,7 @@ fn put(bytes: &mut Vec<u8>, mut number: u64) {
     bytes.push(number as u8);
 }
 
-fn take(bytes: &mut &[u8]) -> Option<u64> {
+fn take_varint(bytes: &mut &[u8]) -> Option<u64> {
     let mut number = 0;
     for shift in (0..64).step_by(7) {
         let (byte, rest) = bytes.split_first()?;
@@ -293,12 +300,12 @@ mod tests {
 
     fn check(numbers: &[(u32, f64)]) -> usize {
         let mut column = Column::default();
-        for (place, value) in numbers {
-            assert!(column.push(*place, *value));
+        for (slot, value) in numbers {
+            assert!(column.push(*slot, *value));
         }
-        let bits = |(place, value): (u32, f64)| (place, value.to_bits());
+        let bits = |(slot, value): (u32, f64)| (slot, value.to_bits());
         let wanted: Vec<_> = numbers.iter().copied().map(bits).collect();
-        assert_eq!(column.numbers().map(bits).collect::<Vec<_>>(), wanted);
+        assert_eq!(column.samples().map(bits).collect::<Vec<_>>(), wanted);
         let sealed = column.sealed();
         assert_eq!(read(&sealed, u32::MAX).map(bits).collect::<Vec<_>>(), wanted);
         // Cut or changed, it still ends.
@@ -323,12 +330,12 @@ mod tests {
     #[test]
     fn what_does_not_change_takes_nothing_and_counters_take_little() {
         let of = |value: fn(u32) -> f64| {
-            check(&(0..240).map(|place| (place, value(place))).collect::<Vec<_>>())
+            check(&(0..240).map(|slot| (slot, value(slot))).collect::<Vec<_>>())
         };
         assert!(of(|_| 123_456_789.0) < 10);
-        assert!(of(|place| f64::from(place) * 1500.0) < 10);
-        assert!(of(|place| f64::from(place * 25 + place % 3) / 1e2) <= 2 * 240);
+        assert!(of(|slot| f64::from(slot) * 1500.0) < 10);
+        assert!(of(|slot| f64::from(slot * 25 + slot % 3) / 1e2) <= 2 * 240);
         // Memory changes by pages.
-        assert!(of(|place| f64::from(100_000 + place * 37 % 50) * 4096.0) <= 2 * 240);
+        assert!(of(|slot| f64::from(100_000 + slot * 37 % 50) * 4096.0) <= 2 * 240);
     }
 }

@@ -1,4 +1,5 @@
-//! The hour that is being measured: in memory, and in a log from which it is read again after a crash.
+//! The head block: the current hour in memory, with a write-ahead log that is replayed after a
+//! crash.
 
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
@@ -9,51 +10,51 @@ use std::path::{Path, PathBuf};
 
 use serde_bytes::ByteBuf;
 
-use super::batch::{Batch, Group};
-use super::block::{Block, Span, Writer};
+use super::batch::{SampleBatch, SampleGroup};
+use super::block::{Block, BlockSpan, BlockWriter};
 use super::column::Column;
 use super::labels::{self, Labels};
 use super::names::INSTANCE;
 use super::points::Points;
-use super::select::Selection;
+use super::select::SeriesSelection;
 use crate::limits::{SERIES_BATCH_BYTES_MAX, SERIES_OPEN_MAX};
 
 /// Length and checksum before each batch.
-const HEAD_BYTES: usize = 8;
+const RECORD_HEADER_BYTES: usize = 8;
 
 /// All series of an hour that is not over, or for which late measurements may come.
 #[derive(Debug)]
-pub(crate) struct Head {
-    pub(crate) span: Span,
+pub(crate) struct HeadBlock {
+    pub(crate) span: BlockSpan,
     /// When the last batch came, in milliseconds since 1970.
-    pub(crate) heard: i64,
+    pub(crate) last_append: i64,
     pub(crate) path: PathBuf,
     /// None after an error: the hour is only in memory.
     log: Option<File>,
     pub(crate) series: BTreeMap<Labels, Column>,
-    /// Holds the labels that are looked for.
+    /// A buffer for the labels to look up.
     text: String,
-    pub(crate) numbers: u64,
-    crowded: bool,
+    pub(crate) sample_count: u64,
+    warned_full: bool,
 }
 
-impl Head {
-    /// Continues with what the log has.
-    pub(crate) fn open(path: &Path, span: Span, now: i64) -> Self {
+impl HeadBlock {
+    /// Opens it, and replays its log.
+    pub(crate) fn open(path: &Path, span: BlockSpan, now: i64) -> Self {
         let mut head = Self {
             span,
-            heard: now,
+            last_append: now,
             path: path.to_owned(),
             log: None,
             series: BTreeMap::new(),
             text: String::new(),
-            numbers: 0,
-            crowded: false,
+            sample_count: 0,
+            warned_full: false,
         };
         let opened = File::options().create(true).append(true).read(true).open(path);
         match opened.and_then(|log| head.replay(log)) {
             Ok(log) => head.log = Some(log),
-            Err(error) => head.lost(&error),
+            Err(error) => head.abandon_log(&error),
         }
         head
     }
@@ -62,9 +63,9 @@ impl Head {
         let length = log.metadata()?.len();
         let mut reader = BufReader::new(&log);
         let (mut good, mut bytes) = (0, Vec::new());
-        while let Some(read) = next(&mut reader, &mut bytes) {
-            match Batch::unpack(&bytes) {
-                Ok(batch) => self.take(&batch),
+        while let Some(read) = read_record(&mut reader, &mut bytes) {
+            match SampleBatch::unpack(&bytes) {
+                Ok(batch) => self.add_batch(&batch),
                 Err(error) => tracing::warn!(%error, "skipped measurements in a log"),
             }
             good += read;
@@ -77,22 +78,22 @@ impl Head {
     }
 
     /// Logs a batch and adds it.
-    pub(crate) fn append(&mut self, packed: &[u8], batch: &Batch, now: i64) {
-        self.heard = now;
+    pub(crate) fn append(&mut self, packed: &[u8], batch: &SampleBatch, now: i64) {
+        self.last_append = now;
         if let Some(log) = &mut self.log {
-            let mut record = Vec::with_capacity(HEAD_BYTES + packed.len());
+            let mut record = Vec::with_capacity(RECORD_HEADER_BYTES + packed.len());
             // Batches are far shorter.
             record.extend(u32::try_from(packed.len()).unwrap_or(u32::MAX).to_le_bytes());
             record.extend(crc32fast::hash(packed).to_le_bytes());
             record.extend(packed);
             if let Err(error) = log.write_all(&record) {
-                self.lost(&error);
+                self.abandon_log(&error);
             }
         }
-        self.take(batch);
+        self.add_batch(batch);
     }
 
-    fn lost(&mut self, error: &io::Error) {
+    fn abandon_log(&mut self, error: &io::Error) {
         self.log = None;
         tracing::warn!(
             file = %self.path.display(), %error,
@@ -100,14 +101,14 @@ impl Head {
         );
     }
 
-    fn take(&mut self, batch: &Batch) {
-        let Some(place) = self.span.place(batch.at) else { return };
+    fn add_batch(&mut self, batch: &SampleBatch) {
+        let Some(slot) = self.span.slot(batch.at) else { return };
         for group in &batch.groups {
-            self.take_group(place, &batch.instance, group);
+            self.add_group(slot, &batch.instance, group);
         }
     }
 
-    fn take_group(&mut self, place: u32, instance: &str, group: &Group) {
+    fn add_group(&mut self, slot: u32, instance: &str, group: &SampleGroup) {
         let mut labels = Vec::new();
         for sample in &group.samples {
             labels.clear();
@@ -120,14 +121,14 @@ impl Head {
             let column = match self.series.get_mut(self.text.as_str()) {
                 Some(column) => column,
                 None if is_full => {
-                    if !std::mem::replace(&mut self.crowded, true) {
+                    if !std::mem::replace(&mut self.warned_full, true) {
                         tracing::warn!("more than {SERIES_OPEN_MAX} series; new ones are not kept");
                     }
                     continue;
                 }
                 None => self.series.entry(Labels::from_text(&self.text)).or_default(),
             };
-            self.numbers += u64::from(column.push(place, sample.value));
+            self.sample_count += u64::from(column.push(slot, sample.value));
         }
     }
 
@@ -154,21 +155,21 @@ impl Head {
         series.take(count).cloned().collect()
     }
 
-    /// The numbers of a series in the wanted time.
-    pub(crate) fn points(&self, labels: &Labels, wanted: &Selection) -> Points {
+    /// The samples of a series in the selected time range.
+    pub(crate) fn points(&self, labels: &Labels, selection: &SeriesSelection) -> Points {
         let mut points = Points::default();
-        for (place, value) in self.series.get(labels).into_iter().flat_map(Column::numbers) {
-            let at = self.span.time(place);
-            if at > wanted.from && at <= wanted.to {
+        for (slot, value) in self.series.get(labels).into_iter().flat_map(Column::samples) {
+            let at = self.span.slot_time(slot);
+            if at > selection.from && at <= selection.to {
                 points.push(at, value);
             }
         }
         points
     }
 
-    /// Writes it to a file for good.
+    /// Writes it to an immutable block file.
     pub(crate) fn seal(&self, path: &Path) -> io::Result<Block> {
-        let mut writer = Writer::create(path, self.span)?;
+        let mut writer = BlockWriter::create(path, self.span)?;
         for (labels, column) in &self.series {
             writer.add(labels.clone(), vec![ByteBuf::from(column.sealed())])?;
         }
@@ -185,10 +186,10 @@ impl Head {
     }
 }
 
-/// Reads the next batch and returns its length with its head; none at the end, or at the first that is
-/// not whole.
-fn next(log: &mut impl io::Read, bytes: &mut Vec<u8>) -> Option<u64> {
-    let mut head = [0; HEAD_BYTES];
+/// Reads the next batch and returns its length including the header; none at the end, or at the
+/// first incomplete one.
+fn read_record(log: &mut impl io::Read, bytes: &mut Vec<u8>) -> Option<u64> {
+    let mut head = [0; RECORD_HEADER_BYTES];
     log.read_exact(&mut head).ok()?;
     let (length, checksum) = head.split_at(4);
     let number =
@@ -197,5 +198,5 @@ fn next(log: &mut impl io::Read, bytes: &mut Vec<u8>) -> Option<u64> {
     bytes.clear();
     log.take(u64::from(length)).read_to_end(bytes).ok()?;
     let whole = bytes.len() == length as usize && Some(crc32fast::hash(bytes)) == number(checksum);
-    whole.then(|| HEAD_BYTES as u64 + u64::from(length))
+    whole.then(|| RECORD_HEADER_BYTES as u64 + u64::from(length))
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 /// The name of the label that holds a series' name.
 pub(crate) const NAME: &str = "__name__";
 /// Separates the parts.
-const END: char = '\0';
+const SEPARATOR: char = '\0';
 
 /// The name and the labels of a series, as `NAME\0LABEL\0VALUE\0…` in the order of the labels: so they
 /// take one allocation, and their order is that of the texts, by name first.
@@ -42,9 +42,9 @@ impl Labels {
         Self(text.into())
     }
 
-    /// Whether a text that came from elsewhere has all its parts.
-    pub(crate) fn is_whole(&self) -> bool {
-        self.0.ends_with(END) && self.0.matches(END).count() % 2 == 1
+    /// Whether a text from outside has all its parts.
+    pub(crate) fn is_well_formed(&self) -> bool {
+        self.0.ends_with(SEPARATOR) && self.0.matches(SEPARATOR).count() % 2 == 1
     }
 
     /// Bytes of its text.
@@ -54,7 +54,7 @@ impl Labels {
 
     /// The name of the series; empty if it has none.
     pub fn name(&self) -> &str {
-        self.0.split(END).next().unwrap_or_default()
+        self.0.split(SEPARATOR).next().unwrap_or_default()
     }
 
     /// The value of a label; empty if there is none.
@@ -67,7 +67,7 @@ impl Labels {
 
     /// The labels without the name.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
-        let mut parts = self.0.split_terminator(END).skip(1);
+        let mut parts = self.0.split_terminator(SEPARATOR).skip(1);
         std::iter::from_fn(move || Some((parts.next()?, parts.next()?)))
     }
 
@@ -79,16 +79,16 @@ impl Labels {
 
     /// Without the name.
     pub(crate) fn nameless(&self) -> Self {
-        let rest = self.0.find(END).unwrap_or_default();
+        let rest = self.0.find(SEPARATOR).unwrap_or_default();
         Self(self.0[rest..].into())
     }
 
-    /// Only those, which may include the name.
+    /// Only the labels in `keep`, which may include the name.
     pub(crate) fn only(&self, keep: &[String]) -> Self {
         self.filtered(|label| keep.iter().any(|kept| kept == label))
     }
 
-    /// All but those, which may include the name.
+    /// All labels but those in `drop`, which may include the name.
     pub(crate) fn without(&self, drop: &[String]) -> Self {
         self.filtered(|label| drop.iter().all(|dropped| dropped != label))
     }
@@ -108,19 +108,19 @@ impl Labels {
     }
 }
 
-/// Appends the text of labels, sorting them. Zeros in them, which nothing needs, are replaced.
+/// Appends the text of labels, sorting them. NUL characters in them are replaced.
 pub(crate) fn write(text: &mut String, name: &str, labels: &mut Vec<(&str, &str)>) {
     // Stable, so that the first of several stays the first.
     labels.retain(|(label, value)| !label.is_empty() && !value.is_empty());
     labels.sort_by_key(|(label, _)| *label);
     labels.dedup_by_key(|(label, _)| *label);
     let mut put = |part: &str| {
-        if part.contains(END) {
-            text.push_str(&part.replace(END, "\u{fffd}"));
+        if part.contains(SEPARATOR) {
+            text.push_str(&part.replace(SEPARATOR, "\u{fffd}"));
         } else {
             text.push_str(part);
         }
-        text.push(END);
+        text.push(SEPARATOR);
     };
     put(name);
     for (label, value) in labels {
@@ -134,9 +134,10 @@ impl fmt::Display for Labels {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let labels: Vec<_> =
             self.iter().map(|(label, value)| format!("{label}={value:?}")).collect();
-        match labels.is_empty() && !self.name().is_empty() {
-            true => f.write_str(self.name()),
-            false => write!(f, "{}{{{}}}", self.name(), labels.join(", ")),
+        if labels.is_empty() && !self.name().is_empty() {
+            f.write_str(self.name())
+        } else {
+            write!(f, "{}{{{}}}", self.name(), labels.join(", "))
         }
     }
 }

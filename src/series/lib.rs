@@ -1,17 +1,20 @@
-//! What was measured, kept on the disk of a server: series of numbers on a common grid of 15 seconds,
-//! and PromQL to ask for them.
+//! A server's time series database: samples on a common grid of 15 seconds, and PromQL to query
+//! them.
 //!
-//! Nothing here enters the log. Start at `store` for how measurements are kept, at `block` for the
-//! files, at `column` for how numbers get small, at `promql/mod` for questions.
+//! Nothing here enters the Raft log. Start at `store` for how samples are stored, at `block` for
+//! the files, at `column` for their compression, at `promql/mod` for queries.
+//!
+//! All agents measure at the same moments. So a series stores only values, no timestamps, and the
+//! values of many hosts can be added without interpolation.
 
-use orch_ground::{disk, work};
+use orch_env::{disk, work};
 use orch_model::limits;
 
 mod batch;
 mod block;
 mod budget;
 mod column;
-mod found;
+mod series_set;
 mod head;
 mod labels;
 pub mod names;
@@ -20,15 +23,15 @@ mod points;
 pub mod promql;
 mod select;
 mod store;
-mod thin;
+mod downsample;
 
-pub use self::batch::{Batch, BatchError, Group, Sample};
-pub use self::budget::{Budget, BudgetError, QueryMemory};
-pub use self::found::Found;
+pub use self::batch::{BatchError, Sample, SampleBatch, SampleGroup};
+pub use self::budget::{BudgetError, QueryBudget, QueryMemory};
 pub use self::labels::Labels;
-pub use self::points::{Points, Row, Series};
-pub use self::select::{Matcher, MatcherError, Selection};
-pub use self::store::{Refused, Size, Store};
+pub use self::points::{Points, Rollup, Series};
+pub use self::select::{Matcher, MatcherError, SeriesSelection};
+pub use self::series_set::SeriesSet;
+pub use self::store::{SeriesError, SeriesStore, StoreSize};
 
 /// Milliseconds between two measurements: all agents measure at multiples of it.
 pub const GRID_MS: i64 = 15_000;

@@ -1,4 +1,4 @@
-//! The names of all that agents and servers measure: cAdvisor's for tasks, node_exporter's for hosts,
+//! The names of all metrics of agents and servers: cAdvisor's for tasks, node_exporter's for hosts,
 //! so that dashboards made for those work, and orch's own for what neither has.
 
 /// The label with a node's name.
@@ -24,11 +24,11 @@ pub const RESERVED_CPU: &str = "orch_job_reserved_cpu_cores";
 pub const RESERVED_MEMORY: &str = "orch_job_reserved_memory_bytes";
 /// GPUs that a job reserves.
 pub const RESERVED_GPUS: &str = "orch_job_reserved_gpus";
-/// Open connections of a replica, by where they lead.
+/// Open connections of a replica, by destination.
 pub const CONNECTIONS: &str = "orch_connections";
-/// Connections of a replica that nobody has answered yet.
+/// Connections of a replica in state `SYN_SENT`.
 pub const UNANSWERED: &str = "orch_connections_unanswered";
-/// Connections of a replica that were refused, or given up.
+/// Connections of a replica that were refused or abandoned.
 pub const FAILED: &str = "orch_connections_failed_total";
 /// Restarts of a task.
 pub const RESTARTS: &str = "orch_task_restarts_total";
@@ -37,22 +37,22 @@ pub const RESTARTS: &str = "orch_task_restarts_total";
 pub const PORT: &str = "orch_port";
 /// Open connections of clients to a proxy.
 pub const PROXY_CLIENTS: &str = "orch_proxy_clients";
-/// Responses that a proxy has passed on, or given itself, by class of status.
+/// Responses that a proxy has forwarded or generated, by class of status.
 pub const PROXY_REQUESTS: &str = "orch_proxy_requests_total";
-/// Requests and connections that a replica has from a proxy at the moment.
+/// Requests and connections in flight from a proxy to a replica.
 pub const PROXY_ACTIVE: &str = "orch_proxy_active";
-/// TCP connections that a proxy has passed on.
+/// TCP connections that a proxy has forwarded.
 pub const PROXY_CONNECTIONS: &str = "orch_proxy_connections_total";
-/// Requests that a proxy has sent to another replica too.
+/// Requests that a proxy has retried on another replica.
 pub const PROXY_RETRIES: &str = "orch_proxy_retries_total";
-/// Times until responses began: how many up to each bound, all, and their sum.
+/// Histogram of the time until responses began: buckets, count and sum.
 pub const PROXY_SECONDS_BUCKET: &str = "orch_proxy_response_seconds_bucket";
 /// See [`PROXY_SECONDS_BUCKET`].
 pub const PROXY_SECONDS_COUNT: &str = "orch_proxy_response_seconds_count";
 /// See [`PROXY_SECONDS_BUCKET`].
 pub const PROXY_SECONDS_SUM: &str = "orch_proxy_response_seconds_sum";
 
-/// What is measured, each with what it says.
+/// The metrics, each with its help text.
 pub const MEASURED: &[(&str, &str)] = &[
     (
         "container_cpu_cfs_periods_total",

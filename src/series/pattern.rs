@@ -3,7 +3,7 @@
 use regex::{Captures, Regex, RegexBuilder};
 use regex_syntax::ast::{self, Ast, ClassSetItem, Flag, Visitor};
 
-use super::budget::{Budget, BudgetError};
+use super::budget::{BudgetError, QueryBudget};
 use crate::limits::{
     QUERY_FOLDED_CLASSES_MAX, SERIES_PATTERN_BYTES_MAX, SERIES_PATTERN_MEMORY_BYTES_MAX,
     SERIES_PATTERN_STEPS_MAX,
@@ -58,7 +58,7 @@ impl LabelPattern {
         self.size * self.regex.captures_len()
     }
 
-    pub(crate) fn is_match(&self, value: &str, budget: &Budget) -> Result<bool, BudgetError> {
+    pub(crate) fn is_match(&self, value: &str, budget: &QueryBudget) -> Result<bool, BudgetError> {
         self.admit(value, 1, budget)?;
         Ok(self.regex.is_match(value))
     }
@@ -66,14 +66,14 @@ impl LabelPattern {
     pub(crate) fn captures<'v>(
         &self,
         value: &'v str,
-        budget: &Budget,
+        budget: &QueryBudget,
     ) -> Result<Option<Captures<'v>>, BudgetError> {
         self.admit(value, self.regex.captures_len().div_ceil(GROUPS_PER_STEP), budget)?;
         Ok(self.regex.captures(value))
     }
 
     /// A search can't be interrupted, so that its worst case has to be short.
-    fn admit(&self, value: &str, factor: usize, budget: &Budget) -> Result<(), BudgetError> {
+    fn admit(&self, value: &str, factor: usize, budget: &QueryBudget) -> Result<(), BudgetError> {
         let steps = (self.size / STATE_BYTES * factor).saturating_mul(value.len());
         if steps > SERIES_PATTERN_STEPS_MAX { Err(BudgetError::Pattern) } else { budget.check() }
     }

@@ -1,31 +1,26 @@
-//! The numbers of a series as questions see them: recent ones each, older ones many in one.
+//! The samples of a series as queries see them: recent ones raw, older ones as rollups.
 
 use super::labels::Labels;
 
-/// A series with its numbers.
+/// A series with its samples.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Series {
-    /// Its name and labels.
     pub labels: Labels,
-    /// Its numbers.
     pub points: Points,
 }
 
-/// What is left of the numbers of some minutes.
+/// The aggregate of the samples of some minutes.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Row {
-    /// The smallest.
+pub struct Rollup {
     pub min: f64,
-    /// The largest.
     pub max: f64,
-    /// All added.
     pub sum: f64,
-    /// How many they were.
+    /// The number of samples.
     pub count: f64,
 }
 
-impl Row {
-    /// Of a single number.
+impl Rollup {
+    /// The rollup of a single sample.
     pub(crate) fn one(value: f64) -> Self {
         Self { min: value, max: value, sum: value, count: 1.0 }
     }
@@ -38,15 +33,15 @@ impl Row {
     }
 }
 
-/// Numbers in the order of their times.
+/// Samples in order of time.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Points {
     /// Milliseconds since 1970.
     pub at: Vec<i64>,
-    /// The number of that time; of a row, the last one.
+    /// The value at each time; for a rollup, its last value.
     pub value: Vec<f64>,
-    /// The first of them are rows, each with the milliseconds that it stands for.
-    pub rows: Vec<(i64, Row)>,
+    /// The leading points are rollups, each with the milliseconds that it covers.
+    pub rollups: Vec<(i64, Rollup)>,
 }
 
 impl Points {
@@ -55,19 +50,18 @@ impl Points {
         self.value.push(value);
     }
 
-    /// Rows come before single numbers.
-    pub(crate) fn push_row(&mut self, at: i64, last: f64, distance: i64, row: Row) {
-        debug_assert!(self.rows.len() == self.at.len(), "rows come first");
+    /// Rollups come before raw samples.
+    pub(crate) fn push_rollup(&mut self, at: i64, last: f64, distance: i64, row: Rollup) {
+        debug_assert!(self.rollups.len() == self.at.len(), "rows come first");
         self.push(at, last);
-        self.rows.push((distance, row));
+        self.rollups.push((distance, row));
     }
 
-    /// How many numbers there are.
+    /// The number of points.
     pub fn len(&self) -> usize {
         self.at.len()
     }
 
-    /// Whether there are none.
     pub fn is_empty(&self) -> bool {
         self.at.is_empty()
     }
@@ -75,30 +69,30 @@ impl Points {
     /// Bytes of memory.
     pub(crate) fn bytes(&self) -> usize {
         8 * (self.at.capacity() + self.value.capacity())
-            + size_of::<(i64, Row)>() * self.rows.capacity()
+            + size_of::<(i64, Rollup)>() * self.rollups.capacity()
     }
 
     /// Frees the capacity that was left for growth.
     pub(crate) fn shrink(&mut self) {
         self.at.shrink_to_fit();
         self.value.shrink_to_fit();
-        self.rows.shrink_to_fit();
+        self.rollups.shrink_to_fit();
     }
 
-    /// The milliseconds for which the number at `index` stands; 0 if it is a single one.
-    pub(crate) fn distance(&self, index: usize) -> i64 {
-        self.rows.get(index).map_or(0, |(distance, _)| *distance)
+    /// The milliseconds that the point at `index` covers; 0 for a raw sample.
+    pub(crate) fn resolution(&self, index: usize) -> i64 {
+        self.rollups.get(index).map_or(0, |(distance, _)| *distance)
     }
 
-    /// What the number at `index` stands for.
-    pub(crate) fn row(&self, index: usize) -> Row {
-        let one = || Row::one(self.value.get(index).copied().unwrap_or(f64::NAN));
-        self.rows.get(index).map_or_else(one, |(_, row)| *row)
+    /// The point at `index` as a rollup.
+    pub(crate) fn rollup(&self, index: usize) -> Rollup {
+        let one = || Rollup::one(self.value.get(index).copied().unwrap_or(f64::NAN));
+        self.rollups.get(index).map_or_else(one, |(_, row)| *row)
     }
 
-    /// Adds those of another copy. Rows of a time from which single numbers are there are left out.
+    /// Merges another copy. Rollups of a time for which there are raw samples are dropped.
     pub(crate) fn merge(&mut self, other: Self) {
-        if self.at == other.at && self.rows.len() == other.rows.len() {
+        if self.at == other.at && self.rollups.len() == other.rollups.len() {
             return;
         }
         if self.is_empty() {
@@ -106,17 +100,17 @@ impl Points {
             return;
         }
         // Most parts come in the order of their times.
-        let keeps_order = other.rows.is_empty() || self.rows.len() == self.at.len();
+        let keeps_order = other.rollups.is_empty() || self.rollups.len() == self.at.len();
         if keeps_order && self.at.last() < other.at.first() {
             self.at.reserve_exact(other.at.len());
             self.value.reserve_exact(other.value.len());
-            self.rows.reserve_exact(other.rows.len());
+            self.rollups.reserve_exact(other.rollups.len());
             self.at.extend(other.at);
             self.value.extend(other.value);
-            self.rows.extend(other.rows);
+            self.rollups.extend(other.rollups);
             return;
         }
-        let fine = |points: &Self| points.at.get(points.rows.len()).copied();
+        let fine = |points: &Self| points.at.get(points.rollups.len()).copied();
         let from = [fine(self), fine(&other)].into_iter().flatten().min().unwrap_or(i64::MAX);
         let mut merged = Self::default();
         let (one, two) = (std::mem::take(self), other);
@@ -130,8 +124,10 @@ impl Points {
             i += usize::from(first == Some(at));
             k += usize::from(second == Some(at));
             let value = points.value.get(index).copied().unwrap_or(f64::NAN);
-            match points.rows.get(index) {
-                Some((distance, row)) if at < from => merged.push_row(at, value, *distance, *row),
+            match points.rollups.get(index) {
+                Some((distance, row)) if at < from => {
+                    merged.push_rollup(at, value, *distance, *row)
+                }
                 Some(_) => {}
                 None => merged.push(at, value),
             }
@@ -147,7 +143,7 @@ mod tests {
     fn points(rows: &[i64], singles: &[i64]) -> Points {
         let mut points = Points::default();
         for at in rows {
-            points.push_row(*at, 1.0, 300, Row::one(1.0));
+            points.push_rollup(*at, 1.0, 300, Rollup::one(1.0));
         }
         for at in singles {
             points.push(*at, 2.0);

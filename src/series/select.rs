@@ -1,17 +1,17 @@
-//! Which series are asked for, and of what time.
+//! Selects series by their labels and a time range.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::budget::{Budget, BudgetError};
+use super::budget::{BudgetError, QueryBudget};
 use super::labels::{Labels, NAME};
 use super::pattern::LabelPattern;
 use crate::limits::SERIES_PATTERN_BYTES_MAX;
 
-/// Series and the time of which their numbers are wanted.
+/// Label matchers and a time range.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Selection {
+pub struct SeriesSelection {
     /// All of them have to match.
     pub matchers: Vec<Matcher>,
     /// After this time, in milliseconds since 1970.
@@ -22,17 +22,21 @@ pub struct Selection {
     pub labels_only: bool,
 }
 
-impl Selection {
-    /// The series' name, if only one is wanted.
+impl SeriesSelection {
+    /// The metric name, if only one is selected.
     pub(crate) fn name(&self) -> Option<&str> {
-        let exact = |matcher: &&Matcher| matcher.label == NAME && matcher.how == How::Is;
+        let exact = |matcher: &&Matcher| matcher.label == NAME && matcher.how == MatchKind::Is;
         self.matchers.iter().find(exact).map(|matcher| matcher.value.as_str())
     }
 
-    pub(crate) fn wants(&self, labels: &Labels, budget: &Budget) -> Result<bool, BudgetError> {
+    pub(crate) fn matches(
+        &self,
+        labels: &Labels,
+        budget: &QueryBudget,
+    ) -> Result<bool, BudgetError> {
         budget.check()?;
         for matcher in &self.matchers {
-            if !matcher.admits(labels.get(&matcher.label), budget)? {
+            if !matcher.matches_value(labels.get(&matcher.label), budget)? {
                 return Ok(false);
             }
         }
@@ -47,24 +51,24 @@ impl Selection {
 
 /// A condition for the value of one label.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-#[serde(try_from = "(String, How, String)", into = "(String, How, String)")]
+#[serde(try_from = "(String, MatchKind, String)", into = "(String, MatchKind, String)")]
 pub struct Matcher {
     label: String,
-    how: How,
+    how: MatchKind,
     value: String,
     pattern: Option<LabelPattern>,
 }
 
 /// How a label's value is compared.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum How {
+pub(crate) enum MatchKind {
     Is,
     IsNot,
     Matches,
     MatchesNot,
 }
 
-impl How {
+impl MatchKind {
     /// The condition in PromQL.
     pub(crate) fn text(self, label: &str, value: &str) -> String {
         let how = match self {
@@ -77,19 +81,19 @@ impl How {
     }
 }
 
-/// A condition that can't be.
+/// An invalid matcher.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct MatcherError(String);
 
 impl Matcher {
-    /// The label has this value; none of them, if it is empty.
+    /// The label has this value; an empty value matches series without the label.
     pub fn is(label: &str, value: &str) -> Self {
         let (label, value) = (label.to_owned(), value.to_owned());
-        Self { label, how: How::Is, value, pattern: None }
+        Self { label, how: MatchKind::Is, value, pattern: None }
     }
 
-    /// The label has one of these values. Each condition stands for as many as fit into a pattern.
+    /// The label has one of these values. Each matcher covers as many as fit into one pattern.
     ///
     /// # Errors
     /// A value is too long for a pattern.
@@ -106,7 +110,10 @@ impl Matcher {
                 _ => patterns.push(value),
             }
         }
-        patterns.into_iter().map(|text| Self::new(label.to_owned(), How::Matches, text)).collect()
+        patterns
+            .into_iter()
+            .map(|text| Self::new(label.to_owned(), MatchKind::Matches, text))
+            .collect()
     }
 
     /// The series has this name.
@@ -114,33 +121,33 @@ impl Matcher {
         Self::is(NAME, name)
     }
 
-    pub(crate) fn new(label: String, how: How, value: String) -> Result<Self, MatcherError> {
+    pub(crate) fn new(label: String, how: MatchKind, value: String) -> Result<Self, MatcherError> {
         let pattern = match how {
-            How::Is | How::IsNot => None,
-            How::Matches | How::MatchesNot => Some(
+            MatchKind::Is | MatchKind::IsNot => None,
+            MatchKind::Matches | MatchKind::MatchesNot => Some(
                 LabelPattern::new(&value).map_err(|why| MatcherError(format!("{label}: {why}")))?,
             ),
         };
         Ok(Self { label, how, value, pattern })
     }
 
-    fn admits(&self, value: &str, budget: &Budget) -> Result<bool, BudgetError> {
+    fn matches_value(&self, value: &str, budget: &QueryBudget) -> Result<bool, BudgetError> {
         let is_equal = match &self.pattern {
             Some(pattern) => pattern.is_match(value, budget)?,
             None => self.value == value,
         };
-        Ok(is_equal == matches!(self.how, How::Is | How::Matches))
+        Ok(is_equal == matches!(self.how, MatchKind::Is | MatchKind::Matches))
     }
 }
 
-impl TryFrom<(String, How, String)> for Matcher {
+impl TryFrom<(String, MatchKind, String)> for Matcher {
     type Error = MatcherError;
-    fn try_from((label, how, value): (String, How, String)) -> Result<Self, MatcherError> {
+    fn try_from((label, how, value): (String, MatchKind, String)) -> Result<Self, MatcherError> {
         Self::new(label, how, value)
     }
 }
 
-impl From<Matcher> for (String, How, String) {
+impl From<Matcher> for (String, MatchKind, String) {
     fn from(matcher: Matcher) -> Self {
         (matcher.label, matcher.how, matcher.value)
     }
@@ -160,9 +167,10 @@ mod tests {
     fn values_beyond_one_pattern_are_each_matched_once() {
         let values: Vec<_> = (0..200).map(|number| format!("p.{number:060}")).collect();
         let all = Matcher::each_of("l", values.iter().map(String::as_str)).unwrap();
-        let budget = Budget::new(&crate::QueryMemory::default(), Default::default());
-        let hits =
-            |value: &str| all.iter().filter(|one| one.admits(value, &budget).unwrap()).count();
+        let budget = QueryBudget::new(&crate::QueryMemory::default(), Default::default());
+        let hits = |value: &str| {
+            all.iter().filter(|one| one.matches_value(value, &budget).unwrap()).count()
+        };
         assert!(all.len() > 1 && values.iter().all(|value| hits(value) == 1));
         assert_eq!(["", "p", &values[0].replace('.', "x")].map(hits), [0; 3]);
     }

@@ -4,23 +4,24 @@ use std::sync::Arc;
 
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 use tonic::Status;
 
-use super::agents::Agents;
-use super::hub::{Fetched, Hub, HubEvent, Peers};
-use super::planners::Planners;
-use super::rebalance;
-use super::sessions::{Session, SessionError};
-use super::usage::Usage;
-use super::vault::Vault;
-use super::{leader_log, majority, notices, outside, scans};
+use crate::agents::hub::{AgentHub, AgentPeers, HubEvent, ImageFetchResult};
+use crate::agents::service::AgentService;
+use crate::agents::sessions::{SessionChannels, SessionError};
+use crate::agents::usage::AgentUsage;
 use crate::clock::SharedClock;
+use crate::consensus::controller::Supervisor;
 use crate::consensus::{Consensus, Leadership};
+use crate::leader::log::LeaderLog;
+use crate::leader::majority;
+use crate::leader::planners::PlanningLoop;
+use crate::leader::rebalance::Rebalancer;
 use crate::limits::{HUB_QUEUE_MAX, RPC_MESSAGE_BYTES_MAX, SERVER_SESSIONS_MAX, USAGE_BYTES_MAX};
 use crate::model::name::NodeName;
 use crate::model::time::Millis;
 use crate::observe::metrics::Metrics;
+use crate::policies::scans::ImageScans;
 use crate::rpc::v1;
 use crate::rpc::v1::agents_server::AgentsServer;
 
@@ -66,12 +67,12 @@ pub(super) struct Inner {
     pub(super) config: Config,
     pub(super) metrics: Metrics,
     pub(super) hub: mpsc::Sender<HubEvent>,
-    pub(super) peers: watch::Receiver<Peers>,
+    pub(super) peers: watch::Receiver<AgentPeers>,
     /// Answers of agents for the planners.
-    pub(super) fetched: mpsc::Sender<Fetched>,
+    pub(super) fetched: mpsc::Sender<ImageFetchResult>,
     /// The limit on sessions through this server.
     pub(super) sessions: Arc<Semaphore>,
-    pub(super) tasks: TaskTracker,
+    supervisor: Supervisor,
     pub(super) stop: CancellationToken,
 }
 
@@ -83,21 +84,20 @@ pub fn start(
     clock: SharedClock,
     metrics: Metrics,
     stop: CancellationToken,
-) -> (ServerHandle, AgentsServer<Agents>) {
+) -> (ServerHandle, AgentsServer<AgentService>) {
     let (hub, events) = mpsc::channel(HUB_QUEUE_MAX);
-    let (peers_tx, peers) = watch::channel(Peers::new());
+    let (peers_tx, peers) = watch::channel(AgentPeers::new());
     let (fetched, answers) = mpsc::channel(HUB_QUEUE_MAX);
-    let tasks = TaskTracker::new();
     let (leadership_tx, leadership) = watch::channel(Leadership::default());
-    let doubt_after = majority::doubt_after(config.node_timeout.as_duration());
-    tasks.spawn(majority::follow(
+    let doubt_after = majority::majority_timeout(config.node_timeout.as_duration());
+    tokio::spawn(majority::follow(
         consensus.clone(),
         doubt_after,
         leadership_tx,
         metrics.clone(),
         stop.clone(),
     ));
-    let owner = Hub::new(
+    let owner = AgentHub::new(
         consensus.clone(),
         leadership.clone(),
         config,
@@ -106,28 +106,22 @@ pub fn start(
         peers_tx,
         fetched.clone(),
     );
-    tasks.spawn(owner.run(events, stop.clone()));
-    let planners = Planners {
+    tokio::spawn(owner.run(events, stop.clone()));
+    let supervisor = consensus.supervisor(leadership.clone(), stop.clone());
+    supervisor.spawn(PlanningLoop {
         consensus: consensus.clone(),
-        leadership: leadership.clone(),
         config,
         metrics: metrics.clone(),
         peers: peers.clone(),
         hub: hub.clone(),
         fetched: answers,
-    };
-    tasks.spawn(planners.run(stop.clone()));
-    tasks.spawn(leader_log::run(consensus.clone(), leadership.clone(), stop.clone()));
-    let calling = consensus.clone();
-    tasks.spawn(outside::as_leader(leadership.clone(), stop.clone(), move || {
-        let consensus = calling.clone();
-        async move { scans::ask_all(&consensus).await }
-    }));
+    });
+    supervisor.spawn(LeaderLog { consensus: consensus.clone(), leadership: leadership.clone() });
+    supervisor.spawn(ImageScans(consensus.clone()));
     if config.rebalance_every > Millis(0) {
-        let (every, leadership) = (config.rebalance_every, leadership.clone());
-        tasks.spawn(rebalance::run(consensus.clone(), leadership, every, stop.clone()));
+        supervisor
+            .spawn(Rebalancer { consensus: consensus.clone(), interval: config.rebalance_every });
     }
-    tasks.close();
     let sessions = Arc::new(Semaphore::new(SERVER_SESSIONS_MAX));
     let inner = Arc::new(Inner {
         consensus,
@@ -138,23 +132,19 @@ pub fn start(
         peers,
         fetched,
         sessions,
-        tasks,
+        supervisor,
         stop,
     });
-    let service = AgentsServer::new(Agents { inner: inner.clone() })
+    let service = AgentsServer::new(AgentService { inner: inner.clone() })
         .max_decoding_message_size(RPC_MESSAGE_BYTES_MAX)
         .max_encoding_message_size(USAGE_BYTES_MAX);
     (ServerHandle { inner }, service)
 }
 
 impl ServerHandle {
-    /// Starts calling the webhooks of failed runs, while this server is the leader.
-    pub fn call_webhooks(&self, vault: Vault) {
-        let Inner { leadership, stop, tasks, .. } = &*self.inner;
-        tasks.spawn(outside::as_leader(leadership.clone(), stop.clone(), move || {
-            let vault = vault.clone();
-            async move { notices::notify(&vault).await }
-        }));
+    /// Runs further controllers, until this module stops.
+    pub fn supervisor(&self) -> &Supervisor {
+        &self.inner.supervisor
     }
 
     /// The current leadership and its changes; without a leader while it has no majority.
@@ -167,30 +157,28 @@ impl ServerHandle {
     ///
     /// # Errors
     /// See [`SessionError`]; after [`Config::session_open`] at the latest.
-    pub async fn open_session(&self, request: v1::SessionRequest) -> Result<Session, SessionError> {
+    pub async fn open_session(
+        &self,
+        request: v1::SessionRequest,
+    ) -> Result<SessionChannels, SessionError> {
         self.inner.open_session(request).await
     }
 
     /// The last measurements and heartbeats of one node or of all. Followers ask the leader; none
     /// if it does not respond in time.
-    pub async fn usage(&self, node: Option<&NodeName>) -> Option<Usage> {
+    pub async fn usage(&self, node: Option<&NodeName>) -> Option<AgentUsage> {
         self.inner.usage(node).await
     }
 
     /// The number of agents connected to this server.
     pub fn connected(&self) -> usize {
-        self.inner.peers.borrow().values().filter(|peer| peer.attached).count()
-    }
-
-    /// Waits until everything has stopped after `stop`.
-    pub async fn stopped(&self) {
-        self.inner.tasks.wait().await;
+        self.inner.peers.borrow().values().filter(|peer| peer.connected).count()
     }
 }
 
 impl Inner {
     /// Waits until this server has applied `index`.
-    pub(super) async fn seen(&self, index: u64) -> Result<(), Status> {
+    pub(super) async fn wait_applied(&self, index: u64) -> Result<(), Status> {
         match self.consensus.views().wait_for(|view| view.applied_index >= index).await {
             Ok(_) => Ok(()),
             Err(_) => Err(Status::unavailable("this server is stopping")),
@@ -198,7 +186,7 @@ impl Inner {
     }
 
     /// Sends a request to the hub; fails if the server is stopping.
-    pub(super) async fn ask_hub<T>(
+    pub(super) async fn call_hub<T>(
         &self,
         event: impl FnOnce(oneshot::Sender<T>) -> HubEvent,
     ) -> Option<T> {

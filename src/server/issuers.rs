@@ -1,5 +1,5 @@
-//! Asks providers of OpenID Connect: their discovery documents and keys, which it remembers, and what a
-//! login needs (`logins`).
+//! The client for OpenID Connect providers: fetches and caches their discovery documents and keys,
+//! and sends the requests of a login (`logins`).
 
 mod http;
 mod logins;
@@ -16,48 +16,54 @@ use tokio::time::Instant;
 use self::http::document;
 pub use self::http::private_url;
 use self::logins::ClientAuth;
-pub use self::logins::{Client, LoginError, Polled, Ticket, Tokens};
+pub use self::logins::{DevicePollResult, LoginError, LoginTicket, LoginTokens, OidcClient};
 use crate::auth::jwt::{Jwt, KeySet};
-use crate::ground::fault;
+use crate::env::fault;
 use crate::limits::{ISSUER_REQUESTS_MAX, ISSUERS_MAX};
-use crate::model::issuer::Provider;
+use crate::model::issuer::OidcProvider;
 
 /// The discovery document, below the URL of a provider.
 const DISCOVERY: &str = "/.well-known/openid-configuration";
-/// Least milliseconds between two readings of the keys, whatever tokens arrive.
-const READ_AGAIN_MS: u64 = 5000;
-/// Keys are read again after this time, so that those which an issuer has withdrawn end.
-const FRESH: Duration = Duration::from_secs(600);
-/// So long they are used while the issuer does not answer.
-const STALE: Duration = Duration::from_secs(24 * 3600);
+/// Minimum milliseconds between two fetches of the keys, whatever tokens arrive.
+const MIN_REFETCH_INTERVAL_MS: u64 = 5000;
+/// Keys are fetched again after this time, so that those which an issuer has withdrawn stop
+/// working.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(600);
+/// How long cached keys are used while the issuer does not answer.
+const STALE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
-/// What this server knows of providers. Clones share it.
+/// This server's cache of providers. Clones share it.
 #[derive(Debug, Clone, Default)]
-pub struct Issuers(Arc<Mutex<BTreeMap<Address, Arc<Known>>>>);
+pub struct Issuers(Arc<Mutex<BTreeMap<ProviderKey, Arc<CachedProvider>>>>);
 
 /// The URL of a provider, and the authorities of its web server.
-type Address = (String, Option<String>);
+type ProviderKey = (String, Option<String>);
 
 #[derive(Debug)]
-struct Known {
-    published: Mutex<Option<(Instant, Arc<Published>)>>,
+struct CachedProvider {
+    published: Mutex<Option<(Instant, Arc<ProviderMetadata>)>>,
     /// The last attempt to read it, and why that failed; held during the next one.
-    asked: tokio::sync::Mutex<Option<(Instant, Option<String>)>>,
+    last_fetch: tokio::sync::Mutex<Option<(Instant, Option<String>)>>,
     /// Bounds the requests of logins, which callers without a token cause.
     in_flight: Arc<Semaphore>,
     /// How its token endpoint last accepted a secret.
     accepted: Mutex<Option<ClientAuth>>,
 }
 
-impl Default for Known {
+impl Default for CachedProvider {
     fn default() -> Self {
         let (published, asked, accepted) = Default::default();
-        Self { published, asked, in_flight: Semaphore::new(ISSUER_REQUESTS_MAX).into(), accepted }
+        Self {
+            published,
+            last_fetch: asked,
+            in_flight: Semaphore::new(ISSUER_REQUESTS_MAX).into(),
+            accepted,
+        }
     }
 }
 
 #[derive(Debug)]
-struct Published {
+struct ProviderMetadata {
     discovery: Discovery,
     keys: KeySet,
 }
@@ -92,7 +98,7 @@ fn base(url: &str) -> &str {
     url.strip_suffix(DISCOVERY).unwrap_or(url).trim_end_matches('/')
 }
 
-async fn read(provider: &Provider) -> Result<Published, String> {
+async fn fetch_metadata(provider: &OidcProvider) -> Result<ProviderMetadata, String> {
     let url = private_url(&format!("{}{DISCOVERY}", base(&provider.url)))?;
     let discovery: Discovery =
         document(provider, &url, "discovery document of OpenID Connect").await?;
@@ -102,7 +108,7 @@ async fn read(provider: &Provider) -> Result<Published, String> {
     }
     let url = private_url(&discovery.jwks_uri)?;
     let keys = document(provider, &url, "key set; give the provider a key to sign with").await?;
-    Ok(Published { keys, discovery })
+    Ok(ProviderMetadata { keys, discovery })
 }
 
 fn endpoint(text: Option<&String>, name: &str) -> Result<Url, String> {
@@ -110,13 +116,13 @@ fn endpoint(text: Option<&String>, name: &str) -> Result<Url, String> {
 }
 
 impl Issuers {
-    /// Checks that a provider answers, and has what its settings need. Returns its URL as its tokens
-    /// have it: with or without a last slash.
+    /// Checks that a provider answers and supports its settings. Returns its URL as its tokens have
+    /// it: with or without a trailing slash.
     ///
     /// # Errors
     /// What is wrong.
-    pub async fn check(provider: &Provider) -> Result<String, String> {
-        let Published { discovery, .. } = read(provider).await?;
+    pub async fn check(provider: &OidcProvider) -> Result<String, String> {
+        let ProviderMetadata { discovery, .. } = fetch_metadata(provider).await?;
         if provider.client_id.is_some() {
             endpoint(discovery.authorization_endpoint.as_ref(), "authorization_endpoint")?;
             endpoint(discovery.token_endpoint.as_ref(), "token_endpoint")?;
@@ -124,7 +130,7 @@ impl Issuers {
         Ok(discovery.issuer)
     }
 
-    fn known(&self, provider: &Provider) -> Arc<Known> {
+    fn cache_entry(&self, provider: &OidcProvider) -> Arc<CachedProvider> {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         // Settings of issuers that were replaced.
         if all.len() > 2 * ISSUERS_MAX {
@@ -133,28 +139,34 @@ impl Issuers {
         all.entry((provider.url.clone(), provider.authorities.clone())).or_default().clone()
     }
 
-    /// What a provider has published; read again if it is old, or does not `serve`.
-    async fn published(
+    /// The discovery document and keys of a provider; fetched again if they are old, or `serves`
+    /// rejects them.
+    async fn metadata(
         &self,
-        provider: &Provider,
-        serves: impl Fn(&Published) -> bool,
-    ) -> Result<(Arc<Published>, bool), String> {
-        let known = self.known(provider);
+        provider: &OidcProvider,
+        serves: impl Fn(&ProviderMetadata) -> bool,
+    ) -> Result<(Arc<ProviderMetadata>, bool), String> {
+        let known = self.cache_entry(provider);
         let kept = |age| {
             let published = known.published.lock().unwrap_or_else(PoisonError::into_inner).clone();
             published.filter(|(at, _)| at.elapsed() < age).map(|(_, one)| (serves(&one), one))
         };
-        // Nobody waits for an issuer whose keys they don't need.
-        let is_busy = known.asked.try_lock().is_err();
-        if let Some((true, published)) = kept(if is_busy { STALE } else { FRESH }) {
+        // A request does not wait for a fetch of keys that it does not need.
+        let is_busy = known.last_fetch.try_lock().is_err();
+        if let Some((true, published)) =
+            kept(if is_busy { STALE_TIMEOUT } else { REFRESH_INTERVAL })
+        {
             return Ok((published, true));
         }
-        let mut asked = known.asked.lock().await;
-        let pause = Duration::from_millis(fault::number("ISSUER_READ_AGAIN_MS", READ_AGAIN_MS));
+        let mut asked = known.last_fetch.lock().await;
+        let pause =
+            Duration::from_millis(fault::number("ISSUER_READ_AGAIN_MS", MIN_REFETCH_INTERVAL_MS));
         if asked.as_ref().is_none_or(|(at, _)| at.elapsed() >= pause) {
             // Noted first, since the caller may not wait for the end.
             *asked = Some((Instant::now(), Some("it is slow".to_owned())));
-            let read = read(provider).await.map(|published| (Instant::now(), Arc::new(published)));
+            let read = fetch_metadata(provider)
+                .await
+                .map(|published| (Instant::now(), Arc::new(published)));
             *asked = Some((Instant::now(), read.as_ref().err().cloned()));
             match read {
                 Ok(new) => {
@@ -163,7 +175,7 @@ impl Issuers {
                 Err(why) => tracing::warn!("can't read the keys of an issuer: {why}"),
             }
         }
-        match (kept(STALE), asked.as_ref().and_then(|(_, failure)| failure.clone())) {
+        match (kept(STALE_TIMEOUT), asked.as_ref().and_then(|(_, failure)| failure.clone())) {
             (Some((true, published)), _) => Ok((published, true)),
             (Some((false, published)), None) => Ok((published, false)),
             (_, failure) => Err(failure.unwrap_or_default()),
@@ -174,7 +186,7 @@ impl Issuers {
     ///
     /// # Errors
     /// Its keys can't be read.
-    pub async fn has_signed(&self, provider: &Provider, jwt: &Jwt<'_>) -> Result<bool, String> {
-        Ok(self.published(provider, |published| published.keys.has_signed(jwt)).await?.1)
+    pub async fn has_signed(&self, provider: &OidcProvider, jwt: &Jwt<'_>) -> Result<bool, String> {
+        Ok(self.metadata(provider, |published| published.keys.has_signed(jwt)).await?.1)
     }
 }

@@ -14,11 +14,11 @@ use rustix::fs::OFlags;
 /// The alignment of offset, length and memory of each write; enough for any disk.
 const BLOCK: usize = 4096;
 /// Maximum number of bytes per write.
-const STEP: usize = 1 << 20;
+const WRITE_BYTES: usize = 1 << 20;
 
 /// A file that is written in whole blocks.
 #[derive(Debug)]
-pub(super) struct Blocks {
+pub(super) struct BlockFile {
     path: PathBuf,
     file: File,
     /// The file is open with `O_DIRECT`.
@@ -37,7 +37,7 @@ fn options() -> OpenOptions {
     options
 }
 
-impl Blocks {
+impl BlockFile {
     /// Opens an existing file.
     ///
     /// # Errors
@@ -57,8 +57,8 @@ impl Blocks {
     }
 
     /// Allocates memory for this number of bytes, or for the maximum of one write.
-    fn make_room(&mut self, bytes: usize) {
-        let wanted = bytes.min(STEP).next_multiple_of(BLOCK) + BLOCK;
+    fn reserve(&mut self, bytes: usize) {
+        let wanted = bytes.min(WRITE_BYTES).next_multiple_of(BLOCK) + BLOCK;
         if self.memory.len() < wanted {
             let mut kept = [0; BLOCK];
             kept.copy_from_slice(&self.memory[self.begin..self.begin + BLOCK]);
@@ -69,7 +69,7 @@ impl Blocks {
     }
 
     /// Writes the pieces one after the other, padded with zeros to a whole block. `at` is the start
-    /// of a block, or the end of the last write. Durable after [`Blocks::sync`].
+    /// of a block, or the end of the last write. Durable after [`BlockFile::sync`].
     ///
     /// # Errors
     /// Of the file system.
@@ -79,17 +79,17 @@ impl Blocks {
             return Err(io::Error::other("the write does not continue where the last one ended"));
         }
         let length: usize = pieces.iter().map(|piece| piece.len()).sum();
-        self.make_room(filled + length);
-        let room = self.memory.len() - BLOCK;
+        self.reserve(filled + length);
+        let capacity = self.memory.len() - BLOCK;
         let mut place = at - filled as u64;
         for piece in pieces {
             let mut piece = *piece;
             while !piece.is_empty() {
-                if filled == room {
-                    self.put(room, place)?;
-                    (place, filled) = (place + room as u64, 0);
+                if filled == capacity {
+                    self.put(capacity, place)?;
+                    (place, filled) = (place + capacity as u64, 0);
                 }
-                let (now, later) = piece.split_at(piece.len().min(room - filled));
+                let (now, later) = piece.split_at(piece.len().min(capacity - filled));
                 let from = self.begin + filled;
                 self.memory[from..from + now.len()].copy_from_slice(now);
                 (piece, filled) = (later, filled + now.len());
@@ -143,11 +143,21 @@ mod tests {
         // Where files are on a disk, and where they are in memory.
         for dir in [tempfile::tempdir().unwrap(), tempfile::tempdir_in("/dev/shm").unwrap()] {
             let path = dir.path().join("file");
-            assert!(Blocks::open(&path).is_err(), "it is not there");
+            assert!(BlockFile::open(&path).is_err(), "it is not there");
             std::fs::write(&path, []).unwrap();
-            let mut blocks = Blocks::open(&path).unwrap();
+            let mut blocks = BlockFile::open(&path).unwrap();
             let mut expected = Vec::new();
-            let lengths = [1, 700, BLOCK, STEP - 1, 2 * STEP, 5, 3 * STEP + 5, BLOCK - 34, 9];
+            let lengths = [
+                1,
+                700,
+                BLOCK,
+                WRITE_BYTES - 1,
+                2 * WRITE_BYTES,
+                5,
+                3 * WRITE_BYTES + 5,
+                BLOCK - 34,
+                9,
+            ];
             for (number, length) in lengths.into_iter().enumerate() {
                 let pieces = [vec![1; 34], vec![number as u8 + 2; length]];
                 if number % 4 == 3 {

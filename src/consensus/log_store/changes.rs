@@ -15,7 +15,7 @@ const PUT: u8 = 1;
 const HEAD_BYTES: usize = 1 + 1 + 2 + 4;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Change {
+struct RecordChange {
     tree: u8,
     key: IVec,
     /// None to remove the record.
@@ -24,7 +24,7 @@ struct Change {
 
 /// Changes of records.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Changes(Vec<Change>);
+pub(super) struct Changes(Vec<RecordChange>);
 
 impl Changes {
     pub(super) fn is_empty(&self) -> bool {
@@ -33,17 +33,17 @@ impl Changes {
 
     /// Adds or replaces a record of the log.
     pub(super) fn put(&mut self, key: [u8; 10], value: IVec) {
-        self.0.push(Change { tree: LOG, key: (&key).into(), value: Some(value) });
+        self.0.push(RecordChange { tree: LOG, key: (&key).into(), value: Some(value) });
     }
 
     /// Removes a record of the log.
     pub(super) fn remove(&mut self, key: [u8; 10]) {
-        self.0.push(Change { tree: LOG, key: (&key).into(), value: None });
+        self.0.push(RecordChange { tree: LOG, key: (&key).into(), value: None });
     }
 
     /// Sets a value in the tree `META`.
     pub(super) fn put_meta(&mut self, name: &str, value: Vec<u8>) {
-        self.0.push(Change { tree: META, key: name.into(), value: Some(value.into()) });
+        self.0.push(RecordChange { tree: META, key: name.into(), value: Some(value.into()) });
     }
 
     /// Appends later changes.
@@ -53,13 +53,13 @@ impl Changes {
 
     /// Their encoded size in bytes.
     pub(super) fn bytes(&self) -> usize {
-        let value = |change: &Change| change.value.as_ref().map_or(0, |value| value.len());
+        let value = |change: &RecordChange| change.value.as_ref().map_or(0, |value| value.len());
         self.0.iter().map(|change| HEAD_BYTES + change.key.len() + value(change)).sum()
     }
 
     /// Appends them to `out`.
     pub(super) fn write(&self, out: &mut Vec<u8>) {
-        for Change { tree, key, value } in &self.0 {
+        for RecordChange { tree, key, value } in &self.0 {
             out.extend_from_slice(&[*tree, if value.is_some() { PUT } else { REMOVED }]);
             let value = value.as_deref().unwrap_or_default();
             // Keys are short, and a group is far smaller than 4 GiB.
@@ -86,14 +86,14 @@ impl Changes {
             if tree > META {
                 return None;
             }
-            changes.push(Change { tree, key: key.into(), value });
+            changes.push(RecordChange { tree, key: key.into(), value });
             bytes = rest;
         }
         bytes.is_empty().then_some(Self(changes))
     }
 
     /// Drops outdated values with that name in the tree `META`.
-    pub(super) fn leave_out_old(&mut self, name: &str, is_old: impl Fn(&[u8]) -> bool) {
+    pub(super) fn drop_outdated(&mut self, name: &str, is_old: impl Fn(&[u8]) -> bool) {
         self.0.retain(|change| {
             let is_it = change.tree == META && change.key == name;
             !(is_it && change.value.as_deref().is_some_and(&is_old))
@@ -103,8 +103,8 @@ impl Changes {
     /// Applies the changes one by one: either the journal has them all, or a crash may lose some.
     /// sled writes a batch in three parts and waits for each, and can't be opened after a crash
     /// during one that is larger than a few of its segments.
-    pub(super) fn carry_out(self, log: &sled::Tree, meta: &sled::Tree) -> sled::Result<()> {
-        for Change { tree, key, value } in self.0 {
+    pub(super) fn apply(self, log: &sled::Tree, meta: &sled::Tree) -> sled::Result<()> {
+        for RecordChange { tree, key, value } in self.0 {
             let tree = if tree == LOG { log } else { meta };
             fault::point(Point::SledWrite);
             match value {

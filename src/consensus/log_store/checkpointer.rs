@@ -2,6 +2,7 @@
 //!
 //! Changes arrive in order, once they are durable; sled writes them in its own time. A file of the
 //! journal is overwritten only after a checkpoint: sled has all of it, and that is durable.
+//! The next group commit waits for neither, unless the journal's other file is full by then.
 
 use std::io;
 use std::path::PathBuf;
@@ -11,7 +12,7 @@ use std::thread::JoinHandle;
 use super::changes::Changes;
 use super::open::check_blobs;
 use super::writer::{panicked, to_io};
-use super::{SYNCED, SyncHandle, large, sealed};
+use super::{SYNCED, SyncHandle, encode_meta, large};
 use crate::fault::{self, Point};
 use crate::limits::LOG_UNSYNCED_BYTES;
 
@@ -26,7 +27,7 @@ pub(super) struct Sled {
     unsynced: usize,
 }
 
-enum Job {
+enum CheckpointerJob {
     /// Changes that are in the journal.
     Change(Changes),
     /// Changes that are not in the journal, with the fault points before and after them: any part
@@ -38,16 +39,16 @@ enum Job {
     /// are no longer referenced.
     Checkpoint(u64, Vec<PathBuf>),
     /// Replies when everything before it is done.
-    Answer(mpsc::Sender<()>),
+    Barrier(mpsc::Sender<()>),
 }
 
 /// The handle of the thread. After an error every call fails, and the first one returns the cause.
 pub(super) struct Checkpointer {
-    /// None when the thread was told to stop, or has stopped.
-    jobs: Option<mpsc::Sender<Job>>,
+    /// None when the thread was asked to stop, or has stopped.
+    jobs: Option<mpsc::Sender<CheckpointerJob>>,
     thread: Option<JoinHandle<io::Result<()>>>,
     /// Receives the end of the last checkpoint.
-    under_way: Option<mpsc::Receiver<()>>,
+    in_progress: Option<mpsc::Receiver<()>>,
 }
 
 impl Checkpointer {
@@ -60,7 +61,7 @@ impl Checkpointer {
         let thread = std::thread::Builder::new()
             .name("log-checkpointer".to_owned())
             .spawn(move || sled.serve(&queue))?;
-        Ok(Self { jobs: Some(jobs), thread: Some(thread), under_way: None })
+        Ok(Self { jobs: Some(jobs), thread: Some(thread), in_progress: None })
     }
 
     /// Passes on changes that are in the journal.
@@ -68,7 +69,7 @@ impl Checkpointer {
     /// # Errors
     /// If an earlier one failed.
     pub(super) fn change(&mut self, changes: Changes) -> io::Result<()> {
-        if changes.is_empty() { Ok(()) } else { self.queue(Job::Change(changes)) }
+        if changes.is_empty() { Ok(()) } else { self.queue(CheckpointerJob::Change(changes)) }
     }
 
     /// Passes on changes that are not in the journal and may be lost; `around` are the fault points
@@ -77,7 +78,7 @@ impl Checkpointer {
     /// # Errors
     /// If an earlier one failed.
     pub(super) fn hint(&mut self, hint: Changes, around: (Point, Point)) -> io::Result<()> {
-        if hint.is_empty() { Ok(()) } else { self.queue(Job::Hint(hint, around)) }
+        if hint.is_empty() { Ok(()) } else { self.queue(CheckpointerJob::Hint(hint, around)) }
     }
 
     /// Passes on the removal of old records.
@@ -85,7 +86,7 @@ impl Checkpointer {
     /// # Errors
     /// If an earlier one failed.
     pub(super) fn purge(&mut self, records: sled::Batch) -> io::Result<()> {
-        self.queue(Job::Purge(records))
+        self.queue(CheckpointerJob::Purge(records))
     }
 
     /// Starts a checkpoint, after which the files in `gone` are removed; waits for the previous
@@ -94,11 +95,11 @@ impl Checkpointer {
     /// # Errors
     /// If an earlier one failed.
     pub(super) fn checkpoint(&mut self, number: u64, gone: Vec<PathBuf>) -> io::Result<()> {
-        if let Some(before) = self.under_way.take() {
+        if let Some(before) = self.in_progress.take() {
             self.wait_for(&before)?;
         }
-        self.queue(Job::Checkpoint(number, gone))?;
-        self.under_way = Some(self.ask()?);
+        self.queue(CheckpointerJob::Checkpoint(number, gone))?;
+        self.in_progress = Some(self.queue_barrier()?);
         Ok(())
     }
 
@@ -107,13 +108,13 @@ impl Checkpointer {
     /// # Errors
     /// If it failed.
     pub(super) fn wait(&mut self) -> io::Result<()> {
-        let answer = self.ask()?;
+        let answer = self.queue_barrier()?;
         self.wait_for(&answer)
     }
 
-    fn ask(&mut self) -> io::Result<mpsc::Receiver<()>> {
+    fn queue_barrier(&mut self) -> io::Result<mpsc::Receiver<()>> {
         let (sender, answer) = mpsc::channel();
-        self.queue(Job::Answer(sender))?;
+        self.queue(CheckpointerJob::Barrier(sender))?;
         Ok(answer)
     }
 
@@ -121,7 +122,7 @@ impl Checkpointer {
         answer.recv().map_err(|_| self.failure())
     }
 
-    fn queue(&mut self, job: Job) -> io::Result<()> {
+    fn queue(&mut self, job: CheckpointerJob) -> io::Result<()> {
         match &self.jobs {
             Some(jobs) if jobs.send(job).is_ok() => Ok(()),
             _ => Err(self.failure()),
@@ -161,9 +162,9 @@ impl Sled {
 
     /// Applies changes. sled reuses a segment once its pages have been rewritten elsewhere,
     /// assuming that those are durable. So its file is synced before that can happen.
-    pub(super) fn carry_out(&mut self, changes: Changes) -> io::Result<()> {
+    pub(super) fn apply(&mut self, changes: Changes) -> io::Result<()> {
         self.unsynced += changes.bytes();
-        changes.carry_out(&self.log, &self.meta).map_err(to_io)?;
+        changes.apply(&self.log, &self.meta).map_err(to_io)?;
         if self.unsynced > LOG_UNSYNCED_BYTES { self.synced() } else { Ok(()) }
     }
 
@@ -172,25 +173,25 @@ impl Sled {
         self.sync.sync()
     }
 
-    fn serve(mut self, queue: &mpsc::Receiver<Job>) -> io::Result<()> {
+    fn serve(mut self, queue: &mpsc::Receiver<CheckpointerJob>) -> io::Result<()> {
         while let Ok(job) = queue.recv() {
             match job {
-                Job::Change(changes) => self.carry_out(changes)?,
-                Job::Hint(hint, (before, behind)) => {
+                CheckpointerJob::Change(changes) => self.apply(changes)?,
+                CheckpointerJob::Hint(hint, (before, behind)) => {
                     fault::point(before);
-                    self.carry_out(hint)?;
+                    self.apply(hint)?;
                     fault::point(behind);
                 }
-                Job::Purge(records) => {
+                CheckpointerJob::Purge(records) => {
                     fault::point(Point::Purge);
                     self.log.apply_batch(records).map_err(to_io)?;
                     fault::point(Point::Purged);
                     // sled rewrites the leaves with their remaining records.
                     self.synced()?;
                 }
-                Job::Checkpoint(number, gone) => self.checkpoint(number, gone)?,
+                CheckpointerJob::Checkpoint(number, gone) => self.checkpoint(number, gone)?,
                 // The receiver may be gone.
-                Job::Answer(asked) => drop(asked.send(())),
+                CheckpointerJob::Barrier(asked) => drop(asked.send(())),
             }
         }
         Ok(())
@@ -199,7 +200,7 @@ impl Sled {
     fn checkpoint(&mut self, number: u64, gone: Vec<PathBuf>) -> io::Result<()> {
         fault::point(Point::CheckpointBegin);
         // sled's last change: if this one is there, all are.
-        self.meta.insert(SYNCED, sealed(&number)?).map_err(to_io)?;
+        self.meta.insert(SYNCED, encode_meta(&number)?).map_err(to_io)?;
         fault::point(Point::CheckpointFlush);
         self.db.flush().map_err(to_io)?;
         fault::point(Point::CheckpointSync);

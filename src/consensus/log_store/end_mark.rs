@@ -1,9 +1,8 @@
 //! The number of the last sync, stored next to sled's own file.
 //!
 //! sled takes damage for a torn last write and silently drops what follows it, and a journal can't
-//! tell what is missing at its end. So each sync has a number, kept with the data and, once the
-//! sync is done, here: if the log is opened and ends at a lower one, acknowledged writes are
-//! missing.
+//! detect that its end is missing. So each sync has a number, kept with the data and, once the sync
+//! is done, here: if the log is opened and ends at a lower one, acknowledged writes are missing.
 
 use std::fs::File;
 use std::io;
@@ -43,7 +42,7 @@ impl EndMark {
     ///
     /// # Errors
     /// Of the file system.
-    pub(super) fn note(&self, number: u64) -> io::Result<()> {
+    pub(super) fn record(&self, number: u64) -> io::Result<()> {
         let number = number.to_be_bytes();
         let mut bytes = [0; BYTES];
         bytes[..8].copy_from_slice(&number);
@@ -69,8 +68,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (mark, number) = EndMark::open(dir.path()).unwrap();
         assert_eq!(number, 0);
-        mark.note(7).unwrap();
-        mark.note(300).unwrap();
+        mark.record(7).unwrap();
+        mark.record(300).unwrap();
         assert_eq!(EndMark::open(dir.path()).unwrap().1, 300);
         std::fs::write(dir.path().join(FILE), [9; BYTES]).unwrap();
         assert_eq!(EndMark::open(dir.path()).unwrap().1, 0);

@@ -16,10 +16,10 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use super::blocks::Blocks;
+use super::blocks::BlockFile;
 use super::changes::Changes;
+use crate::env::disk::sync_directory;
 use crate::fault::{self, Point};
-use crate::ground::disk::sync_directory;
 use crate::limits::{LOG_JOURNAL_BYTES, LOG_JOURNAL_STEP_BYTES};
 
 const FILES: [&str; 2] = ["journal", "journal-2"];
@@ -38,7 +38,7 @@ pub(super) struct Journal {
 struct JournalFile {
     file: File,
     /// The same file, for writing records.
-    blocks: Blocks,
+    blocks: BlockFile,
     /// The offset of the next record.
     at: u64,
     /// The length of the file, whose blocks are all allocated.
@@ -67,7 +67,7 @@ impl Journal {
     }
 
     /// Whether a record of `changes` fits; a single one always does.
-    pub(super) fn has_room(&self, changes: &Changes) -> bool {
+    pub(super) fn fits(&self, changes: &Changes) -> bool {
         let at = self.files[0].at;
         at == 0 || at + (HEAD_BYTES + changes.bytes()) as u64 <= bytes_max()
     }
@@ -92,11 +92,11 @@ impl Journal {
     ///
     /// # Errors
     /// Of the file system.
-    pub(super) fn turn(&mut self) -> io::Result<()> {
+    pub(super) fn switch_file(&mut self) -> io::Result<()> {
         // Frees the memory of a large group.
         self.record = Vec::new();
         self.files.swap(0, 1);
-        self.files[0].begin_anew()
+        self.files[0].reset()
     }
 }
 
@@ -113,7 +113,7 @@ impl JournalFile {
             fault::point(Point::JournalNamed);
         }
         let bytes = std::fs::read(&path)?;
-        let (blocks, length) = (Blocks::open(&path)?, bytes.len() as u64);
+        let (blocks, length) = (BlockFile::open(&path)?, bytes.len() as u64);
         Ok((Self { file, blocks, at: 0, length }, bytes))
     }
 
@@ -137,7 +137,7 @@ impl JournalFile {
         Ok(())
     }
 
-    fn begin_anew(&mut self) -> io::Result<()> {
+    fn reset(&mut self) -> io::Result<()> {
         self.at = 0;
         if self.length > bytes_max() {
             fault::point(Point::JournalCut);

@@ -11,6 +11,9 @@
 //!
 //! A place: `magic u32 | file u64 | offset u64 | length u32 | crc32 u32`, numbers big-endian, the
 //! checksum over everything before it.
+//!
+//! Such an entry is assembled where its rows were read (`encode_around` in `state/codec`), and
+//! written past the page cache.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -18,27 +21,27 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use super::blocks::{Blocks, next_block};
+use super::blocks::{BlockFile, next_block};
+use crate::env::disk::sync_directory;
 use crate::fault::{self, Point};
-use crate::ground::disk::sync_directory;
 use crate::limits::{ENTRY_BYTES_MAX, LOG_LARGE_ENTRY_BYTES, LOG_LARGE_FILE_BYTES};
 
 const MAGIC: u32 = 0x6f72_6c70;
-const PLACE_BYTES: usize = 4 + 8 + 8 + 4 + 4;
+const POSITION_BYTES: usize = 4 + 8 + 8 + 4 + 4;
 const PREFIX: &str = "frames-";
 
 /// The position of a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct FramePosition {
     file: u64,
     at: u64,
     length: u32,
 }
 
-impl Place {
+impl FramePosition {
     /// The position as stored in a record.
-    pub(super) fn to_bytes(self) -> [u8; PLACE_BYTES] {
-        let mut bytes = [0; PLACE_BYTES];
+    pub(super) fn to_bytes(self) -> [u8; POSITION_BYTES] {
+        let mut bytes = [0; POSITION_BYTES];
         bytes[..4].copy_from_slice(&MAGIC.to_be_bytes());
         bytes[4..12].copy_from_slice(&self.file.to_be_bytes());
         bytes[12..20].copy_from_slice(&self.at.to_be_bytes());
@@ -50,7 +53,7 @@ impl Place {
 
     /// Decodes the position in a record; none if the record has something else.
     pub(super) fn from_bytes(bytes: &[u8]) -> Option<Self> {
-        let bytes: &[u8; PLACE_BYTES] = bytes.try_into().ok()?;
+        let bytes: &[u8; POSITION_BYTES] = bytes.try_into().ok()?;
         let eight = |at: usize| bytes[at..].first_chunk().map(|eight| u64::from_be_bytes(*eight));
         let four = |at: usize| bytes[at..].first_chunk().map(|four| u32::from_be_bytes(*four));
         if four(0)? != MAGIC || four(24)? != crc32fast::hash(&bytes[..24]) {
@@ -86,26 +89,29 @@ fn path(dir: &Path, file: u64) -> PathBuf {
 
 /// The files with large entries.
 #[derive(Debug)]
-pub(super) struct Large {
+pub(super) struct LargeFiles {
     dir: PathBuf,
     /// The current file, its number and its length.
-    open: Option<(Blocks, u64, u64)>,
+    open: Option<(BlockFile, u64, u64)>,
     /// It has unsynced data.
     unsynced: bool,
     /// The number of the next file.
     next: u64,
     /// The number of records that refer to each file.
-    spoken_of: BTreeMap<u64, u64>,
+    ref_counts: BTreeMap<u64, u64>,
     /// Unreferenced files, to be removed after sled is flushed.
-    gone: Vec<u64>,
+    unreferenced: Vec<u64>,
 }
 
-impl Large {
+impl LargeFiles {
     /// Opens the files in `dir`; `places` are the positions that records refer to.
     ///
     /// # Errors
     /// Of the file system.
-    pub(super) fn open(dir: &Path, places: impl Iterator<Item = Place>) -> io::Result<Self> {
+    pub(super) fn open(
+        dir: &Path,
+        places: impl Iterator<Item = FramePosition>,
+    ) -> io::Result<Self> {
         let mut spoken_of = BTreeMap::new();
         for place in places {
             *spoken_of.entry(place.file).or_default() += 1;
@@ -122,16 +128,16 @@ impl Large {
             }
         }
         let (dir, open, unsynced) = (dir.to_owned(), None, false);
-        Ok(Self { dir, open, unsynced, next, spoken_of, gone })
+        Ok(Self { dir, open, unsynced, next, ref_counts: spoken_of, unreferenced: gone })
     }
 
-    /// Writes a frame of these pieces; durable after [`Large::sync`].
+    /// Writes a frame of these pieces; durable after [`LargeFiles::sync`].
     ///
     /// # Errors
     /// Of the file system.
-    pub(super) fn put(&mut self, pieces: &[&[u8]]) -> io::Result<Place> {
-        let most = fault::number("LARGE_FILE_BYTES", LOG_LARGE_FILE_BYTES);
-        if self.open.as_ref().is_some_and(|(.., length)| *length >= most) {
+    pub(super) fn put(&mut self, pieces: &[&[u8]]) -> io::Result<FramePosition> {
+        let max_bytes = fault::number("LARGE_FILE_BYTES", LOG_LARGE_FILE_BYTES);
+        if self.open.as_ref().is_some_and(|(.., length)| *length >= max_bytes) {
             self.sync()?;
             self.open = None;
         }
@@ -142,7 +148,7 @@ impl Large {
                 fault::point(Point::LargeMake);
                 let path = path(&self.dir, number);
                 File::options().write(true).create_new(true).open(&path)?;
-                let file = Blocks::open(&path)?;
+                let file = BlockFile::open(&path)?;
                 // The directory entry has to be durable as well.
                 sync_directory(&self.dir)?;
                 fault::point(Point::LargeMade);
@@ -158,11 +164,11 @@ impl Large {
         }
         file.write(pieces, at)?;
         fault::point(Point::LargeWritten);
-        *self.spoken_of.entry(*number).or_default() += 1;
+        *self.ref_counts.entry(*number).or_default() += 1;
         // Bounded by the maximum size of an entry.
         let bytes: usize = pieces.iter().map(|piece| piece.len()).sum();
         *length = next_block(at + bytes as u64);
-        Ok(Place { file: *number, at, length: bytes as u32 })
+        Ok(FramePosition { file: *number, at, length: bytes as u32 })
     }
 
     /// Syncs the current file.
@@ -179,24 +185,24 @@ impl Large {
     }
 
     /// Records that the record with this position was removed.
-    pub(super) fn forget(&mut self, place: Place) {
-        let Some(records) = self.spoken_of.get_mut(&place.file) else { return };
+    pub(super) fn release(&mut self, place: FramePosition) {
+        let Some(records) = self.ref_counts.get_mut(&place.file) else { return };
         *records -= 1;
         if *records == 0 {
-            self.spoken_of.remove(&place.file);
-            self.gone.push(place.file);
+            self.ref_counts.remove(&place.file);
+            self.unreferenced.push(place.file);
             self.open.take_if(|(_, number, _)| *number == place.file);
         }
     }
 
     /// Whether there are files to remove.
-    pub(super) fn has_gone(&self) -> bool {
-        !self.gone.is_empty()
+    pub(super) fn has_unreferenced(&self) -> bool {
+        !self.unreferenced.is_empty()
     }
 
     /// Takes the files to remove, once the changes of their records are durable in sled.
-    pub(super) fn take_gone(&mut self) -> Vec<PathBuf> {
-        self.gone.drain(..).map(|file| path(&self.dir, file)).collect()
+    pub(super) fn take_unreferenced(&mut self) -> Vec<PathBuf> {
+        self.unreferenced.drain(..).map(|file| path(&self.dir, file)).collect()
     }
 }
 

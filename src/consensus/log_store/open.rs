@@ -14,18 +14,18 @@ use super::changes::Changes;
 use super::checkpointer::{Checkpointer, Sled};
 use super::end_mark::EndMark;
 use super::journal::Journal;
-use super::large::{self, Large, Place};
+use super::large::{self, FramePosition, LargeFiles};
 use super::spacers::{self, Spacers};
-use super::writer::{FrameInfo, Records, Syncs, Writer, panicked, to_io};
+use super::writer::{FrameInfo, LogStoreWriter, Records, Syncer, panicked, to_io};
 use super::{
     COMMITTED, IDENTITY, LOG, LogOpenError, LogStore, META, PURGED, SYNCED, SyncHandle, VOTE,
-    parse_key, read_frame, sealed, unsealed,
+    decode_meta, encode_meta, parse_key, read_frame,
 };
 use crate::consensus::directory::make_private;
-use crate::consensus::log_disk::{Identity, Loaded};
+use crate::consensus::log_disk::{LoadedLog, ServerIdentity};
 use crate::consensus::types::LogId;
+use crate::env::disk::sync_directory;
 use crate::fault::{self, Point};
-use crate::ground::disk::sync_directory;
 use crate::observe::metrics::Metrics;
 
 /// The directory's format. 2: with spacers, a journal, and large entries in separate files, which a
@@ -34,17 +34,17 @@ pub(super) const FORMAT: u32 = 2;
 /// The first format in which sled only gets durable changes.
 const WITH_JOURNAL: u32 = 2;
 /// How long to wait for the lock of a process that is exiting.
-const LOCK_WAIT: Duration = Duration::from_secs(2);
-const LOCK_RETRY: Duration = Duration::from_millis(50);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
+const LOCK_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// The result of opening a directory.
-pub struct Opened {
+pub struct OpenedLog {
     /// Stores changes of the log.
     pub store: LogStore,
     /// The contents of the directory.
-    pub loaded: Loaded,
+    pub loaded: LoadedLog,
     /// The identity of the server.
-    pub identity: Identity,
+    pub identity: ServerIdentity,
 }
 
 impl LogStore {
@@ -53,30 +53,30 @@ impl LogStore {
     ///
     /// # Errors
     /// See [`LogOpenError`].
-    pub fn open(dir: &Path, new_id: u64, metrics: Metrics) -> Result<Opened, LogOpenError> {
+    pub fn open(dir: &Path, new_id: u64, metrics: Metrics) -> Result<OpenedLog, LogOpenError> {
         open(dir, new_id, metrics).map_err(|failure| match failure {
-            Failure::Io(error) => LogOpenError::Io { dir: dir.to_owned(), error },
-            Failure::Damaged(what) => LogOpenError::Damaged { dir: dir.to_owned(), what },
-            Failure::Told(error) => error,
+            OpenFailure::Io(error) => LogOpenError::Io { dir: dir.to_owned(), error },
+            OpenFailure::Damaged(what) => LogOpenError::Damaged { dir: dir.to_owned(), what },
+            OpenFailure::Other(error) => error,
         })
     }
 }
 
 /// Why a directory can't be opened. Only damage is reported as such, since its remedy is to give up
 /// the data.
-enum Failure {
+enum OpenFailure {
     Io(io::Error),
     Damaged(String),
-    Told(LogOpenError),
+    Other(LogOpenError),
 }
 
-impl From<io::Error> for Failure {
+impl From<io::Error> for OpenFailure {
     fn from(error: io::Error) -> Self {
         Self::Io(error)
     }
 }
 
-impl From<sled::Error> for Failure {
+impl From<sled::Error> for OpenFailure {
     fn from(error: sled::Error) -> Self {
         match error {
             sled::Error::Io(error) => Self::Io(error),
@@ -85,19 +85,19 @@ impl From<sled::Error> for Failure {
     }
 }
 
-impl From<LogOpenError> for Failure {
+impl From<LogOpenError> for OpenFailure {
     fn from(error: LogOpenError) -> Self {
-        Self::Told(error)
+        Self::Other(error)
     }
 }
 
-impl From<String> for Failure {
+impl From<String> for OpenFailure {
     fn from(what: String) -> Self {
         Self::Damaged(what)
     }
 }
 
-fn open(dir: &Path, new_id: u64, metrics: Metrics) -> Result<Opened, Failure> {
+fn open(dir: &Path, new_id: u64, metrics: Metrics) -> Result<OpenedLog, OpenFailure> {
     if !dir.try_exists()? {
         make(dir, new_id)?;
     }
@@ -116,18 +116,18 @@ fn open(dir: &Path, new_id: u64, metrics: Metrics) -> Result<Opened, Failure> {
         return Err(format!("acknowledged writes are missing at the end ({lost} in all)").into());
     }
 
-    let newer = |identity: &Identity| match identity.format {
+    let newer = |identity: &ServerIdentity| match identity.format {
         format if format > FORMAT => {
             Err(LogOpenError::Newer { dir: dir.to_owned(), format, known: FORMAT })
         }
         _ => Ok(()),
     };
-    let identity: Option<Identity> = get(&meta, IDENTITY)?;
+    let identity: Option<ServerIdentity> = get(&meta, IDENTITY)?;
     identity.as_ref().map_or(Ok(()), newer)?;
     let mut sled = Sled::new(db, log.clone(), meta.clone(), sync, dir.to_owned());
     if !found.is_empty() {
         fault::point(Point::HandOver);
-        catch_unwind(AssertUnwindSafe(|| hand_over(found, synced, &mut sled)))
+        catch_unwind(AssertUnwindSafe(|| replay_journal(found, synced, &mut sled)))
             .unwrap_or_else(|_| Err(panicked().into()))?;
         fault::point(Point::HandOverFlushed);
     }
@@ -145,12 +145,12 @@ fn open(dir: &Path, new_id: u64, metrics: Metrics) -> Result<Opened, Failure> {
         }
         None => {
             let identity =
-                Identity { format: FORMAT, server_id: new_id, cluster_id: 0, joining: false };
+                ServerIdentity { format: FORMAT, server_id: new_id, cluster_id: 0, joining: false };
             create(dir, &meta, &sled.sync, &identity)?;
             identity
         }
     };
-    let mut loaded = Loaded {
+    let mut loaded = LoadedLog {
         vote: get(&meta, VOTE)?,
         committed: get(&meta, COMMITTED)?,
         last_purged: get(&meta, PURGED)?,
@@ -161,22 +161,22 @@ fn open(dir: &Path, new_id: u64, metrics: Metrics) -> Result<Opened, Failure> {
     let identity = match identity.format {
         FORMAT => identity,
         _ => {
-            let identity = Identity { format: FORMAT, ..identity };
+            let identity = ServerIdentity { format: FORMAT, ..identity };
             create(dir, &meta, &sled.sync, &identity)?;
             identity
         }
     };
-    let places = records.frames.values().filter_map(|frame| frame.place);
-    let mut large = Large::open(dir, places)?;
-    if large.has_gone() {
+    let places = records.frames.values().filter_map(|frame| frame.position);
+    let mut large = LargeFiles::open(dir, places)?;
+    if large.has_unreferenced() {
         sled.db.flush()?;
         sled.sync.sync()?;
-        large::remove(large.take_gone())?;
+        large::remove(large.take_unreferenced())?;
     }
-    let syncs = Syncs { journal, large, mark, number: synced };
+    let syncs = Syncer { journal, large, mark, number: synced };
     let checkpointer = Checkpointer::start(sled)?;
-    let writer = Writer::new(log, checkpointer, syncs, records, dir.to_owned(), metrics);
-    Ok(Opened { store: LogStore { writer }, loaded, identity })
+    let writer = LogStoreWriter::new(log, checkpointer, syncs, records, dir.to_owned(), metrics);
+    Ok(OpenedLog { store: LogStore { writer }, loaded, identity })
 }
 
 /// Makes the kernel read sled's file from the disk. After a failed sync, it keeps pages that look
@@ -203,7 +203,8 @@ fn make(dir: &Path, new_id: u64) -> Result<(), LogOpenError> {
     let db = open_db(&unfinished)?;
     let meta = db.open_tree(META).map_err(to_io).map_err(io_error)?;
     let sync = SyncHandle::open(&unfinished).map_err(io_error)?;
-    let identity = Identity { format: FORMAT, server_id: new_id, cluster_id: 0, joining: false };
+    let identity =
+        ServerIdentity { format: FORMAT, server_id: new_id, cluster_id: 0, joining: false };
     create(&unfinished, &meta, &sync, &identity).map_err(io_error)?;
     drop((meta, db));
     std::fs::rename(&unfinished, dir).map_err(io_error)?;
@@ -218,11 +219,11 @@ fn make(dir: &Path, new_id: u64) -> Result<(), LogOpenError> {
 /// closing, release it late. A snapshot of sled's that a full disk or a crash left unfinished, and that
 /// it can't read, is removed: the data is in its log.
 pub(super) fn open_db(dir: &Path) -> Result<sled::Db, LogOpenError> {
-    let deadline = Instant::now() + LOCK_WAIT;
+    let deadline = Instant::now() + LOCK_TIMEOUT;
     loop {
         match try_open_db(dir) {
             Err(LogOpenError::Locked { .. }) if Instant::now() < deadline => {
-                std::thread::sleep(LOCK_RETRY);
+                std::thread::sleep(LOCK_RETRY_DELAY);
             }
             Err(LogOpenError::Damaged { .. })
                 if remove_unfinished(dir)
@@ -284,10 +285,15 @@ fn try_open_db(dir: &Path) -> Result<sled::Db, LogOpenError> {
 }
 
 /// Creates the files of this format. Their directory entries have to be durable as well.
-fn create(dir: &Path, meta: &sled::Tree, sync: &SyncHandle, identity: &Identity) -> io::Result<()> {
+fn create(
+    dir: &Path,
+    meta: &sled::Tree,
+    sync: &SyncHandle,
+    identity: &ServerIdentity,
+) -> io::Result<()> {
     fault::point(Point::IdentityMake);
-    meta.insert(IDENTITY, sealed(identity)?).map_err(io::Error::other)?;
-    fault::point(Point::IdentityTold);
+    meta.insert(IDENTITY, encode_meta(identity)?).map_err(io::Error::other)?;
+    fault::point(Point::IdentityWritten);
     meta.flush().map_err(io::Error::other)?;
     sync.sync()?;
     fault::point(Point::IdentitySynced);
@@ -301,7 +307,7 @@ fn create(dir: &Path, meta: &sled::Tree, sync: &SyncHandle, identity: &Identity)
 
 /// Applies the changes that only the journal has to sled, with the number of the last sync.
 /// Applying all of them again, in order, gives the same result whatever sled already has.
-fn hand_over(found: Vec<Changes>, synced: u64, sled: &mut Sled) -> Result<(), Failure> {
+fn replay_journal(found: Vec<Changes>, synced: u64, sled: &mut Sled) -> Result<(), OpenFailure> {
     // Purges, and hints of commits after the last sync, are only in sled, which may be ahead with
     // both.
     let mut known = Vec::new();
@@ -310,13 +316,13 @@ fn hand_over(found: Vec<Changes>, synced: u64, sled: &mut Sled) -> Result<(), Fa
     }
     for mut changes in found {
         for (name, known) in &known {
-            changes.leave_out_old(name, |value| {
-                unsealed::<LogId>(value).is_some_and(|id| id.index < *known)
+            changes.drop_outdated(name, |value| {
+                decode_meta::<LogId>(value).is_some_and(|id| id.index < *known)
             });
         }
-        sled.carry_out(changes)?;
+        sled.apply(changes)?;
     }
-    sled.meta.insert(SYNCED, sealed(&synced)?)?;
+    sled.meta.insert(SYNCED, encode_meta(&synced)?)?;
     fault::point(Point::HandedOver);
     sled.db.flush()?;
     Ok(())
@@ -325,10 +331,10 @@ fn hand_over(found: Vec<Changes>, synced: u64, sled: &mut Sled) -> Result<(), Fa
 fn get<T: serde::de::DeserializeOwned>(
     meta: &sled::Tree,
     name: &str,
-) -> Result<Option<T>, Failure> {
+) -> Result<Option<T>, OpenFailure> {
     match meta.get(name)? {
         None => Ok(None),
-        Some(bytes) => match unsealed(&bytes) {
+        Some(bytes) => match decode_meta(&bytes) {
             Some(value) => Ok(Some(value)),
             None => Err(format!("the record `{name}` can't be read").into()),
         },
@@ -347,9 +353,9 @@ pub(super) fn check_blobs(dir: &Path) -> Result<(), &'static str> {
 fn load_records(
     dir: &Path,
     log: &sled::Tree,
-    loaded: &mut Loaded,
+    loaded: &mut LoadedLog,
     may_be_torn: bool,
-) -> Result<Records, Failure> {
+) -> Result<Records, OpenFailure> {
     let mut frames = BTreeMap::new();
     let mut spaced = BTreeSet::new();
     let mut next = loaded.last_purged.map(|id| id.index + 1);
@@ -379,7 +385,7 @@ fn load_records(
             parts += 1;
             rows.next();
         }
-        let place = Place::from_bytes(&bytes);
+        let place = FramePosition::from_bytes(&bytes);
         let frame = match place.map(|place| place.read(dir)) {
             None => Ok(bytes),
             Some(Ok(bytes)) => Ok(bytes),
@@ -409,7 +415,7 @@ fn load_records(
             }
         };
         let last = entries.last().map_or(first, |entry| entry.log_id.index);
-        frames.insert(first, FrameInfo { last, parts, place });
+        frames.insert(first, FrameInfo { last, parts, position: place });
         for entry in entries {
             let index = entry.log_id.index;
             match next {
@@ -430,7 +436,7 @@ fn load_records(
     }
     drop(rows);
     check_end(loaded)?;
-    Ok(Records { frames, spacers: Spacers::found(spaced) })
+    Ok(Records { frames, spacers: Spacers::from_existing(spaced) })
 }
 
 /// Whether the error means that the file is damaged; otherwise a retry may help.
@@ -440,7 +446,7 @@ fn is_damage(error: &io::Error) -> bool {
 }
 
 /// Every committed entry must be there.
-fn check_end(loaded: &Loaded) -> Result<(), String> {
+fn check_end(loaded: &LoadedLog) -> Result<(), String> {
     let last = loaded.entries.last().map(|entry| entry.log_id).or(loaded.last_purged);
     match loaded.committed {
         Some(committed) if last.is_none_or(|last: LogId| last.index < committed.index) => {

@@ -33,12 +33,12 @@ pub(super) struct Spacers {
 
 impl Spacers {
     /// Continues with existing spacers.
-    pub(super) fn found(indexes: BTreeSet<u64>) -> Self {
+    pub(super) fn from_existing(indexes: BTreeSet<u64>) -> Self {
         Self { indexes, wanted: 0 }
     }
 
     /// Records that a frame of this size was written, and that the next one starts at `next`.
-    pub(super) fn note(&mut self, frame_bytes: usize, next: u64) {
+    pub(super) fn record_frame(&mut self, frame_bytes: usize, next: u64) {
         if frame_bytes >= LARGE_FRAME_BYTES {
             self.wanted = self.wanted.max(next + AHEAD);
         }
@@ -59,8 +59,8 @@ impl Spacers {
     }
 
     /// Adds the removal of spacers up to `upto` to `records`; returns whether those were all.
-    pub(super) fn purge(&mut self, upto: u64, most: usize, records: &mut sled::Batch) -> bool {
-        for _ in 0..most {
+    pub(super) fn purge(&mut self, upto: u64, max: usize, records: &mut sled::Batch) -> bool {
+        for _ in 0..max {
             match self.indexes.first() {
                 Some(index) if *index <= upto => {
                     for part in FIRST_PART..=u16::MAX {

@@ -10,11 +10,11 @@ use super::changes::Changes;
 use super::end_mark::EndMark;
 use super::frame::frame_of_one;
 use super::journal::Journal;
-use super::large::{Large, Place};
+use super::large::{FramePosition, LargeFiles};
 use super::open::FORMAT;
 use super::*;
 use crate::consensus::RaftLog;
-use crate::consensus::log_disk::Identity;
+use crate::consensus::log_disk::ServerIdentity;
 use crate::consensus::types::{Batch, Entry, LogId, Membership, Payload, Vote};
 use crate::limits::{LOG_FRAME_BYTES, LOG_JOURNAL_BYTES, LOG_LARGE_ENTRY_BYTES};
 use crate::observe::metrics::Metrics;
@@ -36,7 +36,7 @@ fn entries(range: std::ops::Range<u64>, bytes: usize) -> Vec<Entry> {
     range.map(|index| entry(index, bytes)).collect()
 }
 
-fn open(dir: &Path) -> Result<(RaftLog, Identity), LogOpenError> {
+fn open(dir: &Path) -> Result<(RaftLog, ServerIdentity), LogOpenError> {
     let opened = LogStore::open(dir, 7, Metrics::new().unwrap())?;
     Ok((RaftLog::new(Box::new(opened.store), opened.loaded), opened.identity))
 }
@@ -69,7 +69,10 @@ async fn everything_is_there_after_a_restart() {
     let dir = TempDir::new().unwrap();
     let (mut log, identity) = open(dir.path()).unwrap();
     assert!(log.is_pristine());
-    assert_eq!(identity, Identity { format: FORMAT, server_id: 7, cluster_id: 0, joining: false });
+    assert_eq!(
+        identity,
+        ServerIdentity { format: FORMAT, server_id: 7, cluster_id: 0, joining: false }
+    );
     let vote = Vote::new(3, 9);
     log.save_vote(&vote).await.unwrap();
     // Small ones that share a frame, and one that is cut into several records.
@@ -78,7 +81,7 @@ async fn everything_is_there_after_a_restart() {
     }
     log.blocking_append([entry(200, 3 * PART_BYTES)]).await.unwrap();
     log.save_committed(Some(log_id(150))).await.unwrap();
-    let joined = Identity { cluster_id: 5, joining: true, ..identity };
+    let joined = ServerIdentity { cluster_id: 5, joining: true, ..identity };
     log.save_identity(joined).await.unwrap();
 
     let (mut log, found) = reopened(dir.path(), log).await;
@@ -163,7 +166,7 @@ async fn a_torn_last_frame_is_dropped_where_there_was_no_journal() {
     // sled has it from a journal, where it was whole.
     assert_eq!(damage(dir.path()), "the frame at index 5 is damaged: checksum mismatch");
     let db = super::open::open_db(dir.path()).unwrap();
-    let older = sealed(&Identity { format: 1, ..identity }).unwrap();
+    let older = encode_meta(&ServerIdentity { format: 1, ..identity }).unwrap();
     db.open_tree(META).unwrap().insert(IDENTITY, older).unwrap();
     drop(db);
     let (mut log, _) = open(dir.path()).unwrap();
@@ -180,7 +183,7 @@ async fn a_commit_that_only_sled_knows_of_is_not_forgotten() {
     log.save_committed(Some(log_id(2))).await.unwrap();
     log.blocking_append(entries(5..9, 50)).await.unwrap();
     log.save_committed(Some(log_id(8))).await.unwrap();
-    log.tell_committed();
+    log.write_committed_hint();
     drop(log);
     let (mut log, _) = found_in(dir.path()).await;
     assert_eq!(log.read_committed().await.unwrap(), Some(log_id(8)));
@@ -240,7 +243,7 @@ async fn a_second_process_and_a_stray_blob_are_refused() {
 async fn a_newer_format_is_refused() {
     let dir = TempDir::new().unwrap();
     let (log, identity) = open(dir.path()).unwrap();
-    log.save_identity(Identity { format: FORMAT + 1, ..identity }).await.unwrap();
+    log.save_identity(ServerIdentity { format: FORMAT + 1, ..identity }).await.unwrap();
     log.close().await.unwrap();
     let error = open(dir.path()).err().map(|error| error.to_string()).unwrap_or_default();
     let says =
@@ -252,9 +255,9 @@ async fn a_newer_format_is_refused() {
 async fn a_directory_of_an_older_format_gets_this_one() {
     let dir = TempDir::new().unwrap();
     let (log, identity) = open(dir.path()).unwrap();
-    log.save_identity(Identity { format: FORMAT - 1, ..identity }).await.unwrap();
+    log.save_identity(ServerIdentity { format: FORMAT - 1, ..identity }).await.unwrap();
     log.close().await.unwrap();
-    // Also for whoever opens it after that.
+    // Also when it is opened again.
     for _ in 0..2 {
         let (log, again) = open(dir.path()).unwrap();
         assert_eq!(again, identity);
@@ -262,7 +265,7 @@ async fn a_directory_of_an_older_format_gets_this_one() {
     }
     let db = super::open::open_db(dir.path()).unwrap();
     let stored = db.open_tree(META).unwrap().get(IDENTITY).unwrap().unwrap();
-    assert_eq!(unsealed::<Identity>(&stored), Some(identity));
+    assert_eq!(decode_meta::<ServerIdentity>(&stored), Some(identity));
 }
 
 #[tokio::test]
@@ -468,7 +471,7 @@ async fn what_sled_does_not_have_yet_is_in_the_journal() {
     log.blocking_append(entries(95..110, 60)).await.unwrap();
     log.purge(log_id(30)).await.unwrap();
     log.blocking_append([entry(110, 3 * PART_BYTES)]).await.unwrap();
-    let joined = Identity { cluster_id: 5, joining: true, ..identity };
+    let joined = ServerIdentity { cluster_id: 5, joining: true, ..identity };
     log.save_identity(joined).await.unwrap();
     let mut expected = log.try_get_log_entries(..).await.unwrap();
     copied(dir.path(), true, early.path());
@@ -580,7 +583,7 @@ async fn a_full_journal_begins_anew() {
     }
     let (log, found) = reopened(dir.path(), log).await;
     assert!(found == entries(0..count, large));
-    // What stands in it from before is nobody's.
+    // Its leftover contents belong to no entry.
     log.close().await.unwrap();
     copied(dir.path(), false, crashed.path());
     let (mut log, _) = open(dir.path()).unwrap();
@@ -614,13 +617,13 @@ fn a_journal_takes_one_group_of_any_size() {
     large.put(key(1, 0), vec![7; LOG_JOURNAL_BYTES as usize].into());
     small.put(key(2, 0), b"x".into());
     journal.append(1, &large).unwrap();
-    assert!(!journal.has_room(&small));
-    journal.turn().unwrap();
-    assert!(journal.has_room(&small));
+    assert!(!journal.fits(&small));
+    journal.switch_file().unwrap();
+    assert!(journal.fits(&small));
     journal.append(2, &small).unwrap();
     // Sled has neither yet.
     assert!(Journal::open(dir.path(), 0).unwrap().1 == [large, small.clone()]);
-    journal.turn().unwrap();
+    journal.switch_file().unwrap();
     assert_eq!(std::fs::metadata(dir.path().join("journal")).unwrap().len(), LOG_JOURNAL_BYTES);
     journal.append(3, &small).unwrap();
     assert_eq!(Journal::open(dir.path(), 1).unwrap().1, [small.clone(), small.clone()]);
@@ -647,18 +650,18 @@ fn the_bytes_of_a_large_entry_are_those_of_a_frame() {
     frame.push(&entry).unwrap();
     assert_eq!([&head, body].concat(), frame.finish());
     let dir = TempDir::new().unwrap();
-    let mut large = Large::open(dir.path(), std::iter::empty()).unwrap();
+    let mut large = LargeFiles::open(dir.path(), std::iter::empty()).unwrap();
     large.put(&[b"before"]).unwrap();
     let place = large.put(&[&head, body]).unwrap();
     let record = place.to_bytes();
-    assert_eq!(Place::from_bytes(&record), Some(place));
+    assert_eq!(FramePosition::from_bytes(&record), Some(place));
     assert_eq!(place.read(dir.path()).unwrap(), [&head, body].concat());
     for at in 0..record.len() {
         let mut bad = record;
         bad[at] ^= 1;
-        assert_eq!(Place::from_bytes(&bad), None);
+        assert_eq!(FramePosition::from_bytes(&bad), None);
     }
-    assert_eq!(Place::from_bytes(&head), None);
+    assert_eq!(FramePosition::from_bytes(&head), None);
 }
 
 #[test]
@@ -670,7 +673,7 @@ fn the_bytes_of_a_journal_are_pinned() {
     changes.put(key(7, 0), b"frame".into());
     changes.remove(key(9, 1));
     changes.put_meta(VOTE, b"vote".to_vec());
-    assert!(journal.has_room(&changes));
+    assert!(journal.fits(&changes));
     journal.append(42, &changes).unwrap();
     let end = end_of_journal(dir.path());
     let bytes = std::fs::read(dir.path().join("journal")).unwrap();

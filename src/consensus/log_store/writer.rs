@@ -16,14 +16,15 @@ use super::checkpointer::Checkpointer;
 use super::end_mark::EndMark;
 use super::frame::frame_of_one;
 use super::journal::Journal;
-use super::large::{Large, Place, is_large};
+use super::large::{FramePosition, LargeFiles, is_large};
 use super::spacers::Spacers;
 use super::{
-    COMMITTED, FrameWriter, IDENTITY, PART_BYTES, PURGED, VOTE, key, read_frame, remedy, sealed,
+    COMMITTED, FrameWriter, IDENTITY, PART_BYTES, PURGED, VOTE, encode_meta, key, read_frame,
+    remedy,
 };
-use crate::consensus::log_disk::{Done, LogJob, LogOp};
+use crate::consensus::log_disk::{Completion, LogJob, LogOp};
 use crate::consensus::types::{Entry, LogId, Payload, entry_bytes};
-use crate::fault::{self, Later, Point};
+use crate::fault::{self, DeferredPoints, Point};
 use crate::limits::{
     LOG_FRAME_BYTES, LOG_GROUP_BYTES_MAX, LOG_GROUP_ENTRIES_MAX, LOG_PURGE_RECORDS,
 };
@@ -35,13 +36,13 @@ pub(super) struct FrameInfo {
     pub(super) last: u64,
     pub(super) parts: u16,
     /// Its position, if it is in a separate file.
-    pub(super) place: Option<Place>,
+    pub(super) position: Option<FramePosition>,
 }
 
 /// Executes syncs and numbers them.
-pub(super) struct Syncs {
+pub(super) struct Syncer {
     pub(super) journal: Journal,
-    pub(super) large: Large,
+    pub(super) large: LargeFiles,
     pub(super) mark: EndMark,
     /// The number of the last sync.
     pub(super) number: u64,
@@ -54,15 +55,15 @@ pub(super) struct Records {
     pub(super) spacers: Spacers,
 }
 
-pub(super) struct Writer {
+pub(super) struct LogStoreWriter {
     /// For reads; all changes go through the checkpointer.
     log: sled::Tree,
     checkpointer: Checkpointer,
-    syncs: Syncs,
+    syncs: Syncer,
     /// Durable changes that the checkpointer does not have yet.
-    owed: Changes,
-    /// The last sync is not recorded in the end mark yet, which delays nobody.
-    is_unnoted: bool,
+    pending: Changes,
+    /// The last sync is not recorded in the end mark yet; no caller waits for that.
+    is_mark_stale: bool,
     /// Changes that were passed on and become durable with the next write.
     unsynced: Changes,
     /// By first index.
@@ -78,11 +79,11 @@ pub(super) struct Writer {
     pub(super) full: bool,
 }
 
-impl Writer {
+impl LogStoreWriter {
     pub(super) fn new(
         log: sled::Tree,
         checkpointer: Checkpointer,
-        syncs: Syncs,
+        syncs: Syncer,
         records: Records,
         dir: PathBuf,
         metrics: Metrics,
@@ -93,8 +94,8 @@ impl Writer {
             log,
             checkpointer,
             syncs,
-            owed: Changes::default(),
-            is_unnoted: false,
+            pending: Changes::default(),
+            is_mark_stale: false,
             unsynced: Changes::default(),
             frames,
             spacers,
@@ -126,7 +127,7 @@ impl Writer {
             }
             let close = group.iter_mut().find(|job| matches!(job.op, LogOp::Close));
             let closed = close.map(|job| std::mem::take(&mut job.done));
-            self.carry_out(group);
+            self.write_group(group);
             if let Some(closed) = closed {
                 let outcome = self.outcome();
                 // The caller may open the directory again at once.
@@ -158,15 +159,15 @@ impl Writer {
         }
     }
 
-    fn carry_out(&mut self, group: Vec<LogJob>) {
-        let (ops, waiting): (Vec<LogOp>, Vec<Done>) =
+    fn write_group(&mut self, group: Vec<LogJob>) {
+        let (ops, waiting): (Vec<LogOp>, Vec<Completion>) =
             group.into_iter().map(|job| (job.op, job.done)).unzip();
         self.guarded(|writer| writer.write(ops));
         for done in waiting {
             done.complete(self.outcome());
         }
         // Work that delays no caller.
-        self.guarded(Self::settle);
+        self.guarded(Self::finish_sync);
         if self.purge_upto.is_some() {
             self.guarded(Self::purge_step);
         }
@@ -198,19 +199,19 @@ impl Writer {
         let mut committed = None;
         let mut left = Vec::new();
         let (mut must_sync, mut must_empty) = (false, false);
-        let mut later = Later::default();
+        let mut later = DeferredPoints::default();
         for op in ops {
             match op {
-                LogOp::Append { entries, committed: news } => {
-                    committed = news.or(committed);
+                LogOp::Append { entries, committed: newly_committed } => {
+                    committed = newly_committed.or(committed);
                     batch.append(&entries, &mut self.syncs.large)?;
                     must_sync |= !entries.is_empty();
                 }
                 LogOp::TruncateFrom(index) => {
-                    self.gather(&mut batch, &mut changes);
+                    self.collect_frames(&mut batch, &mut changes);
                     // The purge reads what sled has.
                     self.commit(std::mem::take(&mut changes))?;
-                    self.settle()?;
+                    self.finish_sync()?;
                     self.checkpointer.wait()?;
                     fault::point(Point::Truncate);
                     later.add(Point::Truncated);
@@ -218,33 +219,33 @@ impl Writer {
                     must_sync = true;
                 }
                 LogOp::SaveVote(vote) => {
-                    self.gather(&mut batch, &mut changes);
+                    self.collect_frames(&mut batch, &mut changes);
                     fault::point(Point::VoteSave);
                     later.add(Point::VoteSaved);
-                    changes.put_meta(VOTE, sealed(&vote)?);
+                    changes.put_meta(VOTE, encode_meta(&vote)?);
                     must_sync = true;
                 }
                 LogOp::Purge(upto) => {
-                    self.gather(&mut batch, &mut changes);
+                    self.collect_frames(&mut batch, &mut changes);
                     fault::point(Point::PurgeNote);
-                    changes.put_meta(PURGED, sealed::<LogId>(&upto)?);
+                    changes.put_meta(PURGED, encode_meta::<LogId>(&upto)?);
                     self.purge_upto = self.purge_upto.max(Some(upto.index));
                 }
                 LogOp::SaveIdentity(identity) => {
-                    self.gather(&mut batch, &mut changes);
+                    self.collect_frames(&mut batch, &mut changes);
                     fault::point(Point::IdentitySave);
                     later.add(Point::IdentitySaved);
-                    changes.put_meta(IDENTITY, sealed(&identity)?);
+                    changes.put_meta(IDENTITY, encode_meta(&identity)?);
                     must_sync = true;
                 }
                 LogOp::Committed(id) => committed = Some(id),
                 LogOp::Close => (must_sync, must_empty) = (true, true),
             }
         }
-        self.gather(&mut batch, &mut changes);
+        self.collect_frames(&mut batch, &mut changes);
         if must_sync {
             if let Some(id) = committed {
-                changes.put_meta(COMMITTED, sealed::<LogId>(&id)?);
+                changes.put_meta(COMMITTED, encode_meta::<LogId>(&id)?);
             }
             self.commit(changes)?;
             later.pass();
@@ -255,19 +256,19 @@ impl Writer {
             self.metrics.raft_fsync_seconds.observe(started.elapsed().as_secs_f64());
         } else {
             self.unsynced.append(changes.clone());
-            self.owed = changes;
+            self.pending = changes;
             if let Some(id) = committed {
                 // After a crash, the log opens with this state or an older one.
-                self.settle()?;
+                self.finish_sync()?;
                 let mut hint = Changes::default();
-                hint.put_meta(COMMITTED, sealed::<LogId>(&id)?);
+                hint.put_meta(COMMITTED, encode_meta::<LogId>(&id)?);
                 let around = (Point::CommittedWrite, Point::CommittedWritten);
                 self.checkpointer.hint(hint, around)?;
             }
         }
         // Only now: a file must outlive the records that refer to it.
         for place in left {
-            self.syncs.large.forget(place);
+            self.syncs.large.release(place);
         }
         Ok(())
     }
@@ -278,48 +279,48 @@ impl Writer {
         if self.full {
             return Err(io::ErrorKind::StorageFull.into());
         }
-        self.settle()?;
+        self.finish_sync()?;
         let mut record = std::mem::take(&mut self.unsynced);
         record.append(changes.clone());
         if record.is_empty() {
             return Ok(());
         }
-        if !self.syncs.journal.has_room(&record) {
+        if !self.syncs.journal.fits(&record) {
             self.checkpoint()?;
         }
         let number = self.syncs.number + 1;
         self.syncs.large.sync()?;
         self.syncs.journal.append(number, &record)?;
-        self.owed = changes;
+        self.pending = changes;
         self.syncs.number = number;
-        self.is_unnoted = true;
+        self.is_mark_stale = true;
         Ok(())
     }
 
     /// Records the last sync, and passes on the changes that it made durable.
-    fn settle(&mut self) -> io::Result<()> {
-        if std::mem::take(&mut self.is_unnoted) {
-            self.syncs.mark.note(self.syncs.number)?;
+    fn finish_sync(&mut self) -> io::Result<()> {
+        if std::mem::take(&mut self.is_mark_stale) {
+            self.syncs.mark.record(self.syncs.number)?;
         }
-        self.checkpointer.change(std::mem::take(&mut self.owed))
+        self.checkpointer.change(std::mem::take(&mut self.pending))
     }
 
     /// Starts a checkpoint, and continues in the journal's other file meanwhile.
     fn checkpoint(&mut self) -> io::Result<()> {
-        self.settle()?;
-        let gone = self.syncs.large.take_gone();
+        self.finish_sync()?;
+        let gone = self.syncs.large.take_unreferenced();
         self.checkpointer.checkpoint(self.syncs.number, gone)?;
-        self.syncs.journal.turn()
+        self.syncs.journal.switch_file()
     }
 
-    fn gather(&mut self, batch: &mut FrameBatch, changes: &mut Changes) {
+    fn collect_frames(&mut self, batch: &mut FrameBatch, changes: &mut Changes) {
         let FrameBatch { mut records, open, mut frames } = std::mem::take(batch);
         if let Some(frame) = open {
             put_frame(frame, &mut records, &mut frames);
         }
         if let Some((_, info)) = frames.last() {
             let bytes: usize = records.iter().map(|(_, bytes)| bytes.len()).sum();
-            self.spacers.note(bytes, info.last + 1);
+            self.spacers.record_frame(bytes, info.last + 1);
         }
         add(changes, records);
         self.frames.extend(frames);
@@ -330,7 +331,7 @@ impl Writer {
         &mut self,
         index: u64,
         changes: &mut Changes,
-        left: &mut Vec<Place>,
+        left: &mut Vec<FramePosition>,
     ) -> io::Result<()> {
         let (mut records, mut frames) = (Vec::new(), Vec::new());
         let gone = self.frames.split_off(&index);
@@ -340,7 +341,7 @@ impl Writer {
             for part in 0..info.parts {
                 changes.remove(key(first, part));
             }
-            left.extend(info.place);
+            left.extend(info.position);
         }
         if let Some((first, info)) = cut {
             let entries = self.read(first, info)?;
@@ -386,15 +387,15 @@ impl Writer {
                     for part in 0..info.parts {
                         records.remove(&key(*first, part));
                     }
-                    if let Some(place) = info.place {
-                        self.syncs.large.forget(place);
+                    if let Some(place) = info.position {
+                        self.syncs.large.release(place);
                     }
                     count += usize::from(info.parts);
                     self.frames.pop_first();
                 }
                 _ => {
-                    let room = LOG_PURGE_RECORDS - count;
-                    if self.spacers.purge(upto, room, &mut records) {
+                    let remaining = LOG_PURGE_RECORDS - count;
+                    if self.spacers.purge(upto, remaining, &mut records) {
                         self.purge_upto = None;
                     }
                     count = LOG_PURGE_RECORDS;
@@ -402,7 +403,7 @@ impl Writer {
             }
         }
         self.checkpointer.purge(records)?;
-        if self.purge_upto.is_none() && self.syncs.large.has_gone() {
+        if self.purge_upto.is_none() && self.syncs.large.has_unreferenced() {
             return self.checkpoint();
         }
         Ok(())
@@ -427,7 +428,7 @@ struct FrameBatch {
 }
 
 impl FrameBatch {
-    fn append(&mut self, entries: &[Entry], large: &mut Large) -> io::Result<()> {
+    fn append(&mut self, entries: &[Entry], large: &mut LargeFiles) -> io::Result<()> {
         for entry in entries {
             let index = entry.log_id.index;
             if let Payload::Normal(batch) = &entry.payload
@@ -439,7 +440,7 @@ impl FrameBatch {
                 let (head, body) = frame_of_one(entry.log_id, batch);
                 let place = large.put(&[&head, body])?;
                 self.records.push((key(index, 0), place.to_bytes().as_slice().into()));
-                let info = FrameInfo { last: index, parts: 1, place: Some(place) };
+                let info = FrameInfo { last: index, parts: 1, position: Some(place) };
                 self.frames.push((index, info));
                 continue;
             }
@@ -468,7 +469,7 @@ fn put_frame(frame: FrameWriter, records: &mut Vec<Record>, frames: &mut Vec<(u6
         records.push((key(first, parts), part.into()));
         parts += 1;
     }
-    frames.push((first, FrameInfo { last: next - 1, parts, place: None }));
+    frames.push((first, FrameInfo { last: next - 1, parts, position: None }));
 }
 
 /// sled panics if the disk is full.

@@ -11,18 +11,19 @@ use rustls::sign::CertifiedKey;
 use crate::auth::config::WebFiles;
 use crate::auth::web::pair;
 
-/// Shows the certificate of the files, if there are any, and notes that the receiver has asked for one.
+/// Presents the certificate of the files, if there are any, and records that the receiver has
+/// requested one.
 #[derive(Debug)]
 pub(super) struct ClientCertificate {
     files: Option<WebFiles>,
     /// The last one that could be used.
     last: Mutex<Option<Arc<CertifiedKey>>>,
-    asked: AtomicBool,
+    requested: AtomicBool,
 }
 
 impl ClientCertificate {
     pub(super) fn new(files: Option<WebFiles>) -> Arc<Self> {
-        let this = Self { files, last: Mutex::default(), asked: AtomicBool::default() };
+        let this = Self { files, last: Mutex::default(), requested: AtomicBool::default() };
         this.current();
         Arc::new(this)
     }
@@ -38,13 +39,13 @@ impl ClientCertificate {
     }
 
     /// Whether the receiver has asked for a certificate during this attempt.
-    pub(super) fn was_asked(&self) -> bool {
-        self.asked.load(Ordering::Relaxed)
+    pub(super) fn was_requested(&self) -> bool {
+        self.requested.load(Ordering::Relaxed)
     }
 
     /// Ends an attempt, and adds the remedy to its error.
-    pub(super) fn explained(&self, sent: io::Result<()>) -> io::Result<()> {
-        if !self.asked.swap(false, Ordering::Relaxed) {
+    pub(super) fn finish_attempt(&self, sent: io::Result<()>) -> io::Result<()> {
+        if !self.requested.swap(false, Ordering::Relaxed) {
             return sent;
         }
         let remedy = match self.files {
@@ -61,7 +62,7 @@ impl ClientCertificate {
 
 impl ResolvesClientCert for ClientCertificate {
     fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
-        self.asked.store(true, Ordering::Relaxed);
+        self.requested.store(true, Ordering::Relaxed);
         self.current()
     }
 

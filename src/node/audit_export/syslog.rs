@@ -17,9 +17,9 @@ use super::certificate::ClientCertificate;
 use crate::view::audit::AuditRow;
 
 /// How long a receiver may take to close its end.
-const CLOSE_LIMIT: Duration = Duration::from_secs(2);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a receiver that has asked for a certificate gets to refuse it, before rows are sent.
-const REFUSAL_WAIT: Duration = Duration::from_millis(300);
+const REFUSAL_TIMEOUT: Duration = Duration::from_millis(300);
 /// Bytes of a datagram.
 const DATAGRAM_BYTES: usize = 60_000;
 /// The facility "log audit" times 8, and the severities of accepted and of refused requests.
@@ -31,10 +31,11 @@ fn message(line: &str, is_local: bool) -> String {
     let row: AuditRow = serde_json::from_str(line).unwrap_or_default();
     let severity = if row.status.is_some_and(|status| status >= 400) { WARNING } else { INFO };
     let priority = FACILITY + severity;
-    match is_local {
+    if is_local {
         // The daemon adds time and host.
-        true => format!("<{priority}>orch[{}]: {line}", std::process::id()),
-        false => format!("<{priority}>1 {} {} orch - audit - {line}", row.at, row.server),
+        format!("<{priority}>orch[{}]: {line}", std::process::id())
+    } else {
+        format!("<{priority}>1 {} {} orch - audit - {line}", row.at, row.server)
     }
 }
 
@@ -72,8 +73,8 @@ pub(super) async fn send(
             let mut stream = TlsConnector::from(tls.clone()).connect(name, stream).await?;
             // With TLS 1.3, the receiver checks the client after the handshake; and it may refuse
             // with an orderly close, which after the rows would look like their acceptance.
-            if certificate.was_asked()
-                && let Ok(ended) = timeout(REFUSAL_WAIT, copy(&mut stream, &mut sink())).await
+            if certificate.was_requested()
+                && let Ok(ended) = timeout(REFUSAL_TIMEOUT, copy(&mut stream, &mut sink())).await
             {
                 return Err(ended.err().filter(is_failure).unwrap_or_else(|| {
                     io::Error::other("the receiver closed the connection after the handshake")
@@ -99,7 +100,7 @@ async fn frames(
     stream.write_all(frames.as_bytes()).await?;
     // syslog acknowledges nothing; a receiver that closes its end in turn has read everything.
     stream.shutdown().await?;
-    match timeout(CLOSE_LIMIT, copy(stream, &mut sink())).await {
+    match timeout(CLOSE_TIMEOUT, copy(stream, &mut sink())).await {
         Ok(Err(error)) if is_failure(&error) => Err(error),
         _ => Ok(()),
     }

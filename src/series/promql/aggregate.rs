@@ -1,4 +1,4 @@
-//! Many series as few: sums, averages, the largest.
+//! Aggregation operators: `sum`, `avg`, `topk` and the others.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -6,14 +6,17 @@ use std::collections::btree_map::Entry;
 use promql_parser::parser::{AggregateExpr, LabelModifier};
 
 use super::QueryError;
-use super::eval::{Eval, Line, failed, order, unsupported};
+use super::eval::{Evaluator, StepSeries, failed, order, unsupported};
 use super::range::{quantile, variance};
 use crate::labels::Labels;
 
 /// Series with the same labels, apart from those that are left out.
-type Groups = BTreeMap<Labels, Vec<Line>>;
+type Groups = BTreeMap<Labels, Vec<StepSeries>>;
 
-pub(super) fn value(eval: &Eval<'_>, expr: &AggregateExpr) -> Result<Vec<Line>, QueryError> {
+pub(super) fn value(
+    eval: &Evaluator<'_>,
+    expr: &AggregateExpr,
+) -> Result<Vec<StepSeries>, QueryError> {
     let name = expr.op.to_string();
     let mut groups = Groups::new();
     for line in eval.vector(&expr.expr)? {
@@ -39,55 +42,56 @@ pub(super) fn value(eval: &Eval<'_>, expr: &AggregateExpr) -> Result<Vec<Line>, 
         "stddev" => |values| variance(values).sqrt(),
         "quantile" => {
             let of = eval.scalar(param()?)?;
-            return combined(eval, groups, |values, step| {
+            return aggregate_groups(eval, groups, |values, step| {
                 quantile(of.get(step).copied().unwrap_or(f64::NAN), values.to_vec())
             });
         }
         "topk" | "bottomk" => {
-            return extremes(eval, &eval.scalar(param()?)?, groups, name == "topk");
+            return top_k(eval, &eval.scalar(param()?)?, groups, name == "topk");
         }
         "count_values" => return count_values(eval, &eval.text(param()?)?, groups),
         _ => return unsupported(&format!("{name}()")),
     };
-    combined(eval, groups, |values, _| function(values))
+    aggregate_groups(eval, groups, |values, _| function(values))
 }
 
 /// One series of each group.
-fn combined(
-    eval: &Eval<'_>,
+fn aggregate_groups(
+    eval: &Evaluator<'_>,
     groups: Groups,
     function: impl Fn(&[f64], usize) -> f64,
-) -> Result<Vec<Line>, QueryError> {
+) -> Result<Vec<StepSeries>, QueryError> {
     let (mut values, mut combined) = (Vec::new(), Vec::new());
     for (labels, lines) in groups {
-        combined.push(eval.line(labels, |step| {
+        combined.push(eval.new_series(labels, |step| {
             values.clear();
             values.extend(lines.iter().filter_map(|line| line.at(step)));
             (!values.is_empty()).then(|| function(&values, step))
         })?);
-        eval.budget().release(lines.iter().map(Line::bytes).sum());
+        eval.budget().release(lines.iter().map(StepSeries::bytes).sum());
     }
     Ok(combined)
 }
 
-/// The series of each group with the largest or smallest numbers, at each point in time.
-fn extremes(
-    eval: &Eval<'_>,
-    most: &[f64],
+/// `topk` and `bottomk`: the series of each group with the largest or smallest values, at each
+/// step.
+fn top_k(
+    eval: &Evaluator<'_>,
+    k: &[f64],
     groups: Groups,
     largest: bool,
-) -> Result<Vec<Line>, QueryError> {
+) -> Result<Vec<StepSeries>, QueryError> {
     let mut kept = Vec::new();
     for mut lines in groups.into_values() {
-        for (step, most) in most.iter().enumerate() {
+        for (step, k) in k.iter().enumerate() {
             eval.budget().check()?;
             let there = lines.iter_mut().filter_map(|line| line.values.get_mut(step));
             let mut there: Vec<_> = there.filter(|value| value.is_some()).collect();
             there.sort_by(|left, right| order(**left, **right, largest));
-            there.into_iter().skip(most.max(0.0) as usize).for_each(|value| *value = None);
+            there.into_iter().skip(k.max(0.0) as usize).for_each(|value| *value = None);
         }
         lines.retain(|line| !line.is_empty());
-        if most.len() == 1 {
+        if k.len() == 1 {
             lines.sort_by(|left, right| order(left.at(0), right.at(0), largest));
         }
         kept.append(&mut lines);
@@ -95,16 +99,20 @@ fn extremes(
     Ok(kept)
 }
 
-fn count_values(eval: &Eval<'_>, label: &str, groups: Groups) -> Result<Vec<Line>, QueryError> {
-    let mut counted: BTreeMap<Labels, Line> = BTreeMap::new();
+fn count_values(
+    eval: &Evaluator<'_>,
+    label: &str,
+    groups: Groups,
+) -> Result<Vec<StepSeries>, QueryError> {
+    let mut counted: BTreeMap<Labels, StepSeries> = BTreeMap::new();
     for (labels, lines) in groups {
         for (step, value) in lines.iter().flat_map(|line| line.values.iter().enumerate()) {
             let Some(value) = value else { continue };
             eval.budget().check()?;
-            let line = match counted.entry(labels.with(label, &super::number(*value))) {
+            let line = match counted.entry(labels.with(label, &super::format_number(*value))) {
                 Entry::Occupied(known) => known.into_mut(),
                 Entry::Vacant(new) => {
-                    let line = eval.line(new.key().clone(), |_| None)?;
+                    let line = eval.new_series(new.key().clone(), |_| None)?;
                     new.insert(line)
                 }
             };

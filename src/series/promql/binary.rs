@@ -1,23 +1,23 @@
-//! Operators between numbers and series.
+//! Binary operators between scalars and vectors.
 
 use std::collections::BTreeMap;
 
 use promql_parser::parser::{BinModifier, BinaryExpr, LabelModifier, VectorMatchCardinality};
 
 use super::QueryError;
-use super::eval::{Eval, Line, Value, check_labels, distinct, failed, unsupported};
+use super::eval::{Evaluator, ExprValue, StepSeries, check_labels, distinct, failed, unsupported};
 use crate::labels::Labels;
 
 /// An operator for two numbers. A comparison has a result of 0 or 1.
 #[derive(Debug, Clone, Copy)]
-struct Operator {
+struct BinaryOperator {
     apply: fn(f64, f64) -> f64,
     compares: bool,
 }
 
-fn operator(text: &str) -> Option<Operator> {
-    let computes = |apply| Some(Operator { apply, compares: false });
-    let compares = |apply| Some(Operator { apply, compares: true });
+fn operator(text: &str) -> Option<BinaryOperator> {
+    let computes = |apply| Some(BinaryOperator { apply, compares: false });
+    let compares = |apply| Some(BinaryOperator { apply, compares: true });
     match text {
         "+" => computes(|a, b| a + b),
         "-" => computes(|a, b| a - b),
@@ -36,69 +36,66 @@ fn operator(text: &str) -> Option<Operator> {
     }
 }
 
-impl Operator {
+impl BinaryOperator {
     /// The result, if there is one: a comparison without `bool` keeps a number or drops it.
     fn result(self, left: f64, right: f64, kept: f64, as_bool: bool) -> Option<f64> {
         let result = (self.apply)(left, right);
-        match self.compares && !as_bool {
-            true => (result != 0.0).then_some(kept),
-            false => Some(result),
-        }
+        if self.compares && !as_bool { (result != 0.0).then_some(kept) } else { Some(result) }
     }
 }
 
-pub(super) fn value(eval: &Eval<'_>, expr: &BinaryExpr) -> Result<Value, QueryError> {
+pub(super) fn value(eval: &Evaluator<'_>, expr: &BinaryExpr) -> Result<ExprValue, QueryError> {
     let (left, right) = (eval.value(&expr.lhs)?, eval.value(&expr.rhs)?);
     combine(eval, expr, left, right)
 }
 
 fn combine(
-    eval: &Eval<'_>,
+    eval: &Evaluator<'_>,
     expr: &BinaryExpr,
-    left: Value,
-    right: Value,
-) -> Result<Value, QueryError> {
+    left: ExprValue,
+    right: ExprValue,
+) -> Result<ExprValue, QueryError> {
     let text = expr.op.to_string();
     let modifier = expr.modifier.clone().unwrap_or_default();
     if modifier.fill_values.lhs.is_some() || modifier.fill_values.rhs.is_some() {
         return unsupported("fill()");
     }
     if expr.op.is_set_operator() {
-        let (Value::Vector(left), Value::Vector(right)) = (left, right) else {
+        let (ExprValue::Vector(left), ExprValue::Vector(right)) = (left, right) else {
             return failed(format!("{text} needs series on both sides"));
         };
-        return Ok(Value::Vector(set(eval, &text, left, right, &modifier)?));
+        return Ok(ExprValue::Vector(set_operation(eval, &text, left, right, &modifier)?));
     }
     let Some(operator) = operator(&text) else {
         return unsupported(&format!("the operator {text}"));
     };
     let as_bool = modifier.return_bool;
     let keeps_name = operator.compares && !as_bool;
-    let with_numbers = |lines: Vec<Line>, numbers: Vec<f64>, swapped: bool| {
+    let with_numbers = |lines: Vec<StepSeries>, numbers: Vec<f64>, swapped: bool| {
         let lines = lines.into_iter().map(|mut line| {
-            line.change(|value, step| {
+            line.map_values(|value, step| {
                 let number = *numbers.get(step)?;
                 let (left, right) = if swapped { (number, value) } else { (value, number) };
                 operator.result(left, right, value, as_bool)
             });
-            if keeps_name { line } else { Line { labels: line.labels.nameless(), ..line } }
+            if keeps_name { line } else { StepSeries { labels: line.labels.nameless(), ..line } }
         });
         distinct(eval, lines)
     };
     Ok(match (left, right) {
-        (Value::Scalar(mut left), Value::Scalar(right)) => {
+        (ExprValue::Scalar(mut left), ExprValue::Scalar(right)) => {
             let both = left.iter_mut().zip(right);
             both.for_each(|(left, right)| *left = (operator.apply)(*left, right));
-            Value::Scalar(left)
+            ExprValue::Scalar(left)
         }
-        (Value::Vector(lines), Value::Scalar(numbers)) => {
-            Value::Vector(with_numbers(lines, numbers, false)?)
+        (ExprValue::Vector(lines), ExprValue::Scalar(numbers)) => {
+            ExprValue::Vector(with_numbers(lines, numbers, false)?)
         }
-        (Value::Scalar(numbers), Value::Vector(lines)) => {
-            Value::Vector(with_numbers(lines, numbers, true)?)
+        (ExprValue::Scalar(numbers), ExprValue::Vector(lines)) => {
+            ExprValue::Vector(with_numbers(lines, numbers, true)?)
         }
-        (Value::Vector(left), Value::Vector(right)) => {
-            Value::Vector(pairs(eval, operator, left, right, &modifier)?)
+        (ExprValue::Vector(left), ExprValue::Vector(right)) => {
+            ExprValue::Vector(match_vectors(eval, operator, left, right, &modifier)?)
         }
         _ => return failed(format!("{text} can't be used with a text")),
     })
@@ -113,14 +110,14 @@ fn signature(labels: &Labels, modifier: &BinModifier) -> Labels {
     }
 }
 
-fn set(
-    eval: &Eval<'_>,
+fn set_operation(
+    eval: &Evaluator<'_>,
     text: &str,
-    left: Vec<Line>,
-    right: Vec<Line>,
+    left: Vec<StepSeries>,
+    right: Vec<StepSeries>,
     modifier: &BinModifier,
-) -> Result<Vec<Line>, QueryError> {
-    let presence = |lines: &[Line]| {
+) -> Result<Vec<StepSeries>, QueryError> {
+    let presence = |lines: &[StepSeries]| {
         let mut there: BTreeMap<Labels, Vec<bool>> = BTreeMap::new();
         for line in lines {
             eval.budget().reserve(line.values.len())?;
@@ -132,10 +129,10 @@ fn set(
         }
         Ok::<_, QueryError>(there)
     };
-    let keep = |lines: Vec<Line>, there: BTreeMap<Labels, Vec<bool>>, if_there: bool| {
+    let keep = |lines: Vec<StepSeries>, there: BTreeMap<Labels, Vec<bool>>, if_there: bool| {
         lines.into_iter().map(move |mut line| {
             let other = there.get(&signature(&line.labels, modifier));
-            line.change(|value, step| {
+            line.map_values(|value, step| {
                 let is_there = other.and_then(|other| other.get(step).copied()).unwrap_or_default();
                 (is_there == if_there).then_some(value)
             });
@@ -152,13 +149,13 @@ fn set(
     }
 }
 
-fn pairs(
-    eval: &Eval<'_>,
-    operator: Operator,
-    left: Vec<Line>,
-    right: Vec<Line>,
+fn match_vectors(
+    eval: &Evaluator<'_>,
+    operator: BinaryOperator,
+    left: Vec<StepSeries>,
+    right: Vec<StepSeries>,
     modifier: &BinModifier,
-) -> Result<Vec<Line>, QueryError> {
+) -> Result<Vec<StepSeries>, QueryError> {
     if left.is_empty() || right.is_empty() {
         return Ok(Vec::new());
     }
@@ -166,7 +163,7 @@ fn pairs(
     let swapped = matches!(modifier.card, VectorMatchCardinality::OneToMany(_));
     let (many, one) = if swapped { (right, left) } else { (left, right) };
     let side = if swapped { "left" } else { "right" };
-    let mut ones: BTreeMap<Labels, Vec<Line>> = BTreeMap::new();
+    let mut ones: BTreeMap<Labels, Vec<StepSeries>> = BTreeMap::new();
     for line in one {
         let signature = signature(&line.labels, modifier);
         let known = ones.entry(signature).or_default();
@@ -189,7 +186,7 @@ fn pairs(
         let signature = signature(&line.labels, modifier);
         for other in ones.get(&signature).into_iter().flatten() {
             let labels = result_labels(eval, operator, &line.labels, &other.labels, modifier)?;
-            let pair = eval.line(labels, |step| {
+            let pair = eval.new_series(labels, |step| {
                 let (value, other) = (line.at(step)?, other.at(step)?);
                 let (left, right) = if swapped { (other, value) } else { (value, other) };
                 operator.result(left, right, left, modifier.return_bool)
@@ -220,8 +217,8 @@ fn overlap(left: &[Option<f64>], right: &[Option<f64>]) -> bool {
 }
 
 fn result_labels(
-    eval: &Eval<'_>,
-    operator: Operator,
+    eval: &Evaluator<'_>,
+    operator: BinaryOperator,
     many: &Labels,
     one: &Labels,
     modifier: &BinModifier,

@@ -7,10 +7,12 @@ use std::collections::BTreeMap;
 
 use promql_parser::parser::{Expr, MatrixSelector, SubqueryExpr, VectorSelector};
 
-use super::needs::{SUBQUERY_STEP_MS, Shift, key, millis};
-use super::range::Window;
-use super::{Answer, Data, LOOK_BACK_MS, QueryError, Steps, aggregate, binary, instant};
-use crate::budget::{Budget, BudgetError};
+use super::range::SampleWindow;
+use super::selections::{SUBQUERY_STEP_MS, TimeShift, key, millis};
+use super::{
+    LOOKBACK_MS, QueryData, QueryError, QueryResult, QuerySteps, aggregate, binary, instant,
+};
+use crate::budget::{BudgetError, QueryBudget};
 use crate::labels::Labels;
 use crate::limits::{QUERY_LABELS_BYTES_MAX, QUERY_NUMBERS_MAX};
 use crate::points::{Points, Series};
@@ -20,20 +22,20 @@ pub(super) const NUMBER_BYTES: usize = 16;
 
 /// Bytes of memory of a series of a result, with the copies of its labels by which operators group and
 /// join it.
-fn line_bytes(labels: &Labels, steps: usize) -> usize {
+fn series_bytes(labels: &Labels, steps: usize) -> usize {
     128 + 3 * labels.bytes() + NUMBER_BYTES * steps
 }
 
-/// A series of a result: its number at each point in time, if it has one.
+/// A series of a result: its value at each step, if it has one.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Line {
+pub(super) struct StepSeries {
     pub(super) labels: Labels,
     pub(super) values: Vec<Option<f64>>,
 }
 
-impl Line {
+impl StepSeries {
     pub(super) fn bytes(&self) -> usize {
-        line_bytes(&self.labels, self.values.len())
+        series_bytes(&self.labels, self.values.len())
     }
 
     /// Its number at one point in time.
@@ -46,7 +48,7 @@ impl Line {
     }
 
     /// Replaces or removes each number, in place.
-    pub(super) fn change(&mut self, function: impl Fn(f64, usize) -> Option<f64>) {
+    pub(super) fn map_values(&mut self, function: impl Fn(f64, usize) -> Option<f64>) {
         for (step, value) in self.values.iter_mut().enumerate() {
             *value = value.and_then(|value| function(value, step));
         }
@@ -55,18 +57,18 @@ impl Line {
 
 /// The result of an expression.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) enum Value {
+pub(super) enum ExprValue {
     Scalar(Vec<f64>),
     Text(String),
-    Vector(Vec<Line>),
+    Vector(Vec<StepSeries>),
 }
 
-impl Value {
+impl ExprValue {
     fn bytes(&self) -> usize {
         match self {
             Self::Scalar(values) => size_of_val(values.as_slice()),
             Self::Text(text) => text.len(),
-            Self::Vector(lines) => lines.iter().map(Line::bytes).sum(),
+            Self::Vector(lines) => lines.iter().map(StepSeries::bytes).sum(),
         }
     }
 }
@@ -79,10 +81,14 @@ pub(super) fn unsupported<T>(what: &str) -> Result<T, QueryError> {
     Err(QueryError::Invalid(format!("{what} is not supported")))
 }
 
-/// The answer for one point in time.
-pub(super) fn once(expr: &Expr, at: i64, data: &Data) -> Result<Answer, QueryError> {
-    let steps = Steps::once(at);
-    let eval = Eval { data, whole: steps, steps };
+/// Evaluates an instant query.
+pub(super) fn eval_instant(
+    expr: &Expr,
+    at: i64,
+    data: &QueryData,
+) -> Result<QueryResult, QueryError> {
+    let steps = QuerySteps::once(at);
+    let eval = Evaluator { data, query_steps: steps, steps };
     if let Some(series) = eval.matrix(expr)? {
         let (range, shift) = (series.range, series.shift);
         let (from, to) = (shift.apply(at) - range, shift.apply(at));
@@ -91,35 +97,39 @@ pub(super) fn once(expr: &Expr, at: i64, data: &Data) -> Result<Answer, QueryErr
             let window = |time| points.at.partition_point(|at| *at <= time);
             let window = window(from)..window(to);
             if !window.is_empty() {
-                data.budget.reserve(line_bytes(labels, window.len()))?;
+                data.budget.reserve(series_bytes(labels, window.len()))?;
                 let values = window.map(|index| (points.at[index], points.value[index]));
                 lines.push((labels.clone(), values.collect()));
             }
         }
-        return Ok(Answer::Matrix(lines));
+        return Ok(QueryResult::Matrix(lines));
     }
     Ok(match eval.value(expr)? {
-        Value::Scalar(values) => {
-            Answer::Scalar(values.into_iter().map(|value| (at, value)).collect())
+        ExprValue::Scalar(values) => {
+            QueryResult::Scalar(values.into_iter().map(|value| (at, value)).collect())
         }
-        Value::Text(text) => Answer::Text(text),
-        Value::Vector(lines) => {
-            let one = |line: Line| Some((line.labels, at, line.values.first().copied()??));
-            Answer::Vector(lines.into_iter().filter_map(one).collect())
+        ExprValue::Text(text) => QueryResult::Text(text),
+        ExprValue::Vector(lines) => {
+            let one = |line: StepSeries| Some((line.labels, at, line.values.first().copied()??));
+            QueryResult::Vector(lines.into_iter().filter_map(one).collect())
         }
     })
 }
 
-/// The answer for several points in time.
-pub(super) fn over(expr: &Expr, steps: Steps, data: &Data) -> Result<Answer, QueryError> {
-    let eval = Eval { data, whole: steps, steps };
+/// Evaluates a range query.
+pub(super) fn eval_range(
+    expr: &Expr,
+    steps: QuerySteps,
+    data: &QueryData,
+) -> Result<QueryResult, QueryError> {
+    let eval = Evaluator { data, query_steps: steps, steps };
     let mut lines: Vec<_> = match eval.value(expr)? {
-        Value::Scalar(values) => {
+        ExprValue::Scalar(values) => {
             vec![(Labels::default(), steps.times().zip(values).collect::<Vec<_>>())]
         }
-        Value::Text(_) => return failed("a text has no values over a range"),
-        Value::Vector(lines) => {
-            let all = |line: Line| {
+        ExprValue::Text(_) => return failed("a text has no values over a range"),
+        ExprValue::Vector(lines) => {
+            let all = |line: StepSeries| {
                 let mut values = Vec::with_capacity(line.values.iter().flatten().count());
                 let there = steps.times().zip(line.values);
                 values.extend(there.filter_map(|(at, value)| Some((at, value?))));
@@ -129,27 +139,27 @@ pub(super) fn over(expr: &Expr, steps: Steps, data: &Data) -> Result<Answer, Que
         }
     };
     lines.sort_by(|(left, _), (right, _)| left.cmp(right));
-    Ok(Answer::Matrix(lines))
+    Ok(QueryResult::Matrix(lines))
 }
 
 /// Series with a range of time before each point.
 pub(super) struct Matrix<'a> {
     pub(super) series: std::borrow::Cow<'a, [Series]>,
     pub(super) range: i64,
-    shift: Shift,
+    shift: TimeShift,
 }
 
 /// Computes expressions for some points in time.
 #[derive(Clone, Copy)]
-pub(super) struct Eval<'a> {
-    data: &'a Data,
-    /// Those of the whole question.
-    whole: Steps,
-    pub(super) steps: Steps,
+pub(super) struct Evaluator<'a> {
+    data: &'a QueryData,
+    /// The steps of the whole query.
+    query_steps: QuerySteps,
+    pub(super) steps: QuerySteps,
 }
 
-impl Eval<'_> {
-    pub(super) fn budget(&self) -> &Budget {
+impl Evaluator<'_> {
+    pub(super) fn budget(&self) -> &QueryBudget {
         &self.data.budget
     }
 
@@ -168,48 +178,49 @@ impl Eval<'_> {
     }
 
     /// A new series.
-    pub(super) fn line(
+    pub(super) fn new_series(
         &self,
         labels: Labels,
         mut value: impl FnMut(usize) -> Option<f64>,
-    ) -> Result<Line, QueryError> {
+    ) -> Result<StepSeries, QueryError> {
         let budget = self.budget();
-        budget.reserve(line_bytes(&labels, self.steps.len()))?;
+        budget.reserve(series_bytes(&labels, self.steps.len()))?;
         let mut values = Vec::with_capacity(self.steps.len());
         for step in 0..self.steps.len() {
             budget.check()?;
             values.push(value(step));
         }
-        Ok(Line { labels, values })
+        Ok(StepSeries { labels, values })
     }
 
     /// Adds a new series to a result, or frees it if it has no number.
-    pub(super) fn keep(&self, lines: &mut Vec<Line>, line: Line) {
-        match line.is_empty() {
-            true => self.budget().release(line.bytes()),
-            false => lines.push(line),
-        }
+    pub(super) fn keep(&self, lines: &mut Vec<StepSeries>, line: StepSeries) {
+        if line.is_empty() { self.budget().release(line.bytes()) } else { lines.push(line) }
     }
 
-    pub(super) fn value(&self, expr: &Expr) -> Result<Value, QueryError> {
+    pub(super) fn value(&self, expr: &Expr) -> Result<ExprValue, QueryError> {
         let before = self.budget().used();
         let value = self.compute(expr)?;
         self.budget().settle(before + value.bytes())?;
         Ok(value)
     }
 
-    fn compute(&self, expr: &Expr) -> Result<Value, QueryError> {
+    fn compute(&self, expr: &Expr) -> Result<ExprValue, QueryError> {
         Ok(match expr {
-            Expr::NumberLiteral(number) => Value::Scalar(self.numbers(|_| number.val)?),
-            Expr::StringLiteral(text) => Value::Text(text.val.clone()),
+            Expr::NumberLiteral(number) => ExprValue::Scalar(self.numbers(|_| number.val)?),
+            Expr::StringLiteral(text) => ExprValue::Text(text.val.clone()),
             Expr::Paren(paren) => self.value(&paren.expr)?,
-            Expr::VectorSelector(selector) => Value::Vector(self.select(selector, false)?),
+            Expr::VectorSelector(selector) => ExprValue::Vector(self.select(selector, false)?),
             Expr::Unary(unary) => match self.value(&unary.expr)? {
-                Value::Scalar(values) => Value::Scalar(values.into_iter().map(|v| -v).collect()),
-                Value::Vector(lines) => Value::Vector(each(self, lines, |value, _| -value)?),
-                Value::Text(_) => return failed("a text has no sign"),
+                ExprValue::Scalar(values) => {
+                    ExprValue::Scalar(values.into_iter().map(|v| -v).collect())
+                }
+                ExprValue::Vector(lines) => {
+                    ExprValue::Vector(map_series(self, lines, |value, _| -value)?)
+                }
+                ExprValue::Text(_) => return failed("a text has no sign"),
             },
-            Expr::Aggregate(expr) => Value::Vector(aggregate::value(self, expr)?),
+            Expr::Aggregate(expr) => ExprValue::Vector(aggregate::value(self, expr)?),
             Expr::Binary(expr) => binary::value(self, expr)?,
             Expr::Call(call) => instant::call(self, call)?,
             Expr::MatrixSelector(_) | Expr::Subquery(_) => {
@@ -220,29 +231,29 @@ impl Eval<'_> {
     }
 
     /// Numbers as a series without labels.
-    pub(super) fn unlabelled(&self, numbers: Vec<f64>) -> Result<Line, QueryError> {
-        let line = self.line(Labels::default(), |step| numbers.get(step).copied())?;
+    pub(super) fn unlabelled(&self, numbers: Vec<f64>) -> Result<StepSeries, QueryError> {
+        let line = self.new_series(Labels::default(), |step| numbers.get(step).copied())?;
         self.budget().release(size_of_val(numbers.as_slice()));
         Ok(line)
     }
 
-    pub(super) fn vector(&self, expr: &Expr) -> Result<Vec<Line>, QueryError> {
+    pub(super) fn vector(&self, expr: &Expr) -> Result<Vec<StepSeries>, QueryError> {
         match self.value(expr)? {
-            Value::Vector(lines) => Ok(lines),
+            ExprValue::Vector(lines) => Ok(lines),
             _ => failed("series are expected here, not a number or a text"),
         }
     }
 
     pub(super) fn scalar(&self, expr: &Expr) -> Result<Vec<f64>, QueryError> {
         match self.value(expr)? {
-            Value::Scalar(values) => Ok(values),
+            ExprValue::Scalar(values) => Ok(values),
             _ => failed("a number is expected here, not series or a text"),
         }
     }
 
     pub(super) fn text(&self, expr: &Expr) -> Result<String, QueryError> {
         match self.value(expr)? {
-            Value::Text(text) => Ok(text),
+            ExprValue::Text(text) => Ok(text),
             _ => failed("a text is expected here"),
         }
     }
@@ -251,24 +262,24 @@ impl Eval<'_> {
         Ok(self.data.series.get(&key(selector)?).map(Vec::as_slice).unwrap_or_default())
     }
 
-    /// The last number of each series, or its time in seconds.
+    /// The last value of each series, or its timestamp in seconds.
     pub(super) fn select(
         &self,
         selector: &VectorSelector,
         its_time: bool,
-    ) -> Result<Vec<Line>, QueryError> {
-        let shift = Shift::of_selector(selector, self.whole);
+    ) -> Result<Vec<StepSeries>, QueryError> {
+        let shift = TimeShift::of_selector(selector, self.query_steps);
         let mut lines = Vec::new();
         for Series { labels, points } in self.series(selector)? {
             let last = |step| {
                 let time = shift.apply(self.steps.time(step));
                 let index = points.at.partition_point(|at| *at <= time).checked_sub(1)?;
                 let at = *points.at.get(index)?;
-                let known = time - at < LOOK_BACK_MS + points.distance(index);
+                let known = time - at < LOOKBACK_MS + points.resolution(index);
                 let value = if its_time { at as f64 / 1000.0 } else { *points.value.get(index)? };
                 known.then_some(value)
             };
-            self.keep(&mut lines, self.line(labels.clone(), last)?);
+            self.keep(&mut lines, self.new_series(labels.clone(), last)?);
         }
         Ok(lines)
     }
@@ -280,7 +291,7 @@ impl Eval<'_> {
             Expr::MatrixSelector(MatrixSelector { vs, range }) => Some(Matrix {
                 series: self.series(vs)?.into(),
                 range: millis(*range),
-                shift: Shift::of_selector(vs, self.whole),
+                shift: TimeShift::of_selector(vs, self.query_steps),
             }),
             Expr::Subquery(inner) => Some(self.subquery(inner)?),
             _ => None,
@@ -288,7 +299,7 @@ impl Eval<'_> {
     }
 
     fn subquery(&self, inner: &SubqueryExpr) -> Result<Matrix<'_>, QueryError> {
-        let shift = Shift::of(inner.offset.as_ref(), inner.at.as_ref(), self.whole);
+        let shift = TimeShift::of(inner.offset.as_ref(), inner.at.as_ref(), self.query_steps);
         let range = millis(inner.range);
         let every = inner.step.map_or(SUBQUERY_STEP_MS, millis).max(1);
         let (from, to) = (shift.apply(self.steps.start) - range, shift.apply(self.steps.last()));
@@ -296,19 +307,20 @@ impl Eval<'_> {
         let start = (from.div_euclid(every) + 1) * every;
         let mut series = Vec::new();
         if start <= to {
-            let steps = Steps { start, every, count: (to - start) / every + 1, end: to };
+            let steps =
+                QuerySteps { start, interval: every, count: (to - start) / every + 1, end: to };
             let eval = Self { steps, ..*self };
             if steps.len() > QUERY_NUMBERS_MAX {
                 return Err(BudgetError::Memory.into());
             }
             let lines = match eval.value(&inner.expr)? {
-                Value::Vector(lines) => lines,
-                Value::Scalar(values) => {
+                ExprValue::Vector(lines) => lines,
+                ExprValue::Scalar(values) => {
                     vec![eval.unlabelled(values)?]
                 }
-                Value::Text(_) => return failed("a text has no range"),
+                ExprValue::Text(_) => return failed("a text has no range"),
             };
-            for Line { labels, values } in lines {
+            for StepSeries { labels, values } in lines {
                 let points = eval.points(values)?;
                 series.push(Series { labels, points });
             }
@@ -329,38 +341,39 @@ impl Eval<'_> {
             value = value.as_slice().to_vec();
             self.budget().release(NUMBER_BYTES * self.steps.len());
         }
-        Ok(Points { at, value, rows: Vec::new() })
+        Ok(Points { at, value, rollups: Vec::new() })
     }
 
-    /// Applies a function to the range before each point in time. It needs that many numbers.
+    /// Applies a function to the range before each step. `needs` is the number of samples that it
+    /// needs.
     pub(super) fn windows(
         &self,
         matrix: &Matrix<'_>,
         needs: i64,
-        function: impl Fn(&Window<'_>, usize) -> Option<f64>,
-    ) -> Result<Vec<Line>, QueryError> {
+        function: impl Fn(&SampleWindow<'_>, usize) -> Option<f64>,
+    ) -> Result<Vec<StepSeries>, QueryError> {
         let mut lines = Vec::new();
         for Series { labels, points } in matrix.series.iter() {
             let value = |step| {
                 let to = matrix.shift.apply(self.steps.time(step));
-                let window = Window::new(points, (to - matrix.range, to), needs);
+                let window = SampleWindow::new(points, (to - matrix.range, to), needs);
                 function(&window, step).filter(|_| !window.is_empty())
             };
-            self.keep(&mut lines, self.line(labels.clone(), value)?);
+            self.keep(&mut lines, self.new_series(labels.clone(), value)?);
         }
         Ok(lines)
     }
 }
 
-/// Changes each number; the result has no name.
-pub(super) fn each(
-    eval: &Eval<'_>,
-    lines: Vec<Line>,
+/// Maps each value; the result has no metric name.
+pub(super) fn map_series(
+    eval: &Evaluator<'_>,
+    lines: Vec<StepSeries>,
     function: impl Fn(f64, usize) -> f64,
-) -> Result<Vec<Line>, QueryError> {
+) -> Result<Vec<StepSeries>, QueryError> {
     let lines = lines.into_iter().map(|mut line| {
-        line.change(|value, step| Some(function(value, step)));
-        Line { labels: line.labels.nameless(), ..line }
+        line.map_values(|value, step| Some(function(value, step)));
+        StepSeries { labels: line.labels.nameless(), ..line }
     });
     distinct(eval, lines)
 }
@@ -383,13 +396,13 @@ pub(super) fn order(left: Option<f64>, right: Option<f64>, descending: bool) -> 
     left.is_nan().cmp(&right.is_nan()).then(if descending { order.reverse() } else { order })
 }
 
-/// Joins series that have the same labels, unless they have numbers of the same time.
+/// Merges series that have the same labels, unless they have values at the same step.
 pub(super) fn distinct(
-    eval: &Eval<'_>,
-    lines: impl IntoIterator<Item = Line>,
-) -> Result<Vec<Line>, QueryError> {
+    eval: &Evaluator<'_>,
+    lines: impl IntoIterator<Item = StepSeries>,
+) -> Result<Vec<StepSeries>, QueryError> {
     let mut known: BTreeMap<Labels, usize> = BTreeMap::new();
-    let mut joined: Vec<Line> = Vec::new();
+    let mut joined: Vec<StepSeries> = Vec::new();
     for line in lines {
         eval.budget().check()?;
         let Some(first) = known.get(&line.labels).and_then(|index| joined.get_mut(*index)) else {

@@ -13,7 +13,7 @@ use promql_parser::parser::token::{
 use promql_parser::util::{parse_str_radix, unquote_string};
 
 use super::QueryError;
-use crate::budget::Budget;
+use crate::budget::QueryBudget;
 use crate::limits::{QUERY_BYTES_MAX, QUERY_DEPTH_MAX};
 use crate::pattern::{LabelPattern, check_folded_classes};
 
@@ -21,7 +21,7 @@ use crate::pattern::{LabelPattern, check_folded_classes};
 const TREE_BYTES: usize = 64;
 
 /// Refuses what the parser must not see, and reserves the memory of the parsed query.
-pub(super) fn check(text: &str, budget: &Budget) -> Result<(), QueryError> {
+pub(super) fn check(text: &str, budget: &QueryBudget) -> Result<(), QueryError> {
     if text.len() > QUERY_BYTES_MAX {
         return Err(QueryError::Invalid(format!(
             "the query has more than {QUERY_BYTES_MAX} bytes"

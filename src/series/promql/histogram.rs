@@ -3,18 +3,18 @@
 use std::collections::BTreeMap;
 
 use super::QueryError;
-use super::eval::{Eval, Line};
+use super::eval::{Evaluator, StepSeries};
 use crate::labels::Labels;
 
 /// The label with a bucket's upper bound.
 const BOUND: &str = "le";
 
 pub(super) fn quantiles(
-    eval: &Eval<'_>,
+    eval: &Evaluator<'_>,
     of: &[f64],
-    lines: Vec<Line>,
-) -> Result<Vec<Line>, QueryError> {
-    let mut histograms: BTreeMap<Labels, Vec<(f64, Line)>> = BTreeMap::new();
+    lines: Vec<StepSeries>,
+) -> Result<Vec<StepSeries>, QueryError> {
+    let mut histograms: BTreeMap<Labels, Vec<(f64, StepSeries)>> = BTreeMap::new();
     for line in lines {
         eval.budget().check()?;
         // Series that are no buckets don't count.
@@ -29,7 +29,7 @@ pub(super) fn quantiles(
             let there: Vec<_> = there.collect();
             of.get(step).filter(|_| !there.is_empty()).map(|of| quantile(*of, there))
         };
-        eval.line(labels, value)
+        eval.new_series(labels, value)
     });
     histograms.collect()
 }
@@ -53,10 +53,10 @@ fn quantile(of: f64, buckets: Vec<(f64, f64)>) -> f64 {
             _ => joined.push((bound, count)),
         }
     }
-    let mut most = f64::NEG_INFINITY;
+    let mut highest = f64::NEG_INFINITY;
     for (_, count) in &mut joined {
-        most = most.max(*count);
-        *count = most;
+        highest = highest.max(*count);
+        *count = highest;
     }
     let [.., (second, _), (last, all)] = joined[..] else { return f64::NAN };
     if last != f64::INFINITY || all == 0.0 || all.is_nan() {

@@ -5,34 +5,41 @@ use jiff::tz::TimeZone;
 use promql_parser::parser::{Call, Expr};
 
 use super::QueryError;
-use super::eval::{Eval, Line, Value, check_labels, distinct, each, failed, order, unsupported};
-use super::needs::conditions;
+use super::eval::{
+    Evaluator, ExprValue, StepSeries, check_labels, distinct, failed, map_series, order,
+    unsupported,
+};
 use super::range::{function, predict_linear, quantile_over_time};
+use super::selections::conditions;
 use super::{histogram, range};
 use crate::labels::{Labels, NAME};
 use crate::pattern::LabelPattern;
-use crate::select::How;
+use crate::select::MatchKind;
 
 /// The functions are in groups, so that a level of nesting takes little stack also without optimization.
-pub(super) fn call(eval: &Eval<'_>, call: &Call) -> Result<Value, QueryError> {
+pub(super) fn call(eval: &Evaluator<'_>, call: &Call) -> Result<ExprValue, QueryError> {
     let name = call.func.name;
     let args: Vec<&Expr> = call.args.args.iter().map(|arg| &**arg).collect();
     let group = match name {
-        "absent_over_time" | "quantile_over_time" | "predict_linear" => of_ranges,
-        _ if function(name).is_some() => of_ranges,
-        "label_replace" | "label_join" => of_labels,
+        "absent_over_time" | "quantile_over_time" | "predict_linear" => call_range_function,
+        _ if function(name).is_some() => call_range_function,
+        "label_replace" | "label_join" => call_label_function,
         "histogram_quantile" | "clamp" | "clamp_min" | "clamp_max" | "round" | "sort"
-        | "sort_desc" => of_series,
-        _ => of_numbers,
+        | "sort_desc" => call_series_function,
+        _ => call_number_function,
     };
     group(eval, name, &args)
 }
 
-fn unknown(name: &str) -> Result<Value, QueryError> {
+fn unknown(name: &str) -> Result<ExprValue, QueryError> {
     unsupported(&format!("the function {name}()"))
 }
 
-fn of_ranges(eval: &Eval<'_>, name: &str, args: &[&Expr]) -> Result<Value, QueryError> {
+fn call_range_function(
+    eval: &Evaluator<'_>,
+    name: &str,
+    args: &[&Expr],
+) -> Result<ExprValue, QueryError> {
     if let Some((needs, function)) = function(name) {
         let matrix = range_of(eval, name, args.first())?;
         let lines = eval.windows(&matrix, needs, |window, _| function(window))?;
@@ -42,18 +49,18 @@ fn of_ranges(eval: &Eval<'_>, name: &str, args: &[&Expr]) -> Result<Value, Query
     Ok(match (name, args) {
         ("absent_over_time", [arg]) => {
             let matrix = range_of(eval, name, Some(arg))?;
-            Value::Vector(absent(eval, arg, &eval.windows(&matrix, 1, |_, _| Some(1.0))?)?)
+            ExprValue::Vector(absent(eval, arg, &eval.windows(&matrix, 1, |_, _| Some(1.0))?)?)
         }
         ("quantile_over_time", [of, arg]) => {
             let (of, matrix) = (eval.scalar(of)?, range_of(eval, name, Some(arg))?);
-            let quantile = |window: &range::Window<'_>, step: usize| {
+            let quantile = |window: &range::SampleWindow<'_>, step: usize| {
                 quantile_over_time(window, of.get(step).copied()?)
             };
             return named(eval, eval.windows(&matrix, 1, quantile)?, false);
         }
         ("predict_linear", [arg, by]) => {
             let (by, matrix) = (eval.scalar(by)?, range_of(eval, name, Some(arg))?);
-            let predict = |window: &range::Window<'_>, step: usize| {
+            let predict = |window: &range::SampleWindow<'_>, step: usize| {
                 predict_linear(window, by.get(step).copied()?, eval.steps.time(step))
             };
             return named(eval, eval.windows(&matrix, 2, predict)?, false);
@@ -62,43 +69,53 @@ fn of_ranges(eval: &Eval<'_>, name: &str, args: &[&Expr]) -> Result<Value, Query
     })
 }
 
-fn of_numbers(eval: &Eval<'_>, name: &str, args: &[&Expr]) -> Result<Value, QueryError> {
+fn call_number_function(
+    eval: &Evaluator<'_>,
+    name: &str,
+    args: &[&Expr],
+) -> Result<ExprValue, QueryError> {
     if let [one] = args[..]
-        && let Some(function) = mathematics(name)
+        && let Some(function) = math_function(name)
     {
-        return Ok(Value::Vector(each(eval, eval.vector(one)?, |value, _| function(value))?));
+        return Ok(ExprValue::Vector(map_series(eval, eval.vector(one)?, |value, _| {
+            function(value)
+        })?));
     }
-    if let Some(function) = calendar(name) {
+    if let Some(function) = calendar_function(name) {
         let lines = match args.first() {
             Some(arg) => eval.vector(arg)?,
-            None => vec![eval.line(Labels::default(), |step| Some(seconds(eval, step)))?],
+            None => vec![eval.new_series(Labels::default(), |step| Some(seconds(eval, step)))?],
         };
-        return Ok(Value::Vector(each(eval, lines, |value, _| {
+        return Ok(ExprValue::Vector(map_series(eval, lines, |value, _| {
             date(value).map_or(f64::NAN, function)
         })?));
     }
     Ok(match (name, args) {
-        ("time", []) => Value::Scalar(eval.numbers(|step| seconds(eval, step))?),
-        ("pi", []) => Value::Scalar(eval.numbers(|_| std::f64::consts::PI)?),
-        ("vector", [arg]) => Value::Vector(vec![eval.unlabelled(eval.scalar(arg)?)?]),
-        ("scalar", [arg]) => Value::Scalar(scalar(eval, &eval.vector(arg)?)?),
-        ("timestamp", [arg]) => Value::Vector(timestamp(eval, arg)?),
-        ("absent", [arg]) => Value::Vector(absent(eval, arg, &eval.vector(arg)?)?),
+        ("time", []) => ExprValue::Scalar(eval.numbers(|step| seconds(eval, step))?),
+        ("pi", []) => ExprValue::Scalar(eval.numbers(|_| std::f64::consts::PI)?),
+        ("vector", [arg]) => ExprValue::Vector(vec![eval.unlabelled(eval.scalar(arg)?)?]),
+        ("scalar", [arg]) => ExprValue::Scalar(scalar(eval, &eval.vector(arg)?)?),
+        ("timestamp", [arg]) => ExprValue::Vector(timestamp(eval, arg)?),
+        ("absent", [arg]) => ExprValue::Vector(absent(eval, arg, &eval.vector(arg)?)?),
         _ => return unknown(name),
     })
 }
 
-fn of_series(eval: &Eval<'_>, name: &str, args: &[&Expr]) -> Result<Value, QueryError> {
+fn call_series_function(
+    eval: &Evaluator<'_>,
+    name: &str,
+    args: &[&Expr],
+) -> Result<ExprValue, QueryError> {
     Ok(match (name, args) {
         ("histogram_quantile", [of, arg]) => {
-            Value::Vector(histogram::quantiles(eval, &eval.scalar(of)?, eval.vector(arg)?)?)
+            ExprValue::Vector(histogram::quantiles(eval, &eval.scalar(of)?, eval.vector(arg)?)?)
         }
         ("clamp", [arg, min, max]) => clamp(eval, arg, Some(min), Some(max))?,
         ("clamp_min", [arg, min]) => clamp(eval, arg, Some(min), None)?,
         ("clamp_max", [arg, max]) => clamp(eval, arg, None, Some(max))?,
         ("round", [arg, to @ ..]) => {
             let to = to.first().map(|to| eval.scalar(to)).transpose()?;
-            Value::Vector(each(eval, eval.vector(arg)?, |value, step| {
+            ExprValue::Vector(map_series(eval, eval.vector(arg)?, |value, step| {
                 let to = to.as_ref().and_then(|to| to.get(step).copied()).unwrap_or(1.0);
                 let parts = 1.0 / to;
                 (value * parts + 0.5).floor() / parts
@@ -109,19 +126,23 @@ fn of_series(eval: &Eval<'_>, name: &str, args: &[&Expr]) -> Result<Value, Query
             if eval.steps.len() == 1 {
                 lines.sort_by(|left, right| order(left.at(0), right.at(0), name == "sort_desc"));
             }
-            Value::Vector(lines)
+            ExprValue::Vector(lines)
         }
         _ => return unknown(name),
     })
 }
 
-fn of_labels(eval: &Eval<'_>, name: &str, args: &[&Expr]) -> Result<Value, QueryError> {
+fn call_label_function(
+    eval: &Evaluator<'_>,
+    name: &str,
+    args: &[&Expr],
+) -> Result<ExprValue, QueryError> {
     Ok(match (name, args) {
         ("label_replace", [arg, to, replacement, from, pattern]) => {
             let (to, replacement) = (eval.text(to)?, eval.text(replacement)?);
             let (from, pattern) = (eval.text(from)?, eval.text(pattern)?);
             check_label(name, &to)?;
-            Value::Vector(label_replace(
+            ExprValue::Vector(label_replace(
                 eval,
                 eval.vector(arg)?,
                 [&to, &replacement, &from, &pattern],
@@ -139,25 +160,26 @@ fn of_labels(eval: &Eval<'_>, name: &str, args: &[&Expr]) -> Result<Value, Query
                 check_labels(bytes)?;
                 Ok(Some(values.join(&separator)))
             };
-            Value::Vector(relabel(eval, eval.vector(arg)?, &to, join)?)
+            ExprValue::Vector(relabel(eval, eval.vector(arg)?, &to, join)?)
         }
         _ => return unknown(name),
     })
 }
 
-fn named(eval: &Eval<'_>, lines: Vec<Line>, keeps_name: bool) -> Result<Value, QueryError> {
-    let lines = match keeps_name {
-        true => lines,
-        false => each(eval, lines, |value, _| value)?,
-    };
-    Ok(Value::Vector(lines))
+fn named(
+    eval: &Evaluator<'_>,
+    lines: Vec<StepSeries>,
+    keeps_name: bool,
+) -> Result<ExprValue, QueryError> {
+    let lines = if keeps_name { lines } else { map_series(eval, lines, |value, _| value)? };
+    Ok(ExprValue::Vector(lines))
 }
 
 fn label_replace(
-    eval: &Eval<'_>,
-    lines: Vec<Line>,
+    eval: &Evaluator<'_>,
+    lines: Vec<StepSeries>,
     [to, replacement, from, pattern]: [&str; 4],
-) -> Result<Vec<Line>, QueryError> {
+) -> Result<Vec<StepSeries>, QueryError> {
     let pattern = LabelPattern::new(pattern)
         .map_err(|why| QueryError::Invalid(format!("label_replace(): {why}")))?;
     eval.budget().reserve(pattern.bytes() + pattern.group_bytes())?;
@@ -174,11 +196,11 @@ fn label_replace(
 
 /// Sets the label `to` of each series for which `value` returns one.
 fn relabel(
-    eval: &Eval<'_>,
-    mut lines: Vec<Line>,
+    eval: &Evaluator<'_>,
+    mut lines: Vec<StepSeries>,
     to: &str,
     value: impl Fn(&Labels) -> Result<Option<String>, QueryError>,
-) -> Result<Vec<Line>, QueryError> {
+) -> Result<Vec<StepSeries>, QueryError> {
     for line in &mut lines {
         let Some(value) = value(&line.labels)? else { continue };
         let before = line.bytes();
@@ -190,7 +212,7 @@ fn relabel(
 }
 
 fn range_of<'e>(
-    eval: &'e Eval<'_>,
+    eval: &'e Evaluator<'_>,
     name: &str,
     arg: Option<&&Expr>,
 ) -> Result<super::eval::Matrix<'e>, QueryError> {
@@ -213,29 +235,33 @@ fn check_label(function: &str, label: &str) -> Result<(), QueryError> {
     Ok(())
 }
 
-fn seconds(eval: &Eval<'_>, step: usize) -> f64 {
+fn seconds(eval: &Evaluator<'_>, step: usize) -> f64 {
     eval.steps.time(step) as f64 / 1000.0
 }
 
-fn scalar(eval: &Eval<'_>, lines: &[Line]) -> Result<Vec<f64>, QueryError> {
+fn scalar(eval: &Evaluator<'_>, lines: &[StepSeries]) -> Result<Vec<f64>, QueryError> {
     eval.numbers(|step| {
         let mut there = lines.iter().filter_map(|line| line.at(step));
         there.next().filter(|_| there.next().is_none()).unwrap_or(f64::NAN)
     })
 }
 
-fn timestamp(eval: &Eval<'_>, arg: &Expr) -> Result<Vec<Line>, QueryError> {
+fn timestamp(eval: &Evaluator<'_>, arg: &Expr) -> Result<Vec<StepSeries>, QueryError> {
     match arg {
         Expr::Paren(paren) => timestamp(eval, &paren.expr),
         Expr::VectorSelector(selector) => {
-            each(eval, eval.select(selector, true)?, |value, _| value)
+            map_series(eval, eval.select(selector, true)?, |value, _| value)
         }
-        _ => each(eval, eval.vector(arg)?, |_, step| seconds(eval, step)),
+        _ => map_series(eval, eval.vector(arg)?, |_, step| seconds(eval, step)),
     }
 }
 
-/// One series while there is none, with the labels that it would have.
-fn absent(eval: &Eval<'_>, arg: &Expr, lines: &[Line]) -> Result<Vec<Line>, QueryError> {
+/// `absent()`: one series at the steps that have none, with the labels that it would have.
+fn absent(
+    eval: &Evaluator<'_>,
+    arg: &Expr,
+    lines: &[StepSeries],
+) -> Result<Vec<StepSeries>, QueryError> {
     let known = match arg {
         Expr::VectorSelector(selector) => conditions(selector),
         Expr::MatrixSelector(matrix) => conditions(&matrix.vs),
@@ -243,25 +269,26 @@ fn absent(eval: &Eval<'_>, arg: &Expr, lines: &[Line]) -> Result<Vec<Line>, Quer
     };
     // A label with two conditions can't have one value.
     let once = |label: &str| known.iter().filter(|(other, ..)| *other == label).count() == 1;
-    let exact =
-        known.iter().filter(|(label, how, _)| *how == How::Is && *label != NAME && once(label));
+    let exact = known
+        .iter()
+        .filter(|(label, how, _)| *how == MatchKind::Is && *label != NAME && once(label));
     let labels = Labels::new("", exact.map(|(label, _, value)| (*label, *value)));
     let missing = |step| lines.iter().all(|line| line.at(step).is_none()).then_some(1.0);
-    Ok(vec![eval.line(labels, missing)?])
+    Ok(vec![eval.new_series(labels, missing)?])
 }
 
 fn clamp(
-    eval: &Eval<'_>,
+    eval: &Evaluator<'_>,
     arg: &Expr,
     min: Option<&Expr>,
     max: Option<&Expr>,
-) -> Result<Value, QueryError> {
+) -> Result<ExprValue, QueryError> {
     let bound = |bound: Option<&Expr>, none: f64| match bound {
         Some(bound) => eval.scalar(bound),
         None => eval.numbers(|_| none),
     };
     let (min, max) = (bound(min, f64::NEG_INFINITY)?, bound(max, f64::INFINITY)?);
-    let mut lines = each(eval, eval.vector(arg)?, |value, step| {
+    let mut lines = map_series(eval, eval.vector(arg)?, |value, step| {
         // NaN as a bound makes NaN.
         let (Some(min), Some(max)) = (min.get(step), max.get(step)) else { return value };
         if min.is_nan() || max.is_nan() { f64::NAN } else { value.min(*max).max(*min) }
@@ -271,10 +298,10 @@ fn clamp(
             *value = value.filter(|_| max >= min || min.is_nan() || max.is_nan());
         }
     }
-    Ok(Value::Vector(lines))
+    Ok(ExprValue::Vector(lines))
 }
 
-fn mathematics(name: &str) -> Option<fn(f64) -> f64> {
+fn math_function(name: &str) -> Option<fn(f64) -> f64> {
     Some(match name {
         "abs" => f64::abs,
         "ceil" => f64::ceil,
@@ -316,7 +343,7 @@ fn date(seconds: f64) -> Option<jiff::civil::DateTime> {
     Some(at.to_zoned(TimeZone::UTC).datetime())
 }
 
-fn calendar(name: &str) -> Option<fn(jiff::civil::DateTime) -> f64> {
+fn calendar_function(name: &str) -> Option<fn(jiff::civil::DateTime) -> f64> {
     let days = |at: jiff::civil::DateTime| f64::from(Date::days_in_month(at.date()));
     Some(match name {
         "minute" => |at| f64::from(at.minute()),

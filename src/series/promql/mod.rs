@@ -1,12 +1,12 @@
-//! PromQL: questions for measurements, as Prometheus understands them.
+//! PromQL, compatible with Prometheus.
 //!
-//! A question first says which series it needs, so that they can be asked for on several servers; then
-//! it is answered from them. Each part is computed for all points in time at once: labels are only
+//! A query first lists the series that it needs, so that they can be fetched from several servers;
+//! then it is evaluated over them. Each part is computed for all steps at once: labels are only
 //! handled once for each series. Ranges and look-backs are open on the left, as since Prometheus 3.
 //!
-//! Start at `query` for questions and answers, at `eval` for how they are computed. `range` has the
-//! functions of ranges, `instant` all others, `aggregate` sums and the like, `binary` operators between
-//! series. `guard` bounds a text before it is parsed, and `budget` everything after that.
+//! Start at `query` for queries and results, at `eval` for their evaluation. `range` has the range
+//! functions, `instant` all others, `aggregate` the aggregations, `binary` the binary operators.
+//! `guard` bounds a text before it is parsed, and `budget` everything after that.
 
 mod aggregate;
 mod binary;
@@ -14,11 +14,13 @@ mod eval;
 mod guard;
 mod histogram;
 mod instant;
-mod needs;
+mod selections;
 mod query;
 mod range;
 
-pub use self::query::{Answer, Data, LOOK_BACK_MS, Query, QueryError, Steps, Values, number};
+pub use self::query::{
+    LOOKBACK_MS, Query, QueryData, QueryError, QueryResult, QuerySteps, Values, format_number,
+};
 
 #[cfg(test)]
 mod tests;

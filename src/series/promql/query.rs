@@ -1,26 +1,26 @@
-//! Questions and their answers.
+//! Queries and their results.
 
-use crate::budget::{Budget, BudgetError};
-use crate::found::Found;
+use crate::budget::{BudgetError, QueryBudget};
 use crate::labels::Labels;
 use crate::limits::QUERY_STEPS_MAX;
 use crate::points::Series;
-use crate::select::{MatcherError, Selection};
+use crate::select::{MatcherError, SeriesSelection};
+use crate::series_set::SeriesSet;
 use promql_parser::parser::Expr;
 use std::collections::BTreeMap;
 
-use super::{eval, guard, needs};
+use super::{eval, guard, selections};
 
-/// A series ends so long after its last number, in milliseconds: agents miss single measurements.
-pub const LOOK_BACK_MS: i64 = 60_000;
+/// A series is stale this many milliseconds after its last sample: agents miss single measurements.
+pub const LOOKBACK_MS: i64 = 60_000;
 
-/// Why a question is not answered.
+/// Why a query fails.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum QueryError {
-    /// It is no PromQL, or something in it is not supported.
+    /// It is not valid PromQL, or uses something unsupported.
     #[error("{0}")]
     Invalid(String),
-    /// It has no answer.
+    /// Its evaluation failed.
     #[error("{0}")]
     Failed(String),
     /// It may not continue.
@@ -34,20 +34,20 @@ impl From<MatcherError> for QueryError {
     }
 }
 
-/// Points in time, in milliseconds.
+/// The evaluation times of a query, in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Steps {
+pub struct QuerySteps {
     pub(super) start: i64,
-    pub(super) every: i64,
+    pub(super) interval: i64,
     pub(super) count: i64,
     /// To which `@ end()` refers; the last point in time may be before.
     pub(super) end: i64,
 }
 
-impl Steps {
+impl QuerySteps {
     /// A single one.
     pub fn once(at: i64) -> Self {
-        Self { start: at, every: 1, count: 1, end: at }
+        Self { start: at, interval: 1, count: 1, end: at }
     }
 
     /// From `start` to `end`.
@@ -68,19 +68,19 @@ impl Steps {
                  step"
             )));
         }
-        Ok(Self { start, every, count, end })
+        Ok(Self { start, interval: every, count, end })
     }
 
     pub(super) fn times(self) -> impl Iterator<Item = i64> + Clone {
-        (0..self.count).map(move |step| self.start + step * self.every)
+        (0..self.count).map(move |step| self.start + step * self.interval)
     }
 
     pub(super) fn time(self, step: usize) -> i64 {
-        self.start + i64::try_from(step).unwrap_or_default() * self.every
+        self.start + i64::try_from(step).unwrap_or_default() * self.interval
     }
 
     pub(super) fn last(self) -> i64 {
-        self.start + (self.count - 1) * self.every
+        self.start + (self.count - 1) * self.interval
     }
 
     pub(super) fn len(self) -> usize {
@@ -91,9 +91,9 @@ impl Steps {
 /// Numbers with their times, in milliseconds.
 pub type Values = Vec<(i64, f64)>;
 
-/// The answer to a question.
+/// The result of a query.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Answer {
+pub enum QueryResult {
     /// Numbers without labels.
     Scalar(Values),
     /// A text.
@@ -104,7 +104,7 @@ pub enum Answer {
     Matrix(Vec<(Labels, Values)>),
 }
 
-impl Answer {
+impl QueryResult {
     /// Bytes of memory.
     pub fn bytes(&self) -> usize {
         let series = |labels: &Labels, numbers: usize| {
@@ -121,77 +121,81 @@ impl Answer {
     }
 }
 
-/// A question in PromQL.
+/// A parsed PromQL query.
 #[derive(Debug, Clone)]
 pub struct Query(Expr);
 
 /// Selections by their text: each is needed only once.
-pub(super) type Needs = BTreeMap<String, Selection>;
+pub(super) type Selections = BTreeMap<String, SeriesSelection>;
 
 /// The series of each selection, and the budget for computing an answer from them.
 #[derive(Debug, Clone, Default)]
-pub struct Data {
+pub struct QueryData {
     pub(super) series: BTreeMap<String, Vec<Series>>,
-    pub(super) budget: Budget,
+    pub(super) budget: QueryBudget,
 }
 
-impl Data {
+impl QueryData {
     /// For series that are read within this budget.
-    pub fn within(budget: Budget) -> Self {
+    pub fn within(budget: QueryBudget) -> Self {
         Self { series: BTreeMap::new(), budget }
     }
 
     /// Adds what was found for a selection.
-    pub fn put(&mut self, selection: String, found: Found) {
+    pub fn put(&mut self, selection: String, found: SeriesSet) {
         self.series.insert(selection, found.into_series());
     }
 }
 
 impl Query {
-    /// Reads a question.
+    /// Parses a query.
     ///
     /// # Errors
-    /// It is none.
+    /// It is invalid.
     pub fn parse(text: &str) -> Result<Self, QueryError> {
-        Self::parse_within(text, &Budget::default())
+        Self::parse_within(text, &QueryBudget::default())
     }
 
     /// Like [`parse`](Self::parse); its memory stays reserved.
     ///
     /// # Errors
-    /// It is none, or the budget is used up.
-    pub fn parse_within(text: &str, budget: &Budget) -> Result<Self, QueryError> {
+    /// It is invalid, or the budget is used up.
+    pub fn parse_within(text: &str, budget: &QueryBudget) -> Result<Self, QueryError> {
         guard::check(text, budget)?;
         promql_parser::parser::parse(text).map(Self).map_err(|error| guard::invalid(&error))
     }
 
-    /// What it needs for an answer, by its text.
+    /// The selections that it needs, by their text.
     ///
     /// # Errors
-    /// It uses what is not supported.
-    pub fn needs(&self, steps: Steps) -> Result<Needs, QueryError> {
-        needs::of(&self.0, steps)
+    /// It uses something unsupported.
+    pub fn selections(&self, steps: QuerySteps) -> Result<Selections, QueryError> {
+        selections::collect(&self.0, steps)
     }
 
-    /// The answer for one point in time.
+    /// Evaluates it as an instant query.
     ///
     /// # Errors
-    /// There is none.
-    pub fn at(&self, at: i64, data: &Data) -> Result<Answer, QueryError> {
-        eval::once(&self.0, at, data)
+    /// The evaluation fails.
+    pub fn evaluate_instant(&self, at: i64, data: &QueryData) -> Result<QueryResult, QueryError> {
+        eval::eval_instant(&self.0, at, data)
     }
 
-    /// The answer for several points in time.
+    /// Evaluates it as a range query.
     ///
     /// # Errors
-    /// There is none.
-    pub fn over(&self, steps: Steps, data: &Data) -> Result<Answer, QueryError> {
-        eval::over(&self.0, steps, data)
+    /// The evaluation fails.
+    pub fn evaluate_range(
+        &self,
+        steps: QuerySteps,
+        data: &QueryData,
+    ) -> Result<QueryResult, QueryError> {
+        eval::eval_range(&self.0, steps, data)
     }
 }
 
 /// A number as Prometheus writes it.
-pub fn number(value: f64) -> String {
+pub fn format_number(value: f64) -> String {
     match value {
         f64::INFINITY => "+Inf".to_owned(),
         f64::NEG_INFINITY => "-Inf".to_owned(),

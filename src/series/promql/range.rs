@@ -1,24 +1,25 @@
-//! Functions of the numbers in a range of time.
+//! Functions of range vectors.
 
-use crate::points::{Points, Row};
+use crate::points::{Points, Rollup};
 
-/// The numbers of a series in a range of time, which is open on the left.
+/// The samples of a series in a time range, which is open on the left.
 #[derive(Debug)]
-pub(super) struct Window<'a> {
+pub(super) struct SampleWindow<'a> {
     points: &'a Points,
     first: usize,
     end: usize,
     pub(super) from: i64,
     pub(super) to: i64,
-    /// The part of the range that was asked for: a wider one is taken where there are only rows.
+    /// The requested range's fraction of this one: the range is widened where there are only
+    /// rollups.
     pub(super) share: f64,
 }
 
-impl<'a> Window<'a> {
-    /// With at least as many rows as needed, if the numbers of that time have become rows.
+impl<'a> SampleWindow<'a> {
+    /// Widened to `needs` rollups, if the samples of that time were downsampled.
     pub(super) fn new(points: &'a Points, (from, to): (i64, i64), needs: i64) -> Self {
         let end = points.at.partition_point(|at| *at <= to);
-        let distance = end.checked_sub(1).map_or(0, |last| points.distance(last));
+        let distance = end.checked_sub(1).map_or(0, |last| points.resolution(last));
         let wide = from.min(to - needs * distance);
         let share = if wide < from { (to - from) as f64 / (to - wide) as f64 } else { 1.0 };
         let first = points.at.partition_point(|at| *at <= wide);
@@ -37,13 +38,13 @@ impl<'a> Window<'a> {
         self.points.value.get(self.first..self.end).unwrap_or_default()
     }
 
-    fn rows(&self) -> impl Iterator<Item = Row> {
-        (self.first..self.end).map(|index| self.points.row(index))
+    fn rollups(&self) -> impl Iterator<Item = Rollup> {
+        (self.first..self.end).map(|index| self.points.rollup(index))
     }
 
-    /// Each number; of a row, its average.
+    /// Each value; for a rollup, its average.
     fn means(&self) -> Vec<f64> {
-        self.rows().map(|row| row.sum / row.count).collect()
+        self.rollups().map(|row| row.sum / row.count).collect()
     }
 
     fn seconds(&self) -> f64 {
@@ -52,14 +53,14 @@ impl<'a> Window<'a> {
 }
 
 /// A function of the numbers in a range.
-type Function = fn(&Window<'_>) -> Option<f64>;
+type RangeFunction = fn(&SampleWindow<'_>) -> Option<f64>;
 
-/// A function with only a range as argument, and how many numbers it needs.
-pub(super) fn function(name: &str) -> Option<(i64, Function)> {
+/// A function with only a range as argument, and how many samples it needs.
+pub(super) fn function(name: &str) -> Option<(i64, RangeFunction)> {
     Some(match name {
-        "rate" => (2, |window| Some(growth(window, true)? / window.seconds())),
-        "increase" => (2, |window| Some(growth(window, true)? * window.share)),
-        "delta" => (2, |window| Some(growth(window, false)? * window.share)),
+        "rate" => (2, |window| Some(extrapolated_delta(window, true)? / window.seconds())),
+        "increase" => (2, |window| Some(extrapolated_delta(window, true)? * window.share)),
+        "delta" => (2, |window| Some(extrapolated_delta(window, false)? * window.share)),
         "irate" => (2, |window| last_two(window, true)),
         "idelta" => (2, |window| last_two(window, false)),
         "deriv" => (2, |window| {
@@ -75,17 +76,17 @@ pub(super) fn function(name: &str) -> Option<(i64, Function)> {
             Some(window.values().windows(2).filter(|pair| pair[1] < pair[0]).count() as f64)
         }),
         "avg_over_time" => (1, |window| {
-            let sum: f64 = window.rows().map(|row| row.sum).sum();
-            Some(sum / window.rows().map(|row| row.count).sum::<f64>())
+            let sum: f64 = window.rollups().map(|row| row.sum).sum();
+            Some(sum / window.rollups().map(|row| row.count).sum::<f64>())
         }),
         "sum_over_time" => {
-            (1, |window| Some(window.rows().map(|row| row.sum).sum::<f64>() * window.share))
+            (1, |window| Some(window.rollups().map(|row| row.sum).sum::<f64>() * window.share))
         }
         "count_over_time" => {
-            (1, |window| Some(window.rows().map(|row| row.count).sum::<f64>() * window.share))
+            (1, |window| Some(window.rollups().map(|row| row.count).sum::<f64>() * window.share))
         }
-        "min_over_time" => (1, |window| window.rows().map(|row| row.min).reduce(f64::min)),
-        "max_over_time" => (1, |window| window.rows().map(|row| row.max).reduce(f64::max)),
+        "min_over_time" => (1, |window| window.rollups().map(|row| row.min).reduce(f64::min)),
+        "max_over_time" => (1, |window| window.rollups().map(|row| row.max).reduce(f64::max)),
         "last_over_time" => (1, |window| window.values().last().copied()),
         "first_over_time" => (1, |window| window.values().first().copied()),
         "present_over_time" => (1, |_| Some(1.0)),
@@ -101,17 +102,17 @@ pub(super) fn function(name: &str) -> Option<(i64, Function)> {
     })
 }
 
-/// Whether a function copies the numbers of its range, with [`Window::means`].
+/// Whether a function copies the values of its range, with [`SampleWindow::means`].
 pub(super) fn copies(name: &str) -> bool {
     matches!(name, "stdvar_over_time" | "stddev_over_time" | "mad_over_time" | "quantile_over_time")
 }
 
-pub(super) fn quantile_over_time(window: &Window<'_>, quantile_of: f64) -> Option<f64> {
+pub(super) fn quantile_over_time(window: &SampleWindow<'_>, quantile_of: f64) -> Option<f64> {
     Some(quantile(quantile_of, window.means()))
 }
 
-/// Where a line through the numbers is, `seconds` after the end of the range.
-pub(super) fn predict_linear(window: &Window<'_>, seconds: f64, now: i64) -> Option<f64> {
+/// The value of the regression line `seconds` after the end of the range.
+pub(super) fn predict_linear(window: &SampleWindow<'_>, seconds: f64, now: i64) -> Option<f64> {
     if window.at().len() < 2 {
         return None;
     }
@@ -119,9 +120,9 @@ pub(super) fn predict_linear(window: &Window<'_>, seconds: f64, now: i64) -> Opt
     Some(slope * seconds + begin)
 }
 
-/// The difference of first and last number, extended to the borders of the range if numbers reach
-/// near them. A counter that falls has begun anew.
-fn growth(window: &Window<'_>, counter: bool) -> Option<f64> {
+/// The difference between the first and last value, extrapolated to the bounds of the range if
+/// samples are near them. A counter that decreases was reset.
+fn extrapolated_delta(window: &SampleWindow<'_>, counter: bool) -> Option<f64> {
     let (at, values) = (window.at(), window.values());
     let (first, last) = (*values.first()?, *values.last()?);
     let (first_at, last_at) = (*at.first()?, *at.last()?);
@@ -146,7 +147,7 @@ fn growth(window: &Window<'_>, counter: bool) -> Option<f64> {
     Some(growth * (sampled + reach(before) + reach(after)) / sampled)
 }
 
-fn last_two(window: &Window<'_>, rate: bool) -> Option<f64> {
+fn last_two(window: &SampleWindow<'_>, rate: bool) -> Option<f64> {
     let (at, values) = (window.at(), window.values());
     let [.., before_at, last_at] = at else { return None };
     let [.., before, last] = values else { return None };
@@ -158,7 +159,7 @@ fn last_two(window: &Window<'_>, rate: bool) -> Option<f64> {
 }
 
 /// Slope and value at `zero` of the line with the least squares.
-fn regression(window: &Window<'_>, zero: i64) -> (f64, f64) {
+fn regression(window: &SampleWindow<'_>, zero: i64) -> (f64, f64) {
     let values = window.values();
     let first = values.first().copied().unwrap_or(f64::NAN);
     if values.iter().all(|value| *value == first) {

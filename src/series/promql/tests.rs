@@ -1,27 +1,27 @@
-//! Answers that are known; `tests/it/history` compares many more with Prometheus.
+//! Queries with known results; `tests/it/history` compares many more with Prometheus.
 
 use super::*;
 use crate::GRID_MS;
-use crate::budget::{Budget, BudgetError};
-use crate::found::Found;
+use crate::budget::{BudgetError, QueryBudget};
 use crate::labels::Labels;
 use crate::limits::{QUERY_BYTES_MAX, QUERY_DEPTH_MAX, QUERY_FOLDED_CLASSES_MAX};
-use crate::points::{Points, Row};
+use crate::points::{Points, Rollup};
+use crate::series_set::SeriesSet;
 
 const END: i64 = 1_766_361_600_000;
 
 /// Two counters, of which one begins anew, and a gauge, once a grid for ten minutes.
-fn data(query: &Query, steps: Steps) -> Data {
-    let mut data = Data::default();
-    for (text, selection) in query.needs(steps).unwrap() {
-        let mut found = Found::default();
+fn data(query: &Query, steps: QuerySteps) -> QueryData {
+    let mut data = QueryData::default();
+    for (text, selection) in query.selections(steps).unwrap() {
+        let mut found = SeriesSet::default();
         for (name, labels, value) in [
             ("a_total", [("n", "1"), ("x", "y")], (|i| (i * 30) as f64) as fn(i64) -> f64),
             ("a_total", [("n", "2"), ("x", "y")], |i| (i % 20 * 15) as f64),
             ("g", [("n", "1"), ("x", "z")], |i| (i % 4) as f64),
         ] {
             let labels = Labels::new(name, labels);
-            if !selection.wants(&labels, &Budget::default()).unwrap() {
+            if !selection.matches(&labels, &QueryBudget::default()).unwrap() {
                 continue;
             }
             let points = found.series.entry(labels).or_default();
@@ -39,14 +39,16 @@ fn data(query: &Query, steps: Steps) -> Data {
 
 fn ask(text: &str) -> String {
     let at = END + 5000;
-    let answer = Query::parse(text).and_then(|query| query.at(at, &data(&query, Steps::once(at))));
+    let answer = Query::parse(text)
+        .and_then(|query| query.evaluate_instant(at, &data(&query, QuerySteps::once(at))));
     match answer {
-        Ok(Answer::Vector(lines)) => {
-            let line =
-                |(labels, _, value): (Labels, i64, f64)| format!("{labels} {}", number(value));
+        Ok(QueryResult::Vector(lines)) => {
+            let line = |(labels, _, value): (Labels, i64, f64)| {
+                format!("{labels} {}", format_number(value))
+            };
             lines.into_iter().map(line).collect::<Vec<_>>().join("; ")
         }
-        Ok(Answer::Scalar(values)) => number(values[0].1),
+        Ok(QueryResult::Scalar(values)) => format_number(values[0].1),
         Ok(other) => format!("{other:?}"),
         Err(error) => error.to_string(),
     }
@@ -98,8 +100,8 @@ fn questions_have_bounds() {
     assert_eq!(ask(&format!("1{}", "+1".repeat(QUERY_DEPTH_MAX - 1))), QUERY_DEPTH_MAX.to_string());
     let nested = format!("{}1{}", "(".repeat(QUERY_DEPTH_MAX - 1), ")".repeat(QUERY_DEPTH_MAX - 1));
     assert_eq!(ask(&nested), "1");
-    assert!(Steps::new(0, 11_000, 1).is_err() && Steps::new(5, 0, 1).is_err());
-    assert!(Steps::new(0, 1, 0).is_err() && Steps::new(0, 10_999, 1).is_ok());
+    assert!(QuerySteps::new(0, 11_000, 1).is_err() && QuerySteps::new(5, 0, 1).is_err());
+    assert!(QuerySteps::new(0, 1, 0).is_err() && QuerySteps::new(0, 10_999, 1).is_ok());
 }
 
 #[test]
@@ -150,16 +152,19 @@ fn the_deepest_queries_fit_the_stack_of_a_thread() {
 }
 
 /// The error of a query within a budget.
-fn failure(text: &str, budget: &Budget) -> Option<QueryError> {
+fn failure(text: &str, budget: &QueryBudget) -> Option<QueryError> {
     let answer = Query::parse_within(text, budget).and_then(|query| {
-        query.at(END, &Data { budget: budget.clone(), ..data(&query, Steps::once(END)) })
+        query.evaluate_instant(
+            END,
+            &QueryData { budget: budget.clone(), ..data(&query, QuerySteps::once(END)) },
+        )
     });
     answer.err()
 }
 
 #[test]
 fn all_parts_of_a_query_share_one_budget() {
-    let failure = |text: &str| failure(text, &Budget::fixed(1 << 20, usize::MAX));
+    let failure = |text: &str| failure(text, &QueryBudget::fixed(1 << 20, usize::MAX));
     let over = |inner: &str| format!("count_over_time(({inner})[4h:1s])");
     // Results that were used are freed.
     assert_eq!(failure(&over(&["vector(1)"; 7].join("+"))), None);
@@ -188,7 +193,7 @@ fn grids_beyond_the_budget_are_refused_before_they_are_allocated() {
     for inner in ["vector(1)", "vector(time())", "hour()", "absent(g)", "g", "vector(scalar(g))"] {
         for grid in ["50000000s:1s", "1y:1ms", "100000y:1ms"] {
             let text = format!("count_over_time({inner}[{grid}])");
-            let error = failure(&text, &Budget::fixed(100 << 20, 1000));
+            let error = failure(&text, &QueryBudget::fixed(100 << 20, 1000));
             assert_eq!(error, Some(BudgetError::Memory.into()), "{text}");
         }
     }
@@ -205,7 +210,7 @@ fn labels_do_not_grow_without_bound() {
     }
     let long = format!("label_replace(g, 'x', '{}', '', '')", "x".repeat(50_000));
     let slow = format!("label_replace({long}, 'y', '', 'x', '(.*){{1000}}')");
-    assert_eq!(failure(&slow, &Budget::default()), Some(BudgetError::Pattern.into()));
+    assert_eq!(failure(&slow, &QueryBudget::default()), Some(BudgetError::Pattern.into()));
 }
 
 #[test]
@@ -229,16 +234,16 @@ fn patterns_that_take_long_to_compile_are_refused() {
 fn a_cancelled_query_ends_within_a_series() {
     // One series: 600 checks for the number, 1,200 for the selector, and 600 for the quantiles.
     let text = "max_over_time(quantile_over_time(0.9, g[10m:1s])[10m:1s])";
-    assert_eq!(failure(text, &Budget::fixed(usize::MAX, 2500)), None);
+    assert_eq!(failure(text, &QueryBudget::fixed(usize::MAX, 2500)), None);
     assert_eq!(
-        failure(text, &Budget::fixed(usize::MAX, 2100)),
+        failure(text, &QueryBudget::fixed(usize::MAX, 2100)),
         Some(BudgetError::Cancelled.into())
     );
     // The selector takes 600 checks, and a number as many.
     for (inner, checks) in
         [("sum(g)", 900), ("topk(1, g)", 1500), ("count_values('v', g*0)", 2100), ("g + g", 1500)]
     {
-        let error = failure(&format!("({inner})[10m:1s]"), &Budget::fixed(usize::MAX, checks));
+        let error = failure(&format!("({inner})[10m:1s]"), &QueryBudget::fixed(usize::MAX, checks));
         assert_eq!(error, Some(BudgetError::Cancelled.into()), "{inner}");
     }
 }
@@ -247,16 +252,18 @@ fn a_cancelled_query_ends_within_a_series() {
 fn rates_of_rows_need_no_longer_range() {
     let mut points = Points::default();
     for i in 1..=12 {
-        points.push_row(END - (12 - i) * 300_000, (i * 600) as f64, 300_000, Row::one(0.0));
+        points.push_rollup(END - (12 - i) * 300_000, (i * 600) as f64, 300_000, Rollup::one(0.0));
     }
     let query = Query::parse("rate(a_total[1m]) + increase(a_total[1m])").unwrap();
-    let steps = Steps::new(END - 1_200_000, END, 60_000).unwrap();
-    let (text, _) = query.needs(steps).unwrap().pop_first().unwrap();
-    let mut found = Found::default();
+    let steps = QuerySteps::new(END - 1_200_000, END, 60_000).unwrap();
+    let (text, _) = query.selections(steps).unwrap().pop_first().unwrap();
+    let mut found = SeriesSet::default();
     found.series.insert(Labels::new("a_total", []), points);
-    let mut data = Data::default();
+    let mut data = QueryData::default();
     data.put(text, found);
-    let Answer::Matrix(lines) = query.over(steps, &data).unwrap() else { panic!("no matrix") };
+    let QueryResult::Matrix(lines) = query.evaluate_range(steps, &data).unwrap() else {
+        panic!("no matrix")
+    };
     // Two a second, 120 a minute.
     assert_eq!(lines[0].1.len(), 21);
     assert!(lines[0].1.iter().all(|(_, value)| (value - 122.0).abs() < 13.0), "{lines:?}");

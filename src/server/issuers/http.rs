@@ -1,4 +1,4 @@
-//! Requests to providers: where they may go, and what their failures say.
+//! Requests to providers: the allowed addresses, and the messages for their failures.
 
 use std::time::Duration;
 
@@ -10,9 +10,9 @@ use serde_json::Value;
 
 use crate::auth::client::{self, Authorities};
 use crate::auth::oauth::OauthError;
+use crate::env::root_cause;
 use crate::limits::{ISSUER_ANSWER_BYTES_MAX, ISSUER_REDIRECTS_MAX};
-use crate::model::issuer::Provider;
-use crate::outside::root_cause;
+use crate::model::issuer::OidcProvider;
 
 /// Timeout of a request.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -32,7 +32,7 @@ pub fn private_url(text: &str) -> Result<Url, String> {
 }
 
 /// Follows a redirect unless it leaves TLS.
-fn follow(attempt: Attempt<'_>) -> reqwest::redirect::Action {
+fn redirect_policy(attempt: Attempt<'_>) -> reqwest::redirect::Action {
     let had_tls = attempt.previous().iter().any(|url| url.scheme() == "https");
     match private_url(attempt.url().as_str()) {
         Err(why) => attempt.error(format!("redirect refused: {why}")),
@@ -46,7 +46,7 @@ fn follow(attempt: Attempt<'_>) -> reqwest::redirect::Action {
     }
 }
 
-fn client(provider: &Provider, redirects: Policy) -> Result<Client, String> {
+fn client(provider: &OidcProvider, redirects: Policy) -> Result<Client, String> {
     let own = provider.authorities.as_ref().map(|text| Authorities::parse(text.as_bytes()));
     let own = own.transpose().map_err(|error| error.to_string())?;
     let tls = client::config(own.as_ref()).map_err(|error| error.to_string())?;
@@ -60,12 +60,12 @@ fn client(provider: &Provider, redirects: Policy) -> Result<Client, String> {
 }
 
 /// A GET, which follows redirects. Its header `Authorization` does not follow to another origin.
-pub(super) fn get(provider: &Provider, url: &Url) -> Result<RequestBuilder, String> {
-    Ok(client(provider, Policy::custom(follow))?.get(url.clone()))
+pub(super) fn get(provider: &OidcProvider, url: &Url) -> Result<RequestBuilder, String> {
+    Ok(client(provider, Policy::custom(redirect_policy))?.get(url.clone()))
 }
 
 /// A POST, which follows no redirect: its body has secrets.
-pub(super) fn post(provider: &Provider, url: &Url) -> Result<RequestBuilder, String> {
+pub(super) fn post(provider: &OidcProvider, url: &Url) -> Result<RequestBuilder, String> {
     Ok(client(provider, Policy::none())?.post(url.clone()).header(ACCEPT, "application/json"))
 }
 
@@ -85,7 +85,7 @@ fn cause(error: &reqwest::Error) -> String {
 }
 
 /// The answer of a provider.
-pub(super) struct Answer {
+pub(super) struct ProviderResponse {
     pub(super) status: StatusCode,
     pub(super) body: Vec<u8>,
     /// Null if the body is no JSON.
@@ -93,9 +93,13 @@ pub(super) struct Answer {
     pub(super) error: Option<OauthError>,
 }
 
-impl Answer {
+impl ProviderResponse {
     /// Sends a request, and reads at most `max` bytes.
-    pub(super) async fn to(url: &Url, request: RequestBuilder, max: usize) -> Result<Self, String> {
+    pub(super) async fn fetch(
+        url: &Url,
+        request: RequestBuilder,
+        max: usize,
+    ) -> Result<Self, String> {
         let failed = |error: reqwest::Error| format!("{url}: {}", cause(&error));
         let mut response = request.send().await.map_err(failed)?;
         let mut body = Vec::new();
@@ -107,7 +111,7 @@ impl Answer {
         }
         let json = serde_json::from_slice(&body).unwrap_or_default();
         let challenge = response.headers().get(WWW_AUTHENTICATE).and_then(|one| one.to_str().ok());
-        let error = OauthError::read(&json).or_else(|| OauthError::of_challenge(challenge?));
+        let error = OauthError::read(&json).or_else(|| OauthError::from_challenge(challenge?));
         Ok(Self { status: response.status(), body, json, error })
     }
 
@@ -122,12 +126,12 @@ impl Answer {
 
 /// Reads a public document; `what` names it.
 pub(super) async fn document<T: DeserializeOwned>(
-    provider: &Provider,
+    provider: &OidcProvider,
     url: &Url,
     what: &str,
 ) -> Result<T, String> {
     let request = get(provider, url)?.header(ACCEPT, "application/json, application/jwk-set+json");
-    let answer = Answer::to(url, request, ISSUER_ANSWER_BYTES_MAX).await?;
+    let answer = ProviderResponse::fetch(url, request, ISSUER_ANSWER_BYTES_MAX).await?;
     if let Some(failure) = answer.failure() {
         return Err(format!("{url}: {failure}"));
     }

@@ -1,4 +1,12 @@
 //! The requests of a login: the code flow, the device flow (RFC 8628), and UserInfo.
+//!
+//! Servers keep nothing of a login in progress. `state`, `nonce` and the PKCE verifier are digests
+//! of a ticket that the client keeps, so that any server can finish it. In the device flow, the
+//! ticket has the device code.
+//!
+//! UserInfo is requested only for claims that the ID token lacks, and a login continues without it:
+//! AD FS refuses its own tokens there. Likewise, each way to send the client's secret is tried,
+//! since discovery does not show which one a client is registered for.
 
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -10,24 +18,24 @@ use reqwest::{StatusCode, Url};
 use serde_json::Value;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::http::{Answer, get, post};
-use super::{Issuers, Known, Published, endpoint};
+use super::http::{ProviderResponse, get, post};
+use super::{CachedProvider, Issuers, ProviderMetadata, endpoint};
 use crate::auth::claims::Claims;
 use crate::auth::jwt::Jwt;
 use crate::auth::oauth::{DeviceCodes, OauthError};
 use crate::auth::secret::digest;
 use crate::limits::ISSUER_CLAIMS_BYTES_MAX;
-use crate::model::issuer::Provider;
+use crate::model::issuer::OidcProvider;
 
 /// Shorter than that of other requests: a login continues without UserInfo.
 const USER_INFO_TIMEOUT: Duration = Duration::from_secs(5);
-/// Errors with which providers refuse the way in which a client sends its secret.
+/// Errors with which providers refuse a client's authentication method.
 const CLIENT_ERRORS: [&str; 3] = ["invalid_client", "unauthorized_client", "invalid_request"];
 
 /// A login that has begun. Its client keeps the ticket, from which everything else follows, so that
 /// servers keep nothing and any of them can finish it.
 #[derive(Clone, Copy)]
-pub struct Ticket<'t>(pub &'t str);
+pub struct LoginTicket<'t>(pub &'t str);
 
 /// Why a request of a login has failed.
 #[derive(Debug)]
@@ -36,14 +44,14 @@ pub enum LoginError {
     Busy,
     /// The provider has no device flow.
     NoDeviceFlow,
-    /// The provider can't be asked.
+    /// The provider can't be reached.
     Unreachable(String),
     /// It refuses, or its answer can't be used.
     Refused(String),
 }
 
-/// What a provider gives for a login. Nothing is checked yet.
-pub struct Tokens {
+/// The tokens that a provider issues for a login. Nothing is verified yet.
+pub struct LoginTokens {
     /// The ID token.
     pub id: String,
     access: Option<String>,
@@ -51,13 +59,13 @@ pub struct Tokens {
 
 /// The result of a poll in the device flow.
 #[derive(Debug)]
-pub enum Polled {
+pub enum DevicePollResult {
     /// The user has not decided yet.
     Pending,
     /// The same, and polls are too frequent; with the seconds that the provider wants.
     SlowDown(Option<u64>),
     /// The user has confirmed the login.
-    Confirmed(Tokens),
+    Confirmed(LoginTokens),
 }
 
 /// How a client sends its secret. A provider lists those that it supports, but not the one for which
@@ -73,11 +81,11 @@ pub(super) enum ClientAuth {
 }
 
 /// orch as the client of a provider, for one step of a login.
-pub struct Client<'c> {
+pub struct OidcClient<'c> {
     issuers: &'c Issuers,
-    provider: &'c Provider,
+    provider: &'c OidcProvider,
     secret: Option<&'c str>,
-    known: Arc<Known>,
+    known: Arc<CachedProvider>,
     _in_flight: OwnedSemaphorePermit,
 }
 
@@ -91,19 +99,19 @@ macro_rules! without_fields {
         }
     )*};
 }
-without_fields!(Ticket<'_>, Tokens, Client<'_>);
+without_fields!(LoginTicket<'_>, LoginTokens, OidcClient<'_>);
 
 fn hashed(text: &str) -> String {
     URL_SAFE_NO_PAD.encode(digest(text.as_bytes()).0)
 }
 
-impl Ticket<'_> {
-    /// What the provider's answer has to repeat.
+impl LoginTicket<'_> {
+    /// The `state` parameter, which the provider's answer has to repeat.
     pub fn state(self) -> String {
         hashed(&format!("state {}", self.0))
     }
 
-    /// What its ID token has to repeat.
+    /// The nonce, which its ID token has to repeat.
     pub fn nonce(self) -> String {
         hashed(&format!("nonce {}", self.0))
     }
@@ -125,7 +133,7 @@ fn encoded(text: &str, url: &Url) -> String {
 }
 
 /// The error of an answer that is no success.
-fn check(url: &Url, answer: &Answer) -> Result<(), LoginError> {
+fn check(url: &Url, answer: &ProviderResponse) -> Result<(), LoginError> {
     let is_passing = answer.status.is_server_error();
     match (answer.failure(), &answer.error) {
         (None, _) => Ok(()),
@@ -137,28 +145,28 @@ fn check(url: &Url, answer: &Answer) -> Result<(), LoginError> {
     }
 }
 
-fn tokens(url: &Url, answer: &Answer) -> Result<Tokens, LoginError> {
+fn tokens(url: &Url, answer: &ProviderResponse) -> Result<LoginTokens, LoginError> {
     check(url, answer)?;
     let text = |name: &str| answer.json[name].as_str().map(str::to_owned);
     let missing = || {
         let why = "the provider sent no ID token; allow the client the scope openid";
         LoginError::Refused(why.to_owned())
     };
-    Ok(Tokens { id: text("id_token").ok_or_else(missing)?, access: text("access_token") })
+    Ok(LoginTokens { id: text("id_token").ok_or_else(missing)?, access: text("access_token") })
 }
 
 impl Issuers {
     /// The page of a provider at which a login begins.
     ///
     /// # Errors
-    /// The provider can't be asked.
-    pub async fn page(
+    /// The provider can't be reached.
+    pub async fn authorization_url(
         &self,
-        provider: &Provider,
-        ticket: Ticket<'_>,
+        provider: &OidcProvider,
+        ticket: LoginTicket<'_>,
         redirect_uri: &str,
     ) -> Result<Url, String> {
-        let (published, _) = self.published(provider, |_| true).await?;
+        let (published, _) = self.metadata(provider, |_| true).await?;
         let page = published.discovery.authorization_endpoint.as_ref();
         let mut url = endpoint(page, "authorization_endpoint")?;
         url.query_pairs_mut().extend_pairs([
@@ -180,22 +188,22 @@ impl Issuers {
     /// This server has too many of them.
     pub fn client<'c>(
         &'c self,
-        provider: &'c Provider,
+        provider: &'c OidcProvider,
         secret: Option<&'c str>,
-    ) -> Result<Client<'c>, LoginError> {
-        let known = self.known(provider);
+    ) -> Result<OidcClient<'c>, LoginError> {
+        let known = self.cache_entry(provider);
         let permit = known.in_flight.clone().try_acquire_owned().map_err(|_| LoginError::Busy)?;
-        Ok(Client { issuers: self, provider, secret, known, _in_flight: permit })
+        Ok(OidcClient { issuers: self, provider, secret, known, _in_flight: permit })
     }
 }
 
-impl Client<'_> {
+impl OidcClient<'_> {
     fn id(&self) -> &str {
         self.provider.client_id.as_deref().unwrap_or_default()
     }
 
-    async fn published(&self) -> Result<Arc<Published>, LoginError> {
-        let found = self.issuers.published(self.provider, |_| true).await;
+    async fn metadata(&self) -> Result<Arc<ProviderMetadata>, LoginError> {
+        let found = self.issuers.metadata(self.provider, |_| true).await;
         Ok(found.map_err(LoginError::Unreachable)?.0)
     }
 
@@ -204,7 +212,7 @@ impl Client<'_> {
         url: &Url,
         pairs: &[(&str, &str)],
         auth: ClientAuth,
-    ) -> Result<Answer, String> {
+    ) -> Result<ProviderResponse, String> {
         let (mut request, mut pairs, id) = (post(self.provider, url)?, pairs.to_vec(), self.id());
         let mut hidden: Vec<_> = self.secret.into_iter().collect();
         let codes = pairs.iter().filter(|(key, _)| ["code", "device_code"].contains(key));
@@ -224,24 +232,24 @@ impl Client<'_> {
         }
         let request = request.header(CONTENT_TYPE, "application/x-www-form-urlencoded");
         let request = request.body(form(&pairs, url));
-        let mut answer = Answer::to(url, request, ISSUER_CLAIMS_BYTES_MAX).await?;
+        let mut answer = ProviderResponse::fetch(url, request, ISSUER_CLAIMS_BYTES_MAX).await?;
         if let Some(error) = &mut answer.error {
             for secret in hidden {
-                error.hide(secret);
-                error.hide(&encoded(secret, url));
+                error.redact(secret);
+                error.redact(&encoded(secret, url));
             }
         }
         Ok(answer)
     }
 
-    /// Sends a form with each way to send the secret, from `first` on, until one is accepted.
-    /// Returns that too.
-    async fn authenticated(
+    /// Sends a form with each authentication method, from `first` on, until one is accepted. Also
+    /// returns that method.
+    async fn post_authenticated(
         &self,
         url: &Url,
         pairs: &[(&str, &str)],
         first: ClientAuth,
-    ) -> Result<(Answer, ClientAuth), LoginError> {
+    ) -> Result<(ProviderResponse, ClientAuth), LoginError> {
         let mut ways = vec![first];
         if let Some(secret) = self.secret {
             let is_changed = [self.id(), secret].iter().any(|text| encoded(text, url) != *text);
@@ -267,15 +275,18 @@ impl Client<'_> {
         Err(LoginError::Refused(refusals.join("; then ")))
     }
 
-    async fn ask_for_tokens(&self, pairs: &[(&str, &str)]) -> Result<(Url, Answer), LoginError> {
-        let discovery = &self.published().await?.discovery;
+    async fn request_tokens(
+        &self,
+        pairs: &[(&str, &str)],
+    ) -> Result<(Url, ProviderResponse), LoginError> {
+        let discovery = &self.metadata().await?.discovery;
         let url = endpoint(discovery.token_endpoint.as_ref(), "token_endpoint");
         let url = url.map_err(LoginError::Unreachable)?;
         let accepted = || self.known.accepted.lock().unwrap_or_else(PoisonError::into_inner);
         let basic = discovery.supports_auth("client_secret_basic").unwrap_or(true);
         let usual = if basic { ClientAuth::Basic } else { ClientAuth::Post };
         let first = accepted().unwrap_or(usual);
-        let (answer, way) = self.authenticated(&url, pairs, first).await?;
+        let (answer, way) = self.post_authenticated(&url, pairs, first).await?;
         // Other errors may precede the check of the client.
         let waits = |error: &OauthError| error.code == "authorization_pending";
         if answer.failure().is_none() || answer.error.as_ref().is_some_and(waits) {
@@ -290,10 +301,10 @@ impl Client<'_> {
     /// See [`LoginError`].
     pub async fn redeem(
         &self,
-        ticket: Ticket<'_>,
+        ticket: LoginTicket<'_>,
         redirect_uri: &str,
         code: &str,
-    ) -> Result<Tokens, LoginError> {
+    ) -> Result<LoginTokens, LoginError> {
         let verifier = ticket.verifier();
         let pairs = [
             ("grant_type", "authorization_code"),
@@ -301,7 +312,7 @@ impl Client<'_> {
             ("redirect_uri", redirect_uri),
             ("code_verifier", &verifier),
         ];
-        let (url, answer) = self.ask_for_tokens(&pairs).await?;
+        let (url, answer) = self.request_tokens(&pairs).await?;
         tokens(&url, &answer)
     }
 
@@ -309,10 +320,11 @@ impl Client<'_> {
     ///
     /// # Errors
     /// See [`LoginError`].
-    pub async fn begin_device(&self, ticket: Ticket<'_>) -> Result<DeviceCodes, LoginError> {
+    pub async fn begin_device(&self, ticket: LoginTicket<'_>) -> Result<DeviceCodes, LoginError> {
         // It may have been enabled just now.
-        let has_flow = |one: &Published| one.discovery.device_authorization_endpoint.is_some();
-        let found = self.issuers.published(self.provider, has_flow).await;
+        let has_flow =
+            |one: &ProviderMetadata| one.discovery.device_authorization_endpoint.is_some();
+        let found = self.issuers.metadata(self.provider, has_flow).await;
         let discovery = &found.map_err(LoginError::Unreachable)?.0.discovery;
         let url = discovery.device_authorization_endpoint.as_ref();
         let url = super::private_url(url.ok_or(LoginError::NoDeviceFlow)?);
@@ -323,7 +335,7 @@ impl Client<'_> {
             pairs.extend([("code_challenge", &*challenge), ("code_challenge_method", "S256")]);
         }
         // Some providers read the secret only from the form here, and miss it only at the end.
-        let (answer, _) = self.authenticated(&url, &pairs, ClientAuth::Post).await?;
+        let (answer, _) = self.post_authenticated(&url, &pairs, ClientAuth::Post).await?;
         check(&url, &answer)?;
         DeviceCodes::read(&answer.json).map_err(|field| {
             LoginError::Unreachable(format!("{url}: the answer has no valid {field}"))
@@ -334,23 +346,29 @@ impl Client<'_> {
     ///
     /// # Errors
     /// See [`LoginError`].
-    pub async fn poll(&self, ticket: Ticket<'_>, device_code: &str) -> Result<Polled, LoginError> {
+    pub async fn poll(
+        &self,
+        ticket: LoginTicket<'_>,
+        device_code: &str,
+    ) -> Result<DevicePollResult, LoginError> {
         let (grant, verifier) = ("urn:ietf:params:oauth:grant-type:device_code", ticket.verifier());
         let mut pairs = vec![("grant_type", grant), ("device_code", device_code)];
-        if self.published().await?.discovery.has_pkce() {
+        if self.metadata().await?.discovery.has_pkce() {
             pairs.push(("code_verifier", &verifier));
         }
-        let (url, answer) = self.ask_for_tokens(&pairs).await?;
+        let (url, answer) = self.request_tokens(&pairs).await?;
         let error = answer.error.clone().unwrap_or_default();
         let refused =
             |why| Err(LoginError::Refused(format!("{why}: the provider answered {error}")));
         match error.code.as_str() {
-            "authorization_pending" => Ok(Polled::Pending),
-            "slow_down" => Ok(Polled::SlowDown(error.interval)),
-            _ if answer.status == StatusCode::TOO_MANY_REQUESTS => Ok(Polled::SlowDown(None)),
+            "authorization_pending" => Ok(DevicePollResult::Pending),
+            "slow_down" => Ok(DevicePollResult::SlowDown(error.interval)),
+            _ if answer.status == StatusCode::TOO_MANY_REQUESTS => {
+                Ok(DevicePollResult::SlowDown(None))
+            }
             "expired_token" => refused("the code expired before it was confirmed"),
             "access_denied" | "authorization_declined" => refused("it was denied"),
-            _ => tokens(&url, &answer).map(Polled::Confirmed),
+            _ => tokens(&url, &answer).map(DevicePollResult::Confirmed),
         }
     }
 
@@ -358,30 +376,32 @@ impl Client<'_> {
     ///
     /// # Errors
     /// Why they can't be read.
-    pub async fn user_info(&self, tokens: &Tokens) -> Result<Option<Claims>, String> {
-        let (published, _) = self.issuers.published(self.provider, |_| true).await?;
+    pub async fn user_info(&self, tokens: &LoginTokens) -> Result<Option<Claims>, String> {
+        let (published, _) = self.issuers.metadata(self.provider, |_| true).await?;
         let Some(url) = &published.discovery.userinfo_endpoint else { return Ok(None) };
         let url = super::private_url(url)?;
         let token = tokens.access.as_ref().ok_or("the provider sent no access token")?;
         let request = get(self.provider, &url)?.bearer_auth(token).timeout(USER_INFO_TIMEOUT);
         let request = request.header(ACCEPT, "application/json, application/jwt");
-        let mut answer = Answer::to(&url, request, ISSUER_CLAIMS_BYTES_MAX).await?;
-        answer.error.iter_mut().for_each(|error| error.hide(token));
+        let mut answer = ProviderResponse::fetch(&url, request, ISSUER_CLAIMS_BYTES_MAX).await?;
+        answer.error.iter_mut().for_each(|error| error.redact(token));
         if let Some(failure) = answer.failure() {
             return Err(failure);
         }
         if let Value::Object(claims) = answer.json {
             return Ok(Some(claims.into()));
         }
-        let jwt = std::str::from_utf8(answer.body.trim_ascii()).ok().and_then(Jwt::of_issuer);
+        let jwt =
+            std::str::from_utf8(answer.body.trim_ascii()).ok().and_then(Jwt::parse_from_issuer);
         let jwt = jwt.ok_or("it is neither JSON nor a signed JWT")?;
         if !self.issuers.has_signed(self.provider, &jwt).await? {
             return Err("no key of the issuer has signed it".to_owned());
         }
         let is_for_orch = jwt.audiences().is_empty() || jwt.is_for(self.id());
-        match is_for_orch && jwt.text("iss").is_none_or(|issuer| issuer == self.provider.url) {
-            true => Ok(Some(jwt.claims())),
-            false => Err("its claim iss or aud is not that of the ID token".to_owned()),
+        if is_for_orch && jwt.text("iss").is_none_or(|issuer| issuer == self.provider.url) {
+            Ok(Some(jwt.claims()))
+        } else {
+            Err("its claim iss or aud is not that of the ID token".to_owned())
         }
     }
 }

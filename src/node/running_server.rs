@@ -1,0 +1,422 @@
+//! A server: starts its parts in order, and stops them.
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use rustls::server::ResolvesServerCert;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
+use tonic::service::Routes;
+
+use super::audit::AuditLayer;
+use super::error::NodeError;
+use super::security::ServerSecurity;
+use super::{audit_export, expiries, metrics_store};
+use crate::audit_log::{self, AuditLog};
+use crate::auth::gate::{GateLayer, RefusedCall};
+use crate::auth::keys::KeyStore;
+use crate::config::{ServerPart, StopSignals};
+use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope, Supervisor};
+use crate::consensus::{Consensus, Storage, ZkEndpoint};
+use crate::env::staged_binaries::StagedBinaries;
+use crate::env::{Env, Offload};
+use crate::limits::{RPC_CONNECTION_WINDOW_BYTES, RPC_STREAM_WINDOW_BYTES};
+use crate::model::access::{MemberId, MemberRole};
+use crate::net::Listener;
+use crate::observe::metrics::Metrics;
+use crate::server::access::trust::TrustController;
+use crate::server::proxy::acme::AcmeClient;
+use crate::server::secrets::service::SecretService;
+use crate::server::secrets::vault::{KeyLoader, Vault};
+use crate::{api, auth, consensus, migrate, net, server, zookeeper};
+
+/// How long syncing the audit log may take when the server stops.
+const AUDIT_STOP_TIMEOUT: Duration = Duration::from_secs(2);
+/// The interval and the timeout of pings to members.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// A running server.
+#[derive(Debug)]
+pub struct Server {
+    consensus: Consensus,
+    /// Stops the planners and the agent streams.
+    planners: CancellationToken,
+    /// Stops the listeners.
+    listeners: CancellationToken,
+    supervisor: Supervisor,
+    tasks: Vec<JoinHandle<()>>,
+    /// Certificates; none with `--insecure`.
+    pub(super) security: Option<ServerSecurity>,
+    /// None with `--insecure`.
+    audit: Option<AuditLog>,
+    /// Why the server can't continue with its certificates.
+    trust_ended: watch::Receiver<Option<String>>,
+    pub(super) rates: api::ApiRateLimiter,
+}
+
+impl Server {
+    /// `hosted` are the agent and the proxy in the same process.
+    pub(super) async fn start(
+        part: ServerPart,
+        hosted: Vec<MemberId>,
+        env: Env,
+        metrics: Metrics,
+        stop: &StopSignals,
+    ) -> Result<Self, NodeError> {
+        // Opens the ports first, so that a server whose ports are in use does not touch the log.
+        let listeners = ServerListeners::open(&part, &env).await?;
+        let (dir, new_id) = (&part.consensus.data_dir, env.clock.random());
+        let storage = Storage::open(dir, new_id, metrics.clone()).await?;
+        let programs = StagedBinaries::below(dir);
+        let server = Self::start_with(storage, listeners, part, hosted, env, metrics, stop).await?;
+        if programs.dir().exists() {
+            server
+                .supervisor
+                .spawn(UpgradeConfirmation { programs, consensus: server.consensus.clone() });
+        }
+        Ok(server)
+    }
+
+    /// Starts a server with the data in `storage`. Returns once it is a member of its cluster, or
+    /// `stop` is cancelled.
+    ///
+    /// # Errors
+    /// See [`NodeError`].
+    pub async fn start_on(
+        storage: Storage,
+        listeners: ServerListeners,
+        part: ServerPart,
+        env: Env,
+        metrics: Metrics,
+        stop: &CancellationToken,
+    ) -> Result<Self, NodeError> {
+        let stop = StopSignals { graceful: stop.clone(), ..StopSignals::default() };
+        Self::start_with(storage, listeners, part, Vec::new(), env, metrics, &stop).await
+    }
+
+    async fn start_with(
+        storage: Storage,
+        ServerListeners { rpc, api, marathon }: ServerListeners,
+        part: ServerPart,
+        hosted: Vec<MemberId>,
+        env: Env,
+        metrics: Metrics,
+        stop: &StopSignals,
+    ) -> Result<Self, NodeError> {
+        let keys = Arc::new(KeyStore::open(&part.keys, &part.consensus.data_dir)?);
+        let security = match part.security.clone() {
+            Some(config) => tokio::select! {
+                opened = ServerSecurity::open(config, keys.clone(), &part, hosted, &env) => Some(opened?),
+                () = stop.graceful.cancelled() => return Err(NodeError::StoppedAtOnce),
+            },
+            None => None,
+        };
+        let env = match &security {
+            Some(security) => security.env(env),
+            None => env,
+        };
+        let clock = env.clock.clone();
+        let on_loopback = part.api_addr.ip().is_loopback();
+        let data_dir = part.consensus.data_dir.clone();
+        let audit = start_audit_log(&part, &env, &metrics)?;
+        let (consensus, services) =
+            Consensus::open_on(storage, part.consensus, env, metrics.clone()).await?;
+        let (planners, listeners) = (CancellationToken::new(), CancellationToken::new());
+        let vault = Vault::new(consensus.clone(), keys);
+        let signer = security.as_ref().map(|security| security.trust.signer.clone());
+        let gauges = api::GaugeSources::default();
+        audit_export::start(&part.audit, &data_dir, (&metrics, &gauges), &listeners)
+            .map_err(NodeError::Audit)?;
+        security.iter().for_each(|security| expiries::export_members(security, &gauges));
+
+        // Background work.
+        let (handle, agents) = server::start(
+            consensus.clone(),
+            part.server,
+            clock.clone(),
+            metrics.clone(),
+            planners.clone(),
+        );
+        let supervisor = handle.supervisor().clone();
+        supervisor.spawn(KeyLoader(vault.clone()));
+        supervisor.spawn(server::Webhooks(vault.clone()));
+        supervisor.spawn(migrate::zookeeper::LiveMigration(consensus.clone()));
+        if let Some((config, signer)) = part.acme.zip(signer.clone()) {
+            supervisor.spawn(AcmeClient { consensus: consensus.clone(), signer, config });
+        }
+        let files = server::ArtifactStore::start(consensus.clone(), &data_dir, &supervisor);
+        let store = metrics_store::open(&data_dir, part.history_size, &clock).await;
+        let (history, measurements) =
+            server::MetricsStore::start(consensus.clone(), store, metrics.clone(), &supervisor);
+        let (fatal, trust_ended) = watch::channel(None);
+        if let Some(manager) = security.as_ref().map(|security| security.trust.clone()) {
+            supervisor.spawn(TrustController { manager, vault: vault.clone(), fatal });
+        }
+
+        // The port for ZooKeeper's clients. It is retried while it is in use: an ensemble that is being
+        // migrated may still have it.
+        part.zookeeper.iter().for_each(|config| advertise_zookeeper(&consensus, config, &gauges));
+        let zookeeper = zookeeper::endpoint::start(
+            consensus.clone(),
+            handle.leadership(),
+            part.zookeeper,
+            clock.clone(),
+            metrics.clone(),
+            security.as_ref().map(|security| security.web.clone() as Arc<dyn ResolvesServerCert>),
+            listeners.clone(),
+        )?;
+
+        // The port for members.
+        let (proxies, proxy_reports) =
+            server::ProxyService::service(consensus.clone(), signer, planners.clone());
+        let admission = security.as_ref().map(|security| {
+            let trust = security.trust.clone();
+            server::AdmissionService::service(consensus.clone(), trust.signer, trust.connections)
+        });
+        let routes = Routes::new(services.raft)
+            .add_service(services.cluster)
+            .add_service(agents)
+            .add_service(server::EndpointService::service(consensus.clone(), planners.clone()))
+            .add_service(measurements)
+            .add_service(files.agent_service())
+            .add_service(files.peer_service())
+            .add_service(SecretService::service(vault.clone(), security.is_some()))
+            .add_service(proxies)
+            .add_service(zookeeper);
+        let routes = admission.into_iter().fold(routes, Routes::add_service);
+        let grpc =
+            serve_members(rpc, routes, &consensus, security.as_ref(), audit.clone(), &listeners);
+
+        // The ports for REST.
+        let rates = api::ApiRateLimiter::new(part.rates);
+        let mut context = api::ContextParts::new(vault, Arc::new(handle), metrics, clock.clone());
+        context.gauges = gauges;
+        context.history = Some(history);
+        context.files = Some(files);
+        context.proxies = proxy_reports;
+        context.rates = rates.clone();
+        context.upgrades = part.allow_upgrade.then(|| upgrades(&data_dir, clock.random(), stop));
+        context.stop = listeners.clone();
+        context.on_loopback = on_loopback;
+        context.audit = audit.clone();
+        context.security = security.as_ref().map(ServerSecurity::api).transpose()?.map(Arc::new);
+        let context = api::Context::from(context);
+        let mut tasks = vec![grpc, tokio::spawn(api::serve(api, context.clone()))];
+        if let Some((listener, config)) = marathon.zip(part.marathon) {
+            tasks.push(tokio::spawn(api::serve_marathon(listener, context, config)));
+        }
+
+        let server = Self {
+            consensus,
+            planners,
+            listeners,
+            supervisor,
+            tasks,
+            security,
+            audit,
+            trust_ended,
+            rates,
+        };
+        let joined = tokio::select! {
+            joined = server.consensus.start() => joined,
+            // Stopped while still joining the cluster.
+            () = stop.graceful.cancelled() => Ok(()),
+        };
+        if let Err(error) = joined {
+            server.stop(false).await;
+            return Err(error.into());
+        }
+        Ok(server)
+    }
+
+    /// The environment of the agent or proxy in the same process.
+    pub(super) fn hosted_env(&self, role: MemberRole, env: &Env) -> Env {
+        match &self.security {
+            Some(security) => security.hosted_env(role, env.clone()),
+            None => env.clone(),
+        }
+    }
+
+    /// Access to the cluster's state.
+    pub fn consensus(&self) -> &Consensus {
+        &self.consensus
+    }
+
+    /// Waits for an error after which this server can't continue.
+    pub async fn fatal(&self) -> NodeError {
+        let mut trust_ended = self.trust_ended.clone();
+        tokio::select! {
+            message = self.consensus.fatal() => NodeError::Fatal(message),
+            Ok(message) = trust_ended.wait_for(Option::is_some) => {
+                NodeError::Fatal(message.clone().unwrap_or_default())
+            }
+        }
+    }
+
+    /// Stops the server. A graceful stop transfers leadership first.
+    pub async fn stop(self, orderly: bool) {
+        if orderly {
+            // The leadership transfer also redirects agents to the new leader.
+            self.consensus.shutdown().await
+        } else {
+            self.consensus.stop_at_once().await
+        }
+        self.planners.cancel();
+        self.listeners.cancel();
+        for task in self.tasks {
+            // Client streams still open after this time are closed.
+            let stop_timeout = Duration::from_secs(2);
+            if tokio::time::timeout(stop_timeout, task).await.is_err() {
+                tracing::debug!("a listener did not stop in time");
+            }
+        }
+        if let Some(audit) = self.audit
+            && tokio::time::timeout(AUDIT_STOP_TIMEOUT, audit.stop()).await.is_err()
+        {
+            tracing::warn!("the audit log was not synced in time");
+        }
+    }
+}
+
+/// None without certificates, and in a simulation, which can't have the log's thread.
+fn start_audit_log(
+    part: &ServerPart,
+    env: &Env,
+    metrics: &Metrics,
+) -> Result<Option<AuditLog>, NodeError> {
+    if part.security.is_none() || env.offload != Offload::Threads {
+        return Ok(None);
+    }
+    let (dir, name) =
+        (part.consensus.data_dir.join(audit_log::FILES), part.consensus.name.to_string());
+    AuditLog::start(dir, name, env.clock.clone(), metrics.clone())
+        .map(Some)
+        .map_err(NodeError::Audit)
+}
+
+/// Adds the ZooKeeper endpoint to this server's status and metrics.
+fn advertise_zookeeper(
+    consensus: &Consensus,
+    config: &zookeeper::config::Config,
+    gauges: &api::GaugeSources,
+) {
+    let (host, settings) = (consensus.me().api_addr, api::zk_settings(config));
+    consensus.set_zk_endpoint(ZkEndpoint { settings, ..config.advertised_endpoint(&host) });
+    config.tls.iter().for_each(|(_, files)| expiries::export_zookeeper(files, gauges));
+}
+
+/// Serves gRPC until `stop`.
+fn serve_members(
+    listener: Listener,
+    routes: Routes,
+    consensus: &Consensus,
+    security: Option<&ServerSecurity>,
+    audit: Option<AuditLog>,
+    stop: &CancellationToken,
+) -> JoinHandle<()> {
+    let log_refusal = |refusal: RefusedCall| {
+        let (from, method) = (refusal.caller.from, refusal.method);
+        tracing::warn!(%from, method, "refused a call: {}", refusal.why);
+    };
+    let grpc = tonic::transport::Server::builder()
+        .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
+        .http2_keepalive_timeout(Some(KEEP_ALIVE_INTERVAL))
+        // All sessions of an agent share a connection, and a session without a reader must not block
+        // the others.
+        .initial_stream_window_size(Some(RPC_STREAM_WINDOW_BYTES))
+        .initial_connection_window_size(Some(RPC_CONNECTION_WINDOW_BYTES))
+        .layer(AuditLayer(audit))
+        .layer(GateLayer(security.map(|security| Arc::new(security.rules(consensus, log_refusal)))))
+        .add_routes(routes);
+    let (trust, stopped) =
+        (security.map(|security| security.trust.clone()), stop.clone().cancelled_owned());
+    tokio::spawn(async move {
+        let served = match trust {
+            Some(trust) => {
+                let incoming =
+                    auth::members::incoming(listener, trust.credentials, trust.connections);
+                grpc.serve_with_incoming_shutdown(incoming, stopped).await
+            }
+            None => grpc.serve_with_incoming_shutdown(net::incoming(listener), stopped).await,
+        };
+        if let Err(error) = served {
+            tracing::error!("the gRPC listener failed: {error}");
+        }
+    })
+}
+
+/// Accepts the programs of `orch server upgrade`, and stops this process to start one.
+fn upgrades(data_dir: &Path, instance: u64, stop: &StopSignals) -> api::Upgrades {
+    let stop = stop.clone();
+    api::Upgrades::new(StagedBinaries::below(data_dir), instance, move || {
+        stop.for_upgrade.cancel();
+        stop.graceful.cancel();
+    })
+}
+
+/// Keeps the program of an upgrade, once it has shown that it can apply the log.
+struct UpgradeConfirmation {
+    programs: StagedBinaries,
+    consensus: Consensus,
+}
+
+impl Controller for UpgradeConfirmation {
+    const NAME: &'static str = "upgrade";
+    const SCOPE: Scope = Scope::EveryServer;
+
+    async fn run(&mut self, context: &RunContext) -> ControllerResult {
+        while self.consensus.read(consensus::Consistency::Linearizable).await.is_err() {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        let dir = self.programs.dir().display();
+        match self.programs.settle() {
+            Ok(true) => tracing::info!("this is the program in {dir}, not the installed one"),
+            Ok(false) => {}
+            Err(error) => {
+                let message = format!("{dir}: {error}; a restart may bring back the old program");
+                tracing::error!("{message}");
+                context.failed(message);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The open ports of a server.
+#[derive(Debug)]
+pub struct ServerListeners {
+    rpc: Listener,
+    api: Listener,
+    marathon: Option<Listener>,
+}
+
+impl ServerListeners {
+    /// Opens the ports configured in `part`.
+    ///
+    /// # Errors
+    /// A port is in use or not permitted.
+    pub async fn open(part: &ServerPart, env: &Env) -> Result<Self, NodeError> {
+        let rpc = listen(env, "servers and agents", "rpc-addr", part.rpc_addr).await?;
+        let api = listen(env, "REST", "api-addr", part.api_addr).await?;
+        let marathon = match part.marathon {
+            Some(config) => {
+                Some(listen(env, "Marathon's API", "marathon-addr", config.addr).await?)
+            }
+            None => None,
+        };
+        Ok(Self { rpc, api, marathon })
+    }
+}
+
+async fn listen(
+    env: &Env,
+    what: &'static str,
+    flag: &'static str,
+    addr: SocketAddr,
+) -> Result<Listener, NodeError> {
+    let listener = env.net.listen(addr).await;
+    listener.map_err(|source| NodeError::Listen { what, flag, addr, source })
+}

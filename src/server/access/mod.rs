@@ -1,0 +1,4 @@
+//! Certificates of members: admits them, and follows the cluster's authority.
+
+pub(crate) mod admission;
+pub mod trust;

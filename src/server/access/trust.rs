@@ -1,0 +1,254 @@
+//! Keeps a server's certificates in step with the cluster's state: creates the authority, renews
+//! the server's own credentials, ends connections of revoked members, and keeps its `admin.token`
+//! valid.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use crate::auth::agent::renewal_interval;
+use crate::auth::credentials::Credentials;
+use crate::auth::identity::authority_warning;
+use crate::auth::join::JoinError;
+use crate::auth::members::MemberConnections;
+use crate::auth::signer::Signer;
+use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
+use crate::consensus::{Consensus, ProposeError, View};
+use crate::env::retry::Backoff;
+use crate::limits::NAME_CHARS_MAX;
+use crate::model::access::{ApiToken, Authority, MemberId, MemberRole, Role};
+use crate::model::name::{NameError, ServerName, TokenName};
+use crate::secrets::vault::Vault;
+use crate::state::access::AccessChange;
+use crate::state::{Command, Event};
+
+/// Delay after a failed change; doubles where the failure may last.
+const RETRY_DELAY: Duration = Duration::from_millis(50);
+/// Interval at which the server's own certificate is compared with the clock.
+const CHECK_INTERVAL: Duration = Duration::from_secs(60);
+/// The retry delay at which a warning is logged.
+const WARNING_DELAY: Duration = Duration::from_millis(6400);
+
+/// The signer, credentials and member connections of a server with certificates. Clones share them.
+#[derive(Debug, Clone)]
+pub struct TrustManager {
+    /// Signs for this server and others.
+    pub signer: Arc<Signer>,
+    /// This server's own credentials.
+    pub credentials: Credentials,
+    /// Those of the agent and of the proxy in the same process.
+    pub hosted: Vec<(MemberId, Credentials)>,
+    /// The open connections of members.
+    pub connections: MemberConnections,
+    /// Where this server's API is, for its own command line.
+    pub api_url: String,
+}
+
+/// Why a server can't continue with its certificates.
+#[derive(Debug, thiserror::Error)]
+pub enum TrustError {
+    /// The data directory can't be used.
+    #[error(transparent)]
+    Join(#[from] JoinError),
+    /// The server's name is not a valid token name.
+    #[error(transparent)]
+    Name(#[from] NameError),
+    /// Another server has created an authority.
+    #[error(
+        "this cluster has a certificate authority already, which this server did not get its \
+         certificate from; start it with --join and a join token: on another server, `orch token join \
+         --role server` prints the command"
+    )]
+    OtherAuthority,
+}
+
+fn command(change: AccessChange) -> Command {
+    Command::ChangeAccess(Box::new(change))
+}
+
+/// Keeps this server's certificates in line with the cluster's authority. After a [`TrustError`] the
+/// server can't continue, so it goes to `fatal`, and the controller is not restarted.
+#[derive(Debug)]
+pub struct TrustController {
+    pub manager: TrustManager,
+    pub vault: Vault,
+    pub fatal: watch::Sender<Option<String>>,
+}
+
+impl Controller for TrustController {
+    const NAME: &'static str = "certificates";
+    const SCOPE: Scope = Scope::EveryServer;
+
+    async fn run(&mut self, _: &RunContext) -> ControllerResult {
+        if let Err(error) = self.manager.follow(self.vault.consensus().clone(), &self.vault).await {
+            self.fatal.send_replace(Some(error.to_string()));
+        }
+        Ok(())
+    }
+}
+
+impl TrustManager {
+    async fn follow(&self, consensus: Consensus, vault: &Vault) -> Result<(), TrustError> {
+        self.ensure_authority(&consensus).await?;
+        self.ensure_admin_token(&consensus).await?;
+        self.admit_own(&consensus).await;
+        let mut event_views = consensus.event_views();
+        let mut seen = 0;
+        let mut tick = tokio::time::interval(renewal_interval().min(CHECK_INTERVAL));
+        let mut renewed = Instant::now();
+        let mut warned = None;
+        loop {
+            let renews = tokio::select! {
+                _ = tick.tick() => {
+                    // The clock may have been set since.
+                    let (begins, ends) = self.credentials.validity();
+                    let now = consensus.env().clock.now();
+                    let signer = self.signer.authorities().into_iter().next();
+                    let warning = signer.and_then(|one| authority_warning(&one.certificate, now));
+                    if let Some(new) = warning.as_ref().filter(|_| warning != warned) {
+                        tracing::warn!("{new}; if this server's clock is right, run: orch ca rotate");
+                    }
+                    warned = warning;
+                    renewed.elapsed() >= renewal_interval() || now < begins || now >= ends
+                }
+                changed = event_views.changed() => match changed {
+                    Ok(()) => false,
+                    // The server is stopping.
+                    Err(_) => return std::future::pending().await,
+                },
+            };
+            let view = event_views.borrow_and_update().clone();
+            let events = view.state.events_after(seen);
+            let concerned = events.is_ok_and(|events| {
+                let access =
+                    |event: &Event| matches!(event, Event::AccessChanged { .. } | Event::Restored);
+                events.iter().any(|record| access(&record.event))
+            });
+            let first = std::mem::replace(&mut seen, view.state.last_event()) == 0;
+            if !(renews || first || concerned) {
+                continue;
+            }
+            self.connections.end(&self.credentials, |member| {
+                view.state.access().refuses(&member.member, member.issue)
+            });
+            let trusted = trusted(&consensus, &view);
+            // An authority that this server can't open would keep it from starting.
+            let needed = trusted.first().and_then(Authority::sealed_by);
+            if let Err(error) = vault.keyring_with(needed.as_slice()).await {
+                tracing::warn!("the new certificate authority can't be used yet: {error}");
+                seen = 0;
+                continue;
+            }
+            if self.signer.update_authorities(trusted)? || renews {
+                self.renew(&view)?;
+                renewed = Instant::now();
+            }
+        }
+    }
+
+    /// Registers the agent and the proxy in this process, so that no other member gets their names.
+    async fn admit_own(&self, consensus: &Consensus) {
+        for (member, credentials) in &self.hosted {
+            if consensus.views().borrow().state.access().has_admitted(member) {
+                continue;
+            }
+            let issue = credentials.identity().issue;
+            let change = AccessChange::AdmitOwn { member: member.clone(), issue };
+            if let Err(error) = consensus.propose(command(change).into()).await {
+                tracing::warn!(%error, %member, "can't reserve the name of a part of this server");
+            }
+        }
+    }
+
+    /// New certificates for this server, its agent and its proxy.
+    fn renew(&self, view: &View) -> Result<(), TrustError> {
+        self.credentials.replace(&self.signer.own_credentials()?);
+        for (member, credentials) in &self.hosted {
+            // A revoked node comes back with its server, which may sign for it.
+            let issue = view.state.access().valid_from(member).max(credentials.identity().issue);
+            credentials.replace(&self.signer.hosted_credentials(member, issue)?);
+        }
+        Ok(())
+    }
+
+    /// Makes sure that the cluster has an authority, and that this server belongs to it.
+    async fn ensure_authority(&self, consensus: &Consensus) -> Result<(), TrustError> {
+        let own: BTreeSet<_> =
+            self.signer.authorities().into_iter().map(|one| one.certificate).collect();
+        let mut views = consensus.views();
+        let mut backoff = Backoff::new(RETRY_DELAY, WARNING_DELAY * 2);
+        loop {
+            let view = views.borrow_and_update().clone();
+            let known: Vec<_> = trusted(consensus, &view);
+            if known.iter().any(|authority| own.contains(&authority.certificate)) {
+                return Ok(());
+            }
+            // This server may be behind; what it founds is refused if there is another authority.
+            let Some(authority) = self.signer.authorities().into_iter().next() else {
+                return Err(TrustError::OtherAuthority);
+            };
+            let name = consensus.me().name.to_string();
+            let founder = MemberId { role: MemberRole::Server, name };
+            let change = AccessChange::FoundAuthority { authority, founder };
+            match consensus.propose(command(change).into()).await {
+                Ok(_) => return Ok(()),
+                Err(ProposeError::Rejected(_)) if view.state.access().signer().is_some() => {
+                    self.signer.discard_authority()?;
+                    return Err(TrustError::OtherAuthority);
+                }
+                Err(error) => {
+                    // A new cluster needs a moment until it knows its format.
+                    let delay = backoff.next_delay();
+                    if delay == WARNING_DELAY {
+                        tracing::warn!("the cluster has no certificate authority yet: {error}");
+                    }
+                    tokio::time::sleep(delay).await;
+                }
+            }
+        }
+    }
+
+    /// Ensures that `admin.token` is valid, which the command line on this host uses. An operator
+    /// who has lost all tokens removes the file and restarts the server.
+    async fn ensure_admin_token(&self, consensus: &Consensus) -> Result<(), TrustError> {
+        loop {
+            let view = consensus.views().borrow().clone();
+            let name = admin_name(&consensus.me().name)?;
+            let digest = self.signer.admin_digest()?;
+            let now = consensus.state_time();
+            let known = digest.and_then(|digest| view.state.access().token_of(&digest).cloned());
+            if known.is_some_and(|token| token.name == name && !token.has_expired(now)) {
+                return Ok(());
+            }
+            let token = ApiToken {
+                digest: self.signer.new_admin(&self.api_url)?,
+                role: Some(Role::Admin),
+                created_at: now,
+                created_by: format!("server {}", consensus.me().name),
+                ..ApiToken::named(name)
+            };
+            let change = AccessChange::CreateToken { token, replace: true };
+            match consensus.propose(command(change).into()).await {
+                Ok(_) => return Ok(()),
+                Err(error) => {
+                    tracing::debug!(%error, "admin.token is not valid yet; retrying");
+                    tokio::time::sleep(RETRY_DELAY).await;
+                }
+            }
+        }
+    }
+}
+
+fn trusted(consensus: &Consensus, view: &View) -> Vec<Authority> {
+    let now = consensus.state_time();
+    view.state.access().trusted(now).map(|authority| (**authority).clone()).collect()
+}
+
+/// The name of a server's own token.
+fn admin_name(server: &ServerName) -> Result<TokenName, NameError> {
+    let name = format!("admin-{server}");
+    name.get(..NAME_CHARS_MAX).unwrap_or(&name).trim_end_matches('-').parse()
+}

@@ -1,0 +1,477 @@
+//! Owns the agent streams: which agents are connected, what each has received, which sessions are
+//! being opened. Follows the state's events and sends each agent its changes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use imbl::OrdMap;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use tonic::Status;
+
+use super::dispatch::SentAssignments;
+use super::service::redirect;
+use super::sessions::{AgentSessionEnd, SessionError};
+use crate::clock::SharedClock;
+use crate::consensus::{Consensus, Leadership, View};
+use crate::handle::Config;
+use crate::limits::AGENT_SESSIONS_MAX;
+use crate::model::name::NodeName;
+use crate::model::node::NodeState;
+use crate::observe::metrics::Metrics;
+use crate::planner::NodeImages;
+use crate::rpc;
+use crate::rpc::v1;
+use crate::rpc::v1::to_agent::Message;
+use crate::state::Event;
+
+/// An agent's last heartbeat, with the usage of its host.
+#[derive(Debug, Clone)]
+pub(crate) struct LastHeartbeat {
+    pub(crate) at: Instant,
+    pub(crate) stats: Option<v1::NodeStats>,
+}
+
+/// A node whose agent is connected here, or was until recently.
+#[derive(Debug, Clone)]
+pub(crate) struct AgentPeer {
+    pub(crate) last_heartbeat: watch::Receiver<LastHeartbeat>,
+    pub(crate) connected: bool,
+}
+
+/// All such nodes; published by the hub for planners and the API.
+pub(crate) type AgentPeers = OrdMap<NodeName, AgentPeer>;
+
+/// An agent that has been registered.
+#[derive(Debug)]
+pub(crate) struct RegisteredAgent {
+    pub(crate) node: NodeName,
+    pub(crate) agent_id: u64,
+    pub(crate) last_heartbeat: watch::Receiver<LastHeartbeat>,
+    pub(crate) out: mpsc::Sender<v1::ToAgent>,
+    /// Ends the agent stream with this status.
+    pub(crate) end: oneshot::Sender<Status>,
+    /// Cancelled when this server ends the stream.
+    pub(crate) closed: CancellationToken,
+    /// Whether the agent can fetch images before it gets a replica.
+    pub(crate) fetches_images: bool,
+}
+
+/// A session that waits for its agent.
+#[derive(Debug)]
+pub(crate) struct SessionTicket {
+    pub(crate) arrival: oneshot::Receiver<AgentSessionEnd>,
+    /// Counts towards the limit while the session is open.
+    pub(crate) permit: OwnedSemaphorePermit,
+}
+
+/// An agent's answer about the images of a replacement, for the planners.
+#[derive(Debug)]
+pub(crate) struct ImageFetchResult {
+    pub(crate) on: NodeImages,
+    pub(crate) outcome: Result<(), String>,
+}
+
+/// A message to the hub.
+#[derive(Debug)]
+pub(crate) enum HubEvent {
+    /// An agent has connected; the reply is the number of its stream.
+    Connect(Box<RegisteredAgent>, oneshot::Sender<Result<u64, Status>>),
+    /// A stream has ended, with a status for the agent if it still listens.
+    Disconnect { node: NodeName, stream_id: u64, status: Status },
+    /// A request for a session with an agent.
+    Open {
+        node: NodeName,
+        request: Box<v1::SessionRequest>,
+        reply: oneshot::Sender<Result<SessionTicket, SessionError>>,
+    },
+    /// Replacements need these images.
+    Fetch(Vec<NodeImages>),
+    /// An agent has opened a session; the reply is the waiting request. `from` is the node of its
+    /// certificate, if it has one.
+    Arrived {
+        session: u64,
+        from: Option<String>,
+        reply: oneshot::Sender<Option<oneshot::Sender<AgentSessionEnd>>>,
+    },
+}
+
+#[derive(Debug)]
+struct AgentStream {
+    id: u64,
+    agent: RegisteredAgent,
+    assignments: SentAssignments,
+    sessions: Arc<Semaphore>,
+}
+
+impl AgentStream {
+    fn end(self, status: Status) {
+        // The stream may have ended by itself.
+        let _ = self.agent.end.send(status);
+        self.agent.closed.cancel();
+    }
+
+    /// Queues a message for the agent. False if the queue is full, because the agent is too slow.
+    fn send(&self, message: Message) -> bool {
+        self.agent.out.try_send(v1::ToAgent { message: Some(message) }).is_ok()
+    }
+}
+
+#[derive(Debug)]
+struct PendingSession {
+    node: NodeName,
+    arrival: oneshot::Sender<AgentSessionEnd>,
+}
+
+pub(crate) struct AgentHub {
+    consensus: Consensus,
+    leadership: watch::Receiver<Leadership>,
+    config: Config,
+    clock: SharedClock,
+    metrics: Metrics,
+    peers: watch::Sender<AgentPeers>,
+    fetched: mpsc::Sender<ImageFetchResult>,
+    streams: BTreeMap<NodeName, AgentStream>,
+    waiting: BTreeMap<u64, PendingSession>,
+    next_stream_id: u64,
+    /// The term in which this server accepts agents.
+    term: Option<u64>,
+    /// The last event that was processed.
+    cursor: u64,
+}
+
+impl AgentHub {
+    pub(crate) fn new(
+        consensus: Consensus,
+        leadership: watch::Receiver<Leadership>,
+        config: Config,
+        clock: SharedClock,
+        metrics: Metrics,
+        peers: watch::Sender<AgentPeers>,
+        fetched: mpsc::Sender<ImageFetchResult>,
+    ) -> Self {
+        Self {
+            consensus,
+            leadership,
+            config,
+            clock,
+            metrics,
+            peers,
+            fetched,
+            streams: BTreeMap::new(),
+            waiting: BTreeMap::new(),
+            next_stream_id: 0,
+            term: None,
+            cursor: 0,
+        }
+    }
+
+    /// Runs until `stop`, then ends all streams.
+    pub(crate) async fn run(
+        mut self,
+        mut events: mpsc::Receiver<HubEvent>,
+        stop: CancellationToken,
+    ) {
+        let (views, mut event_views) = (self.consensus.views(), self.consensus.event_views());
+        let mut leadership = self.leadership.clone();
+        leadership.mark_changed();
+        loop {
+            tokio::select! {
+                biased;
+                () = stop.cancelled() => break,
+                changed = leadership.changed() => {
+                    if changed.is_err() {
+                        break;
+                    }
+                    let now = leadership.borrow_and_update().clone();
+                    let view = views.borrow().clone();
+                    self.follow_leadership(&now, &view);
+                }
+                // Before state changes, which may arrive continuously; the events catch up.
+                event = events.recv() => match event {
+                    Some(event) => {
+                        let view = views.borrow().clone();
+                        self.follow(&view);
+                        self.handle(event, &view);
+                    }
+                    None => break,
+                },
+                changed = event_views.changed() => {
+                    if changed.is_err() {
+                        break;
+                    }
+                    let view = views.borrow().clone();
+                    self.follow(&view);
+                }
+            }
+        }
+        self.end_all(&Status::unavailable("this server is stopping; try another"));
+    }
+
+    fn follow_leadership(&mut self, now: &Leadership, view: &View) {
+        let term = now.ready.then_some(now.term);
+        if term == self.term {
+            return;
+        }
+        self.term = term;
+        self.end_all(&redirect(now, self.consensus.me().id));
+        self.cursor = view.state.last_event();
+    }
+
+    /// Sends each agent the changes since the last call.
+    fn follow(&mut self, view: &View) {
+        let state = &view.state;
+        if self.cursor == state.last_event() {
+            return;
+        }
+        if self.term.is_none() {
+            self.cursor = state.last_event();
+            return;
+        }
+        let mut touched = BTreeSet::new();
+        let mut all = false;
+        match state.events_after(self.cursor) {
+            Ok(events) => {
+                for record in &events {
+                    match &record.event {
+                        Event::AllocChanged { node, .. } if self.streams.contains_key(node) => {
+                            touched.insert(node.clone());
+                        }
+                        Event::NodeChanged { node, .. } => self.follow_node(view, node),
+                        Event::Restored => all = true,
+                        Event::AllocChanged { .. }
+                        | Event::JobChanged { .. }
+                        | Event::DeploymentChanged { .. }
+                        | Event::VariableChanged { .. }
+                        | Event::SecretChanged { .. }
+                        | Event::RunChanged { .. }
+                        | Event::ProjectChanged { .. }
+                        | Event::PolicyChanged { .. }
+                        | Event::PlanChanged { .. }
+                        | Event::LayerChanged { .. }
+                        | Event::TimeSet { .. }
+                        | Event::AccessChanged { .. } => {}
+                    }
+                }
+            }
+            Err(_) => all = true,
+        }
+        self.cursor = state.last_event();
+        if all {
+            let nodes: Vec<_> = self.peers.borrow().keys().cloned().collect();
+            for node in nodes {
+                self.follow_node(view, &node);
+            }
+            let nodes: Vec<_> = self.streams.keys().cloned().collect();
+            for node in nodes {
+                self.sync(view, &node);
+            }
+            return;
+        }
+        for node in touched {
+            self.send_changes(view, &node);
+        }
+    }
+
+    /// Ends the stream of a node that is no longer ready with this agent, so that the agent
+    /// registers again.
+    fn follow_node(&mut self, view: &View, name: &NodeName) {
+        let node = view.state.node(name);
+        let ready = node.filter(|node| node.state == NodeState::Ready);
+        if let Some(agent_stream) = self.streams.get(name)
+            && ready.is_none_or(|node| node.agent_id != agent_stream.agent.agent_id)
+        {
+            let why = match node {
+                None => "the node was removed".to_owned(),
+                Some(node) if ready.is_some() => {
+                    format!("node {} has registered with another agent since", node.name)
+                }
+                Some(node) => {
+                    format!("node {} is {}: {}", node.name, node.state.as_str(), node.reason)
+                }
+            };
+            self.end_stream(name, Status::aborted(why));
+        }
+        if ready.is_none() && self.peers.borrow().contains_key(name) {
+            self.peers.send_modify(|peers| {
+                peers.remove(name);
+            });
+        }
+    }
+
+    fn sync(&mut self, view: &View, node: &NodeName) {
+        let Some(agent_stream) = self.streams.get_mut(node) else { return };
+        let sent = match agent_stream.assignments.sync(&view.state, node) {
+            Ok(pieces) => pieces.into_iter().all(|piece| agent_stream.send(Message::Sync(piece))),
+            Err(error) => {
+                tracing::error!(%node, %error, "can't encode the agent's assignments");
+                false
+            }
+        };
+        if !sent {
+            self.end_stream(node, too_slow());
+        }
+    }
+
+    fn send_changes(&mut self, view: &View, node: &NodeName) {
+        let Some(agent_stream) = self.streams.get_mut(node) else { return };
+        let sent = match agent_stream.assignments.changes(&view.state, node) {
+            Ok(pieces) => pieces.into_iter().all(|piece| agent_stream.send(Message::Orders(piece))),
+            Err(error) => {
+                tracing::error!(%node, %error, "can't encode the agent's orders");
+                false
+            }
+        };
+        if !sent {
+            self.end_stream(node, too_slow());
+        }
+    }
+
+    fn handle(&mut self, event: HubEvent, view: &View) {
+        match event {
+            HubEvent::Connect(attach, reply) => {
+                let answer = self.connect(*attach, view);
+                // If the receiver is gone, the stream ends by itself.
+                let _ = reply.send(answer);
+            }
+            HubEvent::Disconnect { node, stream_id: agent_stream, status } => {
+                if self.streams.get(&node).is_some_and(|known| known.id == agent_stream) {
+                    self.end_stream(&node, status);
+                }
+            }
+            HubEvent::Open { node, request, reply } => {
+                let answer = self.open(node, *request);
+                let _ = reply.send(answer);
+            }
+            HubEvent::Fetch(wanted) => wanted.into_iter().for_each(|on| self.fetch(on, view)),
+            HubEvent::Arrived { session, from, reply } => {
+                // Another node can't take over a session by its number.
+                let own = self
+                    .waiting
+                    .get(&session)
+                    .is_some_and(|waiting| from.is_none_or(|from| from == waiting.node.as_str()));
+                let waiting = if own { self.waiting.remove(&session) } else { None };
+                let waiting = waiting.map(|waiting| waiting.arrival);
+                let _ = reply.send(waiting.filter(|arrival| !arrival.is_closed()));
+            }
+        }
+    }
+
+    fn connect(&mut self, attach: RegisteredAgent, view: &View) -> Result<u64, Status> {
+        let leadership = self.leadership.borrow().clone();
+        let Some(term) = self.term.filter(|term| leadership.ready && leadership.term == *term)
+        else {
+            return Err(redirect(&leadership, self.consensus.me().id));
+        };
+        let node = attach.node.clone();
+        let registered = view.state.node(&node).is_some_and(|known| {
+            known.agent_id == attach.agent_id && known.state == NodeState::Ready
+        });
+        if !registered {
+            let message = format!("node {node} has changed in the meantime; register again");
+            return Err(Status::aborted(message));
+        }
+        self.end_stream(&node, Status::aborted("replaced by a newer connection of the same agent"));
+        self.next_stream_id += 1;
+        let id = self.next_stream_id;
+        let welcome = v1::Welcome {
+            cluster_id: view.state.cluster_id(),
+            term,
+            heartbeat_millis: u32::try_from(self.config.heartbeat.0).unwrap_or(u32::MAX),
+            servers: self.consensus.server_addrs(),
+        };
+        let peer = AgentPeer { last_heartbeat: attach.last_heartbeat.clone(), connected: true };
+        let agent_stream = AgentStream {
+            id,
+            agent: attach,
+            assignments: SentAssignments::default(),
+            sessions: Arc::new(Semaphore::new(AGENT_SESSIONS_MAX)),
+        };
+        // The queue is empty, so the message fits.
+        agent_stream.send(Message::Welcome(welcome));
+        self.streams.insert(node.clone(), agent_stream);
+        self.metrics.agents_connected.set(self.streams.len() as i64);
+        self.peers.send_modify(|peers| {
+            peers.insert(node.clone(), peer);
+        });
+        tracing::info!(%node, "agent connected");
+        self.sync(view, &node);
+        Ok(id)
+    }
+
+    fn open(
+        &mut self,
+        node: NodeName,
+        request: v1::SessionRequest,
+    ) -> Result<SessionTicket, SessionError> {
+        let Some(agent_stream) = self.streams.get(&node) else {
+            return Err(SessionError::NotConnected { node });
+        };
+        let Ok(permit) = agent_stream.sessions.clone().try_acquire_owned() else {
+            return Err(SessionError::TooMany { node, max: AGENT_SESSIONS_MAX });
+        };
+        // Removes requests that were given up.
+        self.waiting.retain(|_, waiting| !waiting.arrival.is_closed());
+        let session = self.clock.random();
+        let open = v1::OpenSession { session, request: Some(request) };
+        if !agent_stream.send(Message::OpenSession(open)) {
+            self.end_stream(&node, too_slow());
+            return Err(SessionError::TooSlow { node });
+        }
+        let (sender, arrival) = oneshot::channel();
+        self.waiting.insert(session, PendingSession { node, arrival: sender });
+        Ok(SessionTicket { arrival, permit })
+    }
+
+    /// Asks an agent to fetch images. If it is not connected, it is asked again later.
+    fn fetch(&mut self, on: NodeImages, view: &View) {
+        let Some(agent_stream) = self.streams.get(&on.node) else { return };
+        if !agent_stream.agent.fetches_images {
+            // It pulls them when it starts the replica.
+            let _ = self.fetched.try_send(ImageFetchResult { on, outcome: Ok(()) });
+            return;
+        }
+        let Some(job) = view.state.job(&on.job) else { return };
+        let Some(version) = job.version(on.version) else { return };
+        let choices = view.state.image_choices(job, on.version, &on.node);
+        match rpc::pack(&*version.spec).and_then(|spec| Ok((spec, rpc::pack(&choices)?))) {
+            Ok((spec, choices)) => {
+                agent_stream.send(Message::FetchImages(v1::FetchImages {
+                    job: on.job.to_string(),
+                    version: on.version,
+                    spec: spec.into(),
+                    choices: choices.into(),
+                }));
+            }
+            Err(error) => tracing::error!(job = %on.job, %error, "can't encode its images"),
+        }
+    }
+
+    fn end_stream(&mut self, node: &NodeName, status: Status) {
+        let Some(agent_stream) = self.streams.remove(node) else { return };
+        tracing::info!(%node, reason = status.message(), "agent disconnected");
+        self.metrics.agents_connected.set(self.streams.len() as i64);
+        self.waiting.retain(|_, waiting| waiting.node != *node);
+        // The last heartbeat still counts.
+        self.peers.send_modify(|peers| {
+            if let Some(peer) = peers.get_mut(node) {
+                peer.connected = false;
+            }
+        });
+        agent_stream.end(status);
+    }
+
+    fn end_all(&mut self, status: &Status) {
+        self.waiting.clear();
+        self.metrics.agents_connected.set(0);
+        self.peers.send_replace(AgentPeers::new());
+        for (_, agent_stream) in std::mem::take(&mut self.streams) {
+            agent_stream.end(status.clone());
+        }
+    }
+}
+
+fn too_slow() -> Status {
+    Status::resource_exhausted("the agent is too slow to read its orders; reconnect")
+}

@@ -1,0 +1,12 @@
+//! The leader's side of agents: their streams, assignments, reports, sessions and usage.
+//!
+//! Start at `hub`, which owns the streams.
+
+pub(crate) mod dispatch;
+pub(crate) mod hub;
+pub(crate) mod removable;
+pub(crate) mod service;
+pub(crate) mod sessions;
+pub(crate) mod stream;
+pub(crate) mod usage;
+pub(crate) mod validate;

@@ -1,0 +1,43 @@
+//! Decides which of an agent's images and anonymous volumes the cluster no longer needs. Pure.
+
+use std::collections::BTreeSet;
+
+use crate::model::image::normalized;
+use crate::model::name::AllocId;
+use crate::rpc::v1;
+use crate::state::State;
+
+/// The images that no kept version or active run uses, and the volumes of purged jobs.
+pub(crate) fn select(state: &State, request: v1::RemovableRequest) -> v1::RemovableReply {
+    let is_purged = |volume: &v1::AnonymousVolume| {
+        volume.job.parse().is_ok_and(|job| state.purged_up_to(&job) >= Some(AllocId(volume.alloc)))
+    };
+    let used = if request.images.is_empty() { BTreeSet::new() } else { used_images(state) };
+    let is_used = |name: &String| {
+        let digest = name.split_once('@').map(|(_, digest)| digest);
+        used.contains(&normalized(name)) || digest.is_some_and(|digest| used.contains(digest))
+    };
+    let is_unused =
+        |image: &v1::PulledImage| !used.contains(&image.id) && !image.names.iter().any(is_used);
+    v1::RemovableReply {
+        images: request.images.into_iter().filter(is_unused).map(|image| image.id).collect(),
+        volumes: request.volumes.into_iter().filter(is_purged).map(|volume| volume.name).collect(),
+    }
+}
+
+/// Normalized names, IDs and digests.
+fn used_images(state: &State) -> BTreeSet<String> {
+    let versions = state.jobs().flat_map(|(_, job)| &job.versions).map(|known| &known.spec);
+    let steps = state.allocs().filter(|alloc| !alloc.ended()).flat_map(|alloc| &alloc.own_spec);
+    let tasks = versions.chain(steps).flat_map(|spec| spec.all_tasks());
+    let names: BTreeSet<&str> = tasks.filter_map(|task| Some(task.image()?.0)).collect();
+    let mut used: BTreeSet<String> = names.into_iter().map(normalized).collect();
+    let of_steps = state.runs().active().flat_map(|run| &run.steps).map(|step| &step.images);
+    let pins = state.jobs().flat_map(|(_, job)| job.images.values()).chain(of_steps);
+    for pin in pins.flat_map(|pins| pins.all()) {
+        let shared =
+            pin.shared().into_iter().flat_map(|image| image.digest.iter().chain([&image.id]));
+        used.extend(shared.chain(pin.local_ids()).cloned());
+    }
+    used
+}

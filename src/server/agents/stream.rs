@@ -1,0 +1,354 @@
+//! One agent stream: receives heartbeats, and proposes reports in batches.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use futures::Stream;
+use futures::future::{BoxFuture, OptionFuture};
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use tonic::{Status, Streaming};
+
+use super::hub::{HubEvent, ImageFetchResult, LastHeartbeat, RegisteredAgent};
+use super::service::from_propose;
+use super::validate;
+use crate::consensus::ProposeError;
+use crate::handle::Inner;
+use crate::limits::{
+    HEARTBEAT_ALLOCS_MAX, HEARTBEAT_STARTS_MAX, MESSAGE_BYTES_MAX, REPORTS_PER_PROPOSAL_BYTES,
+    REPORTS_PER_PROPOSAL_MAX, REPORTS_WAITING_BYTES_MAX,
+};
+use crate::model::allocation::AllocReport;
+use crate::model::name::{AllocId, NodeName};
+use crate::model::node::NodeState;
+use crate::planner::NodeImages;
+use crate::rpc::v1;
+use crate::rpc::v1::from_agent;
+use crate::rpc::v1::to_agent::Message;
+use crate::state::Command;
+
+/// The messages for the agent, until the stream is ended with a status.
+pub(crate) fn outbound_stream(
+    queue: mpsc::Receiver<v1::ToAgent>,
+    ended: oneshot::Receiver<Status>,
+) -> impl Stream<Item = Result<v1::ToAgent, Status>> + Send {
+    futures::stream::unfold(Some((queue, ended)), |open| async {
+        let (mut queue, mut ended) = open?;
+        tokio::select! {
+            biased;
+            status = &mut ended => {
+                let status = status.unwrap_or_else(|_| Status::unavailable("stream closed"));
+                Some((Err(status), None))
+            }
+            message = queue.recv() => message.map(|message| (Ok(message), Some((queue, ended)))),
+        }
+    })
+}
+
+/// A queued report.
+#[derive(Debug)]
+struct QueuedReport {
+    report: AllocReport,
+    bytes: usize,
+    /// Set on the last report of a message, to acknowledge everything up to it.
+    ack: Option<u64>,
+}
+
+/// Queued reports in order, to be split into proposals.
+#[derive(Debug, Default)]
+struct ReportQueue {
+    waiting: VecDeque<QueuedReport>,
+    bytes: usize,
+}
+
+/// Reports to propose together, and the sequence number to acknowledge afterwards.
+#[derive(Debug, PartialEq, Eq)]
+struct ReportBatch {
+    reports: Vec<AllocReport>,
+    ack: Option<u64>,
+}
+
+impl ReportQueue {
+    fn push(&mut self, sequence: u64, reports: Vec<(AllocReport, usize)>) {
+        let count = reports.len();
+        for (number, (report, bytes)) in reports.into_iter().enumerate() {
+            let ack = (number + 1 == count).then_some(sequence);
+            self.bytes += bytes;
+            self.waiting.push_back(QueuedReport { report, bytes, ack });
+        }
+    }
+
+    fn is_full(&self) -> bool {
+        self.bytes >= REPORTS_WAITING_BYTES_MAX
+    }
+
+    /// The next proposal. Of several reports on one allocation only the last is used, since each is
+    /// complete.
+    fn next(&mut self) -> Option<ReportBatch> {
+        let mut latest: BTreeMap<AllocId, AllocReport> = BTreeMap::new();
+        let (mut bytes, mut ack) = (0, None);
+        while let Some(first) = self.waiting.front() {
+            let is_full = latest.len() >= REPORTS_PER_PROPOSAL_MAX;
+            if is_full || (bytes > 0 && bytes + first.bytes > REPORTS_PER_PROPOSAL_BYTES) {
+                break;
+            }
+            bytes += first.bytes;
+            ack = first.ack.or(ack);
+            if let Some(first) = self.waiting.pop_front() {
+                latest.insert(first.report.id, first.report);
+            }
+        }
+        self.bytes -= bytes;
+        (bytes > 0).then(|| ReportBatch { reports: latest.into_values().collect(), ack })
+    }
+}
+
+type InFlight = BoxFuture<'static, (Option<u64>, Result<(), ProposeError>)>;
+
+/// Reads the messages of one agent.
+pub(crate) struct AgentReader {
+    inner: Arc<Inner>,
+    node: NodeName,
+    agent_id: u64,
+    /// The term in which the agent connected. A report must never be applied after those that the
+    /// agent sends to a later leader, since it would override them.
+    term: u64,
+    last_heartbeat: watch::Sender<LastHeartbeat>,
+    out: mpsc::Sender<v1::ToAgent>,
+    closed: CancellationToken,
+    backlog: ReportQueue,
+    leaving: bool,
+}
+
+impl AgentReader {
+    pub(crate) fn new(
+        inner: Arc<Inner>,
+        node: NodeName,
+        agent_id: u64,
+        term: u64,
+        last_heartbeat: watch::Sender<LastHeartbeat>,
+        out: mpsc::Sender<v1::ToAgent>,
+        over: CancellationToken,
+    ) -> Self {
+        let backlog = ReportQueue::default();
+        Self {
+            inner,
+            node,
+            agent_id,
+            term,
+            last_heartbeat,
+            out,
+            closed: over,
+            backlog,
+            leaving: false,
+        }
+    }
+
+    /// Connects the agent, reports the result to `attached`, and reads until either side ends the
+    /// stream.
+    pub(crate) async fn run(
+        mut self,
+        attach: RegisteredAgent,
+        attached: oneshot::Sender<Result<(), Status>>,
+        inbound: Streaming<v1::FromAgent>,
+    ) {
+        let (over, out) = (self.closed.clone(), self.out.clone());
+        let answer = self.inner.call_hub(|reply| HubEvent::Connect(Box::new(attach), reply)).await;
+        let line = match answer {
+            Some(Ok(line)) => line,
+            Some(Err(status)) => {
+                let _ = attached.send(Err(status));
+                return;
+            }
+            None => return,
+        };
+        // If the receiver is gone, so is the other end of the queue.
+        let _ = attached.send(Ok(()));
+        let status = tokio::select! {
+            biased;
+            () = over.cancelled() => return,
+            () = out.closed() => Status::cancelled("the agent disconnected"),
+            status = self.read(inbound) => status,
+        };
+        let event = HubEvent::Disconnect { node: self.node, stream_id: line, status };
+        // Without the hub there are no streams.
+        let _ = self.inner.hub.send(event).await;
+    }
+
+    async fn read(&mut self, mut inbound: Streaming<v1::FromAgent>) -> Status {
+        let mut in_flight: OptionFuture<InFlight> = None.into();
+        let mut busy = false;
+        loop {
+            if !busy && let Some(proposal) = self.backlog.next() {
+                in_flight = Some(self.propose(proposal)).into();
+                busy = true;
+            }
+            if self.leaving && !busy {
+                return self.leave().await;
+            }
+            tokio::select! {
+                biased;
+                Some((ack, outcome)) = &mut in_flight, if busy => {
+                    busy = false;
+                    in_flight = None.into();
+                    if let Err(error) = outcome {
+                        return from_propose(error);
+                    }
+                    if let Some(sequence) = ack {
+                        let ack = Message::ReportsAck(v1::ReportsAck { sequence });
+                        if let Err(status) = self.send(ack) {
+                            return status;
+                        }
+                    }
+                }
+                message = inbound.message(), if !self.leaving && !self.backlog.is_full() => {
+                    let message = match message {
+                        Ok(Some(v1::FromAgent { message: Some(message) })) => message,
+                        Ok(Some(_)) => {
+                            return Status::invalid_argument("unknown message type");
+                        }
+                        Ok(None) => return Status::cancelled("the agent closed its stream"),
+                        Err(status) => return status,
+                    };
+                    if let Err(status) = self.handle(message) {
+                        return status;
+                    }
+                }
+            }
+        }
+    }
+
+    fn handle(&mut self, message: from_agent::Message) -> Result<(), Status> {
+        match message {
+            from_agent::Message::Hello(_) => {
+                Err(Status::invalid_argument("unexpected hello: only the first message can be one"))
+            }
+            from_agent::Message::Heartbeat(heartbeat) => {
+                let stats = heartbeat.stats;
+                for millis in stats.iter().flat_map(|s| &s.start_millis).take(HEARTBEAT_STARTS_MAX)
+                {
+                    let seconds = f64::from(*millis) / 1000.0;
+                    self.inner.metrics.agent_start_seconds.observe(seconds);
+                }
+                self.last_heartbeat.send_modify(|last_heartbeat| {
+                    last_heartbeat.at = Instant::now();
+                    if let Some(mut stats) = stats {
+                        stats.allocs.truncate(HEARTBEAT_ALLOCS_MAX);
+                        last_heartbeat.stats =
+                            Some(v1::NodeStats { start_millis: Vec::new(), ..stats });
+                    }
+                });
+                let sequence = heartbeat.sequence;
+                self.send(Message::Heartbeat(v1::HeartbeatReply { sequence }))
+            }
+            from_agent::Message::Reports(message) => {
+                self.last_heartbeat
+                    .send_modify(|last_heartbeat| last_heartbeat.at = Instant::now());
+                let reports = validate::reports(&message)?;
+                if reports.is_empty() {
+                    return Err(Status::invalid_argument("a reports message must contain reports"));
+                }
+                self.backlog.push(message.sequence, reports);
+                Ok(())
+            }
+            from_agent::Message::ImagesFetched(answer) => {
+                let invalid = |error| Status::invalid_argument(format!("job: {error}"));
+                let job = answer.job.parse().map_err(invalid)?;
+                let on = NodeImages { job, version: answer.version, node: self.node.clone() };
+                let mut why = answer.error;
+                why.truncate(why.floor_char_boundary(MESSAGE_BYTES_MAX));
+                let outcome = if why.is_empty() { Ok(()) } else { Err(why) };
+                // If the queue is full, the fetch is requested again.
+                let _ = self.inner.fetched.try_send(ImageFetchResult { on, outcome });
+                Ok(())
+            }
+            from_agent::Message::Goodbye(_) => {
+                self.leaving = true;
+                Ok(())
+            }
+        }
+    }
+
+    fn propose(&self, proposal: ReportBatch) -> InFlight {
+        let (consensus, term) = (self.inner.consensus.clone(), self.term);
+        let command = Command::ReportAllocs {
+            node: self.node.clone(),
+            agent_id: self.agent_id,
+            reports: proposal.reports,
+        };
+        Box::pin(async move {
+            let done = consensus.propose_one_in_term(term, command.into()).await;
+            (proposal.ack, done.map(drop))
+        })
+    }
+
+    async fn leave(&self) -> Status {
+        let command = Command::SetNodeState {
+            node: self.node.clone(),
+            agent_id: self.agent_id,
+            state: NodeState::Left,
+            reason: "the agent was stopped".into(),
+        };
+        match self.inner.consensus.propose_one_in_term(self.term, command.into()).await {
+            Ok(_) => Status::ok("goodbye"),
+            Err(error) => from_propose(error),
+        }
+    }
+
+    fn send(&self, message: Message) -> Result<(), Status> {
+        self.out.try_send(v1::ToAgent { message: Some(message) }).map_err(|_| {
+            Status::resource_exhausted("the agent is not reading its stream; reconnect")
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::allocation::{AllocStatus, Health};
+
+    fn report(id: u64, message: &str) -> AllocReport {
+        AllocReport {
+            id: AllocId(id),
+            generation: 1,
+            status: AllocStatus::Running,
+            health: Health::Unknown,
+            ready: false,
+            tasks: BTreeMap::new(),
+            message: message.to_owned(),
+        }
+    }
+
+    #[test]
+    fn what_waited_goes_out_together_and_the_last_word_counts() {
+        let mut backlog = ReportQueue::default();
+        assert_eq!(backlog.next(), None);
+        backlog.push(1, vec![(report(1, "first"), 10), (report(2, "first"), 10)]);
+        backlog.push(2, vec![(report(1, "second"), 10)]);
+        let reports = vec![report(1, "second"), report(2, "first")];
+        assert_eq!(backlog.next(), Some(ReportBatch { reports, ack: Some(2) }));
+        assert_eq!((backlog.next(), backlog.bytes), (None, 0));
+    }
+
+    #[test]
+    fn a_message_is_acknowledged_with_the_last_of_its_reports() {
+        let half = REPORTS_PER_PROPOSAL_BYTES / 2;
+        let mut backlog = ReportQueue::default();
+        backlog.push(1, vec![(report(1, ""), 1)]);
+        backlog.push(2, vec![(report(2, ""), half), (report(3, ""), half), (report(4, ""), half)]);
+        let acks: Vec<_> = std::iter::from_fn(|| backlog.next())
+            .map(|proposal| (proposal.reports.len(), proposal.ack))
+            .collect();
+        assert_eq!(acks, [(2, Some(1)), (2, Some(2))]);
+    }
+
+    #[test]
+    fn too_much_that_waits_stops_the_reading() {
+        let mut backlog = ReportQueue::default();
+        backlog.push(1, vec![(report(1, ""), REPORTS_WAITING_BYTES_MAX)]);
+        assert!(backlog.is_full());
+        assert!(backlog.next().is_some());
+        assert!(!backlog.is_full());
+    }
+}

@@ -1,0 +1,357 @@
+//! Validates messages from agents and other servers. Pure functions.
+
+use tonic::Status;
+
+use super::hub::AgentPeers;
+use crate::auth::members::GrpcCaller;
+use crate::limits::{
+    ADOPT_TASKS_MAX, COMMAND_WORDS_MAX, FILE_PATH_BYTES_MAX, JOB_FILE_BYTES_MAX,
+    LOG_TAIL_LINES_MAX, MAP_KEY_BYTES_MAX, MESOS_TASK_ID_CHARS_MAX, NAME_CHARS_MAX,
+    NODE_ATTRIBUTES_MAX, NODE_GPUS_MAX, NODE_RUNTIMES_MAX, NODE_SPEC_BYTES_MAX,
+    NODE_TEXT_CHARS_MAX, NODE_VOLUME_ROOTS_MAX, PATTERN_BYTES_MAX, REPORT_BYTES_MAX,
+    REPORTS_PER_MESSAGE_MAX, TASKS_MAX,
+};
+use crate::model::allocation::{AllocReport, AllocStatus, Allocation};
+use crate::model::name::NodeName;
+use crate::model::node::NodeSpec;
+use crate::model::ownership::{ClusterName, NameKind};
+use crate::rpc::v1;
+use crate::rpc::v1::session_frame::Frame;
+use crate::state::{State, codec};
+
+fn invalid(message: impl Into<String>) -> Status {
+    Status::invalid_argument(message)
+}
+
+/// Checks that an agent registers as the node that its data directory belongs to: as another one,
+/// it would stop its tasks, and its data would count as lost.
+///
+/// # Errors
+/// `ALREADY_EXISTS` with the remedy.
+pub(crate) fn node_ownership(
+    state: &State,
+    peers: &AgentPeers,
+    spec: &NodeSpec,
+    renamed: bool,
+) -> Result<(), Status> {
+    let connected = |node: &NodeName| peers.get(node).is_some_and(|peer| peer.connected);
+    let name = &spec.name;
+    let is_known = state.node(name).is_some_and(|node| node.agent_id == spec.agent_id);
+    if is_known && renamed && connected(name) {
+        return Err(Status::already_exists(format!(
+            "its data directory belongs to node {name}, which is connected from another host; if \
+             this one is a copy of that host, start its agent with an empty --data-dir"
+        )));
+    }
+    if is_known {
+        return Ok(());
+    }
+    let is_in_use = |node: &NodeName| {
+        let runs = |alloc: &Allocation| !alloc.ended() || alloc.status == AllocStatus::Lost;
+        state.allocs_on(node).any(|alloc| runs(alloc))
+            || state.jobs().any(|(_, job)| job.homes.values().any(|home| home == node))
+    };
+    // A copied host has the same ID, but then the other one is connected.
+    let former = state
+        .nodes()
+        .filter(|node| node.agent_id == spec.agent_id && !connected(&node.name))
+        .find(|node| is_in_use(&node.name));
+    match former {
+        None => Ok(()),
+        Some(node) => Err(Status::already_exists(format!(
+            "its data directory belongs to node {former}, whose replicas and data are on this \
+             host; start the agent with --name {former}. To give them up: orch node remove {former}",
+            former = node.name
+        ))),
+    }
+}
+
+/// Checks that an agent with a certificate registers as the node named in it.
+///
+/// # Errors
+/// `PERMISSION_DENIED` with the remedy.
+pub(crate) fn own_node(caller: Option<&GrpcCaller>, node: &NodeName) -> Result<(), Status> {
+    match caller.and_then(GrpcCaller::identity) {
+        Some(identity) if identity.member.name != node.as_str() => {
+            let own = &identity.member.name;
+            Err(Status::permission_denied(format!(
+                "this is the certificate of node {own}, not of {node}; start the agent with --name \
+                 {own}, or with a new join token: orch token join --role agent"
+            )))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Decodes and checks the description of a node.
+///
+/// # Errors
+/// `INVALID_ARGUMENT` if it can't be decoded or exceeds a limit.
+pub(crate) fn node_spec(bytes: &[u8]) -> Result<NodeSpec, Status> {
+    if bytes.len() > NODE_SPEC_BYTES_MAX {
+        let got = bytes.len();
+        return Err(invalid(format!(
+            "the node description has {got} bytes; the limit is {NODE_SPEC_BYTES_MAX}"
+        )));
+    }
+    let spec: NodeSpec = codec::from_bytes(bytes)
+        .map_err(|error| invalid(format!("invalid node description: {error}")))?;
+    if spec.agent_id == 0 {
+        return Err(invalid("the agent ID can't be 0"));
+    }
+    let counts = [
+        ("attributes", spec.attributes.len(), NODE_ATTRIBUTES_MAX),
+        ("runtimes", spec.runtimes.len(), NODE_RUNTIMES_MAX),
+        ("volume roots", spec.volume_roots.len(), NODE_VOLUME_ROOTS_MAX),
+        ("GPUs", spec.resources.gpu as usize, NODE_GPUS_MAX as usize),
+    ];
+    for (what, got, max) in counts {
+        if got > max {
+            return Err(invalid(format!("the node has {got} {what}; the limit is {max}")));
+        }
+    }
+    let texts = [&spec.address, &spec.class, &spec.version];
+    let texts = texts.into_iter().chain(&spec.volume_roots).chain(&spec.runtimes);
+    if texts.chain(spec.attributes.values()).any(|text| text.len() > NODE_TEXT_CHARS_MAX) {
+        return Err(invalid(format!(
+            "a value in the node description exceeds {NODE_TEXT_CHARS_MAX} bytes"
+        )));
+    }
+    if spec.attributes.keys().any(|key| key.is_empty() || key.len() > MAP_KEY_BYTES_MAX) {
+        return Err(invalid(format!("attribute names must have 1 to {MAP_KEY_BYTES_MAX} bytes")));
+    }
+    let (first, last) = spec.port_range;
+    if first == 0 || first > last {
+        return Err(invalid(format!("{first}-{last} is not a valid port range")));
+    }
+    Ok(spec)
+}
+
+/// Decodes and checks the reports of an agent, each with its encoded size.
+///
+/// # Errors
+/// `INVALID_ARGUMENT` if it can't be decoded or exceeds a limit.
+pub(crate) fn reports(message: &v1::Reports) -> Result<Vec<(AllocReport, usize)>, Status> {
+    let count = message.reports.len();
+    if count > REPORTS_PER_MESSAGE_MAX {
+        return Err(invalid(format!(
+            "{count} reports in one message; the limit is {REPORTS_PER_MESSAGE_MAX}"
+        )));
+    }
+    let read = |bytes: &bytes::Bytes| {
+        if bytes.len() > REPORT_BYTES_MAX {
+            let got = bytes.len();
+            return Err(invalid(format!(
+                "a report has {got} bytes; the limit is {REPORT_BYTES_MAX}"
+            )));
+        }
+        let report = codec::from_bytes(bytes)
+            .map_err(|error| invalid(format!("invalid report: {error}")))?;
+        Ok((report, bytes.len()))
+    };
+    message.reports.iter().map(read).collect()
+}
+
+/// Checks a session request and returns its node.
+///
+/// # Errors
+/// A message if the request is not valid or exceeds a limit.
+pub(crate) fn session_request(request: &v1::SessionRequest) -> Result<NodeName, String> {
+    let node = request.node.parse().map_err(|error| format!("node {:?}: {error}", request.node))?;
+    if let Some(v1::session_request::Kind::Image(_)) = &request.kind {
+        return Ok(node);
+    }
+    let find = match &request.kind {
+        Some(v1::session_request::Kind::Find(find)) => Some(find),
+        _ => None,
+    };
+    if (request.alloc == 0) != concerns_node(request) {
+        return Err("missing allocation ID (only requests about a node have none)".into());
+    }
+    if let Some(find) = find {
+        let good = |id: &String| !id.is_empty() && id.len() <= MESOS_TASK_ID_CHARS_MAX;
+        let bounded = (1..=ADOPT_TASKS_MAX).contains(&find.mesos_tasks.len());
+        return if bounded && find.mesos_tasks.iter().all(good) {
+            Ok(node)
+        } else {
+            Err(format!(
+                "must look up 1 to {ADOPT_TASKS_MAX} Mesos tasks, with IDs of 1 to \
+                 {MESOS_TASK_ID_CHARS_MAX} bytes"
+            ))
+        };
+    }
+    if request.task.len() > NAME_CHARS_MAX {
+        return Err(format!("the task name exceeds {NAME_CHARS_MAX} characters"));
+    }
+    match &request.kind {
+        Some(v1::session_request::Kind::Find(_) | v1::session_request::Kind::Image(_)) => Ok(node),
+        None => Err("missing session type (logs, exec, files or forward)".into()),
+        Some(v1::session_request::Kind::Logs(logs)) => match logs.tail {
+            Some(lines) if lines > LOG_TAIL_LINES_MAX => {
+                Err(format!("{lines} lines requested; the limit is {LOG_TAIL_LINES_MAX}"))
+            }
+            _ if logs.grep.len() > PATTERN_BYTES_MAX => {
+                Err(format!("the pattern exceeds {PATTERN_BYTES_MAX} bytes"))
+            }
+            _ if logs.after.len() > TASKS_MAX => {
+                Err(format!("more than {TASKS_MAX} tasks to resume reading"))
+            }
+            _ => Ok(node),
+        },
+        Some(v1::session_request::Kind::Exec(exec)) => command(&exec.command).map(|()| node),
+        Some(v1::session_request::Kind::CustomExec(exec)) => custom_exec(exec).map(|()| node),
+        Some(v1::session_request::Kind::OneOff(one_off)) => {
+            custom_exec(one_off.command.as_ref().ok_or("the command is empty")?).map(|()| node)
+        }
+        Some(v1::session_request::Kind::Volume(volume)) => {
+            if volume.name.is_empty() && volume.action() == v1::VolumeAction::List {
+                return Ok(node);
+            }
+            ClusterName::parse(NameKind::Volume, &volume.name).map(|_| node)
+        }
+        Some(v1::session_request::Kind::Files(files)) => {
+            if files.path.is_empty() || files.path.len() > FILE_PATH_BYTES_MAX {
+                Err(format!("the path must have 1 to {FILE_PATH_BYTES_MAX} bytes"))
+            } else {
+                Ok(node)
+            }
+        }
+        Some(v1::session_request::Kind::Forward(forward)) => {
+            let by_name = !forward.name.is_empty() && forward.name.len() <= NAME_CHARS_MAX;
+            if by_name || (1..=u32::from(u16::MAX)).contains(&forward.port) {
+                Ok(node)
+            } else {
+                Err("the port must be a number from 1 to 65535 or a port name of the job".into())
+            }
+        }
+    }
+}
+
+/// Whether a session is about a node, and names no allocation.
+fn concerns_node(request: &v1::SessionRequest) -> bool {
+    use v1::session_request::Kind;
+    matches!(request.kind, Some(Kind::Find(_) | Kind::OneOff(_) | Kind::Volume(_)))
+}
+
+fn command(words: &[String]) -> Result<(), String> {
+    let bytes: usize = words.iter().map(String::len).sum();
+    if words.is_empty() {
+        Err("the command is empty".into())
+    } else if words.len() > COMMAND_WORDS_MAX || bytes > JOB_FILE_BYTES_MAX {
+        Err(format!(
+            "the command is too long; the limits are {COMMAND_WORDS_MAX} words and \
+             {JOB_FILE_BYTES_MAX} bytes"
+        ))
+    } else {
+        Ok(())
+    }
+}
+
+fn custom_exec(request: &v1::CustomExecRequest) -> Result<(), String> {
+    let texts = request.environment.iter().chain(&request.user).chain(&request.working_dir);
+    if texts.map(|text| text.len() + 1).sum::<usize>() > JOB_FILE_BYTES_MAX {
+        return Err(format!("env, user and workdir exceed {JOB_FILE_BYTES_MAX} bytes"));
+    }
+    command(request.exec.as_ref().map_or(&[], |exec| &exec.command))
+}
+
+/// Whether an agent may send such a frame during a session.
+pub(crate) fn comes_from_agents(frame: &v1::SessionFrame) -> bool {
+    matches!(
+        frame.frame,
+        Some(
+            Frame::Logs(_)
+                | Frame::Stdout(_)
+                | Frame::StdoutEnd(_)
+                | Frame::Stderr(_)
+                | Frame::Opened(_)
+                | Frame::File(_)
+                | Frame::Found(_)
+                | Frame::Volumes(_)
+                | Frame::Exit(_)
+                | Frame::Error(_)
+        )
+    )
+}
+
+/// Whether such a frame is the last one.
+pub(crate) fn is_last(frame: &v1::SessionFrame) -> bool {
+    matches!(frame.frame, Some(Frame::Exit(_) | Frame::Error(_)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::node::Node;
+    use proptest::prelude::*;
+    use tonic::Code;
+
+    fn packed(spec: &NodeSpec) -> Vec<u8> {
+        codec::to_bytes(spec).expect("encodes")
+    }
+
+    #[test]
+    fn a_node_within_bounds_is_taken() {
+        let spec = Node::example("n1").spec;
+        assert_eq!(node_spec(&packed(&spec)).expect("valid"), spec);
+    }
+
+    #[test]
+    fn a_node_beyond_a_bound_is_refused() {
+        type Breaking = fn(&mut NodeSpec);
+        let breaks: [Breaking; 7] = [
+            |spec| spec.agent_id = 0,
+            |spec| spec.resources.gpu = NODE_GPUS_MAX + 1,
+            |spec| spec.port_range = (10, 9),
+            |spec| spec.port_range = (0, 9),
+            |spec| spec.class = "x".repeat(NODE_TEXT_CHARS_MAX + 1),
+            |spec| spec.attributes = [(String::new(), String::new())].into(),
+            |spec| {
+                spec.attributes =
+                    (0..=NODE_ATTRIBUTES_MAX).map(|i| (i.to_string(), String::new())).collect();
+            },
+        ];
+        for (number, breaking) in breaks.iter().enumerate() {
+            let mut spec = Node::example("n1").spec;
+            breaking(&mut spec);
+            let status = node_spec(&packed(&spec)).expect_err("refused");
+            assert_eq!(status.code(), Code::InvalidArgument, "break {number}");
+        }
+    }
+
+    #[test]
+    fn sessions_must_make_sense() {
+        let logs = v1::LogsRequest::default();
+        let good = v1::SessionRequest {
+            node: "n1".into(),
+            alloc: 1,
+            task: String::new(),
+            kind: Some(v1::session_request::Kind::Logs(logs)),
+        };
+        assert!(session_request(&good).is_ok());
+        assert!(session_request(&v1::SessionRequest { node: "N".into(), ..good.clone() }).is_err());
+        assert!(session_request(&v1::SessionRequest { alloc: 0, ..good.clone() }).is_err());
+        assert!(session_request(&v1::SessionRequest { kind: None, ..good.clone() }).is_err());
+        let exec = v1::session_request::Kind::Exec(v1::ExecRequest::default());
+        assert!(session_request(&v1::SessionRequest { kind: Some(exec), ..good.clone() }).is_err());
+        let find = |alloc, tasks: &[String]| {
+            let find = v1::FindRequest { mesos_tasks: tasks.to_vec() };
+            let kind = Some(v1::session_request::Kind::Find(find));
+            session_request(&v1::SessionRequest { alloc, kind, ..good.clone() })
+        };
+        assert!(find(0, &["t.1".into()]).is_ok());
+        assert!(find(1, &["t.1".into()]).is_err() && find(0, &[]).is_err());
+        assert!(find(0, &["x".repeat(MESOS_TASK_ID_CHARS_MAX + 1)]).is_err());
+    }
+
+    proptest! {
+        #[test]
+        fn any_bytes_are_read_or_refused(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+            let _ = node_spec(&bytes);
+            let message = v1::Reports { sequence: 1, reports: vec![bytes.into()] };
+            if let Err(status) = reports(&message) {
+                prop_assert_eq!(status.code(), Code::InvalidArgument);
+            }
+        }
+    }
+}

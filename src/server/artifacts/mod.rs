@@ -1,0 +1,54 @@
+//! Artifacts and checkpoints of steps. Agents send each file to two servers; servers replace a copy
+//! that is lost or corrupt, and remove the files of a run with the run.
+//!
+//! Start at `service` for the gRPC methods, at `store` for the files on disk.
+
+mod peers;
+mod transfer;
+mod reader;
+mod repair;
+mod service;
+mod store;
+
+use std::path::Path;
+use std::sync::Arc;
+
+pub use self::reader::{ArtifactError, ArtifactReader};
+use self::store::LocalFileStore;
+pub use self::transfer::Download;
+use crate::consensus::Consensus;
+use crate::consensus::controller::Supervisor;
+use crate::limits::RPC_MESSAGE_BYTES_MAX;
+use crate::rpc::v1::file_copies_server::FileCopiesServer;
+use crate::rpc::v1::files_server::FilesServer;
+
+/// The files of steps in the cluster. Clones share them.
+#[derive(Debug, Clone)]
+pub struct ArtifactStore {
+    consensus: Consensus,
+    store: Arc<LocalFileStore>,
+}
+
+impl ArtifactStore {
+    /// Keeps files below the server's data directory, and repairs them.
+    pub fn start(consensus: Consensus, data_dir: &Path, supervisor: &Supervisor) -> Self {
+        let store = LocalFileStore::new(data_dir.join("files"), consensus.env().clock.now());
+        let this = Self { consensus, store: Arc::new(store) };
+        supervisor.spawn(repair::ArtifactRepair(this.clone()));
+        this
+    }
+
+    /// The gRPC service for agents.
+    pub fn agent_service(&self) -> FilesServer<Self> {
+        FilesServer::new(self.clone())
+            .max_decoding_message_size(RPC_MESSAGE_BYTES_MAX)
+            .max_encoding_message_size(RPC_MESSAGE_BYTES_MAX)
+    }
+
+    /// The gRPC service for other servers.
+    pub fn peer_service(&self) -> FileCopiesServer<Self> {
+        FileCopiesServer::new(self.clone())
+            .max_decoding_message_size(RPC_MESSAGE_BYTES_MAX)
+            .max_encoding_message_size(RPC_MESSAGE_BYTES_MAX)
+    }
+}

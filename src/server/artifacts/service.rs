@@ -1,0 +1,131 @@
+//! The gRPC methods for agents, and those for other servers.
+
+use std::time::Duration;
+
+use futures::{StreamExt as _, TryStreamExt as _};
+use tonic::{Code, Request, Response, Status, Streaming};
+
+use super::ArtifactStore;
+use super::peers::PeerClient;
+use super::store::{ARTIFACTS, FileId};
+use super::transfer::{self, ChunkStream, CopySource, Download, ReadSelection, blocking};
+use crate::agents::validate;
+use crate::auth::members::GrpcCaller;
+use crate::consensus::Consistency;
+use crate::model::name::AllocId;
+use crate::model::run::RunId;
+use crate::rpc::{NEVER_STORED, v1};
+
+/// How long a server that does not know an attempt tries to catch up with the log.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
+
+impl ArtifactStore {
+    /// The run of an attempt, if the caller is the agent that runs it.
+    async fn run_of(&self, id: AllocId, caller: Option<&GrpcCaller>) -> Result<RunId, Status> {
+        let find = || self.consensus.views().borrow().state.alloc(id).cloned();
+        if find().is_none() {
+            let read = self.consensus.read(Consistency::Linearizable);
+            let _ = tokio::time::timeout(CATCH_UP_TIMEOUT, read).await;
+        }
+        // Not NOT_FOUND, which agents take to mean that the file is not here.
+        let alloc = find().filter(|alloc| alloc.grant.attempt.is_some());
+        let alloc = alloc.ok_or_else(|| Status::unavailable(format!("unknown attempt {id}")))?;
+        validate::own_node(caller, &alloc.node)?;
+        Ok(RunId { job: alloc.job.clone(), number: alloc.index })
+    }
+
+    /// Whether the state shows that an attempt has ended without storing artifacts.
+    fn was_never_stored(&self, id: &FileId) -> bool {
+        let run = self.consensus.views().borrow().state.runs().get(&id.run).cloned();
+        let Some(run) = run.filter(|_| id.kind == ARTIFACTS) else { return false };
+        let mut cells = run.steps.iter().flat_map(|step| step.cells.values());
+        let cell = cells.find(|cell| cell.allocs.first() == Some(&id.alloc));
+        cell.is_some_and(|cell| cell.status.ended() && !cell.has_artifacts())
+    }
+}
+
+#[tonic::async_trait]
+impl v1::files_server::Files for ArtifactStore {
+    async fn keep(
+        &self,
+        request: Request<Streaming<v1::KeepPiece>>,
+    ) -> Result<Response<v1::KeepReply>, Status> {
+        let caller = request.extensions().get::<GrpcCaller>().cloned();
+        let mut rest = request.into_inner();
+        let mut first = transfer::next(&mut rest).await?;
+        let file = first.file.take();
+        let file = file.ok_or_else(|| Status::invalid_argument("the first piece names no file"))?;
+        let id = FileId::new(self.run_of(AllocId(file.alloc), caller.as_ref()).await?, &file)?;
+        let header = first.header.take().unwrap_or_default();
+        let all = futures::stream::iter([Ok(first)]).chain(rest);
+        let all = all.map_ok(|v1::KeepPiece { data, length, .. }| v1::FilePiece {
+            data,
+            length,
+            header: None,
+        });
+        Download::new(header, all.boxed()).save(&self.store, &id).await?;
+        Ok(Response::new(v1::KeepReply {}))
+    }
+
+    type FetchStream = ChunkStream;
+
+    async fn fetch(
+        &self,
+        request: Request<v1::FetchRequest>,
+    ) -> Result<Response<ChunkStream>, Status> {
+        let caller = request.extensions().get::<GrpcCaller>().cloned();
+        let v1::FetchRequest { file, for_alloc } = request.into_inner();
+        let file = file.ok_or_else(|| Status::invalid_argument("no file is named"))?;
+        // Only those of the same run: an agent reads no others.
+        let id = FileId::new(self.run_of(AllocId(for_alloc), caller.as_ref()).await?, &file)?;
+        let source = CopySource::open(&self.store, &id).await.map_err(|mut error| {
+            if error.code() == Code::NotFound && self.was_never_stored(&id) {
+                error.metadata_mut().insert(NEVER_STORED, 1.into());
+            }
+            error
+        })?;
+        Ok(Response::new(source.stream(ReadSelection::Archive)))
+    }
+}
+
+#[tonic::async_trait]
+impl v1::file_copies_server::FileCopies for ArtifactStore {
+    async fn locate(
+        &self,
+        request: Request<v1::LocateRequest>,
+    ) -> Result<Response<v1::LocateReply>, Status> {
+        let (files, store) = (request.into_inner().files, self.store.clone());
+        let status = move |file| Ok(store.status(&FileId::from_message(&file)?));
+        let copies = blocking(move || files.into_iter().map(status).collect()).await?;
+        Ok(Response::new(v1::LocateReply { copies }))
+    }
+
+    async fn list(
+        &self,
+        request: Request<v1::StoredFile>,
+    ) -> Result<Response<v1::FileList>, Status> {
+        let id = FileId::from_message(request.get_ref())?;
+        CopySource::open(&self.store, &id).await?.list().await.map(Response::new)
+    }
+
+    type ReadStream = ChunkStream;
+
+    async fn read(
+        &self,
+        request: Request<v1::ReadFileRequest>,
+    ) -> Result<Response<ChunkStream>, Status> {
+        let v1::ReadFileRequest { file, path } = request.into_inner();
+        let id = FileId::from_message(&file.unwrap_or_default())?;
+        let source = CopySource::open(&self.store, &id).await?;
+        Ok(Response::new(source.stream(ReadSelection::Verified { path })))
+    }
+
+    async fn replicate(
+        &self,
+        request: Request<v1::StoredFile>,
+    ) -> Result<Response<v1::KeepReply>, Status> {
+        let id = FileId::from_message(request.get_ref())?;
+        self.restore(&id, &PeerClient::all(&self.consensus)).await?;
+        Ok(Response::new(v1::KeepReply {}))
+    }
+}

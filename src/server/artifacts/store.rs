@@ -1,0 +1,413 @@
+//! The files on this server's disk: `files/PROJECT.JOB.NUMBER/a17.artifacts`, and beside each a
+//! `.sha256` file with its checksum, size and version. Release 0.2.0 wrote none. A checksum without
+//! its file marks a damaged copy. Blocks its thread.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, SystemTime};
+
+use tempfile::NamedTempFile;
+use tokio::sync::Notify;
+use tonic::{Code, Status};
+
+use crate::env::archive::checksum::ChecksumWriter;
+use crate::env::disk;
+use crate::limits::KEPT_FILE_BYTES_MAX;
+use crate::model::access::Digest;
+use crate::model::name::AllocId;
+use crate::model::run::RunId;
+use crate::model::time::Timestamp;
+use crate::rpc::v1;
+
+pub(super) const ARTIFACTS: &str = "artifacts";
+const KINDS: [&str; 2] = [ARTIFACTS, "checkpoint"];
+const CHECKSUM_SUFFIX: &str = ".sha256";
+const CORRUPT_SUFFIX: &str = ".corrupt";
+const PARTIAL_SUFFIX: &str = ".part";
+/// Files of an unknown run stay this long after their last change.
+const UNKNOWN_RUN_GRACE: Duration = Duration::from_secs(3600);
+/// The space that stays free for the log.
+const RESERVED_BYTES: u64 = 2 << 30;
+/// Bytes between two syncs, so that the last one does not exceed the sender's timeout.
+const SYNC_BYTES: u64 = 32 << 20;
+
+/// Names a file in the cluster.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct FileId {
+    pub(super) run: RunId,
+    pub(super) alloc: AllocId,
+    pub(super) kind: &'static str,
+}
+
+impl FileId {
+    pub(super) fn new(run: RunId, file: &v1::KeptFile) -> Result<Self, Status> {
+        let kind = KINDS.into_iter().find(|kind| *kind == file.kind);
+        let kind = kind.ok_or_else(|| Status::invalid_argument("unknown kind of file"))?;
+        Ok(Self { run, alloc: AllocId(file.alloc), kind })
+    }
+
+    pub(super) fn from_message(message: &v1::StoredFile) -> Result<Self, Status> {
+        let named = message.run.parse().ok().zip(message.file.as_ref());
+        let (run, file) = named.ok_or_else(|| Status::invalid_argument("no file is named"))?;
+        Self::new(run, file)
+    }
+
+    pub(super) fn to_message(&self) -> v1::StoredFile {
+        let file = v1::KeptFile { alloc: self.alloc.0, kind: self.kind.to_owned() };
+        v1::StoredFile { run: self.run.to_string(), file: Some(file) }
+    }
+
+    /// The file that a name in the directory of a run belongs to.
+    fn from_name(run: &RunId, name: &str) -> Option<Self> {
+        let (alloc, kind) = name.strip_suffix(CHECKSUM_SUFFIX).unwrap_or(name).split_once('.')?;
+        let kind = KINDS.into_iter().find(|known| *known == kind)?;
+        Some(Self { run: run.clone(), alloc: alloc.parse().ok()?, kind })
+    }
+}
+
+/// The directory of a run: names have no dots.
+fn dir_of(run: &RunId) -> String {
+    format!("{}.{}.{}", run.job.project, run.job.name, run.number)
+}
+
+fn run_in(dir: &str) -> Option<RunId> {
+    let (project, rest) = dir.split_once('.')?;
+    format!("{project}/{rest}").parse().ok()
+}
+
+/// An open copy.
+#[derive(Debug)]
+pub(super) struct OpenFile {
+    pub(super) file: File,
+    pub(super) header: v1::FileHeader,
+}
+
+/// A copy that this server has, or should have.
+#[derive(Debug)]
+pub(super) struct LocalCopy {
+    pub(super) id: FileId,
+    pub(super) status: v1::CopyStatus,
+    /// The time since it was written.
+    pub(super) age: Duration,
+}
+
+/// The directory with the files.
+#[derive(Debug)]
+pub(super) struct LocalFileStore {
+    dir: PathBuf,
+    /// Starts the names of this process's partial files; all others are stale.
+    partial_prefix: String,
+    /// Held while a file and its checksum are opened or replaced.
+    names: Mutex<()>,
+    /// A file is being received.
+    pub(super) receiving: Notify,
+    /// A copy was found to be corrupt.
+    pub(super) damaged: Notify,
+}
+
+impl LocalFileStore {
+    pub(super) fn new(dir: PathBuf, started_at: Timestamp) -> Self {
+        Self {
+            dir,
+            partial_prefix: format!("{}-", started_at.0),
+            names: Mutex::default(),
+            receiving: Notify::new(),
+            damaged: Notify::new(),
+        }
+    }
+
+    fn path(&self, id: &FileId, suffix: &str) -> PathBuf {
+        self.dir.join(dir_of(&id.run)).join(format!("{}.{}{suffix}", id.alloc, id.kind))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, ()> {
+        self.names.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Opens a copy, without verifying its checksum.
+    pub(super) fn open(&self, id: &FileId) -> Result<OpenFile, Status> {
+        let _names = self.lock();
+        self.open_locked(id)
+    }
+
+    fn open_locked(&self, id: &FileId) -> Result<OpenFile, Status> {
+        let recorded = existing(fs::read(self.path(id, CHECKSUM_SUFFIX)))?;
+        let Some(file) = existing(File::open(self.path(id, "")))? else {
+            return Err(match recorded {
+                Some(_) => Status::data_loss("this server's copy is corrupt or was deleted"),
+                None => Status::not_found("this server does not have the file"),
+            });
+        };
+        let size = file.metadata().map_err(disk_error)?.len();
+        let header = match recorded {
+            Some(text) => parse_header(&text).filter(|header| header.size == size),
+            None => Some(v1::FileHeader { size, ..v1::FileHeader::default() }),
+        };
+        let header = header.ok_or_else(|| self.quarantine(id))?;
+        Ok(OpenFile { file, header })
+    }
+
+    pub(super) fn status(&self, id: &FileId) -> v1::CopyStatus {
+        match self.open(id) {
+            Ok(copy) => v1::CopyStatus { version: Some(copy.header.version), damaged: false },
+            Err(error) => v1::CopyStatus { version: None, damaged: error.code() == Code::DataLoss },
+        }
+    }
+
+    /// Stops serving a corrupt copy, unless it was replaced meanwhile. Returns the error for its
+    /// reader.
+    pub(super) fn mark_corrupt(&self, id: &FileId, copy: &OpenFile) -> Status {
+        let _names = self.lock();
+        let current = fs::metadata(self.path(id, "")).ok().zip(copy.file.metadata().ok());
+        let is_current = current.is_some_and(|(named, open)| named.ino() == open.ino());
+        // Without a checksum, nothing would show that this server had the file.
+        if is_current && !copy.header.sha256.is_empty() {
+            self.quarantine(id)
+        } else {
+            Status::data_loss("this server's copy is corrupt")
+        }
+    }
+
+    /// Renames a corrupt copy: it may be all that is left of the file.
+    fn quarantine(&self, id: &FileId) -> Status {
+        let path = self.path(id, "");
+        tracing::warn!(path = %path.display(), "checksum mismatch in the file of a step");
+        if fs::rename(&path, self.path(id, CORRUPT_SUFFIX)).is_ok() {
+            self.damaged.notify_one();
+        }
+        Status::data_loss("checksum mismatch in this server's copy")
+    }
+
+    /// Starts to receive a file.
+    pub(super) fn create(&self, id: &FileId) -> Result<PartialFile, Status> {
+        let dir = self.dir.join(dir_of(&id.run));
+        fs::create_dir_all(&dir).map_err(disk_error)?;
+        self.receiving.notify_one();
+        let space = rustix::fs::statvfs(&dir).map_err(|error| disk_error(error.into()))?;
+        if space.f_bavail.saturating_mul(space.f_frsize) < RESERVED_BYTES {
+            return Err(disk_error(io::ErrorKind::StorageFull.into()));
+        }
+        let file = self.temporary(&dir).map_err(disk_error)?;
+        Ok(PartialFile { writer: ChecksumWriter::new(file), synced: 0 })
+    }
+
+    fn temporary(&self, dir: &Path) -> io::Result<NamedTempFile> {
+        let mut builder = tempfile::Builder::new();
+        builder.prefix(&self.partial_prefix).suffix(PARTIAL_SUFFIX).tempfile_in(dir)
+    }
+
+    /// Verifies a received file and makes it durable under its name, unless a newer version is there.
+    pub(super) fn commit(
+        &self,
+        id: &FileId,
+        partial: PartialFile,
+        header: &v1::FileHeader,
+    ) -> Result<(), Status> {
+        let (checksum, size) = (partial.writer.checksum(), partial.writer.size());
+        if !header.sha256.is_empty() && header.sha256 != checksum.0[..] {
+            return Err(Status::data_loss("checksum mismatch in the received file"));
+        }
+        let dir = self.dir.join(dir_of(&id.run));
+        let commit = || {
+            let (data, mut record) = (partial.writer.into_inner(), self.temporary(&dir)?);
+            record.write_all(format!("{checksum} {size} {}\n", header.version).as_bytes())?;
+            data.as_file().sync_all()?;
+            record.as_file().sync_all()?;
+            let names = self.lock();
+            if self.open_locked(id).is_ok_and(|copy| copy.header.version > header.version) {
+                return Ok(());
+            }
+            // A crash in between leaves a file without a checksum, never with that of another.
+            let _ = fs::remove_file(self.path(id, CHECKSUM_SUFFIX));
+            data.persist(self.path(id, ""))?;
+            record.persist(self.path(id, CHECKSUM_SUFFIX))?;
+            drop(names);
+            let _ = fs::remove_file(self.path(id, CORRUPT_SUFFIX));
+            disk::sync_directory(&dir)?;
+            disk::sync_directory(&self.dir)
+        };
+        commit().map_err(disk_error)
+    }
+
+    /// Whether it has no files at all.
+    pub(super) fn is_empty(&self) -> bool {
+        fs::read_dir(&self.dir).into_iter().flatten().next().is_none()
+    }
+
+    /// Removes stale partial files and the files of unknown runs, and lists those of known runs.
+    pub(super) fn sweep(
+        &self,
+        is_known: impl Fn(&RunId) -> bool,
+        now: Timestamp,
+    ) -> Vec<LocalCopy> {
+        let mut copies = Vec::new();
+        for entry in fs::read_dir(&self.dir).into_iter().flatten().flatten() {
+            let dir = entry.path();
+            let run = entry.file_name().to_str().and_then(run_in).filter(&is_known);
+            // A run that has ended can be retried, and needs its files then.
+            if let Some(run) = run {
+                copies.extend(self.sweep_run(&run, &dir).into_iter().map(|id| LocalCopy {
+                    status: self.status(&id),
+                    age: age(&self.path(&id, ""), now),
+                    id,
+                }));
+            } else if age(&dir, now) >= UNKNOWN_RUN_GRACE
+                && let Err(error) = fs::remove_dir_all(&dir)
+            {
+                tracing::debug!(%error, "can't remove the files of an expired run");
+            }
+        }
+        copies
+    }
+
+    fn sweep_run(&self, run: &RunId, dir: &Path) -> BTreeSet<FileId> {
+        let mut ids = BTreeSet::new();
+        for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
+            let name = entry.file_name();
+            let name = name.to_string_lossy();
+            if name.ends_with(PARTIAL_SUFFIX) && !name.starts_with(&self.partial_prefix) {
+                let _ = fs::remove_file(entry.path());
+            }
+            ids.extend(FileId::from_name(run, &name));
+        }
+        ids
+    }
+}
+
+/// A file that is being received. Removed when dropped.
+pub(super) struct PartialFile {
+    writer: ChecksumWriter<NamedTempFile>,
+    synced: u64,
+}
+
+impl PartialFile {
+    pub(super) fn write(&mut self, bytes: &[u8]) -> Result<(), Status> {
+        let size = self.writer.size() + bytes.len() as u64;
+        if size > KEPT_FILE_BYTES_MAX {
+            let max = KEPT_FILE_BYTES_MAX >> 30;
+            return Err(Status::invalid_argument(format!("a step can keep at most {max} GiB")));
+        }
+        self.writer.write_all(bytes).map_err(disk_error)?;
+        if size - self.synced >= SYNC_BYTES {
+            self.writer.get_ref().as_file().sync_data().map_err(disk_error)?;
+            self.synced = size;
+        }
+        Ok(())
+    }
+}
+
+fn parse_header(text: &[u8]) -> Option<v1::FileHeader> {
+    let mut words = str::from_utf8(text).ok()?.split_whitespace();
+    let sha256 = words.next()?.parse::<Digest>().ok()?.0.to_vec().into();
+    let (size, version) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
+    Some(v1::FileHeader { size, sha256, version })
+}
+
+/// The time since a file was changed; zero if unknown.
+fn age(path: &Path, now: Timestamp) -> Duration {
+    let changed = fs::metadata(path).and_then(|data| data.modified()).ok();
+    let changed = changed.and_then(|at| at.duration_since(SystemTime::UNIX_EPOCH).ok());
+    changed.map_or(Duration::ZERO, |at| Duration::from_millis(now.0).saturating_sub(at))
+}
+
+fn existing<T>(result: io::Result<T>) -> Result<Option<T>, Status> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        result => result.map(Some).map_err(disk_error),
+    }
+}
+
+pub(super) fn disk_error(error: io::Error) -> Status {
+    if disk::is_full(&error) {
+        Status::resource_exhausted("this server's disk is full")
+    } else {
+        Status::internal(format!("disk error on this server: {error}"))
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+
+    pub(in crate::artifacts) fn file_id(kind: &'static str) -> FileId {
+        FileId { run: "shop/release.12".parse().unwrap(), alloc: AllocId(2), kind }
+    }
+
+    pub(in crate::artifacts) fn put(
+        store: &LocalFileStore,
+        id: &FileId,
+        bytes: &[u8],
+        version: u64,
+    ) {
+        let mut partial = store.create(id).unwrap();
+        partial.write(bytes).unwrap();
+        store.commit(id, partial, &v1::FileHeader { version, ..Default::default() }).unwrap();
+    }
+
+    fn names(dir: &Path) -> BTreeSet<String> {
+        let entries = fs::read_dir(dir.join("shop.release.12")).unwrap();
+        entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
+    }
+
+    #[test]
+    fn directories_name_their_run() {
+        for text in ["release.12", "shop/release.1"] {
+            let run: RunId = text.parse().unwrap();
+            assert_eq!(run_in(&dir_of(&run)), Some(run));
+        }
+        assert_eq!(run_in("x"), None);
+    }
+
+    #[test]
+    fn simultaneous_uploads_do_not_mix_and_the_newest_version_stays() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = LocalFileStore::new(dir.path().to_owned(), Timestamp(1));
+        let uploads = [(ARTIFACTS, 1, "a"), ("checkpoint", 2, "new"), ("checkpoint", 1, "old")];
+        let mut partials = uploads.map(|(kind, ..)| store.create(&file_id(kind)).unwrap());
+        for (partial, (.., text)) in partials.iter_mut().zip(uploads) {
+            partial.write(text.as_bytes()).unwrap();
+        }
+        for (partial, (kind, version, _)) in partials.into_iter().zip(uploads) {
+            let header = v1::FileHeader { version, ..Default::default() };
+            store.commit(&file_id(kind), partial, &header).unwrap();
+        }
+        assert_eq!(fs::read(store.path(&file_id(ARTIFACTS), "")).unwrap(), b"a");
+        assert_eq!(fs::read(store.path(&file_id("checkpoint"), "")).unwrap(), b"new");
+        assert_eq!(names(dir.path()).len(), 4);
+    }
+
+    #[test]
+    fn a_file_with_another_checksum_never_gets_its_name() {
+        let dir = tempfile::tempdir().unwrap();
+        let (store, id) =
+            (LocalFileStore::new(dir.path().to_owned(), Timestamp(1)), file_id(ARTIFACTS));
+        let header = v1::FileHeader { sha256: vec![0; 32].into(), ..Default::default() };
+        let error = store.commit(&id, store.create(&id).unwrap(), &header).unwrap_err();
+        assert_eq!(error.code(), Code::DataLoss);
+        assert_eq!(names(dir.path()), BTreeSet::new());
+    }
+
+    #[test]
+    fn a_sweep_removes_stale_partial_files_and_expired_runs() {
+        let dir = tempfile::tempdir().unwrap();
+        let (store, id) =
+            (LocalFileStore::new(dir.path().to_owned(), Timestamp(1)), file_id(ARTIFACTS));
+        assert!(store.is_empty());
+        put(&store, &id, b"abc", 1);
+        let _in_flight = store.create(&id).unwrap();
+        let before = names(dir.path());
+        for stale in ["a2.part", "0-x.part"] {
+            fs::write(dir.path().join("shop.release.12").join(stale), "").unwrap();
+        }
+        let copies = store.sweep(|_| true, Timestamp(0));
+        assert_eq!((copies.len(), copies[0].status.version), (1, Some(1)));
+        store.sweep(|_| false, Timestamp(0));
+        assert_eq!(names(dir.path()), before);
+        store.sweep(|_| false, Timestamp(u64::MAX));
+        assert!(store.is_empty());
+    }
+}

@@ -1,0 +1,184 @@
+//! Converts jobs to services: their ports, and the endpoints of the replicas that receive traffic.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::limits::SERVICES_BYTES;
+use crate::model::deployment::DeploymentStatus;
+use crate::model::expose::ExposeSpec;
+use crate::model::job::{Protocol, UpdateStrategy};
+use crate::model::name::{AllocId, JobId, PortName};
+use crate::rpc;
+use crate::rpc::v1;
+use crate::state::{Event, Job, State};
+
+/// The approximate size of a replica in a message, in bytes.
+const REPLICA_BYTES: usize = 48;
+
+/// Adds the jobs whose services an event may change. False if it may change all.
+pub(crate) fn add_affected(state: &State, event: &Event, jobs: &mut BTreeSet<JobId>) -> bool {
+    match event {
+        Event::Restored => return false,
+        Event::JobChanged { job, .. }
+        | Event::AllocChanged { job, .. }
+        | Event::DeploymentChanged { job, .. } => {
+            if !jobs.contains(job) {
+                jobs.insert(job.clone());
+            }
+        }
+        Event::NodeChanged { node, .. } => {
+            let live = state.allocs_on(node).filter(|alloc| !alloc.ended());
+            jobs.extend(live.map(|alloc| alloc.job.clone()));
+        }
+        Event::VariableChanged { .. }
+        | Event::SecretChanged { .. }
+        | Event::AccessChanged { .. }
+        | Event::TimeSet { .. }
+        | Event::RunChanged { .. }
+        | Event::ProjectChanged { .. }
+        | Event::PolicyChanged { .. }
+        | Event::PlanChanged { .. }
+        | Event::LayerChanged { .. } => {}
+    }
+    true
+}
+
+/// All services, in messages of limited size.
+pub(crate) fn all_services(state: &State, leader: &str) -> Vec<v1::Services> {
+    let mut messages = vec![v1::Services::default()];
+    let mut bytes = 0;
+    for (id, _) in state.jobs() {
+        let service = service(state, id);
+        if service.gone {
+            continue;
+        }
+        if bytes > SERVICES_BYTES {
+            messages.push(v1::Services::default());
+            bytes = 0;
+        }
+        bytes += (1 + service.replicas.len()) * REPLICA_BYTES;
+        if let Some(last) = messages.last_mut() {
+            last.services.push(service);
+        }
+    }
+    let last = messages.len() - 1;
+    for (at, message) in messages.iter_mut().enumerate() {
+        message.all = at == 0;
+        message.more = at < last;
+        message.cluster_id = state.cluster_id();
+        message.position = state.last_event();
+        if at == last {
+            leader.clone_into(&mut message.leader);
+        }
+    }
+    messages
+}
+
+/// A job as a service.
+pub(crate) fn service(state: &State, id: &JobId) -> v1::Service {
+    let (project, name) = (id.project.to_string(), id.name.to_string());
+    let gone = v1::Service { project, job: name, gone: true, ..v1::Service::default() };
+    let Some(job) = state.job(id) else { return gone };
+    let mut ports = ServicePorts::default();
+    let mut replicas: Vec<_> = state
+        .endpoints(id, job)
+        .filter_map(|alloc| replica(state, job, alloc, &mut ports))
+        .collect();
+    if !job.active() && replicas.is_empty() {
+        return gone;
+    }
+    for port in job.spec().ports() {
+        ports.index(&port.name, port.protocol);
+    }
+    let marathon_id = state.app_id(id, job).cloned().unwrap_or_default();
+    let canaries = canaries(state, job);
+    if let Some((version, _)) = canaries {
+        let runs = |alloc: u64| {
+            let alloc = state.alloc(AllocId(alloc));
+            alloc.is_some_and(|alloc| job.runs_alike(alloc.version, version))
+        };
+        replicas.iter_mut().for_each(|replica| replica.canary = runs(replica.alloc));
+    }
+    let canary_share = canaries.map_or(0, |(_, share)| u32::from(share));
+    let exposed = if job.spec().expose.is_empty() {
+        Vec::new()
+    } else {
+        // Plain data can always be packed.
+        rpc::pack(&expose(state, id, job)).unwrap_or_default()
+    };
+    let exposed = exposed.into();
+    v1::Service {
+        gone: false,
+        marathon_id,
+        ports: ports.0,
+        replicas,
+        exposed,
+        canary_share,
+        ..gone
+    }
+}
+
+/// How proxies reach a job.
+fn expose(state: &State, id: &JobId, job: &Job) -> BTreeMap<PortName, ExposeSpec> {
+    let mut all = job.spec().expose.clone();
+    for exposed in all.values_mut().filter(|exposed| exposed.hosts.is_empty()) {
+        exposed.confined = state.confines_routes(id);
+    }
+    all
+}
+
+/// The version that runs as canaries, and their share of the requests in thousandths: until they
+/// are promoted, or gone after a failure.
+fn canaries(state: &State, job: &Job) -> Option<(u64, u16)> {
+    let latest = state.latest_deployment(job)?;
+    let taken_back = latest.reverts.and_then(|failed| state.deployment(failed));
+    let own = taken_back.unwrap_or(latest);
+    let is_new = own.from.is_some_and(|from| !job.runs_alike(from, own.version));
+    if !is_new || own.promoted_at.is_some() || own.status == DeploymentStatus::Successful {
+        return None;
+    }
+    let update = &job.spec_of(own.version).update;
+    let share = update.traffic.filter(|_| matches!(update.strategy, UpdateStrategy::Canary { .. }));
+    Some((own.version, share?))
+}
+
+/// The ports of all versions that run.
+#[derive(Default)]
+struct ServicePorts(Vec<v1::ServicePort>);
+
+impl ServicePorts {
+    fn index(&mut self, name: &PortName, protocol: Protocol) -> u32 {
+        let udp = protocol == Protocol::Udp;
+        let is_known = |port: &v1::ServicePort| port.name == name.as_str() && port.udp == udp;
+        let at = self.0.iter().position(is_known).unwrap_or_else(|| {
+            self.0.push(v1::ServicePort { name: name.to_string(), udp });
+            self.0.len() - 1
+        });
+        at as u32
+    }
+}
+
+fn replica(
+    state: &State,
+    job: &Job,
+    alloc: &crate::model::allocation::Allocation,
+    ports: &mut ServicePorts,
+) -> Option<v1::ServiceReplica> {
+    let host = state.node(&alloc.node)?.advertised_address().to_owned();
+    let spec = job.spec_of(alloc.version);
+    let port = |port: &crate::model::job::PortSpec| {
+        let number = *alloc.grant.ports.get(&port.name)?;
+        let own = spec.tasks.iter().find_map(|task| task.options.addresses.get(&port.name));
+        Some(v1::ReplicaPort {
+            port: ports.index(&port.name, port.protocol),
+            number: u32::from(number),
+            host: own.map(ToString::to_string).unwrap_or_default(),
+        })
+    };
+    Some(v1::ServiceReplica {
+        index: alloc.index,
+        alloc: alloc.id.0,
+        ports: spec.ports().filter_map(port).collect(),
+        host,
+        canary: false,
+    })
+}

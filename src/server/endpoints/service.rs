@@ -1,0 +1,239 @@
+//! Streams the endpoints of services to agents and proxies: all of them, then each change.
+//!
+//! Without subscribers, nothing is computed. All streams of a server share one task, which converts
+//! a change once.
+
+use std::collections::BTreeSet;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use futures::Stream;
+use tokio::sync::broadcast::error::RecvError;
+use tokio::sync::{broadcast, watch};
+use tokio_util::sync::CancellationToken;
+use tonic::{Request, Response, Status};
+
+use super::convert::{add_affected, all_services, service};
+use crate::consensus::{Consensus, Leadership, View};
+use crate::limits::{ENDPOINTS_GATHER_MS, ENDPOINTS_LEADERLESS_MS, SERVICES_QUEUE_MAX};
+use crate::model::name::JobId;
+use crate::rpc::v1;
+use crate::rpc::v1::endpoints_server::EndpointsServer;
+use crate::state::State;
+
+type ServicesUpdate = Arc<v1::Services>;
+/// All services at the position of an event.
+type FullListing = (u64, Vec<ServicesUpdate>);
+
+/// Implements `orch.v1.Endpoints`.
+#[derive(Debug, Clone)]
+pub struct EndpointService {
+    consensus: Consensus,
+    /// The running task; its receivers are the open streams.
+    updates: Arc<Mutex<Option<broadcast::Sender<ServicesUpdate>>>>,
+    /// All services at one position, cached for callers that connect at the same time.
+    all: Arc<Mutex<Option<FullListing>>>,
+    stop: CancellationToken,
+}
+
+impl EndpointService {
+    /// The gRPC service, until `stop`.
+    pub fn service(consensus: Consensus, stop: CancellationToken) -> EndpointsServer<Self> {
+        let (updates, all) = (Arc::default(), Arc::default());
+        EndpointsServer::new(Self { consensus, updates, all, stop })
+    }
+
+    /// Subscribes to changes, and starts the task that computes them if it is not running.
+    fn subscribe(&self) -> broadcast::Receiver<ServicesUpdate> {
+        let mut running = self.updates.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(updates) = &*running {
+            return updates.subscribe();
+        }
+        let (sender, receiver) = broadcast::channel(SERVICES_QUEUE_MAX);
+        *running = Some(sender.clone());
+        let (this, views) = (self.clone(), self.consensus.event_views());
+        let position = views.borrow().state.last_event();
+        tokio::spawn(async move { this.broadcast_changes(views, position, sender).await });
+        receiver
+    }
+
+    /// Sends each change to all streams, until none is left or this server has lost the leader.
+    async fn broadcast_changes(
+        self,
+        mut views: watch::Receiver<View>,
+        mut position: u64,
+        sender: broadcast::Sender<ServicesUpdate>,
+    ) {
+        let leaderless_timeout = Duration::from_millis(ENDPOINTS_LEADERLESS_MS);
+        let mut leadership = self.consensus.leadership();
+        let mut cut_off = std::pin::pin!(self.consensus.wait_leader_lost(leaderless_timeout));
+        loop {
+            tokio::select! {
+                () = self.stop.cancelled() => break,
+                () = &mut cut_off => break,
+                changed = leadership.changed() => if changed.is_err() { break },
+                found = views.wait_for(|view| view.state.last_event() > position) => {
+                    if found.is_err() {
+                        break;
+                    }
+                }
+            }
+            tokio::time::sleep(Duration::from_millis(ENDPOINTS_GATHER_MS)).await;
+            let state = views.borrow_and_update().state.clone();
+            let leader = leader(&leadership.borrow_and_update());
+            let messages = self.with_servers(changes(&state, position, &leader));
+            position = state.last_event();
+            let gone = messages.into_iter().any(|message| sender.send(message.into()).is_err());
+            let mut running = self.updates.lock().unwrap_or_else(PoisonError::into_inner);
+            if gone || sender.receiver_count() == 0 {
+                // No subscriber can be added meanwhile.
+                *running = None;
+                return;
+            }
+        }
+        // Ends all streams.
+        *self.updates.lock().unwrap_or_else(PoisonError::into_inner) = None;
+    }
+
+    /// Adds the addresses of all servers to the last message.
+    fn with_servers(&self, mut messages: Vec<v1::Services>) -> Vec<v1::Services> {
+        if let Some(last) = messages.last_mut() {
+            last.servers = self.consensus.server_addrs();
+        }
+        messages
+    }
+
+    /// The first messages for a caller that has everything up to `from.position`; none if it is
+    /// ahead of this server.
+    fn initial_updates(&self, from: &v1::FollowRequest) -> Option<(Vec<ServicesUpdate>, u64)> {
+        let state = self.consensus.views().borrow().state.clone();
+        let leadership = self.consensus.leadership().borrow().clone();
+        let leader = leader(&leadership);
+        let known = from.cluster_id == state.cluster_id() && from.position > 0;
+        if known && from.position <= state.last_event() {
+            let messages = self.with_servers(changes(&state, from.position, &leader));
+            return Some((messages.into_iter().map(Into::into).collect(), state.last_event()));
+        }
+        // Of the leader that means that an older snapshot was restored.
+        if known && !leadership.ready {
+            return None;
+        }
+        let mut all = self.all.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((position, messages)) = &*all
+            && state.events_after(*position).is_ok()
+            && *position <= state.last_event()
+        {
+            let mut messages = messages.clone();
+            let rest = self.with_servers(changes(&state, *position, &leader));
+            messages.extend(rest.into_iter().map(Into::into));
+            return Some((messages, state.last_event()));
+        }
+        let messages = self.with_servers(all_services(&state, &leader));
+        let messages: Vec<ServicesUpdate> = messages.into_iter().map(Into::into).collect();
+        *all = Some((state.last_event(), messages.clone()));
+        Some((messages, state.last_event()))
+    }
+}
+
+fn leader(leadership: &Leadership) -> String {
+    let host = leadership.leader.as_ref().and_then(|leader| leader.api_addr.rsplit_once(':'));
+    host.map(|(host, _)| host.trim_matches(['[', ']']).to_owned()).unwrap_or_default()
+}
+
+/// The services that have changed since an event; all if some events are no longer kept.
+fn changes(state: &State, since: u64, leader: &str) -> Vec<v1::Services> {
+    let mut jobs: BTreeSet<JobId> = BTreeSet::new();
+    let events = state.events_after(since);
+    let all = events.as_ref().map_or(true, |events| {
+        events.iter().any(|record| !add_affected(state, &record.event, &mut jobs))
+    });
+    if all {
+        return all_services(state, leader);
+    }
+    vec![v1::Services {
+        all: false,
+        more: false,
+        services: jobs.iter().map(|id| service(state, id)).collect(),
+        position: state.last_event(),
+        cluster_id: state.cluster_id(),
+        leader: leader.to_owned(),
+        servers: Vec::new(),
+    }]
+}
+
+type Answers = Pin<Box<dyn Stream<Item = Result<v1::Services, Status>> + Send>>;
+
+#[tonic::async_trait]
+impl v1::endpoints_server::Endpoints for EndpointService {
+    type FollowStream = Answers;
+
+    async fn follow(
+        &self,
+        request: Request<v1::FollowRequest>,
+    ) -> Result<Response<Answers>, Status> {
+        if self.consensus.views().borrow().state.cluster_id() == 0 {
+            return Err(Status::unavailable("this server has not joined its cluster yet"));
+        }
+        let updates = self.subscribe();
+        let (this, request) = (self.clone(), request.into_inner());
+        let first = tokio::task::spawn_blocking(move || this.initial_updates(&request)).await;
+        let first = first.map_err(|_| Status::unavailable("this server is stopping"))?;
+        let (first, position) =
+            first.ok_or_else(|| Status::unavailable("this server is behind; try another"))?;
+        let reader = EndpointSubscription {
+            service: self.clone(),
+            first: first.into_iter(),
+            position,
+            updates,
+        };
+        let stream = futures::stream::unfold(Some(reader), |reader| async {
+            let mut reader = reader?;
+            match reader.next().await {
+                Some(message) => Some((Ok((*message).clone()), Some(reader))),
+                None => {
+                    let why = "this server has no leader, or is stopping; try another";
+                    Some((Err(Status::unavailable(why)), None))
+                }
+            }
+        });
+        Ok(Response::new(Box::pin(stream)))
+    }
+}
+
+/// One stream.
+struct EndpointSubscription {
+    service: EndpointService,
+    first: std::vec::IntoIter<ServicesUpdate>,
+    /// The last event that was sent.
+    position: u64,
+    updates: broadcast::Receiver<ServicesUpdate>,
+}
+
+impl EndpointSubscription {
+    async fn next(&mut self) -> Option<ServicesUpdate> {
+        loop {
+            if let Some(first) = self.first.next() {
+                return Some(first);
+            }
+            match self.updates.recv().await {
+                Ok(message) if message.position >= self.position => {
+                    self.position = message.position;
+                    return Some(message);
+                }
+                // It was in the first ones.
+                Ok(_) => {}
+                Err(RecvError::Lagged(_)) => {
+                    let board = self.service.clone();
+                    let nothing = v1::FollowRequest::default();
+                    let all =
+                        tokio::task::spawn_blocking(move || board.initial_updates(&nothing)).await;
+                    let (all, position) = all.ok()??;
+                    self.first = all.into_iter();
+                    self.position = position;
+                }
+                Err(RecvError::Closed) => return None,
+            }
+        }
+    }
+}

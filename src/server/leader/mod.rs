@@ -1,0 +1,9 @@
+//! What the leader runs for the whole cluster: planning, rebalancing, and the check of its majority.
+//!
+//! Start at `planners`.
+
+pub(crate) mod dirty_set;
+pub(crate) mod log;
+pub(crate) mod majority;
+pub(crate) mod planners;
+pub(crate) mod rebalance;

@@ -1,0 +1,402 @@
+//! The leader's planning loop: collects changes, runs the planners on them, proposes the returned
+//! commands, and waits until they are applied before it plans again.
+
+use std::panic::AssertUnwindSafe;
+use std::time::Duration;
+
+use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, sleep_until};
+
+use super::dirty_set::DirtySet;
+use crate::agents::hub::{AgentPeers, HubEvent, ImageFetchResult};
+use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
+use crate::consensus::{Consensus, Leadership, View};
+use crate::env::Offload;
+use crate::env::retry::Backoff;
+use crate::env::suspend::SuspendDetector;
+use crate::handle::Config;
+use crate::model::name::{JobId, NodeName};
+use crate::model::node::NodeState;
+use crate::model::time::{Millis, Timestamp};
+use crate::observe::metrics::Metrics;
+use crate::planner::{self, Plan, PlanInputs, PlanScope, Replacements};
+use crate::state::{Command, Reply, Request, State};
+
+/// Delays after a failed pass, doubling from the first to the last.
+const BACKOFF_FIRST: Duration = Duration::from_millis(10);
+const BACKOFF_LAST: Duration = Duration::from_secs(2);
+/// Minimum interval of checks for lost nodes.
+const LIVENESS_INTERVAL_MIN: Duration = Duration::from_millis(5);
+/// The same while a node is overdue.
+const LIVENESS_INTERVAL_OVERDUE: Duration = Duration::from_millis(50);
+/// With more nodes and allocations, a pass runs on a separate thread.
+const OFFLOAD_THRESHOLD: usize = 2_000;
+
+/// The planning loop.
+pub(crate) struct PlanningLoop {
+    pub(crate) consensus: Consensus,
+    pub(crate) config: Config,
+    pub(crate) metrics: Metrics,
+    pub(crate) peers: watch::Receiver<AgentPeers>,
+    pub(crate) hub: mpsc::Sender<HubEvent>,
+    pub(crate) fetched: mpsc::Receiver<ImageFetchResult>,
+}
+
+/// The result of a pass.
+struct PassOutcome {
+    /// The next pass needs a view with at least this index.
+    min_index: u64,
+    /// Whether everything was applied as planned.
+    is_complete: bool,
+}
+
+impl Controller for PlanningLoop {
+    const NAME: &'static str = "planner";
+    const SCOPE: Scope = Scope::Leader;
+
+    async fn run(&mut self, context: &RunContext) -> ControllerResult {
+        let term = context.term;
+        tracing::info!(term, "planning started");
+        let suspend_detector = SuspendDetector::default();
+        tokio::select! {
+            biased;
+            () = suspend_detector.watch() => {}
+            () = self.lead(term, &suspend_detector) => {}
+        }
+        Ok(())
+    }
+
+    fn on_leadership_lost(&mut self, term: u64, now: &Leadership) {
+        if now.term == term {
+            tracing::info!(term, "planning stopped: leadership is uncertain");
+        } else {
+            tracing::info!(term, "planning stopped: a new term has begun");
+        }
+    }
+}
+
+impl PlanningLoop {
+    /// Plans until the state can no longer be followed, or the future is dropped.
+    async fn lead(&mut self, term: u64, suspend_detector: &SuspendDetector) {
+        let grace = self.config.node_timeout.as_duration();
+        let mut liveness = Liveness { since: Instant::now(), grace };
+        let (mut views, mut event_views) = (self.consensus.views(), self.consensus.event_views());
+        let mut dirty_set = DirtySet::new(&views.borrow().state, Instant::now());
+        let mut successors = Replacements::default();
+        let mut time_set = views.borrow().state.time_set();
+        let mut floor = 0;
+        let mut backoff = Backoff::new(BACKOFF_FIRST, BACKOFF_LAST);
+        let mut not_before = Instant::now();
+        let mut judge_at = Instant::now();
+        loop {
+            // Before the view is taken, so that later changes are noticed.
+            event_views.mark_unchanged();
+            let view = match views.wait_for(|view| view.applied_index >= floor).await {
+                Ok(view) => view.clone(),
+                Err(_) => return,
+            };
+            dirty_set.follow(&view.state);
+            if std::mem::replace(&mut time_set, view.state.time_set()) != time_set {
+                // They have times of their own.
+                successors = Replacements::default();
+            }
+            liveness.since = liveness.since.max(suspend_detector.resumed_at());
+            let now = Instant::now();
+            let wait_until = if now < not_before {
+                not_before
+            } else {
+                let silent = now >= judge_at && {
+                    let timeout = self.config.node_timeout.as_duration();
+                    let oldest = self.max_heartbeat_age(&liveness, &view.state, now);
+                    // Others may be due soon after. If the planners ignore this one, they are not
+                    // called continuously.
+                    judge_at = now
+                        + match timeout.checked_sub(oldest) {
+                            Some(left) => left.max(LIVENESS_INTERVAL_MIN),
+                            None => LIVENESS_INTERVAL_OVERDUE,
+                        };
+                    oldest >= timeout
+                };
+                let scope = dirty_set.take(now).or_else(|| silent.then(PlanScope::default));
+                if let Some(scope) = scope {
+                    let outcome = self
+                        .pass(term, &view, scope, &mut dirty_set, &liveness, &mut successors)
+                        .await;
+                    floor = outcome.min_index;
+                    if outcome.is_complete {
+                        backoff.reset();
+                    } else {
+                        not_before = Instant::now() + backoff.next_delay();
+                    }
+                    continue;
+                }
+                dirty_set.wake_at().min(judge_at)
+            };
+            tokio::select! {
+                changed = event_views.changed(), if wait_until != not_before => {
+                    if changed.is_err() {
+                        return;
+                    }
+                }
+                Some(ImageFetchResult { on, outcome }) = self.fetched.recv() => {
+                    let now = self.consensus.state_time();
+                    if successors.record_response(&on, outcome, now) {
+                        dirty_set.mark_dirty([on.job]);
+                    }
+                }
+                () = sleep_until(wait_until) => {}
+            }
+        }
+    }
+
+    async fn pass(
+        &self,
+        term: u64,
+        view: &View,
+        scope: PlanScope,
+        dirty_set: &mut DirtySet,
+        liveness: &Liveness,
+        successors: &mut Replacements,
+    ) -> PassOutcome {
+        let now = Instant::now();
+        let successors_known = Some(successors.clone());
+        let inputs = PlanInputs {
+            replacements: successors_known,
+            ..self.inputs(liveness, &view.state, now)
+        };
+        if self.consensus.views().borrow().state.time_set() != view.state.time_set() {
+            // The view has the times of before, and all its deadlines might seem to have passed.
+            dirty_set.requeue(scope);
+            return PassOutcome { min_index: view.applied_index + 1, is_complete: true };
+        }
+        let planned = plan(self.consensus.env().offload, view, inputs, scope.clone()).await;
+        self.metrics.planner_pass_seconds.observe(now.elapsed().as_secs_f64());
+        let Some(plan) = planned else {
+            tracing::error!(?scope, "a planner panicked (bug); please report it");
+            dirty_set.requeue(scope);
+            return PassOutcome { min_index: view.applied_index, is_complete: false };
+        };
+        if !plan.only_nodes {
+            let replan_in = plan.replan_at.map(|at| at.since(self.consensus.state_time()));
+            let (replan_in, full_pass) =
+                (replan_in.map(Millis::as_duration), self.config.full_pass);
+            dirty_set.record_pass(
+                &scope,
+                &plan,
+                replan_in,
+                Instant::now(),
+                full_pass.as_duration(),
+            );
+            let asked = successors.record_plan(&scope, &plan, self.consensus.state_time());
+            if !asked.is_empty() {
+                // Without the hub this server is stopping.
+                let _ = self.hub.send(HubEvent::Fetch(asked)).await;
+            }
+        }
+        let (only_nodes, floor) = (plan.only_nodes, view.applied_index);
+        let outcome = self.propose_commands(term, plan.commands, floor, dirty_set).await;
+        if only_nodes || !outcome.is_complete {
+            dirty_set.requeue(scope);
+        }
+        outcome
+    }
+
+    /// The longest time without a heartbeat of any ready node.
+    fn max_heartbeat_age(&self, liveness: &Liveness, state: &State, now: Instant) -> Duration {
+        let (peers, time) = (self.peers.borrow(), self.consensus.state_time());
+        liveness
+            .heartbeat_ages(state, &peers, now, time)
+            .map(|(_, silent)| silent)
+            .max()
+            .unwrap_or_default()
+    }
+
+    /// The planners only get overdue nodes; for the others this loop has a timer.
+    fn inputs(&self, liveness: &Liveness, state: &State, now: Instant) -> PlanInputs {
+        let (peers, time) = (self.peers.borrow(), self.consensus.state_time());
+        let node_timeout = self.config.node_timeout;
+        let last_heartbeats = liveness
+            .heartbeat_ages(state, &peers, now, time)
+            .filter(|(_, silent)| *silent >= node_timeout.as_duration())
+            .map(|(node, silent)| (node.clone(), time - millis(silent)))
+            .collect();
+        PlanInputs { now: time, last_heartbeat: last_heartbeats, node_timeout, replacements: None }
+    }
+
+    /// Proposes the commands in order; refused ones are planned again.
+    async fn propose_commands(
+        &self,
+        term: u64,
+        commands: Vec<Command>,
+        floor: u64,
+        dirty_set: &mut DirtySet,
+    ) -> PassOutcome {
+        let requests: Vec<Request> = commands.into_iter().map(Request::from).collect();
+        let decided = match self.consensus.propose_in_term(term, &requests).await {
+            Ok(decided) => decided,
+            Err(error) => {
+                tracing::warn!(%error, "can't commit a plan; planning again");
+                return PassOutcome { min_index: floor, is_complete: false };
+            }
+        };
+        let mut whole = true;
+        for (request, reply) in requests.iter().zip(decided.replies) {
+            match reply {
+                Ok(Reply::Placed { placed, refused }) => {
+                    self.metrics.scheduler_placed.inc_by(u64::from(placed));
+                    if refused > 0 {
+                        // The state had changed, or they were too much for one entry.
+                        tracing::info!(
+                            placed,
+                            refused,
+                            "some placements were not applied; planning again"
+                        );
+                        dirty_set.mark_dirty(placed_jobs(&request.command));
+                        whole &= placed > 0;
+                    }
+                }
+                Ok(_) => {}
+                Err(rejected) => {
+                    let command = request.command.as_str();
+                    tracing::warn!(command, %rejected, "a planned command was refused");
+                    whole = false;
+                }
+            }
+        }
+        PassOutcome { min_index: floor.max(decided.index), is_complete: whole }
+    }
+}
+
+fn placed_jobs(command: &Command) -> Vec<JobId> {
+    match command {
+        Command::Place(placements) => placements.jobs.iter().map(|(job, _)| job.clone()).collect(),
+        _ => Vec::new(),
+    }
+}
+
+/// Runs one pass; none if a planner panicked.
+async fn plan(offload: Offload, view: &View, inputs: PlanInputs, scope: PlanScope) -> Option<Plan> {
+    let state = view.state.clone();
+    let large =
+        state.nodes().count() + state.allocs().take(OFFLOAD_THRESHOLD).count() > OFFLOAD_THRESHOLD;
+    let work = move || {
+        std::panic::catch_unwind(AssertUnwindSafe(|| planner::plan(&state, &inputs, &scope))).ok()
+    };
+    if large { offload.run(work).await.ok().flatten() } else { work() }
+}
+
+/// Tracks the last heartbeats. A new leader has received none yet, and agents of a failed leader
+/// need some time to notice. So missing ones are excused for a while after this server became the
+/// leader, or after its process was suspended.
+struct Liveness {
+    since: Instant,
+    grace: Duration,
+}
+
+impl Liveness {
+    /// The time without a heartbeat of each ready node. `now` corresponds to the cluster
+    /// time `time`; durations are measured with a monotonic clock.
+    fn heartbeat_ages<'s>(
+        &self,
+        state: &'s State,
+        peers: &AgentPeers,
+        now: Instant,
+        time: Timestamp,
+    ) -> impl Iterator<Item = (&'s NodeName, Duration)> {
+        let leading = now.saturating_duration_since(self.since);
+        let ready = state.nodes().filter(|node| node.state == NodeState::Ready);
+        ready.map(move |node| {
+            let silent = match peers.get(&node.name) {
+                Some(peer) => {
+                    now.saturating_duration_since(peer.last_heartbeat.borrow().at).min(leading)
+                }
+                // It has just registered, or was ready before this term.
+                None => {
+                    let ready_for = time.since(node.state_since).as_duration();
+                    ready_for.min(leading.saturating_sub(self.grace))
+                }
+            };
+            (&node.name, silent)
+        })
+    }
+}
+
+fn millis(duration: Duration) -> Millis {
+    Millis(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::agents::hub::{AgentPeer, LastHeartbeat};
+    use crate::model::node::Node;
+    use crate::state::Stamp;
+
+    const TIME: Timestamp = Timestamp(1_000_000);
+
+    fn seconds(seconds: u64) -> Duration {
+        Duration::from_secs(seconds)
+    }
+
+    /// A state in which each of these nodes became ready so many seconds before [`TIME`].
+    fn nodes(ages: &[(&str, u64)]) -> State {
+        let mut state = State::default();
+        let mut oldest_first = ages.to_vec();
+        oldest_first.sort_by_key(|(_, age)| std::cmp::Reverse(*age));
+        for (index, (name, age)) in (1..).zip(oldest_first) {
+            let stamp = Stamp { index, at: TIME - Millis::from_secs(age) };
+            let command = Command::RegisterNode { spec: Node::example(name).spec };
+            assert_eq!(state.apply(stamp, &command.into()).reply, Ok(Reply::Done));
+        }
+        state
+    }
+
+    fn peers_with_ages(now: Instant, ages: &[(&str, u64)]) -> AgentPeers {
+        let peer = |(name, age): &(&str, u64)| {
+            let last_heartbeat =
+                watch::channel(LastHeartbeat { at: now - seconds(*age), stats: None }).1;
+            let peer = AgentPeer { last_heartbeat, connected: true };
+            (name.parse().expect("a valid name"), peer)
+        };
+        ages.iter().map(peer).collect()
+    }
+
+    fn silence(leading: u64, state: &State, peers: &[(&str, u64)]) -> Vec<(String, u64)> {
+        let now = Instant::now() + seconds(100_000);
+        let liveness = Liveness { since: now - seconds(leading), grace: seconds(10) };
+        liveness
+            .heartbeat_ages(state, &peers_with_ages(now, peers), now, TIME)
+            .map(|(node, silent)| (node.to_string(), silent.as_secs()))
+            .collect()
+    }
+
+    #[test]
+    fn a_new_leader_gives_every_node_its_time() {
+        let state = nodes(&[("n1", 900), ("n2", 900)]);
+        let expected = [("n1".to_owned(), 3), ("n2".to_owned(), 0)];
+        assert_eq!(silence(3, &state, &[("n1", 500)]), expected);
+        let expected = [("n1".to_owned(), 1), ("n2".to_owned(), 5)];
+        assert_eq!(silence(15, &state, &[("n1", 1)]), expected);
+    }
+
+    #[test]
+    fn a_node_is_silent_since_it_answered_or_registered() {
+        let state = nodes(&[("n1", 900), ("n2", 2), ("n3", 900)]);
+        let expected = [("n1".to_owned(), 7), ("n2".to_owned(), 2), ("n3".to_owned(), 590)];
+        assert_eq!(silence(600, &state, &[("n1", 7)]), expected);
+    }
+
+    #[test]
+    fn only_ready_nodes_are_judged() {
+        let mut state = nodes(&[("n1", 900)]);
+        let lost = Command::SetNodeState {
+            node: "n1".parse().expect("a valid name"),
+            agent_id: Node::example("n1").agent_id,
+            state: NodeState::Lost,
+            reason: String::new(),
+        };
+        let stamp = Stamp { index: 9, at: TIME };
+        assert_eq!(state.apply(stamp, &lost.into()).reply, Ok(Reply::Done));
+        assert_eq!(silence(600, &state, &[("n1", 50)]), []);
+    }
+}

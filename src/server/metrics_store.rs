@@ -1,0 +1,396 @@
+//! Measurements of agents and series derived from the state, outside the log: received from agents,
+//! stored in this server's files, and queried across all servers.
+//!
+//! A lost measurement does no harm, and 5,000 nodes would be a heavy load for one leader. Each
+//! agent sends to two servers, chosen by a digest of both names, so that all servers share the work
+//! and no history depends on one disk.
+//!
+//! Placements are a series too (`orch_allocation_info`, recorded by each server): the map of a past
+//! moment needs no second store.
+
+use std::collections::BTreeMap;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use futures::{Stream, StreamExt as _};
+use tokio::time::timeout;
+use tonic::{Code, Request, Response, Status, Streaming};
+
+use crate::agents::validate;
+use crate::auth::members::GrpcCaller;
+use crate::consensus::Consensus;
+use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope, Supervisor};
+use crate::env::work::{Cancellation, WorkQueue};
+use crate::limits::{
+    API_READ_TIMEOUT_MS, RPC_MESSAGE_BYTES_MAX, SERIES_MESSAGE_BYTES, SERIES_PEER_READS_MAX,
+};
+use crate::model::allocation::{Allocation, Desired};
+use crate::model::name::{JobId, ServerName};
+use crate::model::server::Server;
+use crate::model::time::{Millis, Timestamp};
+use crate::net::MemberClient;
+use crate::observe::metrics::Metrics;
+use crate::rpc::v1;
+use crate::rpc::v1::history_client::HistoryClient;
+use crate::rpc::v1::history_server::HistoryServer;
+use crate::series::names::{
+    ALLOCATION, INSTANCE, JOB, NAME, NODE, PROJECT, REPLICA, RESERVED_CPU, RESERVED_GPUS,
+    RESERVED_MEMORY,
+};
+use crate::series::{
+    GRID_MS, QueryBudget, QueryMemory, SampleBatch, SampleGroup, SeriesError, SeriesSelection,
+    SeriesSet, SeriesStore,
+};
+use crate::state::State;
+
+/// Timeout for connecting to another server.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Timeout for another server to begin or continue its answer. Shorter than that of a query, so
+/// that the query can finish without that server.
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(API_READ_TIMEOUT_MS / 3 * 2);
+/// Allocations in one batch.
+const ALLOCATIONS_PER_BATCH: usize = 5000;
+
+/// The measurements of the cluster. Clones share them.
+#[derive(Debug, Clone)]
+pub struct MetricsStore(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    consensus: Consensus,
+    /// None: this server keeps none.
+    store: Option<SeriesStore>,
+    metrics: Metrics,
+    memory: QueryMemory,
+    /// Apart from this server's own queries, which wait for such reads at other servers.
+    peer_reads: WorkQueue,
+}
+
+/// Milliseconds since 1970, as series have them.
+fn millis(consensus: &Consensus) -> i64 {
+    i64::try_from(consensus.env().clock.now().0).unwrap_or_default()
+}
+
+struct StateSampler(MetricsStore);
+
+impl Controller for StateSampler {
+    const NAME: &'static str = "measurements";
+    const SCOPE: Scope = Scope::EveryServer;
+
+    async fn run(&mut self, _: &RunContext) -> ControllerResult {
+        self.0.sample_loop().await;
+        Ok(())
+    }
+}
+
+impl MetricsStore {
+    /// Starts keeping measurements. The caller adds the returned service to the gRPC server.
+    pub fn start(
+        consensus: Consensus,
+        store: Option<SeriesStore>,
+        metrics: Metrics,
+        supervisor: &Supervisor,
+    ) -> (Self, HistoryServer<Self>) {
+        let peer_reads = WorkQueue::new(consensus.env().offload, SERIES_PEER_READS_MAX);
+        let memory = QueryMemory::default();
+        let this = Self(Arc::new(Shared { consensus, store, metrics, memory, peer_reads }));
+        if this.0.store.is_some() {
+            supervisor.spawn(StateSampler(this.clone()));
+        }
+        let service = HistoryServer::new(this.clone())
+            .max_decoding_message_size(RPC_MESSAGE_BYTES_MAX)
+            .max_encoding_message_size(RPC_MESSAGE_BYTES_MAX);
+        (this, service)
+    }
+
+    /// Whether this server keeps measurements.
+    pub fn is_enabled(&self) -> bool {
+        self.0.store.is_some()
+    }
+
+    /// At each point of the grid, records series derived from the state, and runs the store's
+    /// maintenance.
+    async fn sample_loop(&self) {
+        let Shared { consensus, store, metrics, .. } = &*self.0;
+        let Some(store) = store else { return };
+        loop {
+            let now = millis(consensus);
+            let at = (now.div_euclid(GRID_MS) + 1) * GRID_MS;
+            tokio::time::sleep(Duration::from_millis((at - now).unsigned_abs())).await;
+            let state = consensus.views().borrow().state.clone();
+            let (store, clock) = (store.clone(), consensus.env().clock.clone());
+            let time = consensus.state_time();
+            let kept = tokio::task::spawn_blocking(move || {
+                for batch in
+                    info_series(&state, at).into_iter().chain(reservation_series(&state, at, time))
+                {
+                    let now = i64::try_from(clock.now().0).unwrap_or_default();
+                    let packed = batch.pack().map_err(|error| error.to_string());
+                    let taken = packed.and_then(|packed| {
+                        store.append(&batch, &packed, now).map_err(|error| error.to_string())
+                    });
+                    if let Err(error) = taken {
+                        tracing::debug!(error, "the state of this moment is not kept");
+                    }
+                }
+                store.tick(i64::try_from(clock.now().0).unwrap_or_default());
+                store.size()
+            });
+            if let Ok(size) = kept.await {
+                metrics.series.set(i64::try_from(size.series).unwrap_or(i64::MAX));
+                metrics.series_bytes.set(i64::try_from(size.bytes).unwrap_or(i64::MAX));
+            }
+        }
+    }
+
+    /// Begins a request that reads measurements.
+    pub fn reader(&self, cancellation: Cancellation) -> SeriesReader {
+        let budget = QueryBudget::new(&self.0.memory, cancellation);
+        SeriesReader { history: self.clone(), budget, unreachable: BTreeMap::new() }
+    }
+
+    /// Requests series from another server; returns once it has selected them.
+    async fn request_series(
+        &self,
+        server: &Server,
+        selection: &SeriesSelection,
+    ) -> Result<Parts, Status> {
+        let failed = |error: &dyn std::fmt::Display| Status::unavailable(error.to_string());
+        let selection = rmp_serde::to_vec(selection).map_err(|error| failed(&error))?;
+        let members = MemberClient::new(&self.0.consensus.env().members, CONNECT_TIMEOUT);
+        let channel = members.connect(&server.rpc_addr).await?;
+        let mut client =
+            HistoryClient::new(channel).max_decoding_message_size(RPC_MESSAGE_BYTES_MAX);
+        let request = v1::SelectRequest { selection: selection.into() };
+        Ok(with_timeout(client.select(request)).await?.into_inner())
+    }
+}
+
+type Parts = Streaming<v1::SeriesPart>;
+
+async fn with_timeout<T>(answer: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
+    let answer = timeout(RESPONSE_TIMEOUT, answer).await;
+    answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("it does not answer")))
+}
+
+/// Reads the series of all servers for one request, within one budget. Decodes them on the calling
+/// thread, which should not be one that serves requests.
+#[derive(Debug)]
+pub struct SeriesReader {
+    history: MetricsStore,
+    budget: QueryBudget,
+    /// Servers that have failed, with the reason: the request waits for each of them only once.
+    unreachable: BTreeMap<ServerName, Status>,
+}
+
+impl SeriesReader {
+    /// The budget of the request.
+    pub fn budget(&self) -> &QueryBudget {
+        &self.budget
+    }
+
+    /// The wanted series of all servers; their memory stays reserved. Each node's are on two servers.
+    ///
+    /// # Errors
+    /// The budget is used up.
+    pub async fn select(&mut self, selection: SeriesSelection) -> Result<SeriesSet, SeriesError> {
+        let Self { history, budget, unreachable } = self;
+        let Shared { consensus, store, .. } = &*history.0;
+        let (me, before) = (consensus.me().id, budget.used());
+        let mut others = consensus.members();
+        others.retain(|server| server.id != me);
+        let asked = join_all(others.iter().map(|server| async {
+            match unreachable.get(&server.name) {
+                Some(status) => Err(status.clone()),
+                None => history.request_series(server, &selection).await,
+            }
+        }));
+        let own = async {
+            let Some(store) = store.clone() else { return Ok(SeriesSet::default()) };
+            let (wanted, budget) = (selection.clone(), budget.clone());
+            let found = consensus.env().offload.run(move || store.select_within(&wanted, &budget));
+            found.await.unwrap_or_else(|_| Ok(SeriesSet::default()))
+        };
+        let (mut found, answers) =
+            tokio::try_join!(own, async { Ok::<_, SeriesError>(asked.await) })?;
+        budget.settle(before + found.bytes())?;
+        // Message by message, so that the second copy of a series takes no memory.
+        for (server, answer) in others.iter().zip(answers) {
+            let received = match answer {
+                Ok(parts) => receive(parts, &mut found, budget).await?,
+                Err(status) => Err(status),
+            };
+            let Err(status) = received else { continue };
+            let (name, why) = (&server.name, status.message());
+            let gap = format!("server {name} can't be asked ({why}); what only it has is missing");
+            found.gaps.push(gap);
+            if status.code() != Code::ResourceExhausted {
+                unreachable.insert(name.clone(), status);
+            }
+        }
+        Ok(found)
+    }
+}
+
+/// Adds the answer of another server. The outer error ends the query; the inner one leaves a gap.
+async fn receive(
+    mut parts: Parts,
+    found: &mut SeriesSet,
+    budget: &QueryBudget,
+) -> Result<Result<(), Status>, SeriesError> {
+    loop {
+        let part = match with_timeout(parts.message()).await {
+            Ok(Some(part)) => part,
+            end => return Ok(end.map(drop)),
+        };
+        if !part.series.is_empty() {
+            match found.unpack(&part.series) {
+                Ok(bytes) => budget.reserve(bytes)?,
+                Err(error) => return Ok(Err(Status::internal(error.to_string()))),
+            }
+        }
+        found.gaps.extend(part.gaps);
+    }
+}
+
+/// The messages that answer the selection of another server; their memory stays reserved.
+fn select_for_peer(
+    store: &SeriesStore,
+    selection: &[u8],
+    budget: &QueryBudget,
+) -> Result<Vec<v1::SeriesPart>, Status> {
+    let exhausted = |error: &dyn std::fmt::Display| Status::resource_exhausted(error.to_string());
+    let selection: SeriesSelection = rmp_serde::from_slice(selection)
+        .map_err(|error| Status::invalid_argument(error.to_string()))?;
+    budget.reserve(selection.pattern_bytes()).map_err(|error| exhausted(&error))?;
+    let mut found = store.select_within(&selection, budget).map_err(|error| exhausted(&error))?;
+    let gaps =
+        v1::SeriesPart { gaps: std::mem::take(&mut found.gaps), ..v1::SeriesPart::default() };
+    let parts = found.pack(SERIES_MESSAGE_BYTES).map_err(|error| exhausted(&error))?;
+    budget.settle(parts.iter().map(Vec::capacity).sum()).map_err(|error| exhausted(&error))?;
+    let part = |series: Vec<u8>| v1::SeriesPart { series: series.into(), gaps: Vec::new() };
+    Ok(parts.into_iter().map(part).chain([gaps]).collect())
+}
+
+/// The nodes and allocations of the state, as info series with the value 1.
+fn info_series(state: &State, at: i64) -> Vec<SampleBatch> {
+    let node = |node: &Arc<crate::model::node::Node>| {
+        let labels = [(INSTANCE, node.name.to_string()), ("state", node.state.as_str().to_owned())];
+        let mut group = SampleGroup::new(labels);
+        group.add(NODE, 1.0);
+        group
+    };
+    let nodes =
+        SampleBatch { at, groups: state.nodes().map(node).collect(), ..SampleBatch::default() };
+    // Also what has ended since the last time, so that nothing is left out that lived shorter.
+    let before = state.stamp().at - Millis(2 * GRID_MS.unsigned_abs());
+    let is_new = |alloc: &&Arc<Allocation>| !alloc.ended() || alloc.changed_at > before;
+    let live: Vec<_> = state.allocs().filter(is_new).collect();
+    let allocations = live.chunks(ALLOCATIONS_PER_BATCH).map(|allocs| {
+        let groups = allocs.iter().map(|alloc| allocation(alloc)).collect();
+        SampleBatch { at, groups, ..SampleBatch::default() }
+    });
+    std::iter::once(nodes).chain(allocations).collect()
+}
+
+/// The average reservation of each job since the last point of the grid, up to the cluster time
+/// `now`. So shorter runs count too.
+fn reservation_series(state: &State, at: i64, now: Timestamp) -> Vec<SampleBatch> {
+    let from = now - Millis(GRID_MS.unsigned_abs());
+    let mut jobs: BTreeMap<&JobId, [f64; 3]> = BTreeMap::new();
+    for alloc in state.allocs() {
+        let end = if alloc.ended() { alloc.changed_at } else { now };
+        let part = end.since(alloc.created_at.max(from)).0 as f64 / GRID_MS as f64;
+        if part > 0.0 {
+            let (sum, one) = (jobs.entry(&alloc.job).or_default(), alloc.reserved);
+            sum[0] += part * one.cpu_milli as f64 / 1000.0;
+            sum[1] += part * one.memory as f64;
+            sum[2] += part * f64::from(one.gpu);
+        }
+    }
+    let group = |(id, sums): &(&JobId, [f64; 3])| {
+        let mut group =
+            SampleGroup::new([(PROJECT, id.project.to_string()), (JOB, id.name.to_string())]);
+        let each = [RESERVED_CPU, RESERVED_MEMORY, RESERVED_GPUS].into_iter().zip(sums);
+        each.filter(|(_, sum)| **sum > 0.0).for_each(|(name, sum)| group.add(name, *sum));
+        group
+    };
+    let jobs: Vec<_> = jobs.into_iter().collect();
+    let batch = |jobs: &[_]| SampleBatch {
+        at,
+        groups: jobs.iter().map(group).collect(),
+        ..SampleBatch::default()
+    };
+    jobs.chunks(ALLOCATIONS_PER_BATCH).map(batch).collect()
+}
+
+fn allocation(alloc: &Allocation) -> SampleGroup {
+    let stopping = matches!(alloc.desired, Desired::Stop(_)) && !alloc.ended();
+    let state = if stopping { "stopping" } else { alloc.status.as_str() };
+    let (project, job) = (&alloc.job.project, &alloc.job.name);
+    let mut group = SampleGroup::new([
+        (INSTANCE, alloc.node.to_string()),
+        (NAME, format!("{project}/{job}.{}", alloc.index)),
+        (PROJECT, project.to_string()),
+        (JOB, job.to_string()),
+        (REPLICA, alloc.index.to_string()),
+        ("allocation", alloc.id.to_string()),
+        ("version", alloc.version.to_string()),
+        ("state", state.to_owned()),
+    ]);
+    group.add(ALLOCATION, 1.0);
+    group
+}
+
+#[tonic::async_trait]
+impl v1::history_server::History for MetricsStore {
+    async fn push(
+        &self,
+        request: Request<v1::PushRequest>,
+    ) -> Result<Response<v1::PushReply>, Status> {
+        let caller = request.extensions().get::<GrpcCaller>().cloned();
+        let Some(store) = self.0.store.clone() else {
+            return Ok(Response::new(v1::PushReply { off: true }));
+        };
+        let packed = request.into_inner().batch;
+        let invalid = |error: &dyn std::fmt::Display| Status::invalid_argument(error.to_string());
+        let now = millis(&self.0.consensus);
+        let taken = tokio::task::spawn_blocking(move || {
+            let batch = SampleBatch::unpack(&packed).map_err(|error| invalid(&error))?;
+            let node = batch.instance.parse().map_err(|error| invalid(&error))?;
+            validate::own_node(caller.as_ref(), &node)?;
+            store.append(&batch, &packed, now).map_err(|error| invalid(&error))
+        });
+        match taken.await {
+            Ok(taken) => taken.map(|()| Response::new(v1::PushReply { off: false })),
+            Err(_) => Err(Status::internal("internal error; see the server's log")),
+        }
+    }
+
+    type SelectStream = Pin<Box<dyn Stream<Item = Result<v1::SeriesPart, Status>> + Send>>;
+
+    async fn select(
+        &self,
+        request: Request<v1::SelectRequest>,
+    ) -> Result<Response<Self::SelectStream>, Status> {
+        let Some(store) = self.0.store.clone() else {
+            return Ok(Response::new(Box::pin(futures::stream::empty())));
+        };
+        let (selection, memory) = (request.into_inner().selection, self.0.memory.clone());
+        let select = move |cancellation: &Cancellation| {
+            let budget = QueryBudget::new(&memory, cancellation.clone());
+            select_for_peer(&store, &selection, &budget).map(|parts| (parts, budget))
+        };
+        // Also dropped, and so cancelled, when the query ends at the other server.
+        let (parts, budget) = with_timeout(async {
+            let selected = self.0.peer_reads.enter().await.run(select).await;
+            selected.unwrap_or_else(|error| Err(Status::internal(error.to_string())))
+        })
+        .await?;
+        let parts =
+            futures::stream::iter(parts).inspect(move |part| budget.release(part.series.len()));
+        Ok(Response::new(Box::pin(parts.map(Ok))))
+    }
+}

@@ -1,0 +1,3 @@
+//! What policies need from outside the cluster.
+
+pub(crate) mod scans;

@@ -1,0 +1,5 @@
+//! The servers' side of proxies: their certificates, ACME, and their status.
+
+pub mod acme;
+pub(crate) mod certificates;
+pub(crate) mod service;

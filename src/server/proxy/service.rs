@@ -1,0 +1,150 @@
+//! The gRPC service for proxies, apart from endpoints: serves certificates, signs for host names,
+//! and stores each proxy's status report.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use tonic::{Request, Response, Status};
+
+use super::certificates::{HostCertificates, Lists};
+use crate::agents::validate;
+use crate::auth::members::GrpcCaller;
+use crate::auth::signer::Signer;
+use crate::consensus::Consensus;
+use crate::limits::{PROXIES_MAX, PROXY_REPORT_BYTES_MAX, PROXY_REPORT_MS, PUBLIC_KEY_BYTES_MAX};
+use crate::model::expose::HostPattern;
+use crate::model::name::NodeName;
+use crate::model::proxy::ProxyStatus;
+use crate::rpc;
+use crate::rpc::v1;
+use crate::rpc::v1::proxies_server::ProxiesServer;
+
+/// Reports that a proxy may miss until its last one expires.
+const MISSED_REPORTS: u64 = 4;
+
+/// The recent reports of proxies. Clones share them.
+#[derive(Debug, Clone, Default)]
+pub struct ProxyReports(Arc<Mutex<BTreeMap<String, (Instant, ProxyStatus)>>>);
+
+impl ProxyReports {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, (Instant, ProxyStatus)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The latest report of each proxy, by name.
+    pub fn all(&self) -> Vec<ProxyStatus> {
+        let mut reports = self.lock();
+        let last = Duration::from_millis(MISSED_REPORTS * PROXY_REPORT_MS);
+        reports.retain(|_, (at, _)| at.elapsed() < last);
+        reports.values().map(|(_, report)| report.clone()).collect()
+    }
+
+    fn put(&self, report: ProxyStatus) {
+        let mut reports = self.lock();
+        if reports.len() < PROXIES_MAX || reports.contains_key(&report.name) {
+            reports.insert(report.name.clone(), (Instant::now(), report));
+        }
+    }
+}
+
+/// Implements `orch.v1.Proxies`.
+#[derive(Debug, Clone)]
+pub struct ProxyService {
+    consensus: Consensus,
+    /// None in a cluster without certificates.
+    signer: Option<Arc<Signer>>,
+    reports: ProxyReports,
+    certificates: HostCertificates,
+}
+
+impl ProxyService {
+    /// The gRPC service, until `stop`, and the reports that it receives.
+    pub fn service(
+        consensus: Consensus,
+        signer: Option<Arc<Signer>>,
+        stop: CancellationToken,
+    ) -> (ProxiesServer<Self>, ProxyReports) {
+        let reports = ProxyReports::default();
+        let certificates = HostCertificates {
+            consensus: consensus.clone(),
+            signer: signer.clone(),
+            stop,
+            leader_watch: Arc::default(),
+        };
+        let this = Self { consensus, signer, reports: reports.clone(), certificates };
+        (ProxiesServer::new(this), reports)
+    }
+
+    /// Refuses host names of the cluster itself: a proxy must not impersonate a server.
+    #[allow(clippy::result_large_err, reason = "tonic's type")]
+    async fn check_host(&self, host: &HostPattern) -> Result<(), Status> {
+        let of_server = |addr: &String| {
+            let name = addr.rsplit_once(':').map_or(addr.as_str(), |(name, _)| name);
+            name.trim_matches(['[', ']']).eq_ignore_ascii_case(host.as_str())
+        };
+        let servers = self.consensus.servers().await;
+        let mut addrs = servers.iter().flat_map(|s| [&s.server.api_addr, &s.server.rpc_addr]);
+        if host.as_str() == "localhost"
+            || host.as_str().ends_with(".orch.internal")
+            || addrs.any(of_server)
+        {
+            return Err(Status::permission_denied(format!(
+                "{host} is a name of the cluster's servers; bring a certificate for it: orch \
+                 certificate add"
+            )));
+        }
+        Ok(())
+    }
+}
+
+#[tonic::async_trait]
+impl v1::proxies_server::Proxies for ProxyService {
+    type CertificatesStream = Lists;
+
+    async fn certificates(
+        &self,
+        _request: Request<v1::CertificatesRequest>,
+    ) -> Result<Response<Lists>, Status> {
+        Ok(Response::new(self.certificates.stream()?))
+    }
+
+    async fn certify(
+        &self,
+        request: Request<v1::CertifyRequest>,
+    ) -> Result<Response<v1::AdmitReply>, Status> {
+        let Some(signer) = &self.signer else {
+            return Err(Status::failed_precondition("this cluster has no authority"));
+        };
+        let request = request.into_inner();
+        if request.public_key.len() > PUBLIC_KEY_BYTES_MAX {
+            return Err(Status::invalid_argument("the public key is too long"));
+        }
+        let host: HostPattern =
+            request.host.parse().map_err(|error| Status::invalid_argument(format!("{error}")))?;
+        self.check_host(&host).await?;
+        let chain = signer.sign_for_host(&request.public_key, host.as_str());
+        let chain = chain.map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let chain = chain.into_iter().map(|der| der.to_vec().into()).collect();
+        Ok(Response::new(v1::AdmitReply { chain }))
+    }
+
+    async fn report(
+        &self,
+        request: Request<v1::ProxyReport>,
+    ) -> Result<Response<v1::ProxyReportReply>, Status> {
+        let caller = request.extensions().get::<GrpcCaller>().cloned();
+        let packed = request.into_inner().report;
+        if packed.len() > PROXY_REPORT_BYTES_MAX {
+            return Err(Status::invalid_argument("the report is too long"));
+        }
+        let invalid = |error: &dyn std::fmt::Display| Status::invalid_argument(error.to_string());
+        let report: ProxyStatus = rpc::unpack(&packed).map_err(|error| invalid(&error))?;
+        let name: NodeName = report.name.parse().map_err(|error| invalid(&error))?;
+        validate::own_node(caller.as_ref(), &name)?;
+        self.reports.put(report);
+        Ok(Response::new(v1::ProxyReportReply {}))
+    }
+}
