@@ -97,7 +97,7 @@ pub fn with_file(
                 _ => false,
             };
             let long = arg.get_long().unwrap_or_default();
-            for text in words(value).map_err(|what| {
+            for text in flag_values(value).map_err(|what| {
                 entry_error(format!(
                     "[{name}] {key} is {what}; use a string, a number, true, false or a list"
                 ))
@@ -172,8 +172,8 @@ fn read(path: &Path) -> Result<String, ConfigFileError> {
     let failed = |source| ConfigFileError::Read { path: path.to_owned(), source };
     let file = std::fs::File::open(path).map_err(failed)?;
     let mut text = String::new();
-    let most = CONFIG_FILE_BYTES_MAX as u64 + 1;
-    file.take(most).read_to_string(&mut text).map_err(failed)?;
+    let max = CONFIG_FILE_BYTES_MAX as u64 + 1;
+    file.take(max).read_to_string(&mut text).map_err(failed)?;
     if text.len() > CONFIG_FILE_BYTES_MAX {
         return Err(ConfigFileError::TooLarge(path.to_owned()));
     }
@@ -181,19 +181,19 @@ fn read(path: &Path) -> Result<String, ConfigFileError> {
 }
 
 /// Converts a value to the values of a flag. On an error, returns the value's type.
-fn words(value: &toml::Value) -> Result<Vec<String>, &'static str> {
+fn flag_values(value: &toml::Value) -> Result<Vec<String>, &'static str> {
     match value {
         toml::Value::String(text) => Ok(vec![text.clone()]),
         toml::Value::Integer(number) => Ok(vec![number.to_string()]),
         toml::Value::Float(number) => Ok(vec![number.to_string()]),
         toml::Value::Boolean(truth) => Ok(vec![truth.to_string()]),
         toml::Value::Array(items) => {
-            items.iter().map(words).collect::<Result<Vec<_>, _>>().map(|lists| lists.concat())
+            items.iter().map(flag_values).collect::<Result<Vec<_>, _>>().map(|lists| lists.concat())
         }
         // A table is a list of KEY=VALUE, for example [agent.attr] zone = "a".
         toml::Value::Table(table) => table
             .iter()
-            .map(|(key, value)| match words(value)?.as_slice() {
+            .map(|(key, value)| match flag_values(value)?.as_slice() {
                 [one] => Ok(format!("{key}={one}")),
                 _ => Err("a list in a table"),
             })

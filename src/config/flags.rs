@@ -20,7 +20,7 @@ use crate::model::agent;
 use crate::model::marathon;
 use crate::model::name::{NodeName, ServerName};
 use crate::model::proxy;
-use crate::model::resources::{Bytes, Resources};
+use crate::model::resources::{ByteSize, Resources};
 use crate::model::server::RateLimits;
 use crate::model::time::Millis;
 use crate::net::own_addresses;
@@ -33,10 +33,10 @@ pub const SERVER_DATA_DIR: &str = "/var/lib/orch/server";
 /// Why settings are missing or invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SettingsError {
-    /// The join token is none.
+    /// The join token is not valid.
     #[error("--token: {0}")]
     Token(JoinSecretError),
-    /// The proxy's join token is none.
+    /// The proxy's join token is not valid.
     #[error("--proxy-token: {0}")]
     ProxyToken(JoinSecretError),
     /// HTTP and HTTPS on one port.
@@ -48,7 +48,7 @@ pub enum SettingsError {
     /// The join token was given twice.
     #[error("--token and --token-file can't be used together; leave out one of them")]
     TwoTokens,
-    /// One half of a certificate.
+    /// Only one of `--tls-cert` and `--tls-key` is set.
     #[error("--tls-cert and --tls-key (PEM files) require each other")]
     Tls,
     /// The file with the join token can't be read.
@@ -59,10 +59,10 @@ pub enum SettingsError {
         /// The cause.
         reason: String,
     },
-    /// A join token where there are no certificates.
+    /// A join token is set with `--insecure`.
     #[error("a join token has no use with --insecure; leave out one of them")]
     InsecureToken,
-    /// Two settings that exclude each other.
+    /// Both `--insecure` and `--accept-insecure` are set.
     #[error(
         "--accept-insecure replaces --insecure while a cluster becomes secure; leave out --insecure"
     )]
@@ -101,14 +101,14 @@ pub enum SettingsError {
     },
     /// The shortest session timeout is larger than the longest.
     #[error(
-        "--zk-min-session-timeout ({least} ms) is larger than --zk-max-session-timeout ({most} \
+        "--zk-min-session-timeout ({min} ms) is larger than --zk-max-session-timeout ({max} \
          ms); the defaults are 2 and 20 times --zk-tick"
     )]
     ZkTimeouts {
         /// The minimum in milliseconds.
-        least: i32,
+        min: i32,
         /// The maximum in milliseconds.
-        most: i32,
+        max: i32,
     },
     /// Two listeners would need the same port.
     #[error("--{flag} {addr} overlaps with --{other}; use another port")]
@@ -194,7 +194,7 @@ pub struct ServerFlags {
     pub rebalance_every: Millis,
     /// How much room measurements may take, at most a tenth of the disk; 0: none are kept
     #[arg(long, env = "ORCH_HISTORY_SIZE", value_name = "SIZE", default_value = "10Gi")]
-    pub history_size: Bytes,
+    pub history_size: ByteSize,
     /// Start without certificates and tokens: anyone who can reach the ports controls the cluster
     #[arg(long, env = "ORCH_INSECURE", num_args = 0..=1, default_missing_value = "true",
           default_value = "false", require_equals = true, value_name = "BOOL")]
@@ -344,16 +344,16 @@ pub struct NodeFlags {
     pub cpu: Option<u64>,
     /// Memory to offer, for example 8Gi [default: all]
     #[arg(long, env = "ORCH_MEMORY", value_name = "SIZE")]
-    pub memory: Option<Bytes>,
+    pub memory: Option<ByteSize>,
     /// Disk to offer, for example 100Gi [default: all of the data directory's file system]
     #[arg(long, env = "ORCH_DISK", value_name = "SIZE")]
-    pub disk: Option<Bytes>,
+    pub disk: Option<ByteSize>,
     /// GPUs to offer [default: all]
     #[arg(long, env = "ORCH_GPUS", value_name = "N")]
     pub gpus: Option<u32>,
     /// Memory to reserve for the host itself
     #[arg(long, env = "ORCH_RESERVE_MEMORY", value_name = "SIZE", default_value = "0")]
-    pub reserve_memory: Bytes,
+    pub reserve_memory: ByteSize,
     /// Cores to reserve for the host itself
     #[arg(long, env = "ORCH_RESERVE_CPU", value_name = "CORES", default_value = "0",
           value_parser = cores)]
@@ -361,14 +361,17 @@ pub struct NodeFlags {
     /// Addresses on which DNS is answered, or none [default: 127.53.53.53:53 for this host, and the
     /// engine's bridge for containers; none in dev]
     #[arg(long, env = "ORCH_DNS_ADDR", value_name = "IP:PORT|none")]
-    pub dns_addr: Option<agent::DnsChoice>,
+    pub dns_addr: Option<agent::DnsListen>,
     /// How long the output of tasks is kept, unless their job says so
     #[arg(long, env = "ORCH_LOGS_KEEP", value_name = "TIME", default_value = "7d")]
     pub logs_keep: Millis,
     /// How much of each task's output is kept, compressed, unless its job says so; all together take at
     /// most a tenth of the disk
     #[arg(long, env = "ORCH_LOGS_SIZE", value_name = "SIZE", default_value = "1Gi")]
-    pub logs_size: Bytes,
+    pub logs_size: ByteSize,
+    /// How much of the files that jobs fetch is kept for later starts
+    #[arg(long, env = "ORCH_FETCH_CACHE_SIZE", value_name = "SIZE", default_value = "2Gi")]
+    pub fetch_cache_size: ByteSize,
     /// Remove unused images that this agent has pulled while the engine's disk is fuller than this;
     /// 100: never
     #[arg(long, env = "ORCH_IMAGE_GC_THRESHOLD", value_name = "PERCENT")]
@@ -471,9 +474,10 @@ impl NodeFlags {
         servers: Vec<String>,
         loopback: bool,
     ) -> agent::Config {
-        let (ip, host) = match loopback {
-            true => (IpAddr::from([127, 0, 0, 1]), "127.0.0.1".to_owned()),
-            false => (IpAddr::from([0, 0, 0, 0]), host_name()),
+        let (ip, host) = if loopback {
+            (IpAddr::from([127, 0, 0, 1]), "127.0.0.1".to_owned())
+        } else {
+            (IpAddr::from([0, 0, 0, 0]), host_name())
         };
         let bind_address = self.bind_address.unwrap_or(ip);
         let address = match &self.address {
@@ -491,9 +495,10 @@ impl NodeFlags {
             attributes: self.attr.iter().cloned().collect::<BTreeMap<_, _>>(),
             address,
             bind_address,
-            volume_roots: match self.volume_root.is_empty() && loopback {
-                true => started_in().into_iter().collect(),
-                false => self.volume_root.clone(),
+            volume_roots: if self.volume_root.is_empty() && loopback {
+                working_dir().into_iter().collect()
+            } else {
+                self.volume_root.clone()
             },
             allow_privileged: self.allow_privileged || loopback,
             port_range: self.port_range,
@@ -514,11 +519,12 @@ impl NodeFlags {
             program: None,
             dns: match &self.dns_addr {
                 Some(choice) => choice.clone(),
-                None if loopback => agent::DnsChoice::None,
-                None => agent::DnsChoice::Usual,
+                None if loopback => agent::DnsListen::None,
+                None => agent::DnsListen::Standard,
             },
             logs_keep: self.logs_keep,
             logs_size: self.logs_size.0,
+            fetch_cache_size: self.fetch_cache_size.0,
             image_gc_threshold: self.image_gc_threshold,
             legacy_domain: self.legacy_domain.clone().unwrap_or_default(),
             stop_work_on_exit: false,
@@ -527,19 +533,19 @@ impl NodeFlags {
     }
 }
 
-/// The directory that the process was started in; none for the root, which is everything.
-fn started_in() -> Option<PathBuf> {
+/// The working directory; none for the root, which would cover every path.
+fn working_dir() -> Option<PathBuf> {
     std::env::current_dir().ok().filter(|directory| directory.parent().is_some())
 }
 
-/// What a process runs.
+/// The configuration of everything that a process runs.
 #[derive(Debug, Clone)]
-pub struct Process {
+pub struct ProcessConfig {
     /// The server, if any.
     pub server: Option<ServerPart>,
     /// The agent, if any.
     pub agent: Option<agent::Config>,
-    /// How an agent without a server in the same process becomes a member; none: without
+    /// How an agent without a server in the same process joins the cluster; none: without
     /// certificates.
     pub joins: Option<auth::config::Config>,
     /// The proxy, if any.
@@ -549,11 +555,12 @@ pub struct Process {
 /// Configuration of a proxy.
 #[derive(Debug, Clone)]
 pub struct ProxyPart {
-    /// What it passes on.
+    /// The proxy's own settings.
     pub config: proxy::Config,
     /// gRPC addresses of servers.
     pub servers: Vec<String>,
-    /// How it becomes a member; none: without certificates, or by the server in the same process.
+    /// How it joins the cluster; none: without certificates, or through the server in the same
+    /// process.
     pub joins: Option<auth::config::Config>,
 }
 
@@ -577,14 +584,14 @@ pub struct ServerPart {
     /// Certificates; none with `--insecure`.
     pub security: Option<auth::config::Config>,
     /// Where certificates of services come from; none: only from the cluster's authority.
-    pub acme: Option<server::acme::Config>,
+    pub acme: Option<server::proxy::acme::Config>,
     /// Where the keyring is.
     pub keys: auth::keys::KeyFiles,
     /// Limits of the API.
     pub rates: RateLimits,
     /// Where the audit log is sent.
     pub audit: AuditExport,
-    /// Whether it accepts another program.
+    /// Whether it accepts a new program from `orch server upgrade`.
     pub allow_upgrade: bool,
 }
 
@@ -593,29 +600,28 @@ impl ServerFlags {
     ///
     /// # Errors
     /// Settings are missing or contradict each other.
-    pub fn process(&self) -> Result<Process, SettingsError> {
+    pub fn process(&self) -> Result<ProcessConfig, SettingsError> {
         let name: ServerName = own_name(self.name.clone())?;
         let flags = ("advertise-rpc", "rpc-addr");
         let rpc = advertised(self.advertise_rpc.as_ref(), self.rpc_addr, flags)?;
         let flags = ("advertise-api", "api-addr");
         let api = advertised(self.advertise_api.as_ref(), self.api_addr, flags)?;
-        let names = reached_as([&rpc, &api], [self.rpc_addr, self.api_addr]);
-        let security = self.security.server(self.insecure, named(&self.join), names)?;
-        let agent = match self.agent {
-            false => None,
-            true => {
-                let node = (own_name(name.as_str().parse().ok())?, self.name.is_some());
-                let servers = vec![local(self.rpc_addr)];
-                Some(self.node.config(node, self.data_dir.join("agent"), servers, false))
-            }
+        let names = certificate_names([&rpc, &api], [self.rpc_addr, self.api_addr]);
+        let security = self.security.server(self.insecure, non_empty(&self.join), names)?;
+        let agent = if self.agent {
+            let node = (own_name(name.as_str().parse().ok())?, self.name.is_some());
+            let servers = vec![local(self.rpc_addr)];
+            Some(self.node.config(node, self.data_dir.join("agent"), servers, false))
+        } else {
+            None
         };
         let consensus = consensus::Config {
             data_dir: self.data_dir.clone(),
             name,
             rpc_addr: rpc,
             api_addr: api,
-            join: named(&self.join),
-            tuning: Tuning::default().within(memory::limit()),
+            join: non_empty(&self.join),
+            tuning: Tuning::default().limit_to_memory(memory::limit()),
         };
         let server = server::Config {
             node_timeout: self.node_timeout,
@@ -647,17 +653,17 @@ impl ServerFlags {
             acme,
         };
         let agent = agent.map(|agent| agent::Config { insecure: self.insecure, ..agent });
-        Ok(Process { server: Some(server), agent, joins: None, proxy })
+        Ok(ProcessConfig { server: Some(server), agent, joins: None, proxy })
     }
 }
 
 /// The addresses that are not empty; an environment variable may be set to an empty string.
-pub(super) fn named(addresses: &[String]) -> Vec<String> {
+pub(super) fn non_empty(addresses: &[String]) -> Vec<String> {
     addresses.iter().filter(|address| !address.trim().is_empty()).cloned().collect()
 }
 
 /// The host names and addresses at which a server is reached, for its certificate.
-fn reached_as(advertised: [&str; 2], listen: [SocketAddr; 2]) -> Vec<String> {
+fn certificate_names(advertised: [&str; 2], listen: [SocketAddr; 2]) -> Vec<String> {
     let mut names = vec!["localhost".to_owned(), host_name()];
     let hosts = advertised.iter().filter_map(|addr| addr.rsplit_once(':'));
     names.extend(hosts.map(|(host, _)| host.trim_matches(['[', ']']).to_owned()));
@@ -694,10 +700,10 @@ impl AgentFlags {
     ///
     /// # Errors
     /// Settings are missing or contradict each other.
-    pub fn process(&self) -> Result<Process, SettingsError> {
-        let joins = self.security.agent(self.insecure, named(&self.join))?;
+    pub fn process(&self) -> Result<ProcessConfig, SettingsError> {
+        let joins = self.security.agent(self.insecure, non_empty(&self.join))?;
         let name = (own_name(self.name.clone())?, self.name.is_some());
-        let servers = named(&self.join);
+        let servers = non_empty(&self.join);
         let token = self.proxy_token.as_ref().filter(|token| !token.trim().is_empty());
         let token =
             token.map(|token| token.parse().map_err(SettingsError::ProxyToken)).transpose()?;
@@ -705,7 +711,7 @@ impl AgentFlags {
         let proxy = self.node.proxy.part(&name.0, &self.data_dir, servers.clone(), proxy_joins)?;
         let mut agent = self.node.config(name, self.data_dir.clone(), servers, false);
         agent.insecure = self.insecure;
-        Ok(Process { server: None, agent: Some(agent), joins, proxy })
+        Ok(ProcessConfig { server: None, agent: Some(agent), joins, proxy })
     }
 }
 
@@ -714,7 +720,7 @@ impl DevFlags {
     ///
     /// # Errors
     /// An address is not a loopback address.
-    pub fn process(&self, data_dir: PathBuf) -> Result<Process, SettingsError> {
+    pub fn process(&self, data_dir: PathBuf) -> Result<ProcessConfig, SettingsError> {
         let addrs = [
             ("api-addr", Some(self.api_addr)),
             ("rpc-addr", Some(self.rpc_addr)),
@@ -737,7 +743,7 @@ impl DevFlags {
             rpc_addr: rpc.clone(),
             api_addr: api,
             join: Vec::new(),
-            tuning: Tuning::default().within(memory::limit()),
+            tuning: Tuning::default().limit_to_memory(memory::limit()),
         };
         let mut proxy = self.node.proxy.part(&node, &data_dir, vec![rpc.clone()], None)?;
         if let Some(proxy) = &mut proxy {
@@ -766,6 +772,6 @@ impl DevFlags {
             audit: Default::default(),
             allow_upgrade: false,
         };
-        Ok(Process { server: Some(server), agent: Some(agent), joins: None, proxy })
+        Ok(ProcessConfig { server: Some(server), agent: Some(agent), joins: None, proxy })
     }
 }

@@ -8,7 +8,7 @@ use reqwest::Url;
 use super::SettingsError;
 use crate::auth::client::Authorities;
 use crate::auth::config::WebFiles;
-use crate::auth::web::{PairError, pair};
+use crate::auth::web::{KeyPairError, pair};
 use crate::model::server::RateLimits;
 use crate::server::issuers::private_url;
 
@@ -130,10 +130,12 @@ impl AuditFlags {
         }
         let (flag, path, reason) = match pair(&files) {
             Ok(_) => return Ok(Some(files)),
-            Err(PairError::File { path, reason }) if path == files.cert.display().to_string() => {
+            Err(KeyPairError::File { path, reason })
+                if path == files.cert.display().to_string() =>
+            {
                 ("audit-cert", files.cert, reason)
             }
-            Err(PairError::File { reason, .. } | PairError::Pair { reason, .. }) => {
+            Err(KeyPairError::File { reason, .. } | KeyPairError::Pair { reason, .. }) => {
                 ("audit-key", files.key, reason)
             }
         };

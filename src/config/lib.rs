@@ -5,7 +5,7 @@
 
 use orch_auth as auth;
 use orch_consensus as consensus;
-use orch_ground::{memory, net};
+use orch_env::{memory, net};
 use orch_model::{self as model, limits};
 use orch_server as server;
 use orch_zookeeper as zookeeper;
@@ -15,7 +15,7 @@ mod flags;
 mod guard_flags;
 mod log_flags;
 mod marathon_flags;
-mod parts;
+mod runner;
 mod proxy_flags;
 mod secure_flags;
 mod show;
@@ -23,14 +23,14 @@ mod zk_flags;
 
 pub use self::file::{ConfigFileError, lenient, peek, server_data_dir, tables, with_file};
 pub use self::flags::{
-    AgentFlags, DevFlags, NodeFlags, Process, ProxyPart, SERVER_DATA_DIR, ServerFlags, ServerPart,
-    SettingsError, host_name,
+    AgentFlags, DevFlags, NodeFlags, ProcessConfig, ProxyPart, SERVER_DATA_DIR, ServerFlags,
+    ServerPart, SettingsError, host_name,
 };
 pub use self::guard_flags::{AuditExport, AuditFlags, RateFlags};
 pub use self::log_flags::LogFlags;
 pub use self::marathon_flags::MarathonFlags;
-pub use self::parts::{Ended, Parts, RELOADED, Stop};
 pub use self::proxy_flags::{BalancerFlags, HostedProxyFlags, ProxyFlags};
+pub use self::runner::{ProcessFailure, ProcessRunner, RELOADED, StopSignals};
 pub use self::secure_flags::{AcmeFlags, JoinFlags, SecureFlags};
-pub use self::show::{Setting, Source, effective};
+pub use self::show::{EffectiveSetting, SettingSource, effective};
 pub use self::zk_flags::ZkFlags;

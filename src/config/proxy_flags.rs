@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
-use super::flags::{Process, ProxyPart, SettingsError, named, own_name};
+use super::flags::{ProcessConfig, ProxyPart, SettingsError, non_empty, own_name};
 use super::log_flags::LogFlags;
 use super::secure_flags::JoinFlags;
 use crate::auth;
@@ -105,13 +105,13 @@ impl ProxyFlags {
     ///
     /// # Errors
     /// Settings are missing or contradict each other.
-    pub fn process(&self) -> Result<Process, SettingsError> {
-        let servers = named(&self.join);
+    pub fn process(&self) -> Result<ProcessConfig, SettingsError> {
+        let servers = non_empty(&self.join);
         let joins = self.security.agent(self.insecure, servers.clone())?;
         let name: NodeName = own_name(self.name.clone())?;
         let config = self.balancer.config(name, self.data_dir.clone())?;
         let proxy = Some(ProxyPart { config, servers, joins });
-        Ok(Process { server: None, agent: None, joins: None, proxy })
+        Ok(ProcessConfig { server: None, agent: None, joins: None, proxy })
     }
 }
 

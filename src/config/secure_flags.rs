@@ -10,7 +10,7 @@ use crate::auth::config::{Config, WebFiles};
 use crate::auth::keys::KeyFiles;
 use crate::auth::secret::JoinSecret;
 use crate::limits::CONFIG_FILE_BYTES_MAX;
-use crate::server::acme;
+use crate::server::proxy::acme;
 
 /// How a host joins: of `orch server` and `orch agent`.
 #[derive(Debug, Clone, Args)]

@@ -6,13 +6,13 @@ use serde::Serialize;
 
 /// An effective setting.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Setting {
+pub struct EffectiveSetting {
     /// Name in the settings file; the flag has dashes instead of underscores.
     pub name: String,
     /// Its value, with lists separated by commas; none if it is not set and has no default.
     pub value: Option<String>,
     /// Where the value was set.
-    pub source: Source,
+    pub source: SettingSource,
     /// The environment variable that sets it.
     pub variable: String,
 }
@@ -20,7 +20,7 @@ pub struct Setting {
 /// Where a setting was set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Source {
+pub enum SettingSource {
     /// On the command line.
     Flag,
     /// In an environment variable.
@@ -31,7 +31,7 @@ pub enum Source {
     Default,
 }
 
-impl std::fmt::Display for Source {
+impl std::fmt::Display for SettingSource {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.pad(match self {
             Self::Flag => "flag",
@@ -44,30 +44,37 @@ impl std::fmt::Display for Source {
 
 /// The effective settings of a command. `before` was parsed without the settings file, `after` with
 /// it; a value that appears only in `after` comes from the file.
-pub fn effective(command: &Command, before: &ArgMatches, after: &ArgMatches) -> Vec<Setting> {
+pub fn effective(
+    command: &Command,
+    before: &ArgMatches,
+    after: &ArgMatches,
+) -> Vec<EffectiveSetting> {
     command
         .get_arguments()
         .filter(|arg| arg.get_env().is_some())
         .map(|arg| {
             let id = arg.get_id().as_str();
             let source = match (before.value_source(id), after.value_source(id)) {
-                (Some(ValueSource::CommandLine), _) => Source::Flag,
-                (Some(ValueSource::EnvVariable), _) => Source::Environment,
-                (_, Some(ValueSource::CommandLine)) => Source::File,
-                _ => Source::Default,
+                (Some(ValueSource::CommandLine), _) => SettingSource::Flag,
+                (Some(ValueSource::EnvVariable), _) => SettingSource::Environment,
+                (_, Some(ValueSource::CommandLine)) => SettingSource::File,
+                _ => SettingSource::Default,
             };
             let values: Vec<String> = after
                 .get_raw(id)
                 .into_iter()
                 .flatten()
-                .map(|value| match arg.is_hide_env_values_set() {
-                    // A secret.
-                    true => "(hidden)".to_owned(),
-                    false => value.to_string_lossy().into_owned(),
+                .map(|value| {
+                    if arg.is_hide_env_values_set() {
+                        // A secret.
+                        "(hidden)".to_owned()
+                    } else {
+                        value.to_string_lossy().into_owned()
+                    }
                 })
                 .collect();
             let variable = arg.get_env().map(|name| name.to_string_lossy().into_owned());
-            Setting {
+            EffectiveSetting {
                 name: id.to_owned(),
                 value: (!values.is_empty()).then(|| values.join(",")),
                 source,

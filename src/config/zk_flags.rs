@@ -11,9 +11,9 @@ use crate::auth::config::WebFiles;
 use crate::limits::{
     CONFIG_FILE_BYTES_MAX, ZK_OUTSTANDING_MAX, ZK_SERVED_REQUEST_BYTES_MAX, ZK_TICK_MS_MIN,
 };
-use crate::model::resources::Bytes;
+use crate::model::resources::ByteSize;
 use crate::model::time::Millis;
-use crate::zookeeper::config::{Config, FourLetter};
+use crate::zookeeper::config::{Config, FourLetterAllowlist, ServerList};
 use crate::zookeeper::login::{HashAlgorithm, SaslUsers};
 use crate::zookeeper::tls::TlsFiles;
 
@@ -24,7 +24,11 @@ pub struct ZkFlags {
     /// Address to listen on for ZooKeeper clients, for example 0.0.0.0:2181 [default: none]
     #[arg(long, env = "ORCH_ZK_ADDR", value_name = "IP:PORT")]
     pub zk_addr: Option<SocketAddr>,
-    /// The same with TLS, for example 0.0.0.0:2281 [default: none]
+    /// Address at which clients reach --zk-addr, for /zookeeper/config [default: --zk-addr, or the
+    /// host of --advertise-api with its port]
+    #[arg(long, env = "ORCH_ADVERTISE_ZK", value_name = "HOST:PORT", value_parser = host_and_port)]
+    pub advertise_zk: Option<String>,
+    /// Address to listen on for clients with TLS, for example 0.0.0.0:2281 [default: none]
     #[arg(long, env = "ORCH_ZK_TLS_ADDR", value_name = "IP:PORT")]
     pub zk_tls_addr: Option<SocketAddr>,
     /// Certificate for --zk-tls-addr with its intermediate certificates (PEM)
@@ -49,7 +53,7 @@ pub struct ZkFlags {
     pub zk_max_session_timeout: Option<Millis>,
     /// Four-letter words to answer, separated by commas; * for all
     #[arg(long = "zk-4lw", env = "ORCH_ZK_4LW", value_name = "WORDS", default_value = "srvr")]
-    pub zk_4lw: FourLetter,
+    pub zk_4lw: FourLetterAllowlist,
     /// Digest of the super user, whom no ACL restricts: USER:HASH, where HASH is the base64 of the
     /// hash of USER:PASSWORD (superDigest) [default: no super user]
     #[arg(long, env = "ORCH_ZK_SUPER_DIGEST", value_name = "USER:HASH",
@@ -90,6 +94,18 @@ pub struct ZkFlags {
     #[arg(long, env = "ORCH_ZK_RECONFIG", num_args = 0..=1, default_missing_value = "true",
           default_value = "false", require_equals = true, value_name = "BOOL")]
     pub zk_reconfig: bool,
+    /// Whether /zookeeper/config lists the servers' endpoints, which Curator then uses instead of its
+    /// connect string: always, never, or auto (unless the tree is from a ZooKeeper that listed none)
+    #[arg(long, env = "ORCH_ZK_SERVER_LIST", value_name = "WHEN", default_value = "auto")]
+    pub zk_server_list: ServerList,
+    /// Ignore ACLs: every client may do everything (skipACL)
+    #[arg(long, env = "ORCH_ZK_SKIP_ACL", num_args = 0..=1, default_missing_value = "true",
+          default_value = "false", require_equals = true, value_name = "BOOL")]
+    pub zk_skip_acl: bool,
+    /// Let clients create znodes with a TTL (extendedTypesEnabled)
+    #[arg(long, env = "ORCH_ZK_EXTENDED_TYPES", num_args = 0..=1, default_missing_value = "true",
+          default_value = "true", require_equals = true, value_name = "BOOL")]
+    pub zk_extended_types: bool,
     /// Serve read-only sessions while the cluster has no leader (readonlymode.enabled)
     #[arg(long, env = "ORCH_ZK_READ_ONLY", num_args = 0..=1, default_missing_value = "true",
           default_value = "false", require_equals = true, value_name = "BOOL")]
@@ -125,6 +141,9 @@ impl ZkFlags {
                 addr.map(|addr| (addr, TlsFiles { pair, client_ca: self.zk_tls_client_ca.clone() }))
             }
         };
+        if self.zk_addr.is_none() && self.advertise_zk.is_some() {
+            return Err(SettingsError::Needs { flag: "advertise-zk", needed: "zk-addr" });
+        }
         if self.zk_addr.is_none() && tls.is_none() {
             return Ok(None);
         }
@@ -133,6 +152,7 @@ impl ZkFlags {
         let sasl_users = self.zk_sasl_users.as_deref().map(sasl_users).transpose()?;
         let config = Config {
             addr: self.zk_addr,
+            advertised: self.advertise_zk.clone(),
             tls,
             tick: self.zk_tick,
             min_session_timeout: self.zk_min_session_timeout,
@@ -148,12 +168,15 @@ impl ZkFlags {
             max_outstanding: self.zk_max_outstanding as usize,
             enforce_quota: self.zk_enforce_quota,
             reconfig: self.zk_reconfig,
+            server_list: self.zk_server_list,
+            skip_acl: self.zk_skip_acl,
+            extended_types: self.zk_extended_types,
             read_only: self.zk_read_only,
             container_check: self.zk_container_check,
             data_dir: data_dir.to_owned(),
         };
         match config.timeouts() {
-            (least, most) if least > most => Err(SettingsError::ZkTimeouts { least, most }),
+            (least, max) if least > max => Err(SettingsError::ZkTimeouts { min: least, max }),
             _ => Ok(Some(config)),
         }
     }
@@ -207,13 +230,26 @@ fn sasl_users(path: &Path) -> Result<SaslUsers, SettingsError> {
     let failed = |reason: String| SettingsError::ZkSaslUsers { path: path.to_owned(), reason };
     let mut text = String::new();
     let file = std::fs::File::open(path).map_err(|error| failed(error.to_string()))?;
-    let most = CONFIG_FILE_BYTES_MAX as u64;
-    let read = file.take(most + 1).read_to_string(&mut text);
+    let max = CONFIG_FILE_BYTES_MAX as u64;
+    let read = file.take(max + 1).read_to_string(&mut text);
     read.map_err(|error| failed(error.to_string()))?;
-    if text.len() as u64 > most {
-        return Err(failed(format!("the file has more than {most} bytes")));
+    if text.len() as u64 > max {
+        return Err(failed(format!("the file has more than {max} bytes")));
     }
     text.parse().map_err(|error| failed(format!("{error}")))
+}
+
+/// An address as it can stand in the server list.
+fn host_and_port(text: &str) -> Result<String, &'static str> {
+    let is_name = |host: &str| {
+        !host.is_empty() && host.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
+    };
+    let is_valid = match (text.parse::<SocketAddr>(), text.rsplit_once(':')) {
+        (Ok(addr), _) => !addr.ip().is_unspecified() && addr.port() > 0,
+        (_, Some((host, port))) => is_name(host) && port.parse::<u16>().is_ok_and(|port| port > 0),
+        _ => false,
+    };
+    is_valid.then(|| text.to_owned()).ok_or("use HOST:PORT, for example zk1.example.org:2181")
 }
 
 fn tick(text: &str) -> Result<Millis, String> {
@@ -249,7 +285,7 @@ fn max_request(text: &str) -> Result<usize, String> {
     let bytes = match text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")) {
         Some(digits) if digits.starts_with('+') => None,
         Some(digits) => usize::from_str_radix(digits, 16).ok(),
-        None => text.parse::<Bytes>().ok().and_then(|bytes| usize::try_from(bytes.0).ok()),
+        None => text.parse::<ByteSize>().ok().and_then(|bytes| usize::try_from(bytes.0).ok()),
     };
     bytes.filter(|bytes| (1024..=ZK_SERVED_REQUEST_BYTES_MAX).contains(bytes)).ok_or_else(|| {
         format!(
@@ -327,6 +363,17 @@ mod tests {
         assert!(config(&hash(44)).unwrap_err().contains("--zk-digest-algorithm (SHA1)"));
         assert!(config(&(hash(44) + " --zk-digest-algorithm=sha-256")).is_ok());
         assert!(config("--zk-digest-algorithm=sha-2").unwrap_err().contains("SHA3-512"));
+    }
+
+    #[test]
+    fn the_advertised_address_is_one_that_clients_can_connect_to() {
+        for good in ["zk1.example.org:2181", "10.0.0.1:2181", "[fd00::1]:2181"] {
+            let config = config(&format!("--advertise-zk={good}")).unwrap();
+            assert_eq!(config.advertised.as_deref(), Some(good));
+        }
+        for bad in ["zk1", "zk1:0", ":2181", "0.0.0.0:2181", "a;b:2181", "fd00::1:2181"] {
+            assert!(config(&format!("--advertise-zk={bad}")).unwrap_err().contains("HOST:PORT"));
+        }
     }
 
     #[test]

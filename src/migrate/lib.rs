@@ -5,7 +5,7 @@
 
 use crate as migrate;
 use orch_consensus as consensus;
-use orch_ground::{self as ground, net};
+use orch_env::{self as env, net};
 use orch_jute as jute;
 use orch_model::{self as model, limits};
 use orch_state as state;

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use super::login::{HashAlgorithm, SaslUsers};
 use super::tls::TlsFiles;
-use crate::consensus::ZkAddrs;
+use crate::consensus::ZkEndpoint;
 use crate::model::time::Millis;
 
 /// The default tick.
@@ -17,6 +17,8 @@ pub const TICK: Millis = Millis(2000);
 pub struct Config {
     /// The address for clients.
     pub addr: Option<SocketAddr>,
+    /// `host:port` at which clients reach `addr`, if that is another one.
+    pub advertised: Option<String>,
     /// The address for clients with TLS.
     pub tls: Option<(SocketAddr, TlsFiles)>,
     /// The unit of session timeouts, which are 2 to 20 ticks by default.
@@ -26,7 +28,7 @@ pub struct Config {
     /// The longest session timeout (`maxSessionTimeout`).
     pub max_session_timeout: Option<Millis>,
     /// The four-letter commands that are answered.
-    pub four_letter: FourLetter,
+    pub four_letter: FourLetterAllowlist,
     /// `USER:HASH`, where HASH is that of `USER:PASSWORD`: authenticates the super user.
     pub super_digest: Option<String>,
     /// The hash of `digest` identities (`DigestAuthenticationProvider.digestAlg`).
@@ -48,6 +50,12 @@ pub struct Config {
     pub enforce_quota: bool,
     /// Whether the super user may change the list of servers in `/zookeeper/config`.
     pub reconfig: bool,
+    /// Whether that list has the addresses of the servers' endpoints.
+    pub server_list: ServerList,
+    /// Whether ACLs are ignored (`skipACL`).
+    pub skip_acl: bool,
+    /// Whether znodes with a TTL can be created (`extendedTypesEnabled`).
+    pub extended_types: bool,
     /// Whether clients that accept it can read while there is no leader.
     pub read_only: bool,
     /// The interval of checks for empty containers and expired znodes
@@ -58,15 +66,16 @@ pub struct Config {
 }
 
 impl Config {
-    /// ZooKeeper's defaults.
+    /// The defaults, which are ZooKeeper's except for `extended_types`.
     pub fn at(addr: SocketAddr) -> Self {
         Self {
             addr: Some(addr),
+            advertised: None,
             tls: None,
             tick: TICK,
             min_session_timeout: None,
             max_session_timeout: None,
-            four_letter: FourLetter::default(),
+            four_letter: FourLetterAllowlist::default(),
             super_digest: None,
             digest: HashAlgorithm::default(),
             sasl_users: None,
@@ -77,6 +86,9 @@ impl Config {
             max_outstanding: 1000,
             enforce_quota: false,
             reconfig: false,
+            server_list: ServerList::Auto,
+            skip_acl: false,
+            extended_types: true,
             read_only: false,
             container_check: None,
             data_dir: PathBuf::from("."),
@@ -85,13 +97,17 @@ impl Config {
 
     /// The addresses at which clients reach the endpoint. If it listens on all addresses, the host
     /// is taken from `other`, another advertised `host:port` of the server.
-    pub fn reached_at(&self, other: &str) -> ZkAddrs {
+    pub fn advertised_endpoint(&self, other: &str) -> ZkEndpoint {
         let host = other.rsplit_once(':').map_or(other, |(host, _)| host);
-        let at = |addr: SocketAddr| match addr.ip().is_unspecified() {
-            true => format!("{host}:{}", addr.port()),
-            false => addr.to_string(),
+        let at = |addr: SocketAddr| {
+            if addr.ip().is_unspecified() {
+                format!("{host}:{}", addr.port())
+            } else {
+                addr.to_string()
+            }
         };
-        ZkAddrs { plain: self.addr.map(at), tls: self.tls.as_ref().map(|(addr, _)| at(*addr)) }
+        let plain = self.advertised.clone().or_else(|| self.addr.map(at));
+        ZkEndpoint { plain, tls: self.tls.as_ref().map(|(addr, _)| at(*addr)), settings: None }
     }
 
     /// The shortest and longest session timeout, in milliseconds.
@@ -106,38 +122,64 @@ impl Config {
 
     /// Limits a requested session timeout, in milliseconds.
     pub(super) fn timeout(&self, wanted: i32) -> i32 {
-        let (least, most) = self.timeouts();
-        wanted.min(most).max(least)
+        let (min, max) = self.timeouts();
+        wanted.min(max).max(min)
+    }
+}
+
+/// Whether `/zookeeper/config` has the addresses of the servers' endpoints. Some clients replace their
+/// connect string with them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum ServerList {
+    /// Yes, unless the tree is from a ZooKeeper that listed none.
+    #[default]
+    Auto,
+    /// Yes.
+    Always,
+    /// No.
+    Never,
+}
+
+impl std::str::FromStr for ServerList {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match text {
+            "auto" => Ok(Self::Auto),
+            "always" => Ok(Self::Always),
+            "never" => Ok(Self::Never),
+            _ => Err("must be auto, always or never"),
+        }
     }
 }
 
 /// A selection of four-letter commands: `*` in a list selects all.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum FourLetter {
+pub enum FourLetterAllowlist {
     /// All.
     All,
     /// Only these.
-    These(BTreeSet<String>),
+    Only(BTreeSet<String>),
 }
 
-impl Default for FourLetter {
+impl Default for FourLetterAllowlist {
     /// Only `srvr`, as in ZooKeeper.
     fn default() -> Self {
-        Self::These(BTreeSet::from(["srvr".to_owned()]))
+        Self::Only(BTreeSet::from(["srvr".to_owned()]))
     }
 }
 
-impl FourLetter {
+impl FourLetterAllowlist {
     /// Whether the command is answered.
     pub fn has(&self, word: &str) -> bool {
         match self {
             Self::All => true,
-            Self::These(words) => words.contains(word),
+            Self::Only(words) => words.contains(word),
         }
     }
 }
 
-impl std::str::FromStr for FourLetter {
+impl std::str::FromStr for FourLetterAllowlist {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -152,10 +194,10 @@ impl std::str::FromStr for FourLetter {
         if let Some(unknown) = words.iter().find(|word| !super::four_letter::is_known(word)) {
             return Err(format!(
                 "unknown four-letter command {unknown:?}; use any of {}, or * for all",
-                super::four_letter::WORDS.join(", ")
+                super::four_letter::COMMANDS.join(", ")
             ));
         }
-        Ok(Self::These(words))
+        Ok(Self::Only(words))
     }
 }
 
@@ -175,10 +217,14 @@ mod tests {
 
     #[test]
     fn all_addresses_are_reached_by_the_server_s_own_host() {
-        let at = |addr: &str, other| Config::at(addr.parse().unwrap()).reached_at(other).plain;
+        let at =
+            |addr: &str, other| Config::at(addr.parse().unwrap()).advertised_endpoint(other).plain;
         assert_eq!(at("0.0.0.0:2181", "s1:7400").as_deref(), Some("s1:2181"));
         assert_eq!(at("[::]:2181", "[fe80::1]:7400").as_deref(), Some("[fe80::1]:2181"));
         assert_eq!(at("10.0.0.1:2182", "s1:7400").as_deref(), Some("10.0.0.1:2182"));
-        assert_eq!(Config::at("10.0.0.1:1".parse().unwrap()).reached_at("s1:1").tls, None);
+        assert_eq!(Config::at("10.0.0.1:1".parse().unwrap()).advertised_endpoint("s1:1").tls, None);
+        let advertised = Some("zk.example.org:2181".to_owned());
+        let behind_nat = Config { advertised, ..Config::at("0.0.0.0:2182".parse().unwrap()) };
+        assert_eq!(behind_nat.advertised_endpoint("s1:1").plain, behind_nat.advertised);
     }
 }

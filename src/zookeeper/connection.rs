@@ -16,57 +16,57 @@ use super::hub::HubEvent;
 use super::watches::ConnId;
 use crate::jute::Id;
 use crate::limits::{
-    ZK_CONNECT_BYTES_MAX, ZK_FIRST_FRAME_WAIT_MS, ZK_IN_BYTES_PER_CONNECTION,
+    ZK_CONNECT_BYTES_MAX, ZK_FIRST_FRAME_TIMEOUT_MS, ZK_IN_BYTES_PER_CONNECTION,
     ZK_LARGE_REQUEST_BYTES, ZK_LAST_WRITE_MS, ZK_OUT_BYTES_HIGH, ZK_OUT_BYTES_MAX,
     ZK_OUT_CHUNKS_MAX,
 };
 
 /// Timeout for writing the last responses.
-const LAST_WRITE: Duration = Duration::from_millis(ZK_LAST_WRITE_MS);
+const LAST_WRITE_TIMEOUT: Duration = Duration::from_millis(ZK_LAST_WRITE_MS);
 /// Smaller requests don't count towards the shared limit.
-const SMALL: u32 = 1024;
+const SMALL_REQUEST_BYTES: u32 = 1024;
 /// If fewer frames than this arrive together, small ones are copied, so that they don't keep the
 /// whole buffer in memory.
-const FEW: usize = 8;
+const COPY_THRESHOLD_FRAMES: usize = 8;
 const BUFFER_BYTES: usize = 64 << 10;
 
 /// Queued data for a client. Dropping it ends the connection.
 #[derive(Debug)]
-pub(super) struct Out {
-    chunks: mpsc::Sender<Chunk>,
-    shared: Arc<Shared>,
+pub(super) struct SendQueue {
+    chunks: mpsc::Sender<SendChunk>,
+    shared: Arc<SendQueueState>,
     /// The maximum of unsent bytes without long replies.
-    most: usize,
+    max_bytes: usize,
 }
 
 #[derive(Debug)]
-struct Chunk {
+struct SendChunk {
     bytes: Bytes,
     /// The bytes of long replies among them.
     long: usize,
 }
 
-impl Drop for Out {
+impl Drop for SendQueue {
     fn drop(&mut self) {
-        self.shared.let_go.cancel();
+        self.shared.closed.cancel();
     }
 }
 
 #[derive(Debug, Default)]
-struct Shared {
+struct SendQueueState {
     bytes: AtomicUsize,
     /// The bytes of long replies among them.
     long: AtomicUsize,
     /// The hub is waiting until the queue is no longer full.
-    waited_for: AtomicBool,
+    is_hub_waiting: AtomicBool,
     /// The hub has sent everything.
-    let_go: CancellationToken,
+    closed: CancellationToken,
 }
 
-/// Shares of the limits on queued requests, of the connection and of the server; released when
-/// dropped.
+/// A permit for queued requests, counted against the limits of the connection and of the server;
+/// released when dropped.
 #[derive(Debug)]
-pub(super) struct Room {
+pub(super) struct QueuePermit {
     _own: OwnedSemaphorePermit,
     /// The server's share. Tiny requests need none, so that other connections can still send
     /// heartbeats when the limit is reached.
@@ -77,21 +77,21 @@ pub(super) struct Room {
 #[derive(Debug)]
 pub(super) struct TooSlow;
 
-impl Out {
+impl SendQueue {
     /// Queues bytes for the socket, `long` of which are long replies: those don't count as slow
     /// reading, since no more replies follow until they are sent.
     pub(super) fn send(&self, bytes: Bytes, long: usize) -> Result<(), TooSlow> {
         let long_before = self.shared.long.fetch_add(long, Ordering::AcqRel);
         let before = self.shared.bytes.fetch_add(bytes.len(), Ordering::AcqRel);
-        if before.saturating_sub(long_before) > self.most {
+        if before.saturating_sub(long_before) > self.max_bytes {
             return Err(TooSlow);
         }
-        self.chunks.try_send(Chunk { bytes, long }).map_err(|_| TooSlow)
+        self.chunks.try_send(SendChunk { bytes, long }).map_err(|_| TooSlow)
     }
 
     /// The maximum of unsent bytes without long replies.
-    pub(super) fn most(&self) -> usize {
-        self.most
+    pub(super) fn max_bytes(&self) -> usize {
+        self.max_bytes
     }
 
     /// Whether the queue is so full that no more requests should be answered. The hub is notified
@@ -100,7 +100,7 @@ impl Out {
         if self.shared.bytes.load(Ordering::Acquire) < ZK_OUT_BYTES_HIGH {
             return false;
         }
-        self.shared.waited_for.store(true, Ordering::Release);
+        self.shared.is_hub_waiting.store(true, Ordering::Release);
         // Checked again: the queue may have been written in between.
         self.shared.bytes.load(Ordering::Acquire) >= ZK_OUT_BYTES_HIGH
     }
@@ -108,26 +108,27 @@ impl Out {
 
 /// Facts about a client's socket.
 #[derive(Debug)]
-pub(super) struct Socket {
+pub(super) struct ClientSocket {
     pub(super) id: ConnId,
     pub(super) peer: SocketAddr,
     /// Identities that follow from the connection itself, for example from a certificate.
     pub(super) ids: Vec<Id>,
+    pub(super) is_tls: bool,
     pub(super) config: Arc<Config>,
     pub(super) hub: mpsc::Sender<HubEvent>,
     /// The server's limit on queued requests, in bytes.
-    pub(super) room: Arc<Semaphore>,
-    /// The same for large ones, so that others don't wait for them.
-    pub(super) large_room: Arc<Semaphore>,
+    pub(super) request_budget: Arc<Semaphore>,
+    /// A separate limit for large requests, so that others don't wait for them.
+    pub(super) large_request_budget: Arc<Semaphore>,
     /// Stops the listener and all connections.
     pub(super) stop: CancellationToken,
 }
 
-impl Socket {
+impl ClientSocket {
     /// Serves a client until it disconnects.
     pub(super) async fn serve<S: AsyncRead + AsyncWrite + Send + 'static>(self, stream: S) {
         let (mut read, mut write) = tokio::io::split(stream);
-        let wait = Duration::from_millis(ZK_FIRST_FRAME_WAIT_MS);
+        let wait = Duration::from_millis(ZK_FIRST_FRAME_TIMEOUT_MS);
         let Ok(Ok(first)) = tokio::time::timeout(wait, read.read_u32()).await else { return };
         if let Ok(word) = std::str::from_utf8(&first.to_be_bytes())
             && four_letter::is_known(word)
@@ -144,7 +145,7 @@ impl Socket {
         if !matches!(got, Ok(Ok(_))) {
             return;
         }
-        self.talk(read, write, connect.into()).await;
+        self.serve_session(read, write, connect.into()).await;
     }
 
     async fn four_letter<W: AsyncWrite + Unpin>(&self, word: &str, write: &mut W) {
@@ -162,20 +163,20 @@ impl Socket {
             format!("{word} is not executed because it is not in the whitelist.\n")
         };
         tokio::select! {
-            () = say_last(write, text.as_bytes(), LAST_WRITE) => {}
+            () = write_last(write, text.as_bytes(), LAST_WRITE_TIMEOUT) => {}
             () = self.stop.cancelled() => {}
         }
     }
 
-    async fn talk<S: AsyncRead + AsyncWrite + Send + 'static>(
+    async fn serve_session<S: AsyncRead + AsyncWrite + Send + 'static>(
         self,
         read: ReadHalf<S>,
         write: WriteHalf<S>,
         connect: Bytes,
     ) {
         let (chunks, queue) = mpsc::channel(ZK_OUT_CHUNKS_MAX);
-        let most = ZK_OUT_BYTES_MAX + 2 * self.config.max_request;
-        let out = Out { chunks, shared: Arc::default(), most };
+        let max = ZK_OUT_BYTES_MAX + 2 * self.config.max_request;
+        let out = SendQueue { chunks, shared: Arc::default(), max_bytes: max };
         let shared = out.shared.clone();
         let permits = Arc::new(Semaphore::new(self.config.max_outstanding));
         let over = self.stop.child_token();
@@ -183,6 +184,7 @@ impl Socket {
             id: self.id,
             peer: self.peer,
             ids: self.ids.clone(),
+            is_tls: self.is_tls,
             request: connect,
             out,
             permits: permits.clone(),
@@ -191,35 +193,40 @@ impl Socket {
             return;
         }
         let (id, hub) = (self.id, self.hub.clone());
-        let writer = Writer { write, queue, shared, id, hub, last_write: LAST_WRITE };
+        let writer = SocketWriter { write, queue, shared, id, hub, last_write: LAST_WRITE_TIMEOUT };
         let writer = tokio::spawn(writer.run(over.clone()));
         tokio::select! {
             () = self.read_frames(read, &permits) => {}
             () = over.cancelled() => {}
         }
-        let _ = self.hub.send(HubEvent::Gone { id: self.id }).await;
+        let _ = self.hub.send(HubEvent::Disconnected { id: self.id }).await;
         // The hub drops its end: queued data is still written, and nothing more.
         let _ = writer.await;
     }
 
     /// Waits until requests of this size fit into the limits of the connection and of the server;
     /// none when the server stops.
-    async fn make_room(&self, bytes: usize, own: &Arc<Semaphore>) -> Option<Room> {
-        let all = if bytes >= ZK_LARGE_REQUEST_BYTES { &self.large_room } else { &self.room };
+    async fn acquire_permit(&self, bytes: usize, own: &Arc<Semaphore>) -> Option<QueuePermit> {
+        let all = if bytes >= ZK_LARGE_REQUEST_BYTES {
+            &self.large_request_budget
+        } else {
+            &self.request_budget
+        };
         let bytes = bytes as u32;
         let own = own.clone().acquire_many_owned(bytes).await.ok()?;
-        let all = match bytes < SMALL {
-            true => None,
-            false => Some(all.clone().acquire_many_owned(bytes).await.ok()?),
+        let all = if bytes < SMALL_REQUEST_BYTES {
+            None
+        } else {
+            Some(all.clone().acquire_many_owned(bytes).await.ok()?)
         };
-        Some(Room { _own: own, _all: all })
+        Some(QueuePermit { _own: own, _all: all })
     }
 
     /// Reads frames until the client disconnects or sends something invalid.
     async fn read_frames<S: AsyncRead>(&self, mut read: ReadHalf<S>, permits: &Semaphore) {
         let mut buffer = BytesMut::with_capacity(BUFFER_BYTES);
-        let most = ZK_IN_BYTES_PER_CONNECTION.max(self.config.max_request);
-        let own_room = Arc::new(Semaphore::new(most));
+        let max = ZK_IN_BYTES_PER_CONNECTION.max(self.config.max_request);
+        let own_budget = Arc::new(Semaphore::new(max));
         // The share of a large frame that has not arrived completely.
         let mut reserved = None;
         loop {
@@ -228,7 +235,7 @@ impl Socket {
                 let length = i32::from_be_bytes(*length);
                 let length = usize::try_from(length).unwrap_or(usize::MAX);
                 if length > self.config.max_request {
-                    tracing::info!(
+                    tracing::warn!(
                         peer = %self.peer,
                         "closed: a request of {length} bytes exceeds --zk-max-request ({})",
                         self.config.max_request
@@ -242,33 +249,36 @@ impl Socket {
                 buffer.advance(4);
                 frames.push(buffer.split_to(length).freeze());
             }
-            if frames.len() < FEW {
+            if frames.len() < COPY_THRESHOLD_FRAMES {
                 // Each slice would keep the whole buffer in memory.
                 for frame in frames.iter_mut().filter(|frame| frame.len() < BUFFER_BYTES) {
                     *frame = Bytes::copy_from_slice(frame);
                 }
             }
-            for frames in lots(frames, self.config.max_outstanding.max(1), most) {
+            for frames in split_into_batches(frames, self.config.max_outstanding.max(1), max) {
                 let Ok(permit) = permits.acquire_many(frames.len() as u32).await else { return };
                 // The hub releases them with the responses.
                 permit.forget();
-                let room = match reserved.take() {
-                    Some(room) => room,
+                let queue_permit = match reserved.take() {
+                    Some(queue_permit) => queue_permit,
                     None => {
                         let bytes = frames.iter().map(Bytes::len).sum();
-                        let Some(room) = self.make_room(bytes, &own_room).await else { return };
-                        room
+                        let Some(queue_permit) = self.acquire_permit(bytes, &own_budget).await
+                        else {
+                            return;
+                        };
+                        queue_permit
                     }
                 };
-                let lot = HubEvent::Frames { id: self.id, frames, room };
-                if self.hub.send(lot).await.is_err() {
+                let batch = HubEvent::Frames { id: self.id, frames, queue_permit };
+                if self.hub.send(batch).await.is_err() {
                     return;
                 }
             }
             if let Some(length) = missing {
                 if length >= ZK_LARGE_REQUEST_BYTES && reserved.is_none() {
                     // Before memory is allocated for it.
-                    reserved = self.make_room(length, &own_room).await;
+                    reserved = self.acquire_permit(length, &own_budget).await;
                     if reserved.is_none() {
                         return;
                     }
@@ -284,50 +294,50 @@ impl Socket {
 }
 
 /// Splits frames into batches with a maximum count and size; a large frame is alone in one.
-fn lots(frames: Vec<Bytes>, count: usize, bytes: usize) -> Vec<Vec<Bytes>> {
-    let mut lots: Vec<Vec<Bytes>> = Vec::new();
+fn split_into_batches(frames: Vec<Bytes>, count: usize, bytes: usize) -> Vec<Vec<Bytes>> {
+    let mut batches: Vec<Vec<Bytes>> = Vec::new();
     let (mut size, mut alone) = (0, false);
     for frame in frames {
         let is_large = frame.len() >= ZK_LARGE_REQUEST_BYTES;
         alone |= is_large;
         size += frame.len();
-        match lots.last_mut() {
-            Some(lot) if lot.len() < count && size <= bytes && !alone => lot.push(frame),
+        match batches.last_mut() {
+            Some(batch) if batch.len() < count && size <= bytes && !alone => batch.push(frame),
             _ => {
                 (size, alone) = (frame.len(), is_large);
-                lots.push(vec![frame]);
+                batches.push(vec![frame]);
             }
         }
     }
-    lots
+    batches
 }
 
 /// Writes the last response, with a timeout.
-async fn say_last<W: AsyncWrite + Unpin>(write: &mut W, bytes: &[u8], most: Duration) {
+async fn write_last<W: AsyncWrite + Unpin>(write: &mut W, bytes: &[u8], max: Duration) {
     let said = async {
         write.write_all(bytes).await?;
         write.shutdown().await
     };
-    if !matches!(tokio::time::timeout(most, said).await, Ok(Ok(()))) {
+    if !matches!(tokio::time::timeout(max, said).await, Ok(Ok(()))) {
         tracing::debug!("the client did not read the response to its four-letter command");
     }
 }
 
-struct Writer<W> {
+struct SocketWriter<W> {
     write: W,
-    queue: mpsc::Receiver<Chunk>,
-    shared: Arc<Shared>,
+    queue: mpsc::Receiver<SendChunk>,
+    shared: Arc<SendQueueState>,
     id: ConnId,
     hub: mpsc::Sender<HubEvent>,
     /// Timeout for the queued data after the hub has dropped its end.
     last_write: Duration,
 }
 
-impl<W: AsyncWrite + Unpin> Writer<W> {
+impl<W: AsyncWrite + Unpin> SocketWriter<W> {
     /// Writes until the hub has dropped its end and everything is sent, the client has
     /// disconnected, or the timeout for the last responses has passed.
     async fn run(mut self, over: CancellationToken) {
-        let (let_go, last_write) = (self.shared.let_go.clone(), self.last_write);
+        let (let_go, last_write) = (self.shared.closed.clone(), self.last_write);
         let too_late = async {
             let_go.cancelled().await;
             tokio::time::sleep(last_write).await;
@@ -341,15 +351,15 @@ impl<W: AsyncWrite + Unpin> Writer<W> {
     }
 
     async fn write_all(&mut self) {
-        while let Some(Chunk { bytes, long }) = self.queue.recv().await {
+        while let Some(SendChunk { bytes, long }) = self.queue.recv().await {
             if self.write.write_all(&bytes).await.is_err() {
                 return;
             }
             let before = self.shared.bytes.fetch_sub(bytes.len(), Ordering::AcqRel);
             self.shared.long.fetch_sub(long, Ordering::AcqRel);
             if before - bytes.len() < ZK_OUT_BYTES_HIGH
-                && self.shared.waited_for.swap(false, Ordering::AcqRel)
-                && self.hub.send(HubEvent::Room { id: self.id }).await.is_err()
+                && self.shared.is_hub_waiting.swap(false, Ordering::AcqRel)
+                && self.hub.send(HubEvent::Writable { id: self.id }).await.is_err()
             {
                 break;
             }
@@ -367,7 +377,7 @@ mod tests {
     #[tokio::test]
     async fn who_does_not_take_the_answer_to_a_word_is_not_waited_for() {
         let (mut here, _there) = tokio::io::duplex(16);
-        say_last(&mut here, &[0; 64], SOON).await;
+        write_last(&mut here, &[0; 64], SOON).await;
     }
 
     #[tokio::test]
@@ -375,9 +385,9 @@ mod tests {
         let (write, mut there) = tokio::io::duplex(16);
         let (chunks, queue) = mpsc::channel(4);
         let (hub, _events) = mpsc::channel(1);
-        let out = Out { chunks, shared: Arc::default(), most: ZK_OUT_BYTES_MAX };
+        let out = SendQueue { chunks, shared: Arc::default(), max_bytes: ZK_OUT_BYTES_MAX };
         let shared = out.shared.clone();
-        let writer = Writer { write, queue, shared, id: 1, hub, last_write: SOON };
+        let writer = SocketWriter { write, queue, shared, id: 1, hub, last_write: SOON };
         let over = CancellationToken::new();
         let writer = tokio::spawn(writer.run(over.clone()));
         out.send(Bytes::from_static(&[7; 32]), 0).unwrap();
@@ -396,10 +406,10 @@ mod tests {
         let (write, mut there) = tokio::io::duplex(16);
         let (chunks, queue) = mpsc::channel(4);
         let (hub, _events) = mpsc::channel(1);
-        let out = Out { chunks, shared: Arc::default(), most: ZK_OUT_BYTES_MAX };
+        let out = SendQueue { chunks, shared: Arc::default(), max_bytes: ZK_OUT_BYTES_MAX };
         let shared = out.shared.clone();
         let last_write = Duration::from_secs(60);
-        let writer = Writer { write, queue, shared, id: 1, hub, last_write };
+        let writer = SocketWriter { write, queue, shared, id: 1, hub, last_write };
         out.send(Bytes::from_static(&[9; 100]), 0).unwrap();
         drop(out);
         let writer = tokio::spawn(writer.run(CancellationToken::new()));
@@ -410,12 +420,15 @@ mod tests {
     }
 
     #[test]
-    fn lots_hold_no_more_than_they_may() {
+    fn batches_hold_no_more_than_they_may() {
         let frame = |size| Bytes::from(vec![0; size]);
-        let sizes = |lots: Vec<Vec<Bytes>>| -> Vec<Vec<usize>> {
-            lots.iter().map(|lot| lot.iter().map(Bytes::len).collect()).collect()
+        let sizes = |batches: Vec<Vec<Bytes>>| -> Vec<Vec<usize>> {
+            batches.iter().map(|batch| batch.iter().map(Bytes::len).collect()).collect()
         };
         let frames = [4, 4, 4, 9, 1, 1, 1, 1].map(frame).to_vec();
-        assert_eq!(sizes(lots(frames, 3, 10)), [vec![4, 4], vec![4], vec![9, 1], vec![1, 1, 1]]);
+        assert_eq!(
+            sizes(split_into_batches(frames, 3, 10)),
+            [vec![4, 4], vec![4], vec![9, 1], vec![1, 1, 1]]
+        );
     }
 }

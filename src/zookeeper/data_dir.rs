@@ -11,7 +11,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::snapshot_file::{Contents, SnapshotError, verify};
+use super::snapshot_file::{SnapshotContents, SnapshotError, verify};
 use super::txn_log_file::{LogEnd, LogError, LogReader};
 use crate::jute::txn::{TxnHeader, epoch_start, follows};
 use crate::jute::{self, Field, Reader};
@@ -23,7 +23,7 @@ const LOG: &str = "log";
 
 /// A file whose name contains a zxid.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct NamedFile {
+pub struct ZxidFile {
     /// Its path.
     pub path: PathBuf,
     /// Snapshots: the last transaction that is completely included. Logs: the first transaction.
@@ -48,7 +48,6 @@ pub enum DataDirError {
     Open {
         /// Its path.
         path: PathBuf,
-        /// The cause.
         source: io::Error,
     },
     /// It has no files of ZooKeeper.
@@ -56,7 +55,7 @@ pub enum DataDirError {
         "{}: no snapshot.* or log.* files here or in {VERSION_DIR}; \
          use dataDir of zoo.cfg (and dataLogDir, if it is set)", path.display()
     )]
-    Nothing {
+    NoFiles {
         /// Its path.
         path: PathBuf,
     },
@@ -78,14 +77,13 @@ pub enum DataDirError {
         /// Its path.
         path: PathBuf,
         /// The existing snapshots, and why each can't be used.
-        refused: Vec<Refused>,
+        refused: Vec<UnusableSnapshot>,
     },
     /// A log file can't be read.
     #[error("{}: {error}", path.display())]
     Log {
         /// Its path.
         path: PathBuf,
-        /// The cause.
         error: LogError,
     },
     /// An entry of a log is not a valid transaction.
@@ -95,7 +93,6 @@ pub enum DataDirError {
         path: PathBuf,
         /// The offset of its end.
         offset: u64,
-        /// The cause.
         error: jute::Error,
     },
     /// Transactions are missing.
@@ -115,20 +112,19 @@ pub enum DataDirError {
 
 /// A snapshot that can't be used.
 #[derive(Debug)]
-pub struct Refused {
+pub struct UnusableSnapshot {
     /// Its path.
     pub path: PathBuf,
-    /// The cause.
     pub error: SnapshotError,
 }
 
-impl fmt::Display for Refused {
+impl fmt::Display for UnusableSnapshot {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.path.display(), self.error)
     }
 }
 
-fn reasons(refused: &[Refused]) -> String {
+fn reasons(refused: &[UnusableSnapshot]) -> String {
     refused.iter().map(|refused| format!("; {refused}")).collect()
 }
 
@@ -138,21 +134,21 @@ pub struct DataDir {
     snapshots_in: PathBuf,
     logs_in: PathBuf,
     /// Oldest first.
-    snapshots: Vec<NamedFile>,
+    snapshots: Vec<ZxidFile>,
     /// Oldest first.
-    logs: Vec<NamedFile>,
+    logs: Vec<ZxidFile>,
 }
 
 /// The snapshot to start from.
 #[derive(Debug)]
-pub struct Chosen {
+pub struct SnapshotChoice {
     /// The newest complete one; none if the logs start with the first transaction of an epoch.
-    pub snapshot: Option<(NamedFile, Contents)>,
+    pub snapshot: Option<(ZxidFile, SnapshotContents)>,
     /// Newer ones that are not complete.
-    pub refused: Vec<Refused>,
+    pub refused: Vec<UnusableSnapshot>,
 }
 
-impl Chosen {
+impl SnapshotChoice {
     /// The last transaction that is completely included.
     pub fn zxid(&self) -> i64 {
         self.snapshot.as_ref().map_or(0, |(file, _)| file.zxid)
@@ -171,18 +167,18 @@ impl DataDir {
         let snapshots = files(&snapshots_in, SNAPSHOT)?;
         let logs = files(&logs_in, LOG)?;
         if snapshots.is_empty() && logs.is_empty() {
-            return Err(DataDirError::Nothing { path: path.to_owned() });
+            return Err(DataDirError::NoFiles { path: path.to_owned() });
         }
         Ok(Self { snapshots_in, logs_in, snapshots, logs })
     }
 
     /// All snapshots, oldest first.
-    pub fn snapshots(&self) -> &[NamedFile] {
+    pub fn snapshots(&self) -> &[ZxidFile] {
         &self.snapshots
     }
 
     /// All logs, oldest first.
-    pub fn logs(&self) -> &[NamedFile] {
+    pub fn logs(&self) -> &[ZxidFile] {
         &self.logs
     }
 
@@ -191,7 +187,7 @@ impl DataDir {
     /// # Errors
     /// If none is complete, and the logs don't start with the first transaction of an epoch; or if
     /// there is only the empty first one, without logs.
-    pub fn newest_snapshot(&self) -> Result<Chosen, DataDirError> {
+    pub fn newest_snapshot(&self) -> Result<SnapshotChoice, DataDirError> {
         // All data is in logs elsewhere: the tree of these files alone would be empty.
         if self.logs.is_empty() && self.snapshots.iter().all(|snapshot| snapshot.zxid == 0) {
             return Err(DataDirError::NoLogs { path: self.snapshots_in.clone() });
@@ -200,28 +196,31 @@ impl DataDir {
         for file in self.snapshots.iter().rev() {
             match open(&file.path).map(verify)? {
                 Ok(contents) => {
-                    return Ok(Chosen { snapshot: Some((file.clone(), contents)), refused });
+                    return Ok(SnapshotChoice {
+                        snapshot: Some((file.clone(), contents)),
+                        refused,
+                    });
                 }
-                Err(error) => refused.push(Refused { path: file.path.clone(), error }),
+                Err(error) => refused.push(UnusableSnapshot { path: file.path.clone(), error }),
             }
         }
         // Servers write no snapshot for long, and each restart before the first write begins an
         // epoch. So these logs may be all that there ever was.
-        let epoch_begins = |log: &NamedFile| log.zxid == epoch_start(log.zxid) + 1;
+        let epoch_begins = |log: &ZxidFile| log.zxid == epoch_start(log.zxid) + 1;
         if self.logs.first().is_some_and(epoch_begins) {
-            return Ok(Chosen { snapshot: None, refused });
+            return Ok(SnapshotChoice { snapshot: None, refused });
         }
         Err(DataDirError::NoSnapshot { path: self.snapshots_in.clone(), refused })
     }
 
     /// The transactions after `zxid`, in order.
-    pub fn transactions(&self, zxid: i64) -> Transactions {
+    pub fn transactions(&self, zxid: i64) -> TransactionReader {
         // It may be in the last log that starts at or before it, or in a later one.
         let before = self.logs.iter().take_while(|log| log.zxid <= zxid.saturating_add(1)).count();
         let waiting = self.logs[before.saturating_sub(1)..].iter().rev().cloned().collect();
-        Transactions {
+        TransactionReader {
             logs_in: self.logs_in.clone(),
-            waiting,
+            remaining: waiting,
             current: None,
             last: zxid,
             used: Vec::new(),
@@ -233,8 +232,7 @@ impl DataDir {
 /// A log that was read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UsedLog {
-    /// The file.
-    pub file: NamedFile,
+    pub file: ZxidFile,
     /// The number of transactions that were returned.
     pub transactions: u64,
     /// How its entries end, once that is known.
@@ -242,10 +240,10 @@ pub struct UsedLog {
 }
 
 /// Transactions from consecutive logs.
-pub struct Transactions {
+pub struct TransactionReader {
     logs_in: PathBuf,
     /// The remaining logs, last one first.
-    waiting: Vec<NamedFile>,
+    remaining: Vec<ZxidFile>,
     current: Option<LogReader<File>>,
     /// The last transaction that was returned.
     last: i64,
@@ -254,14 +252,14 @@ pub struct Transactions {
 }
 
 /// The position in the files.
-enum At {
+enum LogPosition {
     /// At a transaction, which is in `entry`.
     Entry(i64),
     /// At the end of what exists.
     End,
 }
 
-impl Transactions {
+impl TransactionReader {
     /// The last transaction that was returned, or the starting point.
     pub fn last_zxid(&self) -> i64 {
         self.last
@@ -278,10 +276,10 @@ impl Transactions {
     /// If a log can't be read, or a transaction is missing; the reader can't continue then.
     pub fn next_transaction(&mut self) -> Result<Option<(i64, &[u8])>, DataDirError> {
         loop {
-            if let At::Entry(zxid) = self.advance(false)? {
+            if let LogPosition::Entry(zxid) = self.advance(false)? {
                 return Ok(Some((zxid, &self.entry)));
             }
-            if self.waiting.is_empty() {
+            if self.remaining.is_empty() {
                 return Ok(None);
             }
             self.open_next()?;
@@ -295,20 +293,20 @@ impl Transactions {
     /// Those of [`Self::next_transaction`], or if a log was truncated.
     pub fn poll_transaction(&mut self) -> Result<Option<(i64, &[u8])>, DataDirError> {
         loop {
-            if let At::Entry(zxid) = self.advance(true)? {
+            if let LogPosition::Entry(zxid) = self.advance(true)? {
                 return Ok(Some((zxid, &self.entry)));
             }
-            if self.waiting.is_empty() {
+            if self.remaining.is_empty() {
                 let newest = self.used.last().map_or(i64::MIN, |used| used.file.zxid);
-                self.waiting = files(&self.logs_in, LOG)?;
-                self.waiting.retain(|file| file.zxid > newest);
-                self.waiting.reverse();
+                self.remaining = files(&self.logs_in, LOG)?;
+                self.remaining.retain(|file| file.zxid > newest);
+                self.remaining.reverse();
             }
-            if self.waiting.is_empty() {
+            if self.remaining.is_empty() {
                 return Ok(None);
             }
             // The existence of a newer log means that this one is complete.
-            if let At::Entry(zxid) = self.advance(false)? {
+            if let LogPosition::Entry(zxid) = self.advance(false)? {
                 return Ok(Some((zxid, &self.entry)));
             }
             self.open_next()?;
@@ -316,7 +314,7 @@ impl Transactions {
     }
 
     fn open_next(&mut self) -> Result<(), DataDirError> {
-        if let Some(file) = self.waiting.pop() {
+        if let Some(file) = self.remaining.pop() {
             self.current = Some(LogReader::new(open(&file.path)?));
             self.used.push(UsedLog { file, transactions: 0, end: None });
         }
@@ -324,9 +322,9 @@ impl Transactions {
     }
 
     /// Moves to the next transaction of the current log that was not returned yet.
-    fn advance(&mut self, grows: bool) -> Result<At, DataDirError> {
+    fn advance(&mut self, grows: bool) -> Result<LogPosition, DataDirError> {
         let (Some(reader), Some(used)) = (&mut self.current, self.used.last_mut()) else {
-            return Ok(At::End);
+            return Ok(LogPosition::End);
         };
         let path = &used.file.path;
         loop {
@@ -334,7 +332,7 @@ impl Transactions {
             let entry = entry.map_err(|error| DataDirError::Log { path: path.clone(), error })?;
             let Some(entry) = entry else {
                 used.end = reader.end();
-                return Ok(At::End);
+                return Ok(LogPosition::End);
             };
             let header = TxnHeader::read(&mut Reader::new(entry));
             let zxid = match header {
@@ -355,7 +353,7 @@ impl Transactions {
             used.transactions += 1;
             self.entry.clear();
             self.entry.extend_from_slice(entry);
-            return Ok(At::Entry(zxid));
+            return Ok(LogPosition::Entry(zxid));
         }
     }
 }
@@ -368,13 +366,13 @@ fn with_files(path: &Path) -> Result<PathBuf, DataDirError> {
 }
 
 /// Files with the name `kind.<zxid in hex>` and the suffix of a compression; oldest first.
-fn files(path: &Path, kind: &str) -> Result<Vec<NamedFile>, DataDirError> {
+fn files(path: &Path, kind: &str) -> Result<Vec<ZxidFile>, DataDirError> {
     let failed = |source| DataDirError::Open { path: path.to_owned(), source };
     let mut found = Vec::new();
     for entry in fs::read_dir(path).map_err(failed)? {
         let entry = entry.map_err(failed)?;
         if let Some(zxid) = entry.file_name().to_str().and_then(|name| zxid_of(name, kind)) {
-            found.push(NamedFile { path: entry.path(), zxid });
+            found.push(ZxidFile { path: entry.path(), zxid });
         }
     }
     found.sort_by(|a, b| (a.zxid, &a.path).cmp(&(b.zxid, &b.path)));
@@ -403,7 +401,7 @@ mod tests {
     use crate::jute::file::{AclRow, NodeRow, SessionRow};
     use crate::jute::txn::{Transaction, Txn};
     use crate::jute::{Op, StatPersisted};
-    use crate::zookeeper::snapshot_file::{SnapshotWriter, Tail};
+    use crate::zookeeper::snapshot_file::{SnapshotTrailer, SnapshotWriter};
     use crate::zookeeper::txn_log_file::LogWriter;
 
     fn put_snapshot(dir: &Path, zxid: i64) -> PathBuf {
@@ -412,7 +410,7 @@ mod tests {
         let stat = StatPersisted::default();
         writer.node(&NodeRow { path: "", data: None, acl: -1, stat }).unwrap();
         let path = dir.join(snapshot_name(zxid));
-        fs::write(&path, writer.finish(Tail::default()).unwrap()).unwrap();
+        fs::write(&path, writer.finish(SnapshotTrailer::default()).unwrap()).unwrap();
         path
     }
 
@@ -432,7 +430,7 @@ mod tests {
         fs::write(dir.join(log_name(zxids.start)), log_bytes(zxids)).unwrap();
     }
 
-    fn all(mut transactions: Transactions) -> Result<Vec<i64>, DataDirError> {
+    fn all(mut transactions: TransactionReader) -> Result<Vec<i64>, DataDirError> {
         let mut found = Vec::new();
         while let Some((zxid, bytes)) = transactions.next_transaction()? {
             assert_eq!(bytes, transaction(zxid));
@@ -503,10 +501,11 @@ mod tests {
         let chosen = found.newest_snapshot().unwrap();
         assert_eq!(chosen.zxid(), 3);
         assert_eq!(chosen.snapshot.unwrap().1.nodes, 1);
-        let told: Vec<_> = chosen.refused.iter().map(|refused| refused.error.to_string()).collect();
-        assert_eq!(told.len(), 2);
-        assert_eq!(told[0], "the file is empty");
-        assert!(told[1].contains("incomplete"), "{}", told[1]);
+        let errors: Vec<_> =
+            chosen.refused.iter().map(|refused| refused.error.to_string()).collect();
+        assert_eq!(errors.len(), 2);
+        assert_eq!(errors[0], "the file is empty");
+        assert!(errors[1].contains("incomplete"), "{}", errors[1]);
 
         // Without a whole one every reason is named.
         fs::write(dir.path().join(snapshot_name(3)), b"").unwrap();
@@ -534,7 +533,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_told() {
+    fn what_is_missing_is_reported() {
         let dir = directory();
         put_snapshot(dir.path(), 4);
         put_log(dir.path(), 3..8);
@@ -569,7 +568,7 @@ mod tests {
         let used = transactions.used();
         assert!(matches!(used[0].end, Some(LogEnd::Torn { .. })), "{used:?}");
         assert_eq!((used[0].transactions, used[1].transactions), (2, 2));
-        assert_eq!(used[1].end, Some(LogEnd::Whole));
+        assert_eq!(used[1].end, Some(LogEnd::Clean));
     }
 
     #[test]
@@ -579,7 +578,7 @@ mod tests {
         let found = DataDir::find(dir.path(), None).unwrap();
         let mut transactions = found.transactions(0);
         assert!(transactions.poll_transaction().unwrap().is_none());
-        // Room taken ahead, then entries in halves, then a new file.
+        // A preallocated file, then entries in halves, then a new file.
         let path = dir.path().join(log_name(1));
         fs::write(&path, [0; 4096]).unwrap();
         assert!(transactions.poll_transaction().unwrap().is_none());
@@ -600,7 +599,7 @@ mod tests {
     }
 
     #[test]
-    fn names_tell_what_a_file_is() {
+    fn names_show_what_a_file_is() {
         for (name, zxid) in [
             ("snapshot.2a9.gz", Some(0x2a9)),
             ("snapshot.100000000", Some(1 << 32)),

@@ -14,26 +14,26 @@ use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
 use super::config::{Config, TICK};
-use super::connection::Socket;
-use super::expiry::{Door, Expiry};
-use super::hub::{Hub, HubEvent, Surroundings};
+use super::connection::ClientSocket;
+use super::expiry::{SessionExpiry, SessionTouchService};
+use super::hub::{Hub, HubContext, HubEvent};
 use super::login::HashAlgorithm;
-use super::members::Members;
+use super::members::MemberTracker;
 use super::tls::{TlsError, identity};
 use crate::clock::SharedClock;
 use crate::consensus::{Consensus, Leadership};
 use crate::limits::{
-    ZK_CONNECTIONS_MAX, ZK_EVENTS_MAX, ZK_FIRST_FRAME_WAIT_MS, ZK_IN_BYTES_MAX,
+    ZK_CONNECTIONS_MAX, ZK_EVENTS_MAX, ZK_FIRST_FRAME_TIMEOUT_MS, ZK_IN_BYTES_MAX,
     ZK_LARGE_IN_BYTES_MAX,
 };
 use crate::net::{Connection, Listener};
 use crate::observe::metrics::Metrics;
 use crate::rpc::v1::zoo_keeper_server::ZooKeeperServer;
 
-/// Pause before listening on a used port is retried.
-const BIND_AGAIN: Duration = Duration::from_millis(50);
+/// Delay before retrying to listen on a port that is in use, or after a failed accept.
+const BIND_RETRY_DELAY: Duration = Duration::from_millis(50);
 /// Interval at which refused connections are logged.
-const SAY_AGAIN: Duration = Duration::from_secs(60);
+const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Starts the endpoint, if it is configured, and session expiry, which every leader needs; returns
 /// the service for other servers. `leadership` must not name leaders without a majority. TLS uses
@@ -49,75 +49,89 @@ pub fn start(
     metrics: Metrics,
     certificate: Option<Arc<dyn ResolvesServerCert>>,
     stop: CancellationToken,
-) -> Result<ZooKeeperServer<Door>, TlsError> {
+) -> Result<ZooKeeperServer<SessionTouchService>, TlsError> {
     let tls = match config.as_ref().and_then(|config| config.tls.as_ref()) {
         Some((addr, files)) => Some((*addr, super::tls::acceptor(files, certificate)?)),
         None => None,
     };
-    let (heard, here) = mpsc::channel(4);
+    let (heartbeats, here) = mpsc::channel(4);
     let (contact_sender, contact) = watch::channel(true);
     let tick = config.as_ref().map_or(TICK, |config| config.tick);
     let check = config.as_ref().and_then(|config| config.container_check);
-    let (expiry, door) =
-        Expiry::new(consensus.clone(), leadership.clone(), (tick, check), here, contact_sender);
+    let (expiry, service) = SessionExpiry::new(
+        consensus.clone(),
+        leadership.clone(),
+        (tick, check),
+        here,
+        contact_sender,
+    );
     tokio::spawn(expiry.run(stop.clone()));
     let (followers_sender, followers) = watch::channel(None);
-    let members = Members {
+    let members = MemberTracker {
         consensus: consensus.clone(),
         leadership: leadership.clone(),
         reconfig: config.as_ref().is_some_and(|config| config.reconfig),
+        server_list: config.as_ref().map(|config| config.server_list).unwrap_or_default(),
         followers: followers_sender,
     };
     tokio::spawn(members.run(stop.clone()));
-    let Some(config) = config.map(Arc::new) else { return Ok(door) };
-    let around = Surroundings {
+    let Some(config) = config.map(Arc::new) else { return Ok(service) };
+    let context = HubContext {
         consensus: consensus.clone(),
         leadership,
         clock,
         config: config.clone(),
         metrics,
-        heard,
+        heartbeats,
         contact,
         followers,
     };
     let (hub, events) = mpsc::channel(ZK_EVENTS_MAX);
-    tokio::spawn(Hub::new(around).run(events, stop.clone()));
-    let room = Arc::new(Semaphore::new(ZK_IN_BYTES_MAX));
-    let large_room = Arc::new(Semaphore::new(ZK_LARGE_IN_BYTES_MAX));
+    tokio::spawn(Hub::new(context).run(events, stop.clone()));
+    let request_budget = Arc::new(Semaphore::new(ZK_IN_BYTES_MAX));
+    let large_request_budget = Arc::new(Semaphore::new(ZK_LARGE_IN_BYTES_MAX));
     tokio::spawn(
-        Endpoint { consensus, config, tls, hub, room, large_room, last_id: AtomicU64::new(0) }
-            .run(stop),
+        EndpointListener {
+            consensus,
+            config,
+            tls,
+            hub,
+            request_budget,
+            large_request_budget,
+            last_id: AtomicU64::new(0),
+        }
+        .run(stop),
     );
-    Ok(door)
+    Ok(service)
 }
 
-struct Endpoint {
+struct EndpointListener {
     consensus: Consensus,
     config: Arc<Config>,
     tls: Option<(SocketAddr, TlsAcceptor)>,
     hub: mpsc::Sender<HubEvent>,
-    room: Arc<Semaphore>,
-    large_room: Arc<Semaphore>,
+    request_budget: Arc<Semaphore>,
+    large_request_budget: Arc<Semaphore>,
     /// The ID of the last connection.
     last_id: AtomicU64,
 }
 
-impl Endpoint {
+impl EndpointListener {
     async fn run(self, stop: CancellationToken) {
-        let mut views = self.consensus.news();
+        let mut views = self.consensus.event_views();
         loop {
             let open = tokio::select! {
                 () = stop.cancelled() => return,
-                open = views.wait_for(|view| !view.state.zk_clients_are_elsewhere()) => open.is_ok(),
+                open = views.wait_for(|view| !view.state.zk_endpoint_is_closed()) => open.is_ok(),
             };
             if !open {
                 return;
             }
             self.warn_of_hashes();
-            let doors = stop.child_token();
+            let close_token = stop.child_token();
             tokio::select! {
                 () = stop.cancelled() => return,
-                held = views.wait_for(|view| view.state.zk_clients_are_elsewhere()) => {
+                held = views.wait_for(|view| view.state.zk_endpoint_is_closed()) => {
                     // This server has failed, and gets no new views.
                     if held.is_err() {
                         return;
@@ -126,14 +140,14 @@ impl Endpoint {
                         "ZooKeeper endpoint closed: the clients' data is still in the ensemble"
                     );
                 }
-                () = self.listen(&doors) => {}
+                () = self.listen(&close_token) => {}
             }
-            doors.cancel();
+            close_token.cancel();
         }
     }
 
-    /// Warns of passwords that can't match, since the ensemble that an ACL is from hashed them
-    /// otherwise.
+    /// Warns of passwords that can't match, because an ACL comes from an ensemble that used another
+    /// hash algorithm.
     fn warn_of_hashes(&self) {
         let own = self.config.digest;
         let lengths = self.consensus.views().borrow().state.zk().hash_lengths();
@@ -149,17 +163,17 @@ impl Endpoint {
     }
 
     /// Accepts connections until dropped, on each address as soon as possible.
-    async fn listen(&self, doors: &CancellationToken) {
-        let crowd = Crowd::default();
+    async fn listen(&self, close_token: &CancellationToken) {
+        let counter = ConnCounter::default();
         let encrypted = async {
             match &self.tls {
-                Some((addr, tls)) => self.listen_on(*addr, Some(tls), &crowd, doors).await,
+                Some((addr, tls)) => self.listen_on(*addr, Some(tls), &counter, close_token).await,
                 None => std::future::pending().await,
             }
         };
         let plain = async {
             match self.config.addr {
-                Some(addr) => self.listen_on(addr, None, &crowd, doors).await,
+                Some(addr) => self.listen_on(addr, None, &counter, close_token).await,
                 None => std::future::pending().await,
             }
         };
@@ -170,56 +184,56 @@ impl Endpoint {
         &self,
         addr: SocketAddr,
         tls: Option<&TlsAcceptor>,
-        crowd: &Crowd,
-        doors: &CancellationToken,
+        counter: &ConnCounter,
+        close_token: &CancellationToken,
     ) {
         let mut listener = self.bind(addr).await;
-        let (mut refused, mut told): (u64, Option<Instant>) = (0, None);
+        let (mut refused, mut warned): (u64, Option<Instant>) = (0, None);
         loop {
             let (stream, peer) = match listener.accept().await {
                 Ok(accepted) => accepted,
                 Err(error) => {
                     tracing::warn!("can't accept a connection: {error}");
-                    tokio::time::sleep(BIND_AGAIN).await;
+                    tokio::time::sleep(BIND_RETRY_DELAY).await;
                     continue;
                 }
             };
-            let most = self.config.max_connections_per_address;
-            let place = match crowd.enter(peer.ip(), most) {
-                Ok(place) => place,
+            let max = self.config.max_connections_per_address;
+            let permit = match counter.try_acquire(peer.ip(), max) {
+                Ok(permit) => permit,
                 Err(why) => {
                     refused += 1;
                     // Refused clients keep trying.
-                    if told.is_none_or(|at| at.elapsed() >= SAY_AGAIN) {
+                    if warned.is_none_or(|at| at.elapsed() >= REFUSAL_LOG_INTERVAL) {
                         tracing::warn!(%peer, refused, "closed: {why}");
-                        (refused, told) = (0, Some(Instant::now()));
+                        (refused, warned) = (0, Some(Instant::now()));
                     }
                     continue;
                 }
             };
             let id = self.last_id.fetch_add(1, Ordering::Relaxed) + 1;
-            self.serve(id, stream, peer, place, tls.cloned(), doors);
+            self.serve(id, stream, peer, permit, tls.cloned(), close_token);
         }
     }
 
     /// Listens, as soon as the port is free.
     async fn bind(&self, addr: SocketAddr) -> Listener {
-        let mut told = false;
+        let mut warned = false;
         loop {
-            match self.consensus.ground().net.listen(addr).await {
+            match self.consensus.env().net.listen(addr).await {
                 Ok(listener) => {
                     tracing::info!(%addr, "ZooKeeper endpoint open");
                     return listener;
                 }
-                Err(error) if !told => {
-                    told = true;
+                Err(error) if !warned => {
+                    warned = true;
                     tracing::warn!(
                         "can't listen on {addr} for ZooKeeper clients: {error}; retrying"
                     );
                 }
                 Err(_) => {}
             }
-            tokio::time::sleep(BIND_AGAIN).await;
+            tokio::time::sleep(BIND_RETRY_DELAY).await;
         }
     }
 
@@ -228,25 +242,26 @@ impl Endpoint {
         id: u64,
         stream: Connection,
         peer: SocketAddr,
-        place: Place,
+        permit: ConnPermit,
         tls: Option<TlsAcceptor>,
-        doors: &CancellationToken,
+        close_token: &CancellationToken,
     ) {
-        let mut socket = Socket {
+        let mut socket = ClientSocket {
             id,
             peer,
             ids: Vec::new(),
+            is_tls: tls.is_some(),
             config: self.config.clone(),
             hub: self.hub.clone(),
-            room: self.room.clone(),
-            large_room: self.large_room.clone(),
-            stop: doors.clone(),
+            request_budget: self.request_budget.clone(),
+            large_request_budget: self.large_request_budget.clone(),
+            stop: close_token.clone(),
         };
         tokio::spawn(async move {
             match tls {
                 None => socket.serve(stream).await,
                 Some(tls) => {
-                    let wait = Duration::from_millis(ZK_FIRST_FRAME_WAIT_MS);
+                    let wait = Duration::from_millis(ZK_FIRST_FRAME_TIMEOUT_MS);
                     match tokio::time::timeout(wait, tls.accept(stream)).await {
                         Ok(Ok(stream)) => {
                             socket.ids = identity(stream.get_ref().1);
@@ -259,47 +274,47 @@ impl Endpoint {
                     }
                 }
             }
-            drop(place);
+            drop(permit);
         });
     }
 }
 
 /// The number of connections, by client address. Clones share it.
 #[derive(Debug, Clone, Default)]
-struct Crowd(Arc<Mutex<(usize, BTreeMap<IpAddr, usize>)>>);
+struct ConnCounter(Arc<Mutex<(usize, BTreeMap<IpAddr, usize>)>>);
 
 /// A counted connection; released when dropped.
 #[derive(Debug)]
-struct Place {
-    crowd: Crowd,
+struct ConnPermit {
+    counter: ConnCounter,
     from: IpAddr,
 }
 
-impl Crowd {
+impl ConnCounter {
     /// Counts a connection, or returns why it exceeds a limit.
-    fn enter(&self, from: IpAddr, most: usize) -> Result<Place, String> {
-        let mut crowd = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let here = crowd.1.get(&from).copied().unwrap_or(0);
-        if crowd.0 >= ZK_CONNECTIONS_MAX {
+    fn try_acquire(&self, from: IpAddr, max: usize) -> Result<ConnPermit, String> {
+        let mut counter = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let here = counter.1.get(&from).copied().unwrap_or(0);
+        if counter.0 >= ZK_CONNECTIONS_MAX {
             return Err(format!("the server has its maximum of {ZK_CONNECTIONS_MAX} connections"));
         }
-        if most > 0 && here >= most {
-            return Err(format!("too many connections from this address ({most})"));
+        if max > 0 && here >= max {
+            return Err(format!("too many connections from this address ({max})"));
         }
-        crowd.0 += 1;
-        crowd.1.insert(from, here + 1);
-        Ok(Place { crowd: self.clone(), from })
+        counter.0 += 1;
+        counter.1.insert(from, here + 1);
+        Ok(ConnPermit { counter: self.clone(), from })
     }
 }
 
-impl Drop for Place {
+impl Drop for ConnPermit {
     fn drop(&mut self) {
-        let mut crowd = self.crowd.0.lock().unwrap_or_else(PoisonError::into_inner);
-        crowd.0 = crowd.0.saturating_sub(1);
-        if let Some(here) = crowd.1.get_mut(&self.from) {
+        let mut counter = self.counter.0.lock().unwrap_or_else(PoisonError::into_inner);
+        counter.0 = counter.0.saturating_sub(1);
+        if let Some(here) = counter.1.get_mut(&self.from) {
             *here -= 1;
             if *here == 0 {
-                crowd.1.remove(&self.from);
+                counter.1.remove(&self.from);
             }
         }
     }

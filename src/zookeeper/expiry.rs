@@ -1,6 +1,6 @@
-//! Session expiry: servers report to the leader which sessions they heard from, and the leader ends
-//! sessions that exceed their timeout. It also removes empty containers and znodes whose TTL is
-//! over. Only the removals go through the log.
+//! Session expiry: servers report their sessions' heartbeats to the leader, and the leader ends
+//! sessions that exceed their timeout. It also removes empty containers and znodes whose TTL has
+//! expired. Only the removals go through the log.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,44 +8,42 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 use crate::consensus::{Consensus, Leadership};
 use crate::jute::Field;
-use crate::jute::op::{Op, Owner};
+use crate::jute::op::{EphemeralOwner, Op};
 use crate::jute::request::PathRequest;
 use crate::limits::{
     ZK_BATCH_BYTES, ZK_EXPIRED_PER_COMMAND_MAX, ZK_REAPED_PER_COMMAND_MAX, ZK_TOUCHED_MAX,
 };
 use crate::model::time::{Millis, Timestamp};
-use crate::net;
+use crate::net::MemberClient;
 use crate::rpc::v1::zoo_keeper_client::ZooKeeperClient;
 use crate::rpc::v1::zoo_keeper_server::{ZooKeeper, ZooKeeperServer};
 use crate::rpc::v1::{TouchSessionsReply, TouchSessionsRequest};
-use crate::state::znodes::{Tree, ZkBatch, ZkCaller, ZkRequest};
+use crate::state::znodes::{ZkBatch, ZkCaller, ZkRequest, ZnodeTree};
 use crate::state::{Command, Request as StateRequest};
 
-/// Added to the timeout of imported sessions, whose clients have to find orch's servers first.
-const GRACE_FOR_IMPORTED: Duration = Duration::from_secs(60);
 /// Interval of checks for empty containers and expired TTLs, unless it is set. With short ticks it
 /// is [`REAP_TICKS`].
-const REAP_EVERY: Duration = Duration::from_secs(60);
+const REAP_INTERVAL: Duration = Duration::from_secs(60);
 const REAP_TICKS: u32 = 30;
 /// Timeout for the leader's answer.
 const TOUCH_TIMEOUT: Duration = Duration::from_secs(1);
 /// Number of ticks without an answer of the leader after which clients are disconnected.
-const SILENT_TICKS: u32 = 2;
+const LEADER_TIMEOUT_TICKS: u32 = 2;
 
-/// The service for other servers, which report the sessions they heard from.
+/// The gRPC service at which other servers report their sessions' heartbeats.
 #[derive(Debug, Clone)]
-pub struct Door {
+pub struct SessionTouchService {
     leadership: watch::Receiver<Leadership>,
-    heard: mpsc::Sender<Vec<i64>>,
+    heartbeats: mpsc::Sender<Vec<i64>>,
 }
 
 #[tonic::async_trait]
-impl ZooKeeper for Door {
+impl ZooKeeper for SessionTouchService {
     async fn touch_sessions(
         &self,
         request: Request<TouchSessionsRequest>,
@@ -60,53 +58,51 @@ impl ZooKeeper for Door {
             return Err(Status::failed_precondition("this server is not the leader"));
         }
         let gone = |_| Status::unavailable("this server is stopping");
-        self.heard.send(sessions).await.map_err(gone)?;
+        self.heartbeats.send(sessions).await.map_err(gone)?;
         Ok(Response::new(TouchSessionsReply {}))
     }
 }
 
 /// The expiry of sessions.
 #[derive(Debug)]
-pub(super) struct Expiry {
+pub(super) struct SessionExpiry {
     consensus: Consensus,
     /// Without leaders that have no majority.
     leadership: watch::Receiver<Leadership>,
     tick: Duration,
-    reap_every: Duration,
-    /// Sessions that this server's own hub heard from.
-    here: mpsc::Receiver<Vec<i64>>,
-    /// Sessions that other servers heard from.
-    there: mpsc::Receiver<Vec<i64>>,
-    /// Receives whether the leader learns about this server's sessions.
+    reap_interval: Duration,
+    /// Sessions that sent a heartbeat to this server's hub.
+    local_heartbeats: mpsc::Receiver<Vec<i64>>,
+    /// Sessions that sent a heartbeat to other servers.
+    remote_heartbeats: mpsc::Receiver<Vec<i64>>,
+    /// Publishes whether this server's heartbeat reports reach the leader.
     contact: watch::Sender<bool>,
     known: Option<(String, ZooKeeperClient<Channel>)>,
     answered: Instant,
 }
 
-/// The leader's knowledge of sessions.
+/// The deadlines of sessions, tracked by the leader.
 #[derive(Debug, Default)]
-struct Heard {
+struct SessionDeadlines {
     /// When each session expires without a heartbeat, and its connection.
     until: BTreeMap<i64, (u64, Instant)>,
 }
 
-impl Heard {
+impl SessionDeadlines {
     /// Records a heartbeat of a session, which extends it by its timeout.
-    fn touch(&mut self, id: i64, tree: &Tree, now: Instant) {
-        let Some(session) = tree.session(id) else { return };
-        let time = Duration::from_millis(session.timeout.unsigned_abs().into());
+    fn touch(&mut self, id: i64, tree: &ZnodeTree, now: Instant) {
+        let Some(session) = tree.live_or_revoked_session(id) else { return };
+        let time = tree.lifetime_of(session).as_duration();
         self.until.insert(id, (session.attachment, now + time));
     }
 
     /// The expired sessions, with their connections. A session without any heartbeat yet gets its
     /// whole timeout from now on.
-    fn over(&mut self, tree: &Tree, now: Instant) -> Vec<(i64, u64)> {
-        self.until.retain(|id, _| tree.session(*id).is_some());
+    fn expired(&mut self, tree: &ZnodeTree, now: Instant) -> Vec<(i64, u64)> {
+        self.until.retain(|id, _| tree.live_or_revoked_session(*id).is_some());
         let mut over = Vec::new();
-        for (id, session) in tree.sessions() {
-            let timeout = Duration::from_millis(session.timeout.unsigned_abs().into());
-            let grace = if session.attachment == 0 { GRACE_FOR_IMPORTED } else { Duration::ZERO };
-            let whole = (session.attachment, now + timeout + grace);
+        for (id, session) in tree.sessions().chain(tree.revoked().sessions()) {
+            let whole = (session.attachment, now + tree.lifetime_of(session).as_duration());
             let known = self.until.entry(id).or_insert(whole);
             if known.0 != session.attachment {
                 // It has just moved to another connection.
@@ -120,30 +116,42 @@ impl Heard {
     }
 
     /// Extends all sessions by a time during which no heartbeat could arrive.
-    fn excuse(&mut self, missed: Duration) {
+    fn extend_all(&mut self, missed: Duration) {
         for (_, until) in self.until.values_mut() {
             *until += missed;
         }
     }
 }
 
-impl Expiry {
+impl SessionExpiry {
     pub(super) fn new(
         consensus: Consensus,
         leadership: watch::Receiver<Leadership>,
-        (tick, reap_every): (Millis, Option<Millis>),
-        here: mpsc::Receiver<Vec<i64>>,
+        (tick, reap_interval): (Millis, Option<Millis>),
+        local_heartbeats: mpsc::Receiver<Vec<i64>>,
         contact: watch::Sender<bool>,
-    ) -> (Self, ZooKeeperServer<Door>) {
-        let (heard, there) = mpsc::channel(64);
-        let door = ZooKeeperServer::new(Door { leadership: leadership.clone(), heard });
+    ) -> (Self, ZooKeeperServer<SessionTouchService>) {
+        let (heartbeats, remote_heartbeats) = mpsc::channel(64);
+        let service = ZooKeeperServer::new(SessionTouchService {
+            leadership: leadership.clone(),
+            heartbeats,
+        });
         let (known, answered) = (None, Instant::now());
         let tick = tick.as_duration();
-        let usual = REAP_EVERY.min(tick * REAP_TICKS);
-        let reap_every = reap_every.map_or(usual, Millis::as_duration);
-        let expiry =
-            Self { consensus, leadership, tick, reap_every, here, there, contact, known, answered };
-        (expiry, door)
+        let usual = REAP_INTERVAL.min(tick * REAP_TICKS);
+        let reap_interval = reap_interval.map_or(usual, Millis::as_duration);
+        let expiry = Self {
+            consensus,
+            leadership,
+            tick,
+            reap_interval,
+            local_heartbeats,
+            remote_heartbeats,
+            contact,
+            known,
+            answered,
+        };
+        (expiry, service)
     }
 
     /// Runs until `stop`.
@@ -152,27 +160,27 @@ impl Expiry {
         let mut ticks = tokio::time::interval(tick);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut term = 0;
-        let mut heard = Heard::default();
+        let mut heartbeats = SessionDeadlines::default();
         let mut last = Instant::now();
-        let mut reap_at = Instant::now() + self.reap_every;
+        let mut reap_at = Instant::now() + self.reap_interval;
         loop {
             let mut touched = tokio::select! {
                 biased;
                 () = stop.cancelled() => return,
                 // A server without an endpoint has no clients, but may be the leader of servers
                 // that do.
-                Some(touched) = self.here.recv() => {
-                    self.pass_on(&touched).await;
+                Some(touched) = self.local_heartbeats.recv() => {
+                    self.forward_heartbeats(&touched).await;
                     touched
                 }
-                touched = heard_of(&mut self.there) => touched,
+                touched = next_remote_report(&mut self.remote_heartbeats) => touched,
                 _ = ticks.tick() => Vec::new(),
                 () = tokio::time::sleep_until(reap_at) => {
                     let leadership = self.leadership.borrow().clone();
                     let more = leadership.ready
                         && term == leadership.term
                         && self.reap(term).await;
-                    reap_at = Instant::now() + if more { Duration::ZERO } else { self.reap_every };
+                    reap_at = Instant::now() + if more { Duration::ZERO } else { self.reap_interval };
                     continue;
                 }
             };
@@ -185,18 +193,20 @@ impl Expiry {
             if term != leadership.term {
                 // Only the previous leader knew the last heartbeats, so every session gets its
                 // whole timeout.
-                (term, heard, last) = (leadership.term, Heard::default(), now);
+                (term, heartbeats, last) = (leadership.term, SessionDeadlines::default(), now);
             }
             // Sessions that expire together end in one command.
             let touched = &mut touched;
-            while self.end_sessions(&mut heard, &mut last, std::mem::take(touched), term).await {}
+            while self.end_sessions(&mut heartbeats, &mut last, std::mem::take(touched), term).await
+            {
+            }
         }
     }
 
     /// Ends expired sessions; returns whether there are more than fit into one command.
     async fn end_sessions(
         &mut self,
-        heard: &mut Heard,
+        heartbeats: &mut SessionDeadlines,
         last: &mut Instant,
         mut touched: Vec<i64>,
         term: u64,
@@ -205,21 +215,21 @@ impl Expiry {
         let now = Instant::now();
         let missed = now.duration_since(std::mem::replace(last, now)).saturating_sub(self.tick);
         if missed > Duration::ZERO {
-            heard.excuse(missed);
+            heartbeats.extend_all(missed);
         }
         // Heartbeats may be queued for sessions that look expired.
-        while let Ok(more) = self.here.try_recv() {
-            self.pass_on(&more).await;
+        while let Ok(more) = self.local_heartbeats.try_recv() {
+            self.forward_heartbeats(&more).await;
             touched.extend(more);
         }
-        while let Ok(more) = self.there.try_recv() {
+        while let Ok(more) = self.remote_heartbeats.try_recv() {
             touched.extend(more);
         }
         let state = self.consensus.views().borrow().state.clone();
         for id in touched {
-            heard.touch(id, state.zk(), now);
+            heartbeats.touch(id, state.zk(), now);
         }
-        let sessions = heard.over(state.zk(), now);
+        let sessions = heartbeats.expired(state.zk(), now);
         if sessions.is_empty() {
             return false;
         }
@@ -230,8 +240,8 @@ impl Expiry {
         self.consensus.propose_one_in_term(term, expired).await.is_ok() && more
     }
 
-    /// Reports the sessions that this server heard from to the leader, if that is another server.
-    async fn pass_on(&mut self, touched: &[i64]) {
+    /// Forwards the heartbeats of this server's sessions to the leader, if that is another server.
+    async fn forward_heartbeats(&mut self, touched: &[i64]) {
         let leadership = self.leadership.borrow().clone();
         let ok = match leadership.leader {
             Some(leader) if leader.id == self.consensus.me().id => true,
@@ -242,8 +252,8 @@ impl Expiry {
         if ok {
             self.answered = now;
         }
-        let most = self.tick * SILENT_TICKS;
-        let contact = now.duration_since(self.answered) < most;
+        let timeout = self.tick * LEADER_TIMEOUT_TICKS;
+        let contact = now.duration_since(self.answered) < timeout;
         self.contact.send_if_modified(|known| std::mem::replace(known, contact) != contact);
     }
 
@@ -252,11 +262,8 @@ impl Expiry {
         let (addr, mut client) = match known {
             Some(known) => known,
             None => {
-                let Ok(endpoint) = Endpoint::from_shared(format!("http://{addr}")) else {
-                    return false;
-                };
-                let net = &self.consensus.ground().members;
-                let channel = net::channel(net, &endpoint, TOUCH_TIMEOUT);
+                let members = MemberClient::new(&self.consensus.env().members, TOUCH_TIMEOUT);
+                let Ok(channel) = members.lazy(addr) else { return false };
                 (addr.to_owned(), ZooKeeperClient::new(channel))
             }
         };
@@ -290,7 +297,7 @@ impl Expiry {
         // again here.
         let moved = state.zk_imports().filter_map(|(_, import)| import.status.cut_over_at).max();
         let since = moved.unwrap_or_default();
-        for path in tree.mortals().filter(|path| is_over(tree, path, since, now)) {
+        for path in tree.expirable().filter(|path| is_expired(tree, path, since, now)) {
             more = requests.len() == ZK_REAPED_PER_COMMAND_MAX || bytes >= ZK_BATCH_BYTES;
             if more {
                 break;
@@ -315,23 +322,23 @@ impl Expiry {
 }
 
 /// The next report of another server; never, once there are no senders.
-async fn heard_of(there: &mut mpsc::Receiver<Vec<i64>>) -> Vec<i64> {
-    match there.recv().await {
+async fn next_remote_report(remote_heartbeats: &mut mpsc::Receiver<Vec<i64>>) -> Vec<i64> {
+    match remote_heartbeats.recv().await {
         Some(touched) => touched,
         None => std::future::pending().await,
     }
 }
 
-fn is_over(tree: &Tree, path: &str, since: Timestamp, now: Timestamp) -> bool {
+fn is_expired(tree: &ZnodeTree, path: &str, since: Timestamp, now: Timestamp) -> bool {
     tree.get(path).is_some_and(|node| {
         node.children() == 0
             && match node.owner() {
-                Owner::Container => node.persisted().cversion > 0,
-                Owner::Ttl(ttl) => {
+                EphemeralOwner::Container => node.persisted().cversion > 0,
+                EphemeralOwner::Ttl(ttl) => {
                     let begins = node.persisted().mtime.max(since.0 as i64);
                     begins.saturating_add(ttl) <= now.0 as i64
                 }
-                Owner::Persistent | Owner::Session(_) => false,
+                EphemeralOwner::Persistent | EphemeralOwner::Session(_) => false,
             }
     })
 }
@@ -343,11 +350,15 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn servers_that_tell_nothing_any_more_are_not_asked_again_and_again() {
-        let (heard, mut there) = mpsc::channel(1);
-        heard.send(vec![7]).await.unwrap();
-        assert_eq!(heard_of(&mut there).await, [7]);
-        drop(heard);
-        assert_eq!(heard_of(&mut there).now_or_never(), None, "there is nothing to wake up for");
+    async fn servers_that_report_nothing_any_more_are_not_asked_again_and_again() {
+        let (heartbeats, mut remote_heartbeats) = mpsc::channel(1);
+        heartbeats.send(vec![7]).await.unwrap();
+        assert_eq!(next_remote_report(&mut remote_heartbeats).await, [7]);
+        drop(heartbeats);
+        assert_eq!(
+            next_remote_report(&mut remote_heartbeats).now_or_never(),
+            None,
+            "there is nothing to wake up for"
+        );
     }
 }

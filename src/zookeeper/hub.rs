@@ -8,13 +8,13 @@
 //! any response from that view, and after the responses to earlier transactions.
 
 mod conn;
-mod figures;
+mod stats;
 mod login;
-mod lots;
+mod batcher;
 mod monitor;
 mod pipeline;
 mod requests;
-mod words;
+mod admin_commands;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
@@ -29,23 +29,23 @@ use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
-use self::conn::{Conn, Stage};
-use self::figures::{Latency, Sizes};
-use self::pipeline::{Event, Item, Released};
+use self::conn::{Conn, ConnStage};
+use self::pipeline::{Event, PipelineItem, ReleasedRequest};
+use self::stats::{LatencyStats, ResponseSizes};
 use super::config::Config;
-use super::connection::{Out, Room};
-use super::members::Followers;
-use super::reads::{self, Armed, Caller};
-use super::watches::{ConnId, EventKind, Fired, Watches};
+use super::connection::{QueuePermit, SendQueue};
+use super::members::FollowerCounts;
+use super::reads::{self, ReadCaller, WatchesToSet};
+use super::watches::{ConnId, EventKind, FiredEvent, Watches};
 use crate::clock::SharedClock;
-use crate::consensus::{Committed, Consensus, Consistency, Leadership, ProposeError, View};
+use crate::consensus::{CommittedReply, Consensus, Consistency, Leadership, ProposeError, View};
 use crate::jute::op::{ErrorCode, Op};
 use crate::jute::reply::ConnectReply;
 use crate::jute::{Field, Id};
 use crate::limits::ZK_OUT_BYTES_HIGH;
 use crate::observe::metrics::Metrics;
 use crate::state::Reply;
-use crate::state::znodes::{Asker, Tree, ZkCaller, ZkReply, ZkRequest, ZnodeChange};
+use crate::state::znodes::{ZkCaller, ZkReply, ZkRequest, ZnodeChange, ZnodeTree};
 
 /// An event from the connections.
 #[derive(Debug)]
@@ -55,40 +55,41 @@ pub(super) enum HubEvent {
         id: ConnId,
         peer: SocketAddr,
         ids: Vec<Id>,
+        is_tls: bool,
         request: Bytes,
-        out: Out,
+        out: SendQueue,
         permits: Arc<Semaphore>,
     },
     /// A client has sent requests.
-    Frames { id: ConnId, frames: Vec<Bytes>, room: Room },
+    Frames { id: ConnId, frames: Vec<Bytes>, queue_permit: QueuePermit },
     /// A client has read enough to get more responses.
-    Room { id: ConnId },
+    Writable { id: ConnId },
     /// A client has disconnected.
-    Gone { id: ConnId },
+    Disconnected { id: ConnId },
     /// A four-letter command.
     FourLetter { word: String, answer: oneshot::Sender<String> },
 }
 
 /// A request that is waiting to be put into a batch.
-struct Gathered {
+struct QueuedRequest {
     conn: ConnId,
     caller: Option<Arc<ZkCaller>>,
     request: ZkRequest,
     bytes: usize,
     /// The approximate size of its response in bytes, for a read.
-    answer: usize,
+    response_bytes: usize,
     /// Its share of the limit on queued requests, until its batch is answered.
-    room: Option<Arc<Room>>,
+    queue_permit: Option<Arc<QueuePermit>>,
 }
 
 /// A response that was computed elsewhere; none if that failed.
-type Later = (ConnId, u64, Option<Result<Vec<u8>, ErrorCode>>);
+type DeferredResponse = (ConnId, u64, Option<Result<Vec<u8>, ErrorCode>>);
 
-type Outcome = (Vec<ConnId>, Result<Committed, ProposeError>);
+type BatchOutcome = (Vec<ConnId>, Result<CommittedReply, ProposeError>);
 
-/// What the hub needs.
+/// The dependencies of the hub.
 #[derive(Debug)]
-pub(super) struct Surroundings {
+pub(super) struct HubContext {
     pub(super) consensus: Consensus,
     /// Without leaders that have no majority.
     pub(super) leadership: watch::Receiver<Leadership>,
@@ -96,16 +97,15 @@ pub(super) struct Surroundings {
     pub(super) config: Arc<Config>,
     pub(super) metrics: Metrics,
     /// Receives the sessions that sent a heartbeat.
-    pub(super) heard: mpsc::Sender<Vec<i64>>,
-    /// Whether the leader learns about them.
+    pub(super) heartbeats: mpsc::Sender<Vec<i64>>,
+    /// Whether those heartbeats reach the leader.
     pub(super) contact: watch::Receiver<bool>,
     /// The followers, if this server leads.
-    pub(super) followers: watch::Receiver<Option<Followers>>,
+    pub(super) followers: watch::Receiver<Option<FollowerCounts>>,
 }
 
-/// The hub.
 pub(super) struct Hub {
-    around: Surroundings,
+    context: HubContext,
     view: View,
     /// The number of changes of the tree that were processed.
     seen: u64,
@@ -116,36 +116,36 @@ pub(super) struct Hub {
     touched: BTreeSet<ConnId>,
     /// Connections with a request that is being answered elsewhere.
     waiters: BTreeSet<ConnId>,
-    gathered: VecDeque<Gathered>,
+    queued: VecDeque<QueuedRequest>,
     /// Batches in flight.
-    in_flight: FuturesUnordered<BoxFuture<'static, Outcome>>,
+    in_flight: FuturesUnordered<BoxFuture<'static, BatchOutcome>>,
     /// Connections with requests in them.
-    on_their_way: BTreeSet<ConnId>,
-    /// The one whose large request is in flight.
+    conns_in_flight: BTreeSet<ConnId>,
+    /// The connection whose large request is in flight.
     large: Option<ConnId>,
     /// Whether another batch may be sent, as far as is known.
-    may_launch: bool,
+    may_send_batch: bool,
     /// Replies that are newer than this server's view.
     waiting: VecDeque<(u64, Vec<ConnId>, Vec<ZkReply>)>,
-    later: FuturesUnordered<BoxFuture<'static, Later>>,
-    next_later: u64,
-    heard: BTreeSet<i64>,
+    deferred: FuturesUnordered<BoxFuture<'static, DeferredResponse>>,
+    next_deferred: u64,
+    heartbeats: BTreeSet<i64>,
     started: Instant,
     /// The time at which the event loop last woke up.
     now: Instant,
     received: u64,
     sent: u64,
-    latency: Latency,
+    latency: LatencyStats,
     /// The sizes of responses to connections that have ended.
-    sizes: Option<Sizes>,
+    sizes: Option<ResponseSizes>,
 }
 
 impl Hub {
-    pub(super) fn new(around: Surroundings) -> Self {
-        let view = around.consensus.views().borrow().clone();
+    pub(super) fn new(context: HubContext) -> Self {
+        let view = context.consensus.views().borrow().clone();
         let seen = view.state.zk().change_count();
         Self {
-            around,
+            context,
             view,
             seen,
             conns: BTreeMap::new(),
@@ -153,25 +153,25 @@ impl Hub {
             watches: Watches::default(),
             touched: BTreeSet::new(),
             waiters: BTreeSet::new(),
-            gathered: VecDeque::new(),
+            queued: VecDeque::new(),
             in_flight: FuturesUnordered::new(),
-            on_their_way: BTreeSet::new(),
+            conns_in_flight: BTreeSet::new(),
             large: None,
-            may_launch: false,
+            may_send_batch: false,
             waiting: VecDeque::new(),
-            later: FuturesUnordered::new(),
-            next_later: 0,
-            heard: BTreeSet::new(),
+            deferred: FuturesUnordered::new(),
+            next_deferred: 0,
+            heartbeats: BTreeSet::new(),
             started: Instant::now(),
             now: Instant::now(),
             received: 0,
             sent: 0,
-            latency: Latency::default(),
+            latency: LatencyStats::default(),
             sizes: None,
         }
     }
 
-    fn tree(&self) -> &Tree {
+    fn tree(&self) -> &ZnodeTree {
         self.view.state.zk()
     }
 
@@ -181,98 +181,101 @@ impl Hub {
         mut events: mpsc::Receiver<HubEvent>,
         stop: CancellationToken,
     ) {
-        let mut views = self.around.consensus.views();
-        let mut leadership = self.around.leadership.clone();
-        let mut contact = self.around.contact.clone();
-        let half_a_tick = Duration::from_millis((self.around.config.tick.0 / 2).max(1));
+        let mut views = self.context.consensus.views();
+        let mut leadership = self.context.leadership.clone();
+        let mut contact = self.context.contact.clone();
+        let half_a_tick = Duration::from_millis((self.context.config.tick.0 / 2).max(1));
         let mut ticks = tokio::time::interval(half_a_tick);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
-        let mut lot = Vec::with_capacity(256);
+        let mut batch = Vec::with_capacity(256);
         loop {
             tokio::select! {
                 biased;
                 () = stop.cancelled() => break,
                 // First, since heartbeats must reach the leader under any load.
                 _ = ticks.tick() => self.tick(),
-                Some(outcome) = self.in_flight.next() => self.take_outcome(outcome),
+                Some(outcome) = self.in_flight.next() => self.handle_outcome(outcome),
                 changed = views.changed() => {
                     if changed.is_err() {
                         break;
                     }
                 }
-                Some((conn, number, answer)) = self.later.next() => {
-                    self.take_later(conn, number, answer);
+                Some((conn, number, answer)) = self.deferred.next() => {
+                    self.handle_deferred(conn, number, answer);
                 }
-                count = events.recv_many(&mut lot, 256) => {
+                count = events.recv_many(&mut batch, 256) => {
                     if count == 0 {
                         break;
                     }
                 }
                 changed = contact.changed() => {
                     if changed.is_ok() && !*contact.borrow_and_update() {
-                        self.lose_contact();
+                        self.handle_lost_contact();
                     }
-                    self.end_reading_only();
+                    self.close_read_only_sessions();
                 }
                 changed = leadership.changed() => {
                     if changed.is_ok() {
                         leadership.borrow_and_update();
-                        self.end_reading_only();
+                        self.close_read_only_sessions();
                     }
                 }
             }
             self.now = Instant::now();
             let newest = views.borrow_and_update().clone();
-            self.take_view(newest);
-            for event in lot.drain(..) {
-                self.take_event(event);
+            self.handle_view(newest);
+            for event in batch.drain(..) {
+                self.handle_event(event);
             }
             self.advance();
-            self.launch();
+            self.send_batches();
             self.flush();
         }
     }
 
-    fn take_event(&mut self, event: HubEvent) {
+    fn handle_event(&mut self, event: HubEvent) {
         match event {
-            HubEvent::Connect { id, peer, ids, request, out, permits } => {
-                let conn = Conn::new(id, peer, ids, out, permits);
+            HubEvent::Connect { id, peer, ids, is_tls, request, out, permits } => {
+                let mut conn = Conn::new(id, peer, ids, out, permits);
+                (conn.is_tls, conn.skips_acls) = (is_tls, self.context.config.skip_acl);
                 self.conns.insert(id, conn);
-                self.around.metrics.zk_connections.set(self.conns.len() as i64);
+                self.context.metrics.zk_connections.set(self.conns.len() as i64);
                 self.connect(id, &request);
             }
-            HubEvent::Frames { id, frames, room } => self.take_frames(id, frames, Arc::new(room)),
-            HubEvent::Room { id } => {
+            HubEvent::Frames { id, frames, queue_permit } => {
+                self.handle_frames(id, frames, Arc::new(queue_permit))
+            }
+            HubEvent::Writable { id } => {
                 self.touched.insert(id);
                 // A client that reads responses is alive, even if its pings are queued after other
                 // requests.
-                let open = self.conns.get(&id).filter(|conn| conn.stage == Stage::Open);
-                self.heard.extend(open.filter(|conn| !conn.is_local).map(|conn| conn.session));
+                let open = self.conns.get(&id).filter(|conn| conn.stage == ConnStage::Open);
+                self.heartbeats.extend(open.filter(|conn| !conn.is_local).map(|conn| conn.session));
             }
-            HubEvent::Gone { id } => {
+            HubEvent::Disconnected { id } => {
                 // A client that closes its session need not wait for the response.
-                let left = self.conns.get_mut(&id).map(|conn| conn.pipeline.farewell());
+                let left = self.conns.get_mut(&id).map(|conn| conn.pipeline.writes_before_close());
                 for released in left.into_iter().flatten() {
-                    self.gather_write(id, released);
+                    self.enqueue_write(id, released);
                 }
-                self.forget(id);
+                self.remove_conn(id);
             }
             HubEvent::FourLetter { word, answer } => {
-                let _ = answer.send(self.word(&word));
+                let _ = answer.send(self.run_command(&word));
             }
         }
     }
 
     /// Drops a connection; queued data is still sent.
-    fn forget(&mut self, id: ConnId) {
-        self.watches.forget(id);
+    fn remove_conn(&mut self, id: ConnId) {
+        self.watches.remove_conn(id);
         if let Some(conn) = self.conns.remove(&id) {
-            self.sizes = Sizes::with(self.sizes, conn.figures.sizes);
+            self.sizes = ResponseSizes::merge(self.sizes, conn.stats.sizes);
             if self.by_session.get(&conn.session) == Some(&id) {
                 self.by_session.remove(&conn.session);
             }
         }
-        self.around.metrics.zk_connections.set(self.conns.len() as i64);
+        self.context.metrics.zk_connections.set(self.conns.len() as i64);
     }
 
     /// Sends the queued data, then drops the connection.
@@ -280,11 +283,11 @@ impl Hub {
         if let Some(conn) = self.conns.get_mut(&id) {
             conn.flush();
         }
-        self.forget(id);
+        self.remove_conn(id);
     }
 
     /// Switches to a newer view: sends watch events, and the responses that waited for it.
-    fn take_view(&mut self, newest: View) {
+    fn handle_view(&mut self, newest: View) {
         if newest.applied_index == self.view.applied_index {
             return;
         }
@@ -293,59 +296,60 @@ impl Hub {
         let changes = state.zk().changes_since(self.seen);
         if changes.is_none() {
             // The tree was replaced, or too many changes were missed: clients reconnect and restore
-            // their watches. Before that, no client may be told that the new tree does not know its
+            // their watches. Before that, no client may get a reply that the new tree lacks its
             // session.
             for id in self.conns.keys().copied().collect::<Vec<ConnId>>() {
-                self.forget(id);
+                self.remove_conn(id);
             }
         }
         // Responses and events are passed on in the order of transactions; each connection's
         // pipeline sorts them.
         while self.waiting.front().is_some_and(|(index, ..)| *index <= self.view.applied_index) {
             if let Some((_, conns, replies)) = self.waiting.pop_front() {
-                self.settle(&conns, replies);
+                self.deliver_replies(&conns, replies);
             }
         }
         for change in changes.into_iter().flatten() {
-            self.tell(change);
+            self.fire_watches(change);
         }
         self.seen = self.tree().change_count();
         // Requests that waited for a view can continue.
         let conns = &self.conns;
-        self.waiters.retain(|id| conns.get(id).is_some_and(|conn| conn.pipeline.has_later()));
-        let wait = self.waiters.iter().filter(|id| conns[id].pipeline.begins_later());
+        self.waiters.retain(|id| conns.get(id).is_some_and(|conn| conn.pipeline.has_deferred()));
+        let wait = self.waiters.iter().filter(|id| conns[id].pipeline.is_first_deferred());
         self.touched.extend(wait);
     }
 
-    fn tell(&mut self, change: &ZnodeChange) {
+    fn fire_watches(&mut self, change: &ZnodeChange) {
         let mut fired = Vec::new();
         self.watches.fire(&change.path, change.kind, &mut fired);
-        for Fired { kind, path, to } in fired {
+        for FiredEvent { kind, path, to } in fired {
             for id in to {
                 let Some(conn) = self.conns.get_mut(&id) else { continue };
-                let asker = Asker { ids: &conn.ids, superuser: false };
-                if !change.is_for(kind == EventKind::Children, asker) {
+                if !change.is_visible_to(kind == EventKind::Children, conn.asker()) {
                     continue;
                 }
                 let (kind, path) = (kind as i32, path.clone());
-                conn.pipeline.hold(Event { kind, zxid: change.zxid, path });
+                conn.pipeline.push_event(Event { kind, zxid: change.zxid, path });
                 self.touched.insert(id);
             }
         }
     }
 
     /// Processes the result of a batch.
-    fn take_outcome(&mut self, (conns, outcome): Outcome) {
+    fn handle_outcome(&mut self, (conns, outcome): BatchOutcome) {
         for id in &conns {
-            self.on_their_way.remove(id);
+            self.conns_in_flight.remove(id);
         }
-        self.may_launch = true;
+        self.may_send_batch = true;
         match outcome {
-            Ok(Committed { reply: Reply::Zk(replies), index }) if replies.len() == conns.len() => {
+            Ok(CommittedReply { reply: Reply::Zk(replies), index })
+                if replies.len() == conns.len() =>
+            {
                 // Batches may be answered in a different order than they were applied.
                 let place = self.waiting.partition_point(|(known, ..)| *known <= index);
                 self.waiting.insert(place, (index, conns, replies));
-                let newest = self.around.consensus.views().borrow().clone();
+                let newest = self.context.consensus.views().borrow().clone();
                 // The view may have arrived before the replies.
                 if newest.applied_index == self.view.applied_index {
                     while self
@@ -354,11 +358,11 @@ impl Hub {
                         .is_some_and(|(index, ..)| *index <= newest.applied_index)
                     {
                         if let Some((_, conns, replies)) = self.waiting.pop_front() {
-                            self.settle(&conns, replies);
+                            self.deliver_replies(&conns, replies);
                         }
                     }
                 } else {
-                    self.take_view(newest);
+                    self.handle_view(newest);
                 }
             }
             outcome => {
@@ -372,7 +376,7 @@ impl Hub {
                 tracing::info!(clients = conns.len(), "closing client connections, {what}");
                 let lost: BTreeSet<ConnId> = conns.into_iter().collect();
                 // Their later requests must not be applied without the earlier ones.
-                self.gathered.retain(|gathered| !lost.contains(&gathered.conn));
+                self.queued.retain(|queued| !lost.contains(&queued.conn));
                 for id in lost {
                     self.close(id);
                 }
@@ -381,14 +385,14 @@ impl Hub {
     }
 
     /// Passes replies to the connections, in order.
-    fn settle(&mut self, conns: &[ConnId], replies: Vec<ZkReply>) {
+    fn deliver_replies(&mut self, conns: &[ConnId], replies: Vec<ZkReply>) {
         for (id, answer) in conns.iter().zip(replies) {
             let Some(conn) = self.conns.get_mut(id) else { continue };
-            if conn.stage == Stage::Connecting {
-                self.connected(*id, &answer);
+            if conn.stage == ConnStage::Connecting {
+                self.handle_connect_reply(*id, &answer);
                 continue;
             }
-            conn.pipeline.settle(answer);
+            conn.pipeline.push_reply(answer);
             self.touched.insert(*id);
         }
     }
@@ -401,12 +405,12 @@ impl Hub {
             if !conn.flush() {
                 tracing::info!(peer = %conn.peer, "closed: the client reads responses too slowly");
                 slow.push(id);
-            } else if conn.stage == Stage::Closing && conn.pipeline.is_empty() {
+            } else if conn.stage == ConnStage::Closing && conn.pipeline.is_empty() {
                 slow.push(id);
             }
         }
         for id in slow {
-            self.forget(id);
+            self.remove_conn(id);
         }
     }
 
@@ -414,7 +418,7 @@ impl Hub {
     fn tick(&mut self) {
         let tree = self.view.state.clone();
         let gone = self.conns.values().filter(|conn| {
-            conn.stage == Stage::Open
+            conn.stage == ConnStage::Open
                 && !conn.is_local
                 && tree.zk().session(conn.session).is_none_or(|s| s.attachment != conn.attachment)
         });
@@ -422,18 +426,20 @@ impl Hub {
         for id in gone {
             self.close(id);
         }
-        let heard: Vec<i64> = std::mem::take(&mut self.heard).into_iter().collect();
+        let heartbeats: Vec<i64> = std::mem::take(&mut self.heartbeats).into_iter().collect();
         // If the receiver is still busy, these sessions are reported with the next ones.
-        if let Err(mpsc::error::TrySendError::Full(heard)) = self.around.heard.try_send(heard) {
-            self.heard.extend(heard);
+        if let Err(mpsc::error::TrySendError::Full(heartbeats)) =
+            self.context.heartbeats.try_send(heartbeats)
+        {
+            self.heartbeats.extend(heartbeats);
         }
         let watches = self.watches.len();
-        self.around.metrics.zk_watches.set(watches as i64);
+        self.context.metrics.zk_watches.set(watches as i64);
     }
 
-    /// The leader no longer learns about this server's sessions, so that they have to be kept alive
-    /// on other servers.
-    fn lose_contact(&mut self) {
+    /// Disconnects clients when this server's heartbeat reports no longer reach the leader, so that
+    /// they keep their sessions alive on other servers.
+    fn handle_lost_contact(&mut self) {
         let here = self.conns.values().filter(|conn| !conn.is_local);
         let here: Vec<ConnId> = here.map(|conn| conn.id).collect();
         if !here.is_empty() {
@@ -449,7 +455,7 @@ impl Hub {
     }
 
     /// Disconnects read-only sessions when there is a leader again.
-    fn end_reading_only(&mut self) {
+    fn close_read_only_sessions(&mut self) {
         if self.has_leader() {
             let local = self.conns.values().filter(|conn| conn.is_local);
             let local: Vec<ConnId> = local.map(|conn| conn.id).collect();
@@ -460,16 +466,16 @@ impl Hub {
     }
 
     fn has_leader(&self) -> bool {
-        let leads = self.around.leadership.borrow().leader.is_some();
-        leads && *self.around.contact.borrow()
+        let leads = self.context.leadership.borrow().leader.is_some();
+        leads && *self.context.contact.borrow()
     }
 
     /// Responds with `body` when this server has everything that is committed now.
     fn sync(&mut self, conn: ConnId, body: Vec<u8>) -> u64 {
-        self.next_later += 1;
+        self.next_deferred += 1;
         self.waiters.insert(conn);
-        let (number, consensus) = (self.next_later, self.around.consensus.clone());
-        self.later.push(Box::pin(async move {
+        let (number, consensus) = (self.next_deferred, self.context.consensus.clone());
+        self.deferred.push(Box::pin(async move {
             let reached = consensus.read(Consistency::Linearizable).await;
             (conn, number, reached.ok().map(|_| Ok(body)))
         }));
@@ -477,60 +483,79 @@ impl Hub {
     }
 
     /// Answers a read from the current view on another thread.
-    fn read_elsewhere(&mut self, id: ConnId, xid: i32, op: Op, body: &[u8]) {
+    fn offload_read(&mut self, id: ConnId, xid: i32, op: Op, body: &[u8]) {
         let Some(conn) = self.conns.get_mut(&id) else { return };
-        self.next_later += 1;
-        let (number, state, body) = (self.next_later, self.view.state.clone(), body.to_vec());
-        let (session, ids) = (conn.session, conn.ids.clone());
-        let lot = conn.lot.clone();
-        let offload = self.around.consensus.ground().offload;
-        let own_members = self.around.config.reconfig;
-        conn.pipeline.push_later(xid, number, state.zk().zxid(), lot);
+        self.next_deferred += 1;
+        let (number, state, body) = (self.next_deferred, self.view.state.clone(), body.to_vec());
+        let (client, is_tls) = (conn.caller.clone(), conn.is_tls);
+        let batch = conn.batch.clone();
+        let offload = self.context.consensus.env().offload;
+        let reconfig = self.context.config.reconfig;
+        conn.pipeline.push_deferred(xid, number, state.zk().zxid(), batch);
         self.waiters.insert(id);
-        self.later.push(Box::pin(async move {
+        self.deferred.push(Box::pin(async move {
             let found = offload.run(move || {
-                let caller = Caller { session, ids: &ids, own_members };
-                reads::answer(state.zk(), caller, op, &body, &mut Armed::new())
+                let caller = ReadCaller { client: &client, is_tls, reconfig };
+                reads::answer(&state, caller, op, &body, &mut WatchesToSet::new())
             });
             (id, number, found.await.ok())
         }));
     }
 
-    fn take_later(&mut self, id: ConnId, number: u64, found: Option<Result<Vec<u8>, ErrorCode>>) {
+    fn handle_deferred(
+        &mut self,
+        id: ConnId,
+        number: u64,
+        found: Option<Result<Vec<u8>, ErrorCode>>,
+    ) {
         let Some(conn) = self.conns.get_mut(&id) else { return };
         let Some(found) = found else {
             self.close(id);
             return;
         };
-        conn.pipeline.found(number, found);
+        conn.pipeline.complete_deferred(number, found);
         self.touched.insert(id);
     }
 
     /// Queues a client's write for the log.
-    fn gather_write(&mut self, conn: ConnId, released: Released) {
-        let Released { op, body, caller, answer, room } = released;
+    fn enqueue_write(&mut self, conn: ConnId, released: ReleasedRequest) {
+        let ReleasedRequest { op, body, caller, response_bytes: answer, queue_permit } = released;
         if op == Op::CloseSession {
             let ZkCaller { session, attachment, .. } = *caller;
-            self.gather_session(conn, ZkRequest::Close { session, attachment });
+            self.enqueue_session(conn, ZkRequest::Close { session, attachment });
             return;
         }
         let bytes = 64 + body.len();
         let request = ZkRequest::Op { caller: 0, op: op.number(), body: body.to_vec() };
-        self.gather(Gathered { conn, caller: Some(caller), request, bytes, answer, room });
+        self.enqueue(QueuedRequest {
+            conn,
+            caller: Some(caller),
+            request,
+            bytes,
+            response_bytes: answer,
+            queue_permit,
+        });
     }
 
     /// Queues a request that concerns the session itself.
-    fn gather_session(&mut self, conn: ConnId, request: ZkRequest) {
+    fn enqueue_session(&mut self, conn: ConnId, request: ZkRequest) {
         let bytes = match &request {
             ZkRequest::Attach { password, .. } => 64 + password.len(),
             _ => 64,
         };
-        self.gather(Gathered { conn, caller: None, request, bytes, answer: 0, room: None });
+        self.enqueue(QueuedRequest {
+            conn,
+            caller: None,
+            request,
+            bytes,
+            response_bytes: 0,
+            queue_permit: None,
+        });
     }
 
-    fn gather(&mut self, next: Gathered) {
-        self.may_launch |= !self.on_their_way.contains(&next.conn);
-        self.gathered.push_back(next);
+    fn enqueue(&mut self, next: QueuedRequest) {
+        self.may_send_batch |= !self.conns_in_flight.contains(&next.conn);
+        self.queued.push_back(next);
     }
 
     /// On all touched connections, answers every request whose turn has come.
@@ -539,13 +564,13 @@ impl Hub {
         for id in touched {
             self.advance_one(id);
             let Some(conn) = self.conns.get_mut(&id) else { continue };
-            if !conn.pipeline.holds() {
+            if !conn.pipeline.has_held_write() {
                 continue;
             }
             let (tree, full) = (self.view.state.zk(), conn.is_full());
-            let may_pass = |op, body: &[u8]| tree.may_pass(op, body);
+            let may_pass = |op, body: &[u8]| tree.logged_read_size(op, body);
             for released in conn.pipeline.release(&conn.caller, full, may_pass) {
-                self.gather_write(id, released);
+                self.enqueue_write(id, released);
             }
         }
     }
@@ -553,30 +578,31 @@ impl Hub {
     fn advance_one(&mut self, id: ConnId) {
         loop {
             let Some(conn) = self.conns.get_mut(&id) else { return };
-            if conn.stage == Stage::Connecting {
+            if conn.stage == ConnStage::Connecting {
                 return;
             }
             if conn.pipeline.has_events() {
-                conn.tell(self.on_their_way.contains(&id));
+                conn.send_due_events(self.conns_in_flight.contains(&id));
             }
             if conn.buffer.len() > ZK_OUT_BYTES_HIGH && !conn.flush() {
-                self.forget(id);
+                self.remove_conn(id);
                 return;
             }
             if conn.is_full() {
                 return;
             }
-            if conn.pipeline.waits() {
+            if conn.pipeline.is_waiting() {
                 return;
             }
-            let Some((item, lot)) = conn.pipeline.pop() else { return };
-            let (took, zxid) = (self.now.duration_since(lot.arrived), self.view.state.zk().zxid());
+            let Some((item, batch)) = conn.pipeline.pop() else { return };
+            let (took, zxid) =
+                (self.now.duration_since(batch.arrived), self.view.state.zk().zxid());
             self.sent += 1;
             self.latency.add(took);
-            conn.figures.answer(took, zxid, self.now);
+            conn.stats.record_response(took, zxid, self.now);
             match item {
-                Item::Read { xid, op, body } => self.read(id, xid, op, &body),
-                Item::Logged { xid, op } => {
+                PipelineItem::Read { xid, op, body } => self.read(id, xid, op, &body),
+                PipelineItem::Logged { xid, op } => {
                     let Some(reply) = conn.pipeline.reply() else { return };
                     // The client may have been on this connection before it moved to its current
                     // one (ZOOKEEPER-710); it finds out by reconnecting.
@@ -585,66 +611,71 @@ impl Hub {
                         return;
                     }
                     if reply.err == ErrorCode::ConnectionLoss.number() {
-                        tracing::info!(
-                            peer = %conn.peer,
-                            "closed: the client reads too much at once between its writes, or the \
-                             endpoint is closed"
-                        );
+                        let state = &self.view.state;
+                        let why = match op {
+                            _ if state.zk_endpoint_is_closed() => "the endpoint is closed",
+                            Op::Create | Op::Create2 | Op::Multi => {
+                                "a session from before a restore may still hold this lock; see \
+                                 orch zk sessions"
+                            }
+                            _ => "the client reads too much at once between its writes",
+                        };
+                        tracing::info!(peer = %conn.peer, "closed: {why}");
                         self.close(id);
                         return;
                     }
                     conn.reply_number(xid, reply.zxid, reply.err, &reply.body);
-                    self.written(id, op, reply.err);
+                    self.after_write(id, op, reply.err);
                 }
-                Item::Later { xid, zxid: of, answer: Some(answer), .. } => {
+                PipelineItem::Deferred { xid, zxid: of, answer: Some(answer), .. } => {
                     let zxid = of.unwrap_or(zxid);
                     match answer {
                         Ok(body) => conn.reply(xid, zxid, ErrorCode::Ok, &body),
                         Err(code) => conn.reply(xid, zxid, code, &[]),
                     }
                 }
-                Item::Known { xid, err, body } => conn.reply(xid, zxid, err, &body),
-                Item::Held { .. } | Item::Later { .. } => {}
+                PipelineItem::Ready { xid, err, body } => conn.reply(xid, zxid, err, &body),
+                PipelineItem::Held { .. } | PipelineItem::Deferred { .. } => {}
             }
         }
     }
 
     /// Called after a write was answered: some writes end the connection.
-    fn written(&mut self, id: ConnId, op: Op, err: i32) {
+    fn after_write(&mut self, id: ConnId, op: Op, err: i32) {
         let over = op == Op::CloseSession || err == ErrorCode::SessionExpired.number();
         if over && let Some(conn) = self.conns.get_mut(&id) {
-            conn.stage = Stage::Closing;
+            conn.stage = ConnStage::Closing;
             conn.pipeline.clear();
         }
     }
 
     /// A session was created or resumed, or has expired.
-    fn connected(&mut self, id: ConnId, answer: &ZkReply) {
+    fn handle_connect_reply(&mut self, id: ConnId, answer: &ZkReply) {
         let view = self.view.clone();
         let Some(conn) = self.conns.get_mut(&id) else { return };
         self.touched.insert(id);
         let Ok(mut hello) = ConnectReply::from_bytes(&answer.body) else {
-            conn.stage = Stage::Closing;
+            conn.stage = ConnStage::Closing;
             return;
         };
         hello.read_only = conn.read_only.map(|_| false);
-        conn.hello(&hello.to_bytes());
+        conn.reply_to_connect(&hello.to_bytes());
         if hello.session_id == 0 {
-            conn.stage = Stage::Closing;
+            conn.stage = ConnStage::Closing;
             return;
         }
         let session = view.state.zk().session(hello.session_id);
-        conn.stage = Stage::Open;
+        conn.stage = ConnStage::Open;
         conn.session = hello.session_id;
         conn.timeout = session.map_or(hello.timeout, |session| session.timeout);
-        conn.rename();
-        self.heard.insert(hello.session_id);
+        conn.refresh_caller();
+        self.heartbeats.insert(hello.session_id);
         // Closes the session's previous connection.
         if let Some(before) = self.by_session.insert(hello.session_id, id)
             && before != id
         {
             self.close(before);
         }
-        self.take_held(id);
+        self.handle_held_frames(id);
     }
 }

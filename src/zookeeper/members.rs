@@ -1,5 +1,5 @@
-//! The leader follows the members of the cluster for ZooKeeper's clients: counts the followers for
-//! `mntr`, and keeps the list of servers in `/zookeeper/config`.
+//! Tracks the members of the cluster on the leader, for ZooKeeper's clients: counts the followers
+//! for `mntr`, and maintains the list of servers in `/zookeeper/config`.
 
 use std::time::Duration;
 
@@ -7,23 +7,24 @@ use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
-use crate::consensus::{Consensus, Leadership, ServerStatus};
-use crate::state::Command;
+use super::config::ServerList;
+use crate::consensus::{Consensus, Leadership, MemberStatus};
 use crate::state::znodes::{ZkBatch, ZkCaller, ZkMember};
+use crate::state::{Command, State};
 
-/// How often the members are asked.
-const INTERVAL: Duration = Duration::from_secs(5);
+/// How often the members are polled.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The followers that respond to the leader.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Followers {
+pub(super) struct FollowerCounts {
     pub(super) voting: usize,
     pub(super) others: usize,
     /// When this server became the leader.
     since: Option<Instant>,
 }
 
-impl Followers {
+impl FollowerCounts {
     /// How long this server has been the leader.
     pub(super) fn leads_for(&self) -> Duration {
         self.since.map_or(Duration::ZERO, |since| since.elapsed())
@@ -31,24 +32,25 @@ impl Followers {
 }
 
 #[derive(Debug)]
-pub(super) struct Members {
+pub(super) struct MemberTracker {
     pub(super) consensus: Consensus,
     /// Without leaders that have no majority.
     pub(super) leadership: watch::Receiver<Leadership>,
     /// Whether the super user may change the list.
     pub(super) reconfig: bool,
+    pub(super) server_list: ServerList,
     /// Receives the followers; none if this server does not lead.
-    pub(super) followers: watch::Sender<Option<Followers>>,
+    pub(super) followers: watch::Sender<Option<FollowerCounts>>,
 }
 
-impl Members {
+impl MemberTracker {
     /// Runs until `stop`.
     pub(super) async fn run(self, stop: CancellationToken) {
         stop.run_until_cancelled(self.follow()).await;
     }
 
     async fn follow(mut self) {
-        let mut ticks = tokio::time::interval(INTERVAL);
+        let mut ticks = tokio::time::interval(POLL_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         // The term in which this server leads, and since when.
         let mut leads: Option<(u64, Instant)> = None;
@@ -71,36 +73,106 @@ impl Members {
             let (_, since) = *leads.insert(known.unwrap_or((term, Instant::now())));
             let servers = self.consensus.servers().await;
             self.count(&servers, since);
-            self.keep_list(&servers, term).await;
+            self.update_list(&servers, term).await;
         }
     }
 
-    fn count(&self, servers: &[ServerStatus], since: Instant) {
+    fn count(&self, servers: &[MemberStatus], since: Instant) {
         let of_role = |role| servers.iter().filter(|s| s.reachable && s.role == role).count();
         let (voting, others) = (of_role("follower"), of_role("learner"));
-        self.followers.send_replace(Some(Followers { voting, others, since: Some(since) }));
+        self.followers.send_replace(Some(FollowerCounts { voting, others, since: Some(since) }));
     }
 
-    async fn keep_list(&self, servers: &[ServerStatus], term: u64) {
+    async fn update_list(&self, servers: &[MemberStatus], term: u64) {
         let state = self.consensus.views().borrow().state.clone();
-        let tree = state.zk();
-        // The list of an ensemble belongs to its clients until they are here.
-        let is_others = self.reconfig && tree.lists_servers() && !tree.lists_members();
-        if state.zk_clients_are_elsewhere() || is_others {
+        let Some(for_clients) = lists_endpoints(&state, self.server_list, self.reconfig) else {
             return;
-        }
+        };
         let members = servers.iter().map(|status| ZkMember {
             peers: status.server.rpc_addr.clone(),
             clients: status.zk.plain.clone(),
             reachable: status.reachable,
         });
         let members: Vec<ZkMember> = members.collect();
-        let Some(request) = tree.list_members(&members) else { return };
+        let Some(request) = state.zk().list_members(&members, for_clients) else { return };
         let callers = vec![ZkCaller { superuser: true, ..ZkCaller::default() }];
         let batch = ZkBatch { callers, requests: vec![request], enforce_quota: false };
         let write = Command::Zk(Box::new(batch)).into();
         if let Err(error) = self.consensus.propose_one_in_term(term, write).await {
             tracing::warn!(%error, "can't update the list of servers for clients; retrying soon");
+        }
+    }
+}
+
+/// Whether the list of the members has their endpoints; none if another list has to stay.
+fn lists_endpoints(state: &State, setting: ServerList, reconfig: bool) -> Option<bool> {
+    let tree = state.zk();
+    // Clients that follow the list could not return to their ensemble.
+    if state.zk_endpoint_is_closed() || state.zk_may_roll_back() {
+        return None;
+    }
+    let stays = if state.zk_list_is_imported() {
+        // A list with the ensemble's own client addresses would lead to servers that are gone.
+        !tree.lists_client_addresses() && setting != ServerList::Always
+    } else {
+        reconfig && tree.lists_servers() && !tree.lists_members()
+    };
+    (!stays).then_some(setting != ServerList::Never)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::ServerList::{Always, Auto, Never};
+    use super::*;
+    use crate::jute::file::NodeRow;
+    use crate::jute::{Field, StatPersisted};
+    use crate::model::time::Timestamp;
+    use crate::state::Stamp;
+    use crate::state::znodes::{CONFIG, ROW_NODE, ZkImportStep};
+
+    fn apply(state: &mut State, command: Command) {
+        state.apply(Stamp { index: 1, at: Timestamp(1) }, &command.into()).reply.unwrap();
+    }
+
+    fn step(state: &mut State, step: ZkImportStep) {
+        apply(state, Command::ImportZk { name: "move".into(), step: Box::new(step) });
+    }
+
+    fn each(state: &State, reconfig: bool) -> [Option<bool>; 3] {
+        [Auto, Always, Never].map(|setting| lists_endpoints(state, setting, reconfig))
+    }
+
+    #[test]
+    fn endpoints_are_listed_after_finish_only_if_the_ensemble_listed_its_own_or_on_request() {
+        let as_today = [Some(true), Some(true), Some(false)];
+        assert_eq!(each(&State::default(), false), as_today);
+        let lists = [
+            ("server.1=zk1:2888:3888:participant;0.0.0.0:2181\nversion=0", as_today),
+            ("server.1=zk1:2888:3888:participant\nversion=0", [None, Some(true), None]),
+            ("", [None, Some(true), None]),
+        ];
+        for (format, (list, after_finish)) in
+            [2, 3].into_iter().flat_map(|it| lists.map(|list| (it, list)))
+        {
+            let mut state = State::default();
+            apply(&mut state, Command::RaiseFormat { format });
+            step(
+                &mut state,
+                ZkImportStep::Start { source: "there".into(), live: true, again: false },
+            );
+            let mut bytes = Vec::new();
+            for (path, data) in [("", ""), ("/zookeeper", ""), (CONFIG, list)] {
+                bytes.push(ROW_NODE);
+                let (data, stat) = (Some(data.as_bytes()), StatPersisted::default());
+                NodeRow { path, data, acl: -1, stat }.write(&mut bytes);
+            }
+            step(&mut state, ZkImportStep::Rows { generation: 1, chunk: 0, bytes });
+            step(&mut state, ZkImportStep::Copied { generation: 1, zxid: 7, fuzzy: false });
+            assert_eq!(each(&state, false), [None; 3]);
+            step(&mut state, ZkImportStep::CutOver { at: 7, attempt: None, grace: None });
+            assert_eq!(each(&state, false), [None; 3]);
+            step(&mut state, ZkImportStep::Finish);
+            assert_eq!([each(&state, false), each(&state, true)], [after_finish; 2], "{list}");
         }
     }
 }

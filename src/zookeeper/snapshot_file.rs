@@ -9,15 +9,15 @@ use std::io::{self, Read, Write};
 
 use simd_adler32::Adler32;
 
-pub use super::packed::Packing;
-use super::packed::Unpacked;
-use super::window::Window;
+use super::compression::Decompressor;
+pub use super::compression::FileCompression;
+use super::read_buffer::ReadBuffer;
 use crate::jute::Field;
 use crate::jute::file::{
     AclRow, FORMAT_VERSION, FileHeader, NODES_END, NodeRow, SNAPSHOT_MAGIC, SessionRow,
 };
-use crate::jute::op::Owner;
-use crate::jute::rows::{self, Decoder, Next, Row, RowError};
+use crate::jute::op::EphemeralOwner;
+use crate::jute::rows::{self, DecodeStep, RowDecoder, RowError, SnapshotRow};
 
 /// Why a snapshot file is not valid. Offsets are those of uncompressed bytes.
 #[derive(Debug, thiserror::Error)]
@@ -27,7 +27,6 @@ pub enum SnapshotError {
     Read {
         /// The offset reached.
         offset: u64,
-        /// The cause.
         source: io::Error,
     },
     /// It is empty, which happens if ZooKeeper's disk is full.
@@ -35,7 +34,7 @@ pub enum SnapshotError {
     Empty,
     /// It is truncated.
     #[error("the file is incomplete: it ends at byte {offset}, in {place}")]
-    Short {
+    Truncated {
         /// The offset of its end.
         offset: u64,
         /// The part that is incomplete.
@@ -54,12 +53,11 @@ pub enum SnapshotError {
         offset: u64,
         /// The table.
         place: &'static str,
-        /// The cause.
         error: RowError,
     },
     /// A checksum does not match.
     #[error("checksum mismatch at byte {offset}: the file is damaged")]
-    Seal {
+    Checksum {
         /// The offset of the checksum.
         offset: u64,
     },
@@ -85,7 +83,7 @@ pub struct SnapshotDigest {
 
 /// The fields after the tree.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Tail {
+pub struct SnapshotTrailer {
     /// Since 3.6, unless digests are disabled.
     pub digest: Option<SnapshotDigest>,
     /// The last zxid; since 3.9.
@@ -93,14 +91,14 @@ pub struct Tail {
 }
 
 /// The length of a checksum field: the checksum and a path.
-const SEAL: usize = 8 + 4 + NODES_END.len();
+const CHECKSUM_FIELD_BYTES: usize = 8 + 4 + NODES_END.len();
 
 /// Reads a snapshot row by row; rows borrow from its buffer.
 pub struct SnapshotReader<R: Read> {
-    window: Window<Unpacked<R>>,
-    packing: Packing,
-    rows: Decoder,
-    tail: Option<Tail>,
+    window: ReadBuffer<Decompressor<R>>,
+    compression: FileCompression,
+    rows: RowDecoder,
+    tail: Option<SnapshotTrailer>,
 }
 
 impl<R: Read> SnapshotReader<R> {
@@ -109,11 +107,15 @@ impl<R: Read> SnapshotReader<R> {
     /// # Errors
     /// See [`SnapshotError`].
     pub fn open(input: R) -> Result<Self, SnapshotError> {
-        let input =
-            Unpacked::open(input).map_err(|source| SnapshotError::Read { offset: 0, source })?;
-        let packing = input.packing();
-        let mut reader =
-            Self { window: Window::new(input), packing, rows: Decoder::default(), tail: None };
+        let input = Decompressor::open(input)
+            .map_err(|source| SnapshotError::Read { offset: 0, source })?;
+        let compression = input.compression();
+        let mut reader = Self {
+            window: ReadBuffer::new(input),
+            compression,
+            rows: RowDecoder::default(),
+            tail: None,
+        };
         if !reader.fill(1)? {
             return Err(SnapshotError::Empty);
         }
@@ -128,8 +130,8 @@ impl<R: Read> SnapshotReader<R> {
     }
 
     /// The compression of the file.
-    pub fn packing(&self) -> Packing {
-        self.packing
+    pub fn compression(&self) -> FileCompression {
+        self.compression
     }
 
     /// The number of uncompressed bytes read.
@@ -141,57 +143,57 @@ impl<R: Read> SnapshotReader<R> {
     ///
     /// # Errors
     /// See [`SnapshotError`]; the reader can't continue then.
-    pub fn next_row(&mut self) -> Result<Option<Row<'_>>, SnapshotError> {
+    pub fn next_row(&mut self) -> Result<Option<SnapshotRow<'_>>, SnapshotError> {
         if self.tail.is_some() {
             return Ok(None);
         }
         let size = loop {
             match self.rows.next(self.window.unused()).map_err(|error| self.row(error))? {
-                Next::Need(size) => {
+                DecodeStep::Need(size) => {
                     if !self.fill(size)? {
-                        return Err(self.short(self.rows.place()));
+                        return Err(self.truncated(self.rows.section()));
                     }
                 }
-                Next::Skip(size) => {
+                DecodeStep::Skip(size) => {
                     self.window.take(size);
                 }
-                Next::Row(size) => break size,
-                Next::End(size) => {
+                DecodeStep::Row(size) => break size,
+                DecodeStep::End(size) => {
                     self.window.take(size);
                     self.tail = Some(self.read_tail()?);
                     return Ok(None);
                 }
             }
         };
-        let (offset, place) = (self.window.offset(), self.rows.place());
+        let (offset, place) = (self.window.offset(), self.rows.section());
         let row = self.rows.read(self.window.take(size));
         row.map(Some).map_err(|error| SnapshotError::Row { offset, place, error })
     }
 
     /// The fields after the tree, once it has been read.
-    pub fn tail(&self) -> Option<Tail> {
+    pub fn tail(&self) -> Option<SnapshotTrailer> {
         self.tail
     }
 
-    fn read_tail(&mut self) -> Result<Tail, SnapshotError> {
-        self.seal("the first checksum")?;
-        let mut tail = Tail::default();
+    fn read_tail(&mut self) -> Result<SnapshotTrailer, SnapshotError> {
+        self.verify_checksum("the first checksum")?;
+        let mut tail = SnapshotTrailer::default();
         if self.fill(1)? {
             let zxid: i64 = self.field(8, "the digest")?;
             // With digests disabled, the last zxid follows at once, and then its checksum matches
             // here.
-            let last = self.fill(SEAL)? && self.seal_fits();
+            let last = self.fill(CHECKSUM_FIELD_BYTES)? && self.checksum_matches();
             if last {
                 tail.last_zxid = Some(zxid);
-                self.seal("the second checksum")?;
+                self.verify_checksum("the second checksum")?;
                 return Ok(tail);
             }
             tail.digest = Some(self.read_digest(zxid)?);
-            self.seal("the second checksum")?;
+            self.verify_checksum("the second checksum")?;
         }
         if self.fill(1)? {
             tail.last_zxid = Some(self.field(8, "the last zxid")?);
-            self.seal("the third checksum")?;
+            self.verify_checksum("the third checksum")?;
         }
         Ok(tail)
     }
@@ -209,26 +211,26 @@ impl<R: Read> SnapshotReader<R> {
         let length =
             usize::try_from(length).ok().filter(|length| *length <= 16).ok_or_else(wrong)?;
         if !self.fill(length)? {
-            return Err(self.short("the digest"));
+            return Err(self.truncated("the digest"));
         }
         let text = std::str::from_utf8(self.window.take(length)).map_err(|_| wrong())?;
         let digest = u64::from_str_radix(text, 16).map_err(|_| wrong())?.cast_signed();
         Ok(SnapshotDigest { zxid, version, digest })
     }
 
-    fn seal_fits(&mut self) -> bool {
-        let seal = seal(self.window.sum());
+    fn checksum_matches(&mut self) -> bool {
+        let seal = checksum_field(self.window.sum());
         self.window.unused().starts_with(&seal)
     }
 
-    fn seal(&mut self, place: &'static str) -> Result<(), SnapshotError> {
-        if !self.fill(SEAL)? {
-            return Err(self.short(place));
+    fn verify_checksum(&mut self, place: &'static str) -> Result<(), SnapshotError> {
+        if !self.fill(CHECKSUM_FIELD_BYTES)? {
+            return Err(self.truncated(place));
         }
-        if !self.seal_fits() {
-            return Err(SnapshotError::Seal { offset: self.window.offset() });
+        if !self.checksum_matches() {
+            return Err(SnapshotError::Checksum { offset: self.window.offset() });
         }
-        self.window.take(SEAL);
+        self.window.take(CHECKSUM_FIELD_BYTES);
         Ok(())
     }
 
@@ -238,7 +240,7 @@ impl<R: Read> SnapshotReader<R> {
         place: &'static str,
     ) -> Result<T, SnapshotError> {
         if !self.fill(size)? {
-            return Err(self.short(place));
+            return Err(self.truncated(place));
         }
         T::from_bytes(self.window.take(size)).map_err(|error| {
             let error = RowError::Field { what: place, error };
@@ -249,7 +251,7 @@ impl<R: Read> SnapshotReader<R> {
     fn fill(&mut self, need: usize) -> Result<bool, SnapshotError> {
         self.window.fill(need).map_err(|source| match source.kind() {
             // A truncated compressed file.
-            io::ErrorKind::UnexpectedEof => self.short(self.rows.place()),
+            io::ErrorKind::UnexpectedEof => self.truncated(self.rows.section()),
             _ => SnapshotError::Read { offset: self.end(), source },
         })
     }
@@ -258,18 +260,18 @@ impl<R: Read> SnapshotReader<R> {
         self.window.offset() + self.window.unused().len() as u64
     }
 
-    fn short(&self, place: &'static str) -> SnapshotError {
-        SnapshotError::Short { offset: self.end(), place }
+    fn truncated(&self, place: &'static str) -> SnapshotError {
+        SnapshotError::Truncated { offset: self.end(), place }
     }
 
     fn row(&self, error: RowError) -> SnapshotError {
-        SnapshotError::Row { offset: self.window.offset(), place: self.rows.place(), error }
+        SnapshotError::Row { offset: self.window.offset(), place: self.rows.section(), error }
     }
 }
 
 /// The bytes of a checksum field.
-fn seal(sum: u32) -> [u8; SEAL] {
-    let mut seal = [0; SEAL];
+fn checksum_field(sum: u32) -> [u8; CHECKSUM_FIELD_BYTES] {
+    let mut seal = [0; CHECKSUM_FIELD_BYTES];
     seal[4..8].copy_from_slice(&sum.to_be_bytes());
     seal[8..].copy_from_slice(b"\0\0\0\x01/");
     seal
@@ -277,7 +279,7 @@ fn seal(sum: u32) -> [u8; SEAL] {
 
 /// The size of a snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Contents {
+pub struct SnapshotContents {
     /// Number of sessions.
     pub sessions: u64,
     /// Number of ACLs.
@@ -289,24 +291,24 @@ pub struct Contents {
     /// Uncompressed size in bytes.
     pub bytes: u64,
     /// The fields after the tree.
-    pub tail: Tail,
+    pub tail: SnapshotTrailer,
 }
 
 /// Reads a snapshot to its end, to verify it and count its contents.
 ///
 /// # Errors
 /// See [`SnapshotError`].
-pub fn verify(input: impl Read) -> Result<Contents, SnapshotError> {
+pub fn verify(input: impl Read) -> Result<SnapshotContents, SnapshotError> {
     let mut reader = SnapshotReader::open(input)?;
-    let mut contents = Contents::default();
+    let mut contents = SnapshotContents::default();
     while let Some(row) = reader.next_row()? {
         match row {
-            Row::Session(_) => contents.sessions += 1,
-            Row::Acl(_) => contents.acls += 1,
-            Row::Node(node) => {
+            SnapshotRow::Session(_) => contents.sessions += 1,
+            SnapshotRow::Acl(_) => contents.acls += 1,
+            SnapshotRow::Node(node) => {
                 contents.nodes += 1;
-                let owner = Owner::of(node.stat.ephemeral_owner);
-                contents.ttl_nodes += u64::from(matches!(owner, Owner::Ttl(_)));
+                let owner = EphemeralOwner::of(node.stat.ephemeral_owner);
+                contents.ttl_nodes += u64::from(matches!(owner, EphemeralOwner::Ttl(_)));
             }
         }
     }
@@ -357,26 +359,26 @@ impl<W: Write> SnapshotWriter<W> {
     ///
     /// # Errors
     /// If it can't be written.
-    pub fn finish(mut self, tail: Tail) -> io::Result<W> {
+    pub fn finish(mut self, tail: SnapshotTrailer) -> io::Result<W> {
         NODES_END.write(&mut self.bytes);
-        self.seal()?;
+        self.write_checksum()?;
         if let Some(SnapshotDigest { zxid, version, digest }) = tail.digest {
             zxid.write(&mut self.bytes);
             version.write(&mut self.bytes);
             digest.write(&mut self.bytes);
-            self.seal()?;
+            self.write_checksum()?;
         }
         if let Some(zxid) = tail.last_zxid {
             zxid.write(&mut self.bytes);
-            self.seal()?;
+            self.write_checksum()?;
         }
         self.out.flush()?;
         Ok(self.out)
     }
 
-    fn seal(&mut self) -> io::Result<()> {
+    fn write_checksum(&mut self) -> io::Result<()> {
         self.flush(1)?;
-        self.bytes.extend(seal(self.sum.finish()));
+        self.bytes.extend(checksum_field(self.sum.finish()));
         self.flush(1)
     }
 
@@ -404,7 +406,7 @@ mod tests {
         acls: Vec<AclRow>,
         /// Path, data and access list.
         nodes: Vec<(String, Option<Vec<u8>>, i64)>,
-        tail: Tail,
+        tail: SnapshotTrailer,
     }
 
     fn write(tree: &Tree) -> Vec<u8> {
@@ -422,9 +424,9 @@ mod tests {
         let mut tree = Tree::default();
         while let Some(row) = reader.next_row()? {
             match row {
-                Row::Session(session) => tree.sessions.push(session),
-                Row::Acl(acl) => tree.acls.push(acl),
-                Row::Node(NodeRow { path, data, acl, stat }) => {
+                SnapshotRow::Session(session) => tree.sessions.push(session),
+                SnapshotRow::Acl(acl) => tree.acls.push(acl),
+                SnapshotRow::Node(NodeRow { path, data, acl, stat }) => {
                     assert_eq!(stat.czxid, path.len() as i64);
                     tree.nodes.push((path.to_owned(), data.map(<[u8]>::to_vec), acl));
                 }
@@ -445,7 +447,7 @@ mod tests {
                 // A list that is missing, as a fuzzy file has it.
                 ("/ä/b".to_owned(), None, 99),
             ],
-            tail: Tail {
+            tail: SnapshotTrailer {
                 digest: Some(SnapshotDigest { zxid: 9, version: 2, digest: -5 }),
                 last_zxid: Some(10),
             },
@@ -462,9 +464,9 @@ mod tests {
         }
     }
 
-    fn tails() -> impl Strategy<Value = Tail> {
+    fn tails() -> impl Strategy<Value = SnapshotTrailer> {
         let digest = prop::option::of(any::<(i64, i64)>());
-        (digest, any::<Option<i64>>()).prop_map(|(digest, last_zxid)| Tail {
+        (digest, any::<Option<i64>>()).prop_map(|(digest, last_zxid)| SnapshotTrailer {
             digest: digest.map(|(zxid, digest)| SnapshotDigest { zxid, version: 2, digest }),
             last_zxid,
         })
@@ -509,9 +511,9 @@ mod tests {
     #[test]
     fn a_file_of_each_version_is_read() {
         for tail in [
-            Tail::default(),
-            Tail { last_zxid: None, ..small().tail },
-            Tail { digest: None, ..small().tail },
+            SnapshotTrailer::default(),
+            SnapshotTrailer { last_zxid: None, ..small().tail },
+            SnapshotTrailer { digest: None, ..small().tail },
             small().tail,
         ] {
             let tree = Tree { tail, ..small() };
@@ -522,28 +524,28 @@ mod tests {
     #[test]
     fn digests_of_the_first_version_are_text() {
         let mut tree = small();
-        let mut bytes = write(&Tree { tail: Tail::default(), ..small() });
+        let mut bytes = write(&Tree { tail: SnapshotTrailer::default(), ..small() });
         bytes.extend(9i64.to_be_bytes());
         bytes.extend(1i32.to_be_bytes());
         "ff".write(&mut bytes);
         let sum = simd_adler32::adler32(&bytes.as_slice());
-        bytes.extend(seal(sum));
+        bytes.extend(checksum_field(sum));
         let digest = SnapshotDigest { zxid: 9, version: 1, digest: 255 };
-        tree.tail = Tail { digest: Some(digest), last_zxid: None };
+        tree.tail = SnapshotTrailer { digest: Some(digest), last_zxid: None };
         assert_eq!(read(bytes.as_slice()).unwrap(), tree);
     }
 
     #[test]
-    fn a_torn_file_is_told_from_a_whole_one() {
+    fn a_torn_file_is_distinguished_from_a_whole_one() {
         let bytes = write(&small());
         // Older versions end with the first or the second seal.
-        let no_tail = write(&Tree { tail: Tail::default(), ..small() }).len();
-        let no_last = no_tail + 8 + 4 + 8 + SEAL;
+        let no_tail = write(&Tree { tail: SnapshotTrailer::default(), ..small() }).len();
+        let no_last = no_tail + 8 + 4 + 8 + CHECKSUM_FIELD_BYTES;
         assert!(matches!(read(&b""[..]), Err(SnapshotError::Empty)));
         for end in 1..bytes.len() {
             match read(&bytes[..end]) {
                 Ok(_) => assert!(end == no_tail || end == no_last, "cut at {end}"),
-                Err(SnapshotError::Short { offset, .. }) => assert_eq!(offset, end as u64),
+                Err(SnapshotError::Truncated { offset, .. }) => assert_eq!(offset, end as u64),
                 Err(error) => panic!("cut at {end}: {error}"),
             }
         }
@@ -561,20 +563,20 @@ mod tests {
 
     #[test]
     fn messages_say_what_and_where() {
-        let told = |bytes: &[u8]| read(bytes).unwrap_err().to_string();
+        let error_of = |bytes: &[u8]| read(bytes).unwrap_err().to_string();
         assert_eq!(
-            told(b"PK\x03\x04 is no snapshot"),
+            error_of(b"PK\x03\x04 is no snapshot"),
             "not a ZooKeeper snapshot: starts with 0x504b0304 instead of 0x5a4b534e"
         );
         let bytes = write(&small());
         assert_eq!(
-            told(&bytes[..100]),
+            error_of(&bytes[..100]),
             "the file is incomplete: it ends at byte 100, in the znodes"
         );
         let mut bytes = bytes.clone();
         bytes[16 + 4 + 12..][..4].fill(0xff);
         assert_eq!(
-            told(&bytes),
+            error_of(&bytes),
             "invalid data at byte 32, in the ACLs: invalid number of ACLs: -1"
         );
     }

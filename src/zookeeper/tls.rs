@@ -12,7 +12,7 @@ use x509_parser::prelude::{FromDer, X509Certificate, X509Name};
 
 use crate::auth;
 use crate::auth::config::WebFiles;
-use crate::auth::web::PairError;
+use crate::auth::web::KeyPairError;
 use crate::jute::Id;
 use crate::limits::ZK_ID_BYTES_MAX;
 
@@ -35,7 +35,6 @@ pub enum TlsError {
         flag: &'static str,
         /// Its path.
         path: String,
-        /// The cause.
         reason: String,
     },
     /// Certificate and key don't match.
@@ -43,14 +42,14 @@ pub enum TlsError {
     Pair(String),
 }
 
-fn of_pair(error: PairError, files: &WebFiles) -> TlsError {
+fn of_pair(error: KeyPairError, files: &WebFiles) -> TlsError {
     match error {
-        PairError::File { path, reason } => {
+        KeyPairError::File { path, reason } => {
             let is_cert = files.cert.display().to_string() == path;
             let flag = if is_cert { "zk-tls-cert" } else { "zk-tls-key" };
             TlsError::File { flag, path, reason }
         }
-        PairError::Pair { reason, .. } => TlsError::Pair(reason),
+        KeyPairError::Pair { reason, .. } => TlsError::Pair(reason),
     }
 }
 
@@ -81,7 +80,7 @@ pub(super) fn acceptor(
         Some(path) => {
             let mut roots = RootCertStore::empty();
             let read = auth::web::certificates(path).map_err(|error| match error {
-                PairError::File { reason, .. } | PairError::Pair { reason, .. } => {
+                KeyPairError::File { reason, .. } | KeyPairError::Pair { reason, .. } => {
                     of_client_ca(path, reason)
                 }
             })?;
@@ -110,7 +109,7 @@ pub(super) fn identity(connection: &rustls::ServerConnection) -> Vec<Id> {
 
 /// ASN.1 tags of text types: UTF8String, PrintableString, TeletexString, IA5String, GeneralString,
 /// UniversalString and BMPString.
-const TEXTS: [u32; 7] = [12, 19, 20, 22, 27, 28, 30];
+const STRING_TAGS: [u32; 7] = [12, 19, 20, 22, 27, 28, 30];
 
 /// The complete encoding of a value in hexadecimal.
 fn encoded(value: &Any<'_>) -> String {
@@ -130,7 +129,7 @@ fn name(name: &X509Name<'_>) -> String {
                 let oid = attribute.attr_type().to_id_string();
                 let value = attribute.attr_value();
                 match keyword(&oid) {
-                    Some(key) if TEXTS.contains(&value.tag().0) => {
+                    Some(key) if STRING_TAGS.contains(&value.tag().0) => {
                         format!("{key}={}", escape(&String::from_utf8_lossy(value.data)))
                     }
                     key => format!("{}=#{}", key.unwrap_or(&oid), encoded(value)),
@@ -183,7 +182,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_no_text_is_told_by_its_encoding() {
+    fn what_is_no_text_is_recognized_by_its_encoding() {
         assert_eq!(encoded(&Any::from_tag_and_data(Tag(22), b"a@b")), "1603614062");
         let long = encoded(&Any::from_tag_and_data(Tag(12), &[b'x'; 300]));
         assert!(long.starts_with("0c82012c7878"), "{long}");

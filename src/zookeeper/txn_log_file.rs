@@ -3,7 +3,7 @@
 
 use std::io::{self, Read, Seek, Write};
 
-use super::window::Window;
+use super::read_buffer::ReadBuffer;
 use crate::jute::Field;
 use crate::jute::file::{FORMAT_VERSION, FileHeader, LOG_MAGIC};
 use crate::limits::ZK_TRANSACTION_BYTES_MAX;
@@ -16,7 +16,6 @@ pub enum LogError {
     Read {
         /// The offset reached.
         offset: u64,
-        /// The cause.
         source: io::Error,
     },
     /// It is not a transaction log.
@@ -30,7 +29,6 @@ pub enum LogError {
     Length {
         /// The offset of the entry.
         offset: u64,
-        /// The length.
         length: i32,
     },
     /// A checksum does not match.
@@ -47,7 +45,7 @@ pub enum LogError {
         "the file was truncated to {length} bytes after {offset} had been read: \
          its server has rolled back transactions"
     )]
-    Cut {
+    Truncated {
         /// The offset reached.
         offset: u64,
         /// The length of the file.
@@ -59,7 +57,7 @@ pub enum LogError {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LogEnd {
     /// With the file, or with zeros.
-    Whole,
+    Clean,
     /// In the middle of an entry, which the server had not completed when it stopped.
     Torn {
         /// The offset of that entry.
@@ -68,14 +66,14 @@ pub enum LogEnd {
 }
 
 /// The length of the header.
-const HEAD: usize = 16;
+const HEADER_BYTES: usize = 16;
 /// The length of an entry's header: checksum and length.
-const ENTRY_HEAD: usize = 8 + 4;
+const ENTRY_HEADER_BYTES: usize = 8 + 4;
 /// The byte after each entry.
 const ENTRY_END: u8 = b'B';
 
-/// What follows in a file.
-enum Look {
+/// The next item of a file.
+enum NextItem {
     /// An entry with this length.
     Entry(usize),
     /// The end.
@@ -84,7 +82,7 @@ enum Look {
 
 /// Reads a log entry by entry; entries borrow from its buffer.
 pub struct LogReader<R> {
-    window: Window<R>,
+    window: ReadBuffer<R>,
     head_read: bool,
     end: Option<LogEnd>,
 }
@@ -92,7 +90,7 @@ pub struct LogReader<R> {
 impl<R: Read> LogReader<R> {
     /// Starts at the first entry of `input`, which need not be buffered.
     pub fn new(input: R) -> Self {
-        Self { window: Window::new(input), head_read: false, end: None }
+        Self { window: ReadBuffer::new(input), head_read: false, end: None }
     }
 
     /// The offset of the next entry.
@@ -113,9 +111,9 @@ impl<R: Read> LogReader<R> {
         if self.end.is_some() {
             return Ok(None);
         }
-        match self.look()? {
-            Look::Entry(length) => Ok(Some(self.take(length))),
-            Look::End(end) => {
+        match self.peek()? {
+            NextItem::Entry(length) => Ok(Some(self.take(length))),
+            NextItem::End(end) => {
                 self.end = Some(end);
                 Ok(None)
             }
@@ -123,46 +121,46 @@ impl<R: Read> LogReader<R> {
     }
 
     /// Examines what follows, without consuming it.
-    fn look(&mut self) -> Result<Look, LogError> {
+    fn peek(&mut self) -> Result<NextItem, LogError> {
         if !self.head_read
             && let Some(end) = self.read_head()?
         {
-            return Ok(Look::End(end));
+            return Ok(NextItem::End(end));
         }
-        if !self.fill(ENTRY_HEAD)? {
+        if !self.fill(ENTRY_HEADER_BYTES)? {
             // Shorter than an entry's header: zeros, or an incomplete header.
             let zeros = self.window.unused().iter().all(|byte| *byte == 0);
-            return Ok(Look::End(if zeros { LogEnd::Whole } else { self.torn() }));
+            return Ok(NextItem::End(if zeros { LogEnd::Clean } else { self.torn() }));
         }
         let head = self.window.unused();
-        let (sum, length) = head[..ENTRY_HEAD].split_at(8);
+        let (sum, length) = head[..ENTRY_HEADER_BYTES].split_at(8);
         let number = |bytes: &[u8]| bytes.iter().fold(0, |sum, byte| sum << 8 | i64::from(*byte));
         let (sum, length) = (number(sum), number(length) as i32);
         if length == 0 {
-            return Ok(Look::End(LogEnd::Whole));
+            return Ok(NextItem::End(LogEnd::Clean));
         }
         let size = usize::try_from(length).ok().filter(|size| *size <= ZK_TRANSACTION_BYTES_MAX);
         let size = size.ok_or(LogError::Length { offset: self.offset(), length })?;
-        if !self.fill(ENTRY_HEAD + size + 1)? {
-            return Ok(Look::End(self.torn()));
+        if !self.fill(ENTRY_HEADER_BYTES + size + 1)? {
+            return Ok(NextItem::End(self.torn()));
         }
-        let entry = &self.window.unused()[ENTRY_HEAD..];
+        let entry = &self.window.unused()[ENTRY_HEADER_BYTES..];
         if entry[size] != ENTRY_END {
-            return Ok(Look::End(self.torn()));
+            return Ok(NextItem::End(self.torn()));
         }
         if i64::from(simd_adler32::adler32(&&entry[..size])) != sum {
             return Err(LogError::Checksum { offset: self.offset() });
         }
-        Ok(Look::Entry(size))
+        Ok(NextItem::Entry(size))
     }
 
     /// Reads the header; returns how the file ends if it has none.
     fn read_head(&mut self) -> Result<Option<LogEnd>, LogError> {
-        self.fill(HEAD)?;
-        let head = &self.window.unused()[..HEAD.min(self.window.unused().len())];
+        self.fill(HEADER_BYTES)?;
+        let head = &self.window.unused()[..HEADER_BYTES.min(self.window.unused().len())];
         if head.iter().all(|byte| *byte == 0) {
             // Empty, or only preallocated.
-            return Ok(Some(LogEnd::Whole));
+            return Ok(Some(LogEnd::Clean));
         }
         let Ok(header) = FileHeader::from_bytes(head) else { return Ok(Some(self.torn())) };
         if header.magic != LOG_MAGIC {
@@ -171,19 +169,19 @@ impl<R: Read> LogReader<R> {
         if header.version != FORMAT_VERSION {
             return Err(LogError::Version(header.version));
         }
-        self.window.take(HEAD);
+        self.window.take(HEADER_BYTES);
         self.head_read = true;
         Ok(None)
     }
 
     fn take(&mut self, length: usize) -> &[u8] {
-        let entry = self.window.take(ENTRY_HEAD + length + 1);
-        &entry[ENTRY_HEAD..ENTRY_HEAD + length]
+        let entry = self.window.take(ENTRY_HEADER_BYTES + length + 1);
+        &entry[ENTRY_HEADER_BYTES..ENTRY_HEADER_BYTES + length]
     }
 
     fn torn(&self) -> LogEnd {
         let nothing = self.window.unused().is_empty();
-        if nothing { LogEnd::Whole } else { LogEnd::Torn { offset: self.window.offset() } }
+        if nothing { LogEnd::Clean } else { LogEnd::Torn { offset: self.window.offset() } }
     }
 
     fn fill(&mut self, need: usize) -> Result<bool, LogError> {
@@ -200,19 +198,20 @@ impl<R: Read + Seek> LogReader<R> {
     /// See [`LogError`]. A checksum mismatch is only reported by [`Self::next_entry`], which
     /// continues from here when the log is known to be complete.
     pub fn poll_entry(&mut self) -> Result<Option<&[u8]>, LogError> {
-        let length = match self.look() {
-            Ok(Look::Entry(length)) => length,
-            Ok(Look::End(_)) | Err(LogError::Checksum { .. } | LogError::Length { .. }) => {
+        let length = match self.peek() {
+            Ok(NextItem::Entry(length)) => length,
+            Ok(NextItem::End(_)) | Err(LogError::Checksum { .. } | LogError::Length { .. }) => {
                 // The entry may be incomplete, and is read again later.
                 let offset = self.offset();
                 let refreshed = self.window.refresh();
                 let length = refreshed.map_err(|source| LogError::Read { offset, source })?;
                 if length < offset {
-                    return Err(LogError::Cut { offset, length });
+                    return Err(LogError::Truncated { offset, length });
                 }
-                match self.look() {
-                    Ok(Look::Entry(length)) => length,
-                    Ok(Look::End(_)) | Err(LogError::Checksum { .. } | LogError::Length { .. }) => {
+                match self.peek() {
+                    Ok(NextItem::Entry(length)) => length,
+                    Ok(NextItem::End(_))
+                    | Err(LogError::Checksum { .. } | LogError::Length { .. }) => {
                         return Ok(None);
                     }
                     Err(error) => return Err(error),
@@ -312,7 +311,7 @@ mod tests {
             bytes.resize(bytes.len() + zeros, 0);
             let (found, end) = read(&bytes);
             prop_assert_eq!(found, entries);
-            prop_assert_eq!(end.unwrap(), LogEnd::Whole);
+            prop_assert_eq!(end.unwrap(), LogEnd::Clean);
         }
 
         #[test]
@@ -325,7 +324,7 @@ mod tests {
             prop_assert!(found.is_empty(), "a checksum by chance");
         }
 
-        /// A file that grows by any steps, into room that was or was not taken ahead.
+        /// A file that grows by any steps, with or without preallocation.
         #[test]
         fn a_growing_file_is_followed(
             entries in prop::collection::vec(prop::collection::vec(any::<u8>(), 1..60), 0..6),
@@ -338,11 +337,11 @@ mod tests {
             let mut reader = LogReader::new(file.reopen().unwrap());
             let mut found = Vec::new();
             prop_assert!(reader.poll_entry().unwrap().is_none());
-            // The head goes first, and then room is taken.
-            out.write_all(&[&bytes[..HEAD], &vec![0; zeros]].concat()).unwrap();
-            out.seek(SeekFrom::Start(HEAD as u64)).unwrap();
+            // The header is written first, then the file is preallocated.
+            out.write_all(&[&bytes[..HEADER_BYTES], &vec![0; zeros]].concat()).unwrap();
+            out.seek(SeekFrom::Start(HEADER_BYTES as u64)).unwrap();
             prop_assert!(reader.poll_entry().unwrap().is_none());
-            for piece in bytes[HEAD..].chunks(at_once) {
+            for piece in bytes[HEADER_BYTES..].chunks(at_once) {
                 out.write_all(piece).unwrap();
                 while let Some(entry) = reader.poll_entry().unwrap() {
                     found.push(entry.to_vec());
@@ -350,25 +349,26 @@ mod tests {
             }
             prop_assert_eq!(&found, &entries);
             prop_assert_eq!(reader.next_entry().unwrap(), None);
-            prop_assert_eq!(reader.end(), Some(LogEnd::Whole));
+            prop_assert_eq!(reader.end(), Some(LogEnd::Clean));
         }
     }
 
     #[test]
     fn a_torn_tail_is_the_end_and_said() {
         let (entries, bytes) = (some(), write(&some()));
-        let mut starts = vec![HEAD];
+        let mut starts = vec![HEADER_BYTES];
         for entry in &entries {
-            starts.push(starts[starts.len() - 1] + ENTRY_HEAD + entry.len() + 1);
+            starts.push(starts[starts.len() - 1] + ENTRY_HEADER_BYTES + entry.len() + 1);
         }
         for end in 0..bytes.len() {
             let whole = starts.iter().filter(|start| **start <= end).count().saturating_sub(1);
             let (found, how) = read(&bytes[..end]);
             assert_eq!(found, entries[..whole], "cut at {end}");
-            let rest = &bytes[starts.get(whole).filter(|_| end >= HEAD).copied().unwrap_or(0)..end];
-            let torn = rest.len() >= ENTRY_HEAD || rest.iter().any(|byte| *byte != 0);
+            let rest = &bytes
+                [starts.get(whole).filter(|_| end >= HEADER_BYTES).copied().unwrap_or(0)..end];
+            let torn = rest.len() >= ENTRY_HEADER_BYTES || rest.iter().any(|byte| *byte != 0);
             assert_eq!(matches!(how.unwrap(), LogEnd::Torn { .. }), torn, "cut at {end}");
-            // The rest of the room is zeros.
+            // The preallocated rest is zeros.
             let mut padded = bytes[..end].to_vec();
             padded.resize(end + 500, 0);
             assert_eq!(read(&padded).0, entries[..whole], "cut at {end}, zeros behind it");
@@ -382,7 +382,7 @@ mod tests {
             let mut damaged = bytes.clone();
             damaged[at / 8] ^= 1 << (at % 8);
             let (found, end) = read(&damaged);
-            assert!(found.len() < entries.len() || at / 8 < HEAD, "bit {at}");
+            assert!(found.len() < entries.len() || at / 8 < HEADER_BYTES, "bit {at}");
             assert!(entries.starts_with(&found), "bit {at}: {end:?}");
         }
     }
@@ -400,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn other_files_are_told() {
+    fn other_files_are_reported() {
         assert_eq!(
             read(b"\x1f\x8b\x08\0 something packed").1.unwrap_err().to_string(),
             "not a ZooKeeper transaction log: starts with 0x1f8b0800 instead of 0x5a4b4c47"
@@ -415,7 +415,7 @@ mod tests {
         let mut reader = LogReader::new(file.reopen().unwrap());
         while reader.poll_entry().unwrap().is_some() {}
         file.as_file().set_len(30).unwrap();
-        assert!(matches!(reader.poll_entry(), Err(LogError::Cut { length: 30, .. })));
+        assert!(matches!(reader.poll_entry(), Err(LogError::Truncated { length: 30, .. })));
     }
 
     #[test]
@@ -423,6 +423,6 @@ mod tests {
         let mut writer = LogWriter::new(Cursor::new(Vec::new())).unwrap();
         assert!(writer.append(b"").is_err());
         let mut out = writer.finish().unwrap();
-        assert_eq!(out.seek(SeekFrom::End(0)).unwrap(), HEAD as u64);
+        assert_eq!(out.seek(SeekFrom::End(0)).unwrap(), HEADER_BYTES as u64);
     }
 }

@@ -4,6 +4,9 @@
 //! children. A persistent watch is in both; a recursive one only in the first, so that it never
 //! causes a "children" event. A connection can have watches of every mode on one znode, and gets
 //! one event for a change.
+//!
+//! A change carries the znode's ACL of that moment. It decides which clients are notified, as in
+//! ZooKeeper since 3.9.2, even if the znode was created and deleted between two views.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,7 +19,7 @@ pub(super) type ConnId = u64;
 
 /// The mode of a watch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Mode {
+pub(super) enum WatchMode {
     /// Fires once.
     Once,
     /// Stays until it is removed.
@@ -25,7 +28,7 @@ pub(super) enum Mode {
     Recursive,
 }
 
-impl Mode {
+impl WatchMode {
     fn bit(self) -> u8 {
         match self {
             Self::Once => 1,
@@ -37,7 +40,7 @@ impl Mode {
 
 /// One of the two tables.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Table {
+pub(super) enum WatchTable {
     /// Watches on a znode's data, creation and deletion.
     Data,
     /// Watches on a znode's children.
@@ -55,7 +58,7 @@ pub(super) enum EventKind {
 
 /// An event for some connections.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Fired {
+pub(super) struct FiredEvent {
     pub(super) kind: EventKind,
     pub(super) path: Arc<str>,
     pub(super) to: Vec<ConnId>,
@@ -63,7 +66,7 @@ pub(super) struct Fired {
 
 /// The kind of watches that a client queries or removes; numbers as on the wire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Which {
+pub(super) enum WatcherType {
     Children = 1,
     Data = 2,
     Any = 3,
@@ -71,7 +74,7 @@ pub(super) enum Which {
     Recursive = 5,
 }
 
-impl Which {
+impl WatcherType {
     pub(super) fn of(number: i32) -> Option<Self> {
         Some(match number {
             1 => Self::Children,
@@ -84,13 +87,15 @@ impl Which {
     }
 
     /// The selected modes in a table.
-    fn bits(self, table: Table) -> u8 {
+    fn bits(self, table: WatchTable) -> u8 {
         match (self, table) {
-            (Self::Children, Table::Data) | (Self::Data, Table::Child) => 0,
-            (Self::Children, Table::Child) | (Self::Data, Table::Data) => Mode::Once.bit(),
+            (Self::Children, WatchTable::Data) | (Self::Data, WatchTable::Child) => 0,
+            (Self::Children, WatchTable::Child) | (Self::Data, WatchTable::Data) => {
+                WatchMode::Once.bit()
+            }
             (Self::Any, _) => u8::MAX,
-            (Self::Persistent, _) => Mode::Persistent.bit(),
-            (Self::Recursive, _) => Mode::Recursive.bit(),
+            (Self::Persistent, _) => WatchMode::Persistent.bit(),
+            (Self::Recursive, _) => WatchMode::Recursive.bit(),
         }
     }
 }
@@ -100,7 +105,7 @@ impl Which {
 pub(super) struct Watches {
     data: BTreeMap<Arc<str>, BTreeMap<ConnId, u8>>,
     child: BTreeMap<Arc<str>, BTreeMap<ConnId, u8>>,
-    of_conn: BTreeMap<ConnId, BTreeSet<(Table, Arc<str>)>>,
+    of_conn: BTreeMap<ConnId, BTreeSet<(WatchTable, Arc<str>)>>,
     recursive: usize,
     /// The number of entries in `of_conn`.
     count: usize,
@@ -109,21 +114,21 @@ pub(super) struct Watches {
 }
 
 impl Watches {
-    fn table(&mut self, table: Table) -> &mut BTreeMap<Arc<str>, BTreeMap<ConnId, u8>> {
+    fn table(&mut self, table: WatchTable) -> &mut BTreeMap<Arc<str>, BTreeMap<ConnId, u8>> {
         match table {
-            Table::Data => &mut self.data,
-            Table::Child => &mut self.child,
+            WatchTable::Data => &mut self.data,
+            WatchTable::Child => &mut self.child,
         }
     }
 
     /// Sets a watch in one table.
-    pub(super) fn add(&mut self, conn: ConnId, table: Table, path: &str, mode: Mode) {
+    pub(super) fn add(&mut self, conn: ConnId, table: WatchTable, path: &str, mode: WatchMode) {
         let known = self.table(table).get_key_value(path).map(|(path, _)| path.clone());
         let path = known.unwrap_or_else(|| Arc::from(path));
         let modes = self.table(table).entry(path.clone()).or_default().entry(conn).or_default();
         let new = *modes & mode.bit() == 0;
         *modes |= mode.bit();
-        self.recursive += usize::from(new && mode == Mode::Recursive);
+        self.recursive += usize::from(new && mode == WatchMode::Recursive);
         let length = path.len();
         if self.of_conn.entry(conn).or_default().insert((table, path)) {
             *self.bytes.entry(conn).or_default() += length;
@@ -132,10 +137,10 @@ impl Watches {
     }
 
     /// Sets a persistent watch.
-    pub(super) fn add_persistent(&mut self, conn: ConnId, path: &str, mode: Mode) {
-        self.add(conn, Table::Data, path, mode);
-        if mode != Mode::Recursive {
-            self.add(conn, Table::Child, path, mode);
+    pub(super) fn add_persistent(&mut self, conn: ConnId, path: &str, mode: WatchMode) {
+        self.add(conn, WatchTable::Data, path, mode);
+        if mode != WatchMode::Recursive {
+            self.add(conn, WatchTable::Child, path, mode);
         }
     }
 
@@ -171,28 +176,28 @@ impl Watches {
     }
 
     /// Whether a connection has such a watch.
-    pub(super) fn has(&self, conn: ConnId, path: &str, which: Which) -> bool {
+    pub(super) fn has(&self, conn: ConnId, path: &str, which: WatcherType) -> bool {
         let in_table = |table: &BTreeMap<Arc<str>, BTreeMap<ConnId, u8>>, bits: u8| {
             table
                 .get(path)
                 .and_then(|conns| conns.get(&conn))
                 .is_some_and(|modes| modes & bits != 0)
         };
-        in_table(&self.data, which.bits(Table::Data))
-            || in_table(&self.child, which.bits(Table::Child))
+        in_table(&self.data, which.bits(WatchTable::Data))
+            || in_table(&self.child, which.bits(WatchTable::Child))
     }
 
     /// Removes such watches; returns whether there were any.
-    pub(super) fn remove(&mut self, conn: ConnId, path: &str, which: Which) -> bool {
+    pub(super) fn remove(&mut self, conn: ConnId, path: &str, which: WatcherType) -> bool {
         let had = self.has(conn, path, which);
-        for table in [Table::Data, Table::Child] {
+        for table in [WatchTable::Data, WatchTable::Child] {
             self.clear(conn, table, path, which.bits(table));
         }
         had
     }
 
     /// Removes modes of a watch, and the watch if none is left.
-    fn clear(&mut self, conn: ConnId, table: Table, path: &str, bits: u8) {
+    fn clear(&mut self, conn: ConnId, table: WatchTable, path: &str, bits: u8) {
         let Some(conns) = self.table(table).get_mut(path) else { return };
         let Some(modes) = conns.get_mut(&conn) else { return };
         let cleared = *modes & bits;
@@ -216,11 +221,11 @@ impl Watches {
                 }
             }
         }
-        self.recursive -= usize::from(cleared & Mode::Recursive.bit() != 0);
+        self.recursive -= usize::from(cleared & WatchMode::Recursive.bit() != 0);
     }
 
     /// Removes all watches of a connection.
-    pub(super) fn forget(&mut self, conn: ConnId) {
+    pub(super) fn remove_conn(&mut self, conn: ConnId) {
         self.bytes.remove(&conn);
         let watched = self.of_conn.remove(&conn).unwrap_or_default();
         self.count -= watched.len();
@@ -230,58 +235,64 @@ impl Watches {
     }
 
     /// The events of a change for each connection, in the order in which they are sent.
-    pub(super) fn fire(&mut self, path: &Arc<str>, change: ZnodeChangeKind, out: &mut Vec<Fired>) {
+    pub(super) fn fire(
+        &mut self,
+        path: &Arc<str>,
+        change: ZnodeChangeKind,
+        out: &mut Vec<FiredEvent>,
+    ) {
         if self.of_conn.is_empty() {
             return;
         }
         match change {
             ZnodeChangeKind::Created => {
-                self.fire_in(Table::Data, path, EventKind::Created, &[], out);
+                self.fire_in(WatchTable::Data, path, EventKind::Created, &[], out);
             }
             ZnodeChangeKind::Data => {
-                self.fire_in(Table::Data, path, EventKind::Data, &[], out);
+                self.fire_in(WatchTable::Data, path, EventKind::Data, &[], out);
                 return;
             }
             ZnodeChangeKind::Deleted => {
-                let told = self.fire_in(Table::Data, path, EventKind::Deleted, &[], out);
-                self.fire_in(Table::Child, path, EventKind::Deleted, &told, out);
+                let notified = self.fire_in(WatchTable::Data, path, EventKind::Deleted, &[], out);
+                self.fire_in(WatchTable::Child, path, EventKind::Deleted, &notified, out);
             }
         }
         if let Some((parent, _)) = path::split(path)
             && let Some(parent) = self.child.get_key_value(parent).map(|(key, _)| key.clone())
         {
-            self.fire_in(Table::Child, &parent, EventKind::Children, &[], out);
+            self.fire_in(WatchTable::Child, &parent, EventKind::Children, &[], out);
         }
     }
 
     fn fire_in(
         &mut self,
-        table: Table,
+        table: WatchTable,
         path: &Arc<str>,
         kind: EventKind,
-        told: &[ConnId],
-        out: &mut Vec<Fired>,
+        notified: &[ConnId],
+        out: &mut Vec<FiredEvent>,
     ) -> Vec<ConnId> {
         let mut to: Vec<ConnId> = Vec::new();
         let here = self.table(table).get(path.as_ref());
         to.extend(here.into_iter().flat_map(|conns| conns.keys().copied()));
         for conn in to.clone() {
-            self.clear(conn, table, path, Mode::Once.bit());
+            self.clear(conn, table, path, WatchMode::Once.bit());
         }
-        if self.recursive > 0 && table == Table::Data {
+        if self.recursive > 0 && table == WatchTable::Data {
             let mut above = path::split(path);
             while let Some((parent, _)) = above {
                 let conns = self.data.get(parent).into_iter().flatten();
-                let recursive = conns.filter(|(_, modes)| *modes & Mode::Recursive.bit() != 0);
+                let recursive = conns.filter(|(_, modes)| *modes & WatchMode::Recursive.bit() != 0);
                 to.extend(recursive.map(|(conn, _)| *conn));
                 above = path::split(parent);
             }
             to.sort_unstable();
             to.dedup();
         }
-        let tell: Vec<ConnId> = to.iter().copied().filter(|conn| !told.contains(conn)).collect();
-        if !tell.is_empty() {
-            out.push(Fired { kind, path: path.clone(), to: tell });
+        let recipients: Vec<ConnId> =
+            to.iter().copied().filter(|conn| !notified.contains(conn)).collect();
+        if !recipients.is_empty() {
+            out.push(FiredEvent { kind, path: path.clone(), to: recipients });
         }
         to
     }
@@ -302,25 +313,25 @@ mod tests {
     }
 
     #[test]
-    fn a_plain_watch_is_told_once() {
+    fn a_plain_watch_is_reported_once() {
         let mut watches = Watches::default();
-        watches.add(1, Table::Data, "/a", Mode::Once);
-        let told = fire(&mut watches, "/a", ZnodeChangeKind::Data);
-        assert_eq!(told, [(EventKind::Data, "/a".to_owned(), vec![1])]);
+        watches.add(1, WatchTable::Data, "/a", WatchMode::Once);
+        let notified = fire(&mut watches, "/a", ZnodeChangeKind::Data);
+        assert_eq!(notified, [(EventKind::Data, "/a".to_owned(), vec![1])]);
         assert_eq!(fire(&mut watches, "/a", ZnodeChangeKind::Data), []);
         assert_eq!(watches.counts(), (0, 0, 0));
     }
 
     #[test]
-    fn a_removal_is_told_once_to_who_watches_data_and_children() {
+    fn a_removal_is_reported_once_to_who_watches_data_and_children() {
         let mut watches = Watches::default();
-        watches.add(1, Table::Data, "/a/b", Mode::Once);
-        watches.add(1, Table::Child, "/a/b", Mode::Once);
-        watches.add(2, Table::Child, "/a/b", Mode::Once);
-        watches.add(3, Table::Child, "/a", Mode::Once);
-        let told = fire(&mut watches, "/a/b", ZnodeChangeKind::Deleted);
+        watches.add(1, WatchTable::Data, "/a/b", WatchMode::Once);
+        watches.add(1, WatchTable::Child, "/a/b", WatchMode::Once);
+        watches.add(2, WatchTable::Child, "/a/b", WatchMode::Once);
+        watches.add(3, WatchTable::Child, "/a", WatchMode::Once);
+        let notified = fire(&mut watches, "/a/b", ZnodeChangeKind::Deleted);
         assert_eq!(
-            told,
+            notified,
             [
                 (EventKind::Deleted, "/a/b".to_owned(), vec![1]),
                 (EventKind::Deleted, "/a/b".to_owned(), vec![2]),
@@ -333,25 +344,30 @@ mod tests {
     #[test]
     fn a_persistent_watch_stays_and_a_recursive_one_never_says_children() {
         let mut watches = Watches::default();
-        watches.add_persistent(1, "/a", Mode::Persistent);
-        watches.add_persistent(2, "/a", Mode::Recursive);
+        watches.add_persistent(1, "/a", WatchMode::Persistent);
+        watches.add_persistent(2, "/a", WatchMode::Recursive);
         for _ in 0..2 {
-            let told = fire(&mut watches, "/a/b", ZnodeChangeKind::Created);
+            let notified = fire(&mut watches, "/a/b", ZnodeChangeKind::Created);
             assert_eq!(
-                told,
+                notified,
                 [
                     (EventKind::Created, "/a/b".to_owned(), vec![2]),
                     (EventKind::Children, "/a".to_owned(), vec![1]),
                 ]
             );
         }
-        assert!(watches.has(1, "/a", Which::Persistent) && watches.has(2, "/a", Which::Recursive));
-        assert!(!watches.has(1, "/a", Which::Data));
-        assert!(watches.remove(2, "/a", Which::Any) && !watches.remove(2, "/a", Which::Any));
+        assert!(
+            watches.has(1, "/a", WatcherType::Persistent)
+                && watches.has(2, "/a", WatcherType::Recursive)
+        );
+        assert!(!watches.has(1, "/a", WatcherType::Data));
+        assert!(
+            watches.remove(2, "/a", WatcherType::Any) && !watches.remove(2, "/a", WatcherType::Any)
+        );
         assert_eq!(watches.len(), 2, "in both tables");
-        watches.add(1, Table::Data, "/a", Mode::Once);
+        watches.add(1, WatchTable::Data, "/a", WatchMode::Once);
         assert_eq!(watches.len(), 2);
-        watches.forget(1);
+        watches.remove_conn(1);
         assert_eq!(watches.counts(), (0, 0, 0));
         assert_eq!(watches.recursive, 0);
     }
@@ -359,10 +375,13 @@ mod tests {
     #[test]
     fn modes_on_one_node_are_apart() {
         let mut watches = Watches::default();
-        watches.add(1, Table::Data, "/a", Mode::Once);
-        watches.add_persistent(1, "/a", Mode::Persistent);
+        watches.add(1, WatchTable::Data, "/a", WatchMode::Once);
+        watches.add_persistent(1, "/a", WatchMode::Persistent);
         assert_eq!(fire(&mut watches, "/a", ZnodeChangeKind::Data).len(), 1);
-        assert!(!watches.has(1, "/a", Which::Data) && watches.has(1, "/a", Which::Persistent));
+        assert!(
+            !watches.has(1, "/a", WatcherType::Data)
+                && watches.has(1, "/a", WatcherType::Persistent)
+        );
         assert_eq!(fire(&mut watches, "/a", ZnodeChangeKind::Data).len(), 1);
     }
 }

@@ -5,7 +5,7 @@ use std::io::Read;
 use bytes::Bytes;
 
 use super::error::SourceError;
-use super::nodes::Memory;
+use super::nodes::MemoryTree;
 use crate::limits::{MARATHON_VALUE_BYTES_MAX, MARATHON_VALUES_MAX};
 
 /// Root path of a backup's tree.
@@ -15,31 +15,31 @@ pub(super) const ROOT: &str = "/backup";
 ///
 /// # Errors
 /// Not a tar file, or a value exceeds Marathon's limits.
-pub(super) fn tree(bytes: &[u8], place: &str) -> Result<Memory, SourceError> {
-    let mut tree = Memory::default();
+pub(super) fn tree(bytes: &[u8], place: &str) -> Result<MemoryTree, SourceError> {
+    let mut tree = MemoryTree::default();
     let mut archive = tar::Archive::new(bytes);
     let malformed = |error: std::io::Error| SourceError::malformed(place, error);
     for (count, entry) in archive.entries().map_err(malformed)?.enumerate() {
         let mut entry = entry.map_err(malformed)?;
         if count >= MARATHON_VALUES_MAX {
-            let most = MARATHON_VALUES_MAX as u64;
-            return Err(SourceError::TooLarge { place: place.to_owned(), most, unit: "entries" });
+            let max = MARATHON_VALUES_MAX as u64;
+            return Err(SourceError::TooLarge { place: place.to_owned(), max, unit: "entries" });
         }
         if !entry.header().entry_type().is_file() {
             continue;
         }
         let name = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
         let Some(path) = path_of(&name) else { continue };
-        let most = MARATHON_VALUE_BYTES_MAX as u64;
-        if entry.size() > most {
+        let max = MARATHON_VALUE_BYTES_MAX as u64;
+        if entry.size() > max {
             return Err(SourceError::TooLarge {
                 place: format!("{place}: {name}"),
-                most,
+                max,
                 unit: "bytes",
             });
         }
         let mut data = Vec::new();
-        entry.by_ref().take(most).read_to_end(&mut data).map_err(malformed)?;
+        entry.by_ref().take(max).read_to_end(&mut data).map_err(malformed)?;
         tree.put(&path, Bytes::from(data));
     }
     Ok(tree)

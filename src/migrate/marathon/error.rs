@@ -32,12 +32,12 @@ pub enum SourceError {
         why: String,
     },
     /// Exceeds Marathon's limits.
-    #[error("{place} exceeds the maximum of {most} {unit}")]
+    #[error("{place} exceeds the maximum of {max} {unit}")]
     TooLarge {
         /// Its path in the source.
         place: String,
         /// The limit.
-        most: u64,
+        max: u64,
         /// Unit of the limit.
         unit: &'static str,
     },

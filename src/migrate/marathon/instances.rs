@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::storage::Instance;
+use super::storage::MesosTask;
 use orch_marathon::messages::MarathonTask;
 use orch_marathon::path_of;
 
@@ -20,7 +20,7 @@ pub(super) fn app_of(id: &str) -> Option<String> {
 }
 
 /// Whether a task in this condition may be running. Unreachable and starting tasks count: their
-/// host is asked later.
+/// host is checked later.
 fn may_run(condition: &str) -> bool {
     let condition = condition.strip_prefix("TASK_").unwrap_or(condition).to_ascii_lowercase();
     matches!(
@@ -30,7 +30,7 @@ fn may_run(condition: &str) -> bool {
 }
 
 /// The tasks of a stored instance that are or may be running.
-pub(super) fn of_instance(json: &Value) -> Vec<Instance> {
+pub(super) fn of_instance(json: &Value) -> Vec<MesosTask> {
     let id = json.pointer("/instanceId/idString").and_then(Value::as_str).unwrap_or_default();
     let host = json.pointer("/agentInfo/host").and_then(Value::as_str).unwrap_or_default();
     let goal = json.pointer("/state/goal").and_then(Value::as_str);
@@ -49,7 +49,7 @@ pub(super) fn of_instance(json: &Value) -> Vec<Instance> {
             let network = task.pointer("/status/networkInfo");
             let name = network.and_then(|network| network.get("hostName")).and_then(Value::as_str);
             let host = if host.is_empty() { name.unwrap_or_default() } else { host };
-            Instance {
+            MesosTask {
                 task_id: task_id.clone(),
                 id: app.clone(),
                 host: host.to_owned(),
@@ -60,18 +60,18 @@ pub(super) fn of_instance(json: &Value) -> Vec<Instance> {
 }
 
 /// A task as stored by 1.4 and earlier; none if it is not running.
-pub(super) fn of_task(task: &MarathonTask) -> Option<Instance> {
+pub(super) fn of_task(task: &MarathonTask) -> Option<MesosTask> {
     let runs = match task.marathon_task_status {
         Some(_) => may_run(task.marathon_task_status().as_str_name()),
         None => task.started_at.is_some(),
     };
     let id = app_of(&task.id).filter(|_| runs)?;
     let ports = task.ports.iter().filter_map(|port| u16::try_from(*port).ok()).collect();
-    Some(Instance { task_id: task.id.clone(), id, host: task.host().to_owned(), ports })
+    Some(MesosTask { task_id: task.id.clone(), id, host: task.host().to_owned(), ports })
 }
 
 /// A task from `/v2/tasks` or from an app's `tasks`; none if it is not running.
-pub(super) fn of_shown(json: &Value) -> Option<Instance> {
+pub(super) fn of_api_task(json: &Value) -> Option<MesosTask> {
     let text = |key: &str| json.get(key).and_then(Value::as_str);
     let runs = match text("state") {
         Some(state) => may_run(state),
@@ -80,7 +80,7 @@ pub(super) fn of_shown(json: &Value) -> Option<Instance> {
     };
     let task_id = text("id").filter(|_| runs)?;
     let id = text("appId").map(str::to_owned).or_else(|| app_of(task_id))?;
-    Some(Instance {
+    Some(MesosTask {
         task_id: task_id.to_owned(),
         id,
         host: text("host").unwrap_or_default().to_owned(),

@@ -9,25 +9,25 @@ use futures::future::BoxFuture;
 use super::error::SourceError;
 
 /// The result of reading from a tree.
-pub type Answer<'a, T> = BoxFuture<'a, Result<T, SourceError>>;
+pub type NodeFuture<'a, T> = BoxFuture<'a, Result<T, SourceError>>;
 
 /// A tree of znodes, each with data and named children.
 pub trait NodeSource: Send + Sync {
     /// Names of a znode's children, in any order; none if the znode does not exist.
-    fn children<'a>(&'a self, path: &'a str) -> Answer<'a, Option<Vec<String>>>;
+    fn children<'a>(&'a self, path: &'a str) -> NodeFuture<'a, Option<Vec<String>>>;
 
     /// A znode's data; none if the znode does not exist.
-    fn data<'a>(&'a self, path: &'a str) -> Answer<'a, Option<Bytes>>;
+    fn data<'a>(&'a self, path: &'a str) -> NodeFuture<'a, Option<Bytes>>;
 }
 
 /// A tree held in memory.
 #[derive(Debug, Clone, Default)]
-pub struct Memory {
+pub struct MemoryTree {
     nodes: BTreeMap<String, Bytes>,
     children: BTreeMap<String, BTreeSet<String>>,
 }
 
-impl Memory {
+impl MemoryTree {
     /// Adds a znode and its missing ancestors.
     pub fn put(&mut self, path: &str, data: impl Into<Bytes>) {
         self.nodes.insert(path.to_owned(), data.into());
@@ -56,8 +56,8 @@ impl Memory {
     }
 }
 
-impl NodeSource for Memory {
-    fn children<'a>(&'a self, path: &'a str) -> Answer<'a, Option<Vec<String>>> {
+impl NodeSource for MemoryTree {
+    fn children<'a>(&'a self, path: &'a str) -> NodeFuture<'a, Option<Vec<String>>> {
         let path = path.trim_end_matches('/');
         let known = self.children.get(path);
         let none = || self.nodes.contains_key(path).then(Vec::new);
@@ -65,7 +65,7 @@ impl NodeSource for Memory {
         async move { Ok(names) }.boxed()
     }
 
-    fn data<'a>(&'a self, path: &'a str) -> Answer<'a, Option<Bytes>> {
+    fn data<'a>(&'a self, path: &'a str) -> NodeFuture<'a, Option<Bytes>> {
         let data = self.nodes.get(path).cloned();
         async move { Ok(data) }.boxed()
     }

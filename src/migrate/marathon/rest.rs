@@ -9,14 +9,14 @@ use serde_json::Value;
 use super::error::SourceError;
 use super::instances;
 use super::saved::from_json;
-use super::storage::Storage;
+use super::storage::MarathonState;
 use crate::limits::MARATHON_SOURCE_BYTES_MAX;
 
 /// Timeout for a complete response; a large Marathon needs long to list all groups.
-const ANSWER: Duration = Duration::from_secs(120);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
 /// The request for all groups with their apps and pods.
 const GROUPS: &str = "v2/groups?embed=group.groups&embed=group.apps&embed=group.pods";
-/// Most characters shown of an error response.
+/// Maximum number of characters shown of an error response.
 const TEXT_CHARS: usize = 200;
 
 /// Reads all groups and running tasks from the Marathon at `url`. A user name and password in the
@@ -24,12 +24,12 @@ const TEXT_CHARS: usize = 200;
 ///
 /// # Errors
 /// No answer, a refusal, or an unexpected response.
-pub async fn from_rest(http: &Client, url: &Url) -> Result<Storage, SourceError> {
+pub async fn from_rest(http: &Client, url: &Url) -> Result<MarathonState, SourceError> {
     let json = get(http, url, GROUPS).await?;
     let mut storage = from_json(json);
     let tasks = get(http, url, "v2/tasks").await?;
     let tasks = tasks.get("tasks").and_then(Value::as_array).cloned().unwrap_or_default();
-    storage.instances = tasks.iter().filter_map(instances::of_shown).collect();
+    storage.instances = tasks.iter().filter_map(instances::of_api_task).collect();
     storage.instances.sort();
     storage.instances.dedup();
     storage.knows_instances = true;
@@ -52,7 +52,7 @@ async fn get(http: &Client, base: &Url, path: &str) -> Result<Value, SourceError
     }
     let url = base.join(path).map_err(|error| SourceError::Unreachable(error.to_string()))?;
     let shown = format!("{}{}", url.origin().ascii_serialization(), url.path());
-    let request = http.get(url).header("Accept", "application/json").timeout(ANSWER);
+    let request = http.get(url).header("Accept", "application/json").timeout(RESPONSE_TIMEOUT);
     let response = request
         .send()
         .await
@@ -75,14 +75,14 @@ async fn get(http: &Client, base: &Url, path: &str) -> Result<Value, SourceError
 }
 
 async fn body(response: Response, place: &str) -> Result<Vec<u8>, SourceError> {
-    let most = MARATHON_SOURCE_BYTES_MAX;
+    let max = MARATHON_SOURCE_BYTES_MAX;
     let mut bytes = Vec::new();
     let mut stream = response.bytes_stream();
     while let Some(piece) = stream.next().await {
         let piece = piece
             .map_err(|error| SourceError::Unreachable(format!("{place}: {}", cause(&error))))?;
-        if (bytes.len() + piece.len()) as u64 > most {
-            return Err(SourceError::TooLarge { place: place.to_owned(), most, unit: "bytes" });
+        if (bytes.len() + piece.len()) as u64 > max {
+            return Err(SourceError::TooLarge { place: place.to_owned(), max, unit: "bytes" });
         }
         bytes.extend_from_slice(&piece);
     }

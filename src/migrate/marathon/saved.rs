@@ -6,9 +6,9 @@ use std::path::Path;
 use serde_json::Value;
 
 use super::error::SourceError;
+use super::gzip::{decompress, is_compressed};
 use super::instances;
-use super::storage::Storage;
-use super::unpack::{is_packed, unpacked};
+use super::storage::MarathonState;
 use super::{backup, tree};
 use crate::limits::MARATHON_SOURCE_BYTES_MAX;
 use orch_marathon::definitions;
@@ -18,18 +18,18 @@ use orch_marathon::definitions;
 ///
 /// # Errors
 /// The file is unreadable or has another format.
-pub async fn from_file(path: &Path) -> Result<Storage, SourceError> {
+pub async fn from_file(path: &Path) -> Result<MarathonState, SourceError> {
     let place = path.display().to_string();
     let mut bytes = Vec::new();
-    let most = MARATHON_SOURCE_BYTES_MAX;
+    let max = MARATHON_SOURCE_BYTES_MAX;
     let read = std::fs::File::open(path)
-        .and_then(|file| file.take(most.saturating_add(1)).read_to_end(&mut bytes));
+        .and_then(|file| file.take(max.saturating_add(1)).read_to_end(&mut bytes));
     read.map_err(|error| SourceError::Unreachable(format!("can't read {place}: {error}")))?;
-    if bytes.len() as u64 > most {
-        return Err(SourceError::TooLarge { place, most, unit: "bytes" });
+    if bytes.len() as u64 > max {
+        return Err(SourceError::TooLarge { place, max, unit: "bytes" });
     }
-    if is_packed(&bytes) {
-        bytes = unpacked(&bytes, most, &place)?.into();
+    if is_compressed(&bytes) {
+        bytes = decompress(&bytes, max, &place)?.into();
     }
     let first = bytes.iter().find(|byte| !byte.is_ascii_whitespace());
     if matches!(first, Some(b'{' | b'[')) {
@@ -50,13 +50,13 @@ pub async fn from_file(path: &Path) -> Result<Storage, SourceError> {
 }
 
 /// Reads a response of the REST API, including the tasks of its apps.
-pub(super) fn from_json(json: Value) -> Storage {
+pub(super) fn from_json(json: Value) -> MarathonState {
     let mut tasks = Vec::new();
-    let knows_instances = shown_tasks(&json, &mut tasks, 0);
-    let mut instances: Vec<_> = tasks.into_iter().filter_map(instances::of_shown).collect();
+    let knows_instances = collect_tasks(&json, &mut tasks, 0);
+    let mut instances: Vec<_> = tasks.into_iter().filter_map(instances::of_api_task).collect();
     instances.sort();
     instances.dedup();
-    Storage {
+    MarathonState {
         origin: "REST API".into(),
         definitions: definitions(json),
         instances,
@@ -66,14 +66,14 @@ pub(super) fn from_json(json: Value) -> Storage {
 }
 
 /// Collects the `tasks` of all apps at any depth. Returns whether any app has this field.
-fn shown_tasks<'j>(json: &'j Value, found: &mut Vec<&'j Value>, depth: usize) -> bool {
+fn collect_tasks<'j>(json: &'j Value, found: &mut Vec<&'j Value>, depth: usize) -> bool {
     // Groups contain groups. The JSON parser limits the depth to 128 too.
     if depth > 128 {
         return false;
     }
     match json {
         Value::Array(items) => {
-            items.iter().fold(false, |any, item| shown_tasks(item, found, depth + 1) | any)
+            items.iter().fold(false, |any, item| collect_tasks(item, found, depth + 1) | any)
         }
         Value::Object(map) => {
             let mut any = false;
@@ -83,7 +83,7 @@ fn shown_tasks<'j>(json: &'j Value, found: &mut Vec<&'j Value>, depth: usize) ->
             }
             for key in ["apps", "groups", "app"] {
                 if let Some(inner) = map.get(key) {
-                    any |= shown_tasks(inner, found, depth + 1);
+                    any |= collect_tasks(inner, found, depth + 1);
                 }
             }
             any

@@ -1,18 +1,18 @@
-//! [`Storage`], the apps, pods and running tasks of one Marathon.
+//! [`MarathonState`], the apps, pods and running tasks of one Marathon.
 
 use serde::{Deserialize, Serialize};
 
 use orch_marathon::Definitions;
 
-/// What was read from a source.
+/// The state read from a source.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct Storage {
+pub struct MarathonState {
     /// Layout or version of Marathon, for messages.
     pub origin: String,
     /// Apps and pods.
     pub definitions: Definitions,
     /// Running tasks, sorted by task id.
-    pub instances: Vec<Instance>,
+    pub instances: Vec<MesosTask>,
     /// Whether the source lists running tasks.
     pub knows_instances: bool,
     /// Whether it lists those of pods too; the REST API lists only those of apps.
@@ -21,7 +21,7 @@ pub struct Storage {
 
 /// A task running under Mesos.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Instance {
+pub struct MesosTask {
     /// Mesos task id, which is also a label of the container.
     pub task_id: String,
     /// Id of the app or pod, for example `/shop/web`.

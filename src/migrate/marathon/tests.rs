@@ -77,9 +77,9 @@ fn instance(condition: Value, goal: &str) -> Value {
 }
 
 /// The layout of 1.4 to 1.11. A deployment is under way: newer versions are there already.
-fn new_layout() -> Memory {
-    let mut tree = Memory::default();
-    let put = |tree: &mut Memory, path: &str, data: Vec<u8>| {
+fn new_layout() -> MemoryTree {
+    let mut tree = MemoryTree::default();
+    let put = |tree: &mut MemoryTree, path: &str, data: Vec<u8>| {
         tree.put(&format!("/marathon/state/{path}"), data);
     };
     let stored = version(110, 100, m::storage_version::StorageFormat::PersistenceStore);
@@ -123,8 +123,8 @@ fn new_layout() -> Memory {
     tree
 }
 
-fn old_layout(packed: bool) -> Memory {
-    let mut tree = Memory::default();
+fn old_layout(packed: bool) -> MemoryTree {
+    let mut tree = MemoryTree::default();
     let mut put = |name: &str, data: Vec<u8>| {
         tree.put(&format!("/marathon/state/{name}"), entry(name, data, packed));
     };
@@ -154,7 +154,7 @@ fn old_layout(packed: bool) -> Memory {
     tree
 }
 
-fn commands(storage: &Storage) -> Vec<(String, String)> {
+fn commands(storage: &MarathonState) -> Vec<(String, String)> {
     let translation = translate(&storage.definitions, &Options::default());
     let command =
         |job: &orch_marathon::Job| job.spec.tasks[0].command.last().cloned().unwrap_or_default();
@@ -176,7 +176,7 @@ async fn the_new_layout_is_read_at_the_versions_that_the_groups_name() {
     assert!(storage.knows_instances);
     assert_eq!(
         storage.instances,
-        [Instance {
+        [MesosTask {
             task_id: "shop_web.instance-aaaa-bbbb._app.1".into(),
             id: "/shop/web".into(),
             host: "h1.example.com".into(),
@@ -200,14 +200,14 @@ async fn the_old_layout_is_read_packed_or_not() {
 }
 
 #[tokio::test]
-async fn what_the_groups_name_and_nobody_has_is_told() {
+async fn what_the_groups_name_and_nobody_has_is_reported() {
     let mut tree = new_layout();
     let apps = vec![reference("shop_web", "2017-01-01T00:00:00.000Z"), reference("shop_no", OLD)];
     tree.put("/marathon/state/group/2/root", root(apps).encode_to_vec());
     let storage = from_nodes(&tree, "/marathon").await.unwrap();
-    let told: Vec<_> =
+    let reported: Vec<_> =
         storage.definitions.findings.iter().map(|f| (f.id.as_str(), f.weight)).collect();
-    assert_eq!(told, [("/shop/web", Weight::Blocked), ("/shop/no", Weight::Blocked)]);
+    assert_eq!(reported, [("/shop/web", Weight::Blocked), ("/shop/no", Weight::Blocked)]);
     assert_eq!(commands(&storage), pairs(&[("/shop/pod", "")]));
 }
 
@@ -221,14 +221,14 @@ async fn a_tree_that_is_being_changed_or_not_marathons_is_refused() {
         let refused = from_nodes(&new_layout(), root).await;
         assert!(matches!(refused, Err(SourceError::NotMarathon(_))), "{refused:?}");
     }
-    let mut empty = Memory::default();
+    let mut empty = MemoryTree::default();
     empty.put("/marathon/state/apps", "");
     assert!(matches!(from_nodes(&empty, "/marathon").await, Err(SourceError::NotMarathon(_))));
     let mut newer = new_layout();
     let stored = version(120, 0, m::storage_version::StorageFormat::PersistenceStore);
     newer.put("/marathon/state/internal:storage:version", stored.encode_to_vec());
-    let told = from_nodes(&newer, "/marathon").await.unwrap().definitions.findings;
-    assert_eq!((told[0].said.as_str(), told[0].weight), ("120.0.0", Weight::Essential));
+    let reported = from_nodes(&newer, "/marathon").await.unwrap().definitions.findings;
+    assert_eq!((reported[0].said.as_str(), reported[0].weight), ("120.0.0", Weight::Essential));
 }
 
 #[tokio::test]

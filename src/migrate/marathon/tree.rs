@@ -8,10 +8,10 @@ use prost::Message;
 use serde_json::{Map, Value};
 
 use super::error::SourceError;
+use super::gzip::{decompress, is_compressed};
 use super::instances;
 use super::nodes::NodeSource;
-use super::storage::{Instance, Storage};
-use super::unpack::{is_packed, unpacked};
+use super::storage::{MarathonState, MesosTask};
 use crate::limits::{MARATHON_GROUP_DEPTH_MAX, MARATHON_VALUE_BYTES_MAX, MARATHON_VALUES_MAX};
 use orch_marathon::messages::{
     GroupDefinition, MarathonTask, StorageVersion, ZkStoreEntry, storage_version::StorageFormat,
@@ -29,12 +29,12 @@ const VERSION: &str = "internal:storage:version";
 ///
 /// # Errors
 /// There is no Marathon state, Marathon is migrating it, or a value is malformed.
-pub async fn from_nodes(nodes: &dyn NodeSource, root: &str) -> Result<Storage, SourceError> {
-    let reader = Reader { nodes, state: format!("{}/state", root.trim_end_matches('/')) };
+pub async fn from_nodes(nodes: &dyn NodeSource, root: &str) -> Result<MarathonState, SourceError> {
+    let reader = StateReader { nodes, state: format!("{}/state", root.trim_end_matches('/')) };
     reader.read().await
 }
 
-struct Reader<'n> {
+struct StateReader<'n> {
     nodes: &'n dyn NodeSource,
     state: String,
 }
@@ -45,8 +45,8 @@ type Decode = fn(&Bytes, &str) -> Result<Map<String, Value>, SourceError>;
 /// An app's or pod's stored id and version.
 type Reference = (String, String);
 
-impl Reader<'_> {
-    async fn read(&self) -> Result<Storage, SourceError> {
+impl StateReader<'_> {
+    async fn read(&self) -> Result<MarathonState, SourceError> {
         let Some(names) = self.nodes.children(&self.state).await? else {
             let what =
                 format!("{} does not exist: this is not the state of a Marathon", self.state);
@@ -86,8 +86,8 @@ impl Reader<'_> {
         if bytes.len() > MARATHON_VALUE_BYTES_MAX {
             return Err(too_large(path));
         }
-        let bytes = if is_packed(&bytes) {
-            unpacked(&bytes, MARATHON_VALUE_BYTES_MAX as u64, path)?
+        let bytes = if is_compressed(&bytes) {
+            decompress(&bytes, MARATHON_VALUE_BYTES_MAX as u64, path)?
         } else {
             bytes
         };
@@ -97,8 +97,8 @@ impl Reader<'_> {
     async fn children(&self, path: &str) -> Result<Vec<String>, SourceError> {
         let mut names = self.nodes.children(path).await?.unwrap_or_default();
         if names.len() > MARATHON_VALUES_MAX {
-            let most = MARATHON_VALUES_MAX as u64;
-            return Err(SourceError::TooLarge { place: path.to_owned(), most, unit: "znodes" });
+            let max = MARATHON_VALUES_MAX as u64;
+            return Err(SourceError::TooLarge { place: path.to_owned(), max, unit: "znodes" });
         }
         names.sort();
         Ok(names)
@@ -128,7 +128,7 @@ impl Reader<'_> {
 
     // --- 1.4 to 1.11 ---
 
-    async fn persistence_store(&self) -> Result<Storage, SourceError> {
+    async fn persistence_store(&self) -> Result<MarathonState, SourceError> {
         let groups = self.category("group").await?;
         let missing = || {
             let what =
@@ -150,7 +150,7 @@ impl Reader<'_> {
             &mut |id, version| pods.get(&(id.to_owned(), version.to_owned())).cloned(),
         )
         .map_err(|error| SourceError::stored(path.as_str(), error))?;
-        let mut storage = Storage { definitions: read(json), ..Storage::default() };
+        let mut storage = MarathonState { definitions: read(json), ..MarathonState::default() };
         storage.definitions.findings.extend(findings);
         for path in self.category("instance").await?.values() {
             let Some(bytes) = self.value(path).await? else { continue };
@@ -177,8 +177,8 @@ impl Reader<'_> {
                 found.insert(id, path);
             }
             if found.len() > MARATHON_VALUES_MAX {
-                let most = MARATHON_VALUES_MAX as u64;
-                return Err(SourceError::TooLarge { place: category, most, unit: "values" });
+                let max = MARATHON_VALUES_MAX as u64;
+                return Err(SourceError::TooLarge { place: category, max, unit: "values" });
             }
         }
         Ok(found)
@@ -230,7 +230,7 @@ impl Reader<'_> {
         }
         // The same timestamp may be written with more or fewer digits.
         for name in self.children(path).await? {
-            if same_moment(&name, version) {
+            if is_same_time(&name, version) {
                 let path = format!("{path}/{name}");
                 if let Some(bytes) = self.value(&path).await? {
                     return decode(&bytes, &path).map(Some);
@@ -241,14 +241,14 @@ impl Reader<'_> {
         let Some(bytes) = self.value(path).await? else { return Ok(None) };
         let json = decode(&bytes, path)?;
         let current = json.get("version").and_then(Value::as_str);
-        let same = current.is_some_and(|current| same_moment(current, version));
+        let same = current.is_some_and(|current| is_same_time(current, version));
         Ok(same.then_some(json))
     }
 
     // --- 1.3 and before ---
 
-    async fn legacy(&self, names: &[String]) -> Result<Storage, SourceError> {
-        let mut storage = Storage::default();
+    async fn legacy(&self, names: &[String]) -> Result<MarathonState, SourceError> {
+        let mut storage = MarathonState::default();
         let path = format!("{}/group:root", self.state);
         if names.iter().any(|name| name == "group:root") {
             let Some(bytes) = self.entry(&path).await? else {
@@ -292,13 +292,13 @@ impl Reader<'_> {
 }
 
 fn too_large(path: &str) -> SourceError {
-    let most = MARATHON_VALUE_BYTES_MAX as u64;
-    SourceError::TooLarge { place: path.to_owned(), most, unit: "bytes" }
+    let max = MARATHON_VALUE_BYTES_MAX as u64;
+    SourceError::TooLarge { place: path.to_owned(), max, unit: "bytes" }
 }
 
 fn entry_value(entry: ZkStoreEntry, path: &str) -> Result<Bytes, SourceError> {
-    if entry.compressed() || is_packed(&entry.value) {
-        return unpacked(&entry.value, MARATHON_VALUE_BYTES_MAX as u64, path);
+    if entry.compressed() || is_compressed(&entry.value) {
+        return decompress(&entry.value, MARATHON_VALUE_BYTES_MAX as u64, path);
     }
     Ok(entry.value)
 }
@@ -311,7 +311,7 @@ fn pod_of(bytes: &Bytes, path: &str) -> Result<Map<String, Value>, SourceError> 
     pod_json(bytes).map_err(|error| SourceError::stored(path, error))
 }
 
-fn task_of(bytes: &Bytes, path: &str) -> Result<Option<Instance>, SourceError> {
+fn task_of(bytes: &Bytes, path: &str) -> Result<Option<MesosTask>, SourceError> {
     let task =
         MarathonTask::decode(&bytes[..]).map_err(|error| SourceError::malformed(path, error))?;
     Ok(instances::of_task(&task))
@@ -340,7 +340,7 @@ fn references(
 }
 
 /// Whether two versions are equal to the millisecond.
-fn same_moment(one: &str, other: &str) -> bool {
+fn is_same_time(one: &str, other: &str) -> bool {
     let moment = |text: &str| text.parse::<jiff::Timestamp>().ok().map(|at| at.as_millisecond());
     one == other || (moment(one).is_some() && moment(one) == moment(other))
 }

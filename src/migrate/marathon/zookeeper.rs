@@ -8,26 +8,26 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 
 use super::error::SourceError;
-use super::nodes::{Answer, NodeSource};
-use super::storage::Storage;
+use super::nodes::{NodeFuture, NodeSource};
+use super::storage::MarathonState;
 use super::tree::from_nodes;
 use crate::jute::ErrorCode;
-use crate::migrate::zookeeper::files::Files;
-use crate::state::znodes::{Tree, ZkImport};
+use crate::migrate::zookeeper::files::DataDirSource;
+use crate::state::znodes::{ZkImport, ZnodeTree};
 use orch_zookeeper::client::{Client, ClientError, Ensemble, Options};
 
 /// Marathon's default path in ZooKeeper.
 pub const ROOT: &str = "/marathon";
 const SCHEME: &str = "zk://";
 /// How long to try connecting.
-const GIVE_UP: Duration = Duration::from_secs(15);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Reads a Marathon's state from an ensemble, `zk://[USER:PASSWORD@]HOST:2181,…[/PATH]` as in
 /// Marathon's `--zk`. Writes nothing.
 ///
 /// # Errors
 /// The ensemble is unreachable or unreadable, or has no Marathon state.
-pub async fn from_ensemble(address: &str) -> Result<Storage, SourceError> {
+pub async fn from_ensemble(address: &str) -> Result<MarathonState, SourceError> {
     let rest = address.strip_prefix(SCHEME).unwrap_or(address);
     let (identity, rest) = match rest.split_once('@') {
         Some((identity, rest)) => (Some(identity), rest),
@@ -38,14 +38,14 @@ pub async fn from_ensemble(address: &str) -> Result<Storage, SourceError> {
     // Errors name absolute paths of the ensemble.
     let root = std::mem::take(&mut ensemble.chroot);
     let root = if root.is_empty() { ROOT } else { &root };
-    let options = Options { give_up: GIVE_UP, ..Options::default() };
-    let (client, _events) = Client::connect(&ensemble, options).await.map_err(problem)?;
+    let options = Options { connect_timeout: CONNECT_TIMEOUT, ..Options::default() };
+    let (client, _events) = Client::connect(&ensemble, options).await.map_err(source_error)?;
     if let Some(identity) = identity {
-        client.auth("digest", identity.as_bytes()).await.map_err(problem)?;
+        client.auth("digest", identity.as_bytes()).await.map_err(source_error)?;
     }
     let read = async {
         // A server may lag behind its leader.
-        client.sync("/").await.map_err(problem)?;
+        client.sync("/").await.map_err(source_error)?;
         from_nodes(&client, root).await
     };
     let read = read.await;
@@ -54,7 +54,7 @@ pub async fn from_ensemble(address: &str) -> Result<Storage, SourceError> {
     read
 }
 
-fn problem(error: ClientError) -> SourceError {
+fn source_error(error: ClientError) -> SourceError {
     let text = error.to_string();
     match error {
         ClientError::Refused(ErrorCode::NoAuth) | ClientError::AuthFailed => SourceError::Refused(
@@ -65,11 +65,11 @@ fn problem(error: ClientError) -> SourceError {
 }
 
 /// None if the znode does not exist.
-fn if_there<T>(answer: Result<T, ClientError>, path: &str) -> Result<Option<T>, SourceError> {
+fn if_exists<T>(answer: Result<T, ClientError>, path: &str) -> Result<Option<T>, SourceError> {
     match answer {
         Ok(answer) => Ok(Some(answer)),
         Err(ClientError::Refused(ErrorCode::NoNode)) => Ok(None),
-        Err(error) => match problem(error) {
+        Err(error) => match source_error(error) {
             SourceError::Refused(text) => Err(SourceError::Refused(format!("{path}: {text}"))),
             other => Err(other),
         },
@@ -77,18 +77,18 @@ fn if_there<T>(answer: Result<T, ClientError>, path: &str) -> Result<Option<T>, 
 }
 
 impl NodeSource for Client {
-    fn children<'a>(&'a self, path: &'a str) -> Answer<'a, Option<Vec<String>>> {
+    fn children<'a>(&'a self, path: &'a str) -> NodeFuture<'a, Option<Vec<String>>> {
         async move {
             let answer = self.get_children(path, false).await.map(|(names, _)| names);
-            if_there(answer, path)
+            if_exists(answer, path)
         }
         .boxed()
     }
 
-    fn data<'a>(&'a self, path: &'a str) -> Answer<'a, Option<Bytes>> {
+    fn data<'a>(&'a self, path: &'a str) -> NodeFuture<'a, Option<Bytes>> {
         async move {
             let answer = self.get_data(path, false).await;
-            if_there(answer.map(|(data, _)| Bytes::from(data.unwrap_or_default())), path)
+            if_exists(answer.map(|(data, _)| Bytes::from(data.unwrap_or_default())), path)
         }
         .boxed()
     }
@@ -103,7 +103,7 @@ pub async fn from_directory(
     directory: &Path,
     logs: Option<&Path>,
     root: &str,
-) -> Result<Storage, SourceError> {
+) -> Result<MarathonState, SourceError> {
     let (path, logs) = (directory.to_owned(), logs.map(Path::to_owned));
     let copy = tokio::task::spawn_blocking(move || copy(&path, logs.as_deref())).await;
     let copy = copy.map_err(|error| SourceError::Unreachable(error.to_string()))??;
@@ -115,26 +115,26 @@ pub async fn from_directory(
 fn copy(directory: &Path, logs: Option<&Path>) -> Result<ZkImport, SourceError> {
     let place = directory.display().to_string();
     let wrong = |error: &dyn std::fmt::Display| SourceError::malformed(place.as_str(), error);
-    let files = Files::open(directory, logs).map_err(|error| wrong(&error))?;
-    let mut copy = ZkImport::beside();
+    let files = DataDirSource::open(directory, logs).map_err(|error| wrong(&error))?;
+    let mut copy = ZkImport::standalone();
     // The first change that the copy could not apply.
     let mut fault = None;
     let mut keep = |added: Result<(), String>| {
         fault = added.err();
         fault.is_none()
     };
-    let read = files.read_snapshot(|lot| keep(copy.add_rows(&lot)));
+    let read = files.read_snapshot(|chunk| keep(copy.add_rows(&chunk)));
     let mut copied = match (fault.take(), read) {
         (Some(fault), _) => return Err(wrong(&fault)),
         (None, read) => read.map_err(|error| wrong(&error))?,
     };
-    copy.copied(copied.zxid);
+    copy.record_copied(copied.zxid);
     let mut keep = |added: Result<(), String>| {
         fault = added.err();
         fault.is_none()
     };
     let read =
-        files.read_transactions(&mut copied, 0, |lot| keep(copy.add_transactions(&lot.bytes)));
+        files.read_transactions(&mut copied, 0, |chunk| keep(copy.add_transactions(&chunk.bytes)));
     match (fault, read) {
         (Some(fault), _) => return Err(wrong(&fault)),
         (None, read) => read.map_err(|error| wrong(&error))?,
@@ -149,16 +149,16 @@ fn copy(directory: &Path, logs: Option<&Path>) -> Result<ZkImport, SourceError> 
     }
 }
 
-impl NodeSource for Tree {
-    fn children<'a>(&'a self, path: &'a str) -> Answer<'a, Option<Vec<String>>> {
+impl NodeSource for ZnodeTree {
+    fn children<'a>(&'a self, path: &'a str) -> NodeFuture<'a, Option<Vec<String>>> {
         let names = self.get(path).map(|_| {
-            let children = Tree::children(self, path);
+            let children = ZnodeTree::children(self, path);
             children.map(|(name, ..)| name.to_owned()).collect()
         });
         async move { Ok(names) }.boxed()
     }
 
-    fn data<'a>(&'a self, path: &'a str) -> Answer<'a, Option<Bytes>> {
+    fn data<'a>(&'a self, path: &'a str) -> NodeFuture<'a, Option<Bytes>> {
         let data =
             self.get(path).map(|node| Bytes::copy_from_slice(node.data().unwrap_or_default()));
         async move { Ok(data) }.boxed()

@@ -5,7 +5,7 @@ use bytes::Bytes;
 
 use crate::jute::file::{AclRow, NodeRow, OPEN_ACL_KEY};
 use crate::jute::op::PERM_READ;
-use crate::jute::rows::{ROOM_BEFORE_ROWS, Row, Rows};
+use crate::jute::rows::{HEADER_RESERVE_BYTES, RowBuffer, SnapshotRow};
 use crate::jute::txn::describe;
 use crate::jute::{Acl, Field, StatPersisted};
 use crate::limits::{ZK_CHUNK_BYTES, ZK_CHUNK_BYTES_MAX};
@@ -23,35 +23,35 @@ pub struct RowTooLarge {
 
 /// Collects rows into chunks.
 #[derive(Debug, Default)]
-pub struct Chunks {
+pub struct RowChunker {
     bytes: Vec<u8>,
 }
 
-impl Chunks {
+impl RowChunker {
     /// Adds a row. Returns the previous chunk once it is full.
     ///
     /// # Errors
     /// The row alone exceeds the size of a chunk.
-    pub fn add(&mut self, row: &Row<'_>) -> Result<Option<Vec<u8>>, RowTooLarge> {
+    pub fn add(&mut self, row: &SnapshotRow<'_>) -> Result<Option<Vec<u8>>, RowTooLarge> {
         let begin = self.bytes.len();
         match row {
-            Row::Session(session) => {
+            SnapshotRow::Session(session) => {
                 self.bytes.push(ROW_SESSION);
                 session.write(&mut self.bytes);
             }
-            Row::Acl(acl) => {
+            SnapshotRow::Acl(acl) => {
                 self.bytes.push(ROW_ACL);
                 acl.write(&mut self.bytes);
             }
-            Row::Node(node) => {
+            SnapshotRow::Node(node) => {
                 self.bytes.push(ROW_NODE);
                 node.write(&mut self.bytes);
             }
         }
         let what = || match row {
-            Row::Node(node) => format!("the znode {}", node.path),
-            Row::Acl(acl) => format!("the ACL {}", acl.key),
-            Row::Session(session) => format!("the session {:#x}", session.id),
+            SnapshotRow::Node(node) => format!("the znode {}", node.path),
+            SnapshotRow::Acl(acl) => format!("the ACL {}", acl.key),
+            SnapshotRow::Session(session) => format!("the session {:#x}", session.id),
         };
         self.cut(begin, what)
     }
@@ -85,30 +85,30 @@ impl Chunks {
 
 /// Encoded rows, with optional free space before them.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Lot {
+pub struct RowChunk {
     pub(super) bytes: Vec<u8>,
     pub(super) begin: usize,
 }
 
-impl Lot {
+impl RowChunk {
     /// The encoded rows.
     pub fn rows(&self) -> &[u8] {
         &self.bytes[self.begin..]
     }
 }
 
-impl From<Lot> for Bytes {
-    fn from(lot: Lot) -> Self {
-        Self::from(lot.bytes).slice(lot.begin..)
+impl From<RowChunk> for Bytes {
+    fn from(chunk: RowChunk) -> Self {
+        Self::from(chunk.bytes).slice(chunk.begin..)
     }
 }
 
-impl From<&[u8]> for Lot {
+impl From<&[u8]> for RowChunk {
     fn from(rows: &[u8]) -> Self {
-        let mut bytes = Vec::with_capacity(ROOM_BEFORE_ROWS + rows.len());
-        bytes.resize(ROOM_BEFORE_ROWS, 0);
+        let mut bytes = Vec::with_capacity(HEADER_RESERVE_BYTES + rows.len());
+        bytes.resize(HEADER_RESERVE_BYTES, 0);
         bytes.extend_from_slice(rows);
-        Self { bytes, begin: ROOM_BEFORE_ROWS }
+        Self { bytes, begin: HEADER_RESERVE_BYTES }
     }
 }
 
@@ -116,38 +116,38 @@ impl From<&[u8]> for Lot {
 ///
 /// # Errors
 /// A single row exceeds the size of a chunk.
-pub fn lot_of(rows: Rows) -> Result<Lot, RowTooLarge> {
+pub fn chunk_of(rows: RowBuffer) -> Result<RowChunk, RowTooLarge> {
     let bytes = rows.len_bytes();
     if bytes > ZK_CHUNK_BYTES_MAX {
         let what = match rows.iter().next().map(|(kind, row)| kind.read(row)) {
-            Some(Ok(Row::Node(node))) => format!("the znode {}", node.path),
+            Some(Ok(SnapshotRow::Node(node))) => format!("the znode {}", node.path),
             _ => "a row".to_owned(),
         };
         return Err(RowTooLarge { what, bytes });
     }
-    Ok(Lot { bytes: rows.into_bytes_behind_room(), begin: ROOM_BEFORE_ROWS })
+    Ok(RowChunk { bytes: rows.into_bytes_with_reserve(), begin: HEADER_RESERVE_BYTES })
 }
 
 /// Znodes that every server has before its first transaction.
-pub const FIRST_NODES: [&str; 4] = ["", "/zookeeper", "/zookeeper/quota", CONFIG];
+pub const INITIAL_NODES: [&str; 4] = ["", "/zookeeper", "/zookeeper/quota", CONFIG];
 /// The one of these that is read-only for clients.
 const CONFIG: &str = "/zookeeper/config";
 
 /// The rows that every server has before its first transaction.
-pub fn first() -> Vec<Row<'static>> {
+pub fn initial_rows() -> Vec<SnapshotRow<'static>> {
     let key = 1;
     let readable = AclRow { key, acl: vec![Acl { perms: PERM_READ, ..Acl::open() }] };
-    let nodes = FIRST_NODES.into_iter().map(|path| {
+    let nodes = INITIAL_NODES.into_iter().map(|path| {
         let acl = if path == CONFIG { key } else { OPEN_ACL_KEY };
-        Row::Node(NodeRow { path, data: Some(&[]), acl, stat: StatPersisted::default() })
+        SnapshotRow::Node(NodeRow { path, data: Some(&[]), acl, stat: StatPersisted::default() })
     });
-    std::iter::once(Row::Acl(readable)).chain(nodes).collect()
+    std::iter::once(SnapshotRow::Acl(readable)).chain(nodes).collect()
 }
 
-/// These rows as a chunk.
-pub fn first_rows() -> Vec<u8> {
-    let mut chunks = Chunks::default();
-    for row in first() {
+/// The initial rows as a chunk.
+pub fn initial_chunk() -> Vec<u8> {
+    let mut chunks = RowChunker::default();
+    for row in initial_rows() {
         // The rows are small: they can't fail or fill a chunk.
         let _ = chunks.add(&row);
     }
@@ -156,11 +156,11 @@ pub fn first_rows() -> Vec<u8> {
 
 /// Groups transactions into chunks for an import.
 #[derive(Debug, Default)]
-pub struct TransactionLots {
+pub struct TransactionChunker {
     bytes: Vec<u8>,
 }
 
-impl TransactionLots {
+impl TransactionChunker {
     /// Adds a transaction. Returns the chunk once it is full.
     ///
     /// # Errors
@@ -170,10 +170,7 @@ impl TransactionLots {
         if bytes > ZK_CHUNK_BYTES_MAX {
             return Err(RowTooLarge { what: describe(zxid, transaction), bytes });
         }
-        let full = match self.bytes.len() + bytes > ZK_CHUNK_BYTES {
-            true => self.take(),
-            false => None,
-        };
+        let full = if self.bytes.len() + bytes > ZK_CHUNK_BYTES { self.take() } else { None };
         Some(transaction).write(&mut self.bytes);
         Ok(full)
     }
@@ -197,40 +194,47 @@ impl TransactionLots {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::jute::rows::Kind;
+    use crate::jute::rows::RowKind;
     use crate::jute::txn::{SetDataTxn, Transaction, Txn, TxnHeader};
 
-    fn row<'a>(path: &'a str, data: &'a [u8]) -> Row<'a> {
-        Row::Node(NodeRow { path, data: Some(data), acl: -1, stat: StatPersisted::default() })
+    fn row<'a>(path: &'a str, data: &'a [u8]) -> SnapshotRow<'a> {
+        SnapshotRow::Node(NodeRow {
+            path,
+            data: Some(data),
+            acl: -1,
+            stat: StatPersisted::default(),
+        })
     }
 
     #[test]
-    fn lots_hold_all_rows_in_order_and_none_is_too_long() {
+    fn batches_hold_all_rows_in_order_and_none_is_too_long() {
         let sizes = [10, 400_000, 200_000, 1_000_000, 5, 5, 520_000, 100];
-        let mut chunks = Chunks::default();
-        let mut lots = Vec::new();
+        let mut chunks = RowChunker::default();
+        let mut collected = Vec::new();
         let data: Vec<Vec<u8>> = sizes.iter().map(|size| vec![7; *size]).collect();
         for data in &data {
-            lots.extend(chunks.add(&row("/a", data)).unwrap());
+            collected.extend(chunks.add(&row("/a", data)).unwrap());
         }
-        lots.extend(chunks.finish());
-        let all: usize = lots.iter().map(Vec::len).sum();
+        collected.extend(chunks.finish());
+        let all: usize = collected.iter().map(Vec::len).sum();
         let overhead = row_bytes();
         assert_eq!(all, sizes.iter().sum::<usize>() + sizes.len() * overhead);
-        // A row that is longer than a lot should be is alone in one.
-        assert_eq!(lots.len(), 4);
-        assert!(lots.iter().all(|lot| lot.len() <= ZK_CHUNK_BYTES || lot.len() > 1_000_000));
+        // A row that exceeds the chunk size gets a chunk of its own.
+        assert_eq!(collected.len(), 4);
+        assert!(
+            collected.iter().all(|chunk| chunk.len() <= ZK_CHUNK_BYTES || chunk.len() > 1_000_000)
+        );
     }
 
     fn row_bytes() -> usize {
-        let mut chunks = Chunks::default();
+        let mut chunks = RowChunker::default();
         chunks.add(&row("/a", b"")).unwrap();
         chunks.finish().unwrap().len()
     }
 
     #[test]
-    fn what_no_lot_can_hold_is_named() {
-        let mut chunks = Chunks::default();
+    fn what_no_batch_can_hold_is_named() {
+        let mut chunks = RowChunker::default();
         let data = vec![0; ZK_CHUNK_BYTES_MAX];
         let error = chunks.add(&row("/big", &data)).unwrap_err();
         assert!(error.to_string().contains("the znode /big"), "{error}");
@@ -238,33 +242,33 @@ mod tests {
         let set = SetDataTxn { path: "/a/b", data: Some(&data), version: 1 };
         let header = TxnHeader { client_id: 1, cxid: 1, zxid: 0x1f, time: 1, op: 5 };
         let transaction = Transaction { header, txn: Txn::SetData(set), digest: None }.to_bytes();
-        let error = TransactionLots::default().add(0x1f, &transaction).unwrap_err();
+        let error = TransactionChunker::default().add(0x1f, &transaction).unwrap_err();
         assert!(error.to_string().contains("0x1f (node \"/a/b\")"), "{error}");
     }
 
     #[test]
-    fn a_row_of_an_observer_that_no_lot_can_hold_is_named() {
+    fn a_row_of_an_observer_that_no_batch_can_hold_is_named() {
         let rows = |data: &[u8]| {
             let (acl, stat) = (-1, StatPersisted::default());
-            let mut rows = Rows::with_room(0);
+            let mut rows = RowBuffer::with_capacity(0);
             let row = NodeRow { path: "/big", data: Some(data), acl, stat };
-            rows.push(Kind::Node, &row.to_bytes());
+            rows.push(RowKind::Node, &row.to_bytes());
             rows
         };
-        let mut chunks = Chunks::default();
+        let mut chunks = RowChunker::default();
         chunks.add(&row("/big", b"data")).unwrap();
-        assert_eq!(lot_of(rows(b"data")).unwrap().rows(), chunks.finish().unwrap());
-        let error = lot_of(rows(&vec![0; ZK_CHUNK_BYTES_MAX])).unwrap_err();
+        assert_eq!(chunk_of(rows(b"data")).unwrap().rows(), chunks.finish().unwrap());
+        let error = chunk_of(rows(&vec![0; ZK_CHUNK_BYTES_MAX])).unwrap_err();
         assert!(error.to_string().contains("the znode /big"), "{error}");
     }
 
     #[test]
-    fn transactions_come_in_lots() {
-        let mut lots = TransactionLots::default();
-        assert_eq!(lots.add(1, &[1; 300_000]).unwrap(), None);
-        assert_eq!(lots.add(2, &[2; 300_000]).unwrap().unwrap().len(), 300_004);
-        assert_eq!((lots.len(), lots.is_empty()), (300_004, false));
-        assert_eq!(lots.take().unwrap()[4..], [2; 300_000]);
-        assert_eq!(lots.take(), None);
+    fn transactions_come_in_batches() {
+        let mut collected = TransactionChunker::default();
+        assert_eq!(collected.add(1, &[1; 300_000]).unwrap(), None);
+        assert_eq!(collected.add(2, &[2; 300_000]).unwrap().unwrap().len(), 300_004);
+        assert_eq!((collected.len(), collected.is_empty()), (300_004, false));
+        assert_eq!(collected.take().unwrap()[4..], [2; 300_000]);
+        assert_eq!(collected.take(), None);
     }
 }

@@ -5,15 +5,15 @@ use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
-use super::chunks::{Chunks, FIRST_NODES, RowTooLarge, TransactionLots, first};
+use super::chunks::{INITIAL_NODES, RowChunker, RowTooLarge, TransactionChunker, initial_rows};
 use super::inventory::Inventory;
 use crate::jute::digest::VERSION;
-use crate::jute::rows::Row;
+use crate::jute::rows::SnapshotRow;
 use crate::jute::txn::{Transaction, Txn, begins_epoch};
 use crate::jute::{Field, Reader};
 use crate::limits::ZK_CHUNK_BYTES;
-use orch_zookeeper::data_dir::{Chosen, DataDir, DataDirError, NamedFile};
-use orch_zookeeper::snapshot_file::{SnapshotError, SnapshotReader, Tail, verify};
+use orch_zookeeper::data_dir::{DataDir, DataDirError, SnapshotChoice, ZxidFile};
+use orch_zookeeper::snapshot_file::{SnapshotError, SnapshotReader, SnapshotTrailer, verify};
 use orch_zookeeper::txn_log_file::LogEnd;
 
 /// Why a directory could not be copied.
@@ -57,23 +57,23 @@ pub enum FilesError {
     },
     /// The receiver stopped reading.
     #[error("the receiver stopped before the end of the copy")]
-    NotTaken,
+    ReceiverStopped,
 }
 
 /// A data directory opened for copying.
 #[derive(Debug)]
-pub struct Files {
+pub struct DataDirSource {
     directory: DataDir,
-    chosen: Chosen,
+    chosen: SnapshotChoice,
     /// The last transaction that the snapshot contains completely.
     zxid: i64,
     /// Identifies the copied files, so that a copy resumes only from the same ones.
     pub identity: String,
 }
 
-/// What was read from a directory.
+/// A summary of the data read from a directory.
 #[derive(Debug, Clone, Default)]
-pub struct Copied {
+pub struct CopySummary {
     /// Contents of the snapshot.
     pub inventory: Inventory,
     /// Number of transactions after the snapshot.
@@ -95,7 +95,7 @@ pub struct Copied {
 
 /// A chunk of transactions.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TransactionLot {
+pub struct TransactionChunk {
     /// The transaction before the first one.
     pub after: i64,
     /// The first transaction.
@@ -104,13 +104,13 @@ pub struct TransactionLot {
     pub bytes: Vec<u8>,
 }
 
-impl Files {
+impl DataDirSource {
     /// Opens the data directory `path`, and `logs` if `dataLogDir` is set to another one.
     ///
     /// # Errors
     /// There is nothing to copy.
     pub fn open(path: &Path, logs: Option<&Path>) -> Result<Self, FilesError> {
-        Self::open_begun(path, logs, None)
+        Self::open_resuming(path, logs, None)
     }
 
     /// Opens the directory with the snapshot `begun` that an earlier copy used, if it still exists
@@ -118,14 +118,14 @@ impl Files {
     ///
     /// # Errors
     /// There is nothing to copy.
-    pub fn open_begun(
+    pub fn open_resuming(
         path: &Path,
         logs: Option<&Path>,
         begun: Option<&str>,
     ) -> Result<Self, FilesError> {
         let directory = DataDir::find(path, logs)?;
         let place = std::fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
-        let name = |file: &NamedFile| {
+        let name = |file: &ZxidFile| {
             let name = file.path.file_name().unwrap_or_default().to_string_lossy();
             let print = fingerprint(&file.path)?;
             Ok::<_, FilesError>(format!("{} ({name}, {print})", place.display()))
@@ -136,7 +136,7 @@ impl Files {
             {
                 let identity = name(file)?;
                 let snapshot = Some((file.clone(), contents));
-                let chosen = Chosen { snapshot, refused: Vec::new() };
+                let chosen = SnapshotChoice { snapshot, refused: Vec::new() };
                 return Ok(Self::of(directory, chosen, identity));
             }
         }
@@ -154,18 +154,18 @@ impl Files {
         Ok(Self::of(directory, chosen, identity))
     }
 
-    fn of(directory: DataDir, chosen: Chosen, identity: String) -> Self {
+    fn of(directory: DataDir, chosen: SnapshotChoice, identity: String) -> Self {
         let zxid = complete_up_to(&directory, &chosen);
         Self { directory, chosen, zxid, identity }
     }
 
     /// Newer snapshots that were skipped, with the reasons.
-    pub fn refused(&self) -> Vec<String> {
+    pub fn skipped_snapshots(&self) -> Vec<String> {
         self.chosen.refused.iter().map(ToString::to_string).collect()
     }
 
     /// The snapshot to copy.
-    pub fn snapshot(&self) -> Option<&NamedFile> {
+    pub fn snapshot(&self) -> Option<&ZxidFile> {
         self.chosen.snapshot.as_ref().map(|(file, _)| file)
     }
 
@@ -203,8 +203,8 @@ impl Files {
     ///
     /// # Errors
     /// The logs are unreadable.
-    pub fn missing(&self, copied: &Copied) -> Result<Option<String>, FilesError> {
-        let Copied { zxid, exact_from, transactions, .. } = copied;
+    pub fn missing(&self, copied: &CopySummary) -> Result<Option<String>, FilesError> {
+        let CopySummary { zxid, exact_from, transactions, .. } = copied;
         Ok(if self.lacks_logs() {
             Some(format!(
                 "there are no transaction logs (log.*): writes after {zxid:#x} are missing"
@@ -226,11 +226,11 @@ impl Files {
 
     /// Number of znodes in the snapshot.
     pub fn nodes(&self) -> u64 {
-        self.chosen.snapshot.as_ref().map_or(FIRST_NODES.len() as u64, |(_, has)| has.nodes)
+        self.chosen.snapshot.as_ref().map_or(INITIAL_NODES.len() as u64, |(_, has)| has.nodes)
     }
 
     /// Approximate number of chunks.
-    pub fn lots_about(&self) -> u64 {
+    pub fn estimated_chunks(&self) -> u64 {
         self.chosen.snapshot.as_ref().map_or(1, |(_, has)| has.bytes / ZK_CHUNK_BYTES as u64 + 1)
     }
 
@@ -246,16 +246,16 @@ impl Files {
     pub fn read_snapshot(
         &self,
         mut take: impl FnMut(Vec<u8>) -> bool,
-    ) -> Result<Copied, FilesError> {
-        let mut chunks = Chunks::default();
-        let copied = self.read_rows(|row| match chunks.add(row)?.is_none_or(&mut take) {
-            true => Ok(()),
-            false => Err(FilesError::NotTaken),
+    ) -> Result<CopySummary, FilesError> {
+        let mut chunks = RowChunker::default();
+        let copied = self.read_rows(|row| {
+            if chunks.add(row)?.is_none_or(&mut take) {
+                Ok(())
+            } else {
+                Err(FilesError::ReceiverStopped)
+            }
         })?;
-        match chunks.finish().is_none_or(take) {
-            true => Ok(copied),
-            false => Err(FilesError::NotTaken),
-        }
+        if chunks.finish().is_none_or(take) { Ok(copied) } else { Err(FilesError::ReceiverStopped) }
     }
 
     /// Reads the snapshot row by row, including rows that are too large to copy.
@@ -264,17 +264,18 @@ impl Files {
     /// The snapshot is unreadable, or `each` failed.
     pub fn read_rows(
         &self,
-        mut each: impl FnMut(&Row<'_>) -> Result<(), FilesError>,
-    ) -> Result<Copied, FilesError> {
+        mut each: impl FnMut(&SnapshotRow<'_>) -> Result<(), FilesError>,
+    ) -> Result<CopySummary, FilesError> {
         let zxid = self.chosen.zxid();
-        let mut copied = Copied { zxid: self.zxid, exact_from: zxid, ..Copied::default() };
-        let mut add = |row: &Row<'_>, inventory: &mut Inventory| {
+        let mut copied =
+            CopySummary { zxid: self.zxid, exact_from: zxid, ..CopySummary::default() };
+        let mut add = |row: &SnapshotRow<'_>, inventory: &mut Inventory| {
             inventory.add(row);
             each(row)
         };
         match &self.chosen.snapshot {
             None => {
-                for row in first() {
+                for row in initial_rows() {
                     add(&row, &mut copied.inventory)?;
                 }
             }
@@ -306,26 +307,26 @@ impl Files {
     /// A transaction is unreadable, or `take` returned false.
     pub fn read_transactions(
         &self,
-        copied: &mut Copied,
+        copied: &mut CopySummary,
         has: i64,
-        mut take: impl FnMut(TransactionLot) -> bool,
+        mut take: impl FnMut(TransactionChunk) -> bool,
     ) -> Result<(), FilesError> {
         let mut transactions = self.directory.transactions(copied.zxid);
-        let mut lots = TransactionLots::default();
+        let mut chunks = TransactionChunker::default();
         let (mut after, mut first) = (copied.zxid, copied.zxid);
-        let mut give = |after, first, lot: Option<Vec<u8>>| {
-            let taken = lot.is_none_or(|bytes| take(TransactionLot { after, first, bytes }));
-            if taken { Ok(()) } else { Err(FilesError::NotTaken) }
+        let mut give = |after, first, chunk: Option<Vec<u8>>| {
+            let taken = chunk.is_none_or(|bytes| take(TransactionChunk { after, first, bytes }));
+            if taken { Ok(()) } else { Err(FilesError::ReceiverStopped) }
         };
         while let Some((zxid, bytes)) = transactions.next_transaction()? {
             let transaction = Transaction::from_bytes(bytes)
                 .map_err(|error| FilesError::Transaction { zxid, error })?;
             if zxid > has {
                 if first <= copied.exact_from && zxid > copied.exact_from {
-                    give(after, first, lots.take())?;
+                    give(after, first, chunks.take())?;
                 }
-                let begins = lots.is_empty();
-                let full = lots.add(zxid, bytes)?;
+                let begins = chunks.is_empty();
+                let full = chunks.add(zxid, bytes)?;
                 if full.is_some() || begins {
                     give(after, first, full)?;
                     (after, first) = (copied.zxid.max(has), zxid);
@@ -338,7 +339,7 @@ impl Files {
                 copied.digest = Some(digest.digest.cast_unsigned());
             }
         }
-        give(after, first, lots.take())?;
+        give(after, first, chunks.take())?;
         let torn = |end| matches!(end, Some(LogEnd::Torn { .. }));
         copied.torn = transactions
             .used()
@@ -369,9 +370,10 @@ impl Files {
 /// Before 3.6, the file may be named after a transaction that was still being applied
 /// (ZOOKEEPER-3127, ZOOKEEPER-3144). If the logs have that one, it is applied again, which does no
 /// harm.
-fn complete_up_to(directory: &DataDir, chosen: &Chosen) -> i64 {
+fn complete_up_to(directory: &DataDir, chosen: &SnapshotChoice) -> i64 {
     let zxid = chosen.zxid();
-    let is_old = chosen.snapshot.as_ref().is_some_and(|(_, has)| has.tail == Tail::default());
+    let is_old =
+        chosen.snapshot.as_ref().is_some_and(|(_, has)| has.tail == SnapshotTrailer::default());
     if !is_old || begins_epoch(zxid) {
         return zxid;
     }
@@ -417,13 +419,13 @@ fn paths(transaction: &Transaction<'_>) -> Vec<String> {
 
 /// Length and last bytes of a file. The last bytes contain its checksum, compressed or not.
 fn fingerprint(path: &Path) -> Result<String, FilesError> {
-    const LAST: u64 = 16;
+    const TAIL_BYTES: u64 = 16;
     let failed = |error| FilesError::Open { path: path.to_owned(), error };
     let mut file = open(path)?;
     let length = file.metadata().map_err(failed)?.len();
-    file.seek(SeekFrom::Start(length.saturating_sub(LAST))).map_err(failed)?;
+    file.seek(SeekFrom::Start(length.saturating_sub(TAIL_BYTES))).map_err(failed)?;
     let mut last = Vec::new();
-    file.take(LAST).read_to_end(&mut last).map_err(failed)?;
+    file.take(TAIL_BYTES).read_to_end(&mut last).map_err(failed)?;
     let last: String = last.iter().map(|byte| format!("{byte:02x}")).collect();
     Ok(format!("{length} bytes, {last}"))
 }
@@ -440,18 +442,18 @@ mod tests {
     use crate::jute::op::Op;
     use crate::jute::txn::{SubTxn, TxnDigest, TxnHeader};
     use orch_zookeeper::data_dir::{log_name, snapshot_name};
-    use orch_zookeeper::snapshot_file::{SnapshotDigest, SnapshotWriter, Tail};
+    use orch_zookeeper::snapshot_file::{SnapshotDigest, SnapshotTrailer, SnapshotWriter};
     use orch_zookeeper::txn_log_file::LogWriter;
 
     const FIRST: i64 = 1 << 32;
 
     #[test]
-    fn logs_that_end_before_the_snapshot_are_told() {
+    fn logs_that_end_before_the_snapshot_are_reported() {
         let directory = directory(3);
         let at = |behind| directory.path().join(snapshot_name(FIRST + behind));
         for (from, to, are_old) in [(0, 3, false), (3, 4, true)] {
             std::fs::rename(at(from), at(to)).unwrap();
-            let files = Files::open(directory.path(), None).unwrap();
+            let files = DataDirSource::open(directory.path(), None).unwrap();
             assert_eq!(files.logs_are_old().unwrap(), are_old, "{to}");
         }
     }
@@ -471,7 +473,7 @@ mod tests {
         let (acl, stat) = (OPEN_ACL_KEY, StatPersisted::default());
         writer.node(&NodeRow { path: "", data: None, acl, stat }).unwrap();
         let digest = SnapshotDigest { zxid: FIRST + 3, version: VERSION, digest: 33 };
-        writer.finish(Tail { digest: Some(digest), last_zxid: None }).unwrap();
+        writer.finish(SnapshotTrailer { digest: Some(digest), last_zxid: None }).unwrap();
         let log = File::create(directory.path().join(log_name(FIRST + 1))).unwrap();
         let mut log = LogWriter::new(log).unwrap();
         for behind in 1..=transactions {
@@ -482,38 +484,38 @@ mod tests {
         directory
     }
 
-    /// How many transactions each lot has, and what it says of its place.
-    fn lots(directory: &Path, has: i64) -> (Vec<(i64, i64, usize)>, Copied) {
-        let files = Files::open(directory, None).unwrap();
+    /// The position of each chunk, and its number of transactions.
+    fn read_chunks(directory: &Path, has: i64) -> (Vec<(i64, i64, usize)>, CopySummary) {
+        let files = DataDirSource::open(directory, None).unwrap();
         let mut copied = files.read_snapshot(|_| true).unwrap();
-        let mut lots = Vec::new();
-        let read = files.read_transactions(&mut copied, has, |lot| {
-            let mut reader = Reader::new(&lot.bytes);
+        let mut chunks = Vec::new();
+        let read = files.read_transactions(&mut copied, has, |chunk| {
+            let mut reader = Reader::new(&chunk.bytes);
             let mut count = 0;
             while !reader.rest().is_empty() {
                 reader.field::<Option<&[u8]>>().unwrap();
                 count += 1;
             }
-            lots.push((lot.after - FIRST, lot.first - FIRST, count));
+            chunks.push((chunk.after - FIRST, chunk.first - FIRST, count));
             true
         });
         read.unwrap();
-        (lots, copied)
+        (chunks, copied)
     }
 
     #[test]
-    fn lots_are_of_what_is_not_there_yet_and_cut_where_the_snapshot_was_finished() {
+    fn batches_are_of_what_is_not_there_yet_and_cut_where_the_snapshot_was_finished() {
         let directory = directory(9);
-        let (all, copied) = lots(directory.path(), 0);
+        let (all, copied) = read_chunks(directory.path(), 0);
         assert_eq!(all, [(0, 1, 3), (3, 4, 6)]);
         assert_eq!((copied.transactions, copied.zxid), (9, FIRST + 9));
         assert_eq!((copied.exact_from, copied.snapshot_digest), (FIRST + 3, Some(33)));
         assert_eq!(copied.digest, Some(9));
-        // Some of a lot are there already, and the others are not left out with them.
-        assert_eq!(lots(directory.path(), FIRST + 2).0, [(2, 3, 1), (3, 4, 6)]);
-        assert_eq!(lots(directory.path(), FIRST + 3).0, [(3, 4, 6)]);
-        assert_eq!(lots(directory.path(), FIRST + 5).0, [(5, 6, 4)]);
-        let (none, copied) = lots(directory.path(), FIRST + 9);
+        // A chunk that is partly imported already still delivers its other transactions.
+        assert_eq!(read_chunks(directory.path(), FIRST + 2).0, [(2, 3, 1), (3, 4, 6)]);
+        assert_eq!(read_chunks(directory.path(), FIRST + 3).0, [(3, 4, 6)]);
+        assert_eq!(read_chunks(directory.path(), FIRST + 5).0, [(5, 6, 4)]);
+        let (none, copied) = read_chunks(directory.path(), FIRST + 9);
         assert_eq!((none.len(), copied.transactions, copied.digest), (0, 9, Some(9)));
     }
 
@@ -528,26 +530,27 @@ mod tests {
             let mut writer = SnapshotWriter::new(file, sessions.iter(), acls.iter()).unwrap();
             let (acl, stat) = (OPEN_ACL_KEY, StatPersisted::default());
             writer.node(&NodeRow { path: "", data: None, acl, stat }).unwrap();
-            writer.finish(Tail::default()).unwrap();
+            writer.finish(SnapshotTrailer::default()).unwrap();
         };
         put(2);
-        let (all, copied) = lots(directory.path(), 0);
+        let (all, copied) = read_chunks(directory.path(), 0);
         assert_eq!(all, [(1, 2, 1), (2, 3, 2)]);
         assert_eq!((copied.exact_from, copied.zxid), (FIRST + 2, FIRST + 4));
         // Where the logs have none of that number, it is taken at its word.
         put(5);
-        let files = Files::open(directory.path(), None).unwrap();
+        let files = DataDirSource::open(directory.path(), None).unwrap();
         assert_eq!(files.snapshot_zxid(), FIRST + 5);
     }
 
     #[test]
     fn a_copy_goes_on_with_the_snapshot_that_it_was_begun_with() {
         let directory = directory(9);
-        let begun = Files::open(directory.path(), None).unwrap().identity;
+        let begun = DataDirSource::open(directory.path(), None).unwrap().identity;
         let newer = snapshot_name(FIRST + 8);
         let older = directory.path().join(snapshot_name(FIRST));
         std::fs::copy(&older, directory.path().join(&newer)).unwrap();
-        let try_open = |begun: &str| Files::open_begun(directory.path(), None, Some(begun));
+        let try_open =
+            |begun: &str| DataDirSource::open_resuming(directory.path(), None, Some(begun));
         let open = |begun: &str| try_open(begun).unwrap();
         assert_eq!((open(&begun).identity, open(&begun).snapshot_zxid()), (begun.clone(), FIRST));
         assert_eq!(open("another").snapshot_zxid(), FIRST + 8);
@@ -558,7 +561,7 @@ mod tests {
     #[test]
     fn what_a_transaction_changes_is_named() {
         let directory = directory(2);
-        let files = Files::open(directory.path(), None).unwrap();
+        let files = DataDirSource::open(directory.path(), None).unwrap();
         assert_eq!(files.paths_of(FIRST + 2).unwrap(), [""; 0]);
         assert_eq!(files.paths_of(FIRST + 5).unwrap(), [""; 0]);
         let mut delete = Vec::new();

@@ -6,16 +6,16 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 
 use crate::jute::file::{NodeRow, OPEN_ACL_KEY};
-use crate::jute::op::Owner;
-use crate::jute::rows::Row;
+use crate::jute::op::EphemeralOwner;
+use crate::jute::rows::SnapshotRow;
 use crate::jute::{Acl, digest, path};
 use crate::limits::{ZK_EXAMPLES_MAX, ZK_SERVED_REQUEST_BYTES_MAX};
 
 /// Data size above which clients need a larger `jute.maxbuffer` than the default.
-const USUAL_BUFFER: u64 = 0xf_ffff;
+const DEFAULT_MAXBUFFER: u64 = 0xf_ffff;
 
-/// ZooKeeper's default maximum session timeout, in milliseconds.
-const USUAL_TIMEOUT_MS: i32 = 40_000;
+/// ZooKeeper's default maximum session timeout, in milliseconds. Internal.
+const DEFAULT_MAX_TIMEOUT_MS: i32 = 40_000;
 
 /// Hashes other than SHA-1, by their length in Base64; SHA-1 has 28 characters.
 const OTHER_HASHES: [(usize, &str); 5] =
@@ -108,21 +108,21 @@ pub struct Inventory {
 
 impl Inventory {
     /// Adds a row to the counts.
-    pub fn add(&mut self, row: &Row<'_>) {
+    pub fn add(&mut self, row: &SnapshotRow<'_>) {
         match row {
-            Row::Session(session) => {
+            SnapshotRow::Session(session) => {
                 self.sessions += 1;
                 self.session_ids.insert(session.id);
                 let shortest = self.shortest_timeout_ms.unwrap_or(i32::MAX);
                 self.shortest_timeout_ms = Some(shortest.min(session.timeout));
                 self.longest_timeout_ms = self.longest_timeout_ms.max(Some(session.timeout));
             }
-            Row::Acl(acl) => {
+            SnapshotRow::Acl(acl) => {
                 self.acls += 1;
                 self.acl_keys.insert(acl.key);
                 acl.acl.iter().for_each(|entry| self.add_identity(entry));
             }
-            Row::Node(node) => self.add_node(node),
+            SnapshotRow::Node(node) => self.add_node(node),
         }
     }
 
@@ -149,14 +149,14 @@ impl Inventory {
         self.restricted += u64::from(node.acl != OPEN_ACL_KEY);
         let known = node.acl == OPEN_ACL_KEY || self.acl_keys.contains(&node.acl);
         self.unknown_acls += u64::from(!known);
-        match Owner::of(node.stat.ephemeral_owner) {
-            Owner::Persistent => {}
-            Owner::Session(session) => {
+        match EphemeralOwner::of(node.stat.ephemeral_owner) {
+            EphemeralOwner::Persistent => {}
+            EphemeralOwner::Session(session) => {
                 self.ephemerals += 1;
                 self.orphans += u64::from(!self.session_ids.contains(&session));
             }
-            Owner::Container => self.containers += 1,
-            Owner::Ttl(_) => self.ttl += 1,
+            EphemeralOwner::Container => self.containers += 1,
+            EphemeralOwner::Ttl(_) => self.ttl += 1,
         }
         self.counters += u64::from(node.stat.cversion > 0);
         if node.path.starts_with("/zookeeper/quota/") && node.path.ends_with("/zookeeper_limits") {
@@ -175,19 +175,17 @@ impl Inventory {
         if size > self.largest.as_ref().map_or(0, |(_, size)| *size) {
             self.largest = Some((node.path.to_owned(), size));
         }
-        self.over_1mib += u64::from(size > USUAL_BUFFER);
+        self.over_1mib += u64::from(size > DEFAULT_MAXBUFFER);
         // No client could write it again.
         if size > ZK_SERVED_REQUEST_BYTES_MAX as u64 {
             self.too_large += 1;
             add_example(&mut self.too_large_examples, node.path.to_owned());
         }
-        if digest::counts(node.path) {
+        if digest::is_included(node.path) {
             let part = digest::of(node.path, node.data, &node.stat);
             self.digest = self.digest.wrapping_add(u64::from(part));
-            let part = match ascii {
-                true => part,
-                false => digest::of_ascii(node.path, node.data, &node.stat),
-            };
+            let part =
+                if ascii { part } else { digest::of_ascii(node.path, node.data, &node.stat) };
             self.digest_ascii = self.digest_ascii.wrapping_add(u64::from(part));
         }
     }
@@ -216,23 +214,23 @@ impl Inventory {
         };
         say(
             self.reconfig && !self.lists_ports,
-            "/zookeeper/config lists the ensemble's servers; clients that read it still see the \
-             old list after the import"
+            "/zookeeper/config lists the ensemble's servers without their client ports; clients that \
+             read it see the same list on orch, unless its servers have --zk-server-list always"
                 .to_owned(),
         );
         say(
             self.lists_ports,
             "/zookeeper/config lists the ensemble's client ports, and Curator clients that have \
              read it connect only to those: build them with ensembleTracker(false) before they \
-             switch to orch"
+             switch to orch, which lists its own endpoints after an import, and after migrate finish"
                 .to_owned(),
         );
         let longest = self.longest_timeout_ms.unwrap_or_default();
         say(
-            longest > USUAL_TIMEOUT_MS,
+            longest > DEFAULT_MAX_TIMEOUT_MS,
             format!(
                 "session timeouts of up to {longest} ms exceed orch's default maximum of \
-                 {USUAL_TIMEOUT_MS} ms: start the servers with --zk-max-session-timeout {longest}ms"
+                 {DEFAULT_MAX_TIMEOUT_MS} ms: start the servers with --zk-max-session-timeout {longest}ms"
             ),
         );
         say(
@@ -321,8 +319,8 @@ mod tests {
     #[test]
     fn what_passes_by_is_counted() {
         let mut inventory = Inventory::default();
-        inventory.add(&Row::Session(SessionRow { id: 7, timeout: 4000 }));
-        inventory.add(&Row::Session(SessionRow { id: 8, timeout: 2000 }));
+        inventory.add(&SnapshotRow::Session(SessionRow { id: 7, timeout: 4000 }));
+        inventory.add(&SnapshotRow::Session(SessionRow { id: 8, timeout: 2000 }));
         let entry = |scheme: &str, id: &str| Acl {
             perms: 31,
             id: Id { scheme: scheme.into(), id: id.into() },
@@ -330,11 +328,11 @@ mod tests {
         let sha256 = format!("ann:{}=", "x".repeat(43));
         let sha1 = format!("joe:{}=", "x".repeat(27));
         let acl = vec![entry("sasl", "bob"), entry("digest", &sha256), entry("digest", &sha1)];
-        inventory.add(&Row::Acl(AclRow { key: 1, acl }));
-        inventory.add(&Row::Acl(AclRow { key: 3, acl: vec![entry("digest", &sha256)] }));
+        inventory.add(&SnapshotRow::Acl(AclRow { key: 1, acl }));
+        inventory.add(&SnapshotRow::Acl(AclRow { key: 3, acl: vec![entry("digest", &sha256)] }));
         let mut node = |path: &str, data: &[u8], acl, ephemeral_owner| {
             let stat = StatPersisted { ephemeral_owner, ..StatPersisted::default() };
-            inventory.add(&Row::Node(NodeRow { path, data: Some(data), acl, stat }));
+            inventory.add(&SnapshotRow::Node(NodeRow { path, data: Some(data), acl, stat }));
         };
         node("", b"", -1, 0);
         node("/zookeeper", b"", -1, 0);
@@ -343,13 +341,13 @@ mod tests {
         assert_eq!(inventory.digest, 1_371_985_504);
         let mut node = |path: &str, data: &[u8], acl, ephemeral_owner| {
             let stat = StatPersisted { ephemeral_owner, ..StatPersisted::default() };
-            inventory.add(&Row::Node(NodeRow { path, data: Some(data), acl, stat }));
+            inventory.add(&SnapshotRow::Node(NodeRow { path, data: Some(data), acl, stat }));
         };
         node("/zookeeper/quota/a/zookeeper_limits", b"count=1", -1, 0);
         node("/é", b"xyz", 1, 7);
         node("/f", b"", 2, 9);
         node("/c", b"", -1, CONTAINER_OWNER);
-        node("/t", b"", -1, Owner::Ttl(5).number());
+        node("/t", b"", -1, EphemeralOwner::Ttl(5).number());
         node("/big", &vec![0; ZK_SERVED_REQUEST_BYTES_MAX + 1], -1, 0);
         node("/it's\u{7f}", b"", -1, 0);
         assert_eq!((inventory.nodes, inventory.sessions, inventory.acls), (11, 2, 2));

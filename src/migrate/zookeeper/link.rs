@@ -4,14 +4,14 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use super::source::{Source, SourceError};
-use crate::limits::ZK_JOIN_WAIT_MS;
+use super::source::{ImportSource, SourceError};
+use crate::limits::ZK_JOIN_TIMEOUT_MS;
 use crate::net::SharedNet;
 use orch_zookeeper::client::Ensemble;
 use orch_zookeeper::observer::{self, FindError, Observer, Options, find_leader};
 
 /// How long a server may take to report whether it leads.
-const FIND_WAIT: Duration = Duration::from_secs(3);
+const FIND_LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// An ensemble to follow, with its quorum ports, client ports or both.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -33,19 +33,21 @@ pub enum LiveSourceError {
         "{0:?} is not a valid source to follow; use observer://HOST:2888,… (quorum ports), \
          zk://HOST:2181,… (client ports, without a path), or both with a space between them"
     )]
-    Unfit(String),
+    Unsupported(String),
 }
 
 impl FromStr for LiveSource {
     type Err = LiveSourceError;
 
     fn from_str(text: &str) -> Result<Self, LiveSourceError> {
-        let unfit = || LiveSourceError::Unfit(text.to_owned());
+        let unfit = || LiveSourceError::Unsupported(text.to_owned());
         let mut found = Self { quorum: Vec::new(), clients: None };
         for part in text.split_whitespace() {
             match part.parse()? {
-                Source::Observer(servers) if found.quorum.is_empty() => found.quorum = servers,
-                Source::Ensemble(ensemble)
+                ImportSource::Observer(servers) if found.quorum.is_empty() => {
+                    found.quorum = servers
+                }
+                ImportSource::Ensemble(ensemble)
                     if found.clients.is_none() && ensemble.chroot.is_empty() =>
                 {
                     found.clients = Some(ensemble);
@@ -53,16 +55,13 @@ impl FromStr for LiveSource {
                 _ => return Err(unfit()),
             }
         }
-        match found.quorum.is_empty() && found.clients.is_none() {
-            true => Err(unfit()),
-            false => Ok(found),
-        }
+        if found.quorum.is_empty() && found.clients.is_none() { Err(unfit()) } else { Ok(found) }
     }
 }
 
 impl fmt::Display for LiveSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let observer = Source::Observer(self.quorum.clone());
+        let observer = ImportSource::Observer(self.quorum.clone());
         match (&self.clients, self.quorum.is_empty()) {
             (None, _) => observer.fmt(f),
             (Some(clients), true) => clients.fmt(f),
@@ -84,13 +83,14 @@ pub enum LinkError {
 
 impl LiveSource {
     /// The longest time that joining may take if no server answers.
-    pub fn patience(&self) -> Duration {
-        let one = Duration::from_millis(ZK_JOIN_WAIT_MS);
+    pub fn join_timeout(&self) -> Duration {
+        let one = Duration::from_millis(ZK_JOIN_TIMEOUT_MS);
         let servers = |count: usize| u32::try_from(count).unwrap_or(u32::MAX).max(1);
         match &self.clients {
             Some(clients) if self.quorum.is_empty() => {
                 // Time to find the leader, the quorum ports and the configuration.
-                FIND_WAIT.saturating_mul(servers(clients.servers.len()).saturating_add(2)) + one
+                FIND_LEADER_TIMEOUT.saturating_mul(servers(clients.servers.len()).saturating_add(2))
+                    + one
             }
             _ => one.saturating_mul(servers(self.quorum.len())),
         }
@@ -118,7 +118,7 @@ impl LiveSource {
         }
         match &self.clients {
             Some(clients) if self.quorum.is_empty() => {
-                let leader = find_leader(net, &clients.servers, None, FIND_WAIT).await?;
+                let leader = find_leader(net, &clients.servers, None, FIND_LEADER_TIMEOUT).await?;
                 observer::join(net, &leader.quorum, &options)
                     .await
                     .map_err(|error| LinkError::Refused(vec![error.to_string()]))

@@ -9,7 +9,7 @@ use crate::net::OsNet;
 use orch_zookeeper::client::{WireError, four_letter};
 
 /// How long a server may take to report its status.
-pub const WAIT: Duration = Duration::from_secs(3);
+pub const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// What a server reports about itself.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
@@ -20,6 +20,9 @@ pub struct ServerStatus {
     pub mode: Option<String>,
     /// ZooKeeper's version.
     pub version: Option<String>,
+    /// Whether it is an endpoint of orch.
+    #[serde(skip)]
+    pub is_orch: bool,
     /// Newest transaction that it has applied.
     pub zxid: Option<i64>,
     /// Number of znodes.
@@ -33,14 +36,14 @@ pub struct ServerStatus {
 }
 
 /// Queries a server at its client port.
-pub async fn ask(address: &str) -> ServerStatus {
+pub async fn query_status(address: &str) -> ServerStatus {
     let net = OsNet::shared();
-    let word = |word| four_letter(&net, address, word, WAIT);
+    let word = |word| four_letter(&net, address, word, STATUS_TIMEOUT);
     let (status, figures) = tokio::join!(word("srvr"), word("mntr"));
     match status {
         Ok(answer) => {
             let local_sessions = figures.ok().and_then(|figures| local_sessions_in(&figures));
-            ServerStatus { local_sessions, ..read(address, &answer) }
+            ServerStatus { local_sessions, ..parse_status(address, &answer) }
         }
         Err(error) => {
             let problem = Some(reason(&error));
@@ -69,7 +72,7 @@ fn reason(error: &WireError) -> String {
     error.to_string()
 }
 
-fn read(address: &str, answer: &str) -> ServerStatus {
+fn parse_status(address: &str, answer: &str) -> ServerStatus {
     let field = |name: &str| {
         let line = answer.lines().find_map(|line| line.strip_prefix(name))?;
         Some(line.trim().to_owned())
@@ -93,6 +96,7 @@ fn read(address: &str, answer: &str) -> ServerStatus {
         // For example "3.8.0-5a02a05…, built on …".
         version: field("Zookeeper version:")
             .map(|text| text.split([',', '-']).next().unwrap_or_default().to_owned()),
+        is_orch: field("Zookeeper version:").is_some_and(|text| text.contains("-orch,")),
         mode,
         zxid,
         nodes: number("Node count:"),
@@ -103,8 +107,8 @@ fn read(address: &str, answer: &str) -> ServerStatus {
 }
 
 /// Queries all servers in parallel.
-pub async fn ask_all(addresses: &[String]) -> Vec<ServerStatus> {
-    futures::future::join_all(addresses.iter().map(|address| ask(address))).await
+pub async fn query_all(addresses: &[String]) -> Vec<ServerStatus> {
+    futures::future::join_all(addresses.iter().map(|address| query_status(address))).await
 }
 
 /// Whether this version writes digests into transactions.
@@ -124,14 +128,16 @@ mod tests {
                       2022-02-25 08:49 UTC\nLatency min/avg/max: 0/0.0/0\nReceived: 1\nSent: 0\n\
                       Connections: 2\nOutstanding: 0\nZxid: 0x20000001f\nMode: leader\n\
                       Node count: 7\n";
-        let status = read("a:1", answer);
+        let status = parse_status("a:1", answer);
         assert_eq!(status.version.as_deref(), Some("3.8.0"));
         assert_eq!(status.mode.as_deref(), Some("leader"));
         assert_eq!((status.zxid, status.nodes), (Some(0x2_0000_001f), Some(7)));
         assert_eq!((status.connections, status.problem), (Some(2), None));
-        let refused = read("a:1", "srvr is not executed because it is not in the whitelist.\n");
+        let refused =
+            parse_status("a:1", "srvr is not executed because it is not in the whitelist.\n");
         assert!(refused.problem.unwrap().contains("4lw.commands.whitelist"));
-        let starting = read("a:1", "This ZooKeeper instance is not currently serving requests\n");
+        let starting =
+            parse_status("a:1", "This ZooKeeper instance is not currently serving requests\n");
         assert!(starting.problem.unwrap().contains("not currently serving"));
     }
 

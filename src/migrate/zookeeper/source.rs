@@ -13,7 +13,7 @@ const QUORUM_PORT: u16 = 2888;
 
 /// The source of a tree.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Source {
+pub enum ImportSource {
     /// An ensemble read as a client.
     Ensemble(Ensemble),
     /// An ensemble read as an observer: `host:port` of its quorum ports.
@@ -39,7 +39,7 @@ pub enum SourceError {
     Unknown(String),
 }
 
-impl FromStr for Source {
+impl FromStr for ImportSource {
     type Err = SourceError;
 
     fn from_str(text: &str) -> Result<Self, SourceError> {
@@ -70,7 +70,7 @@ impl FromStr for Source {
     }
 }
 
-impl fmt::Display for Source {
+impl fmt::Display for ImportSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Ensemble(ensemble) => ensemble.fmt(f),
@@ -85,8 +85,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sources_are_told_apart() {
-        let read = |text: &str| text.parse::<Source>().map(|source| source.to_string());
+    fn sources_are_distinguished() {
+        let read = |text: &str| text.parse::<ImportSource>().map(|source| source.to_string());
         for (text, meant) in [
             ("zk://a,b:2/c", "zk://a:2181,b:2/c"),
             ("observer://a,b:4,[::1],[::2]:5", "observer://a:2888,b:4,[::1]:2888,[::2]:5"),

@@ -10,41 +10,38 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 use super::link::LiveSource;
-use super::second::{SecondCopy, SecondCopyError};
+use super::reference_copy::{ReferenceCopy, ReferenceCopyError};
 use crate::consensus::View;
-use crate::ground::Ground;
+use crate::env::Env;
 use crate::limits::ZK_HELD_BYTES_MAX;
 use crate::state::format::SECOND;
-use crate::state::znodes::{Comparison, ZkImport};
+use crate::state::znodes::{TreeComparison, ZkImport};
 use orch_zookeeper::observer::ids;
 
 /// Memory used by a transaction besides its bytes.
-const HELD_OVERHEAD: usize = 48;
+const TRANSACTION_OVERHEAD: usize = 48;
 
 /// The result of a comparison.
-pub(super) struct Compared {
+pub(super) struct ComparisonResult {
     /// The transaction at which both copies were compared.
     pub(super) zxid: i64,
     /// The outcome.
-    pub(super) outcome: Comparison,
+    pub(super) outcome: TreeComparison,
 }
 
 /// Buffered transactions, in order.
 #[derive(Debug, Default)]
-struct Held {
+struct TransactionBuffer {
     transactions: Vec<(i64, Vec<u8>)>,
     bytes: usize,
 }
 
-impl Held {
+impl TransactionBuffer {
     /// Buffers a transaction. Returns all of them once they exceed the memory limit.
     fn add(&mut self, zxid: i64, transaction: Vec<u8>) -> Vec<(i64, Vec<u8>)> {
-        self.bytes += transaction.len() + HELD_OVERHEAD;
+        self.bytes += transaction.len() + TRANSACTION_OVERHEAD;
         self.transactions.push((zxid, transaction));
-        match self.bytes > ZK_HELD_BYTES_MAX {
-            true => std::mem::take(self).transactions,
-            false => Vec::new(),
-        }
+        if self.bytes > ZK_HELD_BYTES_MAX { std::mem::take(self).transactions } else { Vec::new() }
     }
 
     /// The transactions up to `zxid`; later ones are dropped.
@@ -54,23 +51,23 @@ impl Held {
     }
 }
 
-/// Makes a second copy of the source and compares the import's copy with it.
+/// Makes a reference copy of the source and compares the import's copy with it.
 ///
 /// # Errors
 /// Why the comparison is not possible now.
 pub(super) async fn compare(
-    ground: Ground,
+    env: Env,
     source: LiveSource,
     name: String,
     mut views: watch::Receiver<View>,
-) -> Result<Compared, String> {
-    let said = |error: SecondCopyError| error.to_string();
-    let mut fresh = SecondCopy::take(&ground, &source, ids::COMPARING).await.map_err(said)?;
+) -> Result<ComparisonResult, String> {
+    let said = |error: ReferenceCopyError| error.to_string();
+    let mut fresh = ReferenceCopy::take(&env, &source, ids::COMPARING).await.map_err(said)?;
     // The second copy is exact from here on. The import's copy may be ahead of it or behind.
     let is_at = |view: &View, zxid| {
         view.state.zk_import(&name).is_none_or(|import| import.has_all_up_to(zxid))
     };
-    let mut held = Held::default();
+    let mut held = TransactionBuffer::default();
     let view = loop {
         let has = fresh.zxid();
         let full = tokio::select! {
@@ -97,15 +94,16 @@ pub(super) async fn compare(
     let fresh = fresh.finish().await.map_err(said)?;
     // Servers of release 0.1.0 can't correct the copy.
     let corrects = view.state.format() >= SECOND;
-    let outcome = ground.offload.run(move || match corrects {
-        true => import.tree.compare(&fresh.tree),
-        false => {
+    let outcome = env.offload.run(move || {
+        if corrects {
+            import.tree.compare(&fresh.tree)
+        } else {
             let difference = import.tree.difference(&fresh.tree);
-            Comparison { difference, pzxids: Vec::new() }
+            TreeComparison { difference, pzxids: Vec::new() }
         }
     });
     let outcome = outcome.await.map_err(|error| error.to_string())?;
-    Ok(Compared { zxid: target, outcome })
+    Ok(ComparisonResult { zxid: target, outcome })
 }
 
 #[cfg(test)]
@@ -114,13 +112,13 @@ mod tests {
 
     #[test]
     fn what_is_held_back_is_bounded_and_none_of_it_is_lost() {
-        let mut held = Held::default();
-        let (mut applied, mut most) = (Vec::new(), 0);
+        let mut held = TransactionBuffer::default();
+        let (mut applied, mut max) = (Vec::new(), 0);
         for zxid in 1..=100 {
             applied.extend(held.add(zxid, vec![0; 1 << 20]).into_iter().map(|(zxid, _)| zxid));
-            most = most.max(held.bytes);
+            max = max.max(held.bytes);
         }
-        assert!(most <= ZK_HELD_BYTES_MAX, "{most}");
+        assert!(max <= ZK_HELD_BYTES_MAX, "{max}");
         let first = applied.len();
         assert!((31..100).contains(&first), "{first}");
         // Some of the rest is behind where the other copy is.
@@ -130,10 +128,11 @@ mod tests {
 
     #[test]
     fn many_small_ones_are_bounded_too() {
-        let mut held = Held::default();
+        let mut held = TransactionBuffer::default();
         let given_back = (1..).find(|zxid| !held.add(*zxid, Vec::new()).is_empty());
         assert!(
-            given_back.is_some_and(|zxid| zxid as usize <= ZK_HELD_BYTES_MAX / HELD_OVERHEAD + 1)
+            given_back
+                .is_some_and(|zxid| zxid as usize <= ZK_HELD_BYTES_MAX / TRANSACTION_OVERHEAD + 1)
         );
     }
 }

@@ -7,14 +7,14 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 
 use crate::jute::file::{AclRow, NodeRow, OPEN_ACL_KEY};
-use crate::jute::rows::Row;
+use crate::jute::rows::SnapshotRow;
 use crate::jute::{Acl, ErrorCode, Stat, StatPersisted, path};
 use crate::limits::{ZK_EXAMPLES_MAX, ZK_WALK_NODES_AT_ONCE};
 use orch_zookeeper::client::{Client, ClientError};
 
 /// The result of copying as a client.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Walked {
+pub struct WalkSummary {
     /// Copied znodes.
     pub nodes: u64,
     /// Ephemeral znodes, which are not copied.
@@ -49,11 +49,11 @@ pub enum WalkError {
     },
     /// The receiver stopped reading.
     #[error("{0}")]
-    NotTaken(String),
+    ReceiverStopped(String),
 }
 
 /// A znode as read.
-struct Read {
+struct FetchedZnode {
     path: String,
     data: Option<Vec<u8>>,
     acl: Vec<Acl>,
@@ -69,15 +69,15 @@ struct Read {
 pub async fn walk(
     client: &Client,
     top: &str,
-    mut take: impl AsyncFnMut(&Row<'_>) -> Result<(), String>,
-) -> Result<Walked, WalkError> {
+    mut take: impl AsyncFnMut(&SnapshotRow<'_>) -> Result<(), String>,
+) -> Result<WalkSummary, WalkError> {
     let at_root = |error| WalkError::Node { path: "/".to_owned(), error };
     client.sync("/").await.map_err(at_root)?;
     let began = client.last_zxid();
     let mut waiting = VecDeque::from([top.to_owned()]);
     let mut reading = FuturesUnordered::new();
     let mut acls = AclKeys::default();
-    let mut walked = Walked { zxids: (began, began), ..Walked::default() };
+    let mut walked = WalkSummary { zxids: (began, began), ..WalkSummary::default() };
     let (mut forbidden, mut examples) = (0, Vec::new());
     loop {
         while reading.len() < ZK_WALK_NODES_AT_ONCE
@@ -107,13 +107,13 @@ pub async fn walk(
         }
         let (key, new) = acls.key_of(&node.acl);
         if new {
-            let row = Row::Acl(AclRow { key, acl: node.acl.clone() });
-            take(&row).await.map_err(WalkError::NotTaken)?;
+            let row = SnapshotRow::Acl(AclRow { key, acl: node.acl.clone() });
+            take(&row).await.map_err(WalkError::ReceiverStopped)?;
         }
         let name = if node.path == "/" { "" } else { node.path.as_str() };
         let data = node.data.as_deref();
         let row = NodeRow { path: name, data, acl: key, stat: persisted(&node.stat) };
-        take(&Row::Node(row)).await.map_err(WalkError::NotTaken)?;
+        take(&SnapshotRow::Node(row)).await.map_err(WalkError::ReceiverStopped)?;
         walked.nodes += 1;
         waiting.extend(node.children.iter().map(|name| path::join(&node.path, name)));
     }
@@ -125,7 +125,7 @@ pub async fn walk(
     Ok(walked)
 }
 
-async fn read(client: &Client, path: String) -> (String, Result<Read, ClientError>) {
+async fn read(client: &Client, path: String) -> (String, Result<FetchedZnode, ClientError>) {
     let outcome = async {
         let (data, acl) = tokio::join!(client.get_data(&path, false), client.get_acl(&path));
         let ((data, mut stat), (acl, _)) = (data?, acl?);
@@ -141,7 +141,7 @@ async fn read(client: &Client, path: String) -> (String, Result<Read, ClientErro
             (stat.cversion, stat.num_children) = (later.cversion, later.num_children);
             stat.pzxid = later.pzxid;
         }
-        Ok(Read { path: path.clone(), data, acl, stat, children })
+        Ok(FetchedZnode { path: path.clone(), data, acl, stat, children })
     };
     let outcome = outcome.await;
     (path, outcome)
@@ -182,8 +182,8 @@ impl AclKeys {
     }
 }
 
-/// What copying as a client does not include.
-pub fn losses(walked: &Walked) -> Vec<String> {
+/// The kinds of data that a copy made as a client lacks.
+pub fn losses(walked: &WalkSummary) -> Vec<String> {
     let mut losses = vec![
         "TTLs and containers: clients can't see them, so orch keeps those znodes until they are \
          removed"
@@ -224,10 +224,10 @@ mod tests {
     }
 
     #[test]
-    fn losses_are_told() {
-        let still = Walked { zxids: (5, 5), ..Walked::default() };
+    fn losses_are_reported() {
+        let still = WalkSummary { zxids: (5, 5), ..WalkSummary::default() };
         assert_eq!(losses(&still).len(), 2);
-        let moving = Walked { zxids: (5, 6), ephemerals: 2, ..Walked::default() };
+        let moving = WalkSummary { zxids: (5, 6), ephemerals: 2, ..WalkSummary::default() };
         assert!(losses(&moving).join(" ").contains("0x5 to 0x6"));
         assert_eq!(losses(&moving).len(), 4);
     }

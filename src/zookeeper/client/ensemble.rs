@@ -24,7 +24,7 @@ pub struct Ensemble {
 pub enum EnsembleError {
     /// It has no server.
     #[error("{0:?} has no server; use HOST:PORT, several servers with commas")]
-    Nobody(String),
+    NoServer(String),
     /// It has too many servers.
     #[error("{0} servers exceed the maximum of {ZK_SERVERS_MAX}")]
     TooMany(usize),
@@ -33,12 +33,7 @@ pub enum EnsembleError {
     Port(String),
     /// The chroot is not a valid path.
     #[error("invalid path {chroot:?} after the servers: {why}")]
-    Chroot {
-        /// The path.
-        chroot: String,
-        /// The cause.
-        why: PathError,
-    },
+    Chroot { chroot: String, why: PathError },
 }
 
 impl FromStr for Ensemble {
@@ -60,7 +55,7 @@ impl FromStr for Ensemble {
         let names = servers.split(',').map(str::trim).filter(|name| !name.is_empty());
         let servers = names.map(with_port).collect::<Result<Vec<_>, _>>()?;
         match servers.len() {
-            0 => Err(EnsembleError::Nobody(text.to_owned())),
+            0 => Err(EnsembleError::NoServer(text.to_owned())),
             count if count > ZK_SERVERS_MAX => Err(EnsembleError::TooMany(count)),
             _ => Ok(Self { servers, chroot: chroot.to_owned() }),
         }
@@ -75,9 +70,10 @@ fn with_port(name: &str) -> Result<String, EnsembleError> {
     };
     let port = name[at + 1..].parse().unwrap_or(0_u16);
     let plain_ipv6 = host_end == 0 && name[..at].contains(':');
-    match at == 0 || port == 0 || plain_ipv6 {
-        true => Err(EnsembleError::Port(name.to_owned())),
-        false => Ok(name.to_owned()),
+    if at == 0 || port == 0 || plain_ipv6 {
+        Err(EnsembleError::Port(name.to_owned()))
+    } else {
+        Ok(name.to_owned())
     }
 }
 
@@ -108,8 +104,8 @@ mod tests {
     #[test]
     fn what_is_no_connect_string_is_refused() {
         let read = |text: &str| text.parse::<Ensemble>().unwrap_err();
-        assert_eq!(read(""), EnsembleError::Nobody(String::new()));
-        assert_eq!(read("zk:///a"), EnsembleError::Nobody("zk:///a".into()));
+        assert_eq!(read(""), EnsembleError::NoServer(String::new()));
+        assert_eq!(read("zk:///a"), EnsembleError::NoServer("zk:///a".into()));
         for port in ["a:", "a:0", "a:70000", "a:x", ":5", "fe80::1", "::1:5"] {
             assert_eq!(read(port), EnsembleError::Port(port.into()));
         }

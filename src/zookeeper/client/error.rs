@@ -14,17 +14,17 @@ pub enum WireError {
     Io(#[from] io::Error),
     /// Nothing was received for this number of milliseconds.
     #[error("no response for {0} ms")]
-    Silence(u128),
+    Timeout(u128),
     /// The server closed it.
     #[error("the server closed the connection")]
     Closed,
     /// A frame has an invalid length.
-    #[error("a frame of {length} bytes exceeds the maximum of {most}")]
+    #[error("a frame of {length} bytes exceeds the maximum of {max}")]
     Length {
         /// Its length.
         length: i32,
         /// The maximum.
-        most: usize,
+        max: usize,
     },
     /// A frame can't be decoded.
     #[error("can't read what the server sent: {0}")]
@@ -82,21 +82,16 @@ pub enum ClientError {
         last: String,
     },
     /// The request exceeds the maximum length.
-    #[error("a request of {bytes} bytes exceeds the maximum of {most}")]
+    #[error("a request of {bytes} bytes exceeds the maximum of {max}")]
     TooLong {
         /// Its length.
         bytes: usize,
         /// The maximum.
-        most: usize,
+        max: usize,
     },
     /// The path is not valid.
     #[error("{path:?} is not a valid path: {why}")]
-    Path {
-        /// The path.
-        path: String,
-        /// The cause.
-        why: PathError,
-    },
+    Path { path: String, why: PathError },
     /// The reply can't be decoded.
     #[error("can't read the reply: {0}")]
     Reply(#[from] CodecError),

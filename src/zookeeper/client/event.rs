@@ -44,9 +44,9 @@ impl EventKind {
     }
 }
 
-/// The state of the connection, as an event reports it.
+/// The state of the connection, as an event reports it; `KeeperState` in ZooKeeper.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum KeeperState {
+pub enum ConnectionState {
     /// Connected.
     Connected,
     /// Connected to a read-only server.
@@ -61,7 +61,7 @@ pub enum KeeperState {
     Unknown(i32),
 }
 
-impl KeeperState {
+impl ConnectionState {
     /// Decodes the number on the wire.
     pub fn of(number: i32) -> Self {
         match number {
@@ -81,7 +81,7 @@ pub struct WatchEvent {
     /// Its type.
     pub kind: EventKind,
     /// The state of the connection.
-    pub state: KeeperState,
+    pub state: ConnectionState,
     /// The path of the znode, without the chroot.
     pub path: String,
     /// The zxid of the change, from servers of 3.9 and later; otherwise -1.
@@ -95,7 +95,7 @@ impl WatchEvent {
     pub(super) fn of(event: &WatcherEvent<'_>, path: &str, zxid: i64, position: u64) -> Self {
         Self {
             kind: EventKind::of(event.kind),
-            state: KeeperState::of(event.state),
+            state: ConnectionState::of(event.state),
             path: path.to_owned(),
             zxid,
             position,
@@ -105,7 +105,7 @@ impl WatchEvent {
 
 /// A connection on which a server has accepted the session.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Connected {
+pub struct ConnectionInfo {
     /// The address of the server.
     pub server: String,
     /// The session ID; it stays the same when the client reconnects.
@@ -120,7 +120,7 @@ pub struct Connected {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {
     /// The session is connected.
-    Connected(Connected),
+    Connected(ConnectionInfo),
     /// The session is disconnected, with the reason.
     Disconnected(String),
     /// The session has expired: the last event.

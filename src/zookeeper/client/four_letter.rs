@@ -23,15 +23,15 @@ pub async fn four_letter(
         let mut stream = net.connect(addr.to_owned(), wait).await?;
         stream.write_all(word.as_bytes()).await?;
         let mut answer = Vec::new();
-        let most = ZK_FOUR_LETTER_BYTES_MAX;
-        stream.take(most as u64 + 1).read_to_end(&mut answer).await?;
-        if answer.len() > most {
-            return Err(WireError::Length { length: i32::MAX, most });
+        let max = ZK_FOUR_LETTER_BYTES_MAX;
+        stream.take(max as u64 + 1).read_to_end(&mut answer).await?;
+        if answer.len() > max {
+            return Err(WireError::Length { length: i32::MAX, max });
         }
         Ok(String::from_utf8_lossy(&answer).into_owned())
     };
     match tokio::time::timeout(wait, ask).await {
         Ok(answer) => answer,
-        Err(_) => Err(WireError::Silence(wait.as_millis())),
+        Err(_) => Err(WireError::Timeout(wait.as_millis())),
     }
 }

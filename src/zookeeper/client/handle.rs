@@ -14,7 +14,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::ensemble::Ensemble;
 use super::error::ClientError;
 use super::event::Events;
-use super::session::{Effect, Request, Task};
+use super::session::{Request, SessionEffect, SessionTask};
 use crate::jute::{Field, Op};
 use crate::limits::{ZK_REQUEST_BYTES_MAX, ZK_REQUESTS_WAITING_MAX};
 use crate::net::{OsNet, SharedNet};
@@ -25,11 +25,12 @@ pub struct Options {
     /// The requested session timeout; servers limit it.
     pub timeout: Duration,
     /// The client ends after this time without a connection to any server.
-    pub give_up: Duration,
-    /// The same while every server refuses connections, so that none is running.
-    pub give_up_refused: Duration,
-    /// Pause after all servers were tried.
-    pub pause: Duration,
+    pub connect_timeout: Duration,
+    /// Like `connect_timeout`, but while every server refuses connections, which means that none is
+    /// running.
+    pub refused_timeout: Duration,
+    /// Delay before the next attempt, after all servers were tried.
+    pub retry_delay: Duration,
     /// The session to resume; none: a new one.
     pub session: Option<Session>,
     /// Whether read-only servers are acceptable.
@@ -44,9 +45,9 @@ impl Default for Options {
     fn default() -> Self {
         Self {
             timeout: Duration::from_secs(30),
-            give_up: Duration::from_secs(30),
-            give_up_refused: Duration::from_secs(30),
-            pause: Duration::from_millis(200),
+            connect_timeout: Duration::from_secs(30),
+            refused_timeout: Duration::from_secs(30),
+            retry_delay: Duration::from_millis(200),
             session: None,
             read_only: false,
             events: 1024,
@@ -99,7 +100,8 @@ impl Client {
         let (attached, first) = oneshot::channel();
         let shared = Arc::new(Shared::default());
         let chroot = Arc::from(ensemble.chroot.as_str());
-        let task = Task::new(ensemble.clone(), options, waiting, events, shared.clone(), attached);
+        let task =
+            SessionTask::new(ensemble.clone(), options, waiting, events, shared.clone(), attached);
         tokio::spawn(task.run());
         let client = Self { requests, shared, chroot };
         match first.await {
@@ -128,8 +130,8 @@ impl Client {
         &self,
         op: i32,
         record: &impl Field<'a>,
-    ) -> Result<Pending, ClientError> {
-        self.send(op, record.to_bytes(), Effect::None).await
+    ) -> Result<PendingReply, ClientError> {
+        self.send(op, record.to_bytes(), SessionEffect::None).await
     }
 
     /// Sends an operation, with its effect on the session.
@@ -137,16 +139,16 @@ impl Client {
         &self,
         op: i32,
         body: Vec<u8>,
-        effect: Effect,
-    ) -> Result<Pending, ClientError> {
-        let (bytes, most) = (body.len(), ZK_REQUEST_BYTES_MAX);
-        if bytes > most {
-            return Err(ClientError::TooLong { bytes, most });
+        effect: SessionEffect,
+    ) -> Result<PendingReply, ClientError> {
+        let (bytes, max) = (body.len(), ZK_REQUEST_BYTES_MAX);
+        if bytes > max {
+            return Err(ClientError::TooLong { bytes, max });
         }
         let (answer, reply) = oneshot::channel();
         let request = Request { op, body, effect, answer };
         self.requests.send(request).await.map_err(|_| self.end())?;
-        Ok(Pending { reply, shared: self.shared.clone() })
+        Ok(PendingReply { reply, shared: self.shared.clone() })
     }
 
     /// Closes the session, which deletes its ephemeral znodes. Requests in flight are completed
@@ -155,7 +157,8 @@ impl Client {
     /// # Errors
     /// If the server does not confirm it; then the session expires later.
     pub async fn close(self) -> Result<(), ClientError> {
-        let pending = self.send(Op::CloseSession.number(), Vec::new(), Effect::Close).await?;
+        let pending =
+            self.send(Op::CloseSession.number(), Vec::new(), SessionEffect::Close).await?;
         pending.await.map(|_| ())
     }
 
@@ -168,14 +171,13 @@ fn end(shared: &Shared) -> ClientError {
     shared.end.get().cloned().unwrap_or(ClientError::Closed)
 }
 
-/// A pending reply.
 #[derive(Debug)]
-pub struct Pending {
+pub struct PendingReply {
     reply: oneshot::Receiver<Result<Reply, ClientError>>,
     shared: Arc<Shared>,
 }
 
-impl Future for Pending {
+impl Future for PendingReply {
     type Output = Result<Reply, ClientError>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::error::ClientError;
 use super::handle::{Client, Reply};
-use super::session::Effect;
+use super::session::SessionEffect;
 use super::watches::WatchKind;
 use crate::jute::path::{check, join};
 use crate::jute::reply::{
@@ -20,7 +20,7 @@ use crate::jute::{Acl, ErrorCode, Field, Id, Op, Stat};
 
 /// The type of a new znode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Mode {
+pub enum ZnodeMode {
     /// Persistent.
     Persistent,
     /// Deleted when the session ends.
@@ -39,7 +39,7 @@ pub enum Mode {
 
 /// The result of creating a znode.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Created {
+pub struct CreatedZnode {
     /// Its path, including the number of a sequential one.
     pub path: String,
     /// Its stat.
@@ -75,35 +75,36 @@ impl Client {
         path: &str,
         data: &[u8],
         acl: Vec<Acl>,
-        mode: Mode,
-    ) -> Result<Created, ClientError> {
+        mode: ZnodeMode,
+    ) -> Result<CreatedZnode, ClientError> {
         let (op, flags, ttl) = match mode {
-            Mode::Persistent => (Op::Create2, 0, None),
-            Mode::Ephemeral => (Op::Create2, 1, None),
-            Mode::PersistentSequential => (Op::Create2, 2, None),
-            Mode::EphemeralSequential => (Op::Create2, 3, None),
-            Mode::Container => (Op::CreateContainer, 4, None),
-            Mode::Ttl(ttl) => (Op::CreateTtl, 5, Some(ttl)),
-            Mode::TtlSequential(ttl) => (Op::CreateTtl, 6, Some(ttl)),
+            ZnodeMode::Persistent => (Op::Create2, 0, None),
+            ZnodeMode::Ephemeral => (Op::Create2, 1, None),
+            ZnodeMode::PersistentSequential => (Op::Create2, 2, None),
+            ZnodeMode::EphemeralSequential => (Op::Create2, 3, None),
+            ZnodeMode::Container => (Op::CreateContainer, 4, None),
+            ZnodeMode::Ttl(ttl) => (Op::CreateTtl, 5, Some(ttl)),
+            ZnodeMode::TtlSequential(ttl) => (Op::CreateTtl, 6, Some(ttl)),
         };
-        let path = match matches!(flags, 2 | 3 | 6) && path.ends_with('/') {
+        let path = if matches!(flags, 2 | 3 | 6) && path.ends_with('/') {
             // The number will be the last part of the path.
-            true => self.full(&format!("{path}0")).map(|mut path| {
+            self.with_chroot(&format!("{path}0")).map(|mut path| {
                 path.pop();
                 path
-            })?,
-            false => self.full(path)?,
+            })?
+        } else {
+            self.with_chroot(path)?
         };
         let (path, data) = (path.as_str(), Some(data));
         let reply = match ttl {
             Some(ttl) => {
                 let ttl = i64::try_from(ttl.as_millis()).unwrap_or(i64::MAX);
-                self.ask(op, &CreateTtlRequest { path, data, acl, flags, ttl }).await?
+                self.call(op, &CreateTtlRequest { path, data, acl, flags, ttl }).await?
             }
-            None => self.ask(op, &CreateRequest { path, data, acl, flags }).await?,
+            None => self.call(op, &CreateRequest { path, data, acl, flags }).await?,
         };
         let CreateReply { path, stat } = reply.read()?;
-        Ok(Created { path: self.inner(path), stat })
+        Ok(CreatedZnode { path: self.strip_chroot(path), stat })
     }
 
     /// Deletes a znode without children, if it has this version; -1: any.
@@ -111,8 +112,8 @@ impl Client {
     /// # Errors
     /// See [`ClientError`].
     pub async fn delete(&self, path: &str, version: i32) -> Result<(), ClientError> {
-        let path = &self.full(path)?;
-        self.ask(Op::Delete, &VersionRequest { path, version }).await?.done()
+        let path = &self.with_chroot(path)?;
+        self.call(Op::Delete, &VersionRequest { path, version }).await?.done()
     }
 
     /// The stat of a znode; none if it does not exist. `watch` requests an event for its next
@@ -121,7 +122,8 @@ impl Client {
     /// # Errors
     /// See [`ClientError`].
     pub async fn exists(&self, path: &str, watch: bool) -> Result<Option<Stat>, ClientError> {
-        let reply = self.look(Op::Exists, path, watch.then_some(WatchKind::Exists)).await?;
+        let reply =
+            self.call_with_watch(Op::Exists, path, watch.then_some(WatchKind::Exists)).await?;
         match reply.read::<StatReply>() {
             Ok(reply) => Ok(Some(reply.stat)),
             Err(ClientError::Refused(ErrorCode::NoNode)) => Ok(None),
@@ -138,7 +140,8 @@ impl Client {
         path: &str,
         watch: bool,
     ) -> Result<(Option<Vec<u8>>, Stat), ClientError> {
-        let reply = self.look(Op::GetData, path, watch.then_some(WatchKind::Data)).await?;
+        let reply =
+            self.call_with_watch(Op::GetData, path, watch.then_some(WatchKind::Data)).await?;
         let DataReply { data, stat } = reply.read()?;
         Ok((data.map(<[u8]>::to_vec), stat))
     }
@@ -153,8 +156,8 @@ impl Client {
         data: &[u8],
         version: i32,
     ) -> Result<Stat, ClientError> {
-        let (path, data) = (&self.full(path)?, Some(data));
-        let reply = self.ask(Op::SetData, &SetDataRequest { path, data, version }).await?;
+        let (path, data) = (&self.with_chroot(path)?, Some(data));
+        let reply = self.call(Op::SetData, &SetDataRequest { path, data, version }).await?;
         Ok(reply.read::<StatReply>()?.stat)
     }
 
@@ -163,7 +166,7 @@ impl Client {
     /// # Errors
     /// See [`ClientError`].
     pub async fn get_acl(&self, path: &str) -> Result<(Vec<Acl>, Stat), ClientError> {
-        let reply = self.ask(Op::GetAcl, &PathRequest { path: &self.full(path)? }).await?;
+        let reply = self.call(Op::GetAcl, &PathRequest { path: &self.with_chroot(path)? }).await?;
         let AclReply { acl, stat } = reply.read()?;
         Ok((acl, stat))
     }
@@ -178,8 +181,8 @@ impl Client {
         acl: Vec<Acl>,
         version: i32,
     ) -> Result<Stat, ClientError> {
-        let path = &self.full(path)?;
-        let reply = self.ask(Op::SetAcl, &SetAclRequest { path, acl, version }).await?;
+        let path = &self.with_chroot(path)?;
+        let reply = self.call(Op::SetAcl, &SetAclRequest { path, acl, version }).await?;
         Ok(reply.read::<StatReply>()?.stat)
     }
 
@@ -193,7 +196,7 @@ impl Client {
         watch: bool,
     ) -> Result<(Vec<String>, Stat), ClientError> {
         let watch = watch.then_some(WatchKind::Children);
-        let reply = self.look(Op::GetChildren2, path, watch).await?;
+        let reply = self.call_with_watch(Op::GetChildren2, path, watch).await?;
         let ChildrenReply { names, stat } = reply.read()?;
         Ok((names.into_iter().map(str::to_owned).collect(), stat))
     }
@@ -203,7 +206,7 @@ impl Client {
     /// # Errors
     /// See [`ClientError`].
     pub async fn sync(&self, path: &str) -> Result<(), ClientError> {
-        let reply = self.ask(Op::Sync, &PathRequest { path: &self.full(path)? }).await?;
+        let reply = self.call(Op::Sync, &PathRequest { path: &self.with_chroot(path)? }).await?;
         reply.read::<PathReply<'_>>().map(|_| ())
     }
 
@@ -215,11 +218,11 @@ impl Client {
     pub async fn multi(&self, ops: Vec<MultiOp<'_>>) -> Result<Vec<MultiAnswer>, ClientError> {
         let path = |op: &MultiOp<'_>| match op {
             MultiOp::Create(r) | MultiOp::Create2(r) | MultiOp::CreateContainer(r) => {
-                self.full(r.path)
+                self.with_chroot(r.path)
             }
-            MultiOp::CreateTtl(r) => self.full(r.path),
-            MultiOp::Delete(r) | MultiOp::Check(r) => self.full(r.path),
-            MultiOp::SetData(r) => self.full(r.path),
+            MultiOp::CreateTtl(r) => self.with_chroot(r.path),
+            MultiOp::Delete(r) | MultiOp::Check(r) => self.with_chroot(r.path),
+            MultiOp::SetData(r) => self.with_chroot(r.path),
         };
         let paths = ops.iter().map(path).collect::<Result<Vec<_>, _>>()?;
         let mut request = MultiRequest { ops };
@@ -236,7 +239,7 @@ impl Client {
             }
             request.to_bytes()
         };
-        let reply = self.send(Op::Multi.number(), bytes, Effect::None).await?.await?;
+        let reply = self.send(Op::Multi.number(), bytes, SessionEffect::None).await?.await?;
         self.answers(&reply)
     }
 
@@ -246,10 +249,11 @@ impl Client {
     /// # Errors
     /// See [`ClientError`].
     pub async fn multi_read(&self, ops: &[(Op, &str)]) -> Result<Vec<MultiAnswer>, ClientError> {
-        let paths = ops.iter().map(|(_, path)| self.full(path)).collect::<Result<Vec<_>, _>>()?;
+        let paths =
+            ops.iter().map(|(_, path)| self.with_chroot(path)).collect::<Result<Vec<_>, _>>()?;
         let ops = ops.iter().zip(&paths);
         let ops = ops.map(|((op, _), path)| (*op, WatchRequest { path, watch: false })).collect();
-        let reply = self.ask(Op::MultiRead, &MultiReadRequest { ops }).await?;
+        let reply = self.call(Op::MultiRead, &MultiReadRequest { ops }).await?;
         self.answers(&reply)
     }
 
@@ -260,9 +264,11 @@ impl Client {
                     Some(code) => MultiAnswer::Refused(code),
                     None => return Err(ClientError::UnknownCode(err)),
                 },
-                MultiResult::Create(reply) => MultiAnswer::Created(self.inner(reply.path), None),
+                MultiResult::Create(reply) => {
+                    MultiAnswer::Created(self.strip_chroot(reply.path), None)
+                }
                 MultiResult::Create2(reply) => {
-                    MultiAnswer::Created(self.inner(reply.path), Some(reply.stat))
+                    MultiAnswer::Created(self.strip_chroot(reply.path), Some(reply.stat))
                 }
                 MultiResult::Delete => MultiAnswer::Deleted,
                 MultiResult::SetData(reply) => MultiAnswer::Set(reply.stat),
@@ -284,7 +290,7 @@ impl Client {
     /// See [`ClientError`].
     pub async fn auth(&self, scheme: &str, auth: &[u8]) -> Result<(), ClientError> {
         let body = AuthPacket { kind: 0, scheme, auth: Some(auth) }.to_bytes();
-        self.send(Op::Auth.number(), body, Effect::Auth).await?.await?.done()
+        self.send(Op::Auth.number(), body, SessionEffect::Auth).await?.await?.done()
     }
 
     /// Sets a persistent watch; `recursive` includes all znodes below.
@@ -292,10 +298,13 @@ impl Client {
     /// # Errors
     /// See [`ClientError`].
     pub async fn add_watch(&self, path: &str, recursive: bool) -> Result<(), ClientError> {
-        let path = self.full(path)?;
+        let path = self.with_chroot(path)?;
         let body = AddWatchRequest { path: &path, mode: i32::from(recursive) }.to_bytes();
         let kind = if recursive { WatchKind::Recursive } else { WatchKind::Persistent };
-        self.send(Op::AddWatch.number(), body, Effect::Watch(kind, path)).await?.await?.done()
+        self.send(Op::AddWatch.number(), body, SessionEffect::Watch(kind, path))
+            .await?
+            .await?
+            .done()
     }
 
     /// Removes watches: 1 children, 2 data, 3 any, 4 persistent, 5 persistent and recursive.
@@ -303,9 +312,9 @@ impl Client {
     /// # Errors
     /// See [`ClientError`].
     pub async fn remove_watches(&self, path: &str, kind: i32) -> Result<(), ClientError> {
-        let path = self.full(path)?;
+        let path = self.with_chroot(path)?;
         let body = RemoveWatchesRequest { path: &path, kind }.to_bytes();
-        let effect = Effect::Unwatch(kind, path);
+        let effect = SessionEffect::Unwatch(kind, path);
         self.send(Op::RemoveWatches.number(), body, effect).await?.await?.done()
     }
 
@@ -314,8 +323,8 @@ impl Client {
     /// # Errors
     /// See [`ClientError`].
     pub async fn check_watches(&self, path: &str, kind: i32) -> Result<bool, ClientError> {
-        let path = &self.full(path)?;
-        let reply = self.ask(Op::CheckWatches, &RemoveWatchesRequest { path, kind }).await?;
+        let path = &self.with_chroot(path)?;
+        let reply = self.call(Op::CheckWatches, &RemoveWatchesRequest { path, kind }).await?;
         match reply.done() {
             Ok(()) => Ok(true),
             Err(ClientError::Refused(ErrorCode::NoWatcher)) => Ok(false),
@@ -328,9 +337,10 @@ impl Client {
     /// # Errors
     /// See [`ClientError`].
     pub async fn get_ephemerals(&self, prefix: &str) -> Result<Vec<String>, ClientError> {
-        let reply = self.ask(Op::GetEphemerals, &PathRequest { path: &self.full(prefix)? }).await?;
+        let reply =
+            self.call(Op::GetEphemerals, &PathRequest { path: &self.with_chroot(prefix)? }).await?;
         let NamesReply { names } = reply.read()?;
-        Ok(names.into_iter().map(|path| self.inner(path)).collect())
+        Ok(names.into_iter().map(|path| self.strip_chroot(path)).collect())
     }
 
     /// The number of znodes below a path.
@@ -338,8 +348,8 @@ impl Client {
     /// # Errors
     /// See [`ClientError`].
     pub async fn get_all_children_number(&self, path: &str) -> Result<i32, ClientError> {
-        let path = &self.full(path)?;
-        let reply = self.ask(Op::GetAllChildrenNumber, &PathRequest { path }).await?;
+        let path = &self.with_chroot(path)?;
+        let reply = self.call(Op::GetAllChildrenNumber, &PathRequest { path }).await?;
         Ok(reply.read::<NumberReply>()?.number)
     }
 
@@ -348,28 +358,28 @@ impl Client {
     /// # Errors
     /// See [`ClientError`].
     pub async fn who_am_i(&self) -> Result<Vec<Id>, ClientError> {
-        let reply = self.send(Op::WhoAmI.number(), Vec::new(), Effect::None).await?.await?;
+        let reply = self.send(Op::WhoAmI.number(), Vec::new(), SessionEffect::None).await?.await?;
         Ok(reply.read::<WhoAmIReply>()?.clients)
     }
 
-    async fn ask<'a>(&self, op: Op, record: &impl Field<'a>) -> Result<Reply, ClientError> {
-        self.send(op.number(), record.to_bytes(), Effect::None).await?.await
+    async fn call<'a>(&self, op: Op, record: &impl Field<'a>) -> Result<Reply, ClientError> {
+        self.send(op.number(), record.to_bytes(), SessionEffect::None).await?.await
     }
 
-    async fn look(
+    async fn call_with_watch(
         &self,
         op: Op,
         path: &str,
         watch: Option<WatchKind>,
     ) -> Result<Reply, ClientError> {
-        let path = self.full(path)?;
+        let path = self.with_chroot(path)?;
         let body = WatchRequest { path: &path, watch: watch.is_some() }.to_bytes();
-        let effect = watch.map_or(Effect::None, |kind| Effect::Watch(kind, path));
+        let effect = watch.map_or(SessionEffect::None, |kind| SessionEffect::Watch(kind, path));
         self.send(op.number(), body, effect).await?.await
     }
 
     /// Adds the chroot to a path.
-    fn full(&self, path: &str) -> Result<String, ClientError> {
+    fn with_chroot(&self, path: &str) -> Result<String, ClientError> {
         check(path).map_err(|why| ClientError::Path { path: path.to_owned(), why })?;
         Ok(match (&*self.chroot, path) {
             ("", path) => path.to_owned(),
@@ -379,7 +389,7 @@ impl Client {
     }
 
     /// Removes the chroot from a path.
-    fn inner(&self, path: &str) -> String {
+    fn strip_chroot(&self, path: &str) -> String {
         match path.strip_prefix(&*self.chroot) {
             Some("") => "/".to_owned(),
             Some(rest) if rest.starts_with('/') => rest.to_owned(),

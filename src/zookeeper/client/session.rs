@@ -13,9 +13,9 @@ use tokio::time::Instant;
 
 use super::ensemble::Ensemble;
 use super::error::{ClientError, WireError};
-use super::event::{Connected, Event, EventKind, WatchEvent};
+use super::event::{ConnectionInfo, Event, EventKind, WatchEvent};
 use super::handle::{Options, Reply, Shared};
-use super::watches::{WatchKind, Watches};
+use super::watches::{SessionWatches, WatchKind};
 use super::wire::{FrameReader, FrameWriter, Wire, split};
 use crate::jute::op::{XID_AUTH, XID_NOTIFICATION, XID_PING};
 use crate::jute::reply::{ReplyHeader, WatcherEvent};
@@ -33,15 +33,15 @@ pub(super) struct Request {
     pub(super) op: i32,
     /// The encoded record.
     pub(super) body: Vec<u8>,
-    pub(super) effect: Effect,
-    pub(super) answer: Answer,
+    pub(super) effect: SessionEffect,
+    pub(super) answer: ReplySender,
 }
 
-type Answer = oneshot::Sender<Result<Reply, ClientError>>;
+type ReplySender = oneshot::Sender<Result<Reply, ClientError>>;
 
 /// The effect of a successful request on the session.
 #[derive(Debug)]
-pub(super) enum Effect {
+pub(super) enum SessionEffect {
     None,
     /// Sets a watch on a path, which includes the chroot.
     Watch(WatchKind, String),
@@ -55,32 +55,31 @@ pub(super) enum Effect {
 
 /// A request in flight.
 #[derive(Debug)]
-struct Open {
+struct InFlightRequest {
     xid: i32,
     op: i32,
-    effect: Effect,
+    effect: SessionEffect,
     /// None for the task's own requests.
-    answer: Option<Answer>,
+    answer: Option<ReplySender>,
 }
 
-/// The requests in flight.
 #[derive(Debug, Default)]
-struct Opens {
+struct InFlightRequests {
     /// In the order in which they were sent, which is also that of their replies.
-    ordered: VecDeque<Open>,
+    ordered: VecDeque<InFlightRequest>,
     /// Authentications, which servers answer at once, before other requests.
-    auth: VecDeque<(Vec<u8>, Option<Answer>)>,
+    auth: VecDeque<(Vec<u8>, Option<ReplySender>)>,
 }
 
 /// Why a connection is no longer used.
-enum Ended {
+enum DisconnectReason {
     /// It was lost; the session continues.
     Broken(WireError),
     /// The session has ended.
-    Over(ClientError),
+    SessionEnded(ClientError),
 }
 
-impl<E: Into<WireError>> From<E> for Ended {
+impl<E: Into<WireError>> From<E> for DisconnectReason {
     fn from(error: E) -> Self {
         Self::Broken(error.into())
     }
@@ -88,53 +87,53 @@ impl<E: Into<WireError>> From<E> for Ended {
 
 /// The task behind a client.
 #[derive(Debug)]
-pub(super) struct Task {
+pub(super) struct SessionTask {
     ensemble: Ensemble,
     options: Options,
     requests: mpsc::Receiver<Request>,
     shared: Arc<Shared>,
-    /// Receives the first connection.
-    attached: Option<oneshot::Sender<()>>,
+    /// Signals the first connection.
+    first_connected: Option<oneshot::Sender<()>>,
     next_server: usize,
-    state: State,
+    state: SessionState,
 }
 
 /// The state that survives a reconnect.
 #[derive(Debug)]
-struct State {
+struct SessionState {
     events: mpsc::Sender<Event>,
     chroot: String,
     xid: i32,
     position: u64,
-    watches: Watches,
+    watches: SessionWatches,
     /// Accepted identities, as records.
     identities: Vec<Vec<u8>>,
 }
 
-impl Task {
+impl SessionTask {
     pub(super) fn new(
         ensemble: Ensemble,
         options: Options,
         requests: mpsc::Receiver<Request>,
         events: mpsc::Sender<Event>,
         shared: Arc<Shared>,
-        attached: oneshot::Sender<()>,
+        first_connected: oneshot::Sender<()>,
     ) -> Self {
-        let state = State {
+        let state = SessionState {
             events,
             chroot: ensemble.chroot.clone(),
             xid: 0,
             position: 0,
-            watches: Watches::default(),
+            watches: SessionWatches::default(),
             identities: Vec::new(),
         };
-        let attached = Some(attached);
-        Self { ensemble, options, requests, shared, attached, next_server: 0, state }
+        let first_connected = Some(first_connected);
+        Self { ensemble, options, requests, shared, first_connected, next_server: 0, state }
     }
 
     /// Runs until the session has ended or all clones of the client are dropped.
     pub(super) async fn run(mut self) {
-        let end = self.live().await;
+        let end = self.run_session().await;
         let event = match &end {
             ClientError::Expired => Some(Event::Expired),
             ClientError::AuthFailed => Some(Event::AuthFailed),
@@ -148,36 +147,36 @@ impl Task {
             let _ = request.answer.send(Err(end.clone()));
         }
         if let Some(event) = event {
-            self.state.tell(event).await;
+            self.state.emit(event).await;
         }
     }
 
-    async fn live(&mut self) -> ClientError {
+    async fn run_session(&mut self) -> ClientError {
         if let Some(session) = self.options.session {
             let _ = self.shared.session.set((session.id, session.password));
             self.shared.last_zxid.store(session.last_zxid, Ordering::Relaxed);
         }
         loop {
-            let (wire, connected) = match self.attach().await {
-                Ok(attached) => attached,
+            let (wire, connected) = match self.connect().await {
+                Ok(first_connected) => first_connected,
                 Err(error) => return error,
             };
             let timeout = Duration::from_millis(connected.timeout_ms.unsigned_abs().into());
-            self.state.tell(Event::Connected(connected)).await;
-            if let Some(attached) = self.attached.take() {
-                let _ = attached.send(());
+            self.state.emit(Event::Connected(connected)).await;
+            if let Some(first_connected) = self.first_connected.take() {
+                let _ = first_connected.send(());
             }
             match self.serve(wire, timeout).await {
-                Ended::Broken(why) => {
-                    self.state.tell(Event::Disconnected(why.to_string())).await;
+                DisconnectReason::Broken(why) => {
+                    self.state.emit(Event::Disconnected(why.to_string())).await;
                 }
-                Ended::Over(error) => return error,
+                DisconnectReason::SessionEnded(error) => return error,
             }
         }
     }
 
     /// Connects to a server that accepts the session.
-    async fn attach(&mut self) -> Result<(Wire, Connected), ClientError> {
+    async fn connect(&mut self) -> Result<(Wire, ConnectionInfo), ClientError> {
         let began = Instant::now();
         let servers = self.ensemble.servers.len();
         let mut tried = 0;
@@ -186,22 +185,21 @@ impl Task {
         loop {
             let server = self.ensemble.servers[self.next_server % servers].clone();
             self.next_server = (self.next_server + 1) % servers;
-            let last = match self.attach_to(&server).await {
-                Ok(attached) => return attached.ok_or(ClientError::Expired),
+            let last = match self.connect_to(&server).await {
+                Ok(first_connected) => return first_connected.ok_or(ClientError::Expired),
                 Err(error) => error,
             };
             tried += 1;
-            refused = match last.refused() {
-                true => {
-                    let (since, count) = refused.unwrap_or_else(|| (Instant::now(), 0));
-                    Some((since, count + 1))
-                }
-                false => None,
+            refused = if last.refused() {
+                let (since, count) = refused.unwrap_or_else(|| (Instant::now(), 0));
+                Some((since, count + 1))
+            } else {
+                None
             };
             let nobody = refused.is_some_and(|(since, count)| {
-                count >= servers && since.elapsed() >= self.options.give_up_refused
+                count >= servers && since.elapsed() >= self.options.refused_timeout
             });
-            if nobody || began.elapsed() >= self.options.give_up {
+            if nobody || began.elapsed() >= self.options.connect_timeout {
                 let last = format!("{server}: {last}");
                 let servers = self.ensemble.servers.join(",");
                 let waited_ms = began.elapsed().as_millis();
@@ -211,16 +209,16 @@ impl Task {
                 return Err(ClientError::Closed);
             }
             if tried % servers == 0 {
-                tokio::time::sleep(self.options.pause).await;
+                tokio::time::sleep(self.options.retry_delay).await;
             }
         }
     }
 
     /// Connects to one server; none if the session has expired.
-    async fn attach_to(&self, server: &str) -> Result<Option<(Wire, Connected)>, WireError> {
+    async fn connect_to(&self, server: &str) -> Result<Option<(Wire, ConnectionInfo)>, WireError> {
         let servers = u32::try_from(self.ensemble.servers.len()).unwrap_or(u32::MAX);
         let wait = match servers {
-            1 => self.options.give_up.min(self.options.timeout),
+            1 => self.options.connect_timeout.min(self.options.timeout),
             servers => (self.options.timeout / servers).min(HANDSHAKE_MAX),
         };
         let mut wire = Wire::connect(&self.options.net, server, wait).await?;
@@ -238,7 +236,7 @@ impl Task {
             return Ok(None);
         }
         let _ = self.shared.session.set((reply.session_id, reply.password));
-        let connected = Connected {
+        let connected = ConnectionInfo {
             server: server.to_owned(),
             session_id: reply.session_id,
             timeout_ms: reply.timeout,
@@ -247,22 +245,22 @@ impl Task {
         Ok(Some((wire, connected)))
     }
 
-    async fn serve(&mut self, wire: Wire, timeout: Duration) -> Ended {
+    async fn serve(&mut self, wire: Wire, timeout: Duration) -> DisconnectReason {
         let Wire { mut from, mut to } = wire;
-        let opens = Mutex::new(Opens::default());
-        self.state.say_again(&mut to, &opens, self.shared.last_zxid.load(Ordering::Relaxed));
+        let in_flight = Mutex::new(InFlightRequests::default());
+        self.state.restore(&mut to, &in_flight, self.shared.last_zxid.load(Ordering::Relaxed));
         let mut xid = self.state.xid;
         let ended = tokio::select! {
-            ended = send(&mut self.requests, &mut to, &opens, &mut xid, timeout / 3) => ended,
-            ended = self.state.receive(&mut from, &opens, &self.shared, timeout * 2 / 3) => ended,
+            ended = send(&mut self.requests, &mut to, &in_flight, &mut xid, timeout / 3) => ended,
+            ended = self.state.receive(&mut from, &in_flight, &self.shared, timeout * 2 / 3) => ended,
         };
         self.state.xid = xid;
-        let left = opens.into_inner().unwrap_or_else(PoisonError::into_inner);
+        let left = in_flight.into_inner().unwrap_or_else(PoisonError::into_inner);
         let ordered = left.ordered.into_iter().filter_map(|open| open.answer);
         for answer in ordered.chain(left.auth.into_iter().filter_map(|(_, answer)| answer)) {
             let _ = answer.send(Err(match &ended {
-                Ended::Broken(_) => ClientError::Lost,
-                Ended::Over(error) => error.clone(),
+                DisconnectReason::Broken(_) => ClientError::Lost,
+                DisconnectReason::SessionEnded(error) => error.clone(),
             }));
         }
         ended
@@ -273,10 +271,10 @@ impl Task {
 async fn send(
     requests: &mut mpsc::Receiver<Request>,
     to: &mut FrameWriter<WriteHalf<Connection>>,
-    opens: &Mutex<Opens>,
+    in_flight: &Mutex<InFlightRequests>,
     xid: &mut i32,
     ping: Duration,
-) -> Ended {
+) -> DisconnectReason {
     if let Err(error) = to.flush().await {
         return error.into();
     }
@@ -284,11 +282,11 @@ async fn send(
     loop {
         let more = requests.recv_many(&mut batch, ZK_REQUESTS_TOGETHER_MAX);
         match tokio::time::timeout(ping, more).await {
-            Ok(0) => return Ended::Over(ClientError::Closed),
+            Ok(0) => return DisconnectReason::SessionEnded(ClientError::Closed),
             Ok(_) => {
-                let mut opens = lock(opens);
+                let mut in_flight = lock(in_flight);
                 for request in batch.drain(..) {
-                    opens.add(request, to, xid);
+                    in_flight.add(request, to, xid);
                 }
             }
             Err(_) => to.add(|out| {
@@ -301,7 +299,7 @@ async fn send(
     }
 }
 
-impl Opens {
+impl InFlightRequests {
     fn add(
         &mut self,
         request: Request,
@@ -309,25 +307,22 @@ impl Opens {
         xid: &mut i32,
     ) {
         let Request { op, body, effect, answer } = request;
-        if matches!(effect, Effect::Auth) {
+        if matches!(effect, SessionEffect::Auth) {
             add_frame(to, XID_AUTH, op, &body);
             self.auth.push_back((body, Some(answer)));
             return;
         }
         let xid = next(xid);
         add_frame(to, xid, op, &body);
-        self.ordered.push_back(Open { xid, op, effect, answer: Some(answer) });
+        self.ordered.push_back(InFlightRequest { xid, op, effect, answer: Some(answer) });
     }
 
     /// The request that a reply belongs to.
-    fn take(&mut self, xid: i32) -> Result<Open, WireError> {
+    fn take(&mut self, xid: i32) -> Result<InFlightRequest, WireError> {
         let expected = self.ordered.front().map_or(0, |open| open.xid);
         // Servers answer SASL steps at once, before earlier requests.
-        let sasl = |open: &Open| open.xid == xid && open.op == Op::Sasl.number();
-        let at = match expected == xid {
-            true => Some(0),
-            false => self.ordered.iter().position(sasl),
-        };
+        let sasl = |open: &InFlightRequest| open.xid == xid && open.op == Op::Sasl.number();
+        let at = if expected == xid { Some(0) } else { self.ordered.iter().position(sasl) };
         let open = at.and_then(|at| self.ordered.remove(at));
         open.ok_or(WireError::OutOfOrder { got: xid, expected })
     }
@@ -346,43 +341,47 @@ fn add_frame(to: &mut FrameWriter<WriteHalf<Connection>>, xid: i32, op: i32, bod
     });
 }
 
-fn lock(opens: &Mutex<Opens>) -> MutexGuard<'_, Opens> {
-    opens.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock(in_flight: &Mutex<InFlightRequests>) -> MutexGuard<'_, InFlightRequests> {
+    in_flight.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl State {
-    async fn tell(&self, event: Event) {
+impl SessionState {
+    async fn emit(&self, event: Event) {
         // The receiver of events is optional.
         let _ = self.events.send(event).await;
     }
 
     /// Restores the session's state on a new connection: identities and watches.
-    fn say_again(
+    fn restore(
         &mut self,
         to: &mut FrameWriter<WriteHalf<Connection>>,
-        opens: &Mutex<Opens>,
+        in_flight: &Mutex<InFlightRequests>,
         last_zxid: i64,
     ) {
-        let mut opens = lock(opens);
+        let mut in_flight = lock(in_flight);
         for identity in &self.identities {
             add_frame(to, XID_AUTH, Op::Auth.number(), identity);
-            opens.auth.push_back((identity.clone(), None));
+            in_flight.auth.push_back((identity.clone(), None));
         }
-        for watches in self.watches.again(last_zxid) {
+        for watches in self.watches.restore_requests(last_zxid) {
             let (op, body) =
-                match watches.persistent.is_empty() && watches.persistent_recursive.is_empty() {
-                    false => (Op::SetWatches2.number(), watches.to_bytes()),
+                if watches.persistent.is_empty() && watches.persistent_recursive.is_empty() {
                     // Servers before 3.6 only support this one.
-                    true => {
-                        let (relative_zxid, data) = (watches.relative_zxid, watches.data);
-                        let (exist, child) = (watches.exist, watches.child);
-                        let old = SetWatchesRequest { relative_zxid, data, exist, child };
-                        (Op::SetWatches.number(), old.to_bytes())
-                    }
+                    let (relative_zxid, data) = (watches.relative_zxid, watches.data);
+                    let (exist, child) = (watches.exist, watches.child);
+                    let old = SetWatchesRequest { relative_zxid, data, exist, child };
+                    (Op::SetWatches.number(), old.to_bytes())
+                } else {
+                    (Op::SetWatches2.number(), watches.to_bytes())
                 };
             let xid = next(&mut self.xid);
             add_frame(to, xid, op, &body);
-            opens.ordered.push_back(Open { xid, op, effect: Effect::None, answer: None });
+            in_flight.ordered.push_back(InFlightRequest {
+                xid,
+                op,
+                effect: SessionEffect::None,
+                answer: None,
+            });
         }
     }
 
@@ -390,15 +389,15 @@ impl State {
     async fn receive(
         &mut self,
         from: &mut FrameReader<ReadHalf<Connection>>,
-        opens: &Mutex<Opens>,
+        in_flight: &Mutex<InFlightRequests>,
         shared: &Shared,
         silence: Duration,
-    ) -> Ended {
+    ) -> DisconnectReason {
         loop {
             let frame = match tokio::time::timeout(silence, from.next()).await {
                 Ok(Ok(frame)) => frame,
                 Ok(Err(error)) => return error.into(),
-                Err(_) => return WireError::Silence(silence.as_millis()).into(),
+                Err(_) => return WireError::Timeout(silence.as_millis()).into(),
             };
             self.position += 1;
             let (header, body) = match split(frame) {
@@ -411,8 +410,8 @@ impl State {
             let handled = match header.xid {
                 XID_NOTIFICATION => self.event(&header, &body).await,
                 XID_PING => Ok(()),
-                XID_AUTH => self.auth(&header, opens),
-                _ => self.reply(&header, body, opens),
+                XID_AUTH => self.auth(&header, in_flight),
+                _ => self.reply(&header, body, in_flight),
             };
             if let Err(ended) = handled {
                 return ended;
@@ -420,7 +419,7 @@ impl State {
         }
     }
 
-    async fn event(&mut self, header: &ReplyHeader, body: &[u8]) -> Result<(), Ended> {
+    async fn event(&mut self, header: &ReplyHeader, body: &[u8]) -> Result<(), DisconnectReason> {
         let event = WatcherEvent::from_bytes(body)?;
         self.watches.fired(EventKind::of(event.kind), event.path);
         let path = match event.path.strip_prefix(self.chroot.as_str()) {
@@ -429,12 +428,16 @@ impl State {
             _ => event.path,
         };
         let event = WatchEvent::of(&event, path, header.zxid, self.position);
-        self.tell(Event::Watch(event)).await;
+        self.emit(Event::Watch(event)).await;
         Ok(())
     }
 
-    fn auth(&mut self, header: &ReplyHeader, opens: &Mutex<Opens>) -> Result<(), Ended> {
-        let open = lock(opens).auth.pop_front();
+    fn auth(
+        &mut self,
+        header: &ReplyHeader,
+        in_flight: &Mutex<InFlightRequests>,
+    ) -> Result<(), DisconnectReason> {
+        let open = lock(in_flight).auth.pop_front();
         let Some((identity, answer)) = open else {
             return Err(WireError::OutOfOrder { got: XID_AUTH, expected: 0 }.into());
         };
@@ -443,7 +446,7 @@ impl State {
             if let Some(answer) = answer {
                 let _ = answer.send(Err(ClientError::AuthFailed));
             }
-            return Err(Ended::Over(ClientError::AuthFailed));
+            return Err(DisconnectReason::SessionEnded(ClientError::AuthFailed));
         }
         if let Some(answer) = answer {
             self.identities.push(identity);
@@ -458,18 +461,20 @@ impl State {
         &mut self,
         header: &ReplyHeader,
         body: Bytes,
-        opens: &Mutex<Opens>,
-    ) -> Result<(), Ended> {
-        let open = lock(opens).take(header.xid)?;
+        in_flight: &Mutex<InFlightRequests>,
+    ) -> Result<(), DisconnectReason> {
+        let open = lock(in_flight).take(header.xid)?;
         let found = header.err == 0;
         let mut over = None;
         match open.effect {
-            Effect::Watch(kind, path) if found => self.watches.set(kind, path, true),
-            Effect::Watch(kind, path) if header.err == ErrorCode::NoNode.number() => {
+            SessionEffect::Watch(kind, path) if found => self.watches.set(kind, path, true),
+            SessionEffect::Watch(kind, path) if header.err == ErrorCode::NoNode.number() => {
                 self.watches.set(kind, path, false);
             }
-            Effect::Unwatch(kind, path) if found => self.watches.removed(kind, &path),
-            Effect::Close if found => over = Some(Ended::Over(ClientError::Closed)),
+            SessionEffect::Unwatch(kind, path) if found => self.watches.removed(kind, &path),
+            SessionEffect::Close if found => {
+                over = Some(DisconnectReason::SessionEnded(ClientError::Closed))
+            }
             _ => {}
         }
         if let Some(answer) = open.answer {

@@ -68,7 +68,7 @@ async fn listen() -> (TcpListener, Ensemble) {
 }
 
 fn options() -> Options {
-    Options { pause: Duration::from_millis(1), ..Options::default() }
+    Options { retry_delay: Duration::from_millis(1), ..Options::default() }
 }
 
 #[tokio::test]
@@ -164,7 +164,7 @@ async fn a_session_goes_on_at_the_next_connection_with_its_watches_and_identitie
 }
 
 #[tokio::test]
-async fn servers_that_know_no_persistent_watches_are_told_in_their_words() {
+async fn servers_that_know_no_persistent_watches_are_reported_in_their_words() {
     let (listener, ensemble) = listen().await;
     let server = async {
         let mut served = Served::accept(&listener, 30_000).await;
@@ -260,7 +260,7 @@ async fn what_cannot_be_sent_is_refused_at_once() {
     let (listener, ensemble) = listen().await;
     let client = async {
         let (client, _) = Client::connect(&ensemble, options()).await.unwrap();
-        let path = client.create("a", b"", vec![Acl::open()], Mode::Persistent).await;
+        let path = client.create("a", b"", vec![Acl::open()], ZnodeMode::Persistent).await;
         assert!(matches!(path, Err(ClientError::Path { .. })), "{path:?}");
         let long = vec![0; crate::limits::ZK_REQUEST_BYTES_MAX];
         let long = client.set_data("/a", &long, -1).await;
@@ -273,7 +273,7 @@ async fn what_cannot_be_sent_is_refused_at_once() {
 async fn without_any_server_the_client_gives_up() {
     let (listener, ensemble) = listen().await;
     drop(listener);
-    let options = Options { give_up: Duration::from_millis(20), ..options() };
+    let options = Options { connect_timeout: Duration::from_millis(20), ..options() };
     let error = Client::connect(&ensemble, options).await.unwrap_err();
     assert!(matches!(error, ClientError::Unreachable { .. }), "{error}");
 }
@@ -286,7 +286,7 @@ async fn where_nobody_runs_the_client_gives_up_sooner() {
     // As good as never.
     let never = Duration::from_secs(100_000);
     let soon = Duration::from_millis(20);
-    let options = Options { give_up: never, give_up_refused: soon, ..options() };
+    let options = Options { connect_timeout: never, refused_timeout: soon, ..options() };
     let error = Client::connect(&ensemble, options).await.unwrap_err();
     assert!(error.to_string().contains("refused"), "{error}");
 }
@@ -315,8 +315,8 @@ async fn servers_say_by_their_answer_to_an_empty_token_how_clients_log_in() {
             }
         };
         let net = crate::net::OsNet::shared();
-        let ask = sasl_mechanism(&net, &ensemble.servers[0], Duration::from_secs(60));
-        let ((), found) = tokio::join!(server, ask);
+        let mut probe = SettingsProbe::new(&net, &ensemble.servers[0], Duration::from_secs(60));
+        let ((), found) = tokio::join!(server, probe.sasl_mechanism());
         assert_eq!(found.unwrap(), expected);
     }
 }

@@ -23,7 +23,7 @@ pub(super) enum WatchKind {
 
 /// The watched paths of each kind, with the chroot.
 #[derive(Debug, Default)]
-pub(super) struct Watches {
+pub(super) struct SessionWatches {
     data: BTreeSet<String>,
     exist: BTreeSet<String>,
     child: BTreeSet<String>,
@@ -31,7 +31,7 @@ pub(super) struct Watches {
     recursive: BTreeSet<String>,
 }
 
-impl Watches {
+impl SessionWatches {
     /// Records the watch of a successful request; `found` is whether the znode exists.
     pub(super) fn set(&mut self, kind: WatchKind, path: String, found: bool) {
         let set = match kind {
@@ -95,7 +95,7 @@ impl Watches {
     }
 
     /// The requests that set all watches again, each within the maximum length.
-    pub(super) fn again(&self, relative_zxid: i64) -> Vec<SetWatches2Request<'_>> {
+    pub(super) fn restore_requests(&self, relative_zxid: i64) -> Vec<SetWatches2Request<'_>> {
         let empty = || SetWatches2Request {
             relative_zxid,
             data: Vec::new(),
@@ -136,15 +136,15 @@ mod tests {
 
     #[test]
     fn what_has_fired_is_not_set_again() {
-        let mut watches = Watches::default();
-        assert!(watches.again(7).is_empty());
+        let mut watches = SessionWatches::default();
+        assert!(watches.restore_requests(7).is_empty());
         watches.set(WatchKind::Exists, "/missing".into(), false);
         watches.set(WatchKind::Exists, "/there".into(), true);
         watches.set(WatchKind::Data, "/none".into(), false);
         watches.set(WatchKind::Children, "/there".into(), true);
         watches.set(WatchKind::Persistent, "/p".into(), true);
         watches.set(WatchKind::Recursive, "/r".into(), true);
-        let again = watches.again(7);
+        let again = watches.restore_requests(7);
         assert_eq!(again.len(), 1);
         assert_eq!((again[0].relative_zxid, &again[0].data), (7, &vec!["/there"]));
         assert_eq!((&again[0].exist, &again[0].child), (&vec!["/missing"], &vec!["/there"]));
@@ -155,23 +155,23 @@ mod tests {
         watches.fired(EventKind::Deleted, "/there");
         watches.fired(EventKind::DataChanged, "/p");
         watches.fired(EventKind::Deleted, "/r");
-        let again = watches.again(8);
+        let again = watches.restore_requests(8);
         assert_eq!(again[0].data.len() + again[0].exist.len() + again[0].child.len(), 0);
         assert_eq!(again[0].persistent.len() + again[0].persistent_recursive.len(), 2);
         watches.removed(3, "/p");
         watches.removed(5, "/r");
-        assert!(watches.again(9).is_empty());
+        assert!(watches.restore_requests(9).is_empty());
     }
 
     #[test]
     fn many_watches_are_set_by_several_requests() {
-        let mut watches = Watches::default();
+        let mut watches = SessionWatches::default();
         let long = "x".repeat(1000);
         for i in 0..300 {
             watches.set(WatchKind::Data, format!("/{i}{long}"), true);
             watches.set(WatchKind::Recursive, format!("/{i}{long}"), true);
         }
-        let again = watches.again(1);
+        let again = watches.restore_requests(1);
         assert!(again.len() > 4);
         assert_eq!(again.iter().map(|a| a.data.len()).sum::<usize>(), 300);
         assert_eq!(again.iter().map(|a| a.persistent_recursive.len()).sum::<usize>(), 300);

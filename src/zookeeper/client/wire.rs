@@ -23,13 +23,13 @@ const READ_BYTES: usize = 64 << 10;
 pub struct FrameReader<R> {
     stream: R,
     buffer: BytesMut,
-    most: usize,
+    max: usize,
 }
 
 impl<R: AsyncRead + Unpin> FrameReader<R> {
-    /// With a maximum of `most` bytes per frame.
-    pub fn new(stream: R, most: usize) -> Self {
-        Self { stream, buffer: BytesMut::with_capacity(READ_BYTES), most }
+    /// With a maximum of `max` bytes per frame.
+    pub fn new(stream: R, max: usize) -> Self {
+        Self { stream, buffer: BytesMut::with_capacity(READ_BYTES), max }
     }
 
     /// The body of the next frame. Cancel-safe.
@@ -55,8 +55,8 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     pub fn try_next(&mut self) -> Result<Option<Bytes>, WireError> {
         let Some(head) = self.buffer.first_chunk::<LENGTH_BYTES>() else { return Ok(None) };
         let length = i32::from_be_bytes(*head);
-        let bytes = usize::try_from(length).ok().filter(|bytes| *bytes <= self.most);
-        let Some(bytes) = bytes else { return Err(WireError::Length { length, most: self.most }) };
+        let bytes = usize::try_from(length).ok().filter(|bytes| *bytes <= self.max);
+        let Some(bytes) = bytes else { return Err(WireError::Length { length, max: self.max }) };
         if self.buffer.len() < LENGTH_BYTES + bytes {
             return Ok(None);
         }
@@ -160,7 +160,7 @@ impl Wire {
         };
         match tokio::time::timeout(wait, talk).await {
             Ok(reply) => reply,
-            Err(_) => Err(WireError::Silence(wait.as_millis())),
+            Err(_) => Err(WireError::Timeout(wait.as_millis())),
         }
     }
 
@@ -168,7 +168,7 @@ impl Wire {
     ///
     /// # Errors
     /// See [`WireError`].
-    pub async fn ask<'a>(
+    pub async fn call<'a>(
         &mut self,
         xid: i32,
         op: i32,
@@ -226,7 +226,7 @@ mod tests {
             to.flush().await.unwrap();
             let mut from = FrameReader::new(far, 100);
             let error = from.next().await.unwrap_err();
-            assert!(matches!(error, WireError::Length { length: l, most: 100 } if l == length));
+            assert!(matches!(error, WireError::Length { length: l, max: 100 } if l == length));
         }
     }
 }

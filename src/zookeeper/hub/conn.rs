@@ -6,20 +6,20 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::sync::Semaphore;
 
-use super::figures::Figures;
-use super::login::Login;
-use super::pipeline::{Item, Lot, Pipeline};
+use super::login::SaslState;
+use super::pipeline::{Pipeline, PipelineItem, ReceivedBatch};
+use super::stats::ConnStats;
 use crate::jute::op::ErrorCode;
 use crate::jute::reply::{ReplyHeader, WatcherEvent};
 use crate::jute::{Field, Id};
 use crate::limits::ZK_OUT_BYTES_HIGH;
-use crate::state::znodes::ZkCaller;
-use crate::zookeeper::connection::{Out, Room};
+use crate::state::znodes::{Requester, ZkCaller};
+use crate::zookeeper::connection::{QueuePermit, SendQueue};
 use crate::zookeeper::watches::ConnId;
 
 /// The stage of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Stage {
+pub(super) enum ConnStage {
     /// Its session is being created or resumed.
     Connecting,
     /// Requests are answered.
@@ -33,7 +33,7 @@ pub(super) enum Stage {
 pub(super) struct Conn {
     pub(super) id: ConnId,
     pub(super) peer: SocketAddr,
-    pub(super) stage: Stage,
+    pub(super) stage: ConnStage,
     /// The session ID; 0 before it is known.
     pub(super) session: i64,
     pub(super) attachment: u64,
@@ -43,20 +43,23 @@ pub(super) struct Conn {
     pub(super) read_only: Option<bool>,
     /// The session exists only on this server, because there is no leader.
     pub(super) is_local: bool,
+    pub(super) is_tls: bool,
+    /// No ACL restricts the client.
+    pub(super) skips_acls: bool,
     pub(super) ids: Vec<Id>,
-    pub(super) login: Login,
+    pub(super) login: SaslState,
     /// The same identities, as commands need them.
     pub(super) caller: Arc<ZkCaller>,
     pub(super) pipeline: Pipeline,
     /// The batch of frames that is being processed.
-    pub(super) lot: Lot,
+    pub(super) batch: ReceivedBatch,
     /// Frames that arrived before the session was known.
-    pub(super) held: Vec<(Vec<Bytes>, Arc<Room>)>,
+    pub(super) held: Vec<(Vec<Bytes>, Arc<QueuePermit>)>,
     pub(super) buffer: Vec<u8>,
     /// The bytes of long replies in `buffer`.
     long: usize,
-    pub(super) figures: Figures,
-    out: Out,
+    pub(super) stats: ConnStats,
+    out: SendQueue,
     permits: Arc<Semaphore>,
 }
 
@@ -65,56 +68,63 @@ impl Conn {
         id: ConnId,
         peer: SocketAddr,
         mut ids: Vec<Id>,
-        out: Out,
+        out: SendQueue,
         permits: Arc<Semaphore>,
     ) -> Self {
         let ip = peer.ip().to_canonical().to_string();
         ids.insert(0, Id { scheme: "ip".to_owned(), id: ip });
-        let figures = Figures::new();
+        let stats = ConnStats::new();
         Self {
             id,
             peer,
-            stage: Stage::Connecting,
+            stage: ConnStage::Connecting,
             session: 0,
             attachment: 0,
             timeout: 0,
             read_only: None,
             is_local: false,
+            is_tls: false,
+            skips_acls: false,
             ids,
-            login: Login::default(),
+            login: SaslState::default(),
             caller: Arc::default(),
             pipeline: Pipeline::default(),
-            lot: Lot { arrived: figures.since, room: None },
+            batch: ReceivedBatch { arrived: stats.since, queue_permit: None },
             held: Vec::new(),
             buffer: Vec::new(),
             long: 0,
-            figures,
+            stats,
             out,
             permits,
         }
     }
 
     /// Uses a new caller for the following requests.
-    pub(super) fn rename(&mut self) {
+    pub(super) fn refresh_caller(&mut self) {
         self.caller = Arc::new(ZkCaller {
             session: self.session,
             attachment: self.attachment,
             ids: self.ids.clone(),
-            superuser: false,
+            superuser: self.skips_acls,
         });
+    }
+
+    /// The client, for checks of ACLs.
+    pub(super) fn asker(&self) -> Requester<'_> {
+        Requester { ids: &self.ids, superuser: self.skips_acls }
     }
 
     /// Adds an identity of the client.
     pub(super) fn add_id(&mut self, id: Id) {
         if !self.ids.contains(&id) {
             self.ids.push(id);
-            self.rename();
+            self.refresh_caller();
         }
     }
 
     /// Queues a request.
-    pub(super) fn push(&mut self, item: Item) {
-        self.pipeline.push(item, self.lot.clone());
+    pub(super) fn push(&mut self, item: PipelineItem) {
+        self.pipeline.push(item, self.batch.clone());
     }
 
     fn frame(&mut self, write: impl FnOnce(&mut Vec<u8>)) {
@@ -123,7 +133,7 @@ impl Conn {
         write(&mut self.buffer);
         let length = (self.buffer.len() - at - 4) as u32;
         self.buffer[at..at + 4].copy_from_slice(&length.to_be_bytes());
-        self.figures.send(length as usize);
+        self.stats.record_sent(length as usize);
     }
 
     /// Responds to a request.
@@ -144,7 +154,7 @@ impl Conn {
     }
 
     /// The response to the first frame.
-    pub(super) fn hello(&mut self, body: &[u8]) {
+    pub(super) fn reply_to_connect(&mut self, body: &[u8]) {
         self.frame(|out| out.extend_from_slice(body));
     }
 
@@ -158,8 +168,8 @@ impl Conn {
     }
 
     /// Sends the events whose turn has come; see [`Pipeline::event`].
-    pub(super) fn tell(&mut self, on_their_way: bool) {
-        while let Some(event) = self.pipeline.event(on_their_way) {
+    pub(super) fn send_due_events(&mut self, in_flight: bool) {
+        while let Some(event) = self.pipeline.event(in_flight) {
             self.event(event.kind, event.zxid, &event.path);
         }
     }
@@ -172,7 +182,7 @@ impl Conn {
     /// Passes queued data to the socket; false if the client does not read it.
     pub(super) fn flush(&mut self) -> bool {
         // Events can't wait forever, whatever they are waiting for.
-        if self.pipeline.event_bytes() > self.out.most() {
+        if self.pipeline.event_bytes() > self.out.max_bytes() {
             return false;
         }
         if self.buffer.is_empty() {

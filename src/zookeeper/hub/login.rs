@@ -1,7 +1,7 @@
-//! Clients prove their identities: by `auth` requests and by SASL. ZooKeeper answers both at once,
-//! before earlier requests.
+//! Authenticates clients by `auth` requests and by SASL. ZooKeeper answers both at once, before
+//! earlier requests.
 
-use super::conn::Stage;
+use super::conn::ConnStage;
 use super::{Conn, Hub};
 use crate::jute::op::ErrorCode;
 use crate::jute::reply::SaslReply;
@@ -14,12 +14,12 @@ use crate::zookeeper::watches::ConnId;
 
 /// The progress of a connection's SASL login.
 #[derive(Debug, Default)]
-pub(super) enum Login {
+pub(super) enum SaslState {
     /// Not begun.
     #[default]
     None,
     /// The client has to respond to this.
-    Begun(Challenge),
+    Challenged(Challenge),
     /// Complete; there is one for each connection.
     Done,
 }
@@ -29,13 +29,13 @@ fn identity(scheme: &str, id: impl Into<String>) -> Id {
 }
 
 /// Whether the client has too many identities for another one of `bytes` bytes.
-fn is_crowded(conn: &Conn, bytes: usize) -> bool {
+fn has_too_many_ids(conn: &Conn, bytes: usize) -> bool {
     conn.ids.len() >= ZK_IDS_MAX || conn.caller.bytes() + bytes > ZK_IDS_BYTES_MAX
 }
 
 impl Hub {
     pub(super) fn auth(&mut self, id: ConnId, xid: i32, body: &[u8]) {
-        let config = self.around.config.clone();
+        let config = self.context.config.clone();
         let proven = AuthPacket::from_bytes(body).ok().and_then(|packet| {
             let auth = packet.auth.unwrap_or_default();
             if auth.len() > ZK_ID_BYTES_MAX {
@@ -49,7 +49,7 @@ impl Hub {
             }
         });
         let Some(conn) = self.conns.get_mut(&id) else { return };
-        let Some(proven) = proven.filter(|_| !is_crowded(conn, body.len())) else {
+        let Some(proven) = proven.filter(|_| !has_too_many_ids(conn, body.len())) else {
             self.refuse_login(id, xid, ErrorCode::AuthFailed, &[]);
             return;
         };
@@ -64,7 +64,7 @@ impl Hub {
 
     /// One step of a SASL login.
     pub(super) fn sasl(&mut self, id: ConnId, xid: i32, body: &[u8]) {
-        let config = self.around.config.clone();
+        let config = self.context.config.clone();
         let Some(conn) = self.conns.get_mut(&id) else { return };
         let Some(users) = &config.sasl_users else {
             // Like a ZooKeeper without SASL.
@@ -84,25 +84,27 @@ impl Hub {
             return;
         }
         let step = match std::mem::take(&mut conn.login) {
-            Login::None => {
-                let random = || self.around.clock.random();
+            SaslState::None => {
+                let random = || self.context.clock.random();
                 Challenge::new(token, [random(), random(), random()]).map(|(challenge, token)| {
-                    conn.login = Login::Begun(challenge);
+                    conn.login = SaslState::Challenged(challenge);
                     token
                 })
             }
-            Login::Begun(challenge) => challenge.check(token, users).and_then(|(user, token)| {
-                if is_crowded(conn, user.len()) {
-                    return Err(LoginError::Crowded);
-                }
-                conn.login = Login::Done;
-                if config.sasl_super.contains(&user) {
-                    conn.add_id(identity("super", ""));
-                }
-                conn.add_id(identity("sasl", user));
-                Ok(token)
-            }),
-            Login::Done => {
+            SaslState::Challenged(challenge) => {
+                challenge.check(token, users).and_then(|(user, token)| {
+                    if has_too_many_ids(conn, user.len()) {
+                        return Err(LoginError::TooManyIds);
+                    }
+                    conn.login = SaslState::Done;
+                    if config.sasl_super.contains(&user) {
+                        conn.add_id(identity("super", ""));
+                    }
+                    conn.add_id(identity("sasl", user));
+                    Ok(token)
+                })
+            }
+            SaslState::Done => {
                 self.close(id);
                 return;
             }
@@ -114,9 +116,10 @@ impl Hub {
             }
             Err(error) => {
                 tracing::warn!(peer = %conn.peer, "closed: SASL login failed: {error}");
-                let code = match config.required_schemes.contains("sasl") {
-                    true => ErrorCode::SessionClosedRequireSaslAuth,
-                    false => ErrorCode::AuthFailed,
+                let code = if config.required_schemes.contains("sasl") {
+                    ErrorCode::SessionClosedRequireSaslAuth
+                } else {
+                    ErrorCode::AuthFailed
                 };
                 // Java's client reads a token whatever the error is.
                 self.refuse_login(id, xid, code, &SaslReply { token: None }.to_bytes());
@@ -127,7 +130,7 @@ impl Hub {
     /// Whether the client has an identity of a required scheme. If not, the request is refused and
     /// the connection ends.
     pub(super) fn is_admitted(&mut self, id: ConnId, xid: i32) -> bool {
-        let required = &self.around.config.required_schemes;
+        let required = &self.context.config.required_schemes;
         let Some(conn) = self.conns.get(&id) else { return false };
         if required.is_empty() || conn.ids.iter().any(|id| required.contains(&id.scheme)) {
             return true;
@@ -141,6 +144,6 @@ impl Hub {
         let Some(conn) = self.conns.get_mut(&id) else { return };
         conn.reply(xid, 0, code, body);
         conn.pipeline.clear();
-        conn.stage = Stage::Closing;
+        conn.stage = ConnStage::Closing;
     }
 }

@@ -1,19 +1,19 @@
-//! The figures of `mntr` and the settings of `conf`, under ZooKeeper's names.
+//! The statistics of `mntr` and the settings of `conf`, under ZooKeeper's names.
 //!
 //! `mntr` has every gauge of a ZooKeeper that has a meaning here; the counters of its internal
 //! queues have none.
 
 use std::fmt::Write as _;
 
-use super::words::{Role, VERSION};
-use super::{Hub, Sizes};
+use super::admin_commands::{VERSION, ZkRole};
+use super::{Hub, ResponseSizes};
 use crate::observe::metrics::open_files;
 
 impl Hub {
-    pub(super) fn monitor(&self, role: Role) -> String {
+    pub(super) fn monitor(&self, role: ZkRole) -> String {
         let tree = self.tree();
         let (watches, ..) = self.watches.counts();
-        let (min, avg, max) = self.latency.figures();
+        let (min, avg, max) = self.latency.summary();
         let mut text = String::new();
         let mut row = |name: &str, value: &dyn std::fmt::Display| {
             let _ = writeln!(text, "zk_{name}\t{value}");
@@ -34,44 +34,45 @@ impl Hub {
         row("watch_count", &watches);
         row("global_sessions", &tree.session_count());
         row("local_sessions", &self.conns.values().filter(|conn| conn.is_local).count());
-        if let Some((open, most)) = open_files() {
+        if let Some((open, max_open)) = open_files() {
             row("open_file_descriptor_count", &open);
-            row("max_file_descriptor_count", &most);
+            row("max_file_descriptor_count", &max_open);
         }
-        let mut answered: Vec<_> = self.conns.values().map(|conn| &conn.figures).collect();
+        let mut answered: Vec<_> = self.conns.values().map(|conn| &conn.stats).collect();
         answered.sort_by_key(|figures| figures.answered);
-        let sizes = answered.iter().fold(self.sizes, |all, one| Sizes::with(all, one.sizes));
-        let size = |of: fn(Sizes) -> usize| sizes.map_or(-1, |sizes| of(sizes) as i64);
+        let sizes =
+            answered.iter().fold(self.sizes, |all, one| ResponseSizes::merge(all, one.sizes));
+        let size = |of: fn(ResponseSizes) -> usize| sizes.map_or(-1, |sizes| of(sizes) as i64);
         row("last_client_response_size", &size(|sizes| sizes.last));
         row("max_client_response_size", &size(|sizes| sizes.max));
         row("min_client_response_size", &size(|sizes| sizes.min));
         row("connection_drop_probability", &"0.0");
         match role {
-            Role::Leader => {
+            ZkRole::Leader => {
                 row("peer_state", &"leading - broadcast");
                 // Right after an election they are not known yet.
-                let followers = self.around.followers.borrow().clone().unwrap_or_default();
+                let followers = self.context.followers.borrow().clone().unwrap_or_default();
                 row("learners", &(followers.voting + followers.others));
                 row("followers", &followers.voting);
                 row("synced_followers", &followers.voting);
                 row("synced_non_voting_followers", &followers.others);
                 row("synced_observers", &0);
-                row("pending_syncs", &self.later.len());
+                row("pending_syncs", &self.deferred.len());
                 row("leader_uptime", &followers.leads_for().as_millis());
             }
-            Role::Follower => row("peer_state", &"following - broadcast"),
-            Role::Standalone | Role::ReadOnly => {}
+            ZkRole::Follower => row("peer_state", &"following - broadcast"),
+            ZkRole::Standalone | ZkRole::ReadOnly => {}
         }
-        if matches!(role, Role::Leader | Role::Follower) {
-            row("quorum_size", &self.around.consensus.server_addrs().len());
+        if matches!(role, ZkRole::Leader | ZkRole::Follower) {
+            row("quorum_size", &self.context.consensus.server_addrs().len());
         }
-        row("read_only", &i32::from(role == Role::ReadOnly));
+        row("read_only", &i32::from(role == ZkRole::ReadOnly));
         text
     }
 
     pub(super) fn settings(&self) -> String {
-        let (config, tree) = (&self.around.config, self.tree());
-        let me = self.around.consensus.me().rpc_addr;
+        let (config, tree) = (&self.context.config, self.tree());
+        let me = self.context.consensus.me().rpc_addr;
         let own_port = me.rsplit_once(':').map_or("0", |(_, port)| port);
         let dir = config.data_dir.display();
         let bytes = tree.data_bytes();
@@ -89,7 +90,7 @@ impl Hub {
             config.max_request,
             tree.listed_number(&me).unwrap_or(0),
         );
-        if self.around.consensus.server_addrs().len() > 1 {
+        if self.context.consensus.server_addrs().len() > 1 {
             let _ = writeln!(text, "quorumPort={own_port}\npeerType=0\nmembership: ");
             text.extend(tree.listed_servers().map(|line| line + "\n"));
         }

@@ -14,43 +14,48 @@ use tokio::time::Instant;
 
 use crate::jute::op::{ErrorCode, Op};
 use crate::state::znodes::{ZkCaller, ZkReply};
-use crate::zookeeper::connection::Room;
+use crate::zookeeper::connection::QueuePermit;
 
 /// A queued request. Responses are sent in the order of the requests.
 #[derive(Debug)]
-pub(super) enum Item {
+pub(super) enum PipelineItem {
     /// A read that is answered from the view when its turn comes.
     Read { xid: i32, op: Op, body: Bytes },
     /// A write after an unanswered read, which must not see its effect. `caller` is its client.
     Held { xid: i32, op: Op, body: Bytes, caller: Arc<ZkCaller> },
-    /// A request in the log: a write, or a read between two writes. [`Pipeline::settle`] receives
-    /// the reply.
+    /// A request in the log: a write, or a read between two writes. [`Pipeline::push_reply`]
+    /// receives the reply.
     Logged { xid: i32, op: Op },
     /// A request that is answered elsewhere: a sync, or an expensive count as of the transaction
     /// `zxid`.
-    Later { xid: i32, number: u64, zxid: Option<i64>, answer: Option<Result<Vec<u8>, ErrorCode>> },
+    Deferred {
+        xid: i32,
+        number: u64,
+        zxid: Option<i64>,
+        answer: Option<Result<Vec<u8>, ErrorCode>>,
+    },
     /// A request with a known response.
-    Known { xid: i32, err: ErrorCode, body: Vec<u8> },
+    Ready { xid: i32, err: ErrorCode, body: Vec<u8> },
 }
 
 /// Frames that arrived together.
 #[derive(Debug, Clone)]
-pub(super) struct Lot {
+pub(super) struct ReceivedBatch {
     pub(super) arrived: Instant,
     /// Their share of the limit on queued requests; released with the last response.
-    pub(super) room: Option<Arc<Room>>,
+    pub(super) queue_permit: Option<Arc<QueuePermit>>,
 }
 
 /// A request that can go into the log now.
 #[derive(Debug)]
-pub(super) struct Released {
+pub(super) struct ReleasedRequest {
     pub(super) op: Op,
     pub(super) body: Bytes,
     pub(super) caller: Arc<ZkCaller>,
     /// The approximate size of its response in bytes, for a read.
-    pub(super) answer: usize,
-    /// See [`Lot::room`].
-    pub(super) room: Option<Arc<Room>>,
+    pub(super) response_bytes: usize,
+    /// See [`ReceivedBatch::queue_permit`].
+    pub(super) queue_permit: Option<Arc<QueuePermit>>,
 }
 
 /// An event for the client.
@@ -71,8 +76,8 @@ impl Event {
 /// The request queue of a connection.
 #[derive(Debug, Default)]
 pub(super) struct Pipeline {
-    items: VecDeque<(Item, Lot)>,
-    /// The number of requests from the first one on that are in the log, or on their way there.
+    items: VecDeque<(PipelineItem, ReceivedBatch)>,
+    /// The number of requests at the front that are in the log or in flight to it.
     logged: usize,
     /// The approximate size of the response to each following read that may go through the log,
     /// computed only once.
@@ -98,44 +103,47 @@ impl Pipeline {
     }
 
     /// Queues a request.
-    pub(super) fn push(&mut self, item: Item, lot: Lot) {
+    pub(super) fn push(&mut self, item: PipelineItem, batch: ReceivedBatch) {
         match item {
-            Item::Logged { .. } => self.logged += 1,
-            Item::Held { .. } => self.held += 1,
-            Item::Read { .. } | Item::Later { .. } | Item::Known { .. } => {}
+            PipelineItem::Logged { .. } => self.logged += 1,
+            PipelineItem::Held { .. } => self.held += 1,
+            PipelineItem::Read { .. }
+            | PipelineItem::Deferred { .. }
+            | PipelineItem::Ready { .. } => {}
         }
-        self.items.push_back((item, lot));
+        self.items.push_back((item, batch));
     }
 
     /// Lets the first request be answered elsewhere.
-    pub(super) fn push_later(&mut self, xid: i32, number: u64, zxid: i64, lot: Lot) {
-        let item = Item::Later { xid, number, zxid: Some(zxid), answer: None };
-        self.items.push_front((item, lot));
+    pub(super) fn push_deferred(&mut self, xid: i32, number: u64, zxid: i64, batch: ReceivedBatch) {
+        let item = PipelineItem::Deferred { xid, number, zxid: Some(zxid), answer: None };
+        self.items.push_front((item, batch));
     }
 
     /// Takes the first request, whose turn has come.
-    pub(super) fn pop(&mut self) -> Option<(Item, Lot)> {
+    pub(super) fn pop(&mut self) -> Option<(PipelineItem, ReceivedBatch)> {
         let first = self.items.pop_front()?;
         match first.0 {
-            Item::Logged { .. } => self.logged -= 1,
-            Item::Held { .. } => self.held -= 1,
+            PipelineItem::Logged { .. } => self.logged -= 1,
+            PipelineItem::Held { .. } => self.held -= 1,
             // It was the first of the reads that may go through the log, if there are any.
-            Item::Read { .. } => drop(self.passing.pop_front()),
-            Item::Later { .. } | Item::Known { .. } => {}
+            PipelineItem::Read { .. } => drop(self.passing.pop_front()),
+            PipelineItem::Deferred { .. } | PipelineItem::Ready { .. } => {}
         }
         Some(first)
     }
 
     /// The writes that are still queued, if the last one closes the session.
-    pub(super) fn farewell(&mut self) -> Vec<Released> {
-        let ends = |item: &Item| matches!(item, Item::Held { op: Op::CloseSession, .. });
+    pub(super) fn writes_before_close(&mut self) -> Vec<ReleasedRequest> {
+        let ends =
+            |item: &PipelineItem| matches!(item, PipelineItem::Held { op: Op::CloseSession, .. });
         if !self.items.iter().any(|(item, _)| ends(item)) {
             return Vec::new();
         }
         let items = std::mem::take(self).items.into_iter();
-        let held = items.filter_map(|(item, Lot { room, .. })| match item {
-            Item::Held { op, body, caller, .. } => {
-                Some(Released { op, body, caller, answer: 0, room })
+        let held = items.filter_map(|(item, ReceivedBatch { queue_permit, .. })| match item {
+            PipelineItem::Held { op, body, caller, .. } => {
+                Some(ReleasedRequest { op, body, caller, response_bytes: 0, queue_permit })
             }
             _ => None,
         });
@@ -148,22 +156,24 @@ impl Pipeline {
     }
 
     /// Whether the first request is waiting for a response from elsewhere.
-    pub(super) fn waits(&self) -> bool {
+    pub(super) fn is_waiting(&self) -> bool {
         match self.items.front() {
-            Some((Item::Held { .. } | Item::Later { answer: None, .. }, _)) => true,
-            Some((Item::Logged { .. }, _)) => self.replies.is_empty(),
+            Some((PipelineItem::Held { .. } | PipelineItem::Deferred { answer: None, .. }, _)) => {
+                true
+            }
+            Some((PipelineItem::Logged { .. }, _)) => self.replies.is_empty(),
             _ => false,
         }
     }
 
     /// Whether the first request is being answered elsewhere.
-    pub(super) fn begins_later(&self) -> bool {
-        matches!(self.items.front(), Some((Item::Later { .. }, _)))
+    pub(super) fn is_first_deferred(&self) -> bool {
+        matches!(self.items.front(), Some((PipelineItem::Deferred { .. }, _)))
     }
 
     /// Whether any request is being answered elsewhere.
-    pub(super) fn has_later(&self) -> bool {
-        self.items.iter().any(|(item, _)| matches!(item, Item::Later { .. }))
+    pub(super) fn has_deferred(&self) -> bool {
+        self.items.iter().any(|(item, _)| matches!(item, PipelineItem::Deferred { .. }))
     }
 
     /// Whether a write may go into the log at once: all requests before it already did.
@@ -172,9 +182,9 @@ impl Pipeline {
     }
 
     /// Sets the response to a request that was answered elsewhere.
-    pub(super) fn found(&mut self, number: u64, found: Result<Vec<u8>, ErrorCode>) {
+    pub(super) fn complete_deferred(&mut self, number: u64, found: Result<Vec<u8>, ErrorCode>) {
         for (item, _) in &mut self.items {
-            if let Item::Later { number: own, answer, .. } = item
+            if let PipelineItem::Deferred { number: own, answer, .. } = item
                 && *own == number
             {
                 *answer = Some(found);
@@ -184,7 +194,7 @@ impl Pipeline {
     }
 
     /// Adds the next reply from the log.
-    pub(super) fn settle(&mut self, reply: ZkReply) {
+    pub(super) fn push_reply(&mut self, reply: ZkReply) {
         self.replies.push_back(reply);
     }
 
@@ -194,7 +204,7 @@ impl Pipeline {
     }
 
     /// Whether a write is waiting for earlier reads.
-    pub(super) fn holds(&self) -> bool {
+    pub(super) fn has_held_write(&self) -> bool {
         self.held > 0
     }
 
@@ -208,16 +218,16 @@ impl Pipeline {
         caller: &Arc<ZkCaller>,
         full: bool,
         may_pass: impl Fn(Op, &[u8]) -> Option<usize>,
-    ) -> Vec<Released> {
+    ) -> Vec<ReleasedRequest> {
         let mut released = Vec::new();
-        while self.held > 0 && !self.begins_later() {
+        while self.held > 0 && !self.is_first_deferred() {
             let Some((item, _)) = self.items.get(self.logged + self.passing.len()) else { break };
             match item {
-                Item::Read { op, body, .. } if !full => match may_pass(*op, body) {
+                PipelineItem::Read { op, body, .. } if !full => match may_pass(*op, body) {
                     Some(answer) => self.passing.push_back(answer),
                     None => break,
                 },
-                Item::Held { .. } if !full || self.passing.is_empty() => {
+                PipelineItem::Held { .. } if !full || self.passing.is_empty() => {
                     for answer in std::mem::take(&mut self.passing).into_iter().chain([0]) {
                         released.extend(self.log(answer, caller));
                     }
@@ -230,33 +240,38 @@ impl Pipeline {
     }
 
     /// Moves the first request that is not in the log there.
-    fn log(&mut self, answer: usize, caller: &Arc<ZkCaller>) -> Option<Released> {
-        let (item, lot) = self.items.get_mut(self.logged)?;
-        let room = lot.room.clone();
-        let (Item::Read { xid, op, .. } | Item::Held { xid, op, .. }) = *item else { return None };
-        let (body, caller) = match std::mem::replace(item, Item::Logged { xid, op }) {
-            Item::Read { body, .. } => (body, caller.clone()),
-            Item::Held { body, caller, .. } => (body, caller),
+    fn log(&mut self, answer: usize, caller: &Arc<ZkCaller>) -> Option<ReleasedRequest> {
+        let (item, batch) = self.items.get_mut(self.logged)?;
+        let queue_permit = batch.queue_permit.clone();
+        let (PipelineItem::Read { xid, op, .. } | PipelineItem::Held { xid, op, .. }) = *item
+        else {
+            return None;
+        };
+        let (body, caller) = match std::mem::replace(item, PipelineItem::Logged { xid, op }) {
+            PipelineItem::Read { body, .. } => (body, caller.clone()),
+            PipelineItem::Held { body, caller, .. } => (body, caller),
             _ => return None,
         };
         self.logged += 1;
-        Some(Released { op, body, caller, answer, room })
+        Some(ReleasedRequest { op, body, caller, response_bytes: answer, queue_permit })
     }
 
     /// Queues an event, which [`Pipeline::event`] returns later.
-    pub(super) fn hold(&mut self, event: Event) {
+    pub(super) fn push_event(&mut self, event: Event) {
         self.event_bytes += event.bytes();
         self.events.push_back(event);
     }
 
     /// The next event to send before anything else. While requests are in the log, it is unknown
     /// whether the event belongs before or after their responses.
-    pub(super) fn event(&mut self, on_their_way: bool) -> Option<Event> {
+    pub(super) fn event(&mut self, in_flight: bool) -> Option<Event> {
         let next = self.events.front()?;
         let before = match (self.replies.front(), self.items.front()) {
             (Some(reply), _) => next.zxid <= reply.zxid,
-            (None, Some((Item::Later { zxid: Some(zxid), .. }, _))) => next.zxid <= *zxid,
-            (None, _) => !on_their_way,
+            (None, Some((PipelineItem::Deferred { zxid: Some(zxid), .. }, _))) => {
+                next.zxid <= *zxid
+            }
+            (None, _) => !in_flight,
         };
         let event = if before { self.events.pop_front() } else { None }?;
         self.event_bytes -= event.bytes();
@@ -265,7 +280,7 @@ impl Pipeline {
 
     /// The newest zxid up to which all events were sent, if the server has everything up to
     /// `newest`.
-    pub(super) fn told(&self, newest: i64) -> i64 {
+    pub(super) fn notified_zxid(&self, newest: i64) -> i64 {
         self.events.front().map_or(newest, |event| newest.min(event.zxid - 1))
     }
 
@@ -286,35 +301,35 @@ mod tests {
 
     use super::*;
 
-    fn lot() -> Lot {
-        Lot { arrived: Instant::now(), room: None }
+    fn batch() -> ReceivedBatch {
+        ReceivedBatch { arrived: Instant::now(), queue_permit: None }
     }
 
-    fn read(body: &'static str) -> Item {
-        Item::Read { xid: 1, op: Op::GetData, body: Bytes::from_static(body.as_bytes()) }
+    fn read(body: &'static str) -> PipelineItem {
+        PipelineItem::Read { xid: 1, op: Op::GetData, body: Bytes::from_static(body.as_bytes()) }
     }
 
-    fn held(body: &'static str) -> Item {
+    fn held(body: &'static str) -> PipelineItem {
         let (body, caller) = (Bytes::from_static(body.as_bytes()), Arc::default());
-        Item::Held { xid: 1, op: Op::SetData, body, caller }
+        PipelineItem::Held { xid: 1, op: Op::SetData, body, caller }
     }
 
-    fn logged() -> Item {
-        Item::Logged { xid: 1, op: Op::SetData }
+    fn logged() -> PipelineItem {
+        PipelineItem::Logged { xid: 1, op: Op::SetData }
     }
 
-    fn of(items: impl IntoIterator<Item = Item>) -> Pipeline {
+    fn of(items: impl IntoIterator<Item = PipelineItem>) -> Pipeline {
         let mut pipeline = Pipeline::default();
         for item in items {
-            pipeline.push(item, lot());
+            pipeline.push(item, batch());
         }
         pipeline
     }
 
     /// Bodies of what is released; reads called `large` don't travel.
-    fn release(pipeline: &mut Pipeline, full: bool, looks: &Cell<usize>) -> Vec<Bytes> {
+    fn release(pipeline: &mut Pipeline, full: bool, examined: &Cell<usize>) -> Vec<Bytes> {
         let may_pass = |_, body: &[u8]| {
-            looks.set(looks.get() + 1);
+            examined.set(examined.get() + 1);
             (body != b"large").then_some(10)
         };
         let released = pipeline.release(&Arc::default(), full, may_pass);
@@ -323,55 +338,55 @@ mod tests {
 
     #[test]
     fn reads_go_with_the_writes_behind_them_up_to_one_that_can_not() {
-        let looks = Cell::new(0);
+        let examined = Cell::new(0);
         let items =
             [logged(), read("a"), held("b"), held("c"), read("large"), read("d"), held("e")];
         let mut pipeline = of(items);
         assert!(!pipeline.may_write());
-        assert!(release(&mut pipeline, true, &looks).is_empty(), "it takes no answers");
-        assert_eq!(release(&mut pipeline, false, &looks), ["a", "b", "c"]);
-        assert!(release(&mut pipeline, false, &looks).is_empty());
+        assert!(release(&mut pipeline, true, &examined).is_empty(), "it takes no answers");
+        assert_eq!(release(&mut pipeline, false, &examined), ["a", "b", "c"]);
+        assert!(release(&mut pipeline, false, &examined).is_empty());
         // The log answers the first four; the large read is answered here.
         for _ in 0..5 {
             pipeline.pop();
         }
-        assert_eq!(release(&mut pipeline, false, &looks), ["d", "e"]);
-        assert!(pipeline.may_write() && !pipeline.holds());
+        assert_eq!(release(&mut pipeline, false, &examined), ["d", "e"]);
+        assert!(pipeline.may_write() && !pipeline.has_held_write());
         assert_eq!(pipeline.len(), 2);
     }
 
     #[test]
     fn what_is_found_out_elsewhere_is_waited_for() {
-        let looks = Cell::new(0);
+        let examined = Cell::new(0);
         let mut pipeline = of([read("a"), read("b"), read("large"), held("c")]);
-        release(&mut pipeline, false, &looks);
+        release(&mut pipeline, false, &examined);
         pipeline.pop();
-        pipeline.push_later(1, 7, 40, lot());
-        assert!(pipeline.waits() && pipeline.begins_later());
-        assert!(release(&mut pipeline, false, &looks).is_empty());
-        pipeline.found(7, Ok(Vec::new()));
+        pipeline.push_deferred(1, 7, 40, batch());
+        assert!(pipeline.is_waiting() && pipeline.is_first_deferred());
+        assert!(release(&mut pipeline, false, &examined).is_empty());
+        pipeline.complete_deferred(7, Ok(Vec::new()));
         for _ in 0..3 {
-            assert!(!pipeline.waits());
+            assert!(!pipeline.is_waiting());
             pipeline.pop();
         }
-        assert_eq!(release(&mut pipeline, false, &looks), ["c"]);
+        assert_eq!(release(&mut pipeline, false, &examined), ["c"]);
     }
 
     #[test]
     fn a_long_pipeline_is_not_looked_through_again_and_again() {
         const LONG: usize = 10_000;
-        let looks = Cell::new(0);
+        let examined = Cell::new(0);
         let mut pipeline = of((0..LONG).map(|_| logged()));
         for _ in 0..LONG {
-            pipeline.push(read("a"), lot());
+            pipeline.push(read("a"), batch());
         }
-        pipeline.push(read("large"), lot());
-        pipeline.push(held("b"), lot());
+        pipeline.push(read("large"), batch());
+        pipeline.push(held("b"), batch());
         for _ in 0..LONG {
-            assert!(release(&mut pipeline, false, &looks).is_empty());
+            assert!(release(&mut pipeline, false, &examined).is_empty());
             pipeline.pop();
         }
-        assert!(looks.get() <= 2 * LONG + 1, "{}", looks.get());
+        assert!(examined.get() <= 2 * LONG + 1, "{}", examined.get());
     }
 
     fn reply(zxid: i64) -> ZkReply {
@@ -382,66 +397,68 @@ mod tests {
         Event { kind: 3, zxid, path: Arc::from("/x") }
     }
 
-    /// What is told, while `on_their_way` requests are not answered.
-    fn told(pipeline: &mut Pipeline, on_their_way: bool) -> Vec<String> {
-        let mut told = Vec::new();
+    /// What is sent to the client; `in_flight`: while requests are unanswered.
+    fn drain(pipeline: &mut Pipeline, in_flight: bool) -> Vec<String> {
+        let mut sent = Vec::new();
         loop {
-            while let Some(event) = pipeline.event(on_their_way) {
-                told.push(format!("event {}", event.zxid));
+            while let Some(event) = pipeline.event(in_flight) {
+                sent.push(format!("event {}", event.zxid));
             }
-            if pipeline.is_empty() || pipeline.waits() {
-                return told;
+            if pipeline.is_empty() || pipeline.is_waiting() {
+                return sent;
             }
-            told.push(match pipeline.pop() {
-                Some((Item::Logged { .. }, _)) => {
+            sent.push(match pipeline.pop() {
+                Some((PipelineItem::Logged { .. }, _)) => {
                     format!("answer {}", pipeline.reply().unwrap().zxid)
                 }
-                item => format!("{:?}", item.map(|(item, _)| matches!(item, Item::Read { .. }))),
+                item => {
+                    format!("{:?}", item.map(|(item, _)| matches!(item, PipelineItem::Read { .. })))
+                }
             });
         }
     }
 
     #[test]
-    fn an_event_from_behind_a_travelling_read_is_told_behind_its_answer() {
+    fn an_event_from_behind_a_travelling_read_is_reported_behind_its_answer() {
         // A write, a read that travels and a write, and other clients' changes around them.
         let mut pipeline = of([logged(), logged(), logged(), read("a")]);
         for zxid in [4, 5, 6, 7] {
-            pipeline.hold(event(zxid));
+            pipeline.push_event(event(zxid));
         }
-        // The view came before what became of the lot.
-        assert!(told(&mut pipeline, true).is_empty());
-        assert_eq!(pipeline.told(7), 3);
+        // The view arrived before the outcome of the batch.
+        assert!(drain(&mut pipeline, true).is_empty());
+        assert_eq!(pipeline.notified_zxid(7), 3);
         for zxid in [5, 5, 6] {
-            pipeline.settle(reply(zxid));
+            pipeline.push_reply(reply(zxid));
         }
         let order =
             ["event 4", "event 5", "answer 5", "answer 5", "event 6", "answer 6", "event 7"];
-        let all = told(&mut pipeline, false);
+        let all = drain(&mut pipeline, false);
         assert_eq!(all[..7], order);
         assert_eq!(all[7..], ["Some(true)"], "from the view, behind all that it brought");
-        assert_eq!((pipeline.told(7), pipeline.event_bytes()), (7, 0));
+        assert_eq!((pipeline.notified_zxid(7), pipeline.event_bytes()), (7, 0));
     }
 
     #[test]
     fn an_event_waits_for_no_request_that_went_later() {
         let mut pipeline = of([logged(), logged()]);
-        pipeline.hold(event(3));
-        // One lot is answered, and the next is on its way already.
-        pipeline.settle(reply(4));
-        assert_eq!(told(&mut pipeline, true), ["event 3", "answer 4"]);
-        // Of those that wait here, nobody thinks yet.
-        pipeline.hold(event(5));
-        assert_eq!(told(&mut pipeline, false), ["event 5"]);
+        pipeline.push_event(event(3));
+        // One batch is answered, and the next is in flight already.
+        pipeline.push_reply(reply(4));
+        assert_eq!(drain(&mut pipeline, true), ["event 3", "answer 4"]);
+        // Requests that are only queued don't delay events.
+        pipeline.push_event(event(5));
+        assert_eq!(drain(&mut pipeline, false), ["event 5"]);
     }
 
     #[test]
-    fn an_event_from_behind_a_count_is_told_behind_it() {
+    fn an_event_from_behind_a_count_is_reported_behind_it() {
         let mut pipeline = Pipeline::default();
-        pipeline.push_later(1, 7, 4, lot());
-        pipeline.hold(event(4));
-        pipeline.hold(event(5));
-        assert_eq!(told(&mut pipeline, false), ["event 4"]);
-        pipeline.found(7, Ok(Vec::new()));
-        assert_eq!(told(&mut pipeline, false), ["Some(false)", "event 5"]);
+        pipeline.push_deferred(1, 7, 4, batch());
+        pipeline.push_event(event(4));
+        pipeline.push_event(event(5));
+        assert_eq!(drain(&mut pipeline, false), ["event 4"]);
+        pipeline.complete_deferred(7, Ok(Vec::new()));
+        assert_eq!(drain(&mut pipeline, false), ["Some(false)", "event 5"]);
     }
 }

@@ -1,28 +1,29 @@
 //! Classifies clients' requests: answered at once, queued, or sent through the log.
 
+use std::cmp::Ordering;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::conn::Stage;
-use super::pipeline::{Item, Lot, Released};
+use super::conn::ConnStage;
+use super::pipeline::{PipelineItem, ReceivedBatch, ReleasedRequest};
 use super::{Hub, ZkRequest};
 use crate::jute::op::{ErrorCode, Op, XID_PING};
-use crate::jute::reply::{ConnectReply, ErrorReply};
+use crate::jute::reply::{ConnectReply, ErrorReply, MultiReply, MultiResult};
 use crate::jute::request::{
-    AddWatchRequest, ConnectRequest, PathRequest, RemoveWatchesRequest, RequestHeader,
-    SetWatches2Request, SetWatchesRequest,
+    AddWatchRequest, ConnectRequest, MultiRequest, PathRequest, RemoveWatchesRequest,
+    RequestHeader, SetWatches2Request, SetWatchesRequest,
 };
 use crate::jute::txn::{begins_epoch, epoch_start};
 use crate::jute::{Field, Reader};
 use crate::limits::{ZK_WATCHED_BYTES_PER_CONNECTION_MAX, ZK_WATCHES_PER_CONNECTION_MAX};
-use crate::zookeeper::connection::Room;
-use crate::zookeeper::reads::{self, Armed, Caller};
-use crate::zookeeper::watches::{ConnId, Mode, Which};
+use crate::zookeeper::connection::QueuePermit;
+use crate::zookeeper::reads::{self, ReadCaller, WatchesToSet};
+use crate::zookeeper::watches::{ConnId, WatchMode, WatcherType};
 
 /// How an operation is handled.
-enum Way {
+enum OpClass {
     /// Answered from the view.
     Read,
     /// Through the log.
@@ -31,7 +32,7 @@ enum Way {
     Unknown,
 }
 
-fn way(op: Op) -> Way {
+fn classify(op: Op) -> OpClass {
     match op {
         Op::Exists
         | Op::GetData
@@ -46,7 +47,7 @@ fn way(op: Op) -> Way {
         | Op::SetWatches2
         | Op::AddWatch
         | Op::CheckWatches
-        | Op::RemoveWatches => Way::Read,
+        | Op::RemoveWatches => OpClass::Read,
         Op::Create
         | Op::Create2
         | Op::CreateContainer
@@ -55,22 +56,38 @@ fn way(op: Op) -> Way {
         | Op::SetData
         | Op::SetAcl
         | Op::Reconfig
-        | Op::Multi => Way::Write,
+        | Op::Multi => OpClass::Write,
         // Also `check`, which is only part of a multi.
-        _ => Way::Unknown,
+        _ => OpClass::Unknown,
     }
+}
+
+/// ZooKeeper's response without extended types, if the request creates a znode with a TTL.
+fn refusal_of_ttl(op: Op, body: &[u8]) -> Option<(ErrorCode, Vec<u8>)> {
+    if op != Op::Multi {
+        return (op == Op::CreateTtl).then(|| (ErrorCode::Unimplemented, Vec::new()));
+    }
+    let ops = MultiRequest::from_bytes(body).ok()?.ops;
+    let refused = ops.iter().position(|one| one.op() == Op::CreateTtl)?;
+    let results = (0..ops.len()).map(|index| match index.cmp(&refused) {
+        Ordering::Less => ErrorCode::Ok,
+        Ordering::Equal => ErrorCode::Unimplemented,
+        Ordering::Greater => ErrorCode::RuntimeInconsistency,
+    });
+    let results = results.map(|code| MultiResult::Error(code.number())).collect();
+    Some((ErrorCode::Ok, MultiReply { results }.to_bytes()))
 }
 
 impl Hub {
     /// Handles the first frame of a connection.
     pub(super) fn connect(&mut self, id: ConnId, request: &Bytes) {
         let newest = self.tree().zxid();
-        let (has_leader, may_only_read) = (self.has_leader(), self.around.config.read_only);
-        let attachment = self.around.clock.random();
+        let (has_leader, may_only_read) = (self.has_leader(), self.context.config.read_only);
+        let attachment = self.context.clock.random();
         let Some(conn) = self.conns.get_mut(&id) else { return };
         let Ok(request) = ConnectRequest::from_bytes(request) else {
             tracing::debug!(peer = %conn.peer, "closed: invalid connect request");
-            self.forget(id);
+            self.remove_conn(id);
             return;
         };
         // A client of an imported ensemble may have seen the start of an epoch without
@@ -84,10 +101,10 @@ impl Hub {
                 "closed: the client has seen zxid 0x{:x}, this server only 0x{newest:x}",
                 request.last_zxid_seen
             );
-            self.forget(id);
+            self.remove_conn(id);
             return;
         }
-        let timeout = self.around.config.timeout(request.timeout);
+        let timeout = self.context.config.timeout(request.timeout);
         conn.read_only = request.read_only;
         conn.attachment = attachment;
         conn.timeout = timeout;
@@ -95,7 +112,7 @@ impl Hub {
             if may_only_read && request.read_only == Some(true) {
                 self.connect_locally(id, request.session_id, &request.password);
             } else {
-                self.forget(id);
+                self.remove_conn(id);
             }
             return;
         }
@@ -108,7 +125,7 @@ impl Hub {
                 .zk_imports()
                 .any(|(_, import)| import.status.live && import.is_open());
             let random = || {
-                let halves = [self.around.clock.random(), self.around.clock.random()];
+                let halves = [self.context.clock.random(), self.context.clock.random()];
                 let mut password = [0; 16];
                 password[..8].copy_from_slice(&halves[0].to_be_bytes());
                 password[8..].copy_from_slice(&halves[1].to_be_bytes());
@@ -119,7 +136,7 @@ impl Hub {
             let (session, password) = (request.session_id, request.password);
             ZkRequest::Attach { session, password, timeout, attachment }
         };
-        self.gather_session(id, request);
+        self.enqueue_session(id, request);
     }
 
     /// Creates a session on this server only, for a read-only client without a leader. An existing
@@ -127,47 +144,52 @@ impl Hub {
     fn connect_locally(&mut self, id: ConnId, known: i64, password: &[u8]) {
         let own = self.tree().session(known).map(|own| own.password);
         let own = own.filter(|own| own[..] == *password);
-        let session = own.map_or_else(|| (self.around.clock.random() >> 2) as i64, |_| known);
+        let session = own.map_or_else(|| (self.context.clock.random() >> 2) as i64, |_| known);
         let password = own.unwrap_or_default();
         let Some(conn) = self.conns.get_mut(&id) else { return };
-        conn.stage = Stage::Open;
+        conn.stage = ConnStage::Open;
         conn.session = session;
         conn.is_local = true;
-        conn.rename();
+        conn.refresh_caller();
         let (protocol_version, timeout, read_only) = (0, conn.timeout, Some(true));
         let hello =
             ConnectReply { protocol_version, timeout, session_id: session, password, read_only };
-        conn.hello(&hello.to_bytes());
+        conn.reply_to_connect(&hello.to_bytes());
         self.touched.insert(id);
     }
 
     /// Handles the frames that arrived before the session was known.
-    pub(super) fn take_held(&mut self, id: ConnId) {
+    pub(super) fn handle_held_frames(&mut self, id: ConnId) {
         let Some(conn) = self.conns.get_mut(&id) else { return };
-        for (frames, room) in std::mem::take(&mut conn.held) {
-            self.take_frames(id, frames, room);
+        for (frames, queue_permit) in std::mem::take(&mut conn.held) {
+            self.handle_frames(id, frames, queue_permit);
         }
     }
 
-    pub(super) fn take_frames(&mut self, id: ConnId, frames: Vec<Bytes>, room: Arc<Room>) {
+    pub(super) fn handle_frames(
+        &mut self,
+        id: ConnId,
+        frames: Vec<Bytes>,
+        queue_permit: Arc<QueuePermit>,
+    ) {
         let Some(conn) = self.conns.get_mut(&id) else { return };
         match conn.stage {
-            Stage::Connecting => {
-                conn.held.push((frames, room));
+            ConnStage::Connecting => {
+                conn.held.push((frames, queue_permit));
                 return;
             }
-            Stage::Closing => return,
-            Stage::Open => {}
+            ConnStage::Closing => return,
+            ConnStage::Open => {}
         }
         if !conn.is_local {
-            self.heard.insert(conn.session);
+            self.heartbeats.insert(conn.session);
         }
-        conn.lot = Lot { arrived: self.now, room: Some(room) };
+        conn.batch = ReceivedBatch { arrived: self.now, queue_permit: Some(queue_permit) };
         self.received += frames.len() as u64;
         self.touched.insert(id);
         for frame in frames {
             let Some(conn) = self.conns.get_mut(&id) else { return };
-            if conn.stage != Stage::Open {
+            if conn.stage != ConnStage::Open {
                 return;
             }
             let mut reader = Reader::new(&frame);
@@ -177,18 +199,18 @@ impl Hub {
                 return;
             };
             let body = frame.slice_ref(reader.rest());
-            self.take_request(id, header, body);
+            self.handle_request(id, header, body);
         }
         if let Some(conn) = self.conns.get_mut(&id) {
-            conn.lot.room = None;
+            conn.batch.queue_permit = None;
         }
     }
 
-    fn take_request(&mut self, id: ConnId, header: RequestHeader, body: Bytes) {
+    fn handle_request(&mut self, id: ConnId, header: RequestHeader, body: Bytes) {
         let RequestHeader { xid, op } = header;
         let known = Op::of(op);
         if let Some(conn) = self.conns.get_mut(&id) {
-            conn.figures.asked(xid, known);
+            conn.stats.record_request(xid, known);
         }
         if !matches!(known, Some(Op::Auth | Op::Sasl)) && !self.is_admitted(id, xid) {
             return;
@@ -201,44 +223,50 @@ impl Hub {
         match op {
             // Pings are answered at once: they check whether the server responds.
             Op::Ping => {
-                let zxid = conn.pipeline.told(self.view.state.zk().zxid());
-                conn.figures.answer(Duration::ZERO, zxid, self.now);
+                let zxid = conn.pipeline.notified_zxid(self.view.state.zk().zxid());
+                conn.stats.record_response(Duration::ZERO, zxid, self.now);
                 conn.reply(XID_PING, zxid, ErrorCode::Ok, &[]);
             }
             Op::Auth => self.auth(id, xid, &body),
             Op::Sasl => self.sasl(id, xid, &body),
-            Op::Reconfig if !self.around.config.reconfig => {
+            Op::Reconfig if !self.context.config.reconfig => {
                 let (err, body) = (ErrorCode::ReconfigDisabled, Vec::new());
-                conn.push(Item::Known { xid, err, body });
+                conn.push(PipelineItem::Ready { xid, err, body });
             }
             Op::Sync => {
                 let path = PathRequest::from_bytes(&body).is_ok();
                 if conn.is_local || !path {
                     let err =
                         if path { ErrorCode::NotReadOnly } else { ErrorCode::MarshallingError };
-                    conn.push(Item::Known { xid, err, body: Vec::new() });
+                    conn.push(PipelineItem::Ready { xid, err, body: Vec::new() });
                     return;
                 }
                 // The response is the path, as in the request.
                 let number = self.sync(id, body.to_vec());
                 if let Some(conn) = self.conns.get_mut(&id) {
-                    conn.push(Item::Later { xid, number, zxid: None, answer: None });
+                    conn.push(PipelineItem::Deferred { xid, number, zxid: None, answer: None });
                 }
             }
             Op::CloseSession if conn.is_local => {
                 // After the responses to earlier requests.
-                conn.push(Item::Known { xid, err: ErrorCode::Ok, body: Vec::new() });
-                conn.stage = Stage::Closing;
+                conn.push(PipelineItem::Ready { xid, err: ErrorCode::Ok, body: Vec::new() });
+                conn.stage = ConnStage::Closing;
             }
             Op::CloseSession => self.write(id, xid, op, body),
-            op => match way(op) {
-                Way::Read => conn.push(Item::Read { xid, op, body }),
-                Way::Write if conn.is_local => {
+            op => match classify(op) {
+                OpClass::Read => conn.push(PipelineItem::Read { xid, op, body }),
+                OpClass::Write if conn.is_local => {
                     let (err, body) = (ErrorCode::NotReadOnly, Vec::new());
-                    conn.push(Item::Known { xid, err, body });
+                    conn.push(PipelineItem::Ready { xid, err, body });
                 }
-                Way::Write => self.write(id, xid, op, body),
-                Way::Unknown => self.refuse(id, xid),
+                OpClass::Write if self.context.config.extended_types => {
+                    self.write(id, xid, op, body)
+                }
+                OpClass::Write => match refusal_of_ttl(op, &body) {
+                    Some((err, body)) => conn.push(PipelineItem::Ready { xid, err, body }),
+                    None => self.write(id, xid, op, body),
+                },
+                OpClass::Unknown => self.refuse(id, xid),
             },
         }
     }
@@ -248,11 +276,14 @@ impl Hub {
         let Some(conn) = self.conns.get_mut(&id) else { return };
         let caller = conn.caller.clone();
         if conn.pipeline.may_write() {
-            let room = conn.lot.room.clone();
-            conn.push(Item::Logged { xid, op });
-            self.gather_write(id, Released { op, body, caller, answer: 0, room });
+            let queue_permit = conn.batch.queue_permit.clone();
+            conn.push(PipelineItem::Logged { xid, op });
+            self.enqueue_write(
+                id,
+                ReleasedRequest { op, body, caller, response_bytes: 0, queue_permit },
+            );
         } else {
-            conn.push(Item::Held { xid, op, body, caller });
+            conn.push(PipelineItem::Held { xid, op, body, caller });
         }
     }
 
@@ -260,9 +291,9 @@ impl Hub {
     fn refuse(&mut self, id: ConnId, xid: i32) {
         let zxid = self.view.state.zk().zxid();
         let Some(conn) = self.conns.get_mut(&id) else { return };
-        conn.reply(xid, conn.pipeline.told(zxid), ErrorCode::Unimplemented, &[]);
+        conn.reply(xid, conn.pipeline.notified_zxid(zxid), ErrorCode::Unimplemented, &[]);
         conn.pipeline.clear();
-        conn.stage = Stage::Closing;
+        conn.stage = ConnStage::Closing;
     }
 
     /// Answers a read whose turn has come.
@@ -273,18 +304,18 @@ impl Hub {
             Op::SetWatches | Op::SetWatches2 => self.set_watches(id, op, body),
             Op::AddWatch => self.add_watch(id, body),
             Op::CheckWatches | Op::RemoveWatches => self.remove_watches(id, op, body),
-            _ if reads::takes_long(op) => {
-                self.read_elsewhere(id, xid, op, body);
+            _ if reads::is_expensive(op) => {
+                self.offload_read(id, xid, op, body);
                 return;
             }
             _ => {
                 let Some(conn) = self.conns.get(&id) else { return };
-                let own_members = self.around.config.reconfig;
-                let caller = Caller { session: conn.session, ids: &conn.ids, own_members };
-                let mut armed = Armed::new();
-                let answer = reads::answer(tree, caller, op, body, &mut armed);
+                let reconfig = self.context.config.reconfig;
+                let caller = ReadCaller { client: &conn.caller, is_tls: conn.is_tls, reconfig };
+                let mut armed = WatchesToSet::new();
+                let answer = reads::answer(&view, caller, op, body, &mut armed);
                 for (table, path) in armed {
-                    self.watches.add(id, table, &path, Mode::Once);
+                    self.watches.add(id, table, &path, WatchMode::Once);
                 }
                 answer
             }
@@ -328,19 +359,20 @@ impl Hub {
         let newest = view.zk().zxid();
         // The client saw the start of an epoch that was never copied: it knows none of orch's
         // transactions.
-        let seen = match begins_epoch(*relative_zxid) && *relative_zxid > newest {
-            true => epoch_start(newest),
-            false => *relative_zxid,
+        let seen = if begins_epoch(*relative_zxid) && *relative_zxid > newest {
+            epoch_start(newest)
+        } else {
+            *relative_zxid
         };
-        let again = reads::rewatch(view.zk(), seen, data, exist, child);
+        let again = reads::restore_watches(view.zk(), seen, data, exist, child);
         for (table, path) in again.set {
-            self.watches.add(id, table, &path, Mode::Once);
+            self.watches.add(id, table, &path, WatchMode::Once);
         }
         for path in &request.persistent {
-            self.watches.add_persistent(id, path, Mode::Persistent);
+            self.watches.add_persistent(id, path, WatchMode::Persistent);
         }
         for path in &request.persistent_recursive {
-            self.watches.add_persistent(id, path, Mode::Recursive);
+            self.watches.add_persistent(id, path, WatchMode::Recursive);
         }
         if let Some(conn) = self.conns.get_mut(&id) {
             for (kind, path) in again.fired {
@@ -361,7 +393,7 @@ impl Hub {
 
     fn remove_watches(&mut self, id: ConnId, op: Op, body: &[u8]) -> Result<Vec<u8>, ErrorCode> {
         let request = RemoveWatchesRequest::from_bytes(body)?;
-        let which = Which::of(request.kind).ok_or(ErrorCode::MarshallingError)?;
+        let which = WatcherType::of(request.kind).ok_or(ErrorCode::MarshallingError)?;
         let had = match op {
             Op::CheckWatches => self.watches.has(id, request.path, which),
             _ => self.watches.remove(id, request.path, which),

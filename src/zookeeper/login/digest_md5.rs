@@ -18,6 +18,13 @@ const URI: &str = "zookeeper/zk-sasl-md5";
 #[derive(Clone, PartialEq, Eq)]
 pub struct SaslUsers(BTreeMap<String, String>);
 
+impl SaslUsers {
+    /// The names of the users.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.keys().map(String::as_str)
+    }
+}
+
 impl std::fmt::Debug for SaslUsers {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_set().entries(self.0.keys()).finish()
@@ -45,7 +52,7 @@ pub(crate) enum LoginError {
     #[error("wrong password of user {0:?}")]
     Password(String),
     #[error("the client has too many identities")]
-    Crowded,
+    TooManyIds,
 }
 
 /// A login that has begun: the challenge's nonce.
@@ -70,7 +77,7 @@ impl Challenge {
         response: &[u8],
         users: &SaslUsers,
     ) -> Result<(String, Vec<u8>), LoginError> {
-        let fields = Fields::read(response)?;
+        let fields = ResponseFields::read(response)?;
         let of = |name: &'static str| fields.0.get(name).ok_or(LoginError::Response(name));
         let name = fields.text(of("username")?)?;
         let is = |field: &[u8], expected: &str| field.eq_ignore_ascii_case(expected.as_bytes());
@@ -115,9 +122,9 @@ impl Challenge {
 }
 
 /// The fields of a response, `NAME=VALUE` or `NAME="VALUE"`, separated by commas.
-struct Fields(BTreeMap<String, Vec<u8>>);
+struct ResponseFields(BTreeMap<String, Vec<u8>>);
 
-impl Fields {
+impl ResponseFields {
     fn read(response: &[u8]) -> Result<Self, LoginError> {
         if response.len() > ZK_SASL_TOKEN_BYTES_MAX {
             return Err(LoginError::Response("its length"));
@@ -145,14 +152,15 @@ impl Fields {
 
     /// A value as text, in the character set that the client names.
     fn text(&self, value: &[u8]) -> Result<String, LoginError> {
-        match self.0.contains_key("charset") {
-            true => String::from_utf8(value.to_vec()).map_err(|_| LoginError::Response("username")),
-            false => Ok(value.iter().copied().map(char::from).collect()),
+        if self.0.contains_key("charset") {
+            String::from_utf8(value.to_vec()).map_err(|_| LoginError::Response("username"))
+        } else {
+            Ok(value.iter().copied().map(char::from).collect())
         }
     }
 }
 
-/// The value at the begin, without its quotes, and what follows it.
+/// The value at the start, without its quotes, and the rest of the text.
 fn value(text: &[u8]) -> Option<(Vec<u8>, &[u8])> {
     let Some(mut rest) = text.strip_prefix(b"\"") else {
         let end = text.iter().position(|byte| *byte == b',').unwrap_or(text.len());

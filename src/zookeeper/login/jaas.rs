@@ -143,9 +143,9 @@ impl Tokens<'_> {
             't' => '\t',
             'v' => '\u{b}',
             '0'..='7' => {
-                let most = if first <= '3' { 3 } else { 2 };
+                let max = if first <= '3' { 3 } else { 2 };
                 let mut code = first.to_digit(8)?;
-                for _ in 1..most {
+                for _ in 1..max {
                     let Some(next) = self.rest.next_if(|next| next.is_digit(8)) else { break };
                     code = code * 8 + next.to_digit(8)?;
                 }
@@ -178,9 +178,9 @@ fn is_word(next: char) -> bool {
     next.is_ascii_alphanumeric() || "$_-*.".contains(next) || next >= '\u{a0}'
 }
 
-/// What a section holds.
+/// The contents of a section.
 #[derive(Debug, Default)]
-struct Section {
+struct JaasSection {
     users: BTreeMap<String, String>,
     has_kerberos: bool,
 }
@@ -212,8 +212,8 @@ pub(super) fn server_users(text: &str) -> Result<BTreeMap<String, String>, JaasE
 }
 
 /// `{ MODULE FLAG KEY=VALUE … ; … };`
-fn section(tokens: &mut Tokens<'_>) -> Result<Section, JaasError> {
-    let mut section = Section::default();
+fn section(tokens: &mut Tokens<'_>) -> Result<JaasSection, JaasError> {
+    let mut section = JaasSection::default();
     tokens.sign('{', "{ after the section's name")?;
     loop {
         match tokens.next()? {

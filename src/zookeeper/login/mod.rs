@@ -1,4 +1,4 @@
-//! How clients prove who they are: with a password that is hashed (`digest`), or by SASL.
+//! Client authentication: with a hashed password (`digest`), or by SASL.
 
 pub(super) mod digest_md5;
 pub(super) mod hash;

@@ -8,7 +8,7 @@ pub struct EnsembleServer {
     /// `host:port` of its quorum port, on which it accepts learners while it is the leader.
     pub quorum: String,
     /// Other addresses of the same port; since 3.6 a server can have several.
-    pub more: Vec<String>,
+    pub other_addresses: Vec<String>,
     /// Whether it votes.
     pub votes: bool,
     /// `host:port` for clients, if it is configured; the host may be a wildcard address.
@@ -40,7 +40,7 @@ fn read_line(line: &str) -> Option<EnsembleServer> {
     let client = client.filter(|client| !client.is_empty()).map(|client| {
         if client.contains(':') { client.to_owned() } else { format!("{host}:{client}") }
     });
-    Some(EnsembleServer { id, quorum, more, votes, client })
+    Some(EnsembleServer { id, quorum, other_addresses: more, votes, client })
 }
 
 /// Splits an address after the host; an IPv6 address is in brackets.
@@ -64,10 +64,16 @@ mod tests {
                     version=100000000";
         let server = |id, quorum: &str, votes, client: Option<&str>| {
             let client = client.map(str::to_owned);
-            EnsembleServer { id, quorum: quorum.to_owned(), more: Vec::new(), votes, client }
+            EnsembleServer {
+                id,
+                quorum: quorum.to_owned(),
+                other_addresses: Vec::new(),
+                votes,
+                client,
+            }
         };
         let two = EnsembleServer {
-            more: vec!["b:2889".to_owned()],
+            other_addresses: vec!["b:2889".to_owned()],
             ..server(4, "a:2888", true, Some("c:2181"))
         };
         assert_eq!(

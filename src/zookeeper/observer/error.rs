@@ -9,7 +9,7 @@ use crate::jute::rows::RowError;
 
 /// The stage at which an error occurred.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum During {
+pub enum ObserverStage {
     /// While joining the ensemble.
     Joining,
     /// While waiting for the leader's choice of snapshot or transactions.
@@ -20,7 +20,7 @@ pub enum During {
     Following,
 }
 
-impl fmt::Display for During {
+impl fmt::Display for ObserverStage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Joining => "while orch joined as an observer",
@@ -39,16 +39,15 @@ pub enum ObserverError {
     Connect {
         /// The server's address.
         address: String,
-        /// The cause.
         source: io::Error,
     },
     /// Nothing was received for too long.
     #[error("{address}: no data for {} ms {during}{}", wait.as_millis(), hint(*during))]
-    Silent {
+    Timeout {
         /// The server's address.
         address: String,
         /// The stage.
-        during: During,
+        during: ObserverStage,
         /// The time waited.
         wait: Duration,
     },
@@ -58,7 +57,7 @@ pub enum ObserverError {
         /// The server's address.
         address: String,
         /// The stage.
-        during: During,
+        during: ObserverStage,
     },
     /// The connection was lost.
     #[error("{address}: connection lost {during}: {source}")]
@@ -66,11 +65,10 @@ pub enum ObserverError {
         /// The server's address.
         address: String,
         /// The stage.
-        during: During,
-        /// The cause.
+        during: ObserverStage,
         source: io::Error,
     },
-    /// The server uses TLS and says so, as a proxy before it may.
+    /// The server responded with TLS, as a proxy in front of it may.
     #[error(
         "{address} uses TLS, which orch does not support: with sslQuorum=true in its zoo.cfg, set \
          portUnification=true there during the migration, \
@@ -82,11 +80,11 @@ pub enum ObserverError {
     },
     /// A message that no ZooKeeper leader sends.
     #[error("{address}: got {what} {during}: not the quorum port of ZooKeeper 3.4 or later")]
-    Foreign {
+    UnexpectedMessage {
         /// The server's address.
         address: String,
         /// The stage.
-        during: During,
+        during: ObserverStage,
         /// The message.
         what: String,
     },
@@ -96,8 +94,7 @@ pub enum ObserverError {
         /// The server's address.
         address: String,
         /// The stage.
-        during: During,
-        /// The cause.
+        during: ObserverStage,
         error: codec::Error,
     },
     /// A row of the tree is not valid.
@@ -107,7 +104,6 @@ pub enum ObserverError {
         address: String,
         /// The table.
         place: &'static str,
-        /// The cause.
         error: RowError,
     },
     /// The tree is not followed by the end of the snapshot.
@@ -160,19 +156,19 @@ fn connect_hint(source: &io::Error) -> &'static str {
     }
 }
 
-fn hint(during: During) -> &'static str {
+fn hint(during: ObserverStage) -> &'static str {
     match during {
-        During::Joining => {
+        ObserverStage::Joining => {
             "; look into its zoo.cfg: with sslQuorum=true, set portUnification=true during the \
              migration, and with quorum.auth.serverRequireSasl=true, set that to false; otherwise \
              it has no quorum, or this is another port; if you can't change that, copy from the \
              data directory or the client port (zk://…)"
         }
-        During::Syncing => {
+        ObserverStage::Syncing => {
             "; it may be sending other snapshots (leader.maxConcurrentSnapSyncs) or have lost its \
              quorum; try again"
         }
-        During::Snapshot | During::Following => "",
+        ObserverStage::Snapshot | ObserverStage::Following => "",
     }
 }
 

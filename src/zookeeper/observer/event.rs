@@ -1,10 +1,10 @@
 //! Events of an observer: the snapshot, transactions, and the leader's heartbeats.
 
-use crate::jute::rows::Rows;
+use crate::jute::rows::RowBuffer;
 
 /// The events of an observer, in this order: [`Self::Snapshot`] with its rows, [`Self::Diff`] or
 /// [`Self::Truncate`]; transactions; [`Self::UpToDate`]; then transactions until it stops.
-/// [`Self::Heard`] can come between any of them.
+/// [`Self::Heartbeat`] can come between any of them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {
     /// The whole tree follows, and replaces what the observer had.
@@ -14,7 +14,7 @@ pub enum Event {
     },
     /// Rows of the tree, in the order of [`crate::jute::rows`]: at most
     /// [`crate::limits::ZK_CHUNK_BYTES`], or a single row.
-    Rows(Rows),
+    Rows(RowBuffer),
     /// The end of the tree.
     SnapshotEnd {
         /// The last transaction that is completely included. Later ones may be included in part.
@@ -41,7 +41,7 @@ pub enum Event {
         epoch: i64,
     },
     /// A heartbeat with the leader's progress.
-    Heard {
+    Heartbeat {
         /// The last proposed transaction; its counter is 0 if the epoch has none yet.
         zxid: i64,
     },

@@ -16,19 +16,19 @@ const CONFIG_PATH: &str = "/zookeeper/config";
 
 /// The leader of an ensemble.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Leader {
+pub struct EnsembleLeader {
     /// `host:port` for clients, if the server itself reported that it is the leader.
     pub client: Option<String>,
     /// `host:port` of its quorum port.
     pub quorum: String,
 }
 
-/// A server's response to the question for its mode.
+/// The mode that a server reports.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Mode {
-    Leads,
-    Follows,
-    Alone,
+enum ServerMode {
+    Leader,
+    Follower,
+    Standalone,
     /// The mode is unknown, with the reason.
     Unknown(String),
 }
@@ -41,33 +41,33 @@ pub enum FindError {
         "{0} is a standalone server and has no quorum port; \
          copy from its data directory or its client port (zk://{0})"
     )]
-    Alone(String),
+    Standalone(String),
     /// None of the servers is the leader, or the leader's quorum port can't be reached.
     #[error(
         "can't connect to the leader's quorum port: {}; name all servers, open the leader's quorum \
          port ({QUORUM_PORT} by default), or copy from the data directory or the client port \
          (zk://…)", list(.0)
     )]
-    Nobody(Vec<Asked>),
+    NoLeader(Vec<ServerResponse>),
 }
 
 /// The result for one server.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Asked {
+pub struct ServerResponse {
     /// Its address.
     pub address: String,
     /// Its response, or the error.
     pub answer: String,
 }
 
-impl fmt::Display for Asked {
+impl fmt::Display for ServerResponse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}", self.address, self.answer)
     }
 }
 
-fn list(asked: &[Asked]) -> String {
-    asked.iter().map(Asked::to_string).collect::<Vec<_>>().join("; ")
+fn list(asked: &[ServerResponse]) -> String {
+    asked.iter().map(ServerResponse::to_string).collect::<Vec<_>>().join("; ")
 }
 
 /// Finds the leader among an ensemble's servers (`host:port` of their client ports). Tries the
@@ -82,62 +82,63 @@ pub async fn find_leader(
     servers: &[String],
     quorum_port: Option<u16>,
     wait: Duration,
-) -> Result<Leader, FindError> {
+) -> Result<EnsembleLeader, FindError> {
     let modes = join_all(servers.iter().map(|server| mode(net, server, wait))).await;
-    if let [Mode::Alone] = modes.as_slice() {
-        return Err(FindError::Alone(servers[0].clone()));
+    if let [ServerMode::Standalone] = modes.as_slice() {
+        return Err(FindError::Standalone(servers[0].clone()));
     }
-    let mut asked: Vec<Asked> = servers
+    let mut asked: Vec<ServerResponse> = servers
         .iter()
         .zip(&modes)
-        .map(|(server, mode)| Asked { address: server.clone(), answer: mode.to_string() })
+        .map(|(server, mode)| ServerResponse { address: server.clone(), answer: mode.to_string() })
         .collect();
     // The leader first, then servers with an unknown mode.
-    let leads = servers.iter().zip(&modes).filter(|(_, mode)| **mode == Mode::Leads);
-    let unknown = servers.iter().zip(&modes).filter(|(_, mode)| matches!(mode, Mode::Unknown(_)));
+    let leads = servers.iter().zip(&modes).filter(|(_, mode)| **mode == ServerMode::Leader);
+    let unknown =
+        servers.iter().zip(&modes).filter(|(_, mode)| matches!(mode, ServerMode::Unknown(_)));
     let port = quorum_port.unwrap_or(QUORUM_PORT);
     for (server, mode) in leads.chain(unknown) {
         let quorum = format!("{}:{port}", host(server));
         match listens(net, &quorum, wait).await {
             Ok(()) => {
-                let client = (*mode == Mode::Leads).then(|| server.clone());
-                return Ok(Leader { client, quorum });
+                let client = (*mode == ServerMode::Leader).then(|| server.clone());
+                return Ok(EnsembleLeader { client, quorum });
             }
-            Err(answer) => asked.push(Asked { address: quorum, answer }),
+            Err(answer) => asked.push(ServerResponse { address: quorum, answer }),
         }
     }
     if quorum_port.is_none() {
-        for quorum in configured(net, servers, wait).await {
+        for quorum in configured_quorum_ports(net, servers, wait).await {
             match listens(net, &quorum, wait).await {
-                Ok(()) => return Ok(Leader { client: None, quorum }),
-                Err(answer) => asked.push(Asked { address: quorum, answer }),
+                Ok(()) => return Ok(EnsembleLeader { client: None, quorum }),
+                Err(answer) => asked.push(ServerResponse { address: quorum, answer }),
             }
         }
     }
-    Err(FindError::Nobody(asked))
+    Err(FindError::NoLeader(asked))
 }
 
-impl fmt::Display for Mode {
+impl fmt::Display for ServerMode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Leads => f.write_str("is the leader"),
-            Self::Follows => f.write_str("is not the leader"),
-            Self::Alone => f.write_str("is standalone"),
+            Self::Leader => f.write_str("is the leader"),
+            Self::Follower => f.write_str("is not the leader"),
+            Self::Standalone => f.write_str("is standalone"),
             Self::Unknown(why) => f.write_str(why),
         }
     }
 }
 
-async fn mode(net: &SharedNet, server: &str, wait: Duration) -> Mode {
+async fn mode(net: &SharedNet, server: &str, wait: Duration) -> ServerMode {
     let answer = match four_letter(net, server, "srvr", wait).await {
         Ok(answer) => answer,
-        Err(error) => return Mode::Unknown(format!("does not respond ({error})")),
+        Err(error) => return ServerMode::Unknown(format!("does not respond ({error})")),
     };
     match answer.lines().find_map(|line| line.strip_prefix("Mode: ")).map(str::trim) {
-        Some("leader") => Mode::Leads,
-        Some("standalone") => Mode::Alone,
-        Some("follower" | "observer" | "read-only") => Mode::Follows,
-        _ => Mode::Unknown("does not report its mode".to_owned()),
+        Some("leader") => ServerMode::Leader,
+        Some("standalone") => ServerMode::Standalone,
+        Some("follower" | "observer" | "read-only") => ServerMode::Follower,
+        _ => ServerMode::Unknown("does not report its mode".to_owned()),
     }
 }
 
@@ -148,9 +149,13 @@ async fn listens(net: &SharedNet, address: &str, wait: Duration) -> Result<(), S
 }
 
 /// The quorum ports in the ensemble's own configuration.
-async fn configured(net: &SharedNet, servers: &[String], wait: Duration) -> Vec<String> {
+async fn configured_quorum_ports(
+    net: &SharedNet,
+    servers: &[String],
+    wait: Duration,
+) -> Vec<String> {
     let ensemble = Ensemble { servers: servers.to_vec(), chroot: String::new() };
-    let options = Options { give_up: wait, net: net.clone(), ..Options::default() };
+    let options = Options { connect_timeout: wait, net: net.clone(), ..Options::default() };
     let Ok((client, _events)) = Client::connect(&ensemble, options).await else {
         return Vec::new();
     };
@@ -159,7 +164,9 @@ async fn configured(net: &SharedNet, servers: &[String], wait: Duration) -> Vec<
     // If closing the session fails, it expires by itself.
     let _ = client.close().await;
     let servers = read_config(&text).into_iter();
-    servers.flat_map(|server| std::iter::once(server.quorum).chain(server.more)).collect()
+    servers
+        .flat_map(|server| std::iter::once(server.quorum).chain(server.other_addresses))
+        .collect()
 }
 
 fn host(server: &str) -> &str {

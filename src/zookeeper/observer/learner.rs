@@ -8,22 +8,22 @@ use std::time::Duration;
 use tokio::io::{AsyncWriteExt as _, ReadHalf, WriteHalf};
 use tokio::sync::{Semaphore, mpsc};
 
-use super::error::{During, ObserverError};
-use super::stream::Stream;
-use super::{Event, Options, Waiting};
+use super::error::{ObserverError, ObserverStage};
+use super::stream::PacketReader;
+use super::{BufferedEvent, Event, Options};
 use crate::jute::quorum::{self, AuthInfo, LearnerInfo, PROTOCOL_VERSION, QuorumPacket, SNAP_END};
-use crate::jute::rows::{Decoder, Next, Rows};
+use crate::jute::rows::{DecodeStep, RowBuffer, RowDecoder};
 use crate::jute::txn::{TxnHeader, follows};
 use crate::jute::{Field, Reader};
 use crate::limits::{
-    ZK_CHUNK_BYTES, ZK_LEADER_SILENCE_MS, ZK_OBSERVED_BYTES_MAX, ZK_PROPOSED_BYTES_MAX,
+    ZK_CHUNK_BYTES, ZK_LEADER_TIMEOUT_MS, ZK_OBSERVED_BYTES_MAX, ZK_PROPOSED_BYTES_MAX,
 };
 use crate::net::Connection;
 
 /// The number of bytes per permit.
 const PERMIT_BYTES: usize = 1 << 10;
 /// The number of permits for buffered events.
-pub(super) const ROOM: usize = ZK_OBSERVED_BYTES_MAX / PERMIT_BYTES;
+pub(super) const BUFFER_PERMITS: usize = ZK_OBSERVED_BYTES_MAX / PERMIT_BYTES;
 /// The type and version of a TLS alert, in place of a message type.
 const TLS_ALERT: i32 = 0x1503;
 /// The length of the new leader's ID, which precedes the transaction in a message that changes the
@@ -32,10 +32,10 @@ const ACTIVATE_BYTES: usize = 8;
 
 /// A learner that the leader has accepted.
 pub(super) struct Learner {
-    stream: Stream<ReadHalf<Connection>>,
+    stream: PacketReader<ReadHalf<Connection>>,
     output: WriteHalf<Connection>,
-    events: mpsc::Sender<Result<Waiting, ObserverError>>,
-    room: Arc<Semaphore>,
+    events: mpsc::Sender<Result<BufferedEvent, ObserverError>>,
+    buffer_permits: Arc<Semaphore>,
     epoch: i64,
     /// Whether it has no tree yet.
     is_new: bool,
@@ -47,13 +47,13 @@ pub(super) struct Learner {
     proposed_bytes: usize,
 }
 
-/// The receiver of the events is gone.
-enum Stop {
-    Gone,
+/// Why the learner stops: the receiver of the events was dropped, or an error occurred.
+enum StopCause {
+    ReceiverDropped,
     Error(ObserverError),
 }
 
-impl From<ObserverError> for Stop {
+impl From<ObserverError> for StopCause {
     fn from(error: ObserverError) -> Self {
         Self::Error(error)
     }
@@ -73,16 +73,16 @@ impl Learner {
         stream: Connection,
         address: &str,
         options: &Options,
-        events: mpsc::Sender<Result<Waiting, ObserverError>>,
-        room: Arc<Semaphore>,
+        events: mpsc::Sender<Result<BufferedEvent, ObserverError>>,
+        buffer_permits: Arc<Semaphore>,
     ) -> Result<(Self, i64), ObserverError> {
         let (input, output) = tokio::io::split(stream);
-        let stream = Stream::new(input, address, options.wait);
+        let stream = PacketReader::new(input, address, options.wait);
         let mut learner = Self {
             stream,
             output,
             events,
-            room,
+            buffer_permits,
             epoch: 0,
             is_new: options.last_zxid.is_none(),
             last: options.last_zxid.unwrap_or_default(),
@@ -100,7 +100,7 @@ impl Learner {
         let answer = learner.stream.packet().await?;
         let (kind, epoch) = (answer.kind, answer.zxid >> 32);
         if kind != quorum::LEADERINFO {
-            return Err(learner.foreign(format!("a message of kind {kind}")));
+            return Err(learner.unexpected_message(format!("a message of kind {kind}")));
         }
         learner.epoch = epoch;
         let acknowledged = (-1_i32).to_be_bytes();
@@ -108,8 +108,8 @@ impl Learner {
         // in memory, as if nothing had been before them (ZOOKEEPER-4352).
         let last = options.last_zxid.unwrap_or(-1);
         learner.send(packet(quorum::ACKEPOCH, last, Some(&acknowledged))).await?;
-        learner.stream.during = During::Syncing;
-        learner.stream.wait = Duration::from_millis(ZK_LEADER_SILENCE_MS);
+        learner.stream.during = ObserverStage::Syncing;
+        learner.stream.wait = Duration::from_millis(ZK_LEADER_TIMEOUT_MS);
         Ok((learner, epoch))
     }
 
@@ -121,14 +121,14 @@ impl Learner {
             return Err(ObserverError::Tls { address: self.stream.address.clone() });
         }
         if !(0..=0xff).contains(&head) {
-            return Err(self.foreign(format!("bytes {head:#010x}")));
+            return Err(self.unexpected_message(format!("bytes {head:#010x}")));
         }
         Ok(())
     }
 
-    fn foreign(&self, what: String) -> ObserverError {
+    fn unexpected_message(&self, what: String) -> ObserverError {
         let (address, during) = (self.stream.address.clone(), self.stream.during);
-        ObserverError::Foreign { address, during, what }
+        ObserverError::UnexpectedMessage { address, during, what }
     }
 
     async fn send(&mut self, packet: QuorumPacket<'_>) -> Result<(), ObserverError> {
@@ -143,8 +143,8 @@ impl Learner {
         loop {
             match self.step().await {
                 Ok(()) => {}
-                Err(Stop::Gone) => return,
-                Err(Stop::Error(error)) => {
+                Err(StopCause::ReceiverDropped) => return,
+                Err(StopCause::Error(error)) => {
                     // The receiver may be gone.
                     let _ = self.events.send(Err(error)).await;
                     return;
@@ -153,7 +153,7 @@ impl Learner {
         }
     }
 
-    async fn step(&mut self) -> Result<(), Stop> {
+    async fn step(&mut self) -> Result<(), StopCause> {
         let QuorumPacket { kind, zxid, data, .. } = self.stream.packet().await?;
         match kind {
             quorum::PROPOSAL | quorum::INFORM | quorum::INFORMANDACTIVATE => {
@@ -169,24 +169,26 @@ impl Learner {
             quorum::COMMIT | quorum::COMMITANDACTIVATE => self.commit(zxid).await?,
             quorum::PING => {
                 self.send(packet(quorum::PING, zxid, Some(&[]))).await?;
-                self.hand_on(Event::Heard { zxid }, 0).await?;
+                self.emit(Event::Heartbeat { zxid }, 0).await?;
             }
             quorum::DIFF | quorum::TRUNC if self.is_new => {
-                return Err(self.foreign("transactions without the tree".to_owned()).into());
+                return Err(self
+                    .unexpected_message("transactions without the tree".to_owned())
+                    .into());
             }
             quorum::DIFF => {
-                self.stream.during = During::Following;
-                self.hand_on(Event::Diff, 0).await?;
+                self.stream.during = ObserverStage::Following;
+                self.emit(Event::Diff, 0).await?;
             }
             quorum::TRUNC => {
-                self.stream.during = During::Following;
+                self.stream.during = ObserverStage::Following;
                 self.last = zxid;
-                self.hand_on(Event::Truncate { zxid }, 0).await?;
+                self.emit(Event::Truncate { zxid }, 0).await?;
             }
             quorum::SNAP => {
-                self.stream.during = During::Snapshot;
+                self.stream.during = ObserverStage::Snapshot;
                 self.snapshot(zxid).await?;
-                self.stream.during = During::Following;
+                self.stream.during = ObserverStage::Following;
             }
             quorum::NEWLEADER => {
                 // Sent at once, since the leader waits for it only briefly. The tree is not exact
@@ -197,7 +199,7 @@ impl Learner {
             quorum::UPTODATE => {
                 self.send(packet(quorum::ACK, self.epoch << 32, None)).await?;
                 self.end_snapshot(false).await?;
-                self.hand_on(Event::UpToDate { epoch: self.epoch }, 0).await?;
+                self.emit(Event::UpToDate { epoch: self.epoch }, 0).await?;
             }
             // Responses to requests that only servers with clients send.
             other => tracing::debug!(kind = other, "ignored a message"),
@@ -210,7 +212,8 @@ impl Learner {
         let header = TxnHeader::read(&mut Reader::new(bytes));
         match header.map_err(|error| self.stream.unreadable(error))?.zxid {
             own if own == zxid => Ok(()),
-            own => Err(self.foreign(format!("transaction {own:#x} in a message about {zxid:#x}"))),
+            own => Err(self
+                .unexpected_message(format!("transaction {own:#x} in a message about {zxid:#x}"))),
         }
     }
 
@@ -224,7 +227,7 @@ impl Learner {
         Ok(())
     }
 
-    async fn commit(&mut self, committed: i64) -> Result<(), Stop> {
+    async fn commit(&mut self, committed: i64) -> Result<(), StopCause> {
         match self.proposed.pop_front() {
             Some((zxid, bytes)) if zxid == committed => {
                 self.proposed_bytes -= bytes.len();
@@ -238,7 +241,7 @@ impl Learner {
         }
     }
 
-    async fn transaction(&mut self, zxid: i64, bytes: Vec<u8>) -> Result<(), Stop> {
+    async fn transaction(&mut self, zxid: i64, bytes: Vec<u8>) -> Result<(), StopCause> {
         let is_snapshots = self.ended == Some(zxid);
         // After a snapshot, the leader may send transactions again that are already included.
         if zxid <= self.last && !is_snapshots {
@@ -251,32 +254,32 @@ impl Learner {
         self.end_snapshot(is_snapshots).await?;
         self.last = zxid;
         let size = bytes.len();
-        self.hand_on(Event::Transaction { zxid, bytes }, size).await
+        self.emit(Event::Transaction { zxid, bytes }, size).await
     }
 
-    async fn snapshot(&mut self, zxid: i64) -> Result<(), Stop> {
-        self.hand_on(Event::Snapshot { zxid }, 0).await?;
-        let none = || Rows::with_room(ZK_CHUNK_BYTES);
-        let (mut decoder, mut rows) = (Decoder::default(), none());
+    async fn snapshot(&mut self, zxid: i64) -> Result<(), StopCause> {
+        self.emit(Event::Snapshot { zxid }, 0).await?;
+        let none = || RowBuffer::with_capacity(ZK_CHUNK_BYTES);
+        let (mut decoder, mut rows) = (RowDecoder::default(), none());
         loop {
             let next = decoder.next(self.stream.unused()).map_err(|error| {
                 let address = self.stream.address.clone();
-                ObserverError::Row { address, place: decoder.place(), error }
+                ObserverError::Row { address, place: decoder.section(), error }
             })?;
             match next {
-                Next::Need(size) => self.stream.fill(size).await?,
-                Next::Skip(size) => {
+                DecodeStep::Need(size) => self.stream.fill(size).await?,
+                DecodeStep::Skip(size) => {
                     self.stream.take(size);
                 }
-                Next::Row(size) => {
+                DecodeStep::Row(size) => {
                     if !rows.is_empty() && rows.len_bytes() + 1 + size > ZK_CHUNK_BYTES {
                         let (bytes, full) =
                             (rows.len_bytes(), std::mem::replace(&mut rows, none()));
-                        self.hand_on(Event::Rows(full), bytes).await?;
+                        self.emit(Event::Rows(full), bytes).await?;
                     }
-                    rows.push(decoder.pass(), self.stream.take(size));
+                    rows.push(decoder.skip_row(), self.stream.take(size));
                 }
-                Next::End(size) => {
+                DecodeStep::End(size) => {
                     self.stream.take(size);
                     break;
                 }
@@ -290,7 +293,7 @@ impl Learner {
         }
         if !rows.is_empty() {
             let size = rows.len_bytes();
-            self.hand_on(Event::Rows(rows), size).await?;
+            self.emit(Event::Rows(rows), size).await?;
         }
         (self.last, self.ended, self.is_new) = (zxid, Some(zxid), false);
         Ok(())
@@ -301,16 +304,21 @@ impl Learner {
     /// Before 3.5.5, a leader may name the snapshot after a transaction that it is still applying
     /// (ZOOKEEPER-3127), and before 3.6 without that transaction's session (ZOOKEEPER-3144). It then
     /// sends the transaction again, and applying it twice does no harm.
-    async fn end_snapshot(&mut self, is_repeated: bool) -> Result<(), Stop> {
+    async fn end_snapshot(&mut self, is_repeated: bool) -> Result<(), StopCause> {
         let Some(zxid) = self.ended.take() else { return Ok(()) };
         let zxid = if is_repeated { zxid - 1 } else { zxid };
-        self.hand_on(Event::SnapshotEnd { zxid }, 0).await
+        self.emit(Event::SnapshotEnd { zxid }, 0).await
     }
 
-    /// Waits until the event fits into the buffer.
-    async fn hand_on(&mut self, event: Event, size: usize) -> Result<(), Stop> {
-        let permits = u32::try_from((size / PERMIT_BYTES).clamp(1, ROOM)).unwrap_or(1);
-        let room = self.room.clone().acquire_many_owned(permits).await.map_err(|_| Stop::Gone)?;
-        self.events.send(Ok((event, room))).await.map_err(|_| Stop::Gone)
+    /// Emits an event, after waiting until it fits into the buffer.
+    async fn emit(&mut self, event: Event, size: usize) -> Result<(), StopCause> {
+        let permits = u32::try_from((size / PERMIT_BYTES).clamp(1, BUFFER_PERMITS)).unwrap_or(1);
+        let buffer_permits = self
+            .buffer_permits
+            .clone()
+            .acquire_many_owned(permits)
+            .await
+            .map_err(|_| StopCause::ReceiverDropped)?;
+        self.events.send(Ok((event, buffer_permits))).await.map_err(|_| StopCause::ReceiverDropped)
     }
 }

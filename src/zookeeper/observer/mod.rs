@@ -4,6 +4,9 @@
 //! [`find_leader`] finds the leader, [`join`] connects to it, and [`Observer::next`] returns what
 //! it sends: the whole tree or the missing transactions, then each transaction as it is committed.
 //! `learner` is the task behind it, which acknowledges the leader's messages.
+//!
+//! The leader's pings carry the ensemble's last zxid, even when its client ports are closed for a
+//! cutover.
 
 mod config;
 mod error;
@@ -19,11 +22,11 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_util::task::AbortOnDropHandle;
 
 pub use self::config::{EnsembleServer, read_config};
-pub use self::error::{During, ObserverError};
+pub use self::error::{ObserverError, ObserverStage};
 pub use self::event::Event;
-pub use self::leader::{Asked, FindError, Leader, QUORUM_PORT, find_leader};
+pub use self::leader::{EnsembleLeader, FindError, QUORUM_PORT, ServerResponse, find_leader};
 use self::learner::Learner;
-use crate::limits::{ZK_JOIN_WAIT_MS, ZK_OBSERVED_EVENTS_MAX};
+use crate::limits::{ZK_JOIN_TIMEOUT_MS, ZK_OBSERVED_EVENTS_MAX};
 use crate::net::SharedNet;
 
 /// Server IDs of orch's observers: one for each purpose, and none that a ZooKeeper server has.
@@ -33,13 +36,13 @@ use crate::net::SharedNet;
 pub mod ids {
     /// Follows an ensemble during a migration.
     pub const FOLLOWING: i64 = 1_000_250;
-    /// Makes the second copy, to compare the first one with it.
+    /// Makes the reference copy with which the migration's copy is compared.
     pub const COMPARING: i64 = 1_000_251;
     /// Tests whether an observer is accepted.
     pub const PROBING: i64 = 1_000_252;
     /// Copies an ensemble once.
     pub const IMPORTING: i64 = 1_000_253;
-    /// Makes the second copy for that.
+    /// Makes the reference copy for a one-time import.
     pub const COMPARING_IMPORT: i64 = 1_000_254;
     /// Measures how fast an ensemble sends its tree.
     pub const MEASURING: i64 = 1_000_255;
@@ -58,20 +61,20 @@ pub struct Options {
 
 impl Default for Options {
     fn default() -> Self {
-        let wait = Duration::from_millis(ZK_JOIN_WAIT_MS);
+        let wait = Duration::from_millis(ZK_JOIN_TIMEOUT_MS);
         Self { server_id: ids::FOLLOWING, last_zxid: None, wait }
     }
 }
 
 /// An event with its share of the buffer.
-type Waiting = (Event, OwnedSemaphorePermit);
+type BufferedEvent = (Event, OwnedSemaphorePermit);
 
 /// An observer of an ensemble; leaves it when dropped.
 #[derive(Debug)]
 pub struct Observer {
     address: String,
     epoch: i64,
-    events: mpsc::Receiver<Result<Waiting, ObserverError>>,
+    events: mpsc::Receiver<Result<BufferedEvent, ObserverError>>,
     _task: AbortOnDropHandle<()>,
 }
 
@@ -88,8 +91,8 @@ pub async fn join(
     let stream =
         stream.map_err(|source| ObserverError::Connect { address: address.to_owned(), source })?;
     let (sender, events) = mpsc::channel(ZK_OBSERVED_EVENTS_MAX);
-    let room = Arc::new(Semaphore::new(learner::ROOM));
-    let (learner, epoch) = Learner::join(stream, address, options, sender, room).await?;
+    let buffer_permits = Arc::new(Semaphore::new(learner::BUFFER_PERMITS));
+    let (learner, epoch) = Learner::join(stream, address, options, sender, buffer_permits).await?;
     let task = AbortOnDropHandle::new(tokio::spawn(learner.run()));
     Ok(Observer { address: address.to_owned(), epoch, events, _task: task })
 }
@@ -112,7 +115,7 @@ impl Observer {
     /// Why the observer has stopped; to continue, join again.
     pub async fn next(&mut self) -> Result<Event, ObserverError> {
         match self.events.recv().await {
-            Some(Ok((event, _room))) => Ok(event),
+            Some(Ok((event, _permit))) => Ok(event),
             Some(Err(error)) => Err(error),
             None => Err(ObserverError::Ended),
         }

@@ -5,25 +5,25 @@ use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
-use super::error::{During, ObserverError};
+use super::error::{ObserverError, ObserverStage};
 use crate::jute::Field;
 use crate::jute::quorum::{QuorumPacket, packet_bytes};
 use crate::limits::ZK_READ_BYTES;
 
 /// A stream with a buffer of unused bytes.
-pub(super) struct Stream<R> {
+pub(super) struct PacketReader<R> {
     input: R,
     pub(super) address: String,
-    pub(super) during: During,
+    pub(super) during: ObserverStage,
     pub(super) wait: Duration,
     bytes: Vec<u8>,
     start: usize,
     end: usize,
 }
 
-impl<R: AsyncRead + Unpin> Stream<R> {
+impl<R: AsyncRead + Unpin> PacketReader<R> {
     pub(super) fn new(input: R, address: &str, wait: Duration) -> Self {
-        let (address, during) = (address.to_owned(), During::Joining);
+        let (address, during) = (address.to_owned(), ObserverStage::Joining);
         Self { input, address, during, wait, bytes: Vec::new(), start: 0, end: 0 }
     }
 
@@ -42,7 +42,7 @@ impl<R: AsyncRead + Unpin> Stream<R> {
     /// Reads until the buffer has `need` bytes.
     pub(super) async fn fill(&mut self, need: usize) -> Result<(), ObserverError> {
         while self.unused().len() < need {
-            self.make_room(need);
+            self.reserve(need);
             let read = self.input.read(&mut self.bytes[self.end..]);
             let (address, during) = (&self.address, self.during);
             match tokio::time::timeout(self.wait, read).await {
@@ -56,14 +56,14 @@ impl<R: AsyncRead + Unpin> Stream<R> {
                 }
                 Err(_) => {
                     let (address, wait) = (address.clone(), self.wait);
-                    return Err(ObserverError::Silent { address, during, wait });
+                    return Err(ObserverError::Timeout { address, during, wait });
                 }
             }
         }
         Ok(())
     }
 
-    fn make_room(&mut self, need: usize) {
+    fn reserve(&mut self, need: usize) {
         if self.start > 0 {
             self.bytes.copy_within(self.start..self.end, 0);
             self.end -= self.start;

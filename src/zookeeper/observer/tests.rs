@@ -8,7 +8,7 @@ use tokio::net::{TcpListener, TcpStream};
 use super::*;
 use crate::jute::file::{AclRow, NODES_END, NodeRow, SessionRow};
 use crate::jute::quorum::*;
-use crate::jute::rows::{Row, write_tables};
+use crate::jute::rows::{SnapshotRow, write_tables};
 use crate::jute::txn::{Transaction, Txn, TxnHeader};
 use crate::jute::{Acl, Field, Op, StatPersisted};
 use crate::net::OsNet;
@@ -23,7 +23,7 @@ impl Fake {
     }
 
     /// What the observer says next.
-    async fn hear(&mut self) -> (i32, i64, Option<Vec<u8>>) {
+    async fn receive(&mut self) -> (i32, i64, Option<Vec<u8>>) {
         let mut bytes = Vec::new();
         while bytes.len() < packet_bytes(&bytes).unwrap() {
             bytes.push(self.0.read_u8().await.unwrap());
@@ -37,10 +37,10 @@ impl Fake {
     async fn accept(&mut self, last_zxid: Option<i64>) {
         let server_id = ids::FOLLOWING;
         let info = LearnerInfo { server_id, protocol_version: 0x1_0000, config_version: 0 };
-        assert_eq!(self.hear().await, (OBSERVERINFO, 0, Some(info.to_bytes())));
+        assert_eq!(self.receive().await, (OBSERVERINFO, 0, Some(info.to_bytes())));
         self.say(LEADERINFO, 3 << 32, Some(&PROTOCOL_VERSION.to_be_bytes())).await;
         let has = last_zxid.unwrap_or(-1);
-        assert_eq!(self.hear().await, (ACKEPOCH, has, Some(vec![0xff; 4])));
+        assert_eq!(self.receive().await, (ACKEPOCH, has, Some(vec![0xff; 4])));
     }
 
     async fn inform(&mut self, zxid: i64) {
@@ -68,7 +68,7 @@ where
     join(&OsNet::shared(), &address, &Options { last_zxid, ..Options::default() }).await
 }
 
-fn told(zxid: i64) -> Event {
+fn transaction_event(zxid: i64) -> Event {
     Event::Transaction { zxid, bytes: transaction(zxid) }
 }
 
@@ -96,11 +96,11 @@ async fn a_snapshot_comes_with_all_that_follows() {
         }
         leader.inform(S + 2).await;
         leader.say(NEWLEADER, 3 << 32, Some(b"config")).await;
-        assert_eq!(leader.hear().await, (ACK, 3 << 32, None));
+        assert_eq!(leader.receive().await, (ACK, 3 << 32, None));
         leader.say(UPTODATE, -1, None).await;
-        assert_eq!(leader.hear().await, (ACK, 3 << 32, None));
+        assert_eq!(leader.receive().await, (ACK, 3 << 32, None));
         leader.say(PING, 9, None).await;
-        assert_eq!(leader.hear().await, (PING, 9, Some(Vec::new())));
+        assert_eq!(leader.receive().await, (PING, 9, Some(Vec::new())));
         // A new epoch's first one, with a change of members, and something for servers with clients.
         let activate = [&7_i64.to_be_bytes(), transaction(3 << 32 | 1).as_slice()].concat();
         leader.say(INFORMANDACTIVATE, 3 << 32 | 1, Some(&activate)).await;
@@ -116,9 +116,11 @@ async fn a_snapshot_comes_with_all_that_follows() {
         match observer.next().await.unwrap() {
             Event::Rows(some) => {
                 rows.extend(some.iter().map(|(kind, bytes)| match kind.read(bytes).unwrap() {
-                    Row::Session(session) => format!("session {}", session.id),
-                    Row::Acl(acl) => format!("list {}", acl.key),
-                    Row::Node(node) => format!("node {:?} {}", node.path, node.data.unwrap().len()),
+                    SnapshotRow::Session(session) => format!("session {}", session.id),
+                    SnapshotRow::Acl(acl) => format!("list {}", acl.key),
+                    SnapshotRow::Node(node) => {
+                        format!("node {:?} {}", node.path, node.data.unwrap().len())
+                    }
                 }));
             }
             event => {
@@ -133,18 +135,21 @@ async fn a_snapshot_comes_with_all_that_follows() {
         ["session 5", "list 1", "node \"\" 200000", "node \"/a\" 200000", "node \"/a/b\" 200000"]
     );
     for event in [
-        told(S),
-        told(S + 1),
-        told(S + 2),
+        transaction_event(S),
+        transaction_event(S + 1),
+        transaction_event(S + 2),
         Event::UpToDate { epoch: 3 },
-        Event::Heard { zxid: 9 },
-        told(3 << 32 | 1),
-        told(3 << 32 | 2),
+        Event::Heartbeat { zxid: 9 },
+        transaction_event(3 << 32 | 1),
+        transaction_event(3 << 32 | 2),
     ] {
         assert_eq!(observer.next().await.unwrap(), event);
     }
     let error = observer.next().await.unwrap_err();
-    assert!(matches!(error, ObserverError::Closed { during: During::Following, .. }), "{error}");
+    assert!(
+        matches!(error, ObserverError::Closed { during: ObserverStage::Following, .. }),
+        "{error}"
+    );
     assert!(matches!(observer.next().await, Err(ObserverError::Ended)));
 }
 
@@ -162,11 +167,11 @@ async fn a_tree_is_exact_only_with_what_older_leaders_send_behind_their_epoch() 
         leader.say(SNAP, S, None).await;
         leader.0.write_all(&empty_tree()).await.unwrap();
         leader.say(NEWLEADER, 3 << 32, None).await;
-        assert_eq!(leader.hear().await, (ACK, 3 << 32, None));
+        assert_eq!(leader.receive().await, (ACK, 3 << 32, None));
         leader.say(PING, S + 1, None).await;
         leader.inform(S + 1).await;
         leader.say(UPTODATE, -1, None).await;
-        leader.hear().await;
+        leader.receive().await;
     })
     .await
     .unwrap();
@@ -175,9 +180,9 @@ async fn a_tree_is_exact_only_with_what_older_leaders_send_behind_their_epoch() 
         events.push(observer.next().await.unwrap());
     }
     let rest = [
-        Event::Heard { zxid: S + 1 },
+        Event::Heartbeat { zxid: S + 1 },
         Event::SnapshotEnd { zxid: S },
-        told(S + 1),
+        transaction_event(S + 1),
         Event::UpToDate { epoch: 3 },
     ];
     assert_eq!(events[events.len() - 4..], rest);
@@ -213,7 +218,7 @@ async fn what_was_missed_comes_from_the_last_transaction_on() {
     })
     .await
     .unwrap();
-    for event in [Event::Diff, told(L + 1), told(L + 2)] {
+    for event in [Event::Diff, transaction_event(L + 1), transaction_event(L + 2)] {
         assert_eq!(observer.next().await.unwrap(), event);
     }
     let error = observer.next().await.unwrap_err();
@@ -234,20 +239,20 @@ async fn a_leader_that_has_less_says_so() {
     .await
     .unwrap();
     assert_eq!(observer.next().await.unwrap(), Event::Truncate { zxid: L - 3 });
-    assert_eq!(observer.next().await.unwrap(), told(L - 2));
+    assert_eq!(observer.next().await.unwrap(), transaction_event(L - 2));
 }
 
 #[tokio::test]
-async fn whoever_is_no_leader_is_told_with_the_remedy() {
+async fn whoever_is_no_leader_is_reported_with_the_remedy() {
     let refused = async |bytes: &'static [u8]| {
         let observer = against(None, async move |mut leader| {
-            leader.hear().await;
+            leader.receive().await;
             leader.0.write_all(bytes).await.unwrap();
         });
         observer.await.unwrap_err()
     };
     let closed = refused(b"").await;
-    assert!(matches!(closed, ObserverError::Closed { during: During::Joining, .. }));
+    assert!(matches!(closed, ObserverError::Closed { during: ObserverStage::Joining, .. }));
     let text = closed.to_string();
     // ZooKeeper answers like this if it wants TLS or SASL.
     for part in ["portUnification=true", "quorum.auth.serverRequireSasl=true", "zk://"] {
@@ -256,7 +261,7 @@ async fn whoever_is_no_leader_is_told_with_the_remedy() {
     let tls = refused(b"\x15\x03\x03\x00\x02\x02\x0a").await;
     assert!(matches!(tls, ObserverError::Tls { .. }) && tls.to_string().contains("sslQuorum"));
     let http = refused(b"HTTP/1.1 400 Bad Request\r\n").await;
-    assert!(matches!(http, ObserverError::Foreign { .. }), "{http}");
+    assert!(matches!(http, ObserverError::UnexpectedMessage { .. }), "{http}");
     // An old leader's first word, and one that claims 2 GiB.
     let old = refused(b"\0\0\0\x0a\0\0\0\x03\0\0\0\0\xff\xff\xff\xff\xff\xff\xff\xff").await;
     assert!(old.to_string().contains("a message of kind 10"), "{old}");
@@ -274,7 +279,10 @@ async fn whoever_is_no_leader_is_told_with_the_remedy() {
     let address = silent.local_addr().unwrap().to_string();
     let options = Options { wait: Duration::from_millis(20), ..Options::default() };
     let error = join(&OsNet::shared(), &address, &options).await.unwrap_err();
-    assert!(matches!(error, ObserverError::Silent { during: During::Joining, .. }), "{error}");
+    assert!(
+        matches!(error, ObserverError::Timeout { during: ObserverStage::Joining, .. }),
+        "{error}"
+    );
 }
 
 #[tokio::test]
@@ -298,7 +306,7 @@ async fn a_leader_that_contradicts_itself_is_left() {
     let error = left(&[(PROPOSAL, FIRST, FIRST), (COMMIT, FIRST + 1, 0)]).await;
     assert!(matches!(error, ObserverError::Commit { proposed: Some(FIRST), .. }), "{error}");
     let error = left(&[(INFORM, FIRST, FIRST + 1)]).await;
-    assert!(matches!(error, ObserverError::Foreign { .. }), "{error}");
+    assert!(matches!(error, ObserverError::UnexpectedMessage { .. }), "{error}");
 }
 
 #[tokio::test]
@@ -322,7 +330,10 @@ async fn rows_that_cannot_be_end_it() {
     let error = end([tables(), vec![0x7f; 4]].concat()).await;
     assert!(matches!(error, ObserverError::Row { place: "the znodes", .. }), "{error}");
     let error = end(tables()).await;
-    assert!(matches!(error, ObserverError::Closed { during: During::Snapshot, .. }), "{error}");
+    assert!(
+        matches!(error, ObserverError::Closed { during: ObserverStage::Snapshot, .. }),
+        "{error}"
+    );
     let root = NodeRow { path: "", data: None, acl: -1, stat: StatPersisted::default() };
     let tree = [tables(), root.to_bytes(), NODES_END.to_bytes()].concat();
     let error = end([tree, "BenWasHora".to_bytes()].concat()).await;
@@ -330,7 +341,7 @@ async fn rows_that_cannot_be_end_it() {
 }
 
 #[tokio::test]
-async fn no_more_is_read_ahead_than_there_is_room_for() {
+async fn no_more_is_read_ahead_than_there_is_capacity_for() {
     let (sender, mut sent) = tokio::sync::watch::channel(0_usize);
     let mut observer = against(Some(3 << 32), async move |mut leader| {
         leader.accept(Some(3 << 32)).await;

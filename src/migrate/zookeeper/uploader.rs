@@ -1,4 +1,4 @@
-//! Proposes chunks of rows to the Raft log, several in flight at once, and resends what got lost.
+//! Proposes chunks of rows to the Raft log, several in flight at once, and resends lost chunks.
 
 use std::collections::VecDeque;
 
@@ -7,19 +7,19 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesOrdered;
 use futures::{FutureExt, StreamExt};
 
-use super::chunks::Lot;
-use crate::consensus::{Committed, Consensus, Consistency, ProposeError};
+use super::chunks::RowChunk;
+use crate::consensus::{CommittedReply, Consensus, Consistency, ProposeError};
 use crate::limits::{REQUEST_BYTES_MAX, ZK_CHUNKS_IN_FLIGHT};
 use crate::state::znodes::ZkImportStep;
 use crate::state::{Command, Rejected, RejectedCode, Request, codec};
 
 /// How often failed chunks are retried: a change of leader may disturb their order.
-const TRIES: u32 = 5;
+const RESEND_ATTEMPTS: u32 = 5;
 
-type Outcome = Result<Committed, ProposeError>;
+type Outcome = Result<CommittedReply, ProposeError>;
 
 /// Sends chunks of rows to an import.
-pub struct Pipe {
+pub struct ChunkUploader {
     consensus: Consensus,
     name: String,
     /// Generation of the copy they belong to.
@@ -32,13 +32,13 @@ pub struct Pipe {
     in_flight: FuturesOrdered<BoxFuture<'static, Outcome>>,
 }
 
-impl std::fmt::Debug for Pipe {
+impl std::fmt::Debug for ChunkUploader {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Pipe").field("name", &self.name).field("next", &self.next).finish()
     }
 }
 
-impl Pipe {
+impl ChunkUploader {
     /// Sends chunks of the copy `generation`, starting with the number `next`.
     pub fn new(consensus: Consensus, name: &str, generation: u64, next: u64) -> Self {
         let (sent, in_flight) = (VecDeque::new(), FuturesOrdered::new());
@@ -49,7 +49,7 @@ impl Pipe {
     ///
     /// # Errors
     /// An earlier chunk was rejected or lost, or this one is too large.
-    pub async fn send(&mut self, lot: Lot) -> Result<(), ProposeError> {
+    pub async fn send(&mut self, rows: RowChunk) -> Result<(), ProposeError> {
         while self.sent.len() >= ZK_CHUNKS_IN_FLIGHT {
             self.wait_for_first().await?;
         }
@@ -57,7 +57,7 @@ impl Pipe {
         let step = Box::new(ZkImportStep::Rows { generation, chunk, bytes: Vec::new() });
         let request = Request::from(Command::ImportZk { name: self.name.clone(), step });
         let now = self.consensus.log_time();
-        let (entry, begin) = codec::encode_around(now, &request, lot.bytes, lot.begin)
+        let (entry, begin) = codec::encode_around(now, &request, rows.bytes, rows.begin)
             .map_err(|error| ProposeError::TooLarge(error.to_string()))?;
         let entry = Bytes::from(entry).slice(begin..);
         // A large chunk is sent in parts, which others would overtake.
@@ -73,7 +73,7 @@ impl Pipe {
         }
         // Polls the proposal once, so that it keeps its place in the order.
         match self.in_flight.next().now_or_never() {
-            Some(Some(outcome)) => self.settle(outcome).await,
+            Some(Some(outcome)) => self.handle_outcome(outcome).await,
             _ => Ok(()),
         }
     }
@@ -96,12 +96,12 @@ impl Pipe {
 
     async fn wait_for_first(&mut self) -> Result<(), ProposeError> {
         match self.in_flight.next().await {
-            Some(outcome) => self.settle(outcome).await,
+            Some(outcome) => self.handle_outcome(outcome).await,
             None => Err(ProposeError::Unknown("no result is pending for the rows sent".to_owned())),
         }
     }
 
-    async fn settle(&mut self, outcome: Outcome) -> Result<(), ProposeError> {
+    async fn handle_outcome(&mut self, outcome: Outcome) -> Result<(), ProposeError> {
         match outcome {
             Ok(_) => {
                 self.sent.pop_front();
@@ -110,16 +110,16 @@ impl Pipe {
             Err(ProposeError::Rejected(rejected)) if rejected.code != RejectedCode::Conflict => {
                 Err(rejected.into())
             }
-            Err(error) => self.send_again(error).await,
+            Err(error) => self.resend(error).await,
         }
     }
 
     /// Sends the chunks that the import lacks again, one by one. Needed if they arrived out of
     /// order or the leader changed.
-    async fn send_again(&mut self, mut why: ProposeError) -> Result<(), ProposeError> {
+    async fn resend(&mut self, mut why: ProposeError) -> Result<(), ProposeError> {
         while self.in_flight.next().await.is_some() {}
         let mut tries = 0;
-        while tries < TRIES {
+        while tries < RESEND_ATTEMPTS {
             let Ok(view) = self.consensus.read(Consistency::Linearizable).await else {
                 tries += 1;
                 continue;

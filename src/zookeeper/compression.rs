@@ -10,22 +10,22 @@ use crate::limits::ZK_SNAPPY_BLOCK_BYTES_MAX;
 const GZIP_MAGIC: &[u8] = &[0x1f, 0x8b];
 const SNAPPY_MAGIC: &[u8; 8] = b"\x82SNAPPY\0";
 /// The length of the snappy header: magic, version, oldest compatible version.
-const SNAPPY_HEAD: usize = 16;
+const SNAPPY_HEADER_BYTES: usize = 16;
 
-type Whole<R> = Chain<Cursor<Vec<u8>>, R>;
+type PeekedInput<R> = Chain<Cursor<Vec<u8>>, R>;
 
 /// The uncompressed contents of a file.
 #[derive(Debug)]
-pub(super) enum Unpacked<R: Read> {
+pub(super) enum Decompressor<R: Read> {
     /// Not compressed.
-    Plain(Whole<R>),
+    Plain(PeekedInput<R>),
     /// Compressed with gzip.
-    Gzip(Box<MultiGzDecoder<Whole<R>>>),
+    Gzip(Box<MultiGzDecoder<PeekedInput<R>>>),
     /// Compressed with snappy.
-    Snappy(Box<Snappy<Whole<R>>>),
+    Snappy(Box<SnappyReader<PeekedInput<R>>>),
 }
 
-impl<R: Read> Unpacked<R> {
+impl<R: Read> Decompressor<R> {
     /// Detects the compression from the first bytes of `input`.
     pub(super) fn open(mut input: R) -> io::Result<Self> {
         let mut head = Vec::new();
@@ -35,24 +35,24 @@ impl<R: Read> Unpacked<R> {
         let whole = Cursor::new(head).chain(input);
         Ok(match (gzip, snappy) {
             (true, _) => Self::Gzip(Box::new(MultiGzDecoder::new(whole))),
-            (_, true) => Self::Snappy(Box::new(Snappy::new(whole))),
+            (_, true) => Self::Snappy(Box::new(SnappyReader::new(whole))),
             _ => Self::Plain(whole),
         })
     }
 
     /// The compression, for messages.
-    pub(super) fn packing(&self) -> Packing {
+    pub(super) fn compression(&self) -> FileCompression {
         match self {
-            Self::Plain(_) => Packing::None,
-            Self::Gzip(_) => Packing::Gzip,
-            Self::Snappy(_) => Packing::Snappy,
+            Self::Plain(_) => FileCompression::None,
+            Self::Gzip(_) => FileCompression::Gzip,
+            Self::Snappy(_) => FileCompression::Snappy,
         }
     }
 }
 
 /// The compression of a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Packing {
+pub enum FileCompression {
     /// None.
     None,
     /// gzip.
@@ -61,7 +61,7 @@ pub enum Packing {
     Snappy,
 }
 
-impl<R: Read> Read for Unpacked<R> {
+impl<R: Read> Read for Decompressor<R> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         match self {
             Self::Plain(input) => input.read(out),
@@ -74,18 +74,18 @@ impl<R: Read> Read for Unpacked<R> {
 /// Decompresses blocks, each of which has its length in front. The header may be repeated where
 /// files were concatenated.
 #[derive(Debug)]
-pub(super) struct Snappy<R> {
+pub(super) struct SnappyReader<R> {
     input: R,
     decoder: snap::raw::Decoder,
-    packed: Vec<u8>,
+    compressed: Vec<u8>,
     block: Vec<u8>,
     used: usize,
 }
 
-impl<R: Read> Snappy<R> {
+impl<R: Read> SnappyReader<R> {
     fn new(input: R) -> Self {
         let decoder = snap::raw::Decoder::new();
-        Self { input, decoder, packed: Vec::new(), block: Vec::new(), used: 0 }
+        Self { input, decoder, compressed: Vec::new(), block: Vec::new(), used: 0 }
     }
 
     /// Decompresses the next block; returns whether there was one.
@@ -96,7 +96,7 @@ impl<R: Read> Snappy<R> {
             return if head.is_empty() { Ok(false) } else { Err(ErrorKind::UnexpectedEof.into()) };
         };
         if SNAPPY_MAGIC.starts_with(head) {
-            let mut rest = [0; SNAPPY_HEAD - 4];
+            let mut rest = [0; SNAPPY_HEADER_BYTES - 4];
             self.input.read_exact(&mut rest)?;
             return if rest.starts_with(&SNAPPY_MAGIC[4..]) {
                 Ok(true)
@@ -108,23 +108,23 @@ impl<R: Read> Snappy<R> {
         if length > ZK_SNAPPY_BLOCK_BYTES_MAX {
             return Err(too_long(length));
         }
-        self.packed.clear();
-        self.input.by_ref().take(length as u64).read_to_end(&mut self.packed)?;
-        if self.packed.len() < length {
+        self.compressed.clear();
+        self.input.by_ref().take(length as u64).read_to_end(&mut self.compressed)?;
+        if self.compressed.len() < length {
             return Err(ErrorKind::UnexpectedEof.into());
         }
-        let unpacked = snap::raw::decompress_len(&self.packed).map_err(damaged)?;
+        let unpacked = snap::raw::decompress_len(&self.compressed).map_err(damaged)?;
         if unpacked > ZK_SNAPPY_BLOCK_BYTES_MAX {
             return Err(too_long(unpacked));
         }
         self.block.resize(unpacked, 0);
-        self.decoder.decompress(&self.packed, &mut self.block).map_err(damaged)?;
+        self.decoder.decompress(&self.compressed, &mut self.block).map_err(damaged)?;
         self.used = 0;
         Ok(true)
     }
 }
 
-impl<R: Read> Read for Snappy<R> {
+impl<R: Read> Read for SnappyReader<R> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         while self.used == self.block.len() && !out.is_empty() {
             if !self.next_block()? {
@@ -177,27 +177,27 @@ mod tests {
         out
     }
 
-    fn unpack(bytes: &[u8]) -> io::Result<(Packing, Vec<u8>)> {
-        let mut unpacked = Unpacked::open(bytes)?;
+    fn unpack(bytes: &[u8]) -> io::Result<(FileCompression, Vec<u8>)> {
+        let mut unpacked = Decompressor::open(bytes)?;
         let mut out = Vec::new();
         unpacked.read_to_end(&mut out)?;
-        Ok((unpacked.packing(), out))
+        Ok((unpacked.compression(), out))
     }
 
     #[test]
-    fn each_packing_is_told_by_its_first_bytes() {
+    fn each_packing_is_recognized_by_its_first_bytes() {
         let bytes: Vec<u8> = (0..10_000u32).flat_map(u32::to_be_bytes).collect();
-        assert_eq!(unpack(&bytes).unwrap(), (Packing::None, bytes.clone()));
-        assert_eq!(unpack(&gzip(&bytes)).unwrap(), (Packing::Gzip, bytes.clone()));
-        assert_eq!(unpack(&snappy(&bytes)).unwrap(), (Packing::Snappy, bytes.clone()));
+        assert_eq!(unpack(&bytes).unwrap(), (FileCompression::None, bytes.clone()));
+        assert_eq!(unpack(&gzip(&bytes)).unwrap(), (FileCompression::Gzip, bytes.clone()));
+        assert_eq!(unpack(&snappy(&bytes)).unwrap(), (FileCompression::Snappy, bytes.clone()));
         // Joined files are one.
         let twice = [bytes.clone(), bytes.clone()].concat();
         let joined = [gzip(&bytes), gzip(&bytes)].concat();
-        assert_eq!(unpack(&joined).unwrap(), (Packing::Gzip, twice.clone()));
+        assert_eq!(unpack(&joined).unwrap(), (FileCompression::Gzip, twice.clone()));
         let joined = [snappy(&bytes), snappy(&bytes)].concat();
-        assert_eq!(unpack(&joined).unwrap(), (Packing::Snappy, twice));
+        assert_eq!(unpack(&joined).unwrap(), (FileCompression::Snappy, twice));
         for few in [&b""[..], b"Z", b"ZKSN"] {
-            assert_eq!(unpack(few).unwrap(), (Packing::None, few.to_vec()));
+            assert_eq!(unpack(few).unwrap(), (FileCompression::None, few.to_vec()));
         }
     }
 

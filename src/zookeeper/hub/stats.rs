@@ -1,4 +1,4 @@
-//! Figures of a connection and of the server, for four-letter commands.
+//! Statistics of a connection and of the server, for four-letter commands.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use crate::jute::op::Op;
 
 /// The latency of requests in milliseconds.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Latency {
+pub(super) struct LatencyStats {
     count: u64,
     sum: f64,
     min: Option<u64>,
@@ -16,7 +16,7 @@ pub(super) struct Latency {
     last: u64,
 }
 
-impl Latency {
+impl LatencyStats {
     pub(super) fn add(&mut self, took: Duration) {
         let ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
         self.count += 1;
@@ -27,7 +27,7 @@ impl Latency {
     }
 
     /// Minimum, average and maximum.
-    pub(super) fn figures(&self) -> (u64, f64, u64) {
+    pub(super) fn summary(&self) -> (u64, f64, u64) {
         let mean = if self.count == 0 { 0.0 } else { self.sum / self.count as f64 };
         (self.min.unwrap_or(0), mean, self.max)
     }
@@ -39,15 +39,15 @@ impl Latency {
 
 /// The sizes of responses in bytes: the last, the smallest and the largest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Sizes {
+pub(super) struct ResponseSizes {
     pub(super) last: usize,
     pub(super) min: usize,
     pub(super) max: usize,
 }
 
-impl Sizes {
+impl ResponseSizes {
     /// Together with `other`, whose last response was later.
-    pub(super) fn with(one: Option<Self>, other: Option<Self>) -> Option<Self> {
+    pub(super) fn merge(one: Option<Self>, other: Option<Self>) -> Option<Self> {
         match (one, other) {
             (Some(one), Some(other)) => Some(Self {
                 last: other.last,
@@ -59,9 +59,9 @@ impl Sizes {
     }
 }
 
-/// Figures of a connection.
+/// Statistics of a connection.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Figures {
+pub(super) struct ConnStats {
     pub(super) since: Instant,
     pub(super) received: u64,
     pub(super) sent: u64,
@@ -71,11 +71,11 @@ pub(super) struct Figures {
     pub(super) last_zxid: i64,
     /// The time of the last response.
     pub(super) answered: Option<Instant>,
-    pub(super) latency: Latency,
-    pub(super) sizes: Option<Sizes>,
+    pub(super) latency: LatencyStats,
+    pub(super) sizes: Option<ResponseSizes>,
 }
 
-impl Figures {
+impl ConnStats {
     pub(super) fn new() -> Self {
         Self {
             since: Instant::now(),
@@ -85,28 +85,31 @@ impl Figures {
             last_xid: None,
             last_zxid: 0,
             answered: None,
-            latency: Latency::default(),
+            latency: LatencyStats::default(),
             sizes: None,
         }
     }
 
     /// Counts a request.
-    pub(super) fn asked(&mut self, xid: i32, op: Option<Op>) {
+    pub(super) fn record_request(&mut self, xid: i32, op: Option<Op>) {
         self.received += 1;
         self.last_op = op;
         self.last_xid = if xid >= 0 { Some(xid) } else { self.last_xid };
     }
 
-    /// Counts the response to a request that took so long.
-    pub(super) fn answer(&mut self, took: Duration, zxid: i64, now: Instant) {
+    /// Counts a response and its latency.
+    pub(super) fn record_response(&mut self, took: Duration, zxid: i64, now: Instant) {
         self.latency.add(took);
         (self.last_zxid, self.answered) = (zxid, Some(now));
     }
 
     /// Counts the bytes of a response or an event.
-    pub(super) fn send(&mut self, bytes: usize) {
+    pub(super) fn record_sent(&mut self, bytes: usize) {
         self.sent += 1;
-        self.sizes = Sizes::with(self.sizes, Some(Sizes { last: bytes, min: bytes, max: bytes }));
+        self.sizes = ResponseSizes::merge(
+            self.sizes,
+            Some(ResponseSizes { last: bytes, min: bytes, max: bytes }),
+        );
     }
 
     /// Starts over, except for the time of the connection.

@@ -1,4 +1,4 @@
-//! Builds a second copy of an ensemble in memory, to compare an import with it znode by znode.
+//! Builds a reference copy of an ensemble in memory, to compare an import with it znode by znode.
 //!
 //! One task reads what the ensemble sends; another thread builds the tree.
 
@@ -7,21 +7,21 @@ use std::io::Read;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
-use super::chunks::{Chunks, Lot, RowTooLarge, lot_of};
+use super::chunks::{RowChunk, RowChunker, RowTooLarge, chunk_of};
 use super::link::{LinkError, LiveSource};
-use crate::ground::Ground;
+use crate::env::Env;
 use crate::jute::Field;
 use crate::jute::txn::begins_epoch;
-use crate::state::znodes::{Comparison, ZkImport};
+use crate::state::znodes::{TreeComparison, ZkImport};
 use orch_zookeeper::observer::{Event, Observer, ObserverError};
 use orch_zookeeper::snapshot_file::{SnapshotError, SnapshotReader};
 
-/// Pieces buffered for the task that builds the tree.
-const WAITING: usize = 16;
+/// Number of inputs buffered for the task that builds the tree.
+const QUEUE_CAPACITY: usize = 16;
 
-/// Why a second copy could not be made or compared.
+/// Why a reference copy could not be made or compared.
 #[derive(Debug, thiserror::Error)]
-pub enum SecondCopyError {
+pub enum ReferenceCopyError {
     /// No server accepted the observer.
     #[error(transparent)]
     Link(#[from] LinkError),
@@ -33,66 +33,68 @@ pub enum SecondCopyError {
     TooLarge(#[from] RowTooLarge),
     /// The tree could not be built.
     #[error("{0}")]
-    Unfit(String),
+    Build(String),
     /// The other copy is unreadable.
     #[error("can't read orch's copy: {0}")]
     Snapshot(#[from] SnapshotError),
 }
 
 /// Input for building the tree.
-enum Piece {
-    Rows(Lot),
+enum BuilderInput {
+    Rows(RowChunk),
     Copied(i64),
     Transaction(Vec<u8>),
 }
 
-async fn build(mut pieces: mpsc::Receiver<Piece>) -> Result<ZkImport, SecondCopyError> {
-    let mut copy = ZkImport::beside();
-    while let Some(piece) = pieces.recv().await {
-        match piece {
-            Piece::Rows(lot) => copy.add_rows(lot.rows()).map_err(SecondCopyError::Unfit)?,
-            Piece::Copied(zxid) => copy.copied(zxid),
-            Piece::Transaction(bytes) => {
+async fn build(mut inputs: mpsc::Receiver<BuilderInput>) -> Result<ZkImport, ReferenceCopyError> {
+    let mut copy = ZkImport::standalone();
+    while let Some(input) = inputs.recv().await {
+        match input {
+            BuilderInput::Rows(chunk) => {
+                copy.add_rows(chunk.rows()).map_err(ReferenceCopyError::Build)?
+            }
+            BuilderInput::Copied(zxid) => copy.record_copied(zxid),
+            BuilderInput::Transaction(bytes) => {
                 let framed = Some(bytes.as_slice()).to_bytes();
-                copy.add_transactions(&framed).map_err(SecondCopyError::Unfit)?;
+                copy.add_transactions(&framed).map_err(ReferenceCopyError::Build)?;
             }
         }
     }
     Ok(copy)
 }
 
-/// A second copy that keeps following its source.
+/// A reference copy that keeps following its source.
 #[derive(Debug)]
-pub struct SecondCopy {
+pub struct ReferenceCopy {
     observer: Observer,
-    pieces: mpsc::Sender<Piece>,
-    builder: JoinHandle<Result<ZkImport, SecondCopyError>>,
+    inputs: mpsc::Sender<BuilderInput>,
+    builder: JoinHandle<Result<ZkImport, ReferenceCopyError>>,
     zxid: i64,
     /// Epoch of the source's leader; all transactions before it are included.
     epoch: i64,
 }
 
-impl SecondCopy {
+impl ReferenceCopy {
     /// Copies the source and all transactions sent meanwhile. No other observer may use `server_id`
     /// at the same time.
     ///
     /// # Errors
-    /// See [`SecondCopyError`].
+    /// See [`ReferenceCopyError`].
     pub async fn take(
-        ground: &Ground,
+        env: &Env,
         source: &LiveSource,
         server_id: i64,
-    ) -> Result<Self, SecondCopyError> {
-        let observer = source.join(&ground.net, server_id, None).await?;
-        let (pieces, incoming) = mpsc::channel(WAITING);
-        let builder = ground.offload.spawn(build(incoming));
-        let mut second = Self { observer, pieces, builder, zxid: 0, epoch: 0 };
+    ) -> Result<Self, ReferenceCopyError> {
+        let observer = source.join(&env.net, server_id, None).await?;
+        let (inputs, incoming) = mpsc::channel(QUEUE_CAPACITY);
+        let builder = env.offload.spawn(build(incoming));
+        let mut second = Self { observer, inputs, builder, zxid: 0, epoch: 0 };
         loop {
             match second.observer.next().await? {
-                Event::Rows(rows) => second.put(Piece::Rows(lot_of(rows)?)).await?,
+                Event::Rows(rows) => second.put(BuilderInput::Rows(chunk_of(rows)?)).await?,
                 Event::SnapshotEnd { zxid } => {
                     second.zxid = zxid;
-                    second.put(Piece::Copied(zxid)).await?;
+                    second.put(BuilderInput::Copied(zxid)).await?;
                 }
                 Event::Transaction { zxid, bytes } => second.apply(zxid, bytes).await?,
                 Event::UpToDate { epoch } => {
@@ -103,7 +105,7 @@ impl SecondCopy {
                 Event::Snapshot { .. }
                 | Event::Diff
                 | Event::Truncate { .. }
-                | Event::Heard { .. } => {}
+                | Event::Heartbeat { .. } => {}
             }
         }
     }
@@ -117,8 +119,8 @@ impl SecondCopy {
     /// it.
     ///
     /// # Errors
-    /// See [`SecondCopyError`].
-    pub(super) async fn next(&mut self) -> Result<Option<(i64, Vec<u8>)>, SecondCopyError> {
+    /// See [`ReferenceCopyError`].
+    pub(super) async fn next(&mut self) -> Result<Option<(i64, Vec<u8>)>, ReferenceCopyError> {
         Ok(match self.observer.next().await? {
             Event::Transaction { zxid, bytes } => Some((zxid, bytes)),
             _ => None,
@@ -128,14 +130,14 @@ impl SecondCopy {
     /// Applies the next transaction.
     ///
     /// # Errors
-    /// See [`SecondCopyError`].
+    /// See [`ReferenceCopyError`].
     pub(super) async fn apply(
         &mut self,
         zxid: i64,
         transaction: Vec<u8>,
-    ) -> Result<(), SecondCopyError> {
+    ) -> Result<(), ReferenceCopyError> {
         self.zxid = zxid;
-        self.put(Piece::Transaction(transaction)).await
+        self.put(BuilderInput::Transaction(transaction)).await
     }
 
     /// Whether the copy has all transactions up to `zxid`. An epoch's first zxid belongs to no
@@ -147,8 +149,8 @@ impl SecondCopy {
     /// Applies transactions until the copy has all up to `zxid`.
     ///
     /// # Errors
-    /// See [`SecondCopyError`].
-    pub async fn follow_to(&mut self, zxid: i64) -> Result<(), SecondCopyError> {
+    /// See [`ReferenceCopyError`].
+    pub async fn follow_to(&mut self, zxid: i64) -> Result<(), ReferenceCopyError> {
         while !self.has_all_up_to(zxid) {
             if let Some((zxid, transaction)) = self.next().await? {
                 self.apply(zxid, transaction).await?;
@@ -157,47 +159,47 @@ impl SecondCopy {
         Ok(())
     }
 
-    async fn put(&mut self, piece: Piece) -> Result<(), SecondCopyError> {
-        if self.pieces.send(piece).await.is_ok() {
+    async fn put(&mut self, input: BuilderInput) -> Result<(), ReferenceCopyError> {
+        if self.inputs.send(input).await.is_ok() {
             return Ok(());
         }
         // The builder has ended and returns its error.
         Err(match (&mut self.builder).await {
             Ok(Err(error)) => error,
-            Ok(Ok(_)) => SecondCopyError::Unfit("the second copy ended early".to_owned()),
-            Err(error) => SecondCopyError::Unfit(error.to_string()),
+            Ok(Ok(_)) => ReferenceCopyError::Build("the second copy ended early".to_owned()),
+            Err(error) => ReferenceCopyError::Build(error.to_string()),
         })
     }
 
     /// Disconnects from the source and returns the tree.
     ///
     /// # Errors
-    /// See [`SecondCopyError`].
-    pub async fn finish(self) -> Result<ZkImport, SecondCopyError> {
-        drop(self.pieces);
-        self.builder.await.map_err(|error| SecondCopyError::Unfit(error.to_string()))?
+    /// See [`ReferenceCopyError`].
+    pub async fn finish(self) -> Result<ZkImport, ReferenceCopyError> {
+        drop(self.inputs);
+        self.builder.await.map_err(|error| ReferenceCopyError::Build(error.to_string()))?
     }
 }
 
-/// Compares a copy read from a snapshot file with a second one, including ACLs and sessions.
-/// Returns the first difference; see [`Comparison`] for what does not count as one.
+/// Compares a copy read from a snapshot file with a reference copy, including ACLs and sessions.
+/// Returns the first difference.
 ///
 /// # Errors
-/// See [`SecondCopyError`].
+/// See [`ReferenceCopyError`].
 pub fn difference(
     snapshot: impl Read,
     second: &ZkImport,
-) -> Result<Option<String>, SecondCopyError> {
+) -> Result<Option<String>, ReferenceCopyError> {
     let mut reader = SnapshotReader::open(snapshot)?;
-    let (mut other, mut chunks) = (ZkImport::beside(), Chunks::default());
+    let (mut other, mut chunks) = (ZkImport::standalone(), RowChunker::default());
     while let Some(row) = reader.next_row()? {
-        if let Some(lot) = chunks.add(&row)? {
-            other.add_rows(&lot).map_err(SecondCopyError::Unfit)?;
+        if let Some(chunk) = chunks.add(&row)? {
+            other.add_rows(&chunk).map_err(ReferenceCopyError::Build)?;
         }
     }
-    if let Some(lot) = chunks.finish() {
-        other.add_rows(&lot).map_err(SecondCopyError::Unfit)?;
+    if let Some(chunk) = chunks.finish() {
+        other.add_rows(&chunk).map_err(ReferenceCopyError::Build)?;
     }
-    let Comparison { difference, .. } = other.tree.compare(&second.tree);
+    let TreeComparison { difference, .. } = other.tree.compare(&second.tree);
     Ok(difference)
 }

@@ -5,7 +5,7 @@ use futures::future::{BoxFuture, LocalBoxFuture};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::Process;
+use super::ProcessConfig;
 use crate::model::agent;
 
 /// The settings that a running process applies; all others need a restart.
@@ -28,42 +28,45 @@ pub const RELOADED: [&str; 14] = [
 
 /// Signals to a running process.
 #[derive(Debug, Clone, Default)]
-pub struct Stop {
+pub struct StopSignals {
     /// Graceful stop: transfer leadership and keep replicas running.
-    pub orderly: CancellationToken,
+    pub graceful: CancellationToken,
     /// Stop immediately.
     pub now: CancellationToken,
-    /// Set before `orderly` by a server that restarts with the program it has received.
+    /// Set before `graceful` by a server that restarts with the program it has received.
     pub for_upgrade: CancellationToken,
 }
 
 /// Why a process ended with an error.
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
-pub struct Ended {
+pub struct ProcessFailure {
     /// The error message.
     pub message: String,
     /// The operator requested an immediate stop.
-    pub at_once: bool,
+    pub immediate: bool,
 }
 
 /// Starts servers and agents.
-pub trait Parts: Sync {
-    /// Runs `process` until it is stopped; calls `started` once all its parts work. Of later values,
-    /// [`RELOADED`] take effect.
+pub trait ProcessRunner: Sync {
+    /// Runs `process` until it is stopped; calls `started` once all its components are ready. When
+    /// `process` changes, only the settings in [`RELOADED`] take effect.
     fn run<'a>(
         &self,
-        process: watch::Receiver<Process>,
-        stop: Stop,
+        process: watch::Receiver<ProcessConfig>,
+        stop: StopSignals,
         started: Box<dyn FnOnce() + 'a>,
-    ) -> LocalBoxFuture<'a, Result<(), Ended>>;
+    ) -> LocalBoxFuture<'a, Result<(), ProcessFailure>>;
 
-    /// Checks what only the parts themselves know of their settings.
+    /// Validates the settings that only the components themselves can check.
     ///
     /// # Errors
     /// The first setting that is not valid.
-    fn check(&self, process: &Process) -> Result<(), String>;
+    fn check(&self, process: &ProcessConfig) -> Result<(), String>;
 
     /// Stops the replicas left by a killed agent. Returns false if its directory is in use.
-    fn end_left(&self, agent: agent::Config) -> BoxFuture<'static, Result<bool, String>>;
+    fn stop_orphaned_replicas(
+        &self,
+        agent: agent::Config,
+    ) -> BoxFuture<'static, Result<bool, String>>;
 }

@@ -8,10 +8,10 @@ use simd_adler32::Adler32;
 use crate::limits::ZK_READ_BYTES;
 
 /// The initial size of the buffer.
-const FIRST_BYTES: usize = 4 << 10;
+const INITIAL_BYTES: usize = 4 << 10;
 
 /// A buffer over a stream.
-pub(super) struct Window<R> {
+pub(super) struct ReadBuffer<R> {
     input: R,
     bytes: Vec<u8>,
     /// The start of the unused bytes …
@@ -25,7 +25,7 @@ pub(super) struct Window<R> {
     summed: usize,
 }
 
-impl<R: Read> Window<R> {
+impl<R: Read> ReadBuffer<R> {
     /// Starts at the beginning of `input`.
     pub(super) fn new(input: R) -> Self {
         let sum = Adler32::new();
@@ -35,7 +35,7 @@ impl<R: Read> Window<R> {
     /// Reads until the buffer has `need` bytes; returns whether it does.
     pub(super) fn fill(&mut self, need: usize) -> std::io::Result<bool> {
         while self.unused().len() < need {
-            self.make_room(need);
+            self.reserve(need);
             match self.input.read(&mut self.bytes[self.end..]) {
                 Ok(0) => return Ok(false),
                 Ok(count) => self.end += count,
@@ -46,7 +46,7 @@ impl<R: Read> Window<R> {
         Ok(true)
     }
 
-    fn make_room(&mut self, need: usize) {
+    fn reserve(&mut self, need: usize) {
         if self.start > 0 {
             self.add_to_sum();
             self.bytes.copy_within(self.start..self.end, 0);
@@ -55,7 +55,7 @@ impl<R: Read> Window<R> {
         }
         if self.end == self.bytes.len() {
             // At most twice what has been read so far.
-            let size = (self.bytes.len() * 2).clamp(FIRST_BYTES, need.max(ZK_READ_BYTES));
+            let size = (self.bytes.len() * 2).clamp(INITIAL_BYTES, need.max(ZK_READ_BYTES));
             self.bytes.resize(size, 0);
         }
     }
@@ -90,7 +90,7 @@ impl<R: Read> Window<R> {
     }
 }
 
-impl<R: Read + Seek> Window<R> {
+impl<R: Read + Seek> ReadBuffer<R> {
     /// Drops the unused bytes, which may have changed, so that they are read again, and restarts
     /// the checksum. Returns the current length of the stream.
     pub(super) fn refresh(&mut self) -> std::io::Result<u64> {

@@ -1,22 +1,22 @@
 //! Answers four-letter commands. The output must stay in ZooKeeper's own format, which tools parse.
 //!
-//! `monitor` has the figures of `mntr` and the settings of `conf`.
+//! `monitor` has the statistics of `mntr` and the settings of `conf`.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use super::{Conn, Hub, Latency, Stage};
+use super::{Conn, ConnStage, Hub, LatencyStats};
 use crate::jute::op::Op;
 
 /// The newest version of ZooKeeper whose protocol is supported, since tools check it, and the date
 /// of its release, which they expect behind it.
 pub(super) const VERSION: &str = "3.9.3-orch, built on 2024-10-17 00:00 UTC";
-/// What health checks look for while a server has no leader.
+/// The response while a server has no leader; health checks match this text.
 const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests\n";
 
-/// The role of the server, in ZooKeeper's words.
+/// The role of the server, as ZooKeeper names it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Role {
+pub(super) enum ZkRole {
     Standalone,
     Leader,
     Follower,
@@ -24,7 +24,7 @@ pub(super) enum Role {
     ReadOnly,
 }
 
-impl Role {
+impl ZkRole {
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Standalone => "standalone",
@@ -37,13 +37,13 @@ impl Role {
 
 impl Hub {
     /// The response to a command.
-    pub(super) fn word(&mut self, word: &str) -> String {
+    pub(super) fn run_command(&mut self, word: &str) -> String {
         let role = self.role();
         // These are answered without a leader too.
         match (word, role) {
             ("ruok", _) => return "imok".to_owned(),
             ("isro", None) => return "null".to_owned(),
-            ("isro", Some(Role::ReadOnly)) => return "ro".to_owned(),
+            ("isro", Some(ZkRole::ReadOnly)) => return "ro".to_owned(),
             ("isro", Some(_)) => return "rw".to_owned(),
             ("gtmk" | "stmk", _) => return "0".to_owned(),
             ("envi", _) => return self.environment(),
@@ -55,17 +55,17 @@ impl Hub {
             "stat" => self.server(role, true),
             "mntr" => self.monitor(role),
             "cons" => {
-                let lines = self.conns.values().map(|conn| self.line(conn, true));
+                let lines = self.conns.values().map(|conn| self.format_conn(conn, true));
                 lines.collect::<String>() + "\n"
             }
             "crst" => {
                 for conn in self.conns.values_mut() {
-                    conn.figures.reset();
+                    conn.stats.reset();
                 }
                 "Connection stats reset.\n".to_owned()
             }
             "srst" => {
-                (self.received, self.sent, self.latency) = (0, 0, Latency::default());
+                (self.received, self.sent, self.latency) = (0, 0, LatencyStats::default());
                 "Server stats reset.\n".to_owned()
             }
             "conf" => self.settings(),
@@ -120,15 +120,15 @@ impl Hub {
     }
 
     /// None while the server can't serve clients: it has no leader, or has not joined its cluster.
-    fn role(&self) -> Option<Role> {
-        let leader = self.around.leadership.borrow().leader.clone();
+    fn role(&self) -> Option<ZkRole> {
+        let leader = self.context.leadership.borrow().leader.clone();
         let Some(leader) = leader.filter(|_| self.has_leader()) else {
-            return self.around.config.read_only.then_some(Role::ReadOnly);
+            return self.context.config.read_only.then_some(ZkRole::ReadOnly);
         };
-        Some(match self.around.consensus.server_addrs().len() {
-            0 | 1 => Role::Standalone,
-            _ if leader.id == self.around.consensus.me().id => Role::Leader,
-            _ => Role::Follower,
+        Some(match self.context.consensus.server_addrs().len() {
+            0 | 1 => ZkRole::Standalone,
+            _ if leader.id == self.context.consensus.me().id => ZkRole::Leader,
+            _ => ZkRole::Follower,
         })
     }
 
@@ -136,20 +136,20 @@ impl Hub {
         self.conns.values().map(|conn| conn.pipeline.len()).sum()
     }
 
-    fn server(&self, role: Role, with_clients: bool) -> String {
+    fn server(&self, role: ZkRole, with_clients: bool) -> String {
         let tree = self.tree();
         let mut text = format!("Zookeeper version: {VERSION}\n");
-        if role == Role::ReadOnly {
+        if role == ZkRole::ReadOnly {
             text.push_str("READ-ONLY mode; serving only read-only clients\n");
         }
         if with_clients {
             text.push_str("Clients:\n");
             for conn in self.conns.values() {
-                text.push_str(&self.line(conn, false));
+                text.push_str(&self.format_conn(conn, false));
             }
             text.push('\n');
         }
-        let (min, avg, max) = self.latency.figures();
+        let (min, avg, max) = self.latency.summary();
         let _ = write!(
             text,
             "Latency min/avg/max: {min}/{avg:.4}/{max}\nReceived: {}\nSent: {}\nConnections: {}\n\
@@ -166,7 +166,7 @@ impl Hub {
     }
 
     fn environment(&self) -> String {
-        let me = self.around.consensus.me();
+        let me = self.context.consensus.me();
         let host = me.api_addr.rsplit_once(':').map_or(me.api_addr.as_str(), |(host, _)| host);
         format!(
             "Environment:\nzookeeper.version={VERSION}\nhost.name={host}\nos.name={}\nos.arch={}\n",
@@ -192,7 +192,7 @@ impl Hub {
                 let _ = writeln!(text, "\t{path}");
             }
         }
-        let open = self.conns.values().filter(|conn| conn.stage == Stage::Open);
+        let open = self.conns.values().filter(|conn| conn.stage == ConnStage::Open);
         let open: Vec<&Conn> = open.collect();
         let _ = writeln!(text, "Connections dump:\nConnections ({}):", open.len());
         for conn in open {
@@ -202,8 +202,8 @@ impl Hub {
     }
 
     /// A line for one connection.
-    fn line(&self, conn: &Conn, long: bool) -> String {
-        let (figures, clock) = (&conn.figures, &self.around.clock);
+    fn format_conn(&self, conn: &Conn, long: bool) -> String {
+        let (figures, clock) = (&conn.stats, &self.context.clock);
         let mut text = format!(
             " /{}[1](queued={},recved={},sent={}",
             conn.peer,
@@ -212,8 +212,8 @@ impl Hub {
             figures.sent
         );
         if long && conn.session != 0 {
-            let (min, avg, max) = figures.latency.figures();
-            let op = figures.last_op.map_or("NA", short);
+            let (min, avg, max) = figures.latency.summary();
+            let op = figures.last_op.map_or("NA", short_name);
             let since = clock.now().0.saturating_sub(figures.since.elapsed().as_millis() as u64);
             let _ =
                 write!(text, ",sid=0x{:x},lop={op},est={since},to={}", conn.session, conn.timeout);
@@ -236,7 +236,7 @@ impl Hub {
 }
 
 /// ZooKeeper's four-letter name of an operation.
-fn short(op: Op) -> &'static str {
+fn short_name(op: Op) -> &'static str {
     match op {
         Op::Create | Op::Create2 | Op::CreateContainer | Op::CreateTtl => "CREA",
         Op::Delete | Op::DeleteContainer => "DELE",
