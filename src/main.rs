@@ -17,6 +17,13 @@ fn main() -> ExitCode {
         let code = orch::agent::process::shim(Path::new(dir));
         return ExitCode::from(u8::try_from(code).unwrap_or(1));
     }
+    // Becomes a command beside a process task.
+    if let [_, command] = &words[..]
+        && command == "process-launch"
+    {
+        orch::agent::process::launch();
+        return ExitCode::FAILURE;
+    }
     // Runs as the task's user to copy files of a process task.
     if let [_, command, action, root, path] = &words[..]
         && command == "process-copy"

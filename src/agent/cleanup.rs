@@ -8,12 +8,12 @@ use std::time::Duration;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout};
 
-use super::keeper::Event;
+use super::event::Event;
+use super::launch_spec::TaskOwner;
 use super::measure::ranked;
-use super::order::Owner;
 use super::runtime::{Runtime, RuntimeError};
-use super::server_channel;
-use crate::ground::Ground;
+use crate::env::Env;
+use crate::net::MemberClient;
 use crate::rpc::v1::agents_client::AgentsClient;
 use crate::rpc::v1::{RemovableReply, RemovableRequest};
 
@@ -21,36 +21,36 @@ use crate::rpc::v1::{RemovableReply, RemovableRequest};
 const INTERVAL: Duration = Duration::from_secs(120);
 /// Delay after a wake-up, so that one round follows many removals.
 const BATCH_DELAY: Duration = Duration::from_secs(1);
-/// The pause after a round, as a multiple of its duration, so that busy servers are asked less.
-const PAUSE_FACTOR: u32 = 10;
+/// The delay after a round, as a multiple of its duration, so that busy servers get fewer requests.
+const BACKOFF_FACTOR: u32 = 10;
 /// Timeout for one server.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The background task.
-pub(super) struct Cleanup {
-    pub(super) ground: Ground,
+pub(super) struct GarbageCollector {
+    pub(super) env: Env,
     pub(super) events: mpsc::Sender<Event>,
-    pub(super) owner: watch::Receiver<Option<Owner>>,
+    pub(super) owner: watch::Receiver<Option<TaskOwner>>,
     pub(super) servers: watch::Receiver<Vec<String>>,
     /// Notified when something may have become unused.
     pub(super) wake: Arc<Notify>,
 }
 
-impl Cleanup {
+impl GarbageCollector {
     /// Runs until it is dropped.
     pub(super) async fn run(self) {
         loop {
             let _ = timeout(INTERVAL, self.wake.notified()).await;
             sleep(BATCH_DELAY).await;
             let began = tokio::time::Instant::now();
-            if let Err(error) = self.round().await {
+            if let Err(error) = self.run_round().await {
                 tracing::debug!(%error, "can't remove unused images and volumes");
             }
-            sleep(INTERVAL.min(began.elapsed() * PAUSE_FACTOR)).await;
+            sleep(INTERVAL.min(began.elapsed() * BACKOFF_FACTOR)).await;
         }
     }
 
-    async fn round(&self) -> Result<(), RuntimeError> {
+    async fn run_round(&self) -> Result<(), RuntimeError> {
         let (reply, answer) = oneshot::channel();
         let _ = self.events.send(Event::Containers { reply }).await;
         let owner = self.owner.borrow().clone();
@@ -59,20 +59,21 @@ impl Cleanup {
         if own.images.is_empty() && own.volumes.is_empty() {
             return Ok(());
         }
-        let mut removable = self.ask(&owner, &own).await?;
+        let mut removable = self.request_removable(&owner, &own).await?;
         removable.volumes.retain(|name| own.volumes.iter().any(|volume| volume.name == *name));
         runtime.clean_up(removable).await
     }
 
-    async fn ask(
+    async fn request_removable(
         &self,
-        owner: &Owner,
+        owner: &TaskOwner,
         own: &RemovableRequest,
     ) -> Result<RemovableReply, RuntimeError> {
         let servers = ranked(owner.node.as_str(), &self.servers.borrow());
         for server in servers {
             let call = async {
-                let channel = server_channel::connect(&self.ground, &server, CALL_TIMEOUT).await?;
+                let channel =
+                    MemberClient::new(&self.env.members, CALL_TIMEOUT).connect(&server).await?;
                 AgentsClient::new(channel).removable(own.clone()).await
             };
             if let Ok(Ok(reply)) = timeout(CALL_TIMEOUT, call).await {
@@ -86,7 +87,7 @@ impl Cleanup {
 /// Removes all anonymous volumes of a temporary cluster that ends.
 pub(super) async fn remove_all_volumes(
     runtime: &dyn Runtime,
-    owner: &Owner,
+    owner: &TaskOwner,
 ) -> Result<(), RuntimeError> {
     let own = runtime.cleanup_candidates(owner).await?.volumes;
     let volumes = own.into_iter().map(|volume| volume.name).collect();

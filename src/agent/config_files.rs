@@ -10,11 +10,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use super::runtime::RuntimeError;
-use crate::model::configuration::signalled;
+use crate::model::configuration::signalled_files;
 use crate::model::job::{ConfigFile, TaskSpec};
 
-/// The file beside a task's own that says that they were changed, and it has not had its signal yet.
-const UNTOLD: &str = ".untold";
+/// Marker file next to a task's config files: they have changed, and the signal is not sent yet.
+const SIGNAL_PENDING_FILE: &str = ".untold";
 
 /// Creates a file, for this user and group.
 pub(super) fn write(
@@ -23,9 +23,10 @@ pub(super) fn write(
     owner: (u32, u32),
     mode: u32,
 ) -> io::Result<()> {
-    let bytes = match file.base64 {
-        true => STANDARD.decode(&file.content).map_err(io::Error::other)?,
-        false => file.content.clone().into_bytes(),
+    let bytes = if file.base64 {
+        STANDARD.decode(&file.content).map_err(io::Error::other)?
+    } else {
+        file.content.clone().into_bytes()
     };
     // An earlier start may have left one that must not be written to.
     match std::fs::remove_file(path) {
@@ -50,15 +51,15 @@ pub(super) fn write(
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode))
 }
 
-/// Writes those files of a running task again that have other contents now, and has `send` give it their
-/// signals. `name` says what a file is called in `directory`, from its number and its path in the job.
+/// Rewrites the changed files of a running task, and calls `send` with each of their signals.
+/// `name` returns a file's name in `directory`, from its number and its path in the job.
 pub(super) async fn refresh<F: Future<Output = Result<(), RuntimeError>>>(
     spec: &TaskSpec,
     directory: PathBuf,
     name: fn(usize, &str) -> String,
     send: impl Fn(String) -> F,
 ) -> Result<(), RuntimeError> {
-    let (spec, untold) = (spec.clone(), directory.join(UNTOLD));
+    let (spec, marker) = (spec.clone(), directory.join(SIGNAL_PENDING_FILE));
     let failed =
         |error: io::Error| RuntimeError::Failed(format!("can't write its config: {error}"));
     let written = tokio::task::spawn_blocking(move || write_changed(&spec, &directory, name)).await;
@@ -69,7 +70,7 @@ pub(super) async fn refresh<F: Future<Output = Result<(), RuntimeError>>>(
     for signal in signals {
         send(signal).await?;
     }
-    tokio::fs::remove_file(untold).await.map_err(failed)
+    tokio::fs::remove_file(marker).await.map_err(failed)
 }
 
 /// Returns the signals that the task has to get.
@@ -78,14 +79,14 @@ fn write_changed(
     directory: &Path,
     name: fn(usize, &str) -> String,
 ) -> io::Result<BTreeSet<String>> {
-    let untold = directory.join(UNTOLD);
-    let (was_untold, mut signals) = (untold.exists(), BTreeSet::new());
-    for (target, content, signal) in signalled(spec) {
+    let marker = directory.join(SIGNAL_PENDING_FILE);
+    let (was_pending, mut signals) = (marker.exists(), BTreeSet::new());
+    for (target, content, signal) in signalled_files(spec) {
         let number = spec.options.config.keys().position(|known| known == target).unwrap_or(0);
         let path = directory.join(name(number, target));
         let differs = std::fs::read(&path)? != content.as_bytes();
         if differs {
-            std::fs::write(&untold, "")?;
+            std::fs::write(&marker, "")?;
             // In place: a container has this very file mounted.
             let before = std::fs::metadata(&path)?.permissions();
             std::fs::set_permissions(
@@ -95,7 +96,7 @@ fn write_changed(
             std::fs::write(&path, content)?;
             std::fs::set_permissions(&path, before)?;
         }
-        signals.extend((differs || was_untold).then(|| signal.to_owned()));
+        signals.extend((differs || was_pending).then(|| signal.to_owned()));
     }
     Ok(signals)
 }

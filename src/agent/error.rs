@@ -16,9 +16,7 @@ pub enum AgentError {
     DataDir {
         /// The operation that failed.
         what: &'static str,
-        /// The path.
         path: PathBuf,
-        /// The cause.
         source: std::io::Error,
     },
     /// A file in it can't be decoded.
@@ -26,12 +24,7 @@ pub enum AgentError {
         "{path} is damaged: {why}; if this node's tasks may be lost, remove the data directory and \
          start the agent again"
     )]
-    Damaged {
-        /// The file.
-        path: PathBuf,
-        /// The problem.
-        why: String,
-    },
+    Damaged { path: PathBuf, why: String },
     /// The engine is required (`--runtime docker`) and does not answer.
     #[error(
         "the Docker engine does not answer: {0}; start it (systemctl start docker), set its \

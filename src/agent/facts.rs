@@ -16,7 +16,7 @@ use crate::rpc::v1::NodeStats;
 ///
 /// # Errors
 /// The first setting that is not valid.
-pub fn check(config: &Config) -> Result<(), AgentError> {
+pub fn validate_config(config: &Config) -> Result<(), AgentError> {
     let bad = |text: String| Err(AgentError::Config(text));
     let (first, last) = config.port_range;
     if first == 0 || first > last {
@@ -71,7 +71,7 @@ pub(super) fn node_spec(config: &Config, agent_id: u64) -> NodeSpec {
 pub(super) fn offer_engine(spec: &mut NodeSpec, engine: &EngineFacts) {
     spec.runtimes.insert("docker".to_owned());
     spec.attributes.insert("docker.version".to_owned(), engine.version.clone());
-    match engine.unheld.as_str() {
+    match engine.unenforced.as_str() {
         "" => drop(spec.attributes.remove("docker.limits")),
         unheld => drop(
             spec.attributes.insert("docker.limits".to_owned(), format!("not enforced: {unheld}")),
@@ -119,9 +119,9 @@ fn resources(config: &Config) -> Resources {
     offered.minus(*own)
 }
 
-/// GPUs whose device files appeared after the agent started, as when their driver loads late. One whose
-/// file is gone still counts: drivers take them away for a moment.
-pub(super) fn count_gpus_again(config: &Config, offered: &mut Resources) -> bool {
+/// Adds GPUs whose device files appeared after the agent started, as when their driver loads late.
+/// A GPU whose file is gone still counts: drivers remove the files briefly.
+pub(super) fn recount_gpus(config: &Config, offered: &mut Resources) -> bool {
     let now = resources(config).gpu;
     let more = now > offered.gpu;
     offered.gpu = offered.gpu.max(now);
@@ -163,13 +163,13 @@ fn gpus(devices: &Path) -> u32 {
 
 /// Measures the host's usage between two heartbeats.
 #[derive(Debug)]
-pub(super) struct Usage {
+pub(super) struct HostUsage {
     data_dir: PathBuf,
     /// Busy and total CPU time so far, in ticks.
     ticks: (u64, u64),
 }
 
-impl Usage {
+impl HostUsage {
     pub(super) fn new(data_dir: &Path) -> Self {
         Self { data_dir: data_dir.to_owned(), ticks: ticks() }
     }
@@ -208,14 +208,14 @@ mod tests {
     #[test]
     fn the_host_is_described() {
         let config = Config::new("n1".parse().unwrap(), "/tmp".into(), vec!["s:1".to_owned()]);
-        assert!(check(&config).is_ok());
+        assert!(validate_config(&config).is_ok());
         let spec = node_spec(&config, 7);
         assert!(spec.resources.cpu_milli >= 1000);
         assert!(spec.resources.memory > 0 && spec.resources.disk > 0);
         for key in ["os", "arch", "kernel", "hostname", "cpus"] {
             assert!(spec.attributes.get(key).is_some_and(|value| !value.is_empty()), "{key}");
         }
-        let stats = Usage::new(Path::new("/tmp")).stats(3);
+        let stats = HostUsage::new(Path::new("/tmp")).stats(3);
         assert!(stats.memory_used > 0 && stats.containers_running == 3);
     }
 
@@ -231,9 +231,9 @@ mod tests {
         config.resources.gpu = Some(1);
         let mut offered = resources(&config);
         config.resources.gpu = Some(2);
-        assert!(count_gpus_again(&config, &mut offered));
+        assert!(recount_gpus(&config, &mut offered));
         config.resources.gpu = Some(0);
-        assert!(!count_gpus_again(&config, &mut offered));
+        assert!(!recount_gpus(&config, &mut offered));
         assert_eq!(offered.gpu, 2);
     }
 
@@ -241,12 +241,12 @@ mod tests {
     fn settings_that_cannot_be_are_named() {
         let mut config = Config::new("n1".parse().unwrap(), "/tmp".into(), vec!["s:1".to_owned()]);
         config.port_range = (9, 8);
-        assert!(check(&config).unwrap_err().to_string().contains("9-8"));
+        assert!(validate_config(&config).unwrap_err().to_string().contains("9-8"));
         config.port_range = (8, 9);
         config.volume_roots = vec!["srv".into()];
-        assert!(check(&config).unwrap_err().to_string().contains("srv"));
+        assert!(validate_config(&config).unwrap_err().to_string().contains("srv"));
         config.volume_roots.clear();
         config.servers.clear();
-        assert!(check(&config).unwrap_err().to_string().contains("--join"));
+        assert!(validate_config(&config).unwrap_err().to_string().contains("--join"));
     }
 }

@@ -4,14 +4,14 @@
 use std::io;
 use std::net::{TcpListener, UdpSocket};
 
-use super::order::{Published, TaskOrder};
+use super::launch_spec::{LaunchSpec, PublishedPort};
 use super::runtime::RuntimeError;
 use crate::model::job::Protocol;
 
 /// Returns the error for a host port that is in use and can be replaced by another one. The task
 /// itself must not run, since it would use its own ports.
-pub(super) fn held(order: &TaskOrder) -> Option<RuntimeError> {
-    let taken = |port: &&Published| {
+pub(super) fn check_in_use(order: &LaunchSpec) -> Option<RuntimeError> {
+    let taken = |port: &&PublishedPort| {
         let at = (port.address_on(order.bind_address), port.host);
         let tried = match port.protocol {
             Protocol::Tcp => TcpListener::bind(at).map(drop),
@@ -19,6 +19,6 @@ pub(super) fn held(order: &TaskOrder) -> Option<RuntimeError> {
         };
         tried.is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
     };
-    let port = order.ports.iter().filter(|port| port.chosen).find(taken)?;
-    Some(RuntimeError::PortHeld(port.host))
+    let port = order.opened_ports().filter(|port| port.chosen).find(taken)?;
+    Some(RuntimeError::PortInUse(port.host))
 }

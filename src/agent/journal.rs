@@ -7,33 +7,34 @@ use crate::model::allocation::{AllocReport, AllocStatus, TaskState};
 use crate::model::name::{AllocId, TaskName};
 use crate::model::time::{Millis, Timestamp};
 
-/// Lines about one allocation that are logged without delay.
-const LINES_AT_ONCE: u64 = 10;
-/// Interval of further lines about it.
-const LINE_EVERY: Millis = Millis::from_secs(60);
+/// Number of lines per allocation that are logged before the rate limit applies.
+const LINE_BURST: u64 = 10;
+/// Minimum interval between further lines.
+const LINE_INTERVAL: Millis = Millis::from_secs(60);
 
 /// What was last logged about each allocation.
 #[derive(Debug, Default)]
-pub(super) struct Journal(BTreeMap<AllocId, Story>);
+pub(super) struct AllocJournal(BTreeMap<AllocId, JournalEntry>);
 
 /// What was last logged about one allocation.
 #[derive(Debug)]
-struct Story {
+struct JournalEntry {
     status: AllocStatus,
     /// Restarts of each task.
     restarts: BTreeMap<TaskName, u32>,
     /// Whether it was logged as running.
     ran: bool,
-    /// Each line moves it on by [`LINE_EVERY`]; lines that would move it too far are left out.
-    paid_until: Timestamp,
-    /// Lines that were left out since the last one.
-    left_out: u32,
+    /// Rate limiter: each line advances it by [`LINE_INTERVAL`]; lines that would advance it too
+    /// far are suppressed.
+    limiter_at: Timestamp,
+    /// Lines suppressed since the last logged one.
+    suppressed: u32,
 }
 
-impl Journal {
+impl AllocJournal {
     /// The log lines for a report; none if nothing has changed. `starts_in` returns how long a task
     /// waits for its restart.
-    pub(super) fn news(
+    pub(super) fn lines_for(
         &mut self,
         now: Timestamp,
         report: &AllocReport,
@@ -45,14 +46,19 @@ impl Journal {
             // What ended before this agent started was logged by the last one.
             let runs = report.status == AllocStatus::Running;
             let (status, paid_until) = (report.status, now);
-            let story = Story { status, restarts, ran: runs, paid_until, left_out: 0 };
+            let story =
+                JournalEntry { status, restarts, ran: runs, limiter_at: paid_until, suppressed: 0 };
             self.0.insert(report.id, story);
             return if runs { vec!["running".to_owned()] } else { Vec::new() };
         };
         let before = std::mem::replace(&mut story.status, report.status);
         let known = std::mem::replace(&mut story.restarts, restarts);
         if report.status.ended() {
-            return if report.status == before { Vec::new() } else { vec![last_line(report)] };
+            return if report.status == before {
+                Vec::new()
+            } else {
+                vec![format_alloc_end(report)]
+            };
         }
         let mut lines = Vec::new();
         for (name, task) in &report.tasks {
@@ -65,7 +71,7 @@ impl Journal {
                     0 => "now".to_owned(),
                     seconds => format!("in {}", Millis::from_secs(seconds)),
                 };
-                let (end, count) = (end_of(task), task.restarts);
+                let (end, count) = (format_task_end(task), task.restarts);
                 lines.push(format!("{who}{end}; restarting it {when} (restart {count})"));
             }
         }
@@ -73,25 +79,25 @@ impl Journal {
             let again = if std::mem::replace(&mut story.ran, true) { " again" } else { "" };
             lines.push(format!("running{again}"));
         }
-        lines.into_iter().filter_map(|line| story.paced(now, line)).collect()
+        lines.into_iter().filter_map(|line| story.rate_limit(now, line)).collect()
     }
 
     /// Deletes the entries of allocations that are not `known`.
-    pub(super) fn keep(&mut self, known: impl Fn(&AllocId) -> bool) {
+    pub(super) fn retain(&mut self, known: impl Fn(&AllocId) -> bool) {
         self.0.retain(|id, _| known(id));
     }
 }
 
-impl Story {
+impl JournalEntry {
     /// The line, unless there are too many; their number is added to the next one.
-    fn paced(&mut self, now: Timestamp, line: String) -> Option<String> {
-        let paid_until = self.paid_until.max(now) + LINE_EVERY;
-        if paid_until.since(now) > Millis(LINE_EVERY.0 * LINES_AT_ONCE) {
-            self.left_out += 1;
+    fn rate_limit(&mut self, now: Timestamp, line: String) -> Option<String> {
+        let paid_until = self.limiter_at.max(now) + LINE_INTERVAL;
+        if paid_until.since(now) > Millis(LINE_INTERVAL.0 * LINE_BURST) {
+            self.suppressed += 1;
             return None;
         }
-        self.paid_until = paid_until;
-        Some(match std::mem::take(&mut self.left_out) {
+        self.limiter_at = paid_until;
+        Some(match std::mem::take(&mut self.suppressed) {
             0 => line,
             count => format!("{line}; {count} lines about it were left out before"),
         })
@@ -99,8 +105,8 @@ impl Story {
 }
 
 /// How an allocation ended.
-fn last_line(report: &AllocReport) -> String {
-    let word = report.status.word();
+fn format_alloc_end(report: &AllocReport) -> String {
+    let word = report.status.as_str();
     let why = match report.message.as_str() {
         "" => String::new(),
         message => format!(": {message}"),
@@ -119,7 +125,7 @@ fn last_line(report: &AllocReport) -> String {
 }
 
 /// Why a task ended, or could not be started.
-fn end_of(task: &TaskState) -> String {
+fn format_task_end(task: &TaskState) -> String {
     let error = task.error.as_str();
     let says_how =
         ["could not", "code", "signal", "memory"].iter().any(|word| error.contains(word));
@@ -155,7 +161,7 @@ mod tests {
     #[test]
     fn each_end_says_why_and_what_is_next_and_each_start_is_a_line() {
         use AllocStatus::{Failed, Running, Starting, Stopped};
-        let mut journal = Journal::default();
+        let mut journal = AllocJournal::default();
         let none = TaskState::default;
         for (status, task, message, delay, line) in [
             (Starting, none(), "pulling its image", 0, ""),
@@ -195,15 +201,15 @@ mod tests {
             (Failed, ended(3, "exit code 1", 1), "", 0, ""),
             (Stopped, ended(3, "", 143), "", 0, "stopped (exit code 143)"),
         ] {
-            let news =
-                journal.news(Timestamp(0), &report(status, task, message), |_| Millis(delay));
-            assert_eq!(news.join("\n"), line);
+            let logged =
+                journal.lines_for(Timestamp(0), &report(status, task, message), |_| Millis(delay));
+            assert_eq!(logged.join("\n"), line);
         }
     }
 
     #[test]
     fn a_crash_loop_does_not_flood_the_log() {
-        let mut journal = Journal::default();
+        let mut journal = AllocJournal::default();
         let mut lines = Vec::new();
         // Ten minutes of a restart each 100 ms.
         for restarts in 0..6000 {
@@ -212,13 +218,13 @@ mod tests {
                 (AllocStatus::Starting, ended(restarts, "exit code 3", 3)),
                 (AllocStatus::Running, ended(restarts, "", 3)),
             ] {
-                lines.extend(journal.news(now, &report(status, task, ""), |_| Millis(0)));
+                lines.extend(journal.lines_for(now, &report(status, task, ""), |_| Millis(0)));
             }
         }
         assert!((15..=20).contains(&lines.len()), "{}", lines.len());
         assert!(lines.last().unwrap().contains("lines about it were left out"), "{lines:?}");
         // Its end is always logged.
         let failed = report(AllocStatus::Failed, ended(6000, "exit code 3", 3), "exit code 3");
-        assert_eq!(journal.news(Timestamp(600_000), &failed, |_| Millis(0)).len(), 1);
+        assert_eq!(journal.lines_for(Timestamp(600_000), &failed, |_| Millis(0)).len(), 1);
     }
 }

@@ -5,26 +5,31 @@
 //! every server is down, and when the agent itself is killed. Never decides what should run, and
 //! knows nothing of the cluster's state.
 //!
-//! Start at `keeper`, the event loop, then `converge`, which decides.
+//! Start at `event_loop`, then `converge`, which decides.
 
 use crate as agent;
-use orch_ground::{self as ground, archive, clock, net};
+use orch_env::{self as env, archive, clock, net};
+#[cfg(test)]
+use orch_jobfile as jobfile;
 use orch_model::{self as model, limits};
 use orch_network as network;
 use orch_rpc as rpc;
 
+mod cgroup;
 mod cleanup;
 mod config_files;
 mod converge;
 mod docker;
-mod earlier;
+mod recovery;
+mod engine_access;
 mod error;
+mod event;
 mod facts;
 mod host_ports;
 mod images;
 mod journal;
-mod keeper;
-mod kept;
+mod event_loop;
+mod log_store;
 mod link;
 mod local_time;
 mod locks;
@@ -33,15 +38,15 @@ mod log_files;
 mod log_scan;
 pub mod measure;
 mod meter;
-mod names;
-mod order;
+mod service_dns;
+mod launch_spec;
 mod outbox;
 mod probe;
 pub mod process;
 pub mod runtime;
 mod runtimes;
+mod sandbox;
 mod secrets;
-mod server_channel;
 mod session_exec;
 mod session_files;
 mod session_permit;
@@ -53,17 +58,18 @@ mod steps;
 mod store;
 mod view;
 mod volumes;
-mod warden;
+mod runtime_monitor;
 
-pub use earlier::{Known, end_left, known};
 pub use error::AgentError;
-pub use facts::check;
-pub use keeper::{run, run_reloading, run_with};
-pub use log_fields::field_is;
+pub use event_loop::{run, run_reloading, run_with, stop_leftover_tasks};
+pub use facts::validate_config;
+pub use launch_spec::{LaunchSpec, PublishedPort, TaskKey, TaskOwner, VolumeScope};
+pub use log_fields::field_matches;
 pub use log_files::LogFiles;
-pub use meter::Sample;
+pub use meter::UsageSample;
 pub use model::agent::{Config, ResourceOverrides, RuntimeChoice};
-pub use order::{Owner, Published, TaskKey, TaskOrder, VolumeScope};
+pub use recovery::{StartupInfo, startup_info};
 pub use runtimes::Runtimes;
-pub use secrets::SecretsOrder;
+pub use sandbox::SandboxPaths;
+pub use secrets::TaskSecretInputs;
 pub use steps::parse_outputs;

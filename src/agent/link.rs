@@ -9,19 +9,20 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 
 use super::converge;
-use super::images::Fetch;
-use super::keeper::Event;
-use super::kept::Output;
-use super::order::Owner;
+use super::event::Event;
+use super::images::ImagePrefetch;
+use super::launch_spec::TaskOwner;
+use super::log_store::TaskLogStore;
 use super::outbox::Outbox;
-use super::store::{Identity, Store};
+use super::store::{AgentIdentity, AgentStore};
 use super::{facts, sessions};
 use crate::clock::SharedClock;
-use crate::ground::Ground;
+use crate::env::Env;
+use crate::env::retry::Backoff;
 use crate::limits::{
     AGENT_QUEUE_MAX, AGENT_SERVERS_MAX, AGENT_SESSIONS_MAX, RPC_MESSAGE_BYTES_MAX,
 };
@@ -30,7 +31,7 @@ use crate::model::allocation::{AllocReport, Assignment};
 use crate::model::name::{AllocId, NodeName};
 use crate::model::node::NodeSpec;
 use crate::model::time::Millis;
-use crate::net::{self, SharedNet};
+use crate::net::{MemberClient, SharedNet};
 use crate::rpc;
 use crate::rpc::v1::agents_client::AgentsClient;
 use crate::rpc::v1::{
@@ -39,82 +40,59 @@ use crate::rpc::v1::{
 };
 
 /// Timeout for connecting to a server.
-const CONNECT_LIMIT: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Delays before reconnecting.
+const MIN_RETRY_DELAY: Duration = Duration::from_millis(100);
+/// Internal.
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(3);
 /// Timeout for the leader's welcome, which follows the commit of the registration.
-const WELCOME_LIMIT: Duration = Duration::from_secs(10);
+const WELCOME_TIMEOUT: Duration = Duration::from_secs(10);
 /// The leader counts as lost after this number of unanswered heartbeats.
 const HEARTBEATS_MISSED: u32 = 4;
-/// Minimum of that time.
-const SILENCE_MIN: Duration = Duration::from_secs(3);
-/// Interval at which rate-limited reports are checked.
-const PACE_MIN: Duration = Duration::from_millis(20);
+/// Lower bound of the resulting timeout.
+const HEARTBEAT_TIMEOUT_MIN: Duration = Duration::from_secs(3);
+/// Minimum interval at which rate-limited reports are checked.
+const REPORT_POLL_INTERVAL_MIN: Duration = Duration::from_millis(20);
 /// Reports that are not acknowledged by then are sent again.
-const ACK_LIMIT: Duration = Duration::from_secs(10);
+const ACK_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of consecutive redirects to another leader that are followed.
-const HINTS_FOLLOWED: usize = 3;
+const REDIRECT_ATTEMPTS: usize = 3;
 /// A connection that has lasted this long resets the back-off.
-pub(super) const STEADY: Duration = Duration::from_secs(10);
+pub(super) const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(10);
 /// Interval at which the same problem with a server is logged again.
-const SAY_AGAIN: Duration = Duration::from_secs(60);
+const LOG_REPEAT_INTERVAL: Duration = Duration::from_secs(60);
 /// The gRPC metadata key in which a follower returns the leader's address.
 const LEADER_KEY: &str = "orch-leader";
 
-/// A message from the keeper to the leader.
+/// A message from the event loop to the leader.
 #[derive(Debug)]
 pub(super) enum ToLink {
     Report(Box<AllocReport>),
     /// The number of running tasks.
     Running(u32),
     /// The duration of a start in milliseconds.
-    StartTook(u32),
+    StartDuration(u32),
     /// The resource usage of allocations.
     Usage(Vec<AllocUsage>),
-    /// The images of a successor are here, or can't be had.
+    /// The images of a replacement were fetched, or fetching them failed.
     Fetched(ImagesFetched),
-    /// All tasks have stopped: send the remaining reports, say goodbye, and disconnect.
+    /// All tasks have stopped: send the remaining reports and a goodbye, and disconnect.
     Goodbye,
 }
 
-/// Exponential back-off with jitter, so that agents don't reconnect all at once.
-#[derive(Debug)]
-pub(super) struct Backoff {
-    clock: SharedClock,
-    next: Duration,
-}
-
-impl Backoff {
-    const MIN: Duration = Duration::from_millis(100);
-    /// Internal.
-    const MAX: Duration = Duration::from_secs(3);
-
-    pub(super) fn new(clock: SharedClock) -> Self {
-        Self { clock, next: Self::MIN }
-    }
-
-    pub(super) fn reset(&mut self) {
-        self.next = Self::MIN;
-    }
-
-    /// The next delay: between half of the current length and all of it.
-    fn pause(&mut self) -> Duration {
-        let length = self.next;
-        self.next = (length * 2).min(Self::MAX);
-        length / 2 + (length / 2).mul_f64((self.clock.random() % 1000) as f64 / 1000.0)
-    }
-
-    pub(super) async fn wait(&mut self) {
-        tokio::time::sleep(self.pause()).await;
-    }
+/// With jitter, so that agents don't reconnect all at once.
+pub(super) fn reconnect_backoff(clock: &SharedClock) -> Backoff {
+    Backoff::new(MIN_RETRY_DELAY, MAX_RETRY_DELAY).with_jitter(clock.clone())
 }
 
 /// The last logged problem of each server, to log it again only after a while.
 #[derive(Debug, Default)]
-struct Told(BTreeMap<String, (String, Instant)>);
+struct ServerErrorThrottle(BTreeMap<String, (String, Instant)>);
 
-impl Told {
-    fn is_news(&mut self, server: &str, why: &str) -> bool {
+impl ServerErrorThrottle {
+    fn should_log(&mut self, server: &str, why: &str) -> bool {
         let known = self.0.get(server);
-        if known.is_some_and(|(known, at)| known == why && at.elapsed() < SAY_AGAIN) {
+        if known.is_some_and(|(known, at)| known == why && at.elapsed() < LOG_REPEAT_INTERVAL) {
             return false;
         }
         self.0.insert(server.to_owned(), (why.to_owned(), Instant::now()));
@@ -124,7 +102,7 @@ impl Told {
 
 /// Why an agent stream ended.
 #[derive(Debug)]
-enum End {
+enum StreamEnd {
     /// The server returned the leader's address.
     Leader(String),
     /// Any other reason: try the next server.
@@ -132,12 +110,12 @@ enum End {
     /// The server refuses this agent until an operator acts; why.
     Refused(String),
     /// The node's properties have changed: reconnect at once to report them.
-    SayAgain,
-    /// The agent has said goodbye.
+    SpecChanged,
+    /// The agent has sent its goodbye.
     Goodbye,
 }
 
-impl From<Status> for End {
+impl From<Status> for StreamEnd {
     fn from(status: Status) -> Self {
         let hint = status.metadata().get(LEADER_KEY).and_then(|value| value.to_str().ok());
         match hint {
@@ -157,24 +135,24 @@ impl From<Status> for End {
 
 /// The agent's side of the stream, connected or not.
 #[derive(Debug)]
-pub(super) struct Link {
+pub(super) struct LeaderLink {
     name: NodeName,
     clock: SharedClock,
     net: SharedNet,
-    store: Arc<Store>,
-    identity: Identity,
+    store: Arc<AgentStore>,
+    identity: AgentIdentity,
     /// The identity is not saved in the data directory yet.
     identity_unsaved: bool,
     /// The configured servers, which are always tried, whatever other servers say.
     configured: Vec<String>,
     spec: watch::Receiver<NodeSpec>,
     events: mpsc::Sender<Event>,
-    from_keeper: mpsc::Receiver<ToLink>,
+    from_event_loop: mpsc::Receiver<ToLink>,
     outbox: Outbox,
     /// Time zero for the rate limit of reports.
-    born: Instant,
-    /// The last message on a stream that was lost since.
-    heard: Option<Instant>,
+    created_at: Instant,
+    /// When the last message arrived on a stream that has since been lost.
+    last_contact: Option<Instant>,
     goodbye: bool,
     running: u32,
     starts: Vec<u32>,
@@ -182,29 +160,29 @@ pub(super) struct Link {
     /// Answers for the leader about images.
     fetched: Vec<ImagesFetched>,
     /// None if nothing is measured.
-    usage: Option<facts::Usage>,
-    /// What tasks have printed; none if it is not kept.
-    output: Option<Output>,
+    usage: Option<facts::HostUsage>,
+    /// The log store; none if task output is not stored.
+    output: Option<TaskLogStore>,
     sessions: Arc<Semaphore>,
-    /// All servers that are known, for others.
+    /// Publishes all known servers to other components.
     known_servers: watch::Sender<Vec<String>>,
     members: watch::Sender<Vec<String>>,
 }
 
-impl Link {
+impl LeaderLink {
     pub(super) fn new(
         config: &Config,
-        identity: Identity,
-        store: Arc<Store>,
-        ground: Ground,
+        identity: AgentIdentity,
+        store: Arc<AgentStore>,
+        env: Env,
         spec: watch::Receiver<NodeSpec>,
-        (events, from_keeper): (mpsc::Sender<Event>, mpsc::Receiver<ToLink>),
-        (usage, output): (Option<facts::Usage>, Option<Output>),
+        (events, from_event_loop): (mpsc::Sender<Event>, mpsc::Receiver<ToLink>),
+        (usage, output): (Option<facts::HostUsage>, Option<TaskLogStore>),
     ) -> Self {
         let this = Self {
             name: config.name.clone(),
-            clock: ground.clock,
-            net: ground.members,
+            clock: env.clock,
+            net: env.members,
             usage,
             output,
             store,
@@ -213,10 +191,10 @@ impl Link {
             configured: config.servers.clone(),
             spec,
             events,
-            from_keeper,
+            from_event_loop,
             outbox: Outbox::default(),
-            born: Instant::now(),
-            heard: None,
+            created_at: Instant::now(),
+            last_contact: None,
             goodbye: false,
             running: 0,
             starts: Vec::new(),
@@ -237,7 +215,8 @@ impl Link {
         self.members.send_replace(members.clone());
     }
 
-    /// The servers that the cluster has, each once; the configured ones until it has named them.
+    /// The cluster's servers, without duplicates; the configured ones until the cluster has sent
+    /// its list.
     pub(super) fn members(&self) -> watch::Receiver<Vec<String>> {
         self.members.subscribe()
     }
@@ -247,10 +226,10 @@ impl Link {
         self.known_servers.subscribe()
     }
 
-    /// Keeps the agent stream connected until `down`, or until the agent has said goodbye.
+    /// Keeps the agent stream connected until `down`, or until the agent has sent its goodbye.
     pub(super) async fn run(mut self, down: CancellationToken) {
-        let mut pause = Backoff::new(self.clock.clone());
-        let mut told = Told::default();
+        let mut backoff = reconnect_backoff(&self.clock);
+        let mut throttle = ServerErrorThrottle::default();
         let mut next: Option<String> = None;
         let mut hints = 0;
         let mut turn = usize::try_from(self.clock.random() % 1024).unwrap_or(0);
@@ -268,31 +247,31 @@ impl Link {
             };
             let began = Instant::now();
             let end = tokio::select! {
-                end = self.line(&address) => end,
+                end = self.run_stream(&address) => end,
                 () = down.cancelled() => return,
             };
-            self.outbox.lost();
+            self.outbox.requeue();
             tokio::select! {
-                () = self.tell_down() => {}
+                () = self.notify_disconnected() => {}
                 () = down.cancelled() => return,
             }
-            if began.elapsed() > STEADY {
-                pause.reset();
+            if began.elapsed() > BACKOFF_RESET_AFTER {
+                backoff.reset();
                 hints = 0;
             }
             match end {
-                End::Goodbye => return,
-                End::SayAgain => next = Some(address),
-                End::Leader(leader) if hints < HINTS_FOLLOWED => {
+                StreamEnd::Goodbye => return,
+                StreamEnd::SpecChanged => next = Some(address),
+                StreamEnd::Leader(leader) if hints < REDIRECT_ATTEMPTS => {
                     hints += 1;
                     next = Some(leader);
                 }
-                End::Leader(_) | End::Broken(_) | End::Refused(_) => {
+                StreamEnd::Leader(_) | StreamEnd::Broken(_) | StreamEnd::Refused(_) => {
                     match &end {
-                        End::Broken(why) if told.is_news(&address, why) => {
+                        StreamEnd::Broken(why) if throttle.should_log(&address, why) => {
                             tracing::info!(server = address, why, "not connected to this server");
                         }
-                        End::Refused(why) if told.is_news(&address, why) => {
+                        StreamEnd::Refused(why) if throttle.should_log(&address, why) => {
                             tracing::warn!(
                                 server = address,
                                 "the leader refused to register this node: {why}"
@@ -305,7 +284,7 @@ impl Link {
                         return;
                     }
                     tokio::select! {
-                        () = self.idle(pause.pause()) => {}
+                        () = self.idle(backoff.next_delay()) => {}
                         () = down.cancelled() => return,
                     }
                 }
@@ -319,43 +298,44 @@ impl Link {
         all.collect::<BTreeSet<_>>().into_iter().collect()
     }
 
-    /// Reports the loss of the agent stream to the keeper.
-    async fn tell_down(&mut self) {
-        let Some(heard) = self.heard.take() else { return };
+    /// Reports the loss of the agent stream to the event loop.
+    async fn notify_disconnected(&mut self) {
+        let Some(last_contact) = self.last_contact.take() else { return };
         let events = self.events.clone();
         let permit = loop {
             tokio::select! {
                 permit = events.reserve() => break permit,
-                Some(message) = self.from_keeper.recv() => self.take(message),
+                Some(message) = self.from_event_loop.recv() => self.enqueue(message),
             }
         };
         if let Ok(permit) = permit {
-            let silent_for = Millis(u64::try_from(heard.elapsed().as_millis()).unwrap_or(u64::MAX));
-            permit.send(Event::Work(converge::Event::LineDown { silent_for }));
+            let silent_for =
+                Millis(u64::try_from(last_contact.elapsed().as_millis()).unwrap_or(u64::MAX));
+            permit.send(Event::Reconcile(converge::Event::Disconnected { silent_for }));
         }
     }
 
-    /// Waits, and processes messages from the keeper meanwhile.
+    /// Waits, and processes messages from the event loop meanwhile.
     async fn idle(&mut self, length: Duration) {
         let end = Instant::now() + length;
         loop {
             tokio::select! {
                 () = tokio::time::sleep_until(end) => return,
-                Some(message) = self.from_keeper.recv() => self.take(message),
+                Some(message) = self.from_event_loop.recv() => self.enqueue(message),
             }
         }
     }
 
-    fn take(&mut self, message: ToLink) {
+    fn enqueue(&mut self, message: ToLink) {
         match message {
             ToLink::Report(report) => self.outbox.put(*report),
             ToLink::Running(running) => self.running = running,
-            ToLink::StartTook(millis) if self.starts.len() < AGENT_QUEUE_MAX => {
+            ToLink::StartDuration(millis) if self.starts.len() < AGENT_QUEUE_MAX => {
                 self.starts.push(millis);
             }
-            ToLink::StartTook(_) => {}
+            ToLink::StartDuration(_) => {}
             ToLink::Usage(allocs) => self.allocs = allocs,
-            // While there is no leader, nobody waits for it.
+            // Without a leader, no request is waiting for it.
             ToLink::Fetched(answer) if self.fetched.len() < AGENT_QUEUE_MAX => {
                 self.fetched.push(answer);
             }
@@ -365,11 +345,11 @@ impl Link {
     }
 
     /// One stream to one server, from connecting to its end.
-    async fn line(&mut self, address: &str) -> End {
+    async fn run_stream(&mut self, address: &str) -> StreamEnd {
         let net = self.net.clone();
-        let channel = match self.meanwhile(CONNECT_LIMIT, connect(&net, address)).await {
+        let channel = match self.drain_while(CONNECT_TIMEOUT, connect(&net, address)).await {
             Ok(Ok(channel)) => channel,
-            Ok(Err(why)) | Err(why) => return End::Broken(why),
+            Ok(Err(why)) | Err(why) => return StreamEnd::Broken(why),
         };
         let client = AgentsClient::new(channel)
             .max_decoding_message_size(RPC_MESSAGE_BYTES_MAX)
@@ -377,7 +357,7 @@ impl Link {
         let (to_leader, messages) = mpsc::channel(AGENT_QUEUE_MAX);
         let node = match rpc::pack(&*self.spec.borrow_and_update()) {
             Ok(node) => node.into(),
-            Err(error) => return End::Broken(error.to_string()),
+            Err(error) => return StreamEnd::Broken(error.to_string()),
         };
         let hello = from_agent::Message::Hello(Hello {
             node,
@@ -390,39 +370,39 @@ impl Link {
         let _ = to_leader.try_send(FromAgent { message: Some(hello) });
         let mut attached = client.clone();
         let attach = async move { attached.attach(ReceiverStream::new(messages)).await };
-        let mut stream = match self.meanwhile(WELCOME_LIMIT, attach).await {
+        let mut stream = match self.drain_while(WELCOME_TIMEOUT, attach).await {
             Ok(Ok(answer)) => answer.into_inner(),
             Ok(Err(status)) => return status.into(),
-            Err(why) => return End::Broken(why),
+            Err(why) => return StreamEnd::Broken(why),
         };
-        let first = match self.meanwhile(WELCOME_LIMIT, first(&mut stream)).await {
+        let first = match self.drain_while(WELCOME_TIMEOUT, receive_welcome(&mut stream)).await {
             Ok(Ok(first)) => first,
             Ok(Err(end)) => return end,
-            Err(why) => return End::Broken(why),
+            Err(why) => return StreamEnd::Broken(why),
         };
-        let heartbeat = match self.welcome(&first) {
+        let heartbeat = match self.handle_welcome(&first) {
             Ok(heartbeat) => heartbeat,
-            Err(why) => return End::Broken(why),
+            Err(why) => return StreamEnd::Broken(why),
         };
-        let owner = Owner { cluster_id: first.cluster_id, node: self.name.clone() };
+        let owner = TaskOwner { cluster_id: first.cluster_id, node: self.name.clone() };
         tracing::info!(server = address, term = first.term, "node registered with the leader");
-        let mut line = Line {
+        let mut line = LeaderStream {
             client,
             to_leader,
             heartbeat,
             sequence: 0,
-            answered: Instant::now(),
+            received_at: Instant::now(),
             sent_at: Instant::now(),
             incoming: VecDeque::from([Event::Welcome(owner)]),
-            everything: converge::Everything::default(),
+            snapshot: converge::AssignmentSnapshot::default(),
         };
         let end = line.run(self, &mut stream).await;
-        self.heard = Some(line.answered);
+        self.last_contact = Some(line.received_at);
         end
     }
 
-    /// Waits for `work`, at most `limit`, and processes messages from the keeper meanwhile.
-    async fn meanwhile<T>(
+    /// Waits for `work`, at most `limit`, and processes messages from the event loop meanwhile.
+    async fn drain_while<T>(
         &mut self,
         limit: Duration,
         work: impl Future<Output = T>,
@@ -435,13 +415,13 @@ impl Link {
                 () = tokio::time::sleep_until(end) => {
                     return Err(format!("no answer within {}s", limit.as_secs()));
                 }
-                Some(message) = self.from_keeper.recv() => self.take(message),
+                Some(message) = self.from_event_loop.recv() => self.enqueue(message),
             }
         }
     }
 
     /// Checks that the server is the leader of the right cluster, and saves what it sent.
-    fn welcome(&mut self, welcome: &Welcome) -> Result<Duration, String> {
+    fn handle_welcome(&mut self, welcome: &Welcome) -> Result<Duration, String> {
         let known = &self.identity;
         if known.cluster_id != 0 && known.cluster_id != welcome.cluster_id {
             return Err(format!(
@@ -457,7 +437,7 @@ impl Link {
             ));
         }
         let servers: Vec<_> = welcome.servers.iter().take(AGENT_SERVERS_MAX).cloned().collect();
-        let identity = Identity {
+        let identity = AgentIdentity {
             agent_id: known.agent_id,
             cluster_id: welcome.cluster_id,
             node: Some(self.name.clone()),
@@ -480,99 +460,95 @@ impl Link {
 }
 
 async fn connect(net: &SharedNet, address: &str) -> Result<Channel, String> {
-    let text =
-        if address.contains("://") { address.to_owned() } else { format!("http://{address}") };
-    let endpoint = Endpoint::from_shared(text).map_err(|error| format!("{address}: {error}"))?;
-    net::connected(net, &endpoint, CONNECT_LIMIT).await.map_err(|error| {
-        match std::error::Error::source(&error) {
-            Some(cause) => format!("{error}: {cause}"),
-            None => error.to_string(),
-        }
-    })
+    MemberClient::new(net, CONNECT_TIMEOUT)
+        .connect(address)
+        .await
+        .map_err(|error| error.to_string())
 }
 
-async fn first(stream: &mut Streaming<ToAgent>) -> Result<Welcome, End> {
+async fn receive_welcome(stream: &mut Streaming<ToAgent>) -> Result<Welcome, StreamEnd> {
     match stream.message().await? {
         Some(ToAgent { message: Some(to_agent::Message::Welcome(welcome)) }) => Ok(welcome),
-        Some(_) => Err(End::Broken(
+        Some(_) => Err(StreamEnd::Broken(
             "unexpected first message from the server (expected welcome)".to_owned(),
         )),
-        None => Err(End::Broken("the server closed the agent stream".to_owned())),
+        None => Err(StreamEnd::Broken("the server closed the agent stream".to_owned())),
     }
 }
 
 /// A connected agent stream.
-struct Line {
+struct LeaderStream {
     client: AgentsClient<Channel>,
     to_leader: mpsc::Sender<FromAgent>,
     heartbeat: Duration,
     sequence: u64,
-    /// The last message from the leader.
-    answered: Instant,
-    /// The last reports sent.
+    /// When the last message from the leader arrived.
+    received_at: Instant,
+    /// When reports were last sent.
     sent_at: Instant,
-    /// Events for the keeper. While it has not received them, nothing more is read.
+    /// Events for the event loop. Nothing more is read until it has received them.
     incoming: VecDeque<Event>,
     /// The assignments received so far, until the last chunk has arrived.
-    everything: converge::Everything,
+    snapshot: converge::AssignmentSnapshot,
 }
 
-impl Line {
-    async fn run(&mut self, link: &mut Link, stream: &mut Streaming<ToAgent>) -> End {
+impl LeaderStream {
+    async fn run(&mut self, link: &mut LeaderLink, stream: &mut Streaming<ToAgent>) -> StreamEnd {
         let mut beat = tokio::time::interval(self.heartbeat);
         beat.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let events = link.events.clone();
-        let silence = (self.heartbeat * HEARTBEATS_MISSED).max(SILENCE_MIN);
+        let silence = (self.heartbeat * HEARTBEATS_MISSED).max(HEARTBEAT_TIMEOUT_MIN);
         loop {
             if let Err(end) = self.send_reports(link) {
                 return end;
             }
             self.send_fetched(link);
-            let next_report = link.outbox.next_in().map(|wait| wait.as_duration().max(PACE_MIN));
+            let next_report =
+                link.outbox.next_in().map(|wait| wait.as_duration().max(REPORT_POLL_INTERVAL_MIN));
             if link.goodbye && link.outbox.is_empty() {
                 let goodbye = from_agent::Message::Goodbye(Goodbye {});
                 let _ = self.to_leader.send(FromAgent { message: Some(goodbye) }).await;
                 // The leader closes the stream when it has recorded the goodbye.
                 while let Ok(Some(_)) = stream.message().await {}
-                return End::Goodbye;
+                return StreamEnd::Goodbye;
             }
             tokio::select! {
                 permit = events.reserve(), if !self.incoming.is_empty() => {
                     match (permit, self.incoming.pop_front()) {
                         (Ok(permit), Some(event)) => permit.send(event),
-                        _ => return End::Broken("the agent is stopping".to_owned()),
+                        _ => return StreamEnd::Broken("the agent is stopping".to_owned()),
                     }
                 }
                 message = stream.message(), if self.incoming.is_empty() => {
                     match message {
                         Ok(Some(message)) => {
-                            self.answered = Instant::now();
-                            if let Err(why) = self.hear(link, message) {
-                                return End::Broken(why);
+                            self.received_at = Instant::now();
+                            if let Err(why) = self.handle_message(link, message) {
+                                return StreamEnd::Broken(why);
                             }
                         }
                         Ok(None) => {
                             let why = "the server closed the agent stream";
-                            return End::Broken(why.to_owned());
+                            return StreamEnd::Broken(why.to_owned());
                         }
                         Err(status) => return status.into(),
                     }
                 }
-                Some(message) = link.from_keeper.recv() => link.take(message),
+                Some(message) = link.from_event_loop.recv() => link.enqueue(message),
                 changed = link.spec.changed() => match changed {
-                    Ok(()) => return End::SayAgain,
-                    Err(_) => return End::Broken("the agent is stopping".to_owned()),
+                    Ok(()) => return StreamEnd::SpecChanged,
+                    Err(_) => return StreamEnd::Broken("the agent is stopping".to_owned()),
                 },
                 () = tokio::time::sleep(next_report.unwrap_or_default()),
                     if next_report.is_some() => {}
                 _ = beat.tick() => {
                     // If the agent itself is behind with reading, the leader is not silent.
-                    if self.incoming.is_empty() && self.answered.elapsed() > silence {
-                        let seconds = self.answered.elapsed().as_secs_f32();
-                        return End::Broken(format!("no message from the server for {seconds:.1}s"));
+                    if self.incoming.is_empty() && self.received_at.elapsed() > silence {
+                        let seconds = self.received_at.elapsed().as_secs_f32();
+                        return StreamEnd::Broken(format!("no message from the server for {seconds:.1}s"));
                     }
-                    if link.outbox.is_waiting_for_ack() && self.sent_at.elapsed() > ACK_LIMIT {
-                        link.outbox.lost();
+                    if link.outbox.is_waiting_for_ack() && self.sent_at.elapsed() > ACK_TIMEOUT {
+                        link.outbox.requeue();
                     }
                     self.send_heartbeat(link);
                 }
@@ -582,7 +558,7 @@ impl Line {
 
     /// If the queue is full, the leader does not read, and the heartbeat timeout ends the stream
     /// soon.
-    fn send_heartbeat(&mut self, link: &mut Link) {
+    fn send_heartbeat(&mut self, link: &mut LeaderLink) {
         self.sequence += 1;
         let mut stats = match &mut link.usage {
             Some(usage) => usage.stats(link.running),
@@ -595,24 +571,24 @@ impl Line {
         let _ = self.to_leader.try_send(FromAgent { message });
     }
 
-    /// What does not fit into the queue is asked for again.
-    fn send_fetched(&mut self, link: &mut Link) {
+    /// Results that don't fit into the queue are dropped; the leader requests them again.
+    fn send_fetched(&mut self, link: &mut LeaderLink) {
         for answer in link.fetched.drain(..) {
             let message = Some(from_agent::Message::ImagesFetched(answer));
             let _ = self.to_leader.try_send(FromAgent { message });
         }
     }
 
-    fn send_reports(&mut self, link: &mut Link) -> Result<(), End> {
+    fn send_reports(&mut self, link: &mut LeaderLink) -> Result<(), StreamEnd> {
         // Only takes a report from the outbox if it can be sent.
         let permit = match self.to_leader.try_reserve() {
             Ok(permit) => permit,
             Err(mpsc::error::TrySendError::Full(())) => return Ok(()),
             Err(mpsc::error::TrySendError::Closed(())) => {
-                return Err(End::Broken("the agent stream is closed".to_owned()));
+                return Err(StreamEnd::Broken("the agent stream is closed".to_owned()));
             }
         };
-        let now = Millis(u64::try_from(link.born.elapsed().as_millis()).unwrap_or(u64::MAX));
+        let now = Millis(u64::try_from(link.created_at.elapsed().as_millis()).unwrap_or(u64::MAX));
         if let Some((sequence, reports)) = link.outbox.next(now, link.goodbye) {
             let packed = reports.into_iter().filter_map(|report| rpc::pack(report).ok());
             let reports = packed.map(Into::into).collect();
@@ -623,7 +599,7 @@ impl Line {
         Ok(())
     }
 
-    fn hear(&mut self, link: &mut Link, message: ToAgent) -> Result<(), String> {
+    fn handle_message(&mut self, link: &mut LeaderLink, message: ToAgent) -> Result<(), String> {
         match message.message {
             Some(to_agent::Message::Welcome(_)) => {
                 return Err("unexpected second welcome from the server".to_owned());
@@ -631,35 +607,36 @@ impl Line {
             Some(to_agent::Message::Heartbeat(_)) | None => {}
             Some(to_agent::Message::ReportsAck(ack)) => link.outbox.acknowledged(ack.sequence),
             Some(to_agent::Message::Sync(Sync { run, stop, ended, more })) => {
-                self.everything.run.extend(assignments(&run)?);
-                self.everything.stop.extend(stops(stop)?);
-                self.everything.ended.extend(ended.into_iter().map(AllocId));
+                self.snapshot.run.extend(decode_assignments(&run)?);
+                self.snapshot.stop.extend(decode_stops(stop)?);
+                self.snapshot.ended.extend(ended.into_iter().map(AllocId));
                 if !more {
-                    let everything = std::mem::take(&mut self.everything);
+                    let everything = std::mem::take(&mut self.snapshot);
                     let event = converge::Event::Sync(everything);
-                    self.incoming.push_back(Event::Work(event));
+                    self.incoming.push_back(Event::Reconcile(event));
                 }
             }
             Some(to_agent::Message::Orders(Orders { run, stop, forget })) => {
-                let (run, stop) = (assignments(&run)?, stops(stop)?);
+                let (run, stop) = (decode_assignments(&run)?, decode_stops(stop)?);
                 let forget = forget.into_iter().map(AllocId).collect();
                 let event = converge::Event::Orders { run, stop, forget };
-                self.incoming.push_back(Event::Work(event));
+                self.incoming.push_back(Event::Reconcile(event));
             }
-            Some(to_agent::Message::OpenSession(open)) => self.open(link, open),
+            Some(to_agent::Message::OpenSession(open)) => self.open_session(link, open),
             Some(to_agent::Message::FetchImages(fetch)) => {
                 let job = fetch.job.parse().map_err(|error| format!("unknown job: {error}"))?;
                 let spec = rpc::unpack(&fetch.spec)
                     .map_err(|error| format!("can't decode a job's images ({error})"))?;
                 let choices = rpc::unpack(&fetch.choices).unwrap_or_default();
-                let fetch = Fetch { job, version: fetch.version, spec: Box::new(spec), choices };
+                let fetch =
+                    ImagePrefetch { job, version: fetch.version, spec: Box::new(spec), choices };
                 self.incoming.push_back(Event::Fetch(fetch));
             }
         }
         Ok(())
     }
 
-    fn open(&self, link: &Link, open: OpenSession) {
+    fn open_session(&self, link: &LeaderLink, open: OpenSession) {
         let (client, events) = (self.client.clone(), link.events.clone());
         let (clock, output) = (link.clock.clone(), link.output.clone());
         let permit = link.sessions.clone().try_acquire_owned().ok();
@@ -671,23 +648,23 @@ impl Line {
     }
 }
 
-fn assignments(run: &[bytes::Bytes]) -> Result<Vec<Assignment>, String> {
-    run.iter().map(assignment).collect()
+fn decode_assignments(run: &[bytes::Bytes]) -> Result<Vec<Assignment>, String> {
+    run.iter().map(decode_assignment).collect()
 }
 
-fn assignment(bytes: &bytes::Bytes) -> Result<Assignment, String> {
+fn decode_assignment(bytes: &bytes::Bytes) -> Result<Assignment, String> {
     rpc::unpack(bytes).map_err(|error| {
         format!("can't decode an order ({error}); is this agent older than the leader?")
     })
 }
 
-fn stops(stop: Vec<StopOrder>) -> Result<Vec<converge::StopOrder>, String> {
+fn decode_stops(stop: Vec<StopOrder>) -> Result<Vec<converge::StopOrder>, String> {
     let read = |order: StopOrder| {
         let known = Some(&order.assignment).filter(|bytes| !bytes.is_empty());
         Ok(converge::StopOrder {
             id: AllocId(order.alloc),
             generation: order.generation,
-            assignment: known.map(assignment).transpose()?,
+            assignment: known.map(decode_assignment).transpose()?,
         })
     };
     stop.into_iter().map(read).collect()

@@ -5,9 +5,8 @@ use std::time::Duration;
 use crate::clock::SharedClock;
 use crate::model::time::{Millis, Timestamp};
 
-/// A larger difference means that the clock was set: a drifting one never gets so far off between
-/// two checks.
-const SET: Duration = Duration::from_secs(1);
+/// A larger difference means that the clock was set: drift between two checks is never this large.
+const JUMP_THRESHOLD: Duration = Duration::from_secs(1);
 
 /// The host's time of day at the last check.
 #[derive(Debug)]
@@ -29,13 +28,13 @@ impl LocalTime {
     }
 
     /// Reads the clock again, and returns by how many milliseconds it was set, if it was.
-    pub(super) fn look(&mut self) -> Option<i64> {
+    pub(super) fn detect_jump(&mut self) -> Option<i64> {
         let (now, uptime) = (self.clock.now(), self.clock.uptime());
         let passed = uptime.saturating_sub(self.uptime).as_millis();
         let expected = self.now + Millis(u64::try_from(passed).unwrap_or(u64::MAX));
         let by = now.0.cast_signed().saturating_sub(expected.0.cast_signed());
         (self.now, self.uptime) = (now, uptime);
-        (Duration::from_millis(by.unsigned_abs()) > SET).then_some(by)
+        (Duration::from_millis(by.unsigned_abs()) > JUMP_THRESHOLD).then_some(by)
     }
 }
 
@@ -66,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_clock_that_was_set_is_told_of() {
+    fn only_a_clock_that_was_set_is_reported() {
         let hands = Arc::new(Hands::default());
         hands.0.store(10_000_000, Ordering::Relaxed);
         let mut time = LocalTime::new(hands.clone());
@@ -80,7 +79,7 @@ mod tests {
             hands.1.fetch_add(passes, Ordering::Relaxed);
             let now = hands.0.load(Ordering::Relaxed).saturating_add_signed(shows);
             hands.0.store(now, Ordering::Relaxed);
-            assert_eq!((time.look(), time.now()), (set, Timestamp(now)));
+            assert_eq!((time.detect_jump(), time.now()), (set, Timestamp(now)));
         }
     }
 }

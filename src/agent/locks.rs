@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock};
 
-use super::order::TaskOrder;
+use super::launch_spec::LaunchSpec;
 use crate::model::job::VolumeSource;
 
 /// What is locked. Several locks are taken in this order.
@@ -34,7 +34,7 @@ pub(super) async fn exclusive(key: LockKey) -> OwnedRwLockWriteGuard<()> {
 }
 
 /// Shared locks on all volumes of a task, to be held until its container has started.
-pub(super) async fn for_start(order: &TaskOrder) -> Vec<OwnedRwLockReadGuard<()>> {
+pub(super) async fn for_start(order: &LaunchSpec) -> Vec<OwnedRwLockReadGuard<()>> {
     let mut keys = BTreeSet::from([LockKey::Job(order.job.to_string())]);
     for mount in &order.spec.volumes {
         if let VolumeSource::Named(name) = &mount.source {

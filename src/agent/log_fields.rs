@@ -5,16 +5,18 @@ use serde_json::Value;
 /// Names that programs give the level of a line.
 const LEVELS: [&str; 5] = ["level", "lvl", "severity", "loglevel", "log.level"];
 
-/// Whether a line has a field with this value, whatever their case is. `level` is also found under the
-/// other names that programs have for it, and in JSON `a.b` is `b` inside of `a`.
-pub fn field_is(line: &[u8], name: &str, value: &str) -> bool {
+/// Whether a line has a field with this value, ignoring case. `level` also matches its common
+/// aliases, and in JSON `a.b` is `b` inside `a`.
+pub fn field_matches(line: &[u8], name: &str, value: &str) -> bool {
     let is_level = name.eq_ignore_ascii_case("level");
     let names: &[&str] = if is_level { &LEVELS } else { &[name] };
     let text = String::from_utf8_lossy(line);
     let text = text.trim();
     if text.starts_with('{') {
         let Ok(object) = serde_json::from_str::<Value>(text) else { return false };
-        return names.iter().any(|name| json(&object, name).is_some_and(|found| is(found, value)));
+        return names
+            .iter()
+            .any(|name| json(&object, name).is_some_and(|found| value_matches(found, value)));
     }
     pairs(text).any(|(found, text)| {
         names.iter().any(|name| found.eq_ignore_ascii_case(name))
@@ -22,7 +24,7 @@ pub fn field_is(line: &[u8], name: &str, value: &str) -> bool {
     })
 }
 
-fn is(found: &Value, value: &str) -> bool {
+fn value_matches(found: &Value, value: &str) -> bool {
     match found {
         Value::String(text) => text.eq_ignore_ascii_case(value),
         Value::Number(number) => number.to_string() == value,
@@ -42,7 +44,7 @@ fn json<'v>(object: &'v Value, name: &str) -> Option<&'v Value> {
     json(map.iter().find(|(key, _)| key.eq_ignore_ascii_case(first))?.1, rest)
 }
 
-/// The pairs `NAME=VALUE` and `NAME="VALUE"` of a line; other words are passed over.
+/// The pairs `NAME=VALUE` and `NAME="VALUE"` of a line; other words are skipped.
 fn pairs(text: &str) -> impl Iterator<Item = (&str, String)> {
     let mut rest = text;
     std::iter::from_fn(move || {
@@ -84,7 +86,7 @@ mod tests {
 
     #[test]
     fn fields_are_found_in_both_forms() {
-        let has = |line: &str, name: &str, value: &str| field_is(line.as_bytes(), name, value);
+        let has = |line: &str, name: &str, value: &str| field_matches(line.as_bytes(), name, value);
         let json = r#"{"severity":"ERROR","http":{"status":500},"a.b":true,"text":"x level=info"}"#;
         assert!(has(json, "level", "error") && has(json, "http.status", "500"));
         assert!(has(json, "a.b", "true") && !has(json, "level", "info") && !has(json, "http", "x"));

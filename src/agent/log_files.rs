@@ -15,18 +15,18 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use tokio::sync::mpsc;
 
-use super::log_scan::Scan;
-use super::runtime::{Filter, Line, LogQuery};
+use super::log_scan::LogScan;
+use super::runtime::{LogFilter, LogQuery, OutputLine};
 use crate::limits::{LOG_FILE_LINE_BYTES_MAX, LOG_FILES_MAX, LOG_LINE_BYTES_MAX};
 
 /// Interval of checks for new lines.
-const LOOK_AGAIN: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum number of attempts to list the files while they are being rotated.
-const SNAPSHOTS: usize = 5;
+const SNAPSHOT_ATTEMPTS: usize = 5;
 
 /// One line of a log file, which may be a part of the task's line.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Piece {
+pub(super) struct LineFragment {
     /// Nanoseconds since 1970.
     pub(super) at: u64,
     /// Whether it is from standard error.
@@ -37,10 +37,10 @@ pub(super) struct Piece {
     pub(super) complete: bool,
 }
 
-impl Piece {
+impl LineFragment {
     /// A line as Docker's engine stores it. The line ending is missing if its buffer was full, and
     /// the line continues; or if the stream ended there (moby, daemon/logger/copier.go).
-    pub(super) fn of_engine(at: u64, stderr: bool, mut text: Bytes) -> Self {
+    pub(super) fn from_engine(at: u64, stderr: bool, mut text: Bytes) -> Self {
         const BUFFER_BYTES: usize = 16 << 10;
         let complete = text.ends_with(b"\n") || text.len() < BUFFER_BYTES;
         text.truncate(text.strip_suffix(b"\n").map_or(text.len(), <[u8]>::len));
@@ -51,24 +51,24 @@ impl Piece {
 /// Joins parts to lines, separately for each stream. A line that is too long for one is marked as
 /// continuing in the next.
 #[derive(Debug, Default)]
-pub(super) struct Joiner {
-    streams: [Joined; 2],
+pub(super) struct LineJoiner {
+    streams: [PartialLine; 2],
 }
 
 #[derive(Debug, Default)]
-struct Joined {
+struct PartialLine {
     at: u64,
     begun: bool,
     bytes: BytesMut,
 }
 
-impl Joiner {
+impl LineJoiner {
     /// Adds a part and returns the complete lines. A line has the timestamp of its first part.
-    pub(super) fn take(&mut self, piece: Piece) -> Vec<Line> {
-        let Piece { at, stderr, text, complete } = piece;
+    pub(super) fn push(&mut self, piece: LineFragment) -> Vec<OutputLine> {
+        let LineFragment { at, stderr, text, complete } = piece;
         let joined = &mut self.streams[usize::from(stderr)];
         if !joined.begun && complete && text.len() <= LOG_LINE_BYTES_MAX {
-            return vec![Line { at, stderr, text, more: false, gap: false }];
+            return vec![OutputLine { at, stderr, text, more: false, gap: false }];
         }
         if !joined.begun {
             joined.at = at;
@@ -78,21 +78,21 @@ impl Joiner {
         let mut lines = Vec::new();
         while joined.bytes.len() > LOG_LINE_BYTES_MAX {
             let text = joined.bytes.split_to(whole_characters(&joined.bytes)).freeze();
-            lines.push(Line { at: joined.at, stderr, text, more: true, gap: false });
+            lines.push(OutputLine { at: joined.at, stderr, text, more: true, gap: false });
         }
         if complete {
             let text = joined.bytes.split().freeze();
-            lines.push(Line { at: joined.at, stderr, text, more: false, gap: false });
+            lines.push(OutputLine { at: joined.at, stderr, text, more: false, gap: false });
             joined.begun = false;
         }
         lines
     }
 
     /// The last lines, which have no line ending.
-    pub(super) fn rest(self) -> impl Iterator<Item = Line> {
+    pub(super) fn rest(self) -> impl Iterator<Item = OutputLine> {
         let [out, err] = self.streams;
         [(out, false), (err, true)].into_iter().filter(|(joined, _)| joined.begun).map(
-            |(joined, stderr)| Line {
+            |(joined, stderr)| OutputLine {
                 at: joined.at,
                 stderr,
                 text: joined.bytes.freeze(),
@@ -116,20 +116,20 @@ pub struct LogFiles {
     /// The current file.
     path: PathBuf,
     /// The number of older files.
-    olds: usize,
+    old_files: usize,
     /// Parses a line of a file; none if it is not valid.
-    parse: fn(&[u8]) -> Option<Piece>,
+    parse: fn(&[u8]) -> Option<LineFragment>,
 }
 
 /// An open log file.
 #[derive(Debug)]
-struct Reading {
+struct OpenLogFile {
     file: BufReader<File>,
     inode: u64,
     at: u64,
 }
 
-impl Reading {
+impl OpenLogFile {
     fn open(path: &Path) -> Option<Self> {
         let file = File::open(path).ok()?;
         let inode = file.metadata().ok()?.ino();
@@ -145,8 +145,8 @@ impl Reading {
     /// Reads the next complete line, with its line ending.
     fn next(&mut self, line: &mut Vec<u8>) -> bool {
         line.clear();
-        let most = LOG_FILE_LINE_BYTES_MAX as u64;
-        let read = (&mut self.file).take(most).read_until(b'\n', line).unwrap_or_default();
+        let max = LOG_FILE_LINE_BYTES_MAX as u64;
+        let read = (&mut self.file).take(max).read_until(b'\n', line).unwrap_or_default();
         if read == 0 {
             // The file may have been truncated in place.
             if self.file.get_ref().metadata().is_ok_and(|data| data.len() < self.at) {
@@ -154,7 +154,7 @@ impl Reading {
             }
             return false;
         }
-        if line.last() != Some(&b'\n') && (read as u64) < most {
+        if line.last() != Some(&b'\n') && (read as u64) < max {
             // The line is incomplete: read it again later.
             self.seek(self.at);
             return false;
@@ -165,8 +165,12 @@ impl Reading {
 }
 
 impl LogFiles {
-    pub(super) fn new(path: PathBuf, olds: usize, parse: fn(&[u8]) -> Option<Piece>) -> Self {
-        Self { path, olds: olds.min(LOG_FILES_MAX), parse }
+    pub(super) fn new(
+        path: PathBuf,
+        olds: usize,
+        parse: fn(&[u8]) -> Option<LineFragment>,
+    ) -> Self {
+        Self { path, old_files: olds.min(LOG_FILES_MAX), parse }
     }
 
     fn path(&self, number: usize) -> PathBuf {
@@ -180,16 +184,19 @@ impl LogFiles {
 
     /// Opens all files, oldest first. Repeated if they were rotated meanwhile, since a file could
     /// be missing or opened twice.
-    fn snapshot(&self) -> VecDeque<Reading> {
+    fn snapshot(&self) -> VecDeque<OpenLogFile> {
         let inodes = || -> Vec<Option<u64>> {
             let inode = |n| fs::metadata(self.path(n)).ok().map(|data| data.ino());
-            (0..=self.olds).rev().map(inode).collect()
+            (0..=self.old_files).rev().map(inode).collect()
         };
         let mut files = VecDeque::new();
-        for _ in 0..SNAPSHOTS {
+        for _ in 0..SNAPSHOT_ATTEMPTS {
             let before = inodes();
-            files = (0..=self.olds).rev().filter_map(|n| Reading::open(&self.path(n))).collect();
-            let opened: Vec<u64> = files.iter().map(|file: &Reading| file.inode).collect();
+            files = (0..=self.old_files)
+                .rev()
+                .filter_map(|n| OpenLogFile::open(&self.path(n)))
+                .collect();
+            let opened: Vec<u64> = files.iter().map(|file: &OpenLogFile| file.inode).collect();
             let same = before.iter().flatten().copied().collect::<Vec<_>>() == opened;
             if same && before == inodes() {
                 break;
@@ -201,36 +208,36 @@ impl LogFiles {
     }
 
     /// Whether the log was rotated since this file was opened.
-    fn has_moved_on(&self, from: &Reading) -> bool {
+    fn has_rotated(&self, from: &OpenLogFile) -> bool {
         // During a rotation there may briefly be no current file.
         fs::metadata(&self.path).is_ok_and(|data| data.ino() != from.inode)
     }
 
     /// Reads from the beginning.
-    pub(super) fn follower(self) -> Follower {
-        Follower { files: self.snapshot(), ..Follower::of(self) }
+    pub(super) fn follower(self) -> LogFollower {
+        LogFollower { files: self.snapshot(), ..LogFollower::of(self) }
     }
 
     /// Sends the requested lines; `ended` returns whether no more will be written.
     pub(super) fn read(
         &self,
         query: &LogQuery,
-        sink: &mpsc::Sender<Line>,
+        sink: &mpsc::Sender<OutputLine>,
         ended: impl Fn() -> bool,
     ) {
-        let mut scan = Scan::new(query, sink);
+        let mut scan = LogScan::new(query, sink);
         let files = match query.tail {
             None => self.snapshot(),
             Some(lines) => self.tail(query, lines as usize, &mut scan),
         };
-        let mut follower = Follower { files, ..Follower::of(self.clone()) };
-        let mut filter = Filter::new(query);
-        let mut last_look = false;
-        while follower
-            .pass(|line| scan.proceed(line.text.len()) && (!filter.wants(&line) || scan.send(line)))
-        {
+        let mut follower = LogFollower { files, ..LogFollower::of(self.clone()) };
+        let mut filter = LogFilter::new(query);
+        let mut last_pass = false;
+        while follower.read_available(|line| {
+            scan.proceed(line.text.len()) && (!filter.wants(&line) || scan.send(line))
+        }) {
             scan.pause();
-            if !query.follow || last_look {
+            if !query.follow || last_pass {
                 for line in follower.rest().filter(|line| filter.wants(line)) {
                     let _ = sink.blocking_send(line);
                 }
@@ -240,20 +247,25 @@ impl LogFiles {
                 return;
             }
             // Reads once more, for lines written before the end was noticed.
-            last_look = ended();
-            if !last_look {
-                std::thread::sleep(LOOK_AGAIN);
+            last_pass = ended();
+            if !last_pass {
+                std::thread::sleep(POLL_INTERVAL);
             }
-            follower.look_again();
+            follower.rescan();
         }
     }
 
     /// Opens the files at the position where the last `lines` matching lines start.
-    fn tail(&self, query: &LogQuery, lines: usize, scan: &mut Scan<'_>) -> VecDeque<Reading> {
+    fn tail(
+        &self,
+        query: &LogQuery,
+        lines: usize,
+        scan: &mut LogScan<'_>,
+    ) -> VecDeque<OpenLogFile> {
         let mut files = self.snapshot();
         // The file and offset at which each of them starts.
         let mut starts: VecDeque<(usize, u64)> = VecDeque::new();
-        let (mut joiner, mut filter) = (Joiner::default(), Filter::new(query));
+        let (mut joiner, mut filter) = (LineJoiner::default(), LogFilter::new(query));
         let mut begins: [Option<(usize, u64)>; 2] = [None, None];
         let mut text = Vec::new();
         for (number, file) in files.iter_mut().enumerate() {
@@ -267,7 +279,7 @@ impl LogFiles {
                 let (stream, complete) = (usize::from(piece.stderr), piece.complete);
                 let begin = *begins[stream].get_or_insert((number, at));
                 // `any` would hide the remaining parts of a long line from the filter.
-                if joiner.take(piece).iter().filter(|line| filter.begins(line)).count() > 0 {
+                if joiner.push(piece).iter().filter(|line| filter.begins(line)).count() > 0 {
                     starts.push_back(begin);
                     if starts.len() > lines {
                         starts.pop_front();
@@ -292,31 +304,31 @@ impl LogFiles {
     }
 }
 
-/// Reads a log on from where it stopped.
+/// Reads a log incrementally, resuming where it stopped.
 #[derive(Debug)]
-pub(super) struct Follower {
+pub(super) struct LogFollower {
     log: LogFiles,
-    files: VecDeque<Reading>,
-    joiner: Joiner,
+    files: VecDeque<OpenLogFile>,
+    joiner: LineJoiner,
     text: Vec<u8>,
     /// Files were removed before they were read.
     missed: bool,
 }
 
-impl Follower {
+impl LogFollower {
     fn of(log: LogFiles) -> Self {
-        let (files, joiner, text) = (VecDeque::new(), Joiner::default(), Vec::new());
+        let (files, joiner, text) = (VecDeque::new(), LineJoiner::default(), Vec::new());
         Self { log, files, joiner, text, missed: false }
     }
 
-    /// Passes on the lines that are there. Returns false if `take` has, after which it goes on behind
-    /// the last line that was taken.
-    pub(super) fn pass(&mut self, mut take: impl FnMut(Line) -> bool) -> bool {
+    /// Passes the available lines to `take`. Returns false if `take` does; the next call resumes
+    /// after the last line that was taken.
+    pub(super) fn read_available(&mut self, mut take: impl FnMut(OutputLine) -> bool) -> bool {
         while let Some(reading) = self.files.front_mut() {
             while reading.next(&mut self.text) {
                 let Some(piece) = (self.log.parse)(&self.text) else { continue };
                 let mut goes_on = true;
-                for line in self.joiner.take(piece) {
+                for line in self.joiner.push(piece) {
                     goes_on &= take(line);
                 }
                 if !goes_on {
@@ -332,10 +344,10 @@ impl Follower {
     }
 
     /// Finds files that are newer than those it has read.
-    pub(super) fn look_again(&mut self) {
+    pub(super) fn rescan(&mut self) {
         match self.files.back() {
             None => self.files = self.log.snapshot(),
-            Some(last) if self.log.has_moved_on(last) => {
+            Some(last) if self.log.has_rotated(last) => {
                 // The rest of the rotated file is read first. It stays open, so that its inode
                 // is not reused.
                 let inode = last.inode;
@@ -350,13 +362,13 @@ impl Follower {
         }
     }
 
-    /// Whether files were removed unread since this was asked last.
+    /// Whether files were removed unread since the last call.
     pub(super) fn has_missed(&mut self) -> bool {
         std::mem::take(&mut self.missed)
     }
 
     /// The last lines, which have no line ending.
-    pub(super) fn rest(self) -> impl Iterator<Item = Line> {
+    pub(super) fn rest(self) -> impl Iterator<Item = OutputLine> {
         self.joiner.rest()
     }
 }
@@ -367,14 +379,14 @@ mod tests {
     use std::io::Write as _;
     use std::sync::atomic::{AtomicBool, Ordering};
 
-    use super::super::runtime::After;
+    use super::super::runtime::OutputPosition;
     use super::*;
 
-    fn parse(line: &[u8]) -> Option<Piece> {
+    fn parse(line: &[u8]) -> Option<LineFragment> {
         let text = std::str::from_utf8(line).ok()?;
         let (at, rest) = text.strip_suffix('\n')?.split_once(' ')?;
         let (stream, text) = rest.split_once(' ')?;
-        Some(Piece {
+        Some(LineFragment {
             at: at.parse().ok()?,
             stderr: stream.starts_with('2'),
             text: Bytes::from(text.to_owned()),
@@ -414,7 +426,7 @@ mod tests {
             self.write("");
         }
 
-        fn lines(&self, query: &LogQuery) -> Vec<Line> {
+        fn lines(&self, query: &LogQuery) -> Vec<OutputLine> {
             let (sink, mut lines) = mpsc::channel(10_000);
             self.files().read(query, &sink, || true);
             drop(sink);
@@ -422,7 +434,7 @@ mod tests {
         }
 
         fn texts(&self, query: &LogQuery) -> Vec<String> {
-            let text = |line: Line| String::from_utf8_lossy(&line.text).into_owned();
+            let text = |line: OutputLine| String::from_utf8_lossy(&line.text).into_owned();
             self.lines(query).into_iter().map(text).collect()
         }
     }
@@ -439,7 +451,7 @@ mod tests {
         log.write(&"line\n".repeat(1000));
         let counting = |line: &[u8]| {
             PARSED.fetch_add(1, Ordering::Relaxed);
-            Some(Piece::of_engine(1, false, Bytes::copy_from_slice(line)))
+            Some(LineFragment::from_engine(1, false, Bytes::copy_from_slice(line)))
         };
         let query = LogQuery { grep: "absent".parse().ok(), ..query() };
         let (sink, lines) = mpsc::channel(1);
@@ -463,10 +475,10 @@ mod tests {
         assert_eq!(all.len(), 10);
         assert_eq!((all[0].as_str(), all[9].as_str()), ("line 0", "line 9"));
         assert_eq!(log.texts(&LogQuery { tail: Some(5), ..query() }), all[5..]);
-        assert_eq!(log.texts(&LogQuery { after: After::both(8), ..query() }), all[8..]);
+        assert_eq!(log.texts(&LogQuery { after: OutputPosition::both(8), ..query() }), all[8..]);
         assert!(log.texts(&LogQuery { tail: Some(0), ..query() }).is_empty());
         // Each stream has a place of its own.
-        let after = After { stdout: 5, stderr: 10 };
+        let after = OutputPosition { stdout: 5, stderr: 10 };
         assert_eq!(log.texts(&LogQuery { after, ..query() }), ["line 6", "line 8"]);
     }
 

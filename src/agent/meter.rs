@@ -6,18 +6,17 @@ use std::path::Path;
 
 use tokio::time::Instant;
 
-use super::order::TaskKey;
+use super::cgroup;
+use super::launch_spec::TaskKey;
 use crate::limits::HEARTBEAT_ALLOCS_MAX;
 use crate::rpc::v1::AllocUsage;
 
-/// Where the kernel mounts control groups.
-pub(super) const ROOT: &str = "/sys/fs/cgroup";
 /// The kernel represents "no limit" by a number larger than any host's memory.
 const NO_LIMIT: u64 = 1 << 60;
 
 /// The resource usage of a task at one moment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Sample {
+pub struct UsageSample {
     /// CPU time in nanoseconds since its start.
     pub cpu: u64,
     /// Memory in bytes, without page cache that the kernel can drop.
@@ -26,9 +25,18 @@ pub struct Sample {
     pub memory_limit: u64,
 }
 
-impl Sample {
-    /// Reads a control group of version 2.
-    pub(super) fn of_v2(group: &Path) -> Option<Self> {
+impl UsageSample {
+    /// Reads a control group; none if it does not exist.
+    pub(super) fn of(group: &str) -> Option<Self> {
+        let memory = cgroup::dir(group, "memory");
+        if cgroup::is_v2() {
+            Self::of_v2(&memory)
+        } else {
+            Self::of_v1(&memory, &cgroup::dir(group, "cpuacct"))
+        }
+    }
+
+    fn of_v2(group: &Path) -> Option<Self> {
         let cpu = field(&fs::read_to_string(group.join("cpu.stat")).ok()?, "usage_usec")?;
         let memory = number(&group.join("memory.current")).unwrap_or_default();
         let inactive = inactive(group, "inactive_file");
@@ -40,8 +48,7 @@ impl Sample {
         })
     }
 
-    /// Reads control groups of version 1.
-    pub(super) fn of_v1(memory: &Path, cpuacct: &Path) -> Option<Self> {
+    fn of_v1(memory: &Path, cpuacct: &Path) -> Option<Self> {
         let cpu = number(&cpuacct.join("cpuacct.usage"))?;
         let used = number(&memory.join("memory.usage_in_bytes")).unwrap_or_default();
         let inactive = inactive(memory, "total_inactive_file");
@@ -71,14 +78,18 @@ fn limit(limit: Option<u64>) -> u64 {
 
 /// Computes rates from samples.
 #[derive(Debug, Default)]
-pub(super) struct Meter {
+pub(super) struct UsageMeter {
     last: BTreeMap<TaskKey, (Instant, u64)>,
 }
 
-impl Meter {
+impl UsageMeter {
     /// The usage of each allocation, from the samples of its tasks. CPU usage is the average since
     /// the last samples; a task without an earlier one only adds its memory.
-    pub(super) fn take(&mut self, at: Instant, samples: &[(TaskKey, Sample)]) -> Vec<AllocUsage> {
+    pub(super) fn update(
+        &mut self,
+        at: Instant,
+        samples: &[(TaskKey, UsageSample)],
+    ) -> Vec<AllocUsage> {
         let mut allocs: BTreeMap<u64, AllocUsage> = BTreeMap::new();
         let mut unlimited = Vec::new();
         let mut next = BTreeMap::new();
@@ -121,13 +132,13 @@ mod tests {
 
     #[test]
     fn cores_are_those_since_the_last_samples() {
-        let mut meter = Meter::default();
+        let mut meter = UsageMeter::default();
         let begin = Instant::now();
-        let sample = |cpu, memory, memory_limit| Sample { cpu, memory, memory_limit };
-        let first = meter.take(begin, &[(key(1, "a"), sample(5_000_000_000, 10, 100))]);
+        let sample = |cpu, memory, memory_limit| UsageSample { cpu, memory, memory_limit };
+        let first = meter.update(begin, &[(key(1, "a"), sample(5_000_000_000, 10, 100))]);
         assert_eq!((first[0].cpu, first[0].memory, first[0].memory_limit), (0.0, 10, 100));
         let later = begin + Duration::from_secs(2);
-        let second = meter.take(
+        let second = meter.update(
             later,
             &[
                 (key(1, "a"), sample(6_000_000_000, 20, 100)),
@@ -138,7 +149,8 @@ mod tests {
         assert_eq!((second[0].cpu, second[0].memory, second[0].memory_limit), (0.5, 25, 0));
         assert_eq!((second[1].alloc, second[1].memory), (2, 7));
         // A task that began anew counts from its begin.
-        let third = meter.take(later + Duration::from_secs(1), &[(key(1, "a"), sample(3, 1, 100))]);
+        let third =
+            meter.update(later + Duration::from_secs(1), &[(key(1, "a"), sample(3, 1, 100))]);
         assert_eq!((third.len(), third[0].cpu), (1, 0.0));
     }
 
@@ -150,15 +162,15 @@ mod tests {
         write("memory.usage_in_bytes", "1000\n");
         write("memory.limit_in_bytes", "9223372036854771712\n");
         write("memory.stat", "cache 5\ninactive_file 30\ntotal_inactive_file 400\n");
-        let v1 = Sample::of_v1(dir.path(), dir.path()).unwrap();
-        assert_eq!(v1, Sample { cpu: 123, memory: 600, memory_limit: 0 });
+        let v1 = UsageSample::of_v1(dir.path(), dir.path()).unwrap();
+        assert_eq!(v1, UsageSample { cpu: 123, memory: 600, memory_limit: 0 });
         write("cpu.stat", "usage_usec 7\nuser_usec 3\n");
         write("memory.current", "1000\n");
         write("memory.max", "4096\n");
-        let v2 = Sample::of_v2(dir.path()).unwrap();
-        assert_eq!(v2, Sample { cpu: 7000, memory: 970, memory_limit: 4096 });
+        let v2 = UsageSample::of_v2(dir.path()).unwrap();
+        assert_eq!(v2, UsageSample { cpu: 7000, memory: 970, memory_limit: 4096 });
         write("memory.max", "max\n");
-        assert_eq!(Sample::of_v2(dir.path()).unwrap().memory_limit, 0);
-        assert_eq!(Sample::of_v2(Path::new("/no/such")), None);
+        assert_eq!(UsageSample::of_v2(dir.path()).unwrap().memory_limit, 0);
+        assert_eq!(UsageSample::of_v2(Path::new("/no/such")), None);
     }
 }

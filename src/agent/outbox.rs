@@ -4,16 +4,19 @@
 //! Each report becomes an entry of the servers' log, so reports are rate-limited per allocation: a
 //! burst after a quiet while, then one per second, always the latest. Reports that an allocation
 //! has ended or is no longer ready are sent at once, and delay the next ones.
+//!
+//! A report has the complete state of an allocation, so that a repeated or missing one does no
+//! harm. A late one would: a report is applied only in the term of the leader that received it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::limits::{REPORT_BURST, REPORT_PACE_MS, REPORTS_BYTES, REPORTS_PER_MESSAGE_MAX};
+use crate::limits::{REPORT_BURST, REPORT_INTERVAL_MS, REPORTS_BYTES, REPORTS_PER_MESSAGE_MAX};
 use crate::model::allocation::{AllocReport, TaskState};
 use crate::model::name::AllocId;
 use crate::model::time::Millis;
 
 /// Maximum credit for a burst of reports, in milliseconds. Internal.
-const CREDIT_MOST: i64 = REPORT_BURST as i64 * REPORT_PACE_MS as i64;
+const CREDIT_CAP: i64 = REPORT_BURST as i64 * REPORT_INTERVAL_MS as i64;
 
 /// Queued reports, and those in flight.
 #[derive(Debug, Default)]
@@ -21,7 +24,7 @@ pub(super) struct Outbox {
     waiting: BTreeMap<AllocId, AllocReport>,
     sent: BTreeMap<AllocId, AllocReport>,
     /// The rate limits of allocations that reported recently.
-    paces: BTreeMap<AllocId, Pace>,
+    rate_limits: BTreeMap<AllocId, TokenBucket>,
     /// Allocations whose last report said that they are ready.
     ready: BTreeSet<AllocId>,
     sequence: u64,
@@ -29,15 +32,15 @@ pub(super) struct Outbox {
 
 /// The rate limit of one allocation: each report costs credit, which returns with time.
 #[derive(Debug)]
-struct Pace {
+struct TokenBucket {
     credit: i64,
     at: Millis,
 }
 
-impl Pace {
-    fn catch_up(&mut self, now: Millis) {
+impl TokenBucket {
+    fn refill(&mut self, now: Millis) {
         let passed = i64::try_from(now.0.saturating_sub(self.at.0)).unwrap_or(i64::MAX);
-        self.credit = self.credit.saturating_add(passed).min(CREDIT_MOST);
+        self.credit = self.credit.saturating_add(passed).min(CREDIT_CAP);
         self.at = now;
     }
 }
@@ -54,24 +57,24 @@ impl Outbox {
         if !self.sent.is_empty() || self.waiting.is_empty() {
             return None;
         }
-        self.paces.retain(|_, pace| {
-            pace.catch_up(now);
-            pace.credit < CREDIT_MOST
+        self.rate_limits.retain(|_, pace| {
+            pace.refill(now);
+            pace.credit < CREDIT_CAP
         });
         let mut weight = 0;
         let ready = self.waiting.values().filter(|report| hurry || self.wait(report) == 0);
         let chosen: Vec<_> = ready
             .take(REPORTS_PER_MESSAGE_MAX)
             .take_while(|report| {
-                let room = weight < REPORTS_BYTES;
+                let fits = weight < REPORTS_BYTES;
                 weight += text_bytes(report);
-                room
+                fits
             })
             .map(|report| report.id)
             .collect();
         for id in chosen {
             let Some(report) = self.waiting.remove(&id) else { continue };
-            self.pay(&report, now);
+            self.charge(&report, now);
             self.sent.insert(id, report);
         }
         if self.sent.is_empty() {
@@ -92,17 +95,20 @@ impl Outbox {
     /// Milliseconds until the rate limit allows this report, counted from its last update.
     fn wait(&self, report: &AllocReport) -> u64 {
         let urgent = report.status.ended() || (!report.ready && self.ready.contains(&report.id));
-        match self.paces.get(&report.id) {
+        match self.rate_limits.get(&report.id) {
             Some(pace) if !urgent => {
-                u64::try_from(REPORT_PACE_MS as i64 - pace.credit).unwrap_or(0)
+                u64::try_from(REPORT_INTERVAL_MS as i64 - pace.credit).unwrap_or(0)
             }
             _ => 0,
         }
     }
 
-    fn pay(&mut self, report: &AllocReport, now: Millis) {
-        let pace = self.paces.entry(report.id).or_insert(Pace { credit: CREDIT_MOST, at: now });
-        pace.credit = (pace.credit - REPORT_PACE_MS as i64).max(-CREDIT_MOST);
+    fn charge(&mut self, report: &AllocReport, now: Millis) {
+        let pace = self
+            .rate_limits
+            .entry(report.id)
+            .or_insert(TokenBucket { credit: CREDIT_CAP, at: now });
+        pace.credit = (pace.credit - REPORT_INTERVAL_MS as i64).max(-CREDIT_CAP);
         if report.ready {
             self.ready.insert(report.id);
         } else {
@@ -118,10 +124,10 @@ impl Outbox {
     }
 
     /// Queues the message in flight again, except for reports that have a newer one.
-    pub(super) fn lost(&mut self) {
+    pub(super) fn requeue(&mut self) {
         for (id, report) in std::mem::take(&mut self.sent) {
-            if let Some(pace) = self.paces.get_mut(&id) {
-                pace.credit += REPORT_PACE_MS as i64;
+            if let Some(pace) = self.rate_limits.get_mut(&id) {
+                pace.credit += REPORT_INTERVAL_MS as i64;
             }
             self.waiting.entry(id).or_insert(report);
         }
@@ -189,7 +195,7 @@ mod tests {
         assert_eq!(texts(outbox.next(now, false)), ["a", "b"]);
         outbox.put(report(1, "c"));
         assert!(outbox.next(now, false).is_none(), "one message at a time");
-        outbox.lost();
+        outbox.requeue();
         // The newer one about the same allocation counts.
         assert_eq!(texts(outbox.next(now, false)), ["c", "b"]);
         outbox.acknowledged(1);
@@ -216,20 +222,20 @@ mod tests {
             outbox.put(report(1, &now.to_string()));
             sent.extend(outbox.sent_at(now));
         }
-        let most = usize::try_from(REPORT_BURST).unwrap() + 60;
-        assert!((60..=most).contains(&sent.len()), "{}", sent.len());
+        let max = usize::try_from(REPORT_BURST).unwrap() + 60;
+        assert!((60..=max).contains(&sent.len()), "{}", sent.len());
         // Another one does not wait for it.
         outbox.put(report(2, "quiet"));
         assert_eq!(outbox.sent_at(59_960), ["quiet"]);
         let wait = outbox.next_in().unwrap();
-        assert!((1..=REPORT_PACE_MS).contains(&wait.0), "{wait}");
+        assert!((1..=REPORT_INTERVAL_MS).contains(&wait.0), "{wait}");
         // The truth comes last.
         assert_eq!(outbox.sent_at(59_960 + wait.0), ["59950"]);
         assert!(outbox.is_empty() && outbox.next_in().is_none());
     }
 
     #[test]
-    fn bad_news_goes_at_once_and_good_news_waits() {
+    fn failures_are_sent_at_once_and_recoveries_wait() {
         let mut outbox = Outbox::default();
         let unready = |text: &str| AllocReport { ready: false, ..report(1, text) };
         let mut sent = 0;

@@ -10,11 +10,11 @@ use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
-use super::log_fields::field_is;
+use super::launch_spec::{LaunchSpec, TaskKey, TaskOwner};
+use super::log_fields::field_matches;
 use super::log_files::LogFiles;
-use super::log_scan::Search;
-use super::meter::Sample;
-use super::order::{Owner, TaskKey, TaskOrder};
+use super::log_scan::LogSearch;
+use super::meter::UsageSample;
 use crate::archive::pattern::PathPattern;
 use crate::limits::OUTPUT_TAIL_BYTES_MAX;
 use crate::model::image::Image;
@@ -40,7 +40,7 @@ pub enum RuntimeError {
     Failed(String),
     /// A host port that the scheduler chose is in use; another one may work.
     #[error("port {0} is already in use on this host")]
-    PortHeld(u16),
+    PortInUse(u16),
     /// The request is not allowed or not valid.
     #[error("{0}")]
     Refused(String),
@@ -51,8 +51,7 @@ pub enum RuntimeError {
 
 /// A task in a runtime's listing, running or not.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Found {
-    /// The task.
+pub struct ListedTask {
     pub key: TaskKey,
     /// The container ID, or `pid:N`.
     pub handle: String,
@@ -62,7 +61,7 @@ pub struct Found {
 
 /// A change that a runtime reports.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Notice {
+pub enum RuntimeNotice {
     /// One of the owner's tasks has changed.
     Task(TaskKey),
     /// A container without orch's labels has changed, which may be an adopted one.
@@ -71,21 +70,21 @@ pub enum Notice {
 
 /// The result of an inspection.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Condition {
+pub enum TaskCondition {
     /// It is running.
     Running {
         /// Its start time, if the runtime knows it.
         started_at: Option<Timestamp>,
     },
     /// It has exited.
-    Ended(Exit),
+    Ended(TaskExit),
     /// It does not exist, or has never run.
     Absent,
 }
 
 /// How a task exited.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct Exit {
+pub struct TaskExit {
     /// The exit code; 128 + N for signal N.
     pub code: i32,
     /// Killed because it ran out of memory.
@@ -99,14 +98,14 @@ pub struct Exit {
     /// Steps of runs: what it has written to `$ORCH_OUTPUT`.
     #[serde(default)]
     pub outputs: BTreeMap<String, String>,
-    /// Steps of runs: why its files could not be kept; empty if they were.
+    /// Steps of runs: why its files could not be stored; empty if they were.
     #[serde(default)]
     pub unkept: String,
 }
 
 /// One line of a task's output.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Line {
+pub struct OutputLine {
     /// Nanoseconds since 1970.
     pub at: u64,
     /// Whether it is from standard error.
@@ -127,20 +126,20 @@ pub struct LogQuery {
     /// Only the last matching lines, this many; absent: all.
     pub tail: Option<u32>,
     /// Only later lines.
-    pub after: After,
+    pub after: OutputPosition,
     /// Only lines up to this time, in nanoseconds since 1970.
     pub until: Option<u64>,
     /// Only lines that match.
     pub grep: Option<Pattern>,
     /// Only lines whose fields have these values.
     pub fields: Vec<(String, String)>,
-    /// Set if it takes turns with other searches, and has a timeout.
-    pub search: Option<Search>,
+    /// Set if it shares time slices with other searches, and has a timeout.
+    pub search: Option<LogSearch>,
 }
 
 impl LogQuery {
     /// Whether the line matches the query, apart from `tail`.
-    pub fn wants(&self, line: &Line) -> bool {
+    pub fn wants(&self, line: &OutputLine) -> bool {
         line.at > self.after.of(line.stderr)
             && self.until.is_none_or(|until| line.at <= until)
             && (line.gap || self.matches(line))
@@ -148,28 +147,28 @@ impl LogQuery {
 }
 
 impl LogQuery {
-    fn matches(&self, line: &Line) -> bool {
-        self.grep.as_ref().is_none_or(|pattern| pattern.is_in(&line.text))
-            && self.fields.iter().all(|(name, value)| field_is(&line.text, name, value))
+    fn matches(&self, line: &OutputLine) -> bool {
+        self.grep.as_ref().is_none_or(|pattern| pattern.is_match(&line.text))
+            && self.fields.iter().all(|(name, value)| field_matches(&line.text, name, value))
     }
 }
 
 /// Selects the lines that a query wants. Of a long line, `grep` selects all parts from the first one
 /// that matches.
 #[derive(Debug)]
-pub(super) struct Filter<'q> {
+pub(super) struct LogFilter<'q> {
     query: &'q LogQuery,
     /// Whether the last line of each stream was selected, and continues.
     inside: [bool; 2],
 }
 
-impl<'q> Filter<'q> {
+impl<'q> LogFilter<'q> {
     pub(super) fn new(query: &'q LogQuery) -> Self {
         Self { query, inside: [false; 2] }
     }
 
     /// Whether the line is wanted. Has to see all lines in order.
-    pub(super) fn wants(&mut self, line: &Line) -> bool {
+    pub(super) fn wants(&mut self, line: &OutputLine) -> bool {
         let inside = &mut self.inside[usize::from(line.stderr)];
         let wanted = *inside || self.query.wants(line);
         *inside = wanted && line.more;
@@ -177,7 +176,7 @@ impl<'q> Filter<'q> {
     }
 
     /// Like [`wants`](Self::wants), but true only once for each line of the task.
-    pub(super) fn begins(&mut self, line: &Line) -> bool {
+    pub(super) fn begins(&mut self, line: &OutputLine) -> bool {
         let inside = self.inside[usize::from(line.stderr)];
         self.wants(line) && !inside
     }
@@ -186,14 +185,14 @@ impl<'q> Filter<'q> {
 /// A position in a task's output, in nanoseconds since 1970. Only lines of the same stream are in
 /// order: two threads take the timestamps, and write the lines later.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct After {
+pub struct OutputPosition {
     /// The position in standard output.
     pub stdout: u64,
     /// The position in standard error.
     pub stderr: u64,
 }
 
-impl After {
+impl OutputPosition {
     /// The same position for both streams.
     pub fn both(at: u64) -> Self {
         Self { stdout: at, stderr: at }
@@ -210,7 +209,7 @@ impl After {
     }
 
     /// Moves the position after this line.
-    pub fn saw(&mut self, line: &Line) {
+    pub fn advance(&mut self, line: &OutputLine) {
         let place = if line.stderr { &mut self.stderr } else { &mut self.stdout };
         *place = line.at.max(*place);
     }
@@ -218,7 +217,7 @@ impl After {
 
 /// A command to run inside a task.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct ExecOrder {
+pub struct ExecSpec {
     /// The command and its arguments.
     pub command: Vec<String>,
     /// Whether it reads standard input.
@@ -247,12 +246,7 @@ pub enum ExecInput {
     /// The end of its standard input.
     StdinEnd,
     /// The new size of the terminal.
-    Resize {
-        /// Columns.
-        columns: u16,
-        /// Rows.
-        rows: u16,
-    },
+    Resize { columns: u16, rows: u16 },
     /// The number of a signal to send.
     Signal(i32),
 }
@@ -267,82 +261,97 @@ pub enum ExecOutput {
 }
 
 /// The result of an operation.
-pub type Answer<'a, T> = BoxFuture<'a, Result<T, RuntimeError>>;
+pub type RuntimeFuture<'a, T> = BoxFuture<'a, Result<T, RuntimeError>>;
 
 /// A runtime: runs tasks as containers or processes.
 pub trait Runtime: std::any::Any + Send + Sync + std::fmt::Debug {
     /// Its name in the list of nodes: `docker` or `process`.
-    fn word(&self) -> &'static str;
+    fn name(&self) -> &'static str;
 
     /// Lists the owner's tasks, running or not.
-    fn list<'a>(&'a self, owner: &'a Owner) -> Answer<'a, Vec<Found>>;
+    fn list<'a>(&'a self, owner: &'a TaskOwner) -> RuntimeFuture<'a, Vec<ListedTask>>;
 
     /// Reports changes on `sink`, including those since `since`. Ends when the runtime is
     /// disconnected; then everything has to be listed again.
     fn watch<'a>(
         &'a self,
-        owner: &'a Owner,
+        owner: &'a TaskOwner,
         since: Timestamp,
-        sink: mpsc::Sender<Notice>,
-    ) -> Answer<'a, ()>;
+        sink: mpsc::Sender<RuntimeNotice>,
+    ) -> RuntimeFuture<'a, ()>;
 
     /// Finds the running containers of these Mesos tasks.
-    fn find<'a>(&'a self, mesos_tasks: &'a [String]) -> Answer<'a, Vec<FoundContainer>>;
+    fn find<'a>(&'a self, mesos_tasks: &'a [String]) -> RuntimeFuture<'a, Vec<FoundContainer>>;
 
     /// The image that the node has under a name, digest or ID. Its digest is that in the repository
     /// of `name`.
-    fn image<'a>(&'a self, _name: &'a str, _reference: &'a str) -> Answer<'a, Option<Image>> {
+    fn image<'a>(
+        &'a self,
+        _name: &'a str,
+        _reference: &'a str,
+    ) -> RuntimeFuture<'a, Option<Image>> {
         Box::pin(async { Ok(None) })
     }
 
     /// Pulls a name or digest with the task's credentials.
-    fn pull<'a>(&'a self, _: &'a TaskSpec, _reference: &'a str) -> Answer<'a, ()> {
+    fn pull<'a>(&'a self, _: &'a TaskSpec, _reference: &'a str) -> RuntimeFuture<'a, ()> {
         Box::pin(async { Ok(()) })
     }
 
     /// The digest that the registry has for the task's image; none if only a pull can show that.
-    fn registry_digest<'a>(&'a self, _: &'a TaskSpec) -> Answer<'a, Option<String>> {
+    fn registry_digest<'a>(&'a self, _: &'a TaskSpec) -> RuntimeFuture<'a, Option<String>> {
         Box::pin(async { Ok(None) })
     }
 
     /// The health check that the image of a container declares.
-    fn image_check<'a>(&'a self, _handle: &'a str) -> Answer<'a, Option<HealthCheck>> {
+    fn image_check<'a>(&'a self, _handle: &'a str) -> RuntimeFuture<'a, Option<HealthCheck>> {
         Box::pin(async { Ok(None) })
     }
 
     /// The owner's anonymous volumes, and if the disk is too full, the images that it has pulled.
-    fn cleanup_candidates<'a>(&'a self, _: &'a Owner) -> Answer<'a, RemovableRequest> {
+    fn cleanup_candidates<'a>(&'a self, _: &'a TaskOwner) -> RuntimeFuture<'a, RemovableRequest> {
         Box::pin(async { Ok(RemovableRequest::default()) })
     }
 
     /// Removes those of them that no container uses; images only until the disk has enough space.
-    fn clean_up(&self, _: RemovableReply) -> Answer<'_, ()> {
+    fn clean_up(&self, _: RemovableReply) -> RuntimeFuture<'_, ()> {
         Box::pin(async { Ok(()) })
     }
 
     /// Creates and starts the task, replacing its previous container or process; returns the new
     /// handle. With `reuse`, starts the existing container with that handle, or a new one if it no
     /// longer exists.
-    fn start<'a>(&'a self, order: &'a TaskOrder, reuse: Option<&'a str>) -> Answer<'a, String>;
+    fn start<'a>(
+        &'a self,
+        order: &'a LaunchSpec,
+        reuse: Option<&'a str>,
+    ) -> RuntimeFuture<'a, String>;
 
     /// Sends the stop signal, and kills the task after `grace`; returns when it has exited.
-    fn stop<'a>(&'a self, key: &'a TaskKey, handle: &'a str, grace: Duration) -> Answer<'a, ()>;
+    fn stop<'a>(
+        &'a self,
+        key: &'a TaskKey,
+        handle: &'a str,
+        grace: Duration,
+    ) -> RuntimeFuture<'a, ()>;
 
-    /// Writes the files of a running task again that its order has changed, and sends their signals.
-    fn refresh<'a>(&'a self, _: &'a TaskOrder, _: &'a str) -> Answer<'a, ()> {
+    /// Rewrites the files of a running task that its launch spec has changed, and sends their
+    /// signals.
+    fn refresh<'a>(&'a self, _: &'a LaunchSpec, _: &'a str) -> RuntimeFuture<'a, ()> {
         Box::pin(async { Ok(()) })
     }
 
     /// Sends a signal, for example `SIGHUP`, to the first process of a running task.
-    fn signal<'a>(&'a self, _: &'a TaskKey, _: &'a str, _: &'a str) -> Answer<'a, ()> {
+    fn signal<'a>(&'a self, _: &'a TaskKey, _: &'a str, _: &'a str) -> RuntimeFuture<'a, ()> {
         Box::pin(async { Ok(()) })
     }
 
     /// Removes the task's container or directory.
-    fn remove<'a>(&'a self, key: &'a TaskKey, handle: &'a str) -> Answer<'a, ()>;
+    fn remove<'a>(&'a self, key: &'a TaskKey, handle: &'a str) -> RuntimeFuture<'a, ()>;
 
     /// Inspects the task.
-    fn inspect<'a>(&'a self, key: &'a TaskKey, handle: &'a str) -> Answer<'a, Condition>;
+    fn inspect<'a>(&'a self, key: &'a TaskKey, handle: &'a str)
+    -> RuntimeFuture<'a, TaskCondition>;
 
     /// Sends the requested lines on `sink`, oldest first; ends after the last one, or when the
     /// receiver is gone.
@@ -351,11 +360,11 @@ pub trait Runtime: std::any::Any + Send + Sync + std::fmt::Debug {
         key: &'a TaskKey,
         handle: &'a str,
         query: LogQuery,
-        sink: mpsc::Sender<Line>,
-    ) -> Answer<'a, ()>;
+        sink: mpsc::Sender<OutputLine>,
+    ) -> RuntimeFuture<'a, ()>;
 
     /// The files with the task's output, if they can be read; otherwise, [`logs`](Self::logs) has it.
-    fn output<'a>(&'a self, _: &'a TaskKey, _: &'a str) -> Answer<'a, Option<LogFiles>> {
+    fn output<'a>(&'a self, _: &'a TaskKey, _: &'a str) -> RuntimeFuture<'a, Option<LogFiles>> {
         Box::pin(std::future::ready(Ok(None)))
     }
 
@@ -370,21 +379,21 @@ pub trait Runtime: std::any::Any + Send + Sync + std::fmt::Debug {
         &'a self,
         key: &'a TaskKey,
         handle: &'a str,
-        order: ExecOrder,
+        order: ExecSpec,
         input: mpsc::Receiver<ExecInput>,
         output: mpsc::Sender<ExecOutput>,
-    ) -> Answer<'a, i32>;
+    ) -> RuntimeFuture<'a, i32>;
 
     /// The directory in which the task begins, from where it can be read.
-    fn working_dir<'a>(&'a self, key: &'a TaskKey, handle: &'a str) -> Answer<'a, String>;
+    fn working_dir<'a>(&'a self, key: &'a TaskKey, handle: &'a str) -> RuntimeFuture<'a, String>;
 
     /// The metadata of a file of the task, running or not.
-    fn look_at<'a>(
+    fn stat<'a>(
         &'a self,
         key: &'a TaskKey,
         handle: &'a str,
         path: &'a str,
-    ) -> Answer<'a, FileInfo>;
+    ) -> RuntimeFuture<'a, FileInfo>;
 
     /// Sends a file or directory to `output` as a tar stream, whose entries start with the last
     /// part of the path.
@@ -394,7 +403,7 @@ pub trait Runtime: std::any::Any + Send + Sync + std::fmt::Debug {
         handle: &'a str,
         path: &'a str,
         output: mpsc::Sender<ExecOutput>,
-    ) -> Answer<'a, ()>;
+    ) -> RuntimeFuture<'a, ()>;
 
     /// Files and directories that contain all matches of a pattern, relative to `dir`.
     fn find_files<'a>(
@@ -403,7 +412,7 @@ pub trait Runtime: std::any::Any + Send + Sync + std::fmt::Debug {
         _handle: &'a str,
         _dir: &'a str,
         pattern: &'a PathPattern,
-    ) -> Answer<'a, Vec<PathBuf>> {
+    ) -> RuntimeFuture<'a, Vec<PathBuf>> {
         Box::pin(std::future::ready(Ok(vec![pattern.base()])))
     }
 
@@ -415,16 +424,23 @@ pub trait Runtime: std::any::Any + Send + Sync + std::fmt::Debug {
         handle: &'a str,
         path: &'a str,
         input: mpsc::Receiver<ExecInput>,
-    ) -> Answer<'a, ()>;
+    ) -> RuntimeFuture<'a, ()>;
 
     /// The address of the task's unpublished ports; none if it uses the host's network.
-    fn inside<'a>(&'a self, key: &'a TaskKey, handle: &'a str) -> Answer<'a, Option<IpAddr>>;
+    fn container_address<'a>(
+        &'a self,
+        key: &'a TaskKey,
+        handle: &'a str,
+    ) -> RuntimeFuture<'a, Option<IpAddr>>;
 
     /// Measures these tasks; those that can't be measured are left out.
-    fn usage<'a>(&'a self, tasks: &'a [(TaskKey, String)]) -> Answer<'a, Vec<(TaskKey, Sample)>>;
+    fn usage<'a>(
+        &'a self,
+        tasks: &'a [(TaskKey, String)],
+    ) -> RuntimeFuture<'a, Vec<(TaskKey, UsageSample)>>;
 
     /// Disk usage of the owner's tasks, in bytes written outside volumes.
-    fn disk_used<'a>(&'a self, owner: &'a Owner) -> Answer<'a, BTreeMap<TaskKey, u64>>;
+    fn disk_used<'a>(&'a self, owner: &'a TaskOwner) -> RuntimeFuture<'a, BTreeMap<TaskKey, u64>>;
 }
 
 /// The end of an output as text, within the size limit.

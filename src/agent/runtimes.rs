@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::docker::{Docker, EngineFacts, Settings};
+use super::cgroup::systemd;
+use super::docker::{Docker, DockerSettings, EngineFacts};
 use super::error::AgentError;
-use super::names::Names;
-use super::process::Process;
+use super::process::ProcessRuntime;
 use super::runtime::Runtime;
-use crate::ground::Ground;
+use super::service_dns::ServiceDns;
+use crate::env::Env;
 use crate::model::agent::{Config, RuntimeChoice};
 
 /// The runtimes with which an agent starts.
@@ -19,32 +20,39 @@ pub struct Runtimes {
     /// Whether the Docker engine is used, and the engine if it answered at the start.
     pub(super) docker: Option<Option<(Docker, EngineFacts)>>,
     /// Whether tasks run on this machine, so that its usage is measured.
-    pub(super) here: bool,
-    /// The names of services; none if this agent does not answer DNS.
-    pub(super) names: Option<Names>,
+    pub(super) is_real_host: bool,
+    /// Service DNS; none if this agent does not answer DNS.
+    pub(super) service_dns: Option<ServiceDns>,
 }
 
 impl Runtimes {
     /// Runtimes that run nothing on this machine, for simulations.
-    pub fn elsewhere(fixed: Vec<Arc<dyn Runtime>>) -> Self {
-        Self { fixed, docker: None, here: false, names: None }
+    pub fn simulated(fixed: Vec<Arc<dyn Runtime>>) -> Self {
+        Self { fixed, docker: None, is_real_host: false, service_dns: None }
     }
 
     /// The runtimes of this machine that `config` selects.
     ///
     /// # Errors
     /// If a required one can't be used.
-    pub(super) async fn first(config: &Config, ground: &Ground) -> Result<Self, AgentError> {
-        let names = Names::start(config, ground);
+    pub(super) async fn detect(config: &Config, env: &Env) -> Result<Self, AgentError> {
+        let names = ServiceDns::start(config, env);
         let dns = names.as_ref().map(|names| names.dns.clone());
-        let mut runtimes = Self { fixed: Vec::new(), docker: None, here: true, names };
+        let mut runtimes =
+            Self { fixed: Vec::new(), docker: None, is_real_host: true, service_dns: names };
+        if systemd::is_used()
+            && let Err(error) = systemd::define_slice().await
+        {
+            tracing::warn!(%error, "can't define orch.slice; a shutdown stops containers by SIGTERM");
+        }
         if config.runtime != RuntimeChoice::Docker {
-            let process = Process::new(config.data_dir.join("tasks"), config.program.clone())
-                .map_err(|error| AgentError::Config(format!("process runtime: {error}")))?;
+            let process =
+                ProcessRuntime::new(config.data_dir.join("tasks"), config.program.clone())
+                    .map_err(|error| AgentError::Config(format!("process runtime: {error}")))?;
             runtimes.fixed.push(Arc::new(process));
         }
         if config.runtime != RuntimeChoice::Process {
-            runtimes.docker = match Docker::connect(Settings::of(config, dns)).await {
+            runtimes.docker = match Docker::connect(DockerSettings::of(config, dns)).await {
                 Ok(found) => Some(Some(found)),
                 Err(error) if config.runtime == RuntimeChoice::Docker => {
                     return Err(AgentError::NoEngine(error.to_string()));
@@ -58,9 +66,9 @@ impl Runtimes {
         Ok(runtimes)
     }
 
-    /// Their names.
+    /// The names of the runtimes.
     pub(super) fn offered(&self) -> BTreeSet<&'static str> {
         let docker = self.docker.is_some().then_some("docker");
-        self.fixed.iter().map(|runtime| runtime.word()).chain(docker).collect()
+        self.fixed.iter().map(|runtime| runtime.name()).chain(docker).collect()
     }
 }

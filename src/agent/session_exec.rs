@@ -5,13 +5,15 @@ use std::collections::BTreeSet;
 use tokio::sync::mpsc;
 use tonic::Streaming;
 
-use super::keeper::EngineAccess;
-use super::names;
-use super::order::TaskOrder;
-use super::runtime::{ExecInput, ExecOrder, ExecOutput, RuntimeError};
+use super::engine_access::EngineAccess;
+use super::launch_spec::LaunchSpec;
+use super::runtime::{ExecInput, ExecOutput, ExecSpec, RuntimeError};
+use super::service_dns;
 use super::session_permit::ContainerPermit;
-use super::sessions::{Failure, Session, detached, disconnected, only, unanswered};
-use super::view::View;
+use super::sessions::{
+    AgentSession, SessionFailure, detached, disconnected, single_task, unavailable_error,
+};
+use super::view::TaskView;
 use crate::limits::{COMMAND_WORDS_MAX, SESSION_QUEUE_MAX};
 use crate::model::allocation::Assignment;
 use crate::model::name::AllocId;
@@ -23,14 +25,14 @@ fn size(number: u32) -> u16 {
     u16::try_from(number).unwrap_or(u16::MAX)
 }
 
-fn exec_order(request: CustomExecRequest) -> Result<ExecOrder, Failure> {
+fn exec_spec(request: CustomExecRequest) -> Result<ExecSpec, SessionFailure> {
     let exec = request.exec.unwrap_or_default();
     if exec.command.is_empty() || exec.command.len() > COMMAND_WORDS_MAX {
         let text = format!("the command must have 1 to {COMMAND_WORDS_MAX} words");
-        return Err(Failure("refused", text));
+        return Err(SessionFailure("refused", text));
     }
     let variables = request.environment.iter().filter_map(|text| text.split_once('='));
-    Ok(ExecOrder {
+    Ok(ExecSpec {
         command: exec.command,
         stdin: exec.stdin,
         tty: exec.tty,
@@ -44,9 +46,9 @@ fn exec_order(request: CustomExecRequest) -> Result<ExecOrder, Failure> {
 }
 
 async fn receive_secrets(
-    order: &TaskOrder,
+    order: &LaunchSpec,
     incoming: &mut Streaming<SessionFrame>,
-) -> Result<SecretValues, Failure> {
+) -> Result<SecretValues, SessionFailure> {
     let count = order.spec.options.secrets.names().collect::<BTreeSet<_>>().len();
     let mut secrets = Vec::new();
     while secrets.len() < count {
@@ -58,18 +60,21 @@ async fn receive_secrets(
     Ok(SecretValues { secrets })
 }
 
-impl Session {
+impl AgentSession {
     pub(super) async fn exec(
         &self,
-        views: &[View],
+        views: &[TaskView],
         request: CustomExecRequest,
         incoming: &mut Streaming<SessionFrame>,
-    ) -> Result<i32, Failure> {
-        let view = only(views)?;
-        let order = exec_order(request)?;
-        let runtime = view.runtime.as_ref().ok_or_else(|| unanswered(view))?;
+    ) -> Result<i32, SessionFailure> {
+        let view = single_task(views)?;
+        let order = exec_spec(request)?;
+        let runtime = view.runtime.as_ref().ok_or_else(|| unavailable_error(view))?;
         let Some(handle) = view.handle.as_deref().filter(|_| view.running) else {
-            return Err(Failure("refused", format!("task {} is not running", view.key.task)));
+            return Err(SessionFailure(
+                "refused",
+                format!("task {} is not running", view.key.task),
+            ));
         };
         let start = |input, output| runtime.exec(&view.key, handle, order, input, output);
         self.relay(start, incoming).await
@@ -80,18 +85,18 @@ impl Session {
         task: &str,
         request: OneOffRequest,
         incoming: &mut Streaming<SessionFrame>,
-    ) -> Result<i32, Failure> {
-        let command = exec_order(request.command.unwrap_or_default())?;
+    ) -> Result<i32, SessionFailure> {
+        let command = exec_spec(request.command.unwrap_or_default())?;
         let assignment: Assignment = rpc::unpack(&request.assignment)
-            .map_err(|error| Failure("refused", format!("{error}; upgrade the agent")))?;
+            .map_err(|error| SessionFailure("refused", format!("{error}; upgrade the agent")))?;
         let permit = ContainerPermit::acquire(assignment.spec.project.as_str())?;
         let EngineAccess { docker, owner, config, dns, secrets, tasks } = self.engine().await?;
         let order = task.parse().ok().and_then(|task| {
-            TaskOrder::new(&assignment, &task, &owner, &config.address, config.bind_address)
+            LaunchSpec::new(&assignment, &task, &owner, &config.address, config.bind_address)
         });
         let mut order =
-            order.ok_or_else(|| Failure("not_found", format!("task {task} not found")))?;
-        order.resolver = names::resolver(dns.as_ref(), &order);
+            order.ok_or_else(|| SessionFailure("not_found", format!("task {task} not found")))?;
+        order.resolver = service_dns::resolver(dns.as_ref(), &order);
         order.ports.clear();
         let replica = order.key.clone();
         let handle =
@@ -99,7 +104,7 @@ impl Session {
         // An ID that no allocation has gives it its own name, config files and secrets.
         order.key.alloc = AllocId(self.clock.random() | 1 << 63);
         let values = receive_secrets(&order, incoming).await?;
-        let secrets = secrets.give_one_off(&mut order, replica, &values).await?;
+        let secrets = secrets.inject_one_off(&mut order, replica, &values).await?;
         order.environment.extend(command.environment.clone());
         order.spec.command.clone_from(&command.command);
         order.spec.user = command.user.clone().or(order.spec.user);
@@ -118,7 +123,7 @@ impl Session {
         &self,
         start: impl FnOnce(mpsc::Receiver<ExecInput>, mpsc::Sender<ExecOutput>) -> F,
         incoming: &mut Streaming<SessionFrame>,
-    ) -> Result<i32, Failure> {
+    ) -> Result<i32, SessionFailure> {
         let (feed, input) = mpsc::channel(SESSION_QUEUE_MAX);
         let (output, mut pieces) = mpsc::channel(SESSION_QUEUE_MAX);
         let run = start(input, output);
@@ -148,7 +153,7 @@ impl Session {
                 })
                 .await?;
             }
-            Ok::<_, Failure>(())
+            Ok::<_, SessionFailure>(())
         };
         let work = async { tokio::join!(run, pass) };
         tokio::select! {

@@ -4,32 +4,35 @@ use tokio::sync::mpsc;
 use tonic::Streaming;
 
 use super::runtime::{ExecInput, ExecOutput};
-use super::sessions::{Failure, Session, only, unanswered};
-use super::view::View;
+use super::sessions::{AgentSession, SessionFailure, single_task, unavailable_error};
+use super::view::TaskView;
 use crate::limits::{FILE_PATH_BYTES_MAX, SESSION_QUEUE_MAX};
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::{FilesAction, FilesRequest, Opened, SessionFrame};
 
-impl Session {
+impl AgentSession {
     pub(super) async fn files(
         &self,
-        views: &[View],
+        views: &[TaskView],
         request: FilesRequest,
         incoming: &mut Streaming<SessionFrame>,
-    ) -> Result<(), Failure> {
-        let view = only(views)?;
+    ) -> Result<(), SessionFailure> {
+        let view = single_task(views)?;
         let (key, path) = (&view.key, request.path.as_str());
         if path.is_empty() || path.len() > FILE_PATH_BYTES_MAX || path.contains('\0') {
             let text = format!("the path must have 1 to {FILE_PATH_BYTES_MAX} bytes and no NUL");
-            return Err(Failure("refused", text));
+            return Err(SessionFailure("refused", text));
         }
-        let runtime = view.runtime.as_ref().ok_or_else(|| unanswered(view))?;
+        let runtime = view.runtime.as_ref().ok_or_else(|| unavailable_error(view))?;
         let Some(handle) = &view.handle else {
-            return Err(Failure("refused", format!("task {} has not started yet", key.task)));
+            return Err(SessionFailure(
+                "refused",
+                format!("task {} has not started yet", key.task),
+            ));
         };
         match FilesAction::try_from(request.action) {
             Ok(FilesAction::Look) => {
-                let info = runtime.look_at(key, handle, path).await?;
+                let info = runtime.stat(key, handle, path).await?;
                 self.send(Frame::File(info)).await
             }
             Ok(FilesAction::Read) => {
@@ -41,7 +44,7 @@ impl Session {
                             self.send(Frame::Stdout(bytes)).await?;
                         }
                     }
-                    Ok::<_, Failure>(())
+                    Ok::<_, SessionFailure>(())
                 };
                 let left = async { while let Ok(Some(_)) = incoming.message().await {} };
                 tokio::select! {
@@ -49,14 +52,14 @@ impl Session {
                         passed?;
                         Ok(read?)
                     }
-                    () = left => Err(Failure("failed", "the client disconnected".to_owned())),
+                    () = left => Err(SessionFailure("failed", "the client disconnected".to_owned())),
                 }
             }
             Ok(FilesAction::Write) => {
                 // Checked first, so that a missing directory is reported before the upload.
-                let into = runtime.look_at(key, handle, path).await?;
+                let into = runtime.stat(key, handle, path).await?;
                 if !into.directory {
-                    return Err(Failure("refused", format!("{path} is not a directory")));
+                    return Err(SessionFailure("refused", format!("{path} is not a directory")));
                 }
                 self.send(Frame::Opened(Opened {})).await?;
                 let (feed, input) = mpsc::channel(SESSION_QUEUE_MAX);
@@ -78,10 +81,10 @@ impl Session {
                 };
                 tokio::select! {
                     written = write => Ok(written?),
-                    () = pass => Err(Failure("failed", "the client disconnected".to_owned())),
+                    () = pass => Err(SessionFailure("failed", "the client disconnected".to_owned())),
                 }
             }
-            Err(_) => Err(Failure("refused", "unknown file operation".to_owned())),
+            Err(_) => Err(SessionFailure("refused", "unknown file operation".to_owned())),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::{Mutex, PoisonError};
 
-use super::sessions::Failure;
+use super::sessions::SessionFailure;
 use crate::limits::{NODE_TEMPORARY_CONTAINERS_MAX, PROJECT_TEMPORARY_CONTAINERS_MAX};
 
 /// The project of each permit.
@@ -13,7 +13,7 @@ static HOLDERS: Mutex<Vec<String>> = Mutex::new(Vec::new());
 pub(super) struct ContainerPermit(String);
 
 impl ContainerPermit {
-    pub(super) fn acquire(project: &str) -> Result<Self, Failure> {
+    pub(super) fn acquire(project: &str) -> Result<Self, SessionFailure> {
         let mut holders = HOLDERS.lock().unwrap_or_else(PoisonError::into_inner);
         let own = holders.iter().filter(|holder| *holder == project).count();
         if own >= PROJECT_TEMPORARY_CONTAINERS_MAX || holders.len() >= NODE_TEMPORARY_CONTAINERS_MAX
@@ -23,7 +23,7 @@ impl ContainerPermit {
                  ({PROJECT_TEMPORARY_CONTAINERS_MAX} for a project, {NODE_TEMPORARY_CONTAINERS_MAX} \
                  in all); wait for one to end"
             );
-            return Err(Failure("refused", why));
+            return Err(SessionFailure("refused", why));
         }
         holders.push(project.to_owned());
         Ok(Self(project.to_owned()))

@@ -9,44 +9,45 @@ use tokio::net::TcpStream;
 use tokio::net::tcp::OwnedWriteHalf;
 use tonic::Streaming;
 
-use super::order::Published;
-use super::sessions::{Failure, Session};
-use super::view::View;
-use crate::limits::SESSION_PIECE_BYTES;
+use super::launch_spec::PublishedPort;
+use super::sessions::{AgentSession, SessionFailure};
+use super::view::TaskView;
+use crate::limits::SESSION_CHUNK_BYTES;
 use crate::model::job::Protocol;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::{ForwardRequest, Opened, SessionFrame, StdoutEnd};
 
 /// Timeout for connecting to the task.
-const CONNECT_LIMIT: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-impl Session {
+impl AgentSession {
     pub(super) async fn forward(
         &self,
-        views: &[View],
+        views: &[TaskView],
         request: &ForwardRequest,
         incoming: &mut Streaming<SessionFrame>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), SessionFailure> {
         let address = address(views, request).await?;
-        let connect = tokio::time::timeout(CONNECT_LIMIT, TcpStream::connect(address));
+        let connect = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address));
         let socket = match connect.await {
             Ok(Ok(socket)) => socket,
             Ok(Err(error)) => {
-                return Err(Failure("failed", format!("port {}: {error}", name(request))));
+                return Err(SessionFailure("failed", format!("port {}: {error}", name(request))));
             }
             Err(_) => {
                 let text = format!("port {} does not answer", name(request));
-                return Err(Failure("failed", text));
+                return Err(SessionFailure("failed", text));
             }
         };
         let _ = socket.set_nodelay(true);
         self.send(Frame::Opened(Opened {})).await?;
         let (mut from, mut to) = socket.into_split();
-        let broke = |error: std::io::Error| Failure("failed", format!("connection lost: {error}"));
+        let broke =
+            |error: std::io::Error| SessionFailure("failed", format!("connection lost: {error}"));
         let outward = async {
-            let mut piece = BytesMut::with_capacity(SESSION_PIECE_BYTES);
+            let mut piece = BytesMut::with_capacity(SESSION_CHUNK_BYTES);
             loop {
-                piece.reserve(SESSION_PIECE_BYTES);
+                piece.reserve(SESSION_CHUNK_BYTES);
                 if from.read_buf(&mut piece).await.map_err(broke)? == 0 {
                     return self.send(Frame::StdoutEnd(StdoutEnd {})).await;
                 }
@@ -56,7 +57,7 @@ impl Session {
         tokio::pin!(outward);
         // Each direction is closed separately.
         let left = {
-            let mut inward = std::pin::pin!(inward(incoming, &mut to));
+            let mut inward = std::pin::pin!(copy_from_client(incoming, &mut to));
             tokio::select! {
                 ended = &mut outward => {
                     ended?;
@@ -78,7 +79,7 @@ impl Session {
 }
 
 /// Forwards data from the client until it closes its side; returns whether it disconnected before.
-async fn inward(incoming: &mut Streaming<SessionFrame>, to: &mut OwnedWriteHalf) -> bool {
+async fn copy_from_client(incoming: &mut Streaming<SessionFrame>, to: &mut OwnedWriteHalf) -> bool {
     let mut open = true;
     loop {
         match incoming.message().await {
@@ -101,16 +102,19 @@ fn name(request: &ForwardRequest) -> String {
 }
 
 /// The address of the port from this host.
-async fn address(views: &[View], request: &ForwardRequest) -> Result<SocketAddr, Failure> {
+async fn address(
+    views: &[TaskView],
+    request: &ForwardRequest,
+) -> Result<SocketAddr, SessionFailure> {
     for view in views {
-        if let Some(port) = view.ports.iter().find(|port| is_meant(view, port, request)) {
+        if let Some(port) = view.ports.iter().find(|port| matches_port(view, port, request)) {
             if port.protocol != Protocol::Tcp {
                 let text = format!(
                     "port {} is {}, and only TCP can be forwarded",
                     name(request),
                     port.protocol
                 );
-                return Err(Failure("refused", text));
+                return Err(SessionFailure("refused", text));
             }
             running(view)?;
             let address = port.address_on(view.bind_address);
@@ -125,38 +129,43 @@ async fn address(views: &[View], request: &ForwardRequest) -> Result<SocketAddr,
     let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
     if !request.name.is_empty() {
         let text = format!("port {:?} not found; the job's ports are: {known}", request.name);
-        return Err(Failure("not_found", text));
+        return Err(SessionFailure("not_found", text));
     }
     let Ok(number) = u16::try_from(request.port) else {
-        return Err(Failure("refused", format!("{} is not a valid port", request.port)));
+        return Err(SessionFailure("refused", format!("{} is not a valid port", request.port)));
     };
     // The port is not published: connect to the container itself, if it is unambiguous.
-    let view = super::sessions::only(views)?;
+    let view = super::sessions::single_task(views)?;
     let (runtime, handle) = running(view)?;
-    match runtime.inside(&view.key, handle).await? {
+    match runtime.container_address(&view.key, handle).await? {
         Some(address) => Ok(SocketAddr::new(address, number)),
         None => {
             let text = format!("port {number} does not belong to the job; its ports are: {known}");
-            Err(Failure("refused", text))
+            Err(SessionFailure("refused", text))
         }
     }
 }
 
-fn running(view: &View) -> Result<(&std::sync::Arc<dyn super::runtime::Runtime>, &str), Failure> {
+fn running(
+    view: &TaskView,
+) -> Result<(&std::sync::Arc<dyn super::runtime::Runtime>, &str), SessionFailure> {
     let task = &view.key.task;
     let Some(runtime) = &view.runtime else {
-        return Err(Failure("unreachable", format!("the runtime of task {task} does not answer")));
+        return Err(SessionFailure(
+            "unreachable",
+            format!("the runtime of task {task} does not answer"),
+        ));
     };
     match view.handle.as_deref().filter(|_| view.running) {
         Some(handle) => Ok((runtime, handle)),
-        None => Err(Failure("refused", format!("task {task} is not running"))),
+        None => Err(SessionFailure("refused", format!("task {task} is not running"))),
     }
 }
 
 /// Whether the request means this port, by name or by number: the container port, or the host port
 /// of a process.
-fn is_meant(view: &View, port: &Published, request: &ForwardRequest) -> bool {
-    let on_host = view.runtime.as_ref().is_some_and(|runtime| runtime.word() == "process");
+fn matches_port(view: &TaskView, port: &PublishedPort, request: &ForwardRequest) -> bool {
+    let on_host = view.runtime.as_ref().is_some_and(|runtime| runtime.name() == "process");
     let inside = if on_host { port.host } else { port.inside };
     match request.name.as_str() {
         "" => request.port == u32::from(inside),

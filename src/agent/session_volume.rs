@@ -11,20 +11,20 @@ use tokio_util::sync::CancellationToken;
 use tonic::Streaming;
 
 use super::docker::VolumeOperation;
-use super::keeper::EngineAccess;
+use super::engine_access::EngineAccess;
 use super::session_permit::ContainerPermit;
-use super::sessions::{Failure, Session, detached, disconnected};
+use super::sessions::{AgentSession, SessionFailure, detached, disconnected};
 use crate::archive::volume;
 use crate::limits::{VOLUME_RESTORE_FREE_BYTES, VOLUME_STALL_MS};
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::{EngineVolumes, Opened, SessionFrame, VolumeAction, VolumeRequest};
 
-impl Session {
+impl AgentSession {
     pub(super) async fn volume(
         &self,
         request: VolumeRequest,
         incoming: &mut Streaming<SessionFrame>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), SessionFailure> {
         let EngineAccess { docker, owner, config, tasks, .. } = self.engine().await?;
         let VolumeRequest { action, name, project, sizes, live } = request;
         let (output, clock) = (self.output.clone(), self.clock.clone());
@@ -42,11 +42,11 @@ impl Session {
                 _ = incoming.message() => Err(disconnected()),
             },
             Ok(VolumeAction::Restore) => self.restore(operation, &config.data_dir, incoming).await,
-            Err(_) => Err(Failure("refused", "unknown volume operation".to_owned())),
+            Err(_) => Err(SessionFailure("refused", "unknown volume operation".to_owned())),
         }
     }
 
-    async fn save(&self, operation: VolumeOperation, live: bool) -> Result<(), Failure> {
+    async fn save(&self, operation: VolumeOperation, live: bool) -> Result<(), SessionFailure> {
         let permit = ContainerPermit::acquire(&operation.project)?;
         operation.check_engine().await?;
         let (output, mut chunks) = mpsc::channel(1);
@@ -68,13 +68,16 @@ impl Session {
         operation: VolumeOperation,
         directory: &Path,
         incoming: &mut Streaming<SessionFrame>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), SessionFailure> {
         let permit = ContainerPermit::acquire(&operation.project)?;
         operation.check_engine().await?;
         operation.check_unused().await?;
         self.send(Frame::Opened(Opened {})).await?;
         let file = receive(directory, incoming).await.map_err(|error| {
-            Failure("refused", format!("can't accept the file: {error}; nothing was changed"))
+            SessionFailure(
+                "refused",
+                format!("can't accept the file: {error}; nothing was changed"),
+            )
         })?;
         let cancel = CancellationToken::new();
         let _cancel = cancel.clone().drop_guard();

@@ -2,6 +2,9 @@
 //!
 //! Every queue is bounded, and a slow reader delays only its own session: containers write to their
 //! log files whether they are read or not.
+//!
+//! A field that must not be ignored needs a new kind of session, which older leaders and agents
+//! refuse.
 
 use futures::future::join_all;
 use tokio::sync::{mpsc, oneshot};
@@ -10,12 +13,13 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::Streaming;
 use tonic::transport::Channel;
 
-use super::keeper::{EngineAccess, Event};
-use super::kept::Output;
-use super::log_scan::Search;
-use super::order::TaskKey;
-use super::runtime::{After, Line, LogQuery, RuntimeError};
-use super::view::View;
+use super::engine_access::EngineAccess;
+use super::event::Event;
+use super::launch_spec::TaskKey;
+use super::log_scan::LogSearch;
+use super::log_store::TaskLogStore;
+use super::runtime::{LogQuery, OutputLine, OutputPosition, RuntimeError};
+use super::view::TaskView;
 use crate::clock::SharedClock;
 use crate::limits::{
     ADOPT_TASKS_MAX, LOG_CONDITIONS_MAX, LOG_SEARCH_TIMEOUT_MS, LOG_TAIL_LINES_MAX,
@@ -34,23 +38,23 @@ use crate::rpc::v1::{
 };
 
 /// Interval of checks whether an exited task runs again.
-const LOOK_AGAIN: Millis = Millis(200);
+const RESTART_POLL_INTERVAL: Millis = Millis(200);
 /// Timeout for the server to receive the last frame.
-const LAST_FRAME_TAKEN: std::time::Duration = std::time::Duration::from_secs(5);
+const LAST_FRAME_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
 /// Maximum number of lines waiting to be put into a frame.
-const LINES_WAITING: usize = 256;
+const LINE_QUEUE_CAPACITY: usize = 256;
 
 /// Why a session failed, with its code.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Failure(pub(super) &'static str, pub(super) String);
+pub(super) struct SessionFailure(pub(super) &'static str, pub(super) String);
 
-impl From<RuntimeError> for Failure {
+impl From<RuntimeError> for SessionFailure {
     fn from(error: RuntimeError) -> Self {
         let code = match error {
             RuntimeError::NotFound(_) | RuntimeError::ImageMissing(_) => "not_found",
             RuntimeError::Unavailable(_) => "unreachable",
             RuntimeError::Refused(_) => "refused",
-            RuntimeError::Failed(_) | RuntimeError::PortHeld(_) | RuntimeError::Cancelled => {
+            RuntimeError::Failed(_) | RuntimeError::PortInUse(_) | RuntimeError::Cancelled => {
                 "failed"
             }
         };
@@ -59,14 +63,14 @@ impl From<RuntimeError> for Failure {
 }
 
 /// Fails if a search has ended before the end of the output.
-fn check_timeout(key: &TaskKey, query: &LogQuery) -> Result<(), Failure> {
-    if query.search.as_ref().is_some_and(Search::has_timed_out) {
+fn check_timeout(key: &TaskKey, query: &LogQuery) -> Result<(), SessionFailure> {
+    if query.search.as_ref().is_some_and(LogSearch::has_timed_out) {
         let seconds = LOG_SEARCH_TIMEOUT_MS / 1000;
         let why = format!(
             "the search in the output of {key} timed out after {seconds}s without a line; narrow it \
              with --since and --until, or use a simpler pattern"
         );
-        return Err(Failure("refused", why));
+        return Err(SessionFailure("refused", why));
     }
     Ok(())
 }
@@ -76,7 +80,7 @@ pub(super) async fn run(
     mut client: AgentsClient<Channel>,
     open: OpenSession,
     events: mpsc::Sender<Event>,
-    (clock, output): (SharedClock, Option<Output>),
+    (clock, output): (SharedClock, Option<TaskLogStore>),
     refused: bool,
 ) {
     let (frames, outgoing) = mpsc::channel(SESSION_QUEUE_MAX);
@@ -88,9 +92,9 @@ pub(super) async fn run(
         Ok(answer) => answer.into_inner(),
         Err(error) => return tracing::debug!(%error, "the server did not accept a session"),
     };
-    let session = Session { frames: frames.clone(), events, clock, output };
+    let session = AgentSession { frames: frames.clone(), events, clock, output };
     let outcome = if refused {
-        Err(Failure("refused", "too many sessions are open on this node".to_owned()))
+        Err(SessionFailure("refused", "too many sessions are open on this node".to_owned()))
     } else {
         tokio::select! {
             outcome = session.serve(open.request.unwrap_or_default(), &mut incoming) => outcome,
@@ -100,7 +104,7 @@ pub(super) async fn run(
     };
     let last = match outcome {
         Ok(code) => Frame::Exit(Exit { code }),
-        Err(Failure(code, message)) => {
+        Err(SessionFailure(code, message)) => {
             Frame::Error(SessionError { code: code.to_owned(), message })
         }
     };
@@ -108,23 +112,23 @@ pub(super) async fn run(
     // Dropping the responses would reset the stream and lose frames in flight.
     drop((session, frames));
     let taken = async { while let Ok(Some(_)) = incoming.message().await {} };
-    let _ = tokio::time::timeout(LAST_FRAME_TAKEN, taken).await;
+    let _ = tokio::time::timeout(LAST_FRAME_TIMEOUT, taken).await;
 }
 
 #[derive(Clone)]
-pub(super) struct Session {
+pub(super) struct AgentSession {
     frames: mpsc::Sender<SessionFrame>,
     events: mpsc::Sender<Event>,
     pub(super) clock: SharedClock,
-    pub(super) output: Option<Output>,
+    pub(super) output: Option<TaskLogStore>,
 }
 
-impl Session {
+impl AgentSession {
     async fn serve(
         &self,
         request: SessionRequest,
         incoming: &mut Streaming<SessionFrame>,
-    ) -> Result<i32, Failure> {
+    ) -> Result<i32, SessionFailure> {
         match request.kind {
             Some(Kind::Find(find)) => return self.find(&find.mesos_tasks).await.map(|()| 0),
             Some(Kind::Volume(volume)) => return self.volume(volume, incoming).await.map(|()| 0),
@@ -138,11 +142,11 @@ impl Session {
         let task = match request.task.as_str() {
             "" => None,
             name => Some(name.parse::<TaskName>().map_err(|error| {
-                Failure("not_found", format!("task {name:?} not found: {error}"))
+                SessionFailure("not_found", format!("task {name:?} not found: {error}"))
             })?),
         };
-        self.caught_up().await;
-        let views = self.look(alloc, task.clone()).await?;
+        self.wait_until_caught_up().await;
+        let views = self.task_views(alloc, task.clone()).await?;
         if let Some(Kind::Logs(logs)) = request.kind {
             let mut tasks: Vec<_> = views.into_iter().map(|view| view.key.task).collect();
             if tasks.is_empty() {
@@ -156,7 +160,7 @@ impl Session {
                     None => alloc.to_string(),
                 };
                 let why = format!("the agent no longer keeps {what}");
-                return Err(Failure("not_found", why));
+                return Err(SessionFailure("not_found", why));
             }
             // A client that reads logs sends nothing, so only the end of the stream can arrive.
             let left = async { while let Ok(Some(_)) = incoming.message().await {} };
@@ -168,7 +172,7 @@ impl Session {
         if views.is_empty() {
             let what =
                 task.map_or_else(|| alloc.to_string(), |task| format!("task {task} of {alloc}"));
-            return Err(Failure("not_found", format!("{what} not found on this node")));
+            return Err(SessionFailure("not_found", format!("{what} not found on this node")));
         }
         match request.kind {
             Some(Kind::Exec(exec)) => {
@@ -181,20 +185,23 @@ impl Session {
             Some(
                 Kind::Find(_) | Kind::Image(_) | Kind::Logs(_) | Kind::OneOff(_) | Kind::Volume(_),
             )
-            | None => Err(Failure("refused", "unknown session request".to_owned())),
+            | None => Err(SessionFailure("refused", "unknown session request".to_owned())),
         }
     }
 
     /// Finds the running containers of these Mesos tasks.
-    async fn find(&self, mesos_tasks: &[String]) -> Result<(), Failure> {
+    async fn find(&self, mesos_tasks: &[String]) -> Result<(), SessionFailure> {
         if mesos_tasks.len() > ADOPT_TASKS_MAX {
-            return Err(Failure("refused", format!("more than {ADOPT_TASKS_MAX} tasks")));
+            return Err(SessionFailure("refused", format!("more than {ADOPT_TASKS_MAX} tasks")));
         }
         let (reply, answer) = oneshot::channel();
-        let stops = || Failure("unreachable", "the agent is stopping".to_owned());
+        let stops = || SessionFailure("unreachable", "the agent is stopping".to_owned());
         self.events.send(Event::Containers { reply }).await.map_err(|_| stops())?;
         let Some(runtime) = answer.await.map_err(|_| stops())? else {
-            return Err(Failure("unreachable", "the Docker engine does not answer".to_owned()));
+            return Err(SessionFailure(
+                "unreachable",
+                "the Docker engine does not answer".to_owned(),
+            ));
         };
         let containers = runtime.find(mesos_tasks).await?;
         let frame = Frame::Found(FoundContainers { containers });
@@ -202,43 +209,49 @@ impl Session {
         self.frames.send(frame).await.map_err(|_| stops())
     }
 
-    /// Answers what an image name stands for.
-    async fn look_up_image(&self, alloc: AllocId, query: &[u8]) -> Result<(), Failure> {
-        let invalid = |error| Failure("refused", format!("invalid query for an image: {error}"));
-        let stops = || Failure("unreachable", "the agent is stopping".to_owned());
+    /// Resolves an image name.
+    async fn look_up_image(&self, alloc: AllocId, query: &[u8]) -> Result<(), SessionFailure> {
+        let invalid =
+            |error| SessionFailure("refused", format!("invalid query for an image: {error}"));
+        let stops = || SessionFailure("unreachable", "the agent is stopping".to_owned());
         let (reply, answer) = oneshot::channel();
         let event = Event::LookUpImage(alloc, rpc::unpack(query).map_err(invalid)?, reply);
-        self.caught_up().await;
+        self.wait_until_caught_up().await;
         self.events.send(event).await.map_err(|_| stops())?;
         let found = rpc::pack(&answer.await.map_err(|_| stops())??).map_err(invalid)?;
         let frame = SessionFrame { frame: Some(Frame::Stdout(found.into())) };
         self.frames.send(frame).await.map_err(|_| stops())
     }
 
-    pub(super) async fn engine(&self) -> Result<EngineAccess, Failure> {
-        self.caught_up().await;
+    pub(super) async fn engine(&self) -> Result<EngineAccess, SessionFailure> {
+        self.wait_until_caught_up().await;
         let (reply, answer) = oneshot::channel();
         let _ = self.events.send(Event::Engine { reply }).await;
-        let unavailable = || Failure("unreachable", "the Docker engine does not answer".to_owned());
+        let unavailable =
+            || SessionFailure("unreachable", "the Docker engine does not answer".to_owned());
         answer.await.ok().flatten().ok_or_else(unavailable)
     }
 
-    /// Waits until an agent that has just started has found its tasks. Before, one that runs may
-    /// seem to have no output.
-    async fn caught_up(&self) {
+    /// Waits until an agent that has just started has found its tasks. Until then, a running task
+    /// may seem to have no output.
+    async fn wait_until_caught_up(&self) {
         loop {
             let (reply, answer) = oneshot::channel();
             let _ = self.events.send(Event::CatchingUp { reply }).await;
             if answer.await != Ok(true) {
                 return;
             }
-            tokio::time::sleep(LOOK_AGAIN.as_duration()).await;
+            tokio::time::sleep(RESTART_POLL_INTERVAL.as_duration()).await;
         }
     }
 
-    async fn look(&self, alloc: AllocId, task: Option<TaskName>) -> Result<Vec<View>, Failure> {
+    async fn task_views(
+        &self,
+        alloc: AllocId,
+        task: Option<TaskName>,
+    ) -> Result<Vec<TaskView>, SessionFailure> {
         let (reply, answer) = oneshot::channel();
-        let stops = || Failure("unreachable", "the agent is stopping".to_owned());
+        let stops = || SessionFailure("unreachable", "the agent is stopping".to_owned());
         let asked = Event::Lookup { alloc, task, reply };
         self.events.send(asked).await.map_err(|_| stops())?;
         answer.await.map_err(|_| stops())
@@ -251,26 +264,26 @@ impl Session {
         alloc: AllocId,
         tasks: Vec<TaskName>,
         request: LogsRequest,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), SessionFailure> {
         let grep = match request.grep.clone() {
             text if text.is_empty() => None,
             text => {
                 let ignore_case = request.ignore_case;
                 let compile = move || Pattern::new(&text, ignore_case);
                 let compiled = tokio::task::spawn_blocking(compile).await;
-                let compiled = compiled.map_err(|error| Failure("failed", error.to_string()))?;
-                Some(
-                    compiled
-                        .map_err(|error| Failure("refused", format!("search pattern: {error}")))?,
-                )
+                let compiled =
+                    compiled.map_err(|error| SessionFailure("failed", error.to_string()))?;
+                Some(compiled.map_err(|error| {
+                    SessionFailure("refused", format!("search pattern: {error}"))
+                })?)
             }
         };
         // Includes lines of the same millisecond.
-        let since = After::both(request.since.saturating_mul(1_000_000).saturating_sub(1));
+        let since = OutputPosition::both(request.since.saturating_mul(1_000_000).saturating_sub(1));
         let after = |task: &TaskName| {
             let known = request.after.iter().find(|cursor| cursor.task == task.as_str());
             known.map_or(since, |cursor| {
-                since.max(After { stdout: cursor.stdout, stderr: cursor.stderr })
+                since.max(OutputPosition { stdout: cursor.stdout, stderr: cursor.stderr })
             })
         };
         let follow = request.follow;
@@ -289,14 +302,14 @@ impl Session {
                 until,
                 grep: grep.clone(),
                 fields: fields.clone(),
-                search: searches.then(Search::new),
+                search: searches.then(LogSearch::new),
             };
-            let (sink, lines) = mpsc::channel(LINES_WAITING);
+            let (sink, lines) = mpsc::channel(LINE_QUEUE_CAPACITY);
             let (session, key) = (self.clone(), TaskKey { alloc, task: task.clone() });
             let read = tokio::spawn(async move { session.read(key, query, sink).await });
-            sources.push(Source { task, lines, read: AbortOnDropHandle::new(read) });
+            sources.push(TaskLogSource { task, lines, read: AbortOnDropHandle::new(read) });
         }
-        if follow { self.as_they_come(sources).await } else { self.by_time(sources).await }
+        if follow { self.send_unordered(sources).await } else { self.merge_by_time(sources).await }
     }
 
     /// Reads the lines of one task, with `follow` across its restarts.
@@ -304,16 +317,16 @@ impl Session {
         self,
         key: TaskKey,
         mut query: LogQuery,
-        sink: mpsc::Sender<Line>,
-    ) -> Result<(), Failure> {
+        sink: mpsc::Sender<OutputLine>,
+    ) -> Result<(), SessionFailure> {
         let mut read_of: Option<String> = None;
         let mut has_kept = false;
         if let Some(output) = &self.output {
-            let views = self.look(key.alloc, Some(key.task.clone())).await?;
+            let views = self.task_views(key.alloc, Some(key.task.clone())).await?;
             if let Some(view) = views.first() {
                 output.follow(view).await;
             }
-            let is_over = views.first().is_none_or(|view| view.over && view.runtime.is_none());
+            let is_over = views.first().is_none_or(|view| view.has_ended && view.runtime.is_none());
             let read = output.read(&key, &query, &sink).await;
             check_timeout(&key, &query)?;
             if let Some((last, is_behind)) = read {
@@ -326,29 +339,29 @@ impl Session {
             }
         }
         loop {
-            let views = self.look(key.alloc, Some(key.task.clone())).await?;
+            let views = self.task_views(key.alloc, Some(key.task.clone())).await?;
             let Some(view) = views.into_iter().next() else { return Ok(()) };
-            let last_look = view.over || !query.follow;
-            if last_look && !has_kept && read_of.is_none() && view.ran && view.handle.is_none() {
-                return Err(removed(&view));
+            let last_pass = view.has_ended || !query.follow;
+            if last_pass && !has_kept && read_of.is_none() && view.ran && view.handle.is_none() {
+                return Err(removed_error(&view));
             }
             if !query.follow && view.runtime.is_none() {
-                return Err(unanswered(&view));
+                return Err(unavailable_error(&view));
             }
             let readable = view.runtime.clone().zip(view.handle.clone());
             // Reads once more, for the output of a run too short to be noticed.
-            let news = view.running
-                || view.over
+            let may_have_more = view.running
+                || view.has_ended
                 || readable.as_ref().map(|(_, handle)| handle) != read_of.as_ref();
-            if let Some((runtime, handle)) = readable.filter(|_| news) {
+            if let Some((runtime, handle)) = readable.filter(|_| may_have_more) {
                 let began = self.clock.now().0.saturating_mul(1_000_000);
-                let (lines, mut pieces) = mpsc::channel::<Line>(LINES_WAITING);
-                let asked = LogQuery { follow: query.follow && !view.over, ..query.clone() };
+                let (lines, mut pieces) = mpsc::channel::<OutputLine>(LINE_QUEUE_CAPACITY);
+                let asked = LogQuery { follow: query.follow && !view.has_ended, ..query.clone() };
                 let read = runtime.logs(&key, &handle, asked, lines);
                 let mut last = query.after;
                 let pass = async {
                     while let Some(line) = pieces.recv().await {
-                        last.saw(&line);
+                        last.advance(&line);
                         if sink.send(line).await.is_err() {
                             break;
                         }
@@ -359,35 +372,38 @@ impl Session {
                 match read {
                     Ok(()) => {}
                     // It is being replaced, or the engine is briefly unavailable.
-                    Err(_) if !last_look => {}
+                    Err(_) if !last_pass => {}
                     Err(RuntimeError::NotFound(_)) if read_of.is_some() || has_kept => {
                         return Ok(());
                     }
-                    Err(RuntimeError::NotFound(_)) => return Err(removed(&view)),
+                    Err(RuntimeError::NotFound(_)) => return Err(removed_error(&view)),
                     Err(error) => return Err(error.into()),
                 }
                 if query.tail.take().is_some() {
                     // Lines that were excluded from the first part stay excluded.
-                    last = last.max(After::both(began));
+                    last = last.max(OutputPosition::both(began));
                 }
                 query.after = last;
                 read_of = Some(handle);
             }
-            if last_look || sink.is_closed() {
+            if last_pass || sink.is_closed() {
                 return Ok(());
             }
-            tokio::time::sleep(LOOK_AGAIN.as_duration()).await;
+            tokio::time::sleep(RESTART_POLL_INTERVAL.as_duration()).await;
         }
     }
 
-    async fn as_they_come(&self, sources: Vec<Source>) -> Result<(), Failure> {
-        join_all(sources.into_iter().map(|source| self.pass_on(source))).await.into_iter().collect()
+    async fn send_unordered(&self, sources: Vec<TaskLogSource>) -> Result<(), SessionFailure> {
+        join_all(sources.into_iter().map(|source| self.send_source(source)))
+            .await
+            .into_iter()
+            .collect()
     }
 
-    async fn pass_on(&self, mut source: Source) -> Result<(), Failure> {
+    async fn send_source(&self, mut source: TaskLogSource) -> Result<(), SessionFailure> {
         let mut waiting = Vec::new();
-        while source.lines.recv_many(&mut waiting, LINES_WAITING).await > 0 {
-            let mut frame = Lines::default();
+        while source.lines.recv_many(&mut waiting, LINE_QUEUE_CAPACITY).await > 0 {
+            let mut frame = LineBatch::default();
             for line in waiting.drain(..) {
                 if frame.push(&source.task, line) {
                     self.send_lines(&mut frame).await?;
@@ -399,12 +415,12 @@ impl Session {
     }
 
     /// Each source is in order, so the earliest of their next lines comes first.
-    async fn by_time(&self, mut sources: Vec<Source>) -> Result<(), Failure> {
-        let mut heads: Vec<Option<Line>> = Vec::new();
+    async fn merge_by_time(&self, mut sources: Vec<TaskLogSource>) -> Result<(), SessionFailure> {
+        let mut heads: Vec<Option<OutputLine>> = Vec::new();
         for source in &mut sources {
             heads.push(source.lines.recv().await);
         }
-        let mut frame = Lines::default();
+        let mut frame = LineBatch::default();
         loop {
             let earliest = heads
                 .iter()
@@ -427,7 +443,7 @@ impl Session {
         Ok(())
     }
 
-    async fn send_lines(&self, lines: &mut Lines) -> Result<(), Failure> {
+    async fn send_lines(&self, lines: &mut LineBatch) -> Result<(), SessionFailure> {
         let lines = std::mem::take(lines).lines;
         if lines.is_empty() {
             return Ok(());
@@ -435,14 +451,14 @@ impl Session {
         self.send(Frame::Logs(LogLines { lines })).await
     }
 
-    pub(super) async fn send(&self, frame: Frame) -> Result<(), Failure> {
+    pub(super) async fn send(&self, frame: Frame) -> Result<(), SessionFailure> {
         let sent = self.frames.send(SessionFrame { frame: Some(frame) }).await;
         sent.map_err(|_| disconnected())
     }
 }
 
-pub(super) fn disconnected() -> Failure {
-    Failure("failed", "the client disconnected".to_owned())
+pub(super) fn disconnected() -> SessionFailure {
+    SessionFailure("failed", "the client disconnected".to_owned())
 }
 
 /// Starts work that reaches its cleanup even if the session is dropped.
@@ -454,29 +470,29 @@ pub(super) fn detached<T: Send + 'static>(
 }
 
 /// The error if a task's runtime does not answer.
-pub(super) fn unanswered(view: &View) -> Failure {
-    Failure("unreachable", format!("the runtime of task {} does not answer", view.key.task))
+pub(super) fn unavailable_error(view: &TaskView) -> SessionFailure {
+    SessionFailure("unreachable", format!("the runtime of task {} does not answer", view.key.task))
 }
 
 /// Why there is no output of a task that has run.
-fn removed(view: &View) -> Failure {
-    let why = match view.runtime.as_ref().map(|runtime| runtime.word()) {
+fn removed_error(view: &TaskView) -> SessionFailure {
+    let why = match view.runtime.as_ref().map(|runtime| runtime.name()) {
         Some("process") => "the files of its process no longer exist on the node",
         _ => {
             "its container no longer exists on the node; docker container prune removes ended ones"
         }
     };
-    Failure("not_found", why.to_owned())
+    SessionFailure("not_found", why.to_owned())
 }
 
 /// The only task, if the request names none.
-pub(super) fn only(views: &[View]) -> Result<&View, Failure> {
+pub(super) fn single_task(views: &[TaskView]) -> Result<&TaskView, SessionFailure> {
     match views {
         [view] => Ok(view),
         _ => {
             let names = views.iter().map(|view| view.key.task.to_string()).collect::<Vec<_>>();
             let names = names.join(", ");
-            Err(Failure(
+            Err(SessionFailure(
                 "refused",
                 format!("the allocation has several tasks; name one of: {names}"),
             ))
@@ -485,34 +501,34 @@ pub(super) fn only(views: &[View]) -> Result<&View, Failure> {
 }
 
 /// The lines of one task.
-struct Source {
+struct TaskLogSource {
     task: TaskName,
-    lines: mpsc::Receiver<Line>,
-    read: AbortOnDropHandle<Result<(), Failure>>,
+    lines: mpsc::Receiver<OutputLine>,
+    read: AbortOnDropHandle<Result<(), SessionFailure>>,
 }
 
-impl Source {
-    async fn result(self) -> Result<(), Failure> {
+impl TaskLogSource {
+    async fn result(self) -> Result<(), SessionFailure> {
         drop(self.lines);
         match self.read.await {
             Ok(result) => result,
-            Err(error) => Err(Failure("failed", error.to_string())),
+            Err(error) => Err(SessionFailure("failed", error.to_string())),
         }
     }
 }
 
 /// Lines for one frame.
 #[derive(Default)]
-struct Lines {
+struct LineBatch {
     lines: Vec<LogLine>,
     bytes: usize,
 }
 
-impl Lines {
+impl LineBatch {
     /// Adds a line; returns whether the frame is full.
-    fn push(&mut self, task: &TaskName, line: Line) -> bool {
+    fn push(&mut self, task: &TaskName, line: OutputLine) -> bool {
         self.bytes += line.text.len() + 16;
-        let Line { at, stderr, text, more, gap } = line;
+        let OutputLine { at, stderr, text, more, gap } = line;
         self.lines.push(LogLine { at, stderr, text, task: task.to_string(), more, gap });
         self.bytes >= SESSION_FRAME_BYTES
     }

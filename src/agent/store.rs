@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 
 use super::converge::Alloc;
 use super::error::AgentError;
-use crate::ground::Offload;
-use crate::ground::disk::replace;
+use crate::env::Offload;
+use crate::env::disk::replace;
 use crate::model::name::{AllocId, NodeName};
 use crate::rpc;
 
@@ -23,7 +23,7 @@ const IDENTITY: &str = "identity.json";
 
 /// The identity of an agent.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
-pub(super) struct Identity {
+pub(super) struct AgentIdentity {
     /// A random ID, created with the directory.
     pub(super) agent_id: u64,
     /// The ID of its cluster; 0 before it has joined one.
@@ -45,12 +45,12 @@ pub(super) struct Identity {
 
 /// The data directory, locked by this process.
 #[derive(Debug)]
-pub(super) struct Store {
+pub(super) struct AgentStore {
     dir: PathBuf,
     _lock: File,
 }
 
-impl Store {
+impl AgentStore {
     /// Opens and locks the directory; creates it if necessary.
     ///
     /// # Errors
@@ -79,7 +79,7 @@ impl Store {
     }
 
     /// The identity in `dir`, if there is one, without locking the directory.
-    pub(super) fn peek(dir: &Path) -> Option<Identity> {
+    pub(super) fn peek(dir: &Path) -> Option<AgentIdentity> {
         serde_json::from_slice(&fs::read(dir.join(IDENTITY)).ok()?).ok()
     }
 
@@ -92,13 +92,16 @@ impl Store {
     ///
     /// # Errors
     /// If the file can't be read, decoded or written.
-    pub(super) fn identity(&self, fresh: impl FnOnce() -> u64) -> Result<Identity, AgentError> {
+    pub(super) fn identity(
+        &self,
+        fresh: impl FnOnce() -> u64,
+    ) -> Result<AgentIdentity, AgentError> {
         let path = self.dir.join(IDENTITY);
         match fs::read(&path) {
             Ok(bytes) => serde_json::from_slice(&bytes)
                 .map_err(|error| AgentError::Damaged { path, why: error.to_string() }),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                let identity = Identity { agent_id: fresh(), ..Identity::default() };
+                let identity = AgentIdentity { agent_id: fresh(), ..AgentIdentity::default() };
                 self.save_identity(&identity)?;
                 Ok(identity)
             }
@@ -110,7 +113,7 @@ impl Store {
     ///
     /// # Errors
     /// If it can't be written.
-    pub(super) fn save_identity(&self, identity: &Identity) -> Result<(), AgentError> {
+    pub(super) fn save_identity(&self, identity: &AgentIdentity) -> Result<(), AgentError> {
         let path = self.dir.join(IDENTITY);
         let bytes = serde_json::to_vec_pretty(identity)
             .map_err(|error| AgentError::Damaged { path: path.clone(), why: error.to_string() })?;
@@ -139,15 +142,15 @@ impl Store {
                 Ok(alloc) if alloc.assignment.id == id => {
                     allocs.insert(id, alloc);
                 }
-                Ok(_) => put_aside(&path, "it describes another allocation"),
-                Err(error) => put_aside(&path, &error.to_string()),
+                Ok(_) => quarantine(&path, "it describes another allocation"),
+                Err(error) => quarantine(&path, &error.to_string()),
             }
         }
         Ok(allocs)
     }
 
-    /// The boot ID that was [recorded](Self::note_boot) last.
-    pub(super) fn noted_boot(&self) -> Option<String> {
+    /// The boot ID that was [recorded](Self::save_boot_id) last.
+    pub(super) fn saved_boot_id(&self) -> Option<String> {
         fs::read_to_string(self.dir.join("boot")).ok()
     }
 
@@ -155,15 +158,15 @@ impl Store {
     ///
     /// # Errors
     /// If it can't be written.
-    pub(super) fn note_boot(&self, boot: &str) -> Result<(), AgentError> {
+    pub(super) fn save_boot_id(&self, boot: &str) -> Result<(), AgentError> {
         let path = self.dir.join("boot");
         replace(&path, boot.as_bytes()).map_err(io_error("can't write", &path))
     }
 
     /// A change for the disk: an allocation to write, or to delete if there is none.
-    pub(super) fn change(&self, id: AllocId, alloc: Option<&Alloc>) -> Option<Change> {
+    pub(super) fn change(&self, id: AllocId, alloc: Option<&Alloc>) -> Option<AllocWrite> {
         let bytes = alloc.map(rpc::pack).transpose().ok()?;
-        Some(Change { id, path: self.alloc_path(id), bytes })
+        Some(AllocWrite { id, path: self.alloc_path(id), bytes })
     }
 
     fn alloc_path(&self, id: AllocId) -> PathBuf {
@@ -171,7 +174,7 @@ impl Store {
     }
 }
 
-fn put_aside(path: &Path, why: &str) {
+fn quarantine(path: &Path, why: &str) {
     tracing::warn!(
         path = %path.display(),
         why,
@@ -187,7 +190,7 @@ fn io_error(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> AgentE
 
 /// An allocation to write or delete.
 #[derive(Debug)]
-pub(super) struct Change {
+pub(super) struct AllocWrite {
     pub(super) id: AllocId,
     pub(super) path: PathBuf,
     /// None to delete it.
@@ -196,16 +199,16 @@ pub(super) struct Change {
 
 /// An allocation that could not be written or deleted, and why.
 #[derive(Debug)]
-pub(super) struct Unsaved {
+pub(super) struct FailedWrite {
     pub(super) id: AllocId,
     pub(super) error: String,
 }
 
 /// Writes and deletes allocations; blocks its thread. Continues after errors, and returns the
 /// changes that failed.
-pub(super) fn save_allocs(changes: Vec<Change>) -> Vec<Unsaved> {
+pub(super) fn save_allocs(changes: Vec<AllocWrite>) -> Vec<FailedWrite> {
     let mut unsaved = Vec::new();
-    for Change { id, path, bytes } in changes {
+    for AllocWrite { id, path, bytes } in changes {
         let done = match bytes {
             Some(bytes) => replace(&path, &bytes),
             None => match fs::remove_file(&path) {
@@ -214,19 +217,19 @@ pub(super) fn save_allocs(changes: Vec<Change>) -> Vec<Unsaved> {
             },
         };
         if let Err(error) = done {
-            unsaved.push(Unsaved { id, error: format!("{}: {error}", path.display()) });
+            unsaved.push(FailedWrite { id, error: format!("{}: {error}", path.display()) });
         }
     }
     unsaved
 }
 
 /// Writes the changes on a separate thread, and returns those that failed.
-pub(super) async fn write(offload: Offload, changes: Vec<Change>) -> Vec<Unsaved> {
+pub(super) async fn write(offload: Offload, changes: Vec<AllocWrite>) -> Vec<FailedWrite> {
     let ids: Vec<_> = changes.iter().map(|change| change.id).collect();
     match offload.run(move || save_allocs(changes)).await {
         Ok(unsaved) => unsaved,
         Err(error) => {
-            let unsaved = |id| Unsaved { id, error: error.to_string() };
+            let unsaved = |id| FailedWrite { id, error: error.to_string() };
             ids.into_iter().map(unsaved).collect()
         }
     }
@@ -239,19 +242,19 @@ mod tests {
     #[test]
     fn a_directory_belongs_to_one_agent() {
         let dir = tempfile::tempdir().unwrap();
-        let store = Store::open(dir.path()).unwrap();
-        assert!(matches!(Store::open(dir.path()), Err(AgentError::InUse(_))));
+        let store = AgentStore::open(dir.path()).unwrap();
+        assert!(matches!(AgentStore::open(dir.path()), Err(AgentError::InUse(_))));
         let first = store.identity(|| 7).unwrap();
         drop(store);
-        let store = Store::open(dir.path()).unwrap();
+        let store = AgentStore::open(dir.path()).unwrap();
         assert_eq!(store.identity(|| 8).unwrap(), first);
     }
 
     #[test]
     fn what_cannot_be_written_is_named_and_the_rest_is_written() {
         let dir = tempfile::tempdir().unwrap();
-        let store = Store::open(dir.path()).unwrap();
-        let change = |id: u64| Change {
+        let store = AgentStore::open(dir.path()).unwrap();
+        let change = |id: u64| AllocWrite {
             id: AllocId(id),
             path: store.alloc_path(AllocId(id)),
             bytes: Some(b"x".to_vec()),
@@ -266,9 +269,9 @@ mod tests {
     }
 
     #[test]
-    fn damage_is_told_or_put_aside() {
+    fn damage_is_reported_or_put_aside() {
         let dir = tempfile::tempdir().unwrap();
-        let store = Store::open(dir.path()).unwrap();
+        let store = AgentStore::open(dir.path()).unwrap();
         fs::write(store.alloc_path(AllocId(3)), b"junk").unwrap();
         assert!(store.allocs().unwrap().is_empty());
         assert!(!store.alloc_path(AllocId(3)).exists());

@@ -3,13 +3,13 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use super::kept::About;
-use super::order::{Published, TaskKey};
+use super::launch_spec::{PublishedPort, TaskKey};
+use super::log_store::LogMeta;
 use super::runtime::Runtime;
 
 /// A task as sessions see it.
 #[derive(Debug, Clone)]
-pub(super) struct View {
+pub(super) struct TaskView {
     pub(super) key: TaskKey,
     /// None if its runtime does not answer.
     pub(super) runtime: Option<Arc<dyn Runtime>>,
@@ -19,11 +19,11 @@ pub(super) struct View {
     /// Whether it has ever run, so that there was output.
     pub(super) ran: bool,
     /// Its allocation has ended permanently.
-    pub(super) over: bool,
-    /// Whose output it is, and how much of it is kept.
-    pub(super) about: About,
+    pub(super) has_ended: bool,
+    /// The job that its output belongs to, and the retention of that output.
+    pub(super) log_meta: LogMeta,
     /// Its published ports.
-    pub(super) ports: Vec<Published>,
+    pub(super) ports: Vec<PublishedPort>,
     /// The address on which they are published.
     pub(super) bind_address: IpAddr,
 }

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::account::delay_at_most;
-use super::start_order::Startup;
-use super::task::Task;
+use super::results::max_restart_delay;
+use super::start_order::StartupProgress;
+use super::task::{ObservedState, Op, Task};
 use crate::limits::{MESSAGE_BYTES_MAX, OUTPUT_TAIL_BYTES_MAX};
 use crate::model::allocation::{
     AllocReport, AllocStatus, Assignment, Health, TaskPhase, TaskState,
@@ -62,7 +62,7 @@ pub(crate) struct Alloc {
     #[serde(skip)]
     pub(super) say_again: bool,
     #[serde(skip)]
-    pub(super) startup: Startup,
+    pub(super) startup: StartupProgress,
 }
 
 impl Alloc {
@@ -85,25 +85,25 @@ impl Alloc {
             cut_off: false,
             reported: None,
             say_again: false,
-            startup: Startup::default(),
+            startup: StartupProgress::default(),
         }
     }
 
-    /// See [`Converge::clock_set`](super::Converge::clock_set).
-    pub(super) fn clock_set(&mut self, by: i64) {
-        self.ended_at = self.ended_at.moved(by);
-        self.startup.clock_set(by);
-        self.left_at = self.left_at.map(|at| at.moved(by));
-        self.unheard_since = self.unheard_since.map(|at| at.moved(by));
-        self.tasks.values_mut().for_each(|task| task.clock_set(by));
+    /// See [`AllocReconciler::shift_clock`](super::AllocReconciler::shift_clock).
+    pub(super) fn shift_clock(&mut self, by: i64) {
+        self.ended_at = self.ended_at.shifted(by);
+        self.startup.shift_clock(by);
+        self.left_at = self.left_at.map(|at| at.shifted(by));
+        self.unheard_since = self.unheard_since.map(|at| at.shifted(by));
+        self.tasks.values_mut().for_each(|task| task.shift_clock(by));
     }
 
     /// Corrects times that lie in the future, since the clock may have been set back while the
     /// agent was down.
-    pub(super) fn none_later_than(&mut self, now: Timestamp) {
+    pub(super) fn clamp_times(&mut self, now: Timestamp) {
         self.ended_at = self.ended_at.min(now);
         self.unheard_since = self.unheard_since.map(|at| at.min(now));
-        let longest = delay_at_most(&self.assignment.spec.restart);
+        let longest = max_restart_delay(&self.assignment.spec.restart);
         for task in self.tasks.values_mut() {
             task.recent.iter_mut().for_each(|at| *at = (*at).min(now));
             task.next_start = task.next_start.min(now + longest);
@@ -111,7 +111,7 @@ impl Alloc {
     }
 
     /// Marks its tasks as ended: the host has rebooted since it was recorded.
-    pub(crate) fn host_started_anew(&mut self) {
+    pub(crate) fn on_reboot(&mut self) {
         self.tasks.values_mut().for_each(|task| task.doubted = task.live);
     }
 
@@ -125,7 +125,7 @@ impl Alloc {
 
     /// Whether it may only be restarted after a leader has confirmed it: it may have been replaced
     /// elsewhere, and must not run twice.
-    pub(super) fn needs_word(&self) -> bool {
+    pub(super) fn needs_confirmation(&self) -> bool {
         self.is_batch() || self.assignment.spec.disconnect.stop_after.is_some()
     }
 
@@ -138,7 +138,7 @@ impl Alloc {
     }
 
     /// Whether its tasks should run.
-    pub(super) fn wanted(&self) -> bool {
+    pub(super) fn should_run(&self) -> bool {
         !self.gone
             && !self.stop
             && !self.cut_off
@@ -146,15 +146,44 @@ impl Alloc {
             && self.outcome.is_none()
     }
 
+    /// Restarts the tasks whose shared network ended with the task that owned it. Returns those
+    /// that can't start before that task runs.
+    pub(super) fn sync_shared_networks(&mut self) -> Vec<TaskName> {
+        let (mut waiting, wanted) = (Vec::new(), self.should_run());
+        for spec in &self.assignment.spec.tasks {
+            let Some(name) = &spec.options.network_of else { continue };
+            let Some(owner) = self.tasks.get(name).filter(|owner| !owner.done) else { continue };
+            let has_ended = !owner.live && owner.seen != ObservedState::Unknown;
+            if !owner.running() || owner.is_being_stopped() {
+                waiting.push(spec.name.clone());
+            }
+            if let Some(task) = self.tasks.get_mut(&spec.name) {
+                // A container is bound to the one whose network it was given.
+                task.fresh = true;
+                if wanted && has_ended && (task.live || task.op == Some(Op::Start)) {
+                    task.lost_network = true;
+                }
+                if task.lost_network && task.running() && task.op.is_none() {
+                    task.lost_network = false;
+                    task.kill.get_or_insert_with(|| {
+                        format!("task {name} has ended, whose network it uses")
+                    });
+                }
+                task.lost_network &= !task.is_down();
+            }
+        }
+        waiting
+    }
+
     /// Whether it can receive traffic.
     pub(super) fn ready(&self) -> bool {
-        self.wanted()
+        self.should_run()
             && self.status() == AllocStatus::Running
             && self.tasks.values().all(Task::ready)
     }
 
     /// Records when it stops being ready.
-    pub(super) fn follow_ready(&mut self, now: Timestamp) {
+    pub(super) fn track_readiness(&mut self, now: Timestamp) {
         let ready = self.ready();
         if ready {
             self.left_at = None;
@@ -181,7 +210,7 @@ impl Alloc {
 
     /// Whether the leader has certainly received its final status. If the agent deleted it earlier,
     /// the leader would start it again.
-    pub(super) fn may_be_forgotten(&self) -> bool {
+    pub(super) fn may_be_deleted(&self) -> bool {
         self.unheard_since.is_none()
     }
 
@@ -196,7 +225,7 @@ impl Alloc {
     }
 
     /// Whether it ended without having worked, and its output may show why.
-    pub(super) fn ended_badly(&self) -> bool {
+    pub(super) fn ended_unsuccessfully(&self) -> bool {
         let restarted = self.tasks.values().any(|task| task.state.restarts > 0);
         matches!(self.outcome, Some(AllocStatus::Failed | AllocStatus::Stopped))
             && self.tasks.values().any(|task| task.handle.is_some())
@@ -204,8 +233,8 @@ impl Alloc {
     }
 
     /// Whether none of its tasks run or may run.
-    pub(super) fn down(&self) -> bool {
-        self.tasks.values().all(Task::down)
+    pub(super) fn is_down(&self) -> bool {
+        self.tasks.values().all(Task::is_down)
     }
 
     fn status(&self) -> AllocStatus {
@@ -214,8 +243,8 @@ impl Alloc {
             Some(outcome) => outcome,
             None if self.tasks.values().all(up) => AllocStatus::Running,
             // The last known state of a task that is being stopped.
-            None if !self.wanted()
-                && !self.down()
+            None if !self.should_run()
+                && !self.is_down()
                 && self.reported.as_ref().is_some_and(|r| r.status == AllocStatus::Running) =>
             {
                 AllocStatus::Running
@@ -251,16 +280,17 @@ impl Alloc {
         if self.only_cut_off() && self.outcome.is_none() {
             return self.cut_off_message();
         }
-        if let Some((job, _)) = self.startup.waits_for.as_ref().filter(|_| self.down()) {
+        if let Some((job, _)) = self.startup.waits_for.as_ref().filter(|_| self.is_down()) {
             return format!(
                 "waiting for {} to start first",
-                job.from_within(&self.assignment.spec.project)
+                job.relative_to(&self.assignment.spec.project)
             );
         }
         let alone = self.tasks.len() == 1;
         for (name, task) in &self.tasks {
             let text = match task.state.phase {
                 TaskPhase::Pulling => "pulling its image".to_owned(),
+                TaskPhase::Starting if task.op == Some(Op::Start) => task.progress.clone(),
                 TaskPhase::Waiting | TaskPhase::Pending => task.state.error.clone(),
                 TaskPhase::Running => match &task.kill {
                     Some(reason) => reason.clone(),
@@ -269,7 +299,7 @@ impl Alloc {
                     }
                     None if !task.trouble.is_empty() => task.trouble.clone(),
                     None if !task.warning.is_empty() => task.warning.clone(),
-                    None => task.unfit(),
+                    None => task.unready_reason(),
                 },
                 TaskPhase::Ended if task.done && !self.is_batch() => {
                     "complete: exited with code 0".to_owned()
@@ -295,7 +325,7 @@ impl Alloc {
                 .iter()
                 .map(|(name, task)| (name.clone(), bounded(&task.state)))
                 .collect(),
-            message: cut(&self.message()),
+            message: truncate(&self.message()),
         }
     }
 }
@@ -305,9 +335,9 @@ fn bounded(state: &TaskState) -> TaskState {
     let from = state.output_tail.len().saturating_sub(OUTPUT_TAIL_BYTES_MAX);
     let from = state.output_tail.ceil_char_boundary(from);
     let output_tail = state.output_tail[from..].to_owned();
-    TaskState { error: cut(&state.error), output_tail, ..state.clone() }
+    TaskState { error: truncate(&state.error), output_tail, ..state.clone() }
 }
 
-fn cut(text: &str) -> String {
+fn truncate(text: &str) -> String {
     text[..text.floor_char_boundary(MESSAGE_BYTES_MAX)].to_owned()
 }

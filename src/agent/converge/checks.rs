@@ -1,60 +1,70 @@
 //! Reacts to health checks: an unhealthy task is restarted, one that is not ready receives no
 //! traffic. Limits how often a changing reason is reported.
+//!
+//! A replica leaves the endpoints `shutdown_delay` before its stop signal. The agent does all of
+//! this, so that it works without a server.
 
 use super::Action;
-use super::event::{CheckKind, Finding};
-use super::machine::Converge;
-use super::task::{Op, Seen, Task};
-use crate::agent::order::TaskKey;
-use crate::model::allocation::{Assignment, CheckResult, Health};
+use super::event::{CheckKind, CheckOutcome};
+use super::machine::AllocReconciler;
+use super::task::{ObservedState, Op, Task};
+use crate::agent::launch_spec::TaskKey;
+use crate::model::allocation::{Assignment, CheckResult, Health, KILLED_BY_CHECK};
 use crate::model::time::{Millis, Timestamp};
 use std::sync::Arc;
 
 /// Minimum interval between reports of a failing check's reason, which may contain a counter.
-const REASON_PAUSE: Millis = Millis::from_secs(5);
+const REASON_INTERVAL: Millis = Millis::from_secs(5);
 
 /// When the reason of a check was last reported, and the next one to report.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Telling {
+pub(super) struct ReportThrottle {
     at: Timestamp,
-    later: Option<String>,
+    pending: Option<String>,
 }
 
-/// The reasons of both checks.
+/// The report throttles of both checks.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Tellings {
-    liveness: Telling,
-    readiness: Telling,
+pub(super) struct ReportThrottles {
+    liveness: ReportThrottle,
+    readiness: ReportThrottle,
 }
 
-impl Tellings {
-    pub(super) fn clock_set(&mut self, by: i64) {
-        self.liveness.at = self.liveness.at.moved(by);
-        self.readiness.at = self.readiness.at.moved(by);
+impl ReportThrottles {
+    pub(super) fn shift_clock(&mut self, by: i64) {
+        self.liveness.at = self.liveness.at.shifted(by);
+        self.readiness.at = self.readiness.at.shifted(by);
     }
 }
 
-impl Converge {
+impl AllocReconciler {
     /// Processes the result of a check, for the task's `run`-th run.
-    pub(super) fn checked(
+    pub(super) fn on_check_result(
         &mut self,
         now: Timestamp,
         key: &TaskKey,
         run: u64,
         kind: CheckKind,
-        finding: Finding,
+        finding: CheckOutcome,
     ) {
         let task = self.allocs.get(&key.alloc).and_then(|alloc| alloc.tasks.get(&key.task));
         let up = task.is_some_and(|task| self.up.contains(task.runtime));
         let is_compose =
             self.allocs.get(&key.alloc).is_some_and(|alloc| alloc.assignment.spec.is_compose());
-        self.with(key, |task, _| {
-            if task.run != run || task.seen != Seen::Running || task.kill.is_some() {
+        self.update_task(key, |task, _| {
+            if task.run != run || task.seen != ObservedState::Running || task.kill.is_some() {
                 return;
             }
             match (kind, &finding) {
-                (CheckKind::Liveness, Finding::Passes) => task.health = Health::Healthy,
-                (CheckKind::Liveness, Finding::Fails(reason)) => {
+                (CheckKind::Liveness, CheckOutcome::Passes) => task.health = Health::Healthy,
+                (CheckKind::Liveness, CheckOutcome::Unhealthy { is_final: false, .. }) => {
+                    task.has_passed |= task.health == Health::Healthy;
+                    task.health = Health::Unhealthy;
+                }
+                (
+                    CheckKind::Liveness,
+                    CheckOutcome::Fails(reason) | CheckOutcome::Unhealthy { reason, .. },
+                ) => {
                     // An adopted task that never passed may listen on another port than the one
                     // checked. Compose files leave out `start_period`, since Compose never kills.
                     task.has_passed |= task.health == Health::Healthy;
@@ -62,70 +72,73 @@ impl Converge {
                     task.health = Health::Unhealthy;
                     // If the runtime is unavailable, the check may fail although the task is
                     // healthy. It is repeated when the runtime answers.
-                    task.kill = (up && known).then(|| format!("health check failed: {reason}"));
+                    task.kill = (up && known).then(|| format!("{KILLED_BY_CHECK}: {reason}"));
                 }
-                (CheckKind::Liveness, Finding::NotYet(_)) | (CheckKind::Readiness, _) => {}
+                (CheckKind::Liveness, CheckOutcome::Pending(_)) | (CheckKind::Readiness, _) => {}
             }
-            task.found_out(now, kind, finding);
+            task.record_check(now, kind, finding);
         });
     }
 }
 
 impl Task {
-    fn found_out(&mut self, now: Timestamp, kind: CheckKind, finding: Finding) {
-        let (passing, message) = match finding {
-            Finding::Passes => (true, String::new()),
-            Finding::Fails(reason) | Finding::NotYet(reason) => (false, reason),
+    fn record_check(&mut self, now: Timestamp, kind: CheckKind, finding: CheckOutcome) {
+        let (passing, message, failures) = match finding {
+            CheckOutcome::Passes => (true, String::new(), None),
+            CheckOutcome::Fails(reason) | CheckOutcome::Pending(reason) => (false, reason, None),
+            CheckOutcome::Unhealthy { reason, failures, .. } => (false, reason, Some(failures)),
         };
-        let (known, telling) = match kind {
-            CheckKind::Liveness => (&mut self.state.liveness, &mut self.tellings.liveness),
-            CheckKind::Readiness => (&mut self.state.readiness, &mut self.tellings.readiness),
+        let (known, throttle) = match kind {
+            CheckKind::Liveness => (&mut self.state.liveness, &mut self.throttles.liveness),
+            CheckKind::Readiness => (&mut self.state.readiness, &mut self.throttles.readiness),
         };
         match known {
             Some(known) if known.passing == passing => {
-                telling.later = (known.message != message).then_some(message);
+                known.failures = failures;
+                throttle.pending = (known.message != message).then_some(message);
             }
             _ => {
-                *known = Some(CheckResult { passing, message, since: now });
-                *telling = Telling { at: now, later: None };
+                *known = Some(CheckResult { passing, message, since: now, failures });
+                *throttle = ReportThrottle { at: now, pending: None };
             }
         }
-        self.tell_reasons(now);
+        self.flush_reasons(now);
     }
 
     /// Reports the reasons that have waited long enough.
-    pub(super) fn tell_reasons(&mut self, now: Timestamp) {
-        let Tellings { liveness, readiness } = &mut self.tellings;
+    pub(super) fn flush_reasons(&mut self, now: Timestamp) {
+        let ReportThrottles { liveness, readiness } = &mut self.throttles;
         let state = &mut self.state;
-        for (known, telling) in [(&mut state.liveness, liveness), (&mut state.readiness, readiness)]
+        for (known, throttle) in
+            [(&mut state.liveness, liveness), (&mut state.readiness, readiness)]
         {
             if let Some(known) = known
-                && now >= telling.at + REASON_PAUSE
-                && let Some(reason) = telling.later.take()
+                && now >= throttle.at + REASON_INTERVAL
+                && let Some(reason) = throttle.pending.take()
             {
                 known.message = reason;
-                telling.at = now;
+                throttle.at = now;
             }
         }
     }
 
     /// When the next reason may be reported.
-    pub(super) fn next_telling(&self) -> Option<Timestamp> {
-        let Tellings { liveness, readiness } = &self.tellings;
+    pub(super) fn next_reason_at(&self) -> Option<Timestamp> {
+        let ReportThrottles { liveness, readiness } = &self.throttles;
         [liveness, readiness]
             .into_iter()
-            .filter(|telling| telling.later.is_some())
-            .map(|telling| telling.at + REASON_PAUSE)
+            .filter(|throttle| throttle.pending.is_some())
+            .map(|throttle| throttle.at + REASON_INTERVAL)
             .min()
     }
 
     /// Resets the results of its checks, at a start or an exit.
-    pub(super) fn forget_checks(&mut self) {
+    pub(super) fn reset_checks(&mut self) {
         self.health = Health::Unknown;
         self.has_passed = false;
         self.state.liveness = None;
         self.state.readiness = None;
-        self.tellings = Tellings::default();
+        self.throttles = ReportThrottles::default();
         self.trouble.clear();
     }
 
@@ -134,15 +147,17 @@ impl Task {
         if self.done {
             return true;
         }
-        let passes = match self.has_readiness {
-            true => self.state.readiness.as_ref().is_some_and(|result| result.passing),
-            false => self.health == Health::Healthy,
+        let passes = if self.has_readiness {
+            self.state.readiness.as_ref().is_some_and(|result| result.passing)
+        } else {
+            self.health == Health::Healthy
         };
-        self.is_up() && self.kill.is_none() && passes
+        let is_failing = self.state.liveness.as_ref().is_some_and(|check| check.failures.is_some());
+        self.is_up() && self.kill.is_none() && passes && !is_failing
     }
 
     /// Why it is not healthy or not ready; empty if it is both.
-    pub(super) fn unfit(&self) -> String {
+    pub(super) fn unready_reason(&self) -> String {
         let failing = |result: &Option<CheckResult>| {
             result.as_ref().filter(|result| !result.passing).map(|result| result.message.clone())
         };
@@ -154,7 +169,7 @@ impl Task {
     }
 
     /// Starts and stops its checks together with the task.
-    pub(super) fn follow_checks(
+    pub(super) fn sync_probes(
         &mut self,
         key: TaskKey,
         assignment: &Arc<Assignment>,
@@ -167,7 +182,8 @@ impl Task {
         if kinds == [None, None] {
             return;
         }
-        let up = self.seen == Seen::Running && self.kill.is_none() && self.op != Some(Op::Stop);
+        let up =
+            self.seen == ObservedState::Running && self.kill.is_none() && self.op != Some(Op::Stop);
         match (&self.handle, self.probed) {
             (Some(handle), probed) if up && probed != Some(self.run) => {
                 self.probed = Some(self.run);
@@ -181,7 +197,7 @@ impl Task {
             }
             (_, Some(_)) if !up => {
                 self.probed = None;
-                actions.push(Action::EndProbes { key });
+                actions.push(Action::StopProbes { key });
             }
             _ => {}
         }

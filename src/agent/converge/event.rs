@@ -1,24 +1,26 @@
-//! The events that `Converge` takes, and the actions it returns.
+//! The events that `AllocReconciler` takes, and the actions it returns.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::agent::order::TaskKey;
-use crate::agent::runtime::{Condition, Found, RuntimeError};
+use crate::agent::launch_spec::TaskKey;
+use crate::agent::runtime::{ListedTask, RuntimeError, TaskCondition};
 use crate::model::allocation::{AllocReport, Assignment};
 use crate::model::image::Image;
 use crate::model::name::AllocId;
 use crate::model::time::Millis;
 
-/// An event for [`Converge`](super::Converge).
+/// An event for [`AllocReconciler`](super::AllocReconciler).
 #[derive(Debug, Clone)]
 pub(crate) enum Event {
     /// The complete assignments, sent after connecting.
-    Sync(Everything),
+    Sync(AssignmentSnapshot),
     /// Changes of the assignments.
     Orders { run: Vec<Assignment>, stop: Vec<StopOrder>, forget: Vec<AllocId> },
     /// The task's image is being pulled.
     Pulling { key: TaskKey },
+    /// The task's files are being fetched.
+    Fetching { key: TaskKey, text: String },
     /// The node has the image of a task that is being started.
     Resolved { key: TaskKey, image: Box<Image> },
     /// A start has finished.
@@ -26,36 +28,36 @@ pub(crate) enum Event {
     /// A stop has finished.
     Stopped { key: TaskKey, result: Result<(), RuntimeError> },
     /// An inspection has finished.
-    Inspected { key: TaskKey, result: Result<Condition, RuntimeError> },
+    Inspected { key: TaskKey, result: Result<TaskCondition, RuntimeError> },
     /// A removal has finished.
     Removed { key: TaskKey, result: Result<(), RuntimeError> },
     /// The runtime reports that a task has changed.
     Changed { key: TaskKey },
     /// A container without orch's labels has changed, which may be an adopted one.
     ContainerChanged { handle: String },
-    /// The result of listing a runtime, requested at `since` (see [`Converge::listing`]).
-    Listed { runtime: &'static str, since: u64, found: Vec<Found> },
+    /// The result of listing a runtime, requested at `since` (see [`AllocReconciler::listing_sequence`]).
+    Listed { runtime: &'static str, since: u64, found: Vec<ListedTask> },
     /// A runtime does not answer.
     Down { runtime: &'static str, message: String },
     /// A runtime has not answered for a long time.
-    Away { runtime: &'static str },
+    Unreachable { runtime: &'static str },
     /// The result of a check, for the task's `run`-th run.
-    Checked { key: TaskKey, run: u64, kind: CheckKind, finding: Finding },
+    Checked { key: TaskKey, run: u64, kind: CheckKind, finding: CheckOutcome },
     /// The image of a task has no check, for the task's `run`-th run.
     Unchecked { key: TaskKey, run: u64 },
     /// A task has exceeded its disk limit.
     OverDisk { key: TaskKey, used: u64, limit: u64 },
-    /// A step of a run has given no sign of life for that long.
+    /// A step of a run has shown no activity for that long.
     Stalled { key: TaskKey, silent: Millis },
     /// A task is being started with a flaw that users should know of.
     Warning { key: TaskKey, text: String },
     /// The agent stream was lost, after this time without a message. [`Event::Sync`] follows on
     /// reconnect.
-    LineDown { silent_for: Millis },
+    Disconnected { silent_for: Millis },
     /// A timer has expired.
     Tick,
     /// Stop and remove everything.
-    EndAll,
+    StopAll,
 }
 
 /// A kind of check.
@@ -69,18 +71,20 @@ pub(crate) enum CheckKind {
 
 /// The result of a check.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Finding {
+pub(crate) enum CheckOutcome {
     /// The check passes.
     Passes,
     /// The check fails, with the reason.
     Fails(String),
+    /// A check with `unhealthy_after` has failed so often in a row; `is_final`: as often as `retries`.
+    Unhealthy { reason: String, failures: u32, is_final: bool },
     /// No verdict yet, with the reason why it does not pass.
-    NotYet(String),
+    Pending(String),
 }
 
 /// All assignments of this node, as the leader has them.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Everything {
+pub(crate) struct AssignmentSnapshot {
     pub(crate) run: Vec<Assignment>,
     pub(crate) stop: Vec<StopOrder>,
     /// Allocations that have ended and are not deleted yet.
@@ -112,13 +116,13 @@ pub(crate) enum Action {
     /// Start checking the task.
     Probe { key: TaskKey, run: u64, kind: CheckKind, assignment: Arc<Assignment>, handle: String },
     /// Stop checking the task.
-    EndProbes { key: TaskKey },
+    StopProbes { key: TaskKey },
     /// List the runtime's tasks, because a decision depends on them.
     List { runtime: &'static str },
     /// Send a report to the leader.
     Report(AllocReport),
     /// Stop and remove a task that belongs to no known allocation.
-    RemoveStray { runtime: &'static str, found: Found },
+    RemoveStray { runtime: &'static str, found: ListedTask },
     /// Delete the record of an allocation.
     Drop(AllocId),
 }

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::alloc::Alloc;
-use super::event::{Action, Event, Everything, StopOrder};
-use super::start_order::Startup;
-use super::task::{Seen, Situation, Task};
-use super::unknown::Unknown;
-use crate::agent::order::TaskKey;
-use crate::agent::runtime::Found;
+use super::event::{Action, AssignmentSnapshot, Event, StopOrder};
+use super::start_order::StartupProgress;
+use super::task::{DecisionContext, ObservedState, Task};
+use super::unknown::PendingStop;
+use crate::agent::launch_spec::TaskKey;
+use crate::agent::runtime::ListedTask;
 use crate::limits::ENDED_ALLOCATION_KEPT_MS;
 use crate::model::allocation::{AllocStatus, Assignment, TaskPhase};
 use crate::model::name::AllocId;
@@ -18,11 +18,11 @@ use crate::model::time::{Millis, Timestamp};
 /// How long a starting agent waits for the leader before it starts tasks that don't run, since its
 /// recorded assignments may be outdated. Long enough to try another server if the first does not
 /// answer.
-const STARTS_HELD: Millis = Millis::from_secs(15);
+const START_HOLD_TIMEOUT: Millis = Millis::from_secs(15);
 
 /// The state machine.
 #[derive(Debug)]
-pub(crate) struct Converge {
+pub(crate) struct AllocReconciler {
     pub(super) allocs: BTreeMap<AllocId, Alloc>,
     /// Runtimes that this agent offers.
     pub(super) offered: BTreeSet<&'static str>,
@@ -31,12 +31,12 @@ pub(crate) struct Converge {
     /// Runtimes that have answered at least once.
     pub(super) ever_up: BTreeSet<&'static str>,
     /// Stop orders for unknown allocations.
-    pub(super) unknown: BTreeMap<AllocId, Unknown>,
+    pub(super) unknown: BTreeMap<AllocId, PendingStop>,
     /// A decision needs a new listing of the runtimes.
-    pub(super) list_wanted: bool,
+    pub(super) needs_listing: bool,
     /// Tasks in the runtimes that belong to no known allocation; kept until the leader has sent the
     /// assignments.
-    strays: BTreeMap<TaskKey, (&'static str, Found)>,
+    strays: BTreeMap<TaskKey, (&'static str, ListedTask)>,
     /// Whether the leader has sent the assignments since the agent started.
     pub(super) synced: bool,
     /// Until then, or until the leader has sent the assignments, no task is started.
@@ -48,7 +48,7 @@ pub(crate) struct Converge {
     jitter: u64,
 }
 
-impl Converge {
+impl AllocReconciler {
     /// Restores the recorded allocations. `seed` is for jitter.
     pub(crate) fn new(
         mut known: BTreeMap<AllocId, Alloc>,
@@ -59,8 +59,8 @@ impl Converge {
         let touched = known.keys().copied().collect();
         for alloc in known.values_mut() {
             alloc.unheard_since.get_or_insert(now);
-            alloc.none_later_than(now);
-            alloc.startup = Startup::recovering();
+            alloc.clamp_times(now);
+            alloc.startup = StartupProgress::recovering();
         }
         Self {
             allocs: known,
@@ -68,10 +68,10 @@ impl Converge {
             up: BTreeSet::new(),
             ever_up: BTreeSet::new(),
             unknown: BTreeMap::new(),
-            list_wanted: false,
+            needs_listing: false,
             strays: BTreeMap::new(),
             synced: false,
-            held_until: now + STARTS_HELD,
+            held_until: now + START_HOLD_TIMEOUT,
             sequence: 0,
             touched,
             dirty: BTreeSet::new(),
@@ -81,10 +81,10 @@ impl Converge {
 
     /// Shifts all recorded times after the clock was changed by `by` milliseconds, so that delays
     /// stay the same.
-    pub(crate) fn clock_set(&mut self, by: i64) {
-        self.held_until = self.held_until.moved(by);
+    pub(crate) fn shift_clock(&mut self, by: i64) {
+        self.held_until = self.held_until.shifted(by);
         for (id, alloc) in &mut self.allocs {
-            alloc.clock_set(by);
+            alloc.shift_clock(by);
             self.dirty.insert(*id);
         }
     }
@@ -96,12 +96,12 @@ impl Converge {
 
     /// Whether [`Self::allocs`] is complete. Until the leader has sent the assignments, tasks may
     /// run that the last agent started and did not get to record.
-    pub(crate) fn knows_all(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         self.synced
     }
 
     /// The number that the result of a listing that starts now has to carry.
-    pub(crate) fn listing(&self) -> u64 {
+    pub(crate) fn listing_sequence(&self) -> u64 {
         self.sequence
     }
 
@@ -116,28 +116,28 @@ impl Converge {
         match event {
             Event::Sync(everything) => self.sync(now, everything, &mut actions),
             Event::Orders { run, stop, forget } => {
-                self.orders(run, stop);
+                self.apply_orders(run, stop);
                 for id in forget {
                     self.unknown.remove(&id);
-                    self.let_go(id);
+                    self.mark_deleted(id);
                 }
             }
             Event::Listed { runtime, since, found } => {
-                self.listed(runtime, since, found, &mut actions);
+                self.on_listed(runtime, since, found, &mut actions);
             }
-            Event::Down { runtime, message } => self.down(runtime, &message),
-            Event::Away { runtime } => self.away(runtime),
-            Event::LineDown { silent_for } => self.line_down(now, silent_for),
+            Event::Down { runtime, message } => self.on_runtime_down(runtime, &message),
+            Event::Unreachable { runtime } => self.on_runtime_unreachable(runtime),
+            Event::Disconnected { silent_for } => self.on_disconnect(now, silent_for),
             Event::Tick => self.touched.extend(self.due(now)),
-            Event::EndAll => {
+            Event::StopAll => {
                 self.synced = true;
                 let all: Vec<_> = self.allocs.keys().copied().collect();
-                all.into_iter().for_each(|id| self.let_go(id));
+                all.into_iter().for_each(|id| self.mark_deleted(id));
                 self.drop_strays(&mut actions);
             }
             event => self.task_event(now, event),
         }
-        self.settle(now, &mut actions);
+        self.reconcile_touched(now, &mut actions);
         self.answer_unknown(now, &mut actions);
         actions
     }
@@ -153,9 +153,9 @@ impl Converge {
     fn deadline_of(&self, alloc: &Alloc, now: Timestamp) -> Option<Timestamp> {
         if alloc.outcome.is_some() && !alloc.gone {
             let until = alloc.ended_at + Millis(ENDED_ALLOCATION_KEPT_MS);
-            return (alloc.may_be_forgotten() && !alloc.lasts).then_some(until);
+            return (alloc.may_be_deleted() && !alloc.lasts).then_some(until);
         }
-        let (wanted, lingers_until) = (alloc.wanted(), alloc.lingers_until());
+        let (wanted, lingers_until) = (alloc.should_run(), alloc.lingers_until());
         let held = self.held_until(alloc);
         alloc
             .tasks
@@ -172,7 +172,7 @@ impl Converge {
         let for_leader = match self.synced {
             _ if alloc.awaits_image() => Timestamp(u64::MAX),
             true => Timestamp(0),
-            false if alloc.needs_word() => Timestamp(u64::MAX),
+            false if alloc.needs_confirmation() => Timestamp(u64::MAX),
             false => self.held_until,
         };
         alloc.startup.waits_for.as_ref().map_or(for_leader, |(_, until)| for_leader.max(*until))
@@ -185,11 +185,11 @@ impl Converge {
 
     // --- orders ---
 
-    fn sync(&mut self, now: Timestamp, everything: Everything, actions: &mut Vec<Action>) {
-        let Everything { run, stop, ended } = everything;
+    fn sync(&mut self, now: Timestamp, everything: AssignmentSnapshot, actions: &mut Vec<Action>) {
+        let AssignmentSnapshot { run, stop, ended } = everything;
         self.synced = true;
         self.unknown.clear();
-        self.heard(now);
+        self.on_reconnect(now);
         // These were marked lost and replaced, although they still run here.
         for id in &ended {
             if let Some(alloc) = self.allocs.get_mut(id)
@@ -202,10 +202,10 @@ impl Converge {
         let mut named = ended.clone();
         named.extend(run.iter().map(|order| order.id));
         named.extend(stop.iter().map(|order| order.id));
-        self.orders(run, stop);
+        self.apply_orders(run, stop);
         let unnamed: Vec<_> =
             self.allocs.keys().filter(|id| !named.contains(id)).copied().collect();
-        unnamed.into_iter().for_each(|id| self.let_go(id));
+        unnamed.into_iter().for_each(|id| self.mark_deleted(id));
         // A new leader may lack reports that were sent to the previous one, except for allocations
         // that it lists as ended.
         for (id, alloc) in &mut self.allocs {
@@ -215,16 +215,16 @@ impl Converge {
         self.drop_strays(actions);
     }
 
-    fn orders(&mut self, run: Vec<Assignment>, stop: Vec<StopOrder>) {
+    fn apply_orders(&mut self, run: Vec<Assignment>, stop: Vec<StopOrder>) {
         for assignment in run {
-            self.order_to_run(assignment);
+            self.apply_run_order(assignment);
         }
         for order in stop {
-            self.order_to_stop(order);
+            self.apply_stop_order(order);
         }
     }
 
-    fn order_to_run(&mut self, assignment: Assignment) {
+    fn apply_run_order(&mut self, assignment: Assignment) {
         let id = assignment.id;
         self.unknown.remove(&id);
         self.touched.insert(id);
@@ -236,9 +236,9 @@ impl Converge {
                 let key = TaskKey { alloc: id, task: name.clone() };
                 let adopted = alloc.assignment.grant.adopted.get(name);
                 match (self.strays.remove(&key), adopted) {
-                    (Some((_, found)), _) => task.found(Some(&found)),
+                    (Some((_, found)), _) => task.on_listed(Some(&found)),
                     (None, Some(container)) => task.adopt(container),
-                    (None, None) if self.up.contains(task.runtime) => task.found(None),
+                    (None, None) if self.up.contains(task.runtime) => task.on_listed(None),
                     (None, None) => {}
                 }
                 if !self.offered.contains(task.runtime) {
@@ -266,7 +266,7 @@ impl Converge {
             alloc.failing = None;
             alloc.misplaced = false;
             alloc.outcome = None;
-            alloc.tasks.values_mut().for_each(Task::begin_again);
+            alloc.tasks.values_mut().for_each(Task::reset);
         }
         alloc.generation = generation;
         if newer || *alloc.assignment != assignment {
@@ -274,12 +274,12 @@ impl Converge {
         }
     }
 
-    fn order_to_stop(&mut self, order: StopOrder) {
+    fn apply_stop_order(&mut self, order: StopOrder) {
         let StopOrder { id, generation, assignment } = order;
         if !self.allocs.contains_key(&id)
             && let Some(assignment) = assignment
         {
-            self.order_to_run(assignment);
+            self.apply_run_order(assignment);
         }
         self.touched.insert(id);
         match self.allocs.get_mut(&id) {
@@ -294,7 +294,7 @@ impl Converge {
         }
     }
 
-    pub(super) fn let_go(&mut self, id: AllocId) {
+    pub(super) fn mark_deleted(&mut self, id: AllocId) {
         if let Some(alloc) = self.allocs.get_mut(&id) {
             alloc.gone = true;
             self.touched.insert(id);
@@ -304,16 +304,16 @@ impl Converge {
 
     // --- runtimes ---
 
-    fn listed(
+    fn on_listed(
         &mut self,
         runtime: &'static str,
         since: u64,
-        found: Vec<Found>,
+        found: Vec<ListedTask>,
         actions: &mut Vec<Action>,
     ) {
         let back = self.up.insert(runtime);
         self.ever_up.insert(runtime);
-        let mut by_key: BTreeMap<TaskKey, Found> = BTreeMap::new();
+        let mut by_key: BTreeMap<TaskKey, ListedTask> = BTreeMap::new();
         for found in found {
             // If a task has two containers, the running one counts and the other is removed.
             match by_key.get(&found.key) {
@@ -334,12 +334,12 @@ impl Converge {
                 if back {
                     // Run 0 does not exist: this restarts the checks.
                     task.probed = task.probed.map(|_| 0);
-                    alloc.startup = Startup::recovering();
+                    alloc.startup = StartupProgress::recovering();
                 }
                 // A listing that is older than the last operation is outdated.
                 if task.op.is_none() && task.sequence <= since {
                     let before = (task.seen, task.handle.clone());
-                    task.found(found.as_ref());
+                    task.on_listed(found.as_ref());
                     if before != (task.seen, task.handle.clone()) {
                         self.dirty.insert(*id);
                     }
@@ -347,7 +347,7 @@ impl Converge {
             }
             self.touched.insert(*id);
         }
-        self.look_for_unknown(runtime, &by_key);
+        self.check_unknown(runtime, &by_key);
         self.strays.retain(|_, (of, _)| *of != runtime);
         self.strays.extend(by_key.into_iter().map(|(key, found)| (key, (runtime, found))));
         if self.synced {
@@ -361,11 +361,11 @@ impl Converge {
         }
     }
 
-    fn down(&mut self, runtime: &'static str, message: &str) {
+    fn on_runtime_down(&mut self, runtime: &'static str, message: &str) {
         self.up.remove(runtime);
         for (id, alloc) in &mut self.allocs {
             for task in alloc.tasks.values_mut().filter(|task| task.runtime == runtime) {
-                if task.seen != Seen::Running
+                if task.seen != ObservedState::Running
                     && task.op.is_none()
                     && task.state.phase != TaskPhase::Ended
                 {
@@ -377,7 +377,7 @@ impl Converge {
     }
 
     /// Marks a runtime as unavailable: the state of its tasks is unknown.
-    fn away(&mut self, runtime: &'static str) {
+    fn on_runtime_unreachable(&mut self, runtime: &'static str) {
         for (id, alloc) in &mut self.allocs {
             for task in alloc.tasks.values_mut().filter(|task| task.runtime == runtime) {
                 task.out_of_reach = true;
@@ -388,7 +388,7 @@ impl Converge {
 
     // --- what follows ---
 
-    fn settle(&mut self, now: Timestamp, actions: &mut Vec<Action>) {
+    fn reconcile_touched(&mut self, now: Timestamp, actions: &mut Vec<Action>) {
         self.order_starts(now);
         for id in std::mem::take(&mut self.touched) {
             let held = self.allocs.get(&id).is_some_and(|alloc| now < self.held_until(alloc));
@@ -397,16 +397,18 @@ impl Converge {
                 alloc.cut_off = true;
                 self.dirty.insert(id);
             }
-            alloc.tasks.values_mut().for_each(|task| task.tell_reasons(now));
-            alloc.follow_ready(now);
-            let (wanted, lingers) = (alloc.wanted(), now < alloc.lingers_until());
+            alloc.tasks.values_mut().for_each(|task| task.flush_reasons(now));
+            alloc.track_readiness(now);
+            let (wanted, lingers) = (alloc.should_run(), now < alloc.lingers_until());
             let (gone, assignment) = (alloc.gone, alloc.assignment.clone());
+            let without_network = alloc.sync_shared_networks();
             for (name, task) in &mut alloc.tasks {
                 if !self.up.contains(task.runtime) {
                     continue;
                 }
                 let key = TaskKey { alloc: id, task: name.clone() };
-                let situation = Situation { now, wanted, gone, held, lingers };
+                let held = held || without_network.contains(name);
+                let situation = DecisionContext { now, should_run: wanted, gone, held, lingers };
                 if let Some(action) = task.decide(key, &assignment, &situation) {
                     if task.op.is_some() && !matches!(action, Action::CancelStart { .. }) {
                         self.sequence += 1;
@@ -419,15 +421,15 @@ impl Converge {
             for (name, task) in &mut alloc.tasks {
                 let key = TaskKey { alloc: id, task: name.clone() };
                 if let Some(handle) = task.left.take() {
-                    let found = Found { key: key.clone(), handle, running: false };
+                    let found = ListedTask { key: key.clone(), handle, running: false };
                     actions.push(Action::RemoveStray { runtime: task.runtime, found });
                 }
-                task.follow_checks(key, &assignment, actions);
+                task.sync_probes(key, &assignment, actions);
             }
             if alloc.gone {
                 // A task of a runtime that this agent does not have was never started.
                 let unoffered = |task: &Task| !self.offered.contains(task.runtime);
-                if alloc.tasks.values().all(|task| task.removed() || unoffered(task)) {
+                if alloc.tasks.values().all(|task| task.is_removed() || unoffered(task)) {
                     self.allocs.remove(&id);
                     self.dirty.remove(&id);
                     actions.push(Action::Drop(id));
@@ -439,7 +441,7 @@ impl Converge {
                 let complete = alloc.is_batch() && alloc.tasks.values().all(|task| task.done);
                 alloc.outcome = if complete {
                     Some(AllocStatus::Complete)
-                } else if !wanted && !alloc.only_cut_off() && (alloc.down() || nowhere) {
+                } else if !wanted && !alloc.only_cut_off() && (alloc.is_down() || nowhere) {
                     Some(match alloc.failing {
                         Some(_) if !alloc.misplaced => AllocStatus::Failed,
                         _ => AllocStatus::Stopped,
@@ -453,18 +455,18 @@ impl Converge {
                 }
             }
             let report = alloc.report();
-            let news = alloc.reported.as_ref() != Some(&report);
-            if news {
+            let changed = alloc.reported.as_ref() != Some(&report);
+            if changed {
                 self.dirty.insert(id);
             }
-            if std::mem::take(&mut alloc.say_again) || news {
+            if std::mem::take(&mut alloc.say_again) || changed {
                 alloc.reported = Some(report.clone());
                 actions.push(Action::Report(report));
             }
         }
         self.expire_ended(now);
         if !self.touched.is_empty() {
-            self.settle(now, actions);
+            self.reconcile_touched(now, actions);
         }
     }
 

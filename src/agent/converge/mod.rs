@@ -1,18 +1,19 @@
 //! Reconciles assigned allocations with observed tasks, and returns the next actions. Pure: no
 //! clock, no socket, no async task; time and results come in as events.
 //!
-//! Level-triggered: each decision looks at what is wanted and what is known now, never at how it
-//! came about. A task has at most one operation in flight, and its result updates what is known.
-//! So events may be late, repeated or lost, and tasks still reach the assigned state.
+//! Level-triggered: each decision compares the desired with the last observed state, and never
+//! depends on how either came about. A task has at most one operation in flight, and its result
+//! updates the observed state. So events may be late, repeated or lost, and tasks still reach the
+//! assigned state.
 //!
-//! Start at `Converge::handle` in `machine`, then `Task::decide` in `task`; `account` interprets
-//! results, `checks` reacts to health checks, `away` handles lost contact with the servers, `ended`
-//! deletes ended allocations, `start_order` delays starts after a reboot, and `unknown` answers stop
-//! orders for allocations that the agent does not know.
+//! Start at `AllocReconciler::handle` in `machine`, then `Task::decide` in `task`; `results`
+//! interprets results, `checks` reacts to health checks, `disconnect` handles lost contact with the
+//! servers, `ended` deletes ended allocations, `start_order` delays starts after a reboot, and
+//! `unknown` answers stop orders for allocations that the agent does not know.
 
-mod account;
+mod results;
 mod alloc;
-mod away;
+mod disconnect;
 mod checks;
 mod ended;
 mod event;
@@ -25,5 +26,5 @@ mod unknown;
 mod tests;
 
 pub(super) use alloc::Alloc;
-pub(super) use event::{Action, CheckKind, Event, Everything, Finding, StopOrder};
-pub(super) use machine::Converge;
+pub(super) use event::{Action, AssignmentSnapshot, CheckKind, CheckOutcome, Event, StopOrder};
+pub(super) use machine::AllocReconciler;

@@ -4,14 +4,14 @@
 use std::collections::BTreeMap;
 
 use super::alloc::Alloc;
-use super::machine::Converge;
-use crate::model::dependency::{Condition, Dependency};
+use super::machine::AllocReconciler;
+use crate::model::dependency::{Dependency, DependencyCondition};
 use crate::model::name::JobId;
 use crate::model::time::Timestamp;
 
 /// How far an allocation has come since the agent or its runtime has started.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Startup {
+pub(super) struct StartupProgress {
     /// It was on the node before that.
     is_recovering: bool,
     has_started: bool,
@@ -22,18 +22,18 @@ pub(super) struct Startup {
     pub(super) waits_for: Option<(JobId, Timestamp)>,
 }
 
-impl Startup {
+impl StartupProgress {
     /// For an allocation whose tasks may all have ended at once.
     pub(super) fn recovering() -> Self {
         Self { is_recovering: true, ..Self::default() }
     }
 
-    pub(super) fn clock_set(&mut self, by: i64) {
-        self.waiting_since = self.waiting_since.map(|at| at.moved(by));
+    pub(super) fn shift_clock(&mut self, by: i64) {
+        self.waiting_since = self.waiting_since.map(|at| at.shifted(by));
     }
 }
 
-impl Converge {
+impl AllocReconciler {
     /// Updates which allocations wait, and marks those for which that has changed.
     pub(super) fn order_starts(&mut self, now: Timestamp) {
         for id in &self.touched {
@@ -45,13 +45,13 @@ impl Converge {
             }
         }
         let may_wait = |alloc: &Alloc| {
-            alloc.wanted()
+            alloc.should_run()
                 && !alloc.startup.has_started
                 && !alloc.assignment.spec.depends_on.is_empty()
         };
         let mut by_job: BTreeMap<_, Vec<&Alloc>> = BTreeMap::new();
         if self.allocs.values().any(may_wait) {
-            for alloc in self.allocs.values().filter(|alloc| alloc.wanted()) {
+            for alloc in self.allocs.values().filter(|alloc| alloc.should_run()) {
                 let spec = &alloc.assignment.spec;
                 by_job.entry((&spec.project, &spec.name)).or_default().push(alloc);
             }
@@ -85,10 +85,10 @@ fn wait_until(
     let is_grouped =
         own.placement.together.is_some() && own.placement.together == other.placement.together;
     let is_met = |other: &&Alloc| match needed.until {
-        Condition::Started => other.startup.has_started,
-        Condition::Healthy => other.startup.was_ready,
+        DependencyCondition::Started => other.startup.has_started,
+        DependencyCondition::Healthy => other.startup.was_ready,
         // It had completed when this one was placed.
-        Condition::Completed => true,
+        DependencyCondition::Completed => true,
     };
     let until = alloc.startup.waiting_since.unwrap_or(now) + other.update.deadline;
     let waits = (alloc.startup.is_recovering || is_grouped) && !others.iter().any(is_met);

@@ -6,19 +6,19 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::Action;
-use super::checks::Tellings;
-use crate::agent::order::TaskKey;
-use crate::agent::runtime::Found;
+use super::checks::ReportThrottles;
+use crate::agent::launch_spec::TaskKey;
+use crate::agent::runtime::ListedTask;
 use crate::model::allocation::{Assignment, CheckResult, Health, TaskPhase, TaskState};
 use crate::model::job::{HealthCheck, Probe, TaskRuntime, TaskSpec};
 use crate::model::time::{Millis, Timestamp};
 
 /// Delay before an operation is retried that failed because of the runtime, not the task.
-const OP_RETRY: Millis = Millis(1000);
+const OP_RETRY_DELAY: Millis = Millis(1000);
 
 /// The last known state of a task in its runtime.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) enum Seen {
+pub(crate) enum ObservedState {
     /// Unknown: it has to be inspected first.
     #[default]
     Unknown,
@@ -39,15 +39,15 @@ pub(crate) enum Op {
     Remove,
 }
 
-/// The name of a runtime, one of a few fixed words.
-type RuntimeWord = &'static str;
+/// The name of a runtime, one of a fixed set.
+type RuntimeName = &'static str;
 
 /// A task as the agent knows it. Survives restarts of the agent, except for what can be inspected
 /// again.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Task {
     #[serde(skip)]
-    pub(super) seen: Seen,
+    pub(super) seen: ObservedState,
     #[serde(skip)]
     pub(super) op: Option<Op>,
     /// The start in flight was cancelled.
@@ -70,15 +70,21 @@ pub(crate) struct Task {
     pub(super) probed: Option<u64>,
     /// The reasons of failing checks, and when they were reported.
     #[serde(skip)]
-    pub(super) tellings: Tellings,
+    pub(super) throttles: ReportThrottles,
     /// Why the last operation failed; empty if it did not.
     #[serde(skip)]
     pub(super) trouble: String,
+    /// The download progress of the start in flight; may be empty.
+    #[serde(skip)]
+    pub(super) progress: String,
+    /// The task whose network it uses has ended, so that it is restarted once it runs.
+    #[serde(default)]
+    pub(super) lost_network: bool,
     /// A flaw of its start, which is reported while it runs; may be empty.
     #[serde(default)]
     pub(super) warning: String,
     #[serde(with = "runtime_word")]
-    pub(super) runtime: RuntimeWord,
+    pub(super) runtime: RuntimeName,
     stop_grace: Millis,
     pub(super) has_check: bool,
     /// Its liveness check had passed in this run before it failed.
@@ -119,9 +125,9 @@ pub(crate) struct Task {
 }
 
 /// What a decision depends on besides the task.
-pub(super) struct Situation {
+pub(super) struct DecisionContext {
     pub(super) now: Timestamp,
-    pub(super) wanted: bool,
+    pub(super) should_run: bool,
     pub(super) gone: bool,
     pub(super) held: bool,
     /// It has to stop after `shutdown_delay`.
@@ -135,7 +141,7 @@ impl Task {
             TaskRuntime::Process => "process",
         };
         Self {
-            seen: Seen::Unknown,
+            seen: ObservedState::Unknown,
             op: None,
             called_off: false,
             recheck: false,
@@ -143,8 +149,10 @@ impl Task {
             retry_at: Timestamp(0),
             out_of_reach: false,
             probed: None,
-            tellings: Tellings::default(),
+            throttles: ReportThrottles::default(),
             trouble: String::new(),
+            progress: String::new(),
+            lost_network: false,
             warning: String::new(),
             runtime,
             stop_grace: spec.stop_grace,
@@ -168,12 +176,12 @@ impl Task {
         }
     }
 
-    /// See [`Converge::clock_set`](super::Converge::clock_set).
-    pub(super) fn clock_set(&mut self, by: i64) {
-        self.retry_at = self.retry_at.moved(by);
-        self.next_start = self.next_start.moved(by);
-        self.recent.iter_mut().for_each(|at| *at = at.moved(by));
-        self.tellings.clock_set(by);
+    /// See [`AllocReconciler::shift_clock`](super::AllocReconciler::shift_clock).
+    pub(super) fn shift_clock(&mut self, by: i64) {
+        self.retry_at = self.retry_at.shifted(by);
+        self.next_start = self.next_start.shifted(by);
+        self.recent.iter_mut().for_each(|at| *at = at.shifted(by));
+        self.throttles.shift_clock(by);
     }
 
     /// Whether its state is unknown: its runtime does not answer, and no check that works without
@@ -183,11 +191,11 @@ impl Task {
             check.as_ref().is_some_and(|check| !matches!(check.probe, Probe::Command { .. }))
                 && result.as_ref().is_some_and(|result| result.passing)
         };
-        let vouched = spec.is_some_and(|spec| {
+        let passes_check = spec.is_some_and(|spec| {
             passes(&spec.healthcheck, &self.state.liveness)
                 || passes(&spec.readiness, &self.state.readiness)
         });
-        self.out_of_reach && self.live && !(vouched && self.probed.is_some())
+        self.out_of_reach && self.live && !(passes_check && self.probed.is_some())
     }
 
     /// Restarts since it was placed.
@@ -197,7 +205,8 @@ impl Task {
 
     /// Whether it runs. While it is being inspected, its last known state counts.
     pub(super) fn is_up(&self) -> bool {
-        self.seen == Seen::Running || (self.seen == Seen::Unknown && self.live && !self.doubted)
+        self.seen == ObservedState::Running
+            || (self.seen == ObservedState::Unknown && self.live && !self.doubted)
     }
 
     /// Adopts a container. If that exits, orch starts one of its own.
@@ -213,13 +222,13 @@ impl Task {
     }
 
     /// Resets the task, because its allocation has to run again.
-    pub(super) fn begin_again(&mut self) {
+    pub(super) fn reset(&mut self) {
         self.done = false;
         self.kill = None;
         self.fresh = true;
         self.recent.clear();
         self.next_start = Timestamp(0);
-        if self.seen != Seen::Running {
+        if self.seen != ObservedState::Running {
             self.state.phase = TaskPhase::Pending;
             self.state.error.clear();
         }
@@ -237,7 +246,7 @@ impl Task {
 
     /// Whether it is known to run.
     pub(crate) fn running(&self) -> bool {
-        self.seen == Seen::Running
+        self.seen == ObservedState::Running
     }
 
     /// Whether the exit of its last run was processed.
@@ -256,20 +265,20 @@ impl Task {
     }
 
     /// Whether it neither runs nor may run.
-    pub(super) fn down(&self) -> bool {
-        self.op.is_none() && matches!(self.seen, Seen::Absent | Seen::Ended)
+    pub(super) fn is_down(&self) -> bool {
+        self.op.is_none() && matches!(self.seen, ObservedState::Absent | ObservedState::Ended)
     }
 
     /// Whether nothing of it is left in the runtime.
-    pub(super) fn removed(&self) -> bool {
-        self.op.is_none() && self.seen == Seen::Absent
+    pub(super) fn is_removed(&self) -> bool {
+        self.op.is_none() && self.seen == ObservedState::Absent
     }
 
     /// Processes its entry in the runtime's listing.
-    pub(super) fn found(&mut self, found: Option<&Found>) {
+    pub(super) fn on_listed(&mut self, found: Option<&ListedTask>) {
         if found.is_none() && self.is_adopted() {
             // It is missing in the listing, and has to be inspected.
-            self.recheck |= self.seen == Seen::Running;
+            self.recheck |= self.seen == ObservedState::Running;
             return;
         }
         if found.is_some() {
@@ -285,24 +294,24 @@ impl Task {
                 self.state.container_id = self.handle.clone();
                 // Inspected once, to learn when it started.
                 self.seen = match self.state.started_at {
-                    Some(_) if self.state.phase == TaskPhase::Running => Seen::Running,
-                    _ => Seen::Unknown,
+                    Some(_) if self.state.phase == TaskPhase::Running => ObservedState::Running,
+                    _ => ObservedState::Unknown,
                 };
             }
             Some(found) => {
                 let known = self.handle.as_deref() == Some(&found.handle) && !self.live;
-                if !(known && self.seen == Seen::Ended) {
+                if !(known && self.seen == ObservedState::Ended) {
                     self.handle = Some(found.handle.clone());
-                    self.seen = Seen::Unknown;
+                    self.seen = ObservedState::Unknown;
                 }
             }
             None => {
                 if self.live {
                     // Another program removed it, so that its exit code is unknown.
-                    self.seen = Seen::Unknown;
+                    self.seen = ObservedState::Unknown;
                 } else {
                     self.handle = None;
-                    self.seen = Seen::Absent;
+                    self.seen = ObservedState::Absent;
                 }
             }
         }
@@ -316,7 +325,7 @@ impl Task {
         held_until: Timestamp,
     ) -> Option<Timestamp> {
         let step = self.next_step_at(wanted, lingers_until, held_until);
-        step.into_iter().chain(self.next_telling()).min()
+        step.into_iter().chain(self.next_reason_at()).min()
     }
 
     fn next_step_at(
@@ -326,13 +335,13 @@ impl Task {
         held_until: Timestamp,
     ) -> Option<Timestamp> {
         match self.seen {
-            Seen::Absent | Seen::Ended if wanted && !self.done => {
+            ObservedState::Absent | ObservedState::Ended if wanted && !self.done => {
                 Some(self.next_start.max(held_until))
             }
-            Seen::Unknown if self.handle.is_some() => Some(self.retry_at),
-            Seen::Running if self.kill.is_some() => Some(self.retry_at),
-            Seen::Running if !wanted => Some(self.retry_at.max(lingers_until)),
-            Seen::Ended if !wanted && self.retry_at > Timestamp(0) => Some(self.retry_at),
+            ObservedState::Unknown if self.handle.is_some() => Some(self.retry_at),
+            ObservedState::Running if self.kill.is_some() => Some(self.retry_at),
+            ObservedState::Running if !wanted => Some(self.retry_at.max(lingers_until)),
+            ObservedState::Ended if !wanted && self.retry_at > Timestamp(0) => Some(self.retry_at),
             _ => None,
         }
     }
@@ -342,37 +351,38 @@ impl Task {
         &mut self,
         key: TaskKey,
         assignment: &Arc<Assignment>,
-        situation: &Situation,
+        situation: &DecisionContext,
     ) -> Option<Action> {
-        let wanted = situation.wanted && !self.done;
+        let wanted = situation.should_run && !self.done;
         if let Some(op) = self.op {
             let call_off = op == Op::Start && !wanted && !self.called_off;
             self.called_off |= call_off;
             return call_off.then_some(Action::CancelStart { key });
         }
         if std::mem::take(&mut self.recheck) && self.handle.is_some() {
-            self.seen = Seen::Unknown;
+            self.seen = ObservedState::Unknown;
         }
         let runtime = self.runtime;
-        let patient = situation.now < self.retry_at;
+        let backing_off = situation.now < self.retry_at;
         let (op, action) = match (self.seen, self.handle.clone()) {
-            (Seen::Unknown, Some(handle)) if !patient => {
+            (ObservedState::Unknown, Some(handle)) if !backing_off => {
                 (Op::Inspect, Action::Inspect { key, runtime, handle })
             }
-            (Seen::Running, Some(handle))
-                if (self.kill.is_some() || (!wanted && !situation.lingers)) && !patient =>
+            (ObservedState::Running, Some(handle))
+                if (self.kill.is_some() || (!wanted && !situation.lingers)) && !backing_off =>
             {
                 self.asked = self.kill.is_none();
                 (Op::Stop, Action::Stop { key, runtime, handle, grace: self.stop_grace })
             }
-            (Seen::Ended, Some(handle)) if situation.gone && !patient => {
+            (ObservedState::Ended, Some(handle)) if situation.gone && !backing_off => {
                 (Op::Remove, Action::Remove { key, runtime, handle })
             }
-            (Seen::Absent | Seen::Ended, handle)
+            (ObservedState::Absent | ObservedState::Ended, handle)
                 if wanted && !situation.held && situation.now >= self.next_start =>
             {
-                let reuse = handle.filter(|_| self.seen == Seen::Ended && !self.fresh);
+                let reuse = handle.filter(|_| self.seen == ObservedState::Ended && !self.fresh);
                 self.called_off = false;
+                self.progress.clear();
                 self.state.phase = TaskPhase::Starting;
                 (Op::Start, Action::Start { key, assignment: assignment.clone(), reuse })
             }
@@ -386,12 +396,12 @@ impl Task {
     pub(super) fn new_run(&mut self) {
         self.run += 1;
         self.asked = false;
-        self.forget_checks();
+        self.reset_checks();
     }
 
     /// Records that it runs.
-    pub(super) fn runs(&mut self, started_at: Timestamp) {
-        self.seen = Seen::Running;
+    pub(super) fn mark_running(&mut self, started_at: Timestamp) {
+        self.seen = ObservedState::Running;
         self.doubted = false;
         self.live = true;
         self.state.phase = TaskPhase::Running;
@@ -405,8 +415,8 @@ impl Task {
     }
 
     /// Delays the next operation, after one that failed because of the runtime.
-    pub(super) fn try_later(&mut self, now: Timestamp) {
-        self.retry_at = now + OP_RETRY;
+    pub(super) fn delay_retry(&mut self, now: Timestamp) {
+        self.retry_at = now + OP_RETRY_DELAY;
     }
 }
 
@@ -415,7 +425,7 @@ mod runtime_word {
     use serde::{Deserialize, Deserializer, Serializer};
 
     pub(super) fn serialize<S: Serializer>(
-        word: &super::RuntimeWord,
+        word: &super::RuntimeName,
         s: S,
     ) -> Result<S::Ok, S::Error> {
         s.serialize_str(word)
@@ -423,7 +433,7 @@ mod runtime_word {
 
     pub(super) fn deserialize<'de, D: Deserializer<'de>>(
         d: D,
-    ) -> Result<super::RuntimeWord, D::Error> {
+    ) -> Result<super::RuntimeName, D::Error> {
         match String::deserialize(d)?.as_str() {
             "docker" => Ok("docker"),
             "process" => Ok("process"),

@@ -1,22 +1,22 @@
-//! Drives `Converge` with made-up events, and with a simulated runtime.
+//! Drives `AllocReconciler` with synthetic events, and with a simulated runtime.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use proptest::prelude::*;
 
-use super::account::delay;
+use super::results::restart_delay;
 use super::*;
 
 mod adopted;
-mod away;
+mod disconnect;
 mod checks;
 mod ended;
 mod restarted;
 mod unknown;
 
-use crate::agent::order::TaskKey;
-use crate::agent::runtime::{Condition, Exit, Found, RuntimeError};
+use crate::agent::launch_spec::TaskKey;
+use crate::agent::runtime::{ListedTask, RuntimeError, TaskCondition, TaskExit};
 use crate::model::allocation::{AllocReport, AllocStatus, Assignment, Grant, Health, TaskPhase};
 use crate::model::job::{
     HealthCheck, JobKind, JobSpec, Probe, RestartPolicy, TaskRuntime, TaskSpec,
@@ -63,12 +63,12 @@ fn check() -> HealthCheck {
     HealthCheck::new(Probe::Command { command: vec!["check".to_owned()] })
 }
 
-fn checked_event(run: u64, kind: CheckKind, finding: Finding) -> Event {
+fn checked_event(run: u64, kind: CheckKind, finding: CheckOutcome) -> Event {
     Event::Checked { key: key(1, "web"), run, kind, finding }
 }
 
-fn exit(code: i32) -> Exit {
-    Exit { code, tail: "its last words".to_owned(), ..Exit::default() }
+fn exit(code: i32) -> TaskExit {
+    TaskExit { code, tail: "its last words".to_owned(), ..TaskExit::default() }
 }
 
 /// A runtime: what it has, and how each task ended.
@@ -76,7 +76,7 @@ fn exit(code: i32) -> Exit {
 struct World {
     now: u64,
     /// Handle, and how it ended.
-    tasks: BTreeMap<TaskKey, (String, Option<Exit>)>,
+    tasks: BTreeMap<TaskKey, (String, Option<TaskExit>)>,
     probed: BTreeSet<(TaskKey, CheckKind)>,
     reports: BTreeMap<AllocId, AllocReport>,
     started: u64,
@@ -91,7 +91,7 @@ struct World {
 }
 
 struct Bench {
-    converge: Converge,
+    converge: AllocReconciler,
     world: World,
     waiting: Vec<Action>,
 }
@@ -99,7 +99,7 @@ struct Bench {
 impl Bench {
     fn new() -> Self {
         let mut bench = Self {
-            converge: Converge::new(BTreeMap::new(), [RUNTIME].into(), Timestamp(0), 7),
+            converge: AllocReconciler::new(BTreeMap::new(), [RUNTIME].into(), Timestamp(0), 7),
             world: World::default(),
             waiting: Vec::new(),
         };
@@ -107,7 +107,7 @@ impl Bench {
         bench
     }
 
-    fn hear(&mut self, event: Event) {
+    fn handle_event(&mut self, event: Event) {
         for action in self.converge.handle(Timestamp(self.world.now), event) {
             match action {
                 Action::Report(report) => {
@@ -117,7 +117,7 @@ impl Bench {
                 Action::Probe { key, kind, .. } => {
                     self.world.probed.insert((key, kind));
                 }
-                Action::EndProbes { key } => {
+                Action::StopProbes { key } => {
                     self.world.probed.retain(|(of, _)| *of != key);
                 }
                 Action::Drop(id) => {
@@ -135,22 +135,22 @@ impl Bench {
             (*id, crate::rpc::unpack::<Alloc>(&bytes).unwrap())
         });
         let now = Timestamp(self.world.now);
-        self.converge = Converge::new(known.collect(), [RUNTIME].into(), now, 7);
+        self.converge = AllocReconciler::new(known.collect(), [RUNTIME].into(), now, 7);
         self.world.probed.clear();
         self.waiting.clear();
     }
 
     fn list(&mut self) {
-        let since = self.converge.listing();
+        let since = self.converge.listing_sequence();
         // No label says whose a container is that was taken over.
         let own = self.world.tasks.iter().filter(|(_, (handle, _))| !handle.starts_with("mesos"));
-        let found = own.map(|(key, (handle, exit))| Found {
+        let found = own.map(|(key, (handle, exit))| ListedTask {
             key: key.clone(),
             handle: handle.clone(),
             running: exit.is_none(),
         });
         let found = found.collect();
-        self.hear(Event::Listed { runtime: RUNTIME, since, found });
+        self.handle_event(Event::Listed { runtime: RUNTIME, since, found });
     }
 
     /// Carries out one action that waits, as a runtime would.
@@ -191,9 +191,9 @@ impl Bench {
                 let known = world.tasks.get(&key).filter(|(known, _)| *known == handle);
                 let result = match known {
                     _ if world.away => Err(gone()),
-                    Some((_, None)) => Ok(Condition::Running { started_at: None }),
-                    Some((_, Some(exit))) => Ok(Condition::Ended(exit.clone())),
-                    None => Ok(Condition::Absent),
+                    Some((_, None)) => Ok(TaskCondition::Running { started_at: None }),
+                    Some((_, Some(exit))) => Ok(TaskCondition::Ended(exit.clone())),
+                    None => Ok(TaskCondition::Absent),
                 };
                 Event::Inspected { key, result }
             }
@@ -205,7 +205,7 @@ impl Bench {
                 Event::Removed { key, result }
             }
             Action::RemoveStray { found, .. } => {
-                let same = |(handle, _): &&(String, Option<Exit>)| *handle == found.handle;
+                let same = |(handle, _): &&(String, Option<TaskExit>)| *handle == found.handle;
                 if !world.away && world.tasks.get(&found.key).filter(same).is_some() {
                     world.tasks.remove(&found.key);
                 }
@@ -218,7 +218,7 @@ impl Bench {
             Action::List { .. } => return self.list(),
             other => panic!("{other:?} is no operation"),
         };
-        self.hear(event);
+        self.handle_event(event);
     }
 
     /// Lets everything happen that can happen now.
@@ -241,7 +241,7 @@ impl Bench {
             match next {
                 Some(next) if next.0 <= end => {
                     self.world.now = next.0.max(self.world.now + 1);
-                    self.hear(Event::Tick);
+                    self.handle_event(Event::Tick);
                 }
                 _ => break,
             }
@@ -254,18 +254,18 @@ impl Bench {
 
     fn order(&mut self, run: Vec<Assignment>, stop: Vec<(u64, u64)>) {
         let stop = stop.into_iter().map(|(id, generation)| stop_order(id, generation)).collect();
-        self.hear(Event::Orders { run, stop, forget: Vec::new() });
+        self.handle_event(Event::Orders { run, stop, forget: Vec::new() });
     }
 
     fn sync(&mut self, run: Vec<Assignment>) {
-        self.hear(Event::Sync(Everything { run, ..Everything::default() }));
+        self.handle_event(Event::Sync(AssignmentSnapshot { run, ..AssignmentSnapshot::default() }));
     }
 
-    fn die(&mut self, key: TaskKey, exit: Exit) {
+    fn die(&mut self, key: TaskKey, exit: TaskExit) {
         if let Some((_, end)) = self.world.tasks.get_mut(&key) {
             *end = Some(exit);
         }
-        self.hear(Event::Changed { key });
+        self.handle_event(Event::Changed { key });
         self.settle();
     }
 
@@ -298,7 +298,11 @@ fn what_is_assigned_runs_and_what_is_not_ends() {
     assert!(!bench.runs(&key(1, "web")));
     // What is left of it stays until it is forgotten.
     assert_eq!(bench.world.tasks.len(), 1);
-    bench.hear(Event::Orders { run: Vec::new(), stop: Vec::new(), forget: vec![AllocId(1)] });
+    bench.handle_event(Event::Orders {
+        run: Vec::new(),
+        stop: Vec::new(),
+        forget: vec![AllocId(1)],
+    });
     bench.settle();
     assert!(bench.world.tasks.is_empty() && bench.world.dropped.contains(&AllocId(1)));
 }
@@ -343,8 +347,8 @@ fn a_clock_that_is_set_neither_holds_up_a_restart_nor_brings_it_forward() {
         bench.die(key(1, "web"), exit(3));
         bench.die(key(1, "web"), exit(3));
         bench.world.now = bench.world.now.saturating_add_signed(by);
-        bench.converge.clock_set(by);
-        bench.hear(Event::Tick);
+        bench.converge.shift_clock(by);
+        bench.handle_event(Event::Tick);
         bench.settle();
         assert!(!bench.runs(&key(1, "web")), "it waits for a second");
         bench.pass(1_300);
@@ -361,12 +365,12 @@ fn a_clock_that_is_set_neither_holds_up_a_restart_nor_brings_it_forward() {
 }
 
 #[test]
-fn a_look_at_a_task_is_no_news() {
+fn an_unchanged_observation_is_not_reported() {
     let mut bench = synced();
     bench.order(vec![service(1, 1)], Vec::new());
     bench.settle();
     bench.world.reports.clear();
-    bench.hear(Event::Changed { key: key(1, "web") });
+    bench.handle_event(Event::Changed { key: key(1, "web") });
     bench.settle();
     assert!(bench.world.reports.is_empty(), "{:?}", bench.world.reports);
 }
@@ -422,7 +426,7 @@ fn what_something_else_holds_the_port_of_makes_way_and_has_not_failed() {
     let mut bench = synced();
     bench.order(vec![service(1, 1)], Vec::new());
     bench.settle();
-    bench.world.refuses = Some(RuntimeError::PortHeld(25_001));
+    bench.world.refuses = Some(RuntimeError::PortInUse(25_001));
     bench.order(vec![service(2, 1)], Vec::new());
     bench.die(key(1, "web"), exit(3));
     let report = bench.report(2);
@@ -444,7 +448,7 @@ fn a_task_that_fails_takes_the_others_with_it() {
     Arc::make_mut(&mut two.spec).restart.attempts = 0;
     bench.order(vec![two], Vec::new());
     bench.settle();
-    bench.die(key(1, "bad"), Exit { oom_killed: true, ..exit(137) });
+    bench.die(key(1, "bad"), TaskExit { oom_killed: true, ..exit(137) });
     assert!(!bench.runs(&key(1, "good")));
     let report = bench.report(1);
     assert_eq!(report.status, AllocStatus::Failed);
@@ -461,17 +465,17 @@ fn what_fails_its_checks_is_started_again() {
     assert_eq!(bench.report(1).health, Health::Unknown);
     assert_eq!(bench.world.probed, [(key(1, "web"), CheckKind::Liveness)].into());
     let alive = |run, finding| checked_event(run, CheckKind::Liveness, finding);
-    let fails = || Finding::Fails("GET / answered 500".to_owned());
-    bench.hear(alive(1, Finding::Passes));
+    let fails = || CheckOutcome::Fails("GET / answered 500".to_owned());
+    bench.handle_event(alive(1, CheckOutcome::Passes));
     assert_eq!(bench.report(1).health, Health::Healthy);
-    bench.hear(alive(1, fails()));
+    bench.handle_event(alive(1, fails()));
     assert_eq!(bench.report(1).health, Health::Unhealthy);
     bench.settle();
     let report = bench.report(1);
     assert_eq!((report.status, report.health), (AllocStatus::Running, Health::Unknown));
     assert_eq!(restarts(report), 1);
     // What is heard of the run before is void.
-    bench.hear(alive(1, fails()));
+    bench.handle_event(alive(1, fails()));
     bench.settle();
     assert_eq!(restarts(bench.report(1)), 1);
     let state = bench.report(1).tasks.values().next().unwrap();
@@ -503,10 +507,10 @@ fn want_of_memory_is_named_whatever_else_is_true() {
         bench.order(vec![order], Vec::new());
         bench.settle();
         if let Some(reason) = killed_for {
-            let fails = Finding::Fails(reason.to_owned());
-            bench.hear(checked_event(1, CheckKind::Liveness, fails));
+            let fails = CheckOutcome::Fails(reason.to_owned());
+            bench.handle_event(checked_event(1, CheckKind::Liveness, fails));
         }
-        bench.die(key(1, "web"), Exit { oom_killed: true, ..exit(code) });
+        bench.die(key(1, "web"), TaskExit { oom_killed: true, ..exit(code) });
         let report = bench.report(1);
         assert_eq!((report.status, report.message.as_str()), (AllocStatus::Failed, said));
         assert!(report.tasks.values().all(|task| task.oom_killed));
@@ -533,13 +537,13 @@ fn an_older_order_changes_nothing_and_a_newer_one_wins() {
 fn a_start_that_is_no_longer_wanted_is_called_off() {
     let mut bench = synced();
     bench.order(vec![service(1, 1)], Vec::new());
-    bench.hear(Event::Pulling { key: key(1, "web") });
+    bench.handle_event(Event::Pulling { key: key(1, "web") });
     assert_eq!(bench.report(1).message, "pulling its image");
     bench.order(Vec::new(), vec![(1, 2)]);
     let calls = bench.waiting.iter().filter(|a| matches!(a, Action::CancelStart { .. })).count();
     assert_eq!(calls, 1);
     bench.waiting.clear();
-    bench.hear(Event::Started { key: key(1, "web"), result: Err(RuntimeError::Cancelled) });
+    bench.handle_event(Event::Started { key: key(1, "web"), result: Err(RuntimeError::Cancelled) });
     assert_eq!(bench.report(1).status, AllocStatus::Stopped);
     assert!(bench.waiting.is_empty());
 }
@@ -551,7 +555,7 @@ fn what_writes_too_much_fails_for_that() {
     Arc::make_mut(&mut order.spec).restart.attempts = 0;
     bench.order(vec![order], Vec::new());
     bench.settle();
-    bench.hear(Event::OverDisk { key: key(1, "web"), used: 2 << 20, limit: 1 << 20 });
+    bench.handle_event(Event::OverDisk { key: key(1, "web"), used: 2 << 20, limit: 1 << 20 });
     bench.settle();
     let report = bench.report(1);
     assert_eq!(report.status, AllocStatus::Failed);
@@ -564,10 +568,10 @@ fn a_stalled_step_fails_even_if_it_exits_with_0_and_a_warning_is_reported() {
     let mut order = assignment(1, 1, JobKind::once(None), &["step"]);
     Arc::make_mut(&mut order.spec).restart.attempts = 0;
     bench.order(vec![order], Vec::new());
-    bench.hear(Event::Warning { key: key(1, "step"), text: "no checkpoint".to_owned() });
+    bench.handle_event(Event::Warning { key: key(1, "step"), text: "no checkpoint".to_owned() });
     bench.settle();
     assert_eq!(bench.report(1).message, "no checkpoint");
-    bench.hear(Event::Stalled { key: key(1, "step"), silent: Millis(1000) });
+    bench.handle_event(Event::Stalled { key: key(1, "step"), silent: Millis(1000) });
     bench.die(key(1, "step"), exit(0));
     let report = bench.report(1);
     assert_eq!(report.status, AllocStatus::Failed);
@@ -578,7 +582,7 @@ fn a_stalled_step_fails_even_if_it_exits_with_0_and_a_warning_is_reported() {
 fn everything_ends_when_it_has_to() {
     let mut bench = synced();
     bench.order(vec![service(1, 1), service(2, 1)], Vec::new());
-    bench.hear(Event::EndAll);
+    bench.handle_event(Event::StopAll);
     bench.settle();
     assert!(bench.world.tasks.is_empty() && bench.converge.allocs().is_empty());
 }
@@ -586,9 +590,9 @@ fn everything_ends_when_it_has_to() {
 #[test]
 fn waits_grow_to_their_bound() {
     let policy = RestartPolicy::default();
-    let waits: Vec<_> = (1..9).map(|n| delay(&policy, n, 0).0).collect();
+    let waits: Vec<_> = (1..9).map(|n| restart_delay(&policy, n, 0).0).collect();
     assert_eq!(waits, [0, 1000, 2000, 4000, 8000, 16000, 30000, 30000]);
-    assert!(delay(&policy, usize::MAX, u64::MAX).0 <= 36_000);
+    assert!(restart_delay(&policy, usize::MAX, u64::MAX).0 <= 36_000);
 }
 
 #[derive(Debug, Clone)]
@@ -642,7 +646,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(512))]
 
     /// Whatever happens in whatever order: once things are quiet, what is assigned runs, or its
-    /// failure has been told, and nothing else does.
+    /// failure has been reported, and nothing else does.
     #[test]
     fn any_order_of_events_ends_in_the_assigned_state(steps in prop::collection::vec(step(), 1..120)) {
         let mut bench = synced();
@@ -670,7 +674,7 @@ proptest! {
                     {
                         wanted.remove(&id);
                         let forget = vec![AllocId(id)];
-                        bench.hear(Event::Orders { run: Vec::new(), stop: Vec::new(), forget });
+                        bench.handle_event(Event::Orders { run: Vec::new(), stop: Vec::new(), forget });
                     }
                 }
                 Step::Sync => sync(&mut bench, &wanted),
@@ -687,27 +691,28 @@ proptest! {
                 Step::Vanish(id) => {
                     bench.world.tasks.remove(&key(id, "web"));
                 }
-                Step::Changed(id) => bench.hear(Event::Changed { key: key(id, "web") }),
+                Step::Changed(id) => bench.handle_event(Event::Changed { key: key(id, "web") }),
                 Step::Away => bench.world.away = true,
                 Step::Back => bench.world.away = false,
                 Step::Refuse => bench.world.refuses = Some(RuntimeError::Failed("refused".to_owned())),
                 Step::Accept => bench.world.refuses = None,
                 Step::Pass(millis) => {
                     bench.world.now += millis;
-                    bench.hear(Event::Tick);
+                    bench.handle_event(Event::Tick);
                 }
                 Step::Check(id, kind, passes) => {
-                    let finding = match passes {
-                        true => Finding::Passes,
-                        false => Finding::Fails("no".to_owned()),
-                    };
+                    let finding = if passes {
+CheckOutcome::Passes
+} else {
+CheckOutcome::Fails("no".to_owned())
+};
                     let runs = bench.converge.allocs().get(&AllocId(id));
                     if let Some(task) = runs.and_then(|alloc| alloc.tasks.values().next()) {
                         let event = Event::Checked { key: key(id, "web"), run: task.run, kind, finding };
-                        bench.hear(event);
+                        bench.handle_event(event);
                     }
                 }
-                Step::LineDown => bench.hear(Event::LineDown { silent_for: Millis(0) }),
+                Step::LineDown => bench.handle_event(Event::Disconnected { silent_for: Millis(0) }),
                 Step::OldOrder(id) => if let Some((generation, _)) = wanted.get(&id) {
                     bench.order(vec![one_of_many(id, generation - 1)], vec![(id, generation - 1)]);
                 },
@@ -759,7 +764,7 @@ fn one_of_many(id: u64, generation: u64) -> Assignment {
 }
 
 fn sync(bench: &mut Bench, wanted: &BTreeMap<u64, (u64, bool)>) {
-    let mut everything = Everything::default();
+    let mut everything = AssignmentSnapshot::default();
     for (id, (generation, run)) in wanted {
         if *run {
             everything.run.push(one_of_many(*id, *generation));
@@ -767,5 +772,5 @@ fn sync(bench: &mut Bench, wanted: &BTreeMap<u64, (u64, bool)>) {
             everything.stop.push(stop_order(*id, *generation));
         }
     }
-    bench.hear(Event::Sync(everything));
+    bench.handle_event(Event::Sync(everything));
 }

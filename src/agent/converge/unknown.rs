@@ -5,50 +5,50 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::event::Action;
-use super::machine::Converge;
-use crate::agent::order::TaskKey;
-use crate::agent::runtime::Found;
+use super::machine::AllocReconciler;
+use crate::agent::launch_spec::TaskKey;
+use crate::agent::runtime::ListedTask;
 use crate::model::allocation::{AllocReport, AllocStatus, Health};
 use crate::model::name::AllocId;
 use crate::model::time::Timestamp;
 
 /// An unanswered stop order.
 #[derive(Debug)]
-pub(super) struct Unknown {
+pub(super) struct PendingStop {
     generation: u64,
     /// Runtimes that have confirmed that it does not exist there.
-    clean: BTreeSet<&'static str>,
+    absent_in: BTreeSet<&'static str>,
 }
 
-impl Converge {
+impl AllocReconciler {
     pub(super) fn stop_unknown(&mut self, id: AllocId, generation: u64) {
-        self.unknown.insert(id, Unknown { generation, clean: BTreeSet::new() });
-        self.list_wanted = true;
+        self.unknown.insert(id, PendingStop { generation, absent_in: BTreeSet::new() });
+        self.needs_listing = true;
     }
 
     /// Processes a runtime's listing for unknown allocations.
-    pub(super) fn look_for_unknown(
+    pub(super) fn check_unknown(
         &mut self,
         runtime: &'static str,
-        found: &BTreeMap<TaskKey, Found>,
+        found: &BTreeMap<TaskKey, ListedTask>,
     ) {
         for (id, unknown) in &mut self.unknown {
             if found.keys().any(|key| key.alloc == *id) {
-                unknown.clean.remove(runtime);
+                unknown.absent_in.remove(runtime);
             } else {
-                unknown.clean.insert(runtime);
+                unknown.absent_in.insert(runtime);
             }
         }
     }
 
     /// Answers stop orders if all runtimes have been listed, and requests the missing listings.
     pub(super) fn answer_unknown(&mut self, now: Timestamp, actions: &mut Vec<Action>) {
-        if std::mem::take(&mut self.list_wanted) {
+        if std::mem::take(&mut self.needs_listing) {
             actions.extend(self.up.iter().copied().map(|runtime| Action::List { runtime }));
         }
-        let awaited = self.awaited(now);
+        let awaited = self.awaited_runtimes(now);
         self.unknown.retain(|id, unknown| {
-            let answered = awaited.is_subset(&unknown.clean);
+            let answered = awaited.is_subset(&unknown.absent_in);
             if answered {
                 actions.push(Action::Report(AllocReport {
                     id: *id,
@@ -66,7 +66,7 @@ impl Converge {
 
     /// Runtimes that have to confirm: those that have answered at least once. One that has not
     /// answered in the first seconds does not exist on this host.
-    fn awaited(&self, now: Timestamp) -> BTreeSet<&'static str> {
+    fn awaited_runtimes(&self, now: Timestamp) -> BTreeSet<&'static str> {
         if now < self.held_until { self.offered.clone() } else { self.ever_up.clone() }
     }
 
@@ -82,8 +82,9 @@ impl Converge {
 
     /// Runtimes that have to be listed again soon.
     pub(crate) fn unlisted(&self) -> BTreeSet<&'static str> {
-        let unclean =
-            |runtime: &&&'static str| self.unknown.values().any(|u| !u.clean.contains(**runtime));
+        let unclean = |runtime: &&&'static str| {
+            self.unknown.values().any(|u| !u.absent_in.contains(**runtime))
+        };
         let down = self.offered.difference(&self.up);
         down.chain(self.up.iter().filter(unclean)).copied().collect()
     }

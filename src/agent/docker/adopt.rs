@@ -10,11 +10,11 @@ use crate::agent::runtime::RuntimeError;
 use crate::rpc::v1::{FoundContainer, FoundPort};
 
 /// The label, and the environment variable, with the Mesos task ID.
-pub(super) const LABEL: &str = "MESOS_TASK_ID";
+pub(super) const LABEL: &str = crate::agent::launch_spec::MESOS_TASK_ID;
 /// The name prefix of Mesos' containers.
 const NAME: &str = "mesos-";
 /// Maximum number of containers without the label that are inspected for the variable. Internal.
-const ASKED_MAX: usize = 256;
+const INSPECTED_MAX: usize = 256;
 
 /// Finds the running containers of these Mesos tasks. Old versions of Mesos don't set the label:
 /// then each container with a Mesos name is inspected too.
@@ -25,7 +25,10 @@ pub(super) async fn find(
     let mut wanted: BTreeSet<String> = tasks.iter().cloned().collect();
     let mut found = Vec::new();
     for summary in list(engine, "label", LABEL).await? {
-        let task = summary.labels.as_ref().and_then(|labels| labels.get(LABEL)).cloned();
+        // orch's own containers of Marathon's apps have the label too.
+        let labels =
+            summary.labels.as_ref().filter(|all| !all.contains_key(super::engine::LABEL_CLUSTER));
+        let task = labels.and_then(|labels| labels.get(LABEL)).cloned();
         if let Some(task) = task.filter(|task| wanted.remove(task)) {
             found.extend(container(task, summary));
         }
@@ -36,7 +39,7 @@ pub(super) async fn find(
     let unlabelled = list(engine, "name", NAME).await?.into_iter().filter(|summary| {
         !summary.labels.as_ref().is_some_and(|labels| labels.contains_key(LABEL))
     });
-    for summary in unlabelled.take(ASKED_MAX) {
+    for summary in unlabelled.take(INSPECTED_MAX) {
         let Some(id) = &summary.id else { continue };
         let Ok(whole) = engine.inspect(id).await else { continue };
         let variables = whole.config.and_then(|config| config.env).unwrap_or_default();

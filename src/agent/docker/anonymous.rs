@@ -20,9 +20,9 @@ use super::engine::{
 use super::images::texts;
 use super::owners::LABEL_PROJECT;
 use super::records::RecordFile;
-use crate::agent::order::{Owner, TaskOrder, VolumeScope};
+use crate::agent::launch_spec::{LaunchSpec, TaskOwner, VolumeScope};
 use crate::agent::runtime::RuntimeError;
-use crate::model::job_file::compose::LABEL as LABEL_SERVICE;
+use crate::model::container::COMPOSE_SERVICE_LABEL;
 use crate::model::name::{AllocId, JobId};
 use crate::rpc::v1::AnonymousVolume;
 
@@ -66,7 +66,7 @@ impl AnonymousVolumes {
     pub(super) async fn attach(
         &self,
         engine: &Engine,
-        order: &TaskOrder,
+        order: &LaunchSpec,
         declared: &[String],
         body: &mut ContainerCreateBody,
     ) -> Result<(), RuntimeError> {
@@ -107,11 +107,11 @@ impl AnonymousVolumes {
         Ok(())
     }
 
-    /// The volumes, as a server is asked about them.
+    /// The volumes, in the form in which they are sent to a server.
     pub(super) async fn list(
         &self,
         engine: &Engine,
-        owner: &Owner,
+        owner: &TaskOwner,
     ) -> Result<Vec<AnonymousVolume>, RuntimeError> {
         let row = |volume: VolumeRecord| {
             let (job, alloc) = (volume.labels.get(LABEL_JOB)?.clone(), volume.alloc()?.0);
@@ -131,7 +131,11 @@ impl AnonymousVolumes {
         }
     }
 
-    async fn all(&self, engine: &Engine, owner: &Owner) -> Result<Vec<VolumeRecord>, RuntimeError> {
+    async fn all(
+        &self,
+        engine: &Engine,
+        owner: &TaskOwner,
+    ) -> Result<Vec<VolumeRecord>, RuntimeError> {
         let filters = [("label", vec![LABEL_TARGET])].into_iter().collect();
         let options = ListVolumesOptionsBuilder::new().filters(&filters).build();
         let listed = engine.list_volumes(Some(options)).await.map_err(error)?.volumes;
@@ -148,13 +152,13 @@ impl AnonymousVolumes {
     pub(super) async fn adopt_unlabelled(
         &self,
         engine: &Engine,
-        owner: &Owner,
+        owner: &TaskOwner,
     ) -> Result<(), RuntimeError> {
         let search = async || {
             let mut found = Vec::new();
             for container in engine.list(true, false, &owned_by(owner, &[])).await? {
                 let is_service =
-                    container.labels.is_some_and(|all| all.contains_key(LABEL_SERVICE));
+                    container.labels.is_some_and(|all| all.contains_key(COMPOSE_SERVICE_LABEL));
                 if let Some(id) = container.id.filter(|_| is_service) {
                     found.extend(made_by_engine(&inspect(engine, &id).await?));
                 }
@@ -201,13 +205,13 @@ pub(super) fn is_generated(name: &str) -> bool {
     name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-fn labels_of(owner: &Owner) -> [(&'static str, String); 2] {
+fn labels_of(owner: &TaskOwner) -> [(&'static str, String); 2] {
     [(LABEL_CLUSTER, owner.cluster_label()), (LABEL_NODE, owner.node.to_string())]
 }
 
 async fn create(
     engine: &Engine,
-    order: &TaskOrder,
+    order: &LaunchSpec,
     number: usize,
     identity: [(&str, String); 3],
 ) -> Result<String, RuntimeError> {
@@ -228,11 +232,10 @@ async fn create(
     };
     // The engine returns a volume that has the name already.
     let created = engine.create_volume(request).await.map_err(error)?;
-    match labels.iter().all(|(key, value)| created.labels.get(*key) == Some(value)) {
-        true => Ok(name),
-        false => {
-            Err(RuntimeError::Failed(format!("volume {name} exists, and belongs to another task")))
-        }
+    if labels.iter().all(|(key, value)| created.labels.get(*key) == Some(value)) {
+        Ok(name)
+    } else {
+        Err(RuntimeError::Failed(format!("volume {name} exists, and belongs to another task")))
     }
 }
 
@@ -248,7 +251,8 @@ fn mounts(part: &Value) -> impl Iterator<Item = &Value> {
     part["Mounts"].as_array().into_iter().flatten()
 }
 
-/// The volumes of a container that have one of the engine's random names, and were not asked for by it.
+/// The volumes of a container that have one of the engine's random names, and that it did not
+/// request by that name.
 fn made_by_engine(container: &Value) -> Vec<VolumeRecord> {
     let config = &container["Config"];
     let record = |mount: &Value| {

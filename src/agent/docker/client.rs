@@ -24,11 +24,12 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 use tokio::net::UnixStream;
 
+use super::cgroups::EngineCgroups;
 use crate::agent::runtime::RuntimeError;
 use crate::limits::ENGINE_ANSWER_BYTES_MAX;
 
-/// Limit for a response to begin; starts take long on a busy engine.
-const ANSWER_LIMIT: Duration = Duration::from_secs(120);
+/// Timeout for a response to begin; starts take long on a busy engine.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
 /// The header in which bollard sends registry credentials.
 const AUTH: &str = "X-Registry-Auth";
 
@@ -41,11 +42,12 @@ pub(super) struct Client {
     /// its newest version.
     version: Arc<OnceLock<String>>,
     /// Limits that the host's kernel can't enforce.
-    unheld: Vec<&'static str>,
+    unenforced: Vec<&'static str>,
     /// The number of its CPUs.
     cpus: u64,
-    /// Checks that were given up and may still run, by container.
-    unended: Arc<Mutex<BTreeMap<String, String>>>,
+    pub(super) cgroups: Arc<EngineCgroups>,
+    /// Checks that were abandoned and may still run, by container.
+    abandoned_checks: Arc<Mutex<BTreeMap<String, String>>>,
 }
 
 impl Deref for Client {
@@ -61,12 +63,12 @@ impl Client {
     pub(super) async fn connect(socket: &str) -> Result<Self, Error> {
         let version = Arc::new(OnceLock::<String>::new());
         let agreed = version.clone();
-        let seconds = ANSWER_LIMIT.as_secs();
+        let seconds = RESPONSE_TIMEOUT.as_secs();
         let bollard =
             bollard::Docker::connect_with_unix(socket, seconds, bollard::API_DEFAULT_VERSION)?
                 .with_request_modifier(move |mut request| {
                     if let Some(uri) =
-                        agreed.get().and_then(|version| under(version, request.uri()))
+                        agreed.get().and_then(|version| with_version(version, request.uri()))
                     {
                         *request.uri_mut() = uri;
                     }
@@ -85,19 +87,28 @@ impl Client {
         let now = bollard.client_version();
         let _ = version.set(format!("/v{}.{}", now.major_version, now.minor_version));
         let (socket, unended) = (socket.into(), Arc::default());
-        let (unheld, cpus) = (Vec::new(), u64::MAX);
-        let mut client = Self { bollard, socket, version, unheld, cpus, unended };
+        let (unheld, cpus, cgroups) = (Vec::new(), u64::MAX, Arc::default());
+        let mut client = Self {
+            bollard,
+            socket,
+            version,
+            unenforced: unheld,
+            cpus,
+            cgroups,
+            abandoned_checks: unended,
+        };
         let info: Value = client.get("/info").await.unwrap_or_default();
         let limits = [("MemoryLimit", "memory"), ("CpuCfsQuota", "cpu")];
         let missing = limits.iter().filter(|(key, _)| info.get(key) == Some(&Value::Bool(false)));
-        client.unheld = missing.map(|(_, limit)| *limit).collect();
+        client.unenforced = missing.map(|(_, limit)| *limit).collect();
         client.cpus = info.get("NCPU").and_then(Value::as_u64).unwrap_or(u64::MAX);
+        client.cgroups = Arc::new(EngineCgroups::of(&info));
         Ok(client)
     }
 
     /// Whether the engine enforces limits on `memory` or `cpu`.
     pub(super) fn limits(&self, resource: &str) -> bool {
-        !self.unheld.contains(&resource)
+        !self.unenforced.contains(&resource)
     }
 
     /// The CPU limit, in thousandths of a core, from which on there is no limit to enforce: engines
@@ -107,23 +118,26 @@ impl Client {
     }
 
     /// The limits that the engine can't enforce; empty if it enforces all.
-    pub(super) fn unheld_limits(&self) -> String {
-        self.unheld.join(", ")
+    pub(super) fn unenforced_limits(&self) -> String {
+        self.unenforced.join(", ")
     }
 
-    /// The check in `container` that was given up and may still run.
-    pub(super) fn unended_check(&self, container: &str) -> Option<String> {
-        self.unended.lock().unwrap_or_else(PoisonError::into_inner).get(container).cloned()
+    /// The check in `container` that was abandoned and may still run.
+    pub(super) fn abandoned_check(&self, container: &str) -> Option<String> {
+        self.abandoned_checks.lock().unwrap_or_else(PoisonError::into_inner).get(container).cloned()
     }
 
-    /// Records that the check `exec` was given up.
-    pub(super) fn check_given_up(&self, container: String, exec: String) {
-        self.unended.lock().unwrap_or_else(PoisonError::into_inner).insert(container, exec);
+    /// Records that the check `exec` was abandoned.
+    pub(super) fn record_abandoned_check(&self, container: String, exec: String) {
+        self.abandoned_checks
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(container, exec);
     }
 
-    /// Removes the record of a check that was given up.
-    pub(super) fn check_ended(&self, container: &str) {
-        self.unended.lock().unwrap_or_else(PoisonError::into_inner).remove(container);
+    /// Removes the record of an abandoned check.
+    pub(super) fn clear_abandoned_check(&self, container: &str) {
+        self.abandoned_checks.lock().unwrap_or_else(PoisonError::into_inner).remove(container);
     }
 
     /// The same client with another response timeout.
@@ -146,7 +160,7 @@ impl Client {
         let wanted = utf8_percent_encode(&wanted, NON_ALPHANUMERIC);
         let path = format!("/containers/json?all={all}&size={size}&filters={wanted}");
         let mut rows: Vec<Value> = self.get(&path).await?;
-        rows.iter_mut().for_each(known_words);
+        rows.iter_mut().for_each(sanitize_row);
         read(Value::Array(rows))
     }
 
@@ -157,7 +171,7 @@ impl Client {
     ) -> Result<ContainerInspectResponse, RuntimeError> {
         let container = utf8_percent_encode(container, NON_ALPHANUMERIC);
         let mut found: Value = self.get(&format!("/containers/{container}/json")).await?;
-        needed(&mut found);
+        sanitize_inspection(&mut found);
         read(found)
     }
 
@@ -218,7 +232,7 @@ impl Client {
             tokio::spawn(connection.with_upgrades());
             sender.send_request(request).await.map_err(|e| unavailable(&e))
         };
-        let answer = tokio::time::timeout(ANSWER_LIMIT, ask).await;
+        let answer = tokio::time::timeout(RESPONSE_TIMEOUT, ask).await;
         let answer = answer.map_err(|_| unavailable(&"no answer in time"))??;
         let status = answer.status();
         if status.is_success() || status == StatusCode::SWITCHING_PROTOCOLS {
@@ -236,7 +250,7 @@ impl Client {
 
 async fn body(answer: http::Response<Incoming>) -> Result<Bytes, RuntimeError> {
     let whole = Limited::new(answer.into_body(), ENGINE_ANSWER_BYTES_MAX).collect();
-    match tokio::time::timeout(ANSWER_LIMIT, whole).await {
+    match tokio::time::timeout(RESPONSE_TIMEOUT, whole).await {
         Ok(Ok(whole)) => Ok(whole.to_bytes()),
         Ok(Err(error)) => Err(unavailable(&error)),
         Err(_) => Err(unavailable(&"the response did not end in time")),
@@ -256,7 +270,7 @@ fn read<T: DeserializeOwned>(value: Value) -> Result<T, RuntimeError> {
 }
 
 /// The URI of a request with another API version.
-fn under(version: &str, uri: &Uri) -> Option<Uri> {
+fn with_version(version: &str, uri: &Uri) -> Option<Uri> {
     let path = uri.path_and_query()?;
     if path.path().starts_with("/v1.") {
         return None;
@@ -268,9 +282,9 @@ fn under(version: &str, uri: &Uri) -> Option<Uri> {
 
 /// Reduces a list row to the fields that the agent reads, with values that bollard knows: a single
 /// unknown value would make the whole list unreadable.
-fn known_words(row: &mut Value) {
+fn sanitize_row(row: &mut Value) {
     let Some(row) = row.as_object_mut() else { return };
-    keep(row, &["Id", "Names", "Image", "Labels", "State", "Ports", "SizeRw"]);
+    retain_keys(row, &["Id", "Names", "Image", "Labels", "State", "Ports", "SizeRw"]);
     let Some(Value::String(state)) = row.get_mut("State") else { return };
     if state.parse::<ContainerSummaryStateEnum>().is_err() {
         *state = match state.as_str() {
@@ -284,27 +298,30 @@ fn known_words(row: &mut Value) {
 }
 
 /// The same for the response to an inspection.
-fn needed(container: &mut Value) {
+fn sanitize_inspection(container: &mut Value) {
     let Some(container) = container.as_object_mut() else { return };
-    keep(container, &["Id", "State", "Config", "HostConfig", "LogPath", "NetworkSettings"]);
+    retain_keys(container, &["Id", "State", "Config", "HostConfig", "LogPath", "NetworkSettings"]);
     let mut keep_in = |part: &str, keys: &[&str]| {
         if let Some(Value::Object(part)) = container.get_mut(part) {
-            keep(part, keys);
+            retain_keys(part, keys);
         }
     };
-    keep_in("State", &["Running", "OOMKilled", "ExitCode", "Error", "StartedAt", "FinishedAt"]);
+    keep_in(
+        "State",
+        &["Running", "Pid", "OOMKilled", "ExitCode", "Error", "StartedAt", "FinishedAt"],
+    );
     keep_in("Config", &["Env", "Labels", "WorkingDir"]);
     keep_in("HostConfig", &["LogConfig", "Mounts", "NetworkMode"]);
     keep_in("NetworkSettings", &["Networks"]);
     let mounts = container.get_mut("HostConfig").and_then(|config| config.get_mut("Mounts"));
     for mount in mounts.and_then(Value::as_array_mut).into_iter().flatten() {
         if let Some(mount) = mount.as_object_mut() {
-            keep(mount, &["Source", "Target"]);
+            retain_keys(mount, &["Source", "Target"]);
         }
     }
 }
 
-fn keep(object: &mut Map<String, Value>, keys: &[&str]) {
+fn retain_keys(object: &mut Map<String, Value>, keys: &[&str]) {
     object.retain(|key, _| keys.contains(&key.as_str()));
 }
 
@@ -315,9 +332,9 @@ mod tests {
     #[test]
     fn requests_name_their_version_once() {
         let uri: Uri = "http://x/containers/json?all=true".parse().unwrap();
-        let versioned = under("/v1.43", &uri).unwrap();
+        let versioned = with_version("/v1.43", &uri).unwrap();
         assert_eq!(versioned, "http://x/v1.43/containers/json?all=true");
-        assert_eq!(under("/v1.43", &versioned), None);
+        assert_eq!(with_version("/v1.43", &versioned), None);
     }
 
     #[test]
@@ -327,7 +344,7 @@ mod tests {
             { "Id": "b", "State": "hibernating", "Health": { "Status": "new" } },
             { "Id": "c", "State": "exited" },
         ]);
-        rows.as_array_mut().unwrap().iter_mut().for_each(known_words);
+        rows.as_array_mut().unwrap().iter_mut().for_each(sanitize_row);
         let rows: Vec<ContainerSummary> = read(rows).unwrap();
         let states: Vec<_> = rows.iter().map(|row| row.state.unwrap().to_string()).collect();
         assert_eq!(states, ["exited", "running", "exited"]);
@@ -337,7 +354,7 @@ mod tests {
             "HostConfig": { "Mounts": [{ "Type": "new", "Source": "/a" }], "Isolation": "new" },
             "GraphDriver": 7,
         });
-        needed(&mut found);
+        sanitize_inspection(&mut found);
         let found: ContainerInspectResponse = read(found).unwrap();
         assert_eq!(found.state.unwrap().exit_code, Some(3));
         assert_eq!(found.host_config.unwrap().mounts.unwrap()[0].source.as_deref(), Some("/a"));

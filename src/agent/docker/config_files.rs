@@ -11,7 +11,7 @@ use tokio::sync::{Mutex, MutexGuard};
 use super::client::Client as Engine;
 use super::engine::{error, owned_by};
 use crate::agent::config_files;
-use crate::agent::order::{Owner, TaskOrder};
+use crate::agent::launch_spec::{LaunchSpec, TaskOwner};
 use crate::agent::runtime::RuntimeError;
 use crate::model::job::ConfigFile;
 
@@ -20,11 +20,11 @@ use crate::model::job::ConfigFile;
 pub(super) struct ConfigFiles {
     directory: PathBuf,
     /// Held from the writing of files to the creation of the container that needs them.
-    turn: Mutex<()>,
+    lock: Mutex<()>,
 }
 
 /// The mounts of a task's files and secrets; the n-th file has its number as its name.
-pub(super) fn mounts(order: &TaskOrder, directory: &Path) -> impl Iterator<Item = Mount> {
+pub(super) fn mounts(order: &LaunchSpec, directory: &Path) -> impl Iterator<Item = Mount> {
     let own = directory.join(order.container_name());
     let files = order.spec.options.config.keys().enumerate();
     let files = files.map(move |(i, target)| (target.clone(), own.join(i.to_string())));
@@ -39,19 +39,19 @@ pub(super) fn mounts(order: &TaskOrder, directory: &Path) -> impl Iterator<Item 
 
 impl ConfigFiles {
     pub(super) fn in_directory(directory: PathBuf) -> Self {
-        Self { directory, turn: Mutex::new(()) }
+        Self { directory, lock: Mutex::new(()) }
     }
 
     /// Writes the files of a task. Nothing is removed while the guard is held.
     pub(super) async fn write(
         &self,
-        order: &TaskOrder,
+        order: &LaunchSpec,
     ) -> Result<Option<MutexGuard<'_, ()>>, RuntimeError> {
         let files = &order.spec.options.config;
         if files.is_empty() {
             return Ok(None);
         }
-        let turn = self.turn.lock().await;
+        let turn = self.lock.lock().await;
         let own = self.directory.join(order.container_name());
         let files: Vec<ConfigFile> = files.values().cloned().collect();
         let written = tokio::task::spawn_blocking(move || write_all(&own, &files)).await;
@@ -66,7 +66,7 @@ impl ConfigFiles {
     pub(super) async fn refresh(
         &self,
         engine: &Engine,
-        order: &TaskOrder,
+        order: &LaunchSpec,
         id: &str,
     ) -> Result<(), RuntimeError> {
         let own = self.directory.join(order.container_name());
@@ -75,9 +75,9 @@ impl ConfigFiles {
     }
 
     /// Removes the files of containers that are gone.
-    pub(super) async fn tidy(&self, engine: &Engine, owner: &Owner) {
+    pub(super) async fn remove_unused(&self, engine: &Engine, owner: &TaskOwner) {
         let Ok(entries) = std::fs::read_dir(&self.directory) else { return };
-        let _turn = self.turn.lock().await;
+        let _turn = self.lock.lock().await;
         let Ok(containers) = engine.list(true, false, &owned_by(owner, &[])).await else { return };
         let names: Vec<String> =
             containers.into_iter().flat_map(|one| one.names.unwrap_or_default()).collect();

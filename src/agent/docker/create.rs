@@ -12,6 +12,7 @@ use bollard::query_parameters::{CreateContainerOptionsBuilder, RemoveContainerOp
 use tokio::sync::Semaphore;
 
 use super::anonymous::AnonymousVolumes;
+use super::cgroups;
 use super::client::Client as Engine;
 use super::config_files::{self, ConfigFiles};
 use super::engine::{
@@ -19,18 +20,18 @@ use super::engine::{
 };
 use super::files;
 use super::images;
-use super::networks::{self, Networks};
-use super::options::{self, Allowed};
+use super::networks::{self, SharedNetworks};
+use super::options::{self, HostAccess};
 use super::owners;
 use super::subpaths;
 use crate::agent::host_ports;
-use crate::agent::order::{StepOrder, TaskOrder, VolumeScope, check_addresses};
+use crate::agent::launch_spec::{LaunchSpec, StepInputs, VolumeScope, check_addresses};
 use crate::agent::runtime::RuntimeError;
 use crate::agent::volumes::checked_path;
 use crate::model::job::{MountOptions, NetworkMode, TaskRuntime, VolumeMount, VolumeSource};
 
 /// Timeout for checking the host paths of a task's volumes.
-const PATHS_LIMIT: Duration = Duration::from_secs(10);
+const PATH_CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 /// Log rotation of a container.
 const LOG_FILE_SIZE: &str = "10m";
 const LOG_FILES: &str = "3";
@@ -38,15 +39,15 @@ const LOG_FILES: &str = "3";
 /// Creates and starts the task's container, in place of its previous one.
 pub(super) async fn start(
     engine: &Engine,
-    order: &TaskOrder,
-    allowed: &Allowed,
-    networks: &Networks,
+    order: &LaunchSpec,
+    allowed: &HostAccess,
+    networks: &SharedNetworks,
     config: &ConfigFiles,
     anonymous: &AnonymousVolumes,
 ) -> Result<String, RuntimeError> {
     let name = order.container_name();
     if order.spec.is_on_host_network()
-        && let Some(held) = host_ports::held(order)
+        && let Some(held) = host_ports::check_in_use(order)
     {
         // The container itself would fail, without a word about the cause.
         return Err(held);
@@ -102,7 +103,10 @@ pub(super) async fn start(
         return Err(failed);
     }
     match engine.start_container(&id, None).await.map_err(error) {
-        Ok(()) => Ok(id),
+        Ok(()) => {
+            cgroups::check_weight(engine, &id, &order.spec).await;
+            Ok(id)
+        }
         Err(failed) => {
             // A container that can't start is useless, but keeps its name and perhaps its ports.
             let _ = remove(engine, &id, with_volumes).await;
@@ -112,7 +116,7 @@ pub(super) async fn start(
                     RuntimeError::Failed(text)
                 }
                 RuntimeError::Failed(text) => {
-                    host_ports::held(order).unwrap_or(RuntimeError::Failed(text))
+                    host_ports::check_in_use(order).unwrap_or(RuntimeError::Failed(text))
                 }
                 other => other,
             })
@@ -122,11 +126,11 @@ pub(super) async fn start(
 
 /// Whether a stopped container mounts the same host paths as the task needs now. The engine
 /// resolves links at each start, and the task may have created one since.
-pub(super) async fn has_its_paths(
+pub(super) async fn has_same_paths(
     engine: &Engine,
     container: &str,
-    order: &TaskOrder,
-    allowed: &Allowed,
+    order: &LaunchSpec,
+    allowed: &HostAccess,
 ) -> Result<bool, RuntimeError> {
     allowed.check(order)?;
     if !has_paths(order) {
@@ -146,7 +150,7 @@ pub(super) async fn has_its_paths(
     Ok(sources(asked) == sources(known.host_config))
 }
 
-fn has_paths(order: &TaskOrder) -> bool {
+fn has_paths(order: &LaunchSpec) -> bool {
     let is_path = |volume: &VolumeMount| matches!(volume.source, VolumeSource::Path(_));
     order.spec.volumes.iter().any(is_path)
 }
@@ -157,7 +161,7 @@ pub(super) async fn remove(
     container: &str,
     volumes: bool,
 ) -> Result<(), RuntimeError> {
-    engine.check_ended(container);
+    engine.clear_abandoned_check(container);
     let options = RemoveContainerOptionsBuilder::new().force(true).v(volumes).build();
     match engine.remove_container(container, Some(options)).await {
         // It is already being removed.
@@ -167,7 +171,7 @@ pub(super) async fn remove(
 }
 
 /// Whether the container with that name belongs to the task.
-async fn is_own(engine: &Engine, name: &str, order: &TaskOrder) -> bool {
+async fn is_own(engine: &Engine, name: &str, order: &LaunchSpec) -> bool {
     let Ok(found) = engine.inspect(name).await else { return false };
     let labels = found.config.and_then(|config| config.labels).unwrap_or_default();
     let same = |label: &str, value: &str| labels.get(label).is_some_and(|found| found == value);
@@ -190,42 +194,42 @@ fn is_conflict(error: &bollard::errors::Error) -> bool {
 
 /// Limits concurrent checks of host paths: each may block its thread forever, and the agent needs
 /// threads for other work.
-static LOOKS: Semaphore = Semaphore::const_new(64);
+static PATH_CHECK_PERMITS: Semaphore = Semaphore::const_new(64);
 
 /// Checks the host paths on a separate thread, which a file system that does not answer can block
 /// forever.
 pub(super) async fn checked_body(
     engine: &Engine,
-    order: &TaskOrder,
-    allowed: &Allowed,
+    order: &LaunchSpec,
+    allowed: &HostAccess,
 ) -> Result<ContainerCreateBody, RuntimeError> {
     if !has_paths(order) {
-        return body(order, allowed, engine.cpu_limit_end());
+        return body(order, allowed, engine);
     }
-    let Ok(look) = LOOKS.try_acquire() else {
+    let Ok(permit) = PATH_CHECK_PERMITS.try_acquire() else {
         return Err(RuntimeError::Failed(
             "too many volumes of this host are on file systems that do not answer".to_owned(),
         ));
     };
-    let (order, allowed, cpu_end) = (order.clone(), allowed.clone(), engine.cpu_limit_end());
+    let (order, allowed, engine) = (order.clone(), allowed.clone(), engine.clone());
     let made = tokio::task::spawn_blocking(move || {
-        let _look = look;
-        body(&order, &allowed, cpu_end)
+        let _permit = permit;
+        body(&order, &allowed, &engine)
     });
-    match tokio::time::timeout(PATHS_LIMIT, made).await {
+    match tokio::time::timeout(PATH_CHECK_TIMEOUT, made).await {
         Ok(made) => made.map_err(|error| RuntimeError::Failed(error.to_string()))?,
         Err(_) => Err(RuntimeError::Failed(format!(
             "the file system of a volume did not answer within {}s",
-            PATHS_LIMIT.as_secs()
+            PATH_CHECK_TIMEOUT.as_secs()
         ))),
     }
 }
 
-/// The container's configuration. CPU limits from `cpu_end` on are left out.
+/// The container's configuration.
 fn body(
-    order: &TaskOrder,
-    allowed: &Allowed,
-    cpu_end: u64,
+    order: &LaunchSpec,
+    allowed: &HostAccess,
+    engine: &Engine,
 ) -> Result<ContainerCreateBody, RuntimeError> {
     allowed.check(order)?;
     check_addresses(order).map_err(RuntimeError::Failed)?;
@@ -235,11 +239,13 @@ fn body(
     };
     let list = |words: &[String]| (!words.is_empty()).then(|| words.to_vec());
     let amount = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);
-    let port = |port: &crate::agent::order::Published| format!("{}/{}", port.inside, port.protocol);
+    let port = |port: &crate::agent::launch_spec::PublishedPort| {
+        format!("{}/{}", port.inside, port.protocol)
+    };
     // A container port may be published more than once.
     let mut bindings: BTreeMap<String, Vec<PortBinding>> = BTreeMap::new();
     let is_published = spec.options.network == NetworkMode::Bridge;
-    for published in order.ports.iter().filter(|_| is_published) {
+    for published in order.opened_ports().filter(|_| is_published) {
         let address = published.address_on(order.bind_address);
         let binding = |address: std::net::IpAddr| PortBinding {
             // Without an address, the engine publishes on all, including IPv6.
@@ -264,7 +270,8 @@ fn body(
         None => ("json-file".to_owned(), rotation.into_iter().map(owned).collect()),
     };
     let memory = spec.resources.memory.map(amount);
-    let host = HostConfig {
+    let cpu_end = engine.cpu_limit_end();
+    let mut host = HostConfig {
         memory,
         // The limit of memory and swap together: equal to the memory limit, so that there is no
         // swap. Compose leaves it to the engine.
@@ -284,6 +291,7 @@ fn body(
         log_config: Some(HostConfigLogConfig { typ: Some(logging.0), config: Some(logging.1) }),
         ..options::host_config(order, cpu_end > 0)
     };
+    engine.cgroups.configure(spec, &mut host);
     let own_labels = [
         (LABEL_CLUSTER, order.owner.cluster_label()),
         (LABEL_NODE, order.owner.node.to_string()),
@@ -313,13 +321,13 @@ fn body(
         stop_signal: spec.stop_signal.clone(),
         // Applies if somebody stops the container by hand.
         stop_timeout: Some(amount(spec.stop_grace.0.div_ceil(1000))),
-        exposed_ports: is_published.then(|| order.ports.iter().map(port).collect()),
+        exposed_ports: is_published.then(|| order.opened_ports().map(port).collect()),
         host_config: Some(host),
         ..ContainerCreateBody::default()
     })
 }
 
-fn mounts(order: &TaskOrder, allowed: &Allowed) -> Result<Vec<Mount>, RuntimeError> {
+fn mounts(order: &LaunchSpec, allowed: &HostAccess) -> Result<Vec<Mount>, RuntimeError> {
     let usual = MountOptions::default();
     let mount = |volume: &VolumeMount| {
         let how = order.spec.options.mounts.get(&volume.target).unwrap_or(&usual);
@@ -349,12 +357,21 @@ fn mounts(order: &TaskOrder, allowed: &Allowed) -> Result<Vec<Mount>, RuntimeErr
     let tmpfs = &order.spec.options.tmpfs;
     let plain = order.spec.volumes.iter().filter(|volume| !tmpfs.contains_key(&volume.target));
     let shared = order.step.iter().map(|step| Mount {
-        target: Some(StepOrder::TARGET.to_owned()),
+        target: Some(StepInputs::TARGET.to_owned()),
         source: Some(step.shared.display().to_string()),
         typ: Some(MountType::BIND),
         ..Mount::default()
     });
-    let own = config_files::mounts(order, &allowed.config_dir).chain(shared);
+    let sandbox = order.sandbox.dir.iter().map(|dir| (order.spec.sandbox_path(), dir));
+    let scratch = order.sandbox.scratch.iter().map(|(target, dir)| (target.as_str(), dir));
+    let directories = sandbox.chain(scratch).map(|(target, dir)| Mount {
+        target: Some(target.to_owned()),
+        source: Some(dir.display().to_string()),
+        typ: Some(MountType::BIND),
+        read_only: order.spec.options.scratch.get(target).map(|scratch| scratch.read_only),
+        ..Mount::default()
+    });
+    let own = config_files::mounts(order, &allowed.config_dir).chain(shared).chain(directories);
     plain.map(mount).chain(own.map(Ok)).collect()
 }
 

@@ -23,7 +23,7 @@ use crate::model::job::RegistryAuth;
 /// The key of Docker Hub in credential files.
 pub(super) const HUB: &str = "https://index.docker.io/v1/";
 /// Timeout of a credential helper, which may query a cloud service.
-const HELPER_LIMIT: Duration = Duration::from_secs(30);
+const HELPER_TIMEOUT: Duration = Duration::from_secs(30);
 /// A helper's output if it has no credentials.
 const NOT_FOUND: &str = "credentials not found";
 /// The user name that marks a token instead of a password.
@@ -31,8 +31,8 @@ const TOKEN_USER: &str = "<token>";
 
 /// The fields of Docker's `config.json` that are used here.
 #[derive(Debug, Default, Deserialize)]
-struct File {
-    auths: Option<BTreeMap<String, Entry>>,
+struct DockerConfigFile {
+    auths: Option<BTreeMap<String, AuthEntry>>,
     #[serde(rename = "credHelpers")]
     helpers: Option<BTreeMap<String, String>>,
     #[serde(rename = "credsStore")]
@@ -40,7 +40,7 @@ struct File {
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
-struct Entry {
+struct AuthEntry {
     /// `user:password` in Base64; the next two fields are an older form.
     auth: Option<String>,
     username: Option<String>,
@@ -51,7 +51,7 @@ struct Entry {
 
 /// The output of a credential helper.
 #[derive(Deserialize)]
-struct Told {
+struct HelperOutput {
     #[serde(rename = "Username", default)]
     username: String,
     #[serde(rename = "Secret", default)]
@@ -76,8 +76,8 @@ impl NodeCredentials {
         let file = parse(&text).map_err(|error| format!("{}: {error}", path.display()))?;
         match file.helper(registry) {
             Some(helper) => {
-                let told = ask(helper, registry).await;
-                told.map_err(|error| format!("docker-credential-{helper}: {error}"))
+                let reply = run_helper(helper, registry).await;
+                reply.map_err(|error| format!("docker-credential-{helper}: {error}"))
             }
             None => file.entry(registry).map_err(|error| format!("{}: {error}", path.display())),
         }
@@ -98,19 +98,20 @@ pub(crate) fn credentials_in(text: &str, image: &str) -> Result<RegistryAuth, St
 
 fn read(path: &std::path::Path) -> std::io::Result<Vec<u8>> {
     let mut text = Vec::new();
-    let most = DOCKER_CONFIG_BYTES_MAX;
-    std::fs::File::open(path)?.take(most as u64 + 1).read_to_end(&mut text)?;
-    match text.len() > most {
-        true => Err(std::io::Error::other(format!("larger than {most} bytes"))),
-        false => Ok(text),
+    let max = DOCKER_CONFIG_BYTES_MAX;
+    std::fs::File::open(path)?.take(max as u64 + 1).read_to_end(&mut text)?;
+    if text.len() > max {
+        Err(std::io::Error::other(format!("larger than {max} bytes")))
+    } else {
+        Ok(text)
     }
 }
 
-fn parse(text: &[u8]) -> Result<File, String> {
+fn parse(text: &[u8]) -> Result<DockerConfigFile, String> {
     // Some editors write a byte order mark.
     let text = text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text);
     if text.trim_ascii().is_empty() {
-        return Ok(File::default());
+        return Ok(DockerConfigFile::default());
     }
     serde_json::from_slice(text).map_err(|error| error.to_string())
 }
@@ -121,11 +122,11 @@ fn host(server: &str) -> &str {
     rest.split('/').next().unwrap_or(rest)
 }
 
-impl File {
+impl DockerConfigFile {
     /// The credential helper for `registry`.
     fn helper(&self, registry: &str) -> Option<&str> {
         let named = self.helpers.as_ref().and_then(|helpers| {
-            let is_meant = |(server, _): &(&String, &String)| same(server, registry);
+            let is_meant = |(server, _): &(&String, &String)| is_same_registry(server, registry);
             helpers.get(registry).or_else(|| helpers.iter().find(is_meant).map(|(_, name)| name))
         });
         named.or(self.store.as_ref()).map(String::as_str).filter(|name| !name.is_empty())
@@ -135,7 +136,7 @@ impl File {
         let Some(auths) = &self.auths else { return Ok(None) };
         let found = auths.get(registry).map(|entry| (registry, entry)).or_else(|| {
             let mut all = auths.iter().map(|(server, entry)| (server.as_str(), entry));
-            all.find(|(server, _)| same(server, registry))
+            all.find(|(server, _)| is_same_registry(server, registry))
         });
         let Some((server, entry)) = found else { return Ok(None) };
         entry.credentials(registry).map_err(|what| format!("auths.{server:?}: {what}"))
@@ -143,14 +144,14 @@ impl File {
 }
 
 /// Whether both names mean the same registry.
-fn same(server: &str, registry: &str) -> bool {
+fn is_same_registry(server: &str, registry: &str) -> bool {
     let of_hub =
         |host: &str| matches!(host, "docker.io" | "index.docker.io" | "registry-1.docker.io");
     let (one, other) = (host(server), host(registry));
     one == other || (of_hub(one) && of_hub(other))
 }
 
-impl Entry {
+impl AuthEntry {
     fn credentials(&self, registry: &str) -> Result<Option<DockerCredentials>, String> {
         let text = |text: &Option<String>| text.clone().filter(|text| !text.is_empty());
         let (mut username, mut password) = (text(&self.username), text(&self.password));
@@ -180,7 +181,7 @@ impl Entry {
 }
 
 /// Runs `docker-credential-HELPER` to get the credentials for `registry`.
-async fn ask(helper: &str, registry: &str) -> Result<Option<DockerCredentials>, String> {
+async fn run_helper(helper: &str, registry: &str) -> Result<Option<DockerCredentials>, String> {
     if helper.contains('/') {
         return Err("the helper's name must not contain a slash".to_owned());
     }
@@ -201,22 +202,22 @@ async fn ask(helper: &str, registry: &str) -> Result<Option<DockerCredentials>, 
         drop(stdin);
         child.wait_with_output().await
     };
-    let output = match tokio::time::timeout(HELPER_LIMIT, talk).await {
+    let output = match tokio::time::timeout(HELPER_TIMEOUT, talk).await {
         Ok(output) => output.map_err(|error| error.to_string())?,
-        Err(_) => return Err(format!("no answer within {}s", HELPER_LIMIT.as_secs())),
+        Err(_) => return Err(format!("no answer within {}s", HELPER_TIMEOUT.as_secs())),
     };
     if !output.status.success() {
         let said = [output.stdout, output.stderr].concat();
         let said = String::from_utf8_lossy(&said[..said.len().min(400)]).trim().to_owned();
         return if said.contains(NOT_FOUND) { Ok(None) } else { Err(said) };
     }
-    let told: Told = serde_json::from_slice(&output.stdout)
+    let reply: HelperOutput = serde_json::from_slice(&output.stdout)
         .map_err(|error| format!("can't decode its answer: {error}"))?;
-    let is_token = told.username == TOKEN_USER;
+    let is_token = reply.username == TOKEN_USER;
     Ok(Some(DockerCredentials {
-        username: (!is_token).then_some(told.username),
-        password: (!is_token).then(|| told.secret.clone()),
-        identitytoken: is_token.then_some(told.secret),
+        username: (!is_token).then_some(reply.username),
+        password: (!is_token).then(|| reply.secret.clone()),
+        identitytoken: is_token.then_some(reply.secret),
         serveraddress: Some(registry.to_owned()),
         ..DockerCredentials::default()
     }))

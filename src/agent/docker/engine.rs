@@ -17,16 +17,16 @@ use super::anonymous::AnonymousVolumes;
 use super::client::Client;
 use super::config_files::ConfigFiles;
 use super::credentials::NodeCredentials;
-use super::networks::{self, Networks};
-use super::options::Allowed;
+use super::networks::{self, SharedNetworks};
+use super::options::HostAccess;
 use super::pulled::PulledImages;
 use super::{adopt, create, exec, files, images, logs, registry, usage};
+use crate::agent::launch_spec::{LaunchSpec, TaskKey, TaskOwner};
 use crate::agent::log_files::LogFiles;
-use crate::agent::meter::Sample;
-use crate::agent::order::{Owner, TaskKey, TaskOrder};
+use crate::agent::meter::UsageSample;
 use crate::agent::runtime::{
-    Answer, Condition, ExecInput, ExecOrder, ExecOutput, Exit, Found, Line, LogQuery, Notice,
-    Runtime, RuntimeError, tail_text,
+    ExecInput, ExecOutput, ExecSpec, ListedTask, LogQuery, OutputLine, Runtime, RuntimeError,
+    RuntimeFuture, RuntimeNotice, TaskCondition, TaskExit, tail_text,
 };
 use crate::archive::pattern::PathPattern;
 use crate::model::agent::Config;
@@ -38,11 +38,11 @@ use crate::rpc::v1::{FileInfo, FoundContainer, RemovableReply, RemovableRequest}
 
 /// Exit code after SIGKILL.
 const KILLED: i32 = 137;
-/// Number of attempts to learn whether memory ran out, `MEMORY_NEWS` apart.
-const MEMORY_NEWS_LOOKS: u32 = 4;
+/// Number of inspections to learn whether memory ran out, `OOM_POLL_INTERVAL` apart.
+const OOM_POLL_ATTEMPTS: u32 = 4;
 /// Timeout for reading the last lines of a stopped container.
-const TAIL_LIMIT: Duration = Duration::from_secs(3);
-const MEMORY_NEWS: Duration = Duration::from_millis(60);
+const TAIL_TIMEOUT: Duration = Duration::from_secs(3);
+const OOM_POLL_INTERVAL: Duration = Duration::from_millis(60);
 
 /// The engine's default socket.
 const SOCKET: &str = "/var/run/docker.sock";
@@ -62,32 +62,33 @@ pub(crate) struct EngineFacts {
     /// Its version.
     pub(crate) version: String,
     /// The limits that it can't enforce on this host; empty if it enforces all.
-    pub(crate) unheld: String,
+    pub(crate) unenforced: String,
 }
 
 /// The host's Docker engine as a runtime.
 #[derive(Debug, Clone)]
 pub(crate) struct Docker {
     pub(super) engine: Client,
-    pub(super) settings: Settings,
-    pub(super) networks: Arc<Networks>,
+    pub(super) settings: DockerSettings,
+    pub(super) networks: Arc<SharedNetworks>,
     pub(super) files: Arc<ConfigFiles>,
     pulled: Arc<PulledImages>,
+    usage: Arc<usage::ContainerUsage>,
     pub(super) anonymous: Arc<AnonymousVolumes>,
 }
 
 /// Settings of the runtime.
 #[derive(Debug, Clone)]
-pub(crate) struct Settings {
+pub(crate) struct DockerSettings {
     socket: Option<String>,
-    pub(super) allowed: Allowed,
+    pub(super) allowed: HostAccess,
     credentials: NodeCredentials,
     dns: Option<Dns>,
     data_dir: PathBuf,
     image_gc_threshold: u8,
 }
 
-impl Settings {
+impl DockerSettings {
     /// The settings of an agent.
     pub(crate) fn of(config: &Config, dns: Option<Dns>) -> Self {
         Self {
@@ -95,7 +96,7 @@ impl Settings {
             data_dir: config.data_dir.clone(),
             image_gc_threshold: config.image_gc_threshold,
             socket: config.docker_socket.clone(),
-            allowed: Allowed::by(config),
+            allowed: HostAccess::from_config(config),
             credentials: NodeCredentials(config.docker_config.clone()),
         }
     }
@@ -106,7 +107,9 @@ impl Docker {
     ///
     /// # Errors
     /// If it does not answer.
-    pub(crate) async fn connect(settings: Settings) -> Result<(Self, EngineFacts), RuntimeError> {
+    pub(crate) async fn connect(
+        settings: DockerSettings,
+    ) -> Result<(Self, EngineFacts), RuntimeError> {
         let socket = settings.socket.as_deref().unwrap_or(SOCKET);
         let path = socket.strip_prefix("unix://").unwrap_or(socket);
         let unavailable =
@@ -117,25 +120,26 @@ impl Docker {
         let connected = async {
             let engine = Client::connect(path).await?;
             let version = engine.version().await?.version.unwrap_or_default();
-            let unheld = engine.unheld_limits();
-            Ok::<_, EngineError>((engine, EngineFacts { version, unheld }))
+            let unheld = engine.unenforced_limits();
+            Ok::<_, EngineError>((engine, EngineFacts { version, unenforced: unheld }))
         };
         let (engine, facts) = tokio::time::timeout(Duration::from_secs(10), connected)
             .await
             .map_err(|_| RuntimeError::Unavailable(format!("{path}: no answer within 10s")))?
             .map_err(unavailable)?;
-        let networks = Arc::new(Networks::default());
+        let networks = Arc::new(SharedNetworks::default());
         networks.may_exist();
         let files = Arc::new(ConfigFiles::in_directory(settings.allowed.config_dir.clone()));
         let pulled = Arc::new(PulledImages::open(&settings.data_dir, settings.image_gc_threshold));
         let anonymous = Arc::new(AnonymousVolumes::open(&settings.data_dir));
-        let this = Self { engine, settings, networks, files, pulled, anonymous };
-        this.tell_networks().await;
+        let this =
+            Self { engine, settings, networks, files, pulled, usage: Arc::default(), anonymous };
+        this.publish_networks().await;
         Ok((this, facts))
     }
 
-    /// Tells the DNS server which networks the engine has.
-    pub(super) async fn tell_networks(&self) {
+    /// Passes the engine's networks to the DNS server.
+    pub(super) async fn publish_networks(&self) {
         if let Some(dns) = &self.settings.dns {
             dns.set_bridge(networks::bridge(&self.engine).await);
         }
@@ -143,9 +147,9 @@ impl Docker {
 
     async fn list_sized(
         &self,
-        owner: &Owner,
+        owner: &TaskOwner,
         size: bool,
-    ) -> Result<Vec<(Found, Option<i64>)>, RuntimeError> {
+    ) -> Result<Vec<(ListedTask, Option<i64>)>, RuntimeError> {
         let list = self.engine.list(true, size, &owned_by(owner, &[])).await?;
         super::temporary::remove_abandoned(&self.engine, &list).await;
         let found = list.into_iter().filter_map(|container| {
@@ -157,39 +161,39 @@ impl Docker {
                     | ContainerSummaryStateEnum::PAUSED
                     | ContainerSummaryStateEnum::RESTARTING
             );
-            Some((Found { key, handle: container.id?, running }, container.size_rw))
+            Some((ListedTask { key, handle: container.id?, running }, container.size_rw))
         });
         Ok(found.collect())
     }
 
-    async fn condition(&self, handle: &str) -> Result<Condition, RuntimeError> {
+    async fn condition(&self, handle: &str) -> Result<TaskCondition, RuntimeError> {
         let state = match self.engine.inspect(handle).await {
             Ok(container) => container.state.unwrap_or_default(),
-            Err(RuntimeError::NotFound(_)) => return Ok(Condition::Absent),
+            Err(RuntimeError::NotFound(_)) => return Ok(TaskCondition::Absent),
             Err(error) => return Err(error),
         };
         if state.running == Some(true) {
             let started_at = state.started_at.as_deref().and_then(time);
-            return Ok(Condition::Running { started_at });
+            return Ok(TaskCondition::Running { started_at });
         }
         // It was created, but never started.
         let Some(finished_at) = state.finished_at.as_deref().and_then(time) else {
-            return Ok(Condition::Absent);
+            return Ok(TaskCondition::Absent);
         };
         // Reading a log without rotation may take minutes, and delays the restart.
-        let tail = tokio::time::timeout(TAIL_LIMIT, self.tail(handle)).await.unwrap_or_default();
+        let tail = tokio::time::timeout(TAIL_TIMEOUT, self.tail(handle)).await.unwrap_or_default();
         let mut exit = exit(&state, finished_at, tail);
         if exit.code == KILLED && !exit.oom_killed {
-            exit.oom_killed = self.was_short_of_memory(handle).await;
+            exit.oom_killed = self.was_oom_killed(handle).await;
         }
-        Ok(Condition::Ended(exit))
+        Ok(TaskCondition::Ended(exit))
     }
 
     /// Whether the container was killed because it ran out of memory. The engine may learn this
     /// after the exit itself.
-    async fn was_short_of_memory(&self, handle: &str) -> bool {
-        for _ in 0..MEMORY_NEWS_LOOKS {
-            tokio::time::sleep(MEMORY_NEWS).await;
+    async fn was_oom_killed(&self, handle: &str) -> bool {
+        for _ in 0..OOM_POLL_ATTEMPTS {
+            tokio::time::sleep(OOM_POLL_INTERVAL).await;
             let again = self.engine.inspect(handle).await;
             let state = again.ok().and_then(|container| container.state);
             if state.and_then(|state| state.oom_killed) == Some(true) {
@@ -218,16 +222,16 @@ impl Docker {
 }
 
 impl Runtime for Docker {
-    fn word(&self) -> &'static str {
+    fn name(&self) -> &'static str {
         "docker"
     }
 
-    fn list<'a>(&'a self, owner: &'a Owner) -> Answer<'a, Vec<Found>> {
+    fn list<'a>(&'a self, owner: &'a TaskOwner) -> RuntimeFuture<'a, Vec<ListedTask>> {
         async {
             self.anonymous.adopt_unlabelled(&self.engine, owner).await?;
             // A listing follows the end of containers.
-            self.networks.tidy(&self.engine, owner).await;
-            self.files.tidy(&self.engine, owner).await;
+            self.networks.remove_unused(&self.engine, owner).await;
+            self.files.remove_unused(&self.engine, owner).await;
             let list = self.list_sized(owner, false).await?;
             Ok(list.into_iter().map(|(found, _)| found).collect())
         }
@@ -236,10 +240,10 @@ impl Runtime for Docker {
 
     fn watch<'a>(
         &'a self,
-        owner: &'a Owner,
+        owner: &'a TaskOwner,
         since: Timestamp,
-        sink: mpsc::Sender<Notice>,
-    ) -> Answer<'a, ()> {
+        sink: mpsc::Sender<RuntimeNotice>,
+    ) -> RuntimeFuture<'a, ()> {
         async move {
             // Without this filter, the events of health checks would flood the stream.
             let filters = [("type", &["container"][..]), ("event", &["die", "destroy"][..])];
@@ -260,10 +264,12 @@ impl Runtime for Docker {
                 let event = event.map_err(|e| RuntimeError::Unavailable(text(&e)))?;
                 let Some(actor) = event.actor else { continue };
                 let notice = if taken {
-                    actor.id.map(Notice::Container)
+                    actor.id.map(RuntimeNotice::Container)
                 } else {
                     let labels = actor.attributes;
-                    labels.and_then(|labels| key_of(|label| labels.get(label))).map(Notice::Task)
+                    labels
+                        .and_then(|labels| key_of(|label| labels.get(label)))
+                        .map(RuntimeNotice::Task)
                 };
                 if let Some(notice) = notice
                     && sink.send(notice).await.is_err()
@@ -278,11 +284,11 @@ impl Runtime for Docker {
         .boxed()
     }
 
-    fn find<'a>(&'a self, mesos_tasks: &'a [String]) -> Answer<'a, Vec<FoundContainer>> {
+    fn find<'a>(&'a self, mesos_tasks: &'a [String]) -> RuntimeFuture<'a, Vec<FoundContainer>> {
         adopt::find(&self.engine, mesos_tasks).boxed()
     }
 
-    fn image<'a>(&'a self, name: &'a str, reference: &'a str) -> Answer<'a, Option<Image>> {
+    fn image<'a>(&'a self, name: &'a str, reference: &'a str) -> RuntimeFuture<'a, Option<Image>> {
         async move {
             let mut image = images::inspect(&self.engine, name, reference).await?;
             // In containerd's image store, the digest is the ID, and a local build has one too.
@@ -297,20 +303,23 @@ impl Runtime for Docker {
         .boxed()
     }
 
-    fn pull<'a>(&'a self, task: &'a TaskSpec, reference: &'a str) -> Answer<'a, ()> {
+    fn pull<'a>(&'a self, task: &'a TaskSpec, reference: &'a str) -> RuntimeFuture<'a, ()> {
         let pull = registry::pull(&self.engine, &self.settings.credentials, task, reference);
         self.pulled.record(&self.engine, reference, pull).boxed()
     }
 
-    fn registry_digest<'a>(&'a self, task: &'a TaskSpec) -> Answer<'a, Option<String>> {
+    fn registry_digest<'a>(&'a self, task: &'a TaskSpec) -> RuntimeFuture<'a, Option<String>> {
         registry::digest(&self.engine, &self.settings.credentials, task).map(Ok).boxed()
     }
 
-    fn image_check<'a>(&'a self, handle: &'a str) -> Answer<'a, Option<HealthCheck>> {
+    fn image_check<'a>(&'a self, handle: &'a str) -> RuntimeFuture<'a, Option<HealthCheck>> {
         images::health_check(&self.engine, handle).boxed()
     }
 
-    fn cleanup_candidates<'a>(&'a self, owner: &'a Owner) -> Answer<'a, RemovableRequest> {
+    fn cleanup_candidates<'a>(
+        &'a self,
+        owner: &'a TaskOwner,
+    ) -> RuntimeFuture<'a, RemovableRequest> {
         async {
             let volumes = self.anonymous.list(&self.engine, owner).await?;
             let images = self.pulled.candidates(&self.engine).await?;
@@ -319,7 +328,7 @@ impl Runtime for Docker {
         .boxed()
     }
 
-    fn clean_up(&self, removable: RemovableReply) -> Answer<'_, ()> {
+    fn clean_up(&self, removable: RemovableReply) -> RuntimeFuture<'_, ()> {
         async move {
             for name in &removable.volumes {
                 self.anonymous.remove(&self.engine, name).await;
@@ -329,10 +338,14 @@ impl Runtime for Docker {
         .boxed()
     }
 
-    fn start<'a>(&'a self, order: &'a TaskOrder, reuse: Option<&'a str>) -> Answer<'a, String> {
+    fn start<'a>(
+        &'a self,
+        order: &'a LaunchSpec,
+        reuse: Option<&'a str>,
+    ) -> RuntimeFuture<'a, String> {
         async move {
             if let Some(handle) = reuse
-                && create::has_its_paths(&self.engine, handle, order, &self.settings.allowed)
+                && create::has_same_paths(&self.engine, handle, order, &self.settings.allowed)
                     .await?
             {
                 match self.engine.start_container(handle, None).await.map_err(error) {
@@ -347,18 +360,23 @@ impl Runtime for Docker {
                 create::start(engine, order, allowed, &self.networks, &self.files, &self.anonymous)
                     .await;
             if !order.spec.options.networks.is_empty() {
-                self.tell_networks().await;
+                self.publish_networks().await;
             }
             started
         }
         .boxed()
     }
 
-    fn working_dir<'a>(&'a self, _: &'a TaskKey, handle: &'a str) -> Answer<'a, String> {
+    fn working_dir<'a>(&'a self, _: &'a TaskKey, handle: &'a str) -> RuntimeFuture<'a, String> {
         files::working_dir(&self.engine, handle).boxed()
     }
 
-    fn stop<'a>(&'a self, _: &'a TaskKey, handle: &'a str, grace: Duration) -> Answer<'a, ()> {
+    fn stop<'a>(
+        &'a self,
+        _: &'a TaskKey,
+        handle: &'a str,
+        grace: Duration,
+    ) -> RuntimeFuture<'a, ()> {
         async move {
             // The engine responds only when the container has stopped.
             let engine = self.engine.with_timeout(grace + STOP_MARGIN);
@@ -369,15 +387,20 @@ impl Runtime for Docker {
         .boxed()
     }
 
-    fn refresh<'a>(&'a self, order: &'a TaskOrder, handle: &'a str) -> Answer<'a, ()> {
+    fn refresh<'a>(&'a self, order: &'a LaunchSpec, handle: &'a str) -> RuntimeFuture<'a, ()> {
         self.files.refresh(&self.engine, order, handle).boxed()
     }
 
-    fn signal<'a>(&'a self, _: &'a TaskKey, handle: &'a str, name: &'a str) -> Answer<'a, ()> {
+    fn signal<'a>(
+        &'a self,
+        _: &'a TaskKey,
+        handle: &'a str,
+        name: &'a str,
+    ) -> RuntimeFuture<'a, ()> {
         super::config_files::signal(&self.engine, handle, name).boxed()
     }
 
-    fn remove<'a>(&'a self, _: &'a TaskKey, handle: &'a str) -> Answer<'a, ()> {
+    fn remove<'a>(&'a self, _: &'a TaskKey, handle: &'a str) -> RuntimeFuture<'a, ()> {
         async move {
             let keeps = self.anonymous.are_at_risk(&self.engine, handle).await?;
             create::remove(&self.engine, handle, !keeps).await
@@ -385,7 +408,7 @@ impl Runtime for Docker {
         .boxed()
     }
 
-    fn inspect<'a>(&'a self, _: &'a TaskKey, handle: &'a str) -> Answer<'a, Condition> {
+    fn inspect<'a>(&'a self, _: &'a TaskKey, handle: &'a str) -> RuntimeFuture<'a, TaskCondition> {
         self.condition(handle).boxed()
     }
 
@@ -394,37 +417,41 @@ impl Runtime for Docker {
         _: &'a TaskKey,
         handle: &'a str,
         query: LogQuery,
-        sink: mpsc::Sender<Line>,
-    ) -> Answer<'a, ()> {
+        sink: mpsc::Sender<OutputLine>,
+    ) -> RuntimeFuture<'a, ()> {
         logs::lines(&self.engine, handle, query, sink).boxed()
     }
 
-    fn output<'a>(&'a self, _: &'a TaskKey, handle: &'a str) -> Answer<'a, Option<LogFiles>> {
+    fn output<'a>(
+        &'a self,
+        _: &'a TaskKey,
+        handle: &'a str,
+    ) -> RuntimeFuture<'a, Option<LogFiles>> {
         logs::output(&self.engine, handle).boxed()
     }
 
     fn groups(&self, _: &TaskKey, handle: &str) -> Vec<String> {
-        usage::groups(handle).into()
+        self.usage.groups(&self.engine, handle)
     }
 
     fn exec<'a>(
         &'a self,
         _: &'a TaskKey,
         handle: &'a str,
-        order: ExecOrder,
+        order: ExecSpec,
         input: mpsc::Receiver<ExecInput>,
         output: mpsc::Sender<ExecOutput>,
-    ) -> Answer<'a, i32> {
+    ) -> RuntimeFuture<'a, i32> {
         exec::run(&self.engine, handle, order, input, output).boxed()
     }
 
-    fn look_at<'a>(
+    fn stat<'a>(
         &'a self,
         _: &'a TaskKey,
         handle: &'a str,
         path: &'a str,
-    ) -> Answer<'a, FileInfo> {
-        files::look_at(&self.engine, handle, path).boxed()
+    ) -> RuntimeFuture<'a, FileInfo> {
+        files::stat(&self.engine, handle, path).boxed()
     }
 
     fn read_files<'a>(
@@ -433,7 +460,7 @@ impl Runtime for Docker {
         handle: &'a str,
         path: &'a str,
         output: mpsc::Sender<ExecOutput>,
-    ) -> Answer<'a, ()> {
+    ) -> RuntimeFuture<'a, ()> {
         files::read(&self.engine, handle, path, output).boxed()
     }
 
@@ -443,7 +470,7 @@ impl Runtime for Docker {
         handle: &'a str,
         dir: &'a str,
         pattern: &'a PathPattern,
-    ) -> Answer<'a, Vec<PathBuf>> {
+    ) -> RuntimeFuture<'a, Vec<PathBuf>> {
         files::find(&self.engine, handle, dir, pattern).boxed()
     }
 
@@ -453,16 +480,24 @@ impl Runtime for Docker {
         handle: &'a str,
         path: &'a str,
         input: mpsc::Receiver<ExecInput>,
-    ) -> Answer<'a, ()> {
+    ) -> RuntimeFuture<'a, ()> {
         files::write(&self.engine, handle, path, input).boxed()
     }
 
-    fn inside<'a>(&'a self, _: &'a TaskKey, handle: &'a str) -> Answer<'a, Option<IpAddr>> {
+    fn container_address<'a>(
+        &'a self,
+        _: &'a TaskKey,
+        handle: &'a str,
+    ) -> RuntimeFuture<'a, Option<IpAddr>> {
         async move {
-            let container = self.engine.inspect(handle).await?;
-            let mode = container.host_config.as_ref().and_then(|host| host.network_mode.as_deref());
-            if mode == Some("host") {
+            let mut container = self.engine.inspect(handle).await?;
+            let mode =
+                container.host_config.take().and_then(|host| host.network_mode).unwrap_or_default();
+            if mode == "host" {
                 return Ok(None);
+            }
+            if let Some(other) = mode.strip_prefix("container:") {
+                container = self.engine.inspect(other).await?;
             }
             let networks = container.network_settings.and_then(|network| network.networks);
             let addresses = networks.unwrap_or_default().into_values();
@@ -480,11 +515,14 @@ impl Runtime for Docker {
         .boxed()
     }
 
-    fn usage<'a>(&'a self, tasks: &'a [(TaskKey, String)]) -> Answer<'a, Vec<(TaskKey, Sample)>> {
-        usage::samples(&self.engine, tasks).boxed()
+    fn usage<'a>(
+        &'a self,
+        tasks: &'a [(TaskKey, String)],
+    ) -> RuntimeFuture<'a, Vec<(TaskKey, UsageSample)>> {
+        self.usage.samples(&self.engine, tasks).boxed()
     }
 
-    fn disk_used<'a>(&'a self, owner: &'a Owner) -> Answer<'a, BTreeMap<TaskKey, u64>> {
+    fn disk_used<'a>(&'a self, owner: &'a TaskOwner) -> RuntimeFuture<'a, BTreeMap<TaskKey, u64>> {
         async {
             let list = self.list_sized(owner, true).await?;
             let sizes = list.into_iter().filter_map(|(found, size)| {
@@ -497,7 +535,7 @@ impl Runtime for Docker {
 }
 
 /// Filters for the engine's lists, with the accepted values of each key.
-pub(super) fn owned_by(owner: &Owner, more: &[(&str, &[&str])]) -> Vec<(String, Vec<String>)> {
+pub(super) fn owned_by(owner: &TaskOwner, more: &[(&str, &[&str])]) -> Vec<(String, Vec<String>)> {
     let labels = vec![
         format!("{LABEL_CLUSTER}={}", owner.cluster_label()),
         format!("{LABEL_NODE}={}", owner.node),
@@ -521,15 +559,15 @@ fn time(text: &str) -> Option<Timestamp> {
     u64::try_from(at.as_millisecond()).ok().filter(|at| *at > 0).map(Timestamp)
 }
 
-fn exit(state: &ContainerState, finished_at: Timestamp, tail: String) -> Exit {
+fn exit(state: &ContainerState, finished_at: Timestamp, tail: String) -> TaskExit {
     let code = state.exit_code.unwrap_or_default();
-    Exit {
+    TaskExit {
         code: i32::try_from(code).unwrap_or(i32::MAX),
         oom_killed: state.oom_killed.unwrap_or_default(),
         finished_at: Some(finished_at),
         error: state.error.clone().unwrap_or_default(),
         tail,
-        ..Exit::default()
+        ..TaskExit::default()
     }
 }
 

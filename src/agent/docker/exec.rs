@@ -13,10 +13,10 @@ use tokio_util::io::ReaderStream;
 
 use super::client::Client as Engine;
 use super::engine::error;
-use crate::agent::runtime::{ExecInput, ExecOrder, ExecOutput, RuntimeError};
+use crate::agent::runtime::{ExecInput, ExecOutput, ExecSpec, RuntimeError};
 
 /// A command that runs in a container (the engine's "exec").
-struct Running<'e> {
+struct ContainerExec<'e> {
     engine: &'e Engine,
     id: String,
     ended: bool,
@@ -24,7 +24,7 @@ struct Running<'e> {
     checks: Option<String>,
 }
 
-impl Drop for Running<'_> {
+impl Drop for ContainerExec<'_> {
     /// The engine does not stop a command when its client disconnects.
     fn drop(&mut self) {
         if self.ended {
@@ -33,7 +33,7 @@ impl Drop for Running<'_> {
         let (engine, id) = (self.engine.clone(), std::mem::take(&mut self.id));
         // The next check may come before the engine has answered.
         if let Some(container) = self.checks.take() {
-            engine.check_given_up(container, id.clone());
+            engine.record_abandoned_check(container, id.clone());
         }
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             runtime.spawn(async move { signal(&engine, &id, Signal::KILL).await });
@@ -109,12 +109,12 @@ async fn start(engine: &Engine, id: &str, tty: bool) -> Result<(Output, Input), 
 pub(super) async fn run(
     engine: &Engine,
     handle: &str,
-    order: ExecOrder,
+    order: ExecSpec,
     input: mpsc::Receiver<ExecInput>,
     output: mpsc::Sender<ExecOutput>,
 ) -> Result<i32, RuntimeError> {
     if order.check
-        && let Some(before) = engine.unended_check(handle)
+        && let Some(before) = engine.abandoned_check(handle)
     {
         if signal(engine, &before, Signal::KILL).await {
             return Err(RuntimeError::Failed(
@@ -123,7 +123,7 @@ pub(super) async fn run(
                     .to_owned(),
             ));
         }
-        engine.check_ended(handle);
+        engine.clear_abandoned_check(handle);
     }
     let options = CreateExecOptions {
         attach_stdin: Some(order.stdin),
@@ -141,7 +141,7 @@ pub(super) async fn run(
     let id = engine.create_exec(handle, options).await.map_err(error)?.id;
     let checks = order.check.then(|| handle.to_owned());
     // Before it is started: a caller that waits no longer may leave at any moment from here on.
-    let mut running = Running { engine, id, ended: false, checks };
+    let mut running = ContainerExec { engine, id, ended: false, checks };
     let id = running.id.as_str();
     let streams = start(engine, id, order.tty).await?;
     let resize = |width, height| async move {
@@ -161,7 +161,7 @@ pub(super) async fn run(
 
 /// Relays between a session and a command, until the output of the command ends.
 pub(super) async fn relay<R: Future<Output = ()>, S: Future<Output = ()>>(
-    order: &ExecOrder,
+    order: &ExecSpec,
     (mut stream, stdin): (Output, Input),
     (mut input, output): (mpsc::Receiver<ExecInput>, &mpsc::Sender<ExecOutput>),
     resize: impl Fn(u16, u16) -> R,

@@ -12,14 +12,14 @@ use futures::StreamExt as _;
 use tokio::sync::mpsc;
 
 use super::client::Client as Engine;
-use crate::agent::order::StepOrder;
+use crate::agent::launch_spec::StepInputs;
 use crate::agent::runtime::{ExecInput, ExecOutput, RuntimeError};
 use crate::archive::pattern::{Match, PathPattern};
-use crate::limits::SESSION_PIECE_BYTES;
+use crate::limits::SESSION_CHUNK_BYTES;
 use crate::rpc::v1::FileInfo;
 
 /// The engine responds to an upload only when it is complete, however long that takes.
-const UPLOAD_LIMIT: Duration = Duration::from_secs(24 * 60 * 60);
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
 /// The bits of Go's `os.FileMode`.
 const MODE_DIRECTORY: u32 = 1 << 31;
 const MODE_LINK: u32 = 1 << 27;
@@ -74,16 +74,16 @@ pub(super) async fn unpack(
     into: &str,
     file: tokio::fs::File,
 ) -> Result<(), RuntimeError> {
-    let chunks = tokio_util::io::ReaderStream::with_capacity(file, SESSION_PIECE_BYTES);
+    let chunks = tokio_util::io::ReaderStream::with_capacity(file, SESSION_CHUNK_BYTES);
     let body = bollard::body_try_stream(chunks);
     let options = UploadToContainerOptionsBuilder::new().path(into).build();
-    let engine = engine.with_timeout(UPLOAD_LIMIT);
+    let engine = engine.with_timeout(UPLOAD_TIMEOUT);
     let sent = engine.upload_to_container(handle, Some(options), body).await;
     sent.map_err(|error| failed(into, error))
 }
 
 /// The metadata of a file in a container.
-pub(super) async fn look_at(
+pub(super) async fn stat(
     engine: &Engine,
     handle: &str,
     path: &str,
@@ -141,7 +141,7 @@ pub(super) async fn find(
     for mount in engine.inspect(handle).await?.mounts.unwrap_or_default() {
         let target = mount.destination.unwrap_or_default();
         let is_volume =
-            mount.rw == Some(true) && !Path::new(&target).starts_with(StepOrder::TARGET);
+            mount.rw == Some(true) && !Path::new(&target).starts_with(StepInputs::TARGET);
         if is_volume && pattern.compare(&relative(&target)) != Match::Excluded {
             found.push(relative(&target));
         }
@@ -170,7 +170,7 @@ pub(super) async fn read(
     while let Some(bytes) = stream.next().await {
         let mut bytes = bytes.map_err(|error| failed(path, error))?;
         while !bytes.is_empty() {
-            let piece = bytes.split_to(bytes.len().min(SESSION_PIECE_BYTES));
+            let piece = bytes.split_to(bytes.len().min(SESSION_CHUNK_BYTES));
             if output.send(ExecOutput::Stdout(piece)).await.is_err() {
                 return Err(RuntimeError::Cancelled);
             }
@@ -207,7 +207,7 @@ pub(super) async fn write(
     });
     let options = UploadToContainerOptionsBuilder::new().path(path).build();
     let body = bollard::body_try_stream(pieces);
-    let engine = engine.with_timeout(UPLOAD_LIMIT);
+    let engine = engine.with_timeout(UPLOAD_TIMEOUT);
     let sent = engine.upload_to_container(handle, Some(options), body).await;
     sent.map_err(|e| match error_text(&e) {
         Some(text) => RuntimeError::Failed(format!("{path}: {text}")),

@@ -1,16 +1,16 @@
-//! Inspects images, and what containers have from theirs.
+//! Inspects images, and the settings that containers inherit from them.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
 use super::client::Client as Engine;
-use crate::agent::order::TaskOrder;
+use crate::agent::launch_spec::LaunchSpec;
 use crate::agent::runtime::RuntimeError;
 use crate::model::image::{Image, ImageConfig, ImageRef, normalized, with_digest};
 use crate::model::job::{HealthCheck, Probe};
 use crate::model::time::Millis;
 
-/// What is escaped of an image's name in a path.
+/// The characters of an image name that are escaped in a path.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b':').remove(b'@');
 /// The shortest interval of an image's check, as in job files.
 const INTERVAL_MIN: Millis = Millis(100);
@@ -51,11 +51,11 @@ fn read(name: &str, found: &Value) -> Image {
     }
 }
 
-/// The image of a new container, and what to create it from: the name as long as that stands for
-/// the image, since `docker ps` and other programs show it.
+/// The image of a new container, and the reference to create it from: the name as long as it
+/// resolves to that image, since `docker ps` and other programs show it.
 pub(super) async fn for_container(
     engine: &Engine,
-    order: &TaskOrder,
+    order: &LaunchSpec,
 ) -> Result<(String, Image), RuntimeError> {
     let name = order.spec.image().map_or("", |(name, _)| name);
     for reference in std::iter::once(name).chain(order.image_id.as_deref()) {
@@ -76,9 +76,10 @@ pub(super) async fn check_container(
 ) -> Result<(), RuntimeError> {
     let found: Value = engine.get(&format!("/containers/{container}/json")).await?;
     // Podman leaves out the algorithm in some places.
-    match found["Image"].as_str().is_none_or(|has| has.ends_with(id) || id.ends_with(has)) {
-        true => Ok(()),
-        false => Err(RuntimeError::Failed("its image was replaced during the start".to_owned())),
+    if found["Image"].as_str().is_none_or(|has| has.ends_with(id) || id.ends_with(has)) {
+        Ok(())
+    } else {
+        Err(RuntimeError::Failed("its image was replaced during the start".to_owned()))
     }
 }
 
@@ -103,7 +104,7 @@ fn check_in(config: &Value) -> Option<HealthCheck> {
         _ => return None,
     };
     let command = shell.into_iter().chain(test).map(str::to_owned).collect();
-    let defaults = HealthCheck::of_engine(Probe::Command { command });
+    let defaults = HealthCheck::with_docker_defaults(Probe::Command { command });
     let number = |key: &str| declared[key].as_u64().filter(|number| *number > 0);
     let time = |key| number(key).map(|nanos| Millis(nanos.div_ceil(1_000_000)));
     let interval = time("Interval").unwrap_or(defaults.interval).max(INTERVAL_MIN);

@@ -18,8 +18,8 @@ use tokio::sync::mpsc;
 
 use super::client::Client as Engine;
 use super::engine::error;
-use crate::agent::log_files::{Joiner, LogFiles, Piece};
-use crate::agent::runtime::{Filter, Line, LogQuery, RuntimeError};
+use crate::agent::log_files::{LineFragment, LineJoiner, LogFiles};
+use crate::agent::runtime::{LogFilter, LogQuery, OutputLine, RuntimeError};
 
 /// Maximum size of the lines that are buffered to find the last ones. Internal.
 const TAIL_BYTES_MAX: usize = 16 << 20;
@@ -29,7 +29,7 @@ pub(super) async fn lines(
     engine: &Engine,
     handle: &str,
     query: LogQuery,
-    sink: mpsc::Sender<Line>,
+    sink: mpsc::Sender<OutputLine>,
 ) -> Result<(), RuntimeError> {
     let container = engine.inspect(handle).await?;
     match files(&container) {
@@ -67,7 +67,7 @@ fn files(container: &ContainerInspectResponse) -> Option<LogFiles> {
 
 /// A line of a log file.
 #[derive(Deserialize)]
-struct Entry {
+struct JsonLogEntry {
     #[serde(default)]
     log: String,
     #[serde(default)]
@@ -75,10 +75,10 @@ struct Entry {
     time: jiff::Timestamp,
 }
 
-fn parse(line: &[u8]) -> Option<Piece> {
-    let Entry { log, stream, time } = serde_json::from_slice(line).ok()?;
+fn parse(line: &[u8]) -> Option<LineFragment> {
+    let JsonLogEntry { log, stream, time } = serde_json::from_slice(line).ok()?;
     let at = u64::try_from(time.as_nanosecond()).ok()?;
-    Some(Piece::of_engine(at, stream == "stderr", log.into()))
+    Some(LineFragment::from_engine(at, stream == "stderr", log.into()))
 }
 
 async fn from_files(
@@ -86,7 +86,7 @@ async fn from_files(
     handle: &str,
     files: LogFiles,
     query: LogQuery,
-    sink: mpsc::Sender<Line>,
+    sink: mpsc::Sender<OutputLine>,
 ) -> Result<(), RuntimeError> {
     let ended = Arc::new(AtomicBool::new(false));
     let (follow, seen) = (query.follow, ended.clone());
@@ -114,13 +114,13 @@ async fn from_engine(
     engine: &Engine,
     handle: &str,
     mut query: LogQuery,
-    sink: &mpsc::Sender<Line>,
+    sink: &mpsc::Sender<OutputLine>,
 ) -> Result<(), RuntimeError> {
     if let (Some(count), true) = (query.tail, query.grep.is_some()) {
         // The engine would also count lines that the filter excludes.
         query.tail = None;
         let follow = std::mem::replace(&mut query.follow, false);
-        let mut last = Last::new(count as usize);
+        let mut last = TailBuffer::new(count as usize);
         let (pass, mut lines) = mpsc::channel(64);
         let read = async {
             let read = stream(engine, handle, &query, &pass).await;
@@ -135,7 +135,7 @@ async fn from_engine(
         let (read, ()) = futures::future::join(read, keep).await;
         read?;
         for line in last.lines {
-            query.after.saw(&line);
+            query.after.advance(&line);
             if sink.send(line).await.is_err() {
                 return Ok(());
             }
@@ -149,24 +149,24 @@ async fn from_engine(
 }
 
 /// The last lines, within the limits.
-struct Last {
-    most: usize,
+struct TailBuffer {
+    max_lines: usize,
     /// Lines of the task, each of which may have several parts.
     whole: usize,
     bytes: usize,
-    lines: VecDeque<Line>,
+    lines: VecDeque<OutputLine>,
 }
 
-impl Last {
-    fn new(most: usize) -> Self {
-        Self { most, whole: 0, bytes: 0, lines: VecDeque::new() }
+impl TailBuffer {
+    fn new(max_lines: usize) -> Self {
+        Self { max_lines, whole: 0, bytes: 0, lines: VecDeque::new() }
     }
 
-    fn push(&mut self, line: Line) {
+    fn push(&mut self, line: OutputLine) {
         self.bytes += line.text.len();
         self.whole += usize::from(!line.more);
         self.lines.push_back(line);
-        while self.whole > self.most || self.bytes > TAIL_BYTES_MAX {
+        while self.whole > self.max_lines || self.bytes > TAIL_BYTES_MAX {
             let Some(first) = self.lines.pop_front() else { break };
             self.bytes -= first.text.len();
             self.whole -= usize::from(!first.more);
@@ -178,7 +178,7 @@ async fn stream(
     engine: &Engine,
     handle: &str,
     query: &LogQuery,
-    sink: &mpsc::Sender<Line>,
+    sink: &mpsc::Sender<OutputLine>,
 ) -> Result<(), RuntimeError> {
     // The engine filters by whole seconds; older lines of the same second are dropped here.
     let first = query.after.stdout.min(query.after.stderr);
@@ -193,7 +193,7 @@ async fn stream(
         .tail(&tail)
         .build();
     let mut stream = std::pin::pin!(engine.logs(handle, Some(options)));
-    let (mut joiner, mut filter) = (Joiner::default(), Filter::new(query));
+    let (mut joiner, mut filter) = (LineJoiner::default(), LogFilter::new(query));
     loop {
         let output = tokio::select! {
             output = stream.next() => output,
@@ -209,7 +209,7 @@ async fn stream(
             )) => (false, message),
             Some(Err(e)) => return Err(not_found(e)),
         };
-        for line in joiner.take(piece(message, stderr)) {
+        for line in joiner.push(parse_fragment(message, stderr)) {
             if filter.wants(&line) && sink.send(line).await.is_err() {
                 return Ok(());
             }
@@ -229,9 +229,9 @@ fn not_found(e: bollard::errors::Error) -> RuntimeError {
 }
 
 /// Parses `2026-11-20T08:51:00.123456789Z text`.
-fn piece(message: Bytes, stderr: bool) -> Piece {
+fn parse_fragment(message: Bytes, stderr: bool) -> LineFragment {
     let (at, text) = timestamp(message);
-    Piece::of_engine(at, stderr, text)
+    LineFragment::from_engine(at, stderr, text)
 }
 
 fn timestamp(mut piece: Bytes) -> (u64, Bytes) {
@@ -255,8 +255,9 @@ mod tests {
 
     #[test]
     fn pieces_of_a_long_line_are_joined() {
-        let mut joiner = Joiner::default();
-        let mut take = |text: &str| joiner.take(piece(Bytes::from(text.to_owned()), false));
+        let mut joiner = LineJoiner::default();
+        let mut take =
+            |text: &str| joiner.push(parse_fragment(Bytes::from(text.to_owned()), false));
         let full = "x".repeat(16 << 10);
         assert!(take(&format!("1970-01-01T00:00:01.000000005Z {full}")).is_empty());
         let lines = take("1970-01-01T00:00:02Z two\n");
@@ -277,7 +278,7 @@ mod tests {
         let text = Bytes::from("caf\u{e9}");
         assert_eq!(
             parse(line),
-            Some(Piece { at: 1_000_000_005, stderr: true, text, complete: true })
+            Some(LineFragment { at: 1_000_000_005, stderr: true, text, complete: true })
         );
         let last = br#"{"log":"last","stream":"stdout","time":"1970-01-01T00:00:01Z"}"#;
         assert!(parse(last).is_some_and(|piece| piece.complete && !piece.stderr));
@@ -287,14 +288,14 @@ mod tests {
 
     #[test]
     fn the_last_lines_are_kept_within_bounds() {
-        let line = |at, length| Line {
+        let line = |at, length| OutputLine {
             at,
             stderr: false,
             text: vec![b'x'; length].into(),
             more: false,
             gap: false,
         };
-        let mut last = Last::new(2);
+        let mut last = TailBuffer::new(2);
         for at in 1..=3 {
             last.push(line(at, 5));
         }
@@ -302,9 +303,9 @@ mod tests {
         last.push(line(4, TAIL_BYTES_MAX));
         assert_eq!((last.lines.len(), last.bytes), (1, TAIL_BYTES_MAX));
         // The parts of a long line go together.
-        let mut last = Last::new(1);
+        let mut last = TailBuffer::new(1);
         last.push(line(1, 5));
-        last.push(Line { more: true, ..line(2, 5) });
+        last.push(OutputLine { more: true, ..line(2, 5) });
         last.push(line(2, 5));
         assert_eq!((last.lines.len(), last.lines[0].at), (2, 2));
     }

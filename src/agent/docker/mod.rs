@@ -10,6 +10,7 @@ mod images;
 mod pulled;
 mod records;
 mod registry;
+mod cgroups;
 mod client;
 mod config_files;
 mod create;
@@ -29,5 +30,5 @@ mod usage;
 mod volumes;
 
 pub(super) use credentials::credentials_in;
-pub(super) use engine::{Docker, EngineFacts, Settings};
+pub(super) use engine::{Docker, DockerSettings, EngineFacts};
 pub(super) use volumes::VolumeOperation;

@@ -15,16 +15,16 @@ use tokio::sync::{Mutex, MutexGuard};
 use super::client::Client as Engine;
 use super::engine::{LABEL_CLUSTER, LABEL_JOB, LABEL_NODE, error};
 use super::{owners, reuse};
-use crate::agent::order::{Owner, TaskOrder};
+use crate::agent::launch_spec::{LaunchSpec, TaskOwner};
 use crate::agent::runtime::RuntimeError;
-use crate::ground::net::own_addresses;
+use crate::env::net::own_addresses;
 use crate::model::address::AddressRange;
 use crate::model::job::SharedNetwork;
 use crate::model::ownership::ClusterName;
 use crate::network::dns::Bridge;
 
 /// The network that containers have by default; Podman has another name for it.
-const USUAL: [&str; 2] = ["bridge", "podman"];
+const DEFAULT_NETWORKS: [&str; 2] = ["bridge", "podman"];
 
 /// Parts of what older Docker, newer Docker and Podman answer if no subnet is free.
 const NO_SUBNET: [&str; 3] =
@@ -32,27 +32,27 @@ const NO_SUBNET: [&str; 3] =
 
 /// Guards the networks of this agent.
 #[derive(Debug, Default)]
-pub(super) struct Networks {
+pub(super) struct SharedNetworks {
     /// Held from the creation of a network to that of the container that needs it.
-    turn: Mutex<()>,
-    /// Whether there may be some.
+    lock: Mutex<()>,
+    /// Whether any such network may exist.
     any: AtomicBool,
 }
 
 /// A network that a container joins, with its names there.
-pub(super) type Joined = (String, EndpointSettings);
+pub(super) type NetworkAttachment = (String, EndpointSettings);
 
-impl Networks {
+impl SharedNetworks {
     /// Creates what a task needs. Nothing is removed while the guard is held.
     pub(super) async fn prepare(
         &self,
         engine: &Engine,
-        order: &TaskOrder,
-    ) -> Result<(Vec<Joined>, Option<MutexGuard<'_, ()>>), RuntimeError> {
+        order: &LaunchSpec,
+    ) -> Result<(Vec<NetworkAttachment>, Option<MutexGuard<'_, ()>>), RuntimeError> {
         if order.spec.options.networks.is_empty() {
             return Ok((Vec::new(), None));
         }
-        let turn = self.turn.lock().await;
+        let turn = self.lock.lock().await;
         self.any.store(true, Ordering::Relaxed);
         let mut joined = Vec::new();
         for (network, shared) in &order.spec.options.networks {
@@ -82,11 +82,11 @@ impl Networks {
     }
 
     /// Removes the networks that no container uses any more.
-    pub(super) async fn tidy(&self, engine: &Engine, owner: &Owner) {
+    pub(super) async fn remove_unused(&self, engine: &Engine, owner: &TaskOwner) {
         if !self.any.load(Ordering::Relaxed) {
             return;
         }
-        let _turn = self.turn.lock().await;
+        let _turn = self.lock.lock().await;
         let mut left = false;
         for name in own(&all(engine).await.unwrap_or_default(), owner) {
             let used =
@@ -111,7 +111,7 @@ impl Networks {
 /// Creates a network, unless it exists with the same settings. Returns its name in the engine.
 async fn create(
     engine: &Engine,
-    order: &TaskOrder,
+    order: &LaunchSpec,
     (name, owned): (String, &ClusterName),
     shared: &SharedNetwork,
 ) -> Result<String, RuntimeError> {
@@ -175,7 +175,7 @@ async fn create(
 /// It is not the project's, or containers run in it.
 async fn remove_outdated(
     engine: &Engine,
-    order: &TaskOrder,
+    order: &LaunchSpec,
     (name, found): (&str, &Value),
     setting: &str,
 ) -> Result<(), RuntimeError> {
@@ -223,7 +223,7 @@ fn not_created(name: &str, error: RuntimeError) -> RuntimeError {
 pub(super) async fn connect(
     engine: &Engine,
     container: &str,
-    (name, settings): Joined,
+    (name, settings): NetworkAttachment,
 ) -> Result<(), RuntimeError> {
     let container = container.to_owned();
     let request = NetworkConnectRequest { container, endpoint_config: Some(settings) };
@@ -234,7 +234,7 @@ async fn all(engine: &Engine) -> Result<Vec<Value>, RuntimeError> {
     engine.get("/networks").await
 }
 
-fn own(all: &[Value], owner: &Owner) -> Vec<String> {
+fn own(all: &[Value], owner: &TaskOwner) -> Vec<String> {
     let is_own = |network: &&Value| {
         let label = |key: &str| network.get("Labels")?.get(key)?.as_str();
         label(LABEL_CLUSTER) == Some(&owner.cluster_label())
@@ -256,8 +256,9 @@ fn read_bridge(all: &[Value], own: &[IpAddr]) -> Bridge {
     };
     let text = |of: &Value, key: &str| of.get(key).and_then(Value::as_str).map(str::to_owned);
     let subnet = |of: &Value| text(of, "Subnet")?.parse::<AddressRange>().ok();
-    let is_usual =
-        |network: &&Value| text(network, "Name").is_some_and(|name| USUAL.contains(&name.as_str()));
+    let is_usual = |network: &&Value| {
+        text(network, "Name").is_some_and(|name| DEFAULT_NETWORKS.contains(&name.as_str()))
+    };
     // Networks of other drivers have other hosts in them.
     let is_here =
         |network: &&Value| text(network, "Driver").is_none_or(|driver| driver == "bridge");

@@ -10,12 +10,12 @@ use tokio::sync::mpsc;
 
 use super::engine::{Docker, error};
 use super::exec::{self, Input, Output};
-use super::temporary::{Cleanup, TemporaryContainer};
+use super::temporary::{CleanupActions, TemporaryContainer};
 use super::{config_files, create, networks, owners, subpaths};
 use crate::agent::images::ImageResolver;
+use crate::agent::launch_spec::LaunchSpec;
 use crate::agent::locks;
-use crate::agent::order::TaskOrder;
-use crate::agent::runtime::{ExecInput, ExecOrder, ExecOutput, RuntimeError};
+use crate::agent::runtime::{ExecInput, ExecOutput, ExecSpec, RuntimeError};
 
 /// Interval of inspections between the end of the output and the exit.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -25,8 +25,8 @@ impl Docker {
     /// Ends early when the receiver of `output` is dropped.
     pub(crate) async fn run_one_off(
         &self,
-        (order, replica): (&TaskOrder, Option<&str>),
-        command: &ExecOrder,
+        (order, replica): (&LaunchSpec, Option<&str>),
+        command: &ExecSpec,
         input: mpsc::Receiver<ExecInput>,
         output: mpsc::Sender<ExecOutput>,
     ) -> Result<i32, RuntimeError> {
@@ -35,7 +35,7 @@ impl Docker {
             ready = ready => ready,
             () = output.closed() => return Err(RuntimeError::Cancelled),
         };
-        let container = TemporaryContainer::new(order.container_name(), Cleanup::default());
+        let container = TemporaryContainer::new(order.container_name(), CleanupActions::default());
         let run = async {
             self.create_one_off(&container, order, image?, command).await?;
             // Before the start, so that no output is missed.
@@ -57,7 +57,7 @@ impl Docker {
     /// The ID of the replica's image; without a container, that of its version.
     async fn image_for(
         &self,
-        order: &TaskOrder,
+        order: &LaunchSpec,
         replica: Option<&str>,
     ) -> Result<Option<String>, RuntimeError> {
         if let Some(id) = replica {
@@ -73,9 +73,9 @@ impl Docker {
     async fn create_one_off(
         &self,
         container: &TemporaryContainer,
-        order: &TaskOrder,
+        order: &LaunchSpec,
         image: Option<String>,
-        command: &ExecOrder,
+        command: &ExecSpec,
     ) -> Result<(), RuntimeError> {
         let engine = &self.engine;
         let mut body = create::checked_body(engine, order, &self.settings.allowed).await?;
@@ -100,7 +100,7 @@ impl Docker {
             host.network_mode = Some(first.0.clone());
             body.networking_config =
                 Some(NetworkingConfig { endpoints_config: Some([first].into()) });
-            self.tell_networks().await;
+            self.publish_networks().await;
         }
         container.create(engine, &order.owner, body).await?;
         for network in joined {
@@ -109,7 +109,7 @@ impl Docker {
         Ok(())
     }
 
-    async fn attach(&self, id: &str, command: &ExecOrder) -> Result<(Output, Input), RuntimeError> {
+    async fn attach(&self, id: &str, command: &ExecSpec) -> Result<(Output, Input), RuntimeError> {
         let stdin = command.stdin;
         if command.tty {
             let path = format!("/containers/{id}/attach?stream=1&stdout=1&stderr=1&stdin={stdin}");
@@ -124,7 +124,7 @@ impl Docker {
     async fn relay(
         &self,
         id: &str,
-        command: &ExecOrder,
+        command: &ExecSpec,
         streams: (Output, Input),
         input: mpsc::Receiver<ExecInput>,
         output: &mpsc::Sender<ExecOutput>,

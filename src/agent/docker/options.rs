@@ -4,14 +4,15 @@ use std::path::PathBuf;
 
 use bollard::models::{DeviceMapping, HostConfig, ResourcesUlimits};
 
-use crate::agent::order::TaskOrder;
+use crate::agent::cgroup;
+use crate::agent::launch_spec::LaunchSpec;
 use crate::agent::runtime::RuntimeError;
 use crate::model::agent::Config;
 use crate::model::job::NetworkMode;
 
-/// What containers may have of the host.
+/// The access to the host that containers are allowed.
 #[derive(Debug, Clone)]
-pub(super) struct Allowed {
+pub(super) struct HostAccess {
     /// Directories under which host paths may be mounted.
     pub(super) volume_roots: Vec<PathBuf>,
     /// Whether they may be privileged, use devices, and the like.
@@ -22,8 +23,8 @@ pub(super) struct Allowed {
     pub(super) config_dir: PathBuf,
 }
 
-impl Allowed {
-    pub(super) fn by(config: &Config) -> Self {
+impl HostAccess {
+    pub(super) fn from_config(config: &Config) -> Self {
         Self {
             volume_roots: config.volume_roots.clone(),
             privileged: config.allow_privileged,
@@ -36,8 +37,8 @@ impl Allowed {
     ///
     /// # Errors
     /// If one is not allowed.
-    pub(super) fn check(&self, order: &TaskOrder) -> Result<(), RuntimeError> {
-        let asked = order.spec.options.access().filter(|_| !self.privileged);
+    pub(super) fn check(&self, order: &LaunchSpec) -> Result<(), RuntimeError> {
+        let asked = order.spec.options.host_access().filter(|_| !self.privileged);
         let Some((_, asked)) = asked else { return Ok(()) };
         Err(RuntimeError::Failed(format!(
             "{asked} is refused: this node does not allow it (start its agent with \
@@ -48,7 +49,7 @@ impl Allowed {
 
 /// The configuration that follows from a task's options and its resolver, and from what it reserves.
 /// `weighs`: whether the engine can control CPU time; some refuse a weight if not.
-pub(super) fn host_config(order: &TaskOrder, weighs: bool) -> HostConfig {
+pub(super) fn host_config(order: &LaunchSpec, weighs: bool) -> HostConfig {
     let spec = &order.spec;
     let (options, resources) = (&spec.options, &spec.resources);
     let amount = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);
@@ -69,7 +70,7 @@ pub(super) fn host_config(order: &TaskOrder, weighs: bool) -> HostConfig {
         hard: Some(limit.hard),
     });
     HostConfig {
-        cpu_shares: weighs.then(|| amount(options.cpu_shares.unwrap_or(resources.cpu_weight()))),
+        cpu_shares: weighs.then(|| amount(cgroup::shares(spec))),
         cpuset_cpus: options.cpuset.clone(),
         memory_reservation: resources.memory_reserved.map(amount),
         pids_limit: options.pids_limit.map(amount),
@@ -82,8 +83,11 @@ pub(super) fn host_config(order: &TaskOrder, weighs: bool) -> HostConfig {
         tmpfs: (!options.tmpfs.is_empty()).then(|| tmpfs.collect()),
         sysctls: (!options.sysctls.is_empty())
             .then(|| options.sysctls.clone().into_iter().collect()),
-        network_mode: (options.network != NetworkMode::default())
-            .then(|| options.network.word().to_owned()),
+        network_mode: match &options.network_of {
+            Some(task) => Some(format!("container:{}", order.container_name_of(task))),
+            None => (options.network != NetworkMode::default())
+                .then(|| options.network.as_str().to_owned()),
+        },
         dns: match &order.resolver {
             Some(resolver) => Some(vec![resolver.address.to_string()]),
             None => (!options.dns.is_empty())

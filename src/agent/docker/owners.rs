@@ -1,5 +1,6 @@
-//! Labels volumes and networks with the project that owns them, and refuses those that exist without
-//! that label: the cluster knows who owns a name, but not what else is in the engine.
+//! Labels volumes and networks with the project that owns them, and refuses those that exist
+//! without that label: the cluster knows which project owns a name, but not what else is in the
+//! engine.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,7 @@ use serde_json::Value;
 use super::client::Client as Engine;
 use super::engine::{LABEL_CLUSTER, LABEL_NODE, error};
 use super::reuse;
-use crate::agent::order::{Owner, TaskOrder};
+use crate::agent::launch_spec::{LaunchSpec, TaskOwner};
 use crate::agent::runtime::RuntimeError;
 use crate::model::job::{MountOptions, VolumeSource};
 use crate::model::name::ProjectName;
@@ -20,7 +21,7 @@ pub(super) const LABEL_PROJECT: &str = "orch.project";
 pub(super) const LABEL_CREATOR: &str = "orch.creator";
 
 /// The labels by which a named volume is listed when its job is gone.
-pub(super) fn volume_labels(owner: &Owner, project: &str) -> BTreeMap<String, String> {
+pub(super) fn volume_labels(owner: &TaskOwner, project: &str) -> BTreeMap<String, String> {
     BTreeMap::from([
         (LABEL_CLUSTER.to_owned(), owner.cluster_label()),
         (LABEL_NODE.to_owned(), owner.node.to_string()),
@@ -28,12 +29,12 @@ pub(super) fn volume_labels(owner: &Owner, project: &str) -> BTreeMap<String, St
     ])
 }
 
-fn owner<'o>(order: &'o TaskOrder, name: &ClusterName) -> Option<&'o ProjectName> {
+fn owner<'o>(order: &'o LaunchSpec, name: &ClusterName) -> Option<&'o ProjectName> {
     order.owners.iter().find(|(owned, _)| owned == name).map(|(_, owner)| owner)
 }
 
 /// The label for a new volume or network, if it needs one.
-pub(super) fn label(order: &TaskOrder, name: &ClusterName) -> Option<(String, String)> {
+pub(super) fn label(order: &LaunchSpec, name: &ClusterName) -> Option<(String, String)> {
     owner(order, name).map(|owner| (LABEL_PROJECT.to_owned(), owner.to_string()))
 }
 
@@ -42,7 +43,7 @@ pub(super) fn label(order: &TaskOrder, name: &ClusterName) -> Option<(String, St
 /// # Errors
 /// It needs the label of its owner, and lacks it.
 pub(super) fn check(
-    order: &TaskOrder,
+    order: &LaunchSpec,
     name: &ClusterName,
     found: &Value,
 ) -> Result<(), RuntimeError> {
@@ -62,7 +63,7 @@ pub(super) fn check(
 /// Checks the named volumes of a task, and creates those that are missing.
 pub(super) async fn prepare_volumes(
     engine: &Engine,
-    order: &TaskOrder,
+    order: &LaunchSpec,
 ) -> Result<(), RuntimeError> {
     let usual = MountOptions::default();
     for volume in &order.spec.volumes {

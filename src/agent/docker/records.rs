@@ -6,7 +6,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::Mutex;
 
-use crate::ground::disk;
+use crate::env::disk;
 
 /// The list, read once and written after each change.
 #[derive(Debug)]

@@ -1,4 +1,4 @@
-//! Has the engine pull images, and ask registries for digests.
+//! Pulls images and queries registries for digests, through the engine.
 
 use bollard::auth::DockerCredentials;
 use bollard::query_parameters::CreateImageOptionsBuilder;
@@ -11,7 +11,7 @@ use crate::agent::runtime::RuntimeError;
 use crate::model::job::{TaskRuntime, TaskSpec};
 
 /// Maximum length of a registry's own error text in messages.
-const PULL_CAUSE_SHOWN: usize = 120;
+const PULL_CAUSE_LENGTH: usize = 120;
 
 /// The credentials of the task, or else of the node; the error is why those can't be read.
 async fn credentials(
@@ -123,12 +123,12 @@ fn pull_problem(image: &str, text: &str) -> String {
     let known = REASONS.iter().find(|(marks, _)| marks.iter().any(|mark| lower.contains(mark)));
     // The last part of an error chain is closest to the cause.
     let cause = text.rsplit(": ").next().unwrap_or(text).trim();
-    let shown = &cause[..cause.floor_char_boundary(PULL_CAUSE_SHOWN)];
+    let shown = &cause[..cause.floor_char_boundary(PULL_CAUSE_LENGTH)];
     match known {
         Some((_, reason)) => format!("image {image} {reason} ({shown})"),
         None => {
             let text = text.trim();
-            format!("image {image}: {}", &text[..text.floor_char_boundary(2 * PULL_CAUSE_SHOWN)])
+            format!("image {image}: {}", &text[..text.floor_char_boundary(2 * PULL_CAUSE_LENGTH)])
         }
     }
 }

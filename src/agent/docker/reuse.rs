@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use super::engine::{LABEL_JOB, LABEL_TASK};
-use crate::agent::order::TaskOrder;
+use crate::agent::launch_spec::LaunchSpec;
 use crate::model::address::AddressRange;
 use crate::model::job::{MountOptions, SharedNetwork, Subnet};
 use crate::model::name::{JobId, ProjectName};
@@ -17,7 +17,7 @@ use crate::model::name::{JobId, ProjectName};
 const LABEL_SETTINGS: &str = "orch.settings";
 
 /// The labels that name the task for which something is made.
-pub(super) fn creator_labels(order: &TaskOrder) -> [(String, String); 2] {
+pub(super) fn creator_labels(order: &LaunchSpec) -> [(String, String); 2] {
     [
         (LABEL_JOB.to_owned(), order.job.to_string()),
         (LABEL_TASK.to_owned(), order.key.task.to_string()),
@@ -30,15 +30,18 @@ pub(super) fn settings_label(network: &SharedNetwork) -> (String, String) {
 
 /// The job for which something was made, if that is known.
 pub(super) fn creator(found: &Value) -> Option<JobId> {
-    JobId::seen_from(&ProjectName::default(), found["Labels"][LABEL_JOB].as_str()?).ok()
+    JobId::parse_relative(&ProjectName::default(), found["Labels"][LABEL_JOB].as_str()?).ok()
 }
 
 /// Whether it was made for this task, or for another service of its Compose file.
-pub(super) fn is_from_own_file(order: &TaskOrder, found: &Value) -> bool {
+pub(super) fn is_from_own_file(order: &LaunchSpec, found: &Value) -> bool {
     let is_task = found["Labels"][LABEL_TASK] == order.key.task.as_str();
-    creator(found).is_some_and(|job| match order.spec.is_compose() {
-        true => job.project == order.job.project,
-        false => job == order.job && is_task,
+    creator(found).is_some_and(|job| {
+        if order.spec.is_compose() {
+            job.project == order.job.project
+        } else {
+            job == order.job && is_task
+        }
     })
 }
 

@@ -8,8 +8,8 @@ use bollard::models::{HostConfig, MountType};
 use serde_json::Value;
 
 use super::client::Client as Engine;
-use super::options::Allowed;
-use crate::agent::order::TaskOrder;
+use super::options::HostAccess;
+use crate::agent::launch_spec::LaunchSpec;
 use crate::agent::runtime::RuntimeError;
 
 /// The first version of the engine's API with subpaths.
@@ -18,8 +18,8 @@ const FIRST_API: (usize, usize) = (1, 45);
 /// Narrows the mounts that have a subpath.
 pub(super) async fn apply(
     engine: &Engine,
-    order: &TaskOrder,
-    allowed: &Allowed,
+    order: &LaunchSpec,
+    allowed: &HostAccess,
     host: &mut Option<HostConfig>,
 ) -> Result<(), RuntimeError> {
     let Some(HostConfig { mounts: Some(mounts), .. }) = host else { return Ok(()) };
@@ -41,7 +41,7 @@ pub(super) async fn apply(
 
 async fn host_path(
     engine: &Engine,
-    allowed: &Allowed,
+    allowed: &HostAccess,
     volume: &str,
     subpath: &str,
 ) -> Result<String, RuntimeError> {
@@ -64,8 +64,9 @@ async fn host_path(
         found["Mountpoint"].as_str().filter(|_| is_directory).ok_or_else(|| failed(TOO_OLD))?;
     let root = tokio::fs::canonicalize(root).await.map_err(|_| failed(TOO_OLD))?;
     let path = tokio::fs::canonicalize(root.join(subpath)).await.map_err(|_| failed(MISSING))?;
-    match path.starts_with(&root) {
-        true => Ok(path.display().to_string()),
-        false => Err(failed("is a link that leads out of the volume; use another path")),
+    if path.starts_with(&root) {
+        Ok(path.display().to_string())
+    } else {
+        Err(failed("is a link that leads out of the volume; use another path"))
     }
 }

@@ -13,13 +13,13 @@ use serde_json::Value;
 use super::client::Client as Engine;
 use super::create;
 use super::engine::{Docker, LABEL_ALLOC, LABEL_CLUSTER, LABEL_NODE, error, owned_by};
-use crate::agent::order::Owner;
+use crate::agent::launch_spec::TaskOwner;
 use crate::agent::runtime::RuntimeError;
 
-/// A [`Cleanup`] as JSON.
+/// A [`CleanupActions`] as JSON.
 const LABEL_CLEANUP: &str = "orch.cleanup";
 
-/// The names of those whose session is open.
+/// The names of the containers whose session is open.
 fn active() -> MutexGuard<'static, BTreeSet<String>> {
     static ACTIVE: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
     ACTIVE.lock().unwrap_or_else(PoisonError::into_inner)
@@ -28,7 +28,7 @@ fn active() -> MutexGuard<'static, BTreeSet<String>> {
 /// What is undone with the removal of a temporary container.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Cleanup {
+pub(super) struct CleanupActions {
     /// Containers to unpause.
     pub(super) paused: Vec<String>,
     /// A volume to remove, since it is incomplete.
@@ -37,7 +37,7 @@ pub(super) struct Cleanup {
     pub(super) image: Option<String>,
 }
 
-impl Cleanup {
+impl CleanupActions {
     async fn run(&self, engine: &Engine, container: &str) -> Result<(), RuntimeError> {
         let mut unpaused = Ok(());
         for id in &self.paused {
@@ -73,11 +73,11 @@ pub(super) async fn is_paused(engine: &Engine, id: &str) -> Result<bool, Runtime
 #[derive(Debug)]
 pub(super) struct TemporaryContainer {
     pub(super) name: String,
-    pub(super) cleanup: Cleanup,
+    pub(super) cleanup: CleanupActions,
 }
 
 impl TemporaryContainer {
-    pub(super) fn new(name: String, cleanup: Cleanup) -> Self {
+    pub(super) fn new(name: String, cleanup: CleanupActions) -> Self {
         active().insert(name.clone());
         Self { name, cleanup }
     }
@@ -86,7 +86,7 @@ impl TemporaryContainer {
     pub(super) async fn create(
         &self,
         engine: &Engine,
-        owner: &Owner,
+        owner: &TaskOwner,
         mut body: ContainerCreateBody,
     ) -> Result<(), RuntimeError> {
         let labels = BTreeMap::from([
@@ -116,7 +116,7 @@ pub(super) fn name_of(container: &ContainerSummary) -> &str {
     container.names.iter().flatten().next().map_or("", |name| name.trim_start_matches('/'))
 }
 
-fn cleanup_of(container: &ContainerSummary) -> Option<Cleanup> {
+fn cleanup_of(container: &ContainerSummary) -> Option<CleanupActions> {
     let labels = container.labels.as_ref()?;
     labels.get(LABEL_ALLOC).filter(|alloc| alloc.is_empty())?;
     serde_json::from_str(labels.get(LABEL_CLEANUP)?).ok()
@@ -139,7 +139,7 @@ pub(super) async fn remove_abandoned(engine: &Engine, listed: &[ContainerSummary
 
 impl Docker {
     /// Unpauses what open sessions have paused, and removes their commands: the agent is stopping.
-    pub(crate) async fn abort_sessions(&self, owner: &Owner) {
+    pub(crate) async fn abort_sessions(&self, owner: &TaskOwner) {
         if active().is_empty() {
             return;
         }

@@ -1,73 +1,98 @@
 //! Resource usage of containers: from their control groups if those are found, otherwise from the
 //! engine, which takes far longer.
 
-use std::path::{Path, PathBuf};
+use std::collections::BTreeMap;
+use std::sync::{Mutex, Once, PoisonError};
 
 use bollard::query_parameters::StatsOptionsBuilder;
 use futures::StreamExt as _;
 
+use super::cgroups;
 use super::client::Client as Engine;
-use crate::agent::meter::{ROOT, Sample};
-use crate::agent::order::TaskKey;
+use crate::agent::launch_spec::TaskKey;
+use crate::agent::meter::UsageSample;
 use crate::agent::runtime::RuntimeError;
 
 /// Maximum number of concurrent requests for usage to the engine.
-const ASKED_AT_ONCE: usize = 4;
+const STATS_CONCURRENCY: usize = 4;
 
-/// Measures the resource usage of these tasks.
-pub(super) async fn samples(
-    engine: &Engine,
-    tasks: &[(TaskKey, String)],
-) -> Result<Vec<(TaskKey, Sample)>, RuntimeError> {
-    let wanted = tasks.to_vec();
-    let read = move || {
-        let (mut found, mut missing) = (Vec::new(), Vec::new());
-        for (key, handle) in wanted {
-            match from_groups(&handle) {
-                Some(sample) => found.push((key, sample)),
-                None => missing.push((key, handle)),
-            }
-        }
-        (found, missing)
-    };
-    let failed = |error: tokio::task::JoinError| RuntimeError::Failed(error.to_string());
-    let (mut found, missing) = tokio::task::spawn_blocking(read).await.map_err(failed)?;
-    let asked = futures::stream::iter(missing).map(|(key, handle)| async move {
-        from_engine(engine, &handle).await.map(|sample| (key, sample))
-    });
-    let answers: Vec<_> = asked.buffer_unordered(ASKED_AT_ONCE).collect().await;
-    found.extend(answers.into_iter().flatten());
-    Ok(found)
+/// Measures containers, and remembers their groups.
+#[derive(Debug, Default)]
+pub(super) struct ContainerUsage {
+    /// By container, as of the last samples.
+    groups: Mutex<BTreeMap<String, String>>,
 }
 
-/// The control groups of a container under either of Docker's drivers, below a controller or the
-/// unified hierarchy.
-pub(super) fn groups(handle: &str) -> [String; 2] {
-    [format!("docker/{handle}"), format!("system.slice/docker-{handle}.scope")]
-}
-
-fn places(above: &Path, handle: &str) -> [PathBuf; 2] {
-    groups(handle).map(|group| above.join(group))
-}
-
-fn from_groups(handle: &str) -> Option<Sample> {
-    let root = Path::new(ROOT);
-    if root.join("cgroup.controllers").exists() {
-        return places(root, handle).iter().find_map(|group| Sample::of_v2(group));
+impl ContainerUsage {
+    /// Where the group of a container is, or may be.
+    pub(super) fn groups(&self, engine: &Engine, handle: &str) -> Vec<String> {
+        self.known(handle).map_or_else(|| engine.cgroups.usual_groups(handle), |group| vec![group])
     }
-    let memory = places(&root.join("memory"), handle);
-    let cpuacct = places(&root.join("cpuacct"), handle);
-    memory.iter().zip(&cpuacct).find_map(|(memory, cpuacct)| Sample::of_v1(memory, cpuacct))
+
+    fn known(&self, handle: &str) -> Option<String> {
+        self.groups.lock().unwrap_or_else(PoisonError::into_inner).get(handle).cloned()
+    }
+
+    /// Measures the resource usage of these tasks.
+    pub(super) async fn samples(
+        &self,
+        engine: &Engine,
+        tasks: &[(TaskKey, String)],
+    ) -> Result<Vec<(TaskKey, UsageSample)>, RuntimeError> {
+        let mut groups = BTreeMap::new();
+        for (_, handle) in tasks {
+            let group = match self.known(handle) {
+                Some(group) => Some(group),
+                None => cgroups::find(engine, handle).await,
+            };
+            groups.extend(group.map(|group| (handle.clone(), group)));
+        }
+        self.groups.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&groups);
+        let wanted = tasks.to_vec();
+        let read = move || {
+            let (mut found, mut missing) = (Vec::new(), Vec::new());
+            for (key, handle) in wanted {
+                match groups.get(&handle).and_then(|group| UsageSample::of(group)) {
+                    Some(sample) => found.push((key, sample)),
+                    None => missing.push((key, handle)),
+                }
+            }
+            (found, missing)
+        };
+        let failed = |error: tokio::task::JoinError| RuntimeError::Failed(error.to_string());
+        let (mut found, missing) = tokio::task::spawn_blocking(read).await.map_err(failed)?;
+        let asked = futures::stream::iter(missing).map(|(key, handle)| async move {
+            let sample = from_engine(engine, &handle).await?;
+            // One that has just ended uses no memory.
+            if sample.memory > 0 && self.known(&handle).is_none() {
+                warn_of_missing_group();
+            }
+            Some((key, sample))
+        });
+        let answers: Vec<_> = asked.buffer_unordered(STATS_CONCURRENCY).collect().await;
+        found.extend(answers.into_iter().flatten());
+        Ok(found)
+    }
 }
 
-async fn from_engine(engine: &Engine, handle: &str) -> Option<Sample> {
+fn warn_of_missing_group() {
+    static WARNED: Once = Once::new();
+    WARNED.call_once(|| {
+        tracing::warn!(
+            "can't see the control groups of containers, so their CPU and memory are not kept; \
+             run the agent on the engine's host, outside a container"
+        );
+    });
+}
+
+async fn from_engine(engine: &Engine, handle: &str) -> Option<UsageSample> {
     let options = StatsOptionsBuilder::new().stream(false).one_shot(true).build();
     let stats = std::pin::pin!(engine.stats(handle, Some(options))).next().await?.ok()?;
     let memory = stats.memory_stats.unwrap_or_default();
     let details = memory.stats.unwrap_or_default();
     let inactive = ["total_inactive_file", "inactive_file"];
     let inactive = inactive.iter().find_map(|name| details.get(*name).copied()).unwrap_or_default();
-    Some(Sample {
+    Some(UsageSample {
         cpu: stats.cpu_stats?.cpu_usage?.total_usage?,
         memory: memory.usage.unwrap_or_default().saturating_sub(inactive),
         // The engine reports the host's memory if there is no limit.

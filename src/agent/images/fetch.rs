@@ -11,16 +11,16 @@ use crate::model::name::{JobId, TaskName};
 
 /// The images of a version that a replacement needs.
 #[derive(Debug, Clone)]
-pub(crate) struct Fetch {
+pub(crate) struct ImagePrefetch {
     pub(crate) job: JobId,
     pub(crate) version: u64,
     pub(crate) spec: Box<JobSpec>,
     pub(crate) choices: BTreeMap<TaskName, ImageChoice>,
 }
 
-impl Fetch {
+impl ImagePrefetch {
     /// Fetches what the node lacks.
-    pub(crate) async fn carry_out(&self, runtime: &dyn Runtime) -> Result<(), RuntimeError> {
+    pub(crate) async fn run(&self, runtime: &dyn Runtime) -> Result<(), RuntimeError> {
         // A node gets credentials in a secret only with a replica.
         for task in self.spec.tasks.iter().filter(|task| task.options.secrets.registry.is_none()) {
             if let Some(resolver) = ImageResolver::new(runtime, task) {

@@ -5,5 +5,5 @@
 mod fetch;
 mod resolve;
 
-pub(super) use fetch::Fetch;
+pub(super) use fetch::ImagePrefetch;
 pub(super) use resolve::{ImageResolver, lookup};

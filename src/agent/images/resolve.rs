@@ -7,14 +7,14 @@ use crate::model::image::{
 };
 use crate::model::job::{PullPolicy, TaskSpec};
 
-/// Whether the registry is asked what a name stands for.
+/// Whether the registry is queried to resolve a name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum RegistryUse {
-    /// The node's image counts.
+    /// The node's image is used.
     None,
-    /// Without an answer, the node's image counts.
+    /// The node's image is used if the registry does not answer.
     Optional,
-    /// Nothing else counts.
+    /// Only the registry's answer is used.
     Required,
 }
 
@@ -136,7 +136,7 @@ impl<'r> ImageResolver<'r> {
     }
 }
 
-/// Answers what the image name of a task stands for now.
+/// Resolves the image name of a task to its current image.
 pub(crate) async fn lookup(
     runtime: &dyn Runtime,
     query: &ImageQuery,
@@ -150,9 +150,10 @@ pub(crate) async fn lookup(
         return Ok(local.map_or(ImageLookup::Unknown, ImageLookup::Local));
     };
     let Some(local) = local else {
-        return match options.pull || policy == PullPolicy::Always {
-            true => resolver.remote().await.map(ImageLookup::Remote),
-            false => Ok(ImageLookup::Unknown),
+        return if options.pull || policy == PullPolicy::Always {
+            resolver.remote().await.map(ImageLookup::Remote)
+        } else {
+            Ok(ImageLookup::Unknown)
         };
     };
     Ok(match registry_use(name, policy, &local.reference, options) {
@@ -161,10 +162,13 @@ pub(crate) async fn lookup(
         RegistryUse::Optional if options.pull => {
             resolver.remote().await.map_or(ImageLookup::Local(local), ImageLookup::Remote)
         }
-        RegistryUse::Optional => match resolver.remote().await?.is_same(&local.reference) {
-            true => ImageLookup::Local(local),
-            false => ImageLookup::Unknown,
-        },
+        RegistryUse::Optional => {
+            if resolver.remote().await?.is_same(&local.reference) {
+                ImageLookup::Local(local)
+            } else {
+                ImageLookup::Unknown
+            }
+        }
     })
 }
 

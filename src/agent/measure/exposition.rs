@@ -26,7 +26,8 @@ pub fn parse(text: &str) -> Result<Vec<Sample>, String> {
     Ok(samples)
 }
 
-/// Reads `name{label="value"} 1.5 TIME`. The time is that of the measurement for all.
+/// Parses `name{label="value"} 1.5 TIME`. TIME is ignored: all samples get the time of the
+/// measurement.
 fn sample(line: &str) -> Option<Sample> {
     let end = line.find(|c: char| c == '{' || c.is_whitespace())?;
     let (name, mut rest) = line.split_at(end);
@@ -101,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_page_is_told() {
+    fn what_is_no_page_is_reported() {
         for text in
             ["<html>", "a{b=\"c\" 1", "a{b} 1", "a{b=\"c\"x} 1", "1a 2", "a", "a b", "a{b=\"c"]
         {

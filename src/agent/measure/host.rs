@@ -1,25 +1,25 @@
-//! What the host itself uses, from `/proc`, under node_exporter's names.
+//! The host's own resource usage, from `/proc`, under node_exporter's names.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::series::Group;
+use super::series::SampleGroup;
 use crate::limits::{MEASURED_DEVICES_MAX, MEASURED_FILE_SYSTEMS_MAX};
 
-/// File systems on disks. Others are no disks, or may hang.
+/// File system types on disks. Others are virtual, or may hang.
 const ON_DISK: [&str; 8] = ["ext2", "ext3", "ext4", "xfs", "btrfs", "zfs", "f2fs", "overlay"];
-/// Of a tick, in which the kernel shows CPU time.
+/// The unit in which the kernel reports CPU time.
 const TICKS_PER_SECOND: f64 = 100.0;
 const SECTOR_BYTES: f64 = 512.0;
 
-/// Reads the host's numbers.
+/// Reads the host's metrics.
 #[derive(Debug, Clone)]
-pub(super) struct Host {
+pub(super) struct HostReader {
     proc: PathBuf,
 }
 
-impl Host {
+impl HostReader {
     pub(super) fn new() -> Self {
         Self { proc: "/proc".into() }
     }
@@ -28,8 +28,8 @@ impl Host {
         fs::read_to_string(self.proc.join(file)).unwrap_or_default()
     }
 
-    pub(super) fn measure(&self) -> Group {
-        let mut group = Group::default();
+    pub(super) fn measure(&self) -> SampleGroup {
+        let mut group = SampleGroup::default();
         self.cpu(&mut group);
         self.memory(&mut group);
         self.pressure(&mut group);
@@ -45,7 +45,7 @@ impl Host {
         group
     }
 
-    fn cpu(&self, group: &mut Group) {
+    fn cpu(&self, group: &mut SampleGroup) {
         let text = self.text("stat");
         let cores =
             text.lines().filter(|line| line.starts_with("cpu") && !line.starts_with("cpu "));
@@ -72,7 +72,7 @@ impl Host {
         }
     }
 
-    fn memory(&self, group: &mut Group) {
+    fn memory(&self, group: &mut SampleGroup) {
         let text = self.text("meminfo");
         for (key, name) in [
             ("MemTotal:", "node_memory_MemTotal_bytes"),
@@ -91,7 +91,7 @@ impl Host {
         }
     }
 
-    fn pressure(&self, group: &mut Group) {
+    fn pressure(&self, group: &mut SampleGroup) {
         for (file, kind, name) in [
             ("cpu", "some ", "node_pressure_cpu_waiting_seconds_total"),
             ("io", "some ", "node_pressure_io_waiting_seconds_total"),
@@ -109,7 +109,7 @@ impl Host {
         }
     }
 
-    fn disks(&self, group: &mut Group) {
+    fn disks(&self, group: &mut SampleGroup) {
         let text = self.text("diskstats");
         let whole = |name: &str| {
             // Partitions end with a number behind their disk's name.
@@ -139,7 +139,7 @@ impl Host {
         }
     }
 
-    fn network(&self, group: &mut Group) {
+    fn network(&self, group: &mut SampleGroup) {
         let text = self.text("net/dev");
         let is_real = |(name, _): &(&str, Vec<f64>)| {
             // Containers have theirs measured on their own.
@@ -164,7 +164,7 @@ impl Host {
         }
     }
 
-    fn file_systems(&self, group: &mut Group) {
+    fn file_systems(&self, group: &mut SampleGroup) {
         let text = self.text("self/mounts");
         let mut seen = BTreeSet::new();
         for line in text.lines() {
@@ -182,6 +182,7 @@ impl Host {
             if seen.len() > MEASURED_FILE_SYSTEMS_MAX {
                 break;
             }
+            let mount = &*unescaped(mount);
             let Ok(stat) = rustix::fs::statvfs(mount) else { continue };
             let bytes = |blocks: u64| blocks.saturating_mul(stat.f_frsize) as f64;
             for (metric, blocks) in [
@@ -194,6 +195,12 @@ impl Host {
             }
         }
     }
+}
+
+/// A path as `/proc/self/mounts` has it; see getmntent(3).
+fn unescaped(path: &str) -> String {
+    let escapes = [("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")];
+    escapes.iter().fold(path.to_owned(), |path, (escape, plain)| path.replace(escape, plain))
 }
 
 /// The devices in `/proc/net/dev` with their counters.
@@ -212,7 +219,7 @@ mod tests {
 
     #[test]
     fn this_host_is_measured_under_known_names() {
-        let group = Host::new().measure();
+        let group = HostReader::new().measure();
         let value = |name: &str| {
             let sample = group.samples.iter().find(|sample| sample.name == name);
             sample.unwrap_or_else(|| panic!("no {name}")).value
@@ -224,6 +231,11 @@ mod tests {
             let is_known = MEASURED.iter().any(|(name, _)| *name == sample.name);
             assert!(is_known, "{} is missing in series/names.rs", sample.name);
         }
+    }
+
+    #[test]
+    fn mount_points_may_have_blanks() {
+        assert_eq!(unescaped(r"/mnt/my\040disk\134040"), r"/mnt/my disk\040");
     }
 
     #[test]

@@ -1,27 +1,28 @@
-//! Measures this host and what runs on it, every 15 seconds on a grid that all hosts share, and hands
-//! it to two servers.
+//! Measures this host and its tasks every 15 seconds, on a time grid that all hosts share, and
+//! sends the results to two servers.
 //!
-//! Reads control groups, `/proc` and netlink, never the engine's API, which takes 200 times as long.
-//! Start at `round`. `groups` and `host` read numbers; `sockets`, `spaces`, `files` and `talk` find out who
-//! talks to whom; `scrape` reads the metrics of tasks; `send` keeps what no server takes.
+//! Reads control groups, `/proc` and netlink, never the engine's API, which takes 200 times as
+//! long. Start at `round`. `cgroups` and `host` read counters; `sockets`, `netns`, `open_files` and
+//! `connections` find the connections between services; `scrape` reads the metrics of tasks; `send`
+//! buffers the results until a server accepts them.
 
 use orch_series as series;
 
 mod exposition;
-mod files;
-mod groups;
+mod open_files;
+mod cgroups;
 mod host;
 mod round;
 mod scrape;
 mod send;
 mod sockets;
-mod spaces;
-mod talk;
+mod netns;
+mod connections;
 mod target;
 
 pub use self::exposition::parse;
-pub(super) use self::round::Measure;
+pub(super) use self::round::MeasurementLoop;
 pub use self::round::next_point;
-pub use self::send::Outgoing;
+pub use self::send::MeasurementQueue;
 pub(super) use self::send::ranked;
-pub(super) use self::target::Target;
+pub(super) use self::target::MeasureTarget;

@@ -10,52 +10,54 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::files;
-use super::groups::Groups;
-use super::host::{self, Host};
+use super::cgroups::CgroupReader;
+use super::connections::connections;
+use super::host::{self, HostReader};
+use super::netns::{NamespaceCache, ReplicaNetwork, TcpCounters};
+use super::open_files;
 use super::scrape::scrape;
-use super::send::Outgoing;
+use super::send::MeasurementQueue;
 use super::series::names::{CONNECTIONS, FAILED, RESTARTS, UNANSWERED};
-use super::series::{Batch, GRID_MS, Group};
-use super::spaces::{Counters, Network, Spaces};
-use super::talk::connections;
-use super::target::Target;
-use crate::agent::keeper::Event;
-use crate::agent::meter::ROOT;
+use super::series::{GRID_MS, SampleBatch, SampleGroup};
+use super::target::MeasureTarget;
+use crate::agent::cgroup::ROOT;
+use crate::agent::event::Event;
 use crate::clock::SharedClock;
-use crate::ground::Ground;
+use crate::env::Env;
 use crate::limits::MEASURED_PROCESSES_MAX;
 use crate::model::name::NodeName;
 use crate::network::Services;
 
-/// While no server keeps measurements, every so many points of the grid are measured, to notice when one
-/// does.
-const OFF_ROUNDS: i64 = 20;
+/// While no server stores measurements, only one in this many points of the grid is measured, to
+/// notice when one does.
+const DISABLED_STRIDE: i64 = 20;
+/// Where the kernel lists block devices by their numbers.
+const BLOCK_DEVICES: &str = "/sys/dev/block";
 
 /// Measures this host.
 #[derive(Debug)]
-pub(crate) struct Measure {
+pub(crate) struct MeasurementLoop {
     pub(crate) node: NodeName,
-    pub(crate) ground: Ground,
-    /// The keeper knows what runs.
+    pub(crate) env: Env,
+    /// To request the running tasks from the event loop.
     pub(crate) events: mpsc::Sender<Event>,
     pub(crate) servers: watch::Receiver<Vec<String>>,
-    /// Names where connections lead.
+    /// Resolves the destinations of connections to service names.
     pub(crate) services: Option<Services>,
     /// This host's address.
     pub(crate) own: Option<IpAddr>,
 }
 
-impl Measure {
-    /// Measures until the keeper is gone.
+impl MeasurementLoop {
+    /// Measures until the event loop ends.
     pub(crate) async fn run(self) {
-        let (outgoing, _sending) = Outgoing::start(&self.node, &self.ground, &self.servers);
-        let mut reader = Some(Reader::default());
+        let (outgoing, _sending) = MeasurementQueue::start(&self.node, &self.env, &self.servers);
+        let mut reader = Some(KernelReader::default());
         let mut unread: BTreeMap<String, String> = BTreeMap::new();
         loop {
-            let at = next_point(&self.ground.clock).await;
+            let at = next_point(&self.env.clock).await;
             let servers = self.servers.borrow().len();
-            if outgoing.is_off(servers) && at / GRID_MS % OFF_ROUNDS != 0 {
+            if outgoing.is_disabled(servers) && at / GRID_MS % DISABLED_STRIDE != 0 {
                 continue;
             }
             let (reply, targets) = oneshot::channel();
@@ -85,12 +87,12 @@ impl Measure {
                     Err(_) => {}
                 }
             }
-            outgoing.put(Batch { at, instance: self.node.to_string(), groups });
+            outgoing.put(SampleBatch { at, instance: self.node.to_string(), groups });
         }
     }
 }
 
-/// Waits for the next point of the grid. One that a changed clock has passed is left out.
+/// Waits for the next point of the grid. A point that a clock change has jumped over is skipped.
 pub async fn next_point(clock: &SharedClock) -> i64 {
     let now = || i64::try_from(clock.now().0).unwrap_or_default();
     loop {
@@ -103,16 +105,16 @@ pub async fn next_point(clock: &SharedClock) -> i64 {
     }
 }
 
-/// Reads what the kernel counts.
+/// Reads the kernel's counters.
 #[derive(Debug)]
-struct Reader {
-    host: Host,
-    spaces: Spaces,
+struct KernelReader {
+    host: HostReader,
+    namespaces: NamespaceCache,
 }
 
-impl Default for Reader {
+impl Default for KernelReader {
     fn default() -> Self {
-        Self { host: Host::new(), spaces: Spaces::default() }
+        Self { host: HostReader::new(), namespaces: NamespaceCache::default() }
     }
 }
 
@@ -121,39 +123,44 @@ fn namespace_of(process: &str) -> Option<u64> {
     Some(fs::metadata(format!("/proc/{process}/ns/net")).ok()?.ino())
 }
 
-impl Reader {
+impl KernelReader {
     fn read(
         &mut self,
-        targets: &[Target],
+        targets: &[MeasureTarget],
         services: Option<&Services>,
         own: Option<IpAddr>,
-    ) -> Vec<Group> {
+    ) -> Vec<SampleGroup> {
         let mut groups = vec![self.host.measure()];
         let here = namespace_of("self");
         // By the inodes of their namespaces.
-        let mut networks: BTreeMap<u64, Network> = BTreeMap::new();
+        let mut networks: BTreeMap<u64, ReplicaNetwork> = BTreeMap::new();
         // Processes on the host's own network.
         let mut on_host: BTreeMap<u32, usize> = BTreeMap::new();
         for (number, target) in targets.iter().enumerate() {
             let mut group = target.group();
-            if let Some(used) = Groups::find(Path::new(ROOT), &target.groups) {
-                used.measure(&mut group);
+            if let Some(used) = CgroupReader::find(Path::new(ROOT), &target.groups) {
+                used.measure(&mut group, Path::new(BLOCK_DEVICES));
                 let processes = used.processes();
-                group.add("container_processes", processes.len() as f64);
+                if let Some(processes) = &processes {
+                    group.add("container_processes", processes.len() as f64);
+                }
+                let processes = processes.unwrap_or_default();
                 let network = processes.first().and_then(|first| {
                     let network = namespace_of(&first.to_string())?;
                     Some((*first, network))
                 });
                 let is_on_host = network.is_some_and(|(_, network)| Some(network) == here);
                 let counted = processes.iter().take(MEASURED_PROCESSES_MAX);
-                let open = counted.clone().map(|process| files::count(*process)).sum::<usize>();
-                group.add("container_file_descriptors", open as f64);
+                let open = counted.clone().filter_map(|process| open_files::count(*process));
+                if let Some(open) = open.reduce(usize::saturating_add) {
+                    group.add("container_file_descriptors", open as f64);
+                }
                 if is_on_host {
                     on_host.extend(counted.map(|process| (*process, number)));
                 }
                 if let Some((process, network)) = network.filter(|_| !is_on_host) {
                     let counters = measure_network(process, &mut group);
-                    let new = Network { process, replica: Some(number), counters };
+                    let new = ReplicaNetwork { process, replica: Some(number), counters };
                     networks.entry(network).or_insert(new);
                 }
             }
@@ -164,20 +171,20 @@ impl Reader {
             groups.push(group);
         }
         if let Some(here) = here.filter(|_| !on_host.is_empty()) {
-            let counters = Counters::read(&network_file("self", "snmp"));
+            let counters = TcpCounters::read(&network_file("self", "snmp"));
             let process = std::process::id();
-            networks.insert(here, Network { process, replica: None, counters });
+            networks.insert(here, ReplicaNetwork { process, replica: None, counters });
         }
-        let spaces = self.spaces.read(&networks, &on_host);
-        let jobs = targets.iter().map(Target::job_name).collect::<Vec<_>>();
+        let spaces = self.namespaces.read(&networks, &on_host);
+        let jobs = targets.iter().map(MeasureTarget::job_name).collect::<Vec<_>>();
         for (number, counts) in connections(&spaces, &jobs, services, own) {
             // The first group is the host's.
             let Some(group) = groups.get_mut(number + 1) else { continue };
             for (to, count) in counts {
                 let labels = || [("to", to.as_str())];
                 group.add_with(CONNECTIONS, labels(), f64::from(count.open));
-                if count.asking > 0 {
-                    group.add_with(UNANSWERED, labels(), f64::from(count.asking));
+                if count.connecting > 0 {
+                    group.add_with(UNANSWERED, labels(), f64::from(count.connecting));
                 }
             }
         }
@@ -190,7 +197,7 @@ fn network_file(process: &str, file: &str) -> String {
 }
 
 /// Adds the traffic of a process's own network, and its failed connections.
-fn measure_network(process: u32, group: &mut Group) -> Counters {
+fn measure_network(process: u32, group: &mut SampleGroup) -> TcpCounters {
     let process = process.to_string();
     let counters = network_file(&process, "dev");
     for (name, fields) in host::devices(&counters).filter(|(name, _)| *name != "lo") {
@@ -205,7 +212,7 @@ fn measure_network(process: u32, group: &mut Group) -> Counters {
             }
         }
     }
-    let counters = Counters::read(&network_file(&process, "snmp"));
+    let counters = TcpCounters::read(&network_file(&process, "snmp"));
     if let Some(failed) = counters.failed() {
         group.add(FAILED, failed);
     }

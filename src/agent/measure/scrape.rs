@@ -12,33 +12,37 @@ use tokio::net::TcpStream;
 use tokio::time::Instant;
 
 use super::exposition::parse;
-use super::series::{Group, Sample};
-use super::target::Target;
+use super::series::{Sample, SampleGroup};
+use super::target::MeasureTarget;
 use crate::limits::SCRAPE_BYTES_MAX;
 
-/// Timeout for one page: it has to be here before the next is due.
-const LIMIT: Duration = Duration::from_secs(10);
+/// Timeout for one scrape: it has to finish before the next is due.
+const SCRAPE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Reads the metrics of a task, with `up` and how long it took; and why they can't be read.
-pub(super) async fn scrape(target: &Target) -> Option<(Group, Result<(), String>)> {
+/// Scrapes a task's metrics, adding `up` and the duration; also returns the error of a failed
+/// scrape.
+pub(super) async fn scrape(target: &MeasureTarget) -> Option<(SampleGroup, Result<(), String>)> {
     let (source, address) = target.metrics.as_ref()?;
     let began = Instant::now();
-    let read = tokio::time::timeout(LIMIT, page(*address, &source.path)).await;
-    let read = read.unwrap_or_else(|_| Err(format!("no answer within {} s", LIMIT.as_secs())));
+    let read = tokio::time::timeout(SCRAPE_TIMEOUT, fetch_page(*address, &source.path)).await;
+    let read =
+        read.unwrap_or_else(|_| Err(format!("no answer within {} s", SCRAPE_TIMEOUT.as_secs())));
     let samples = read.and_then(|text| parse(&text));
     let mut group = target.group();
     group.add("up", f64::from(u8::from(samples.is_ok())));
     group.add("scrape_duration_seconds", began.elapsed().as_millis() as f64 / 1000.0);
     let outcome = samples.map(|samples| {
         let known: Vec<String> = group.labels.iter().map(|(label, _)| label.clone()).collect();
-        group.samples.extend(samples.into_iter().map(|sample| renamed(sample, &known)));
+        group
+            .samples
+            .extend(samples.into_iter().map(|sample| rename_conflicting_labels(sample, &known)));
     });
-    let told = |why| format!("GET {} on port {}: {why}", source.path, address.port());
-    Some((group, outcome.map_err(told)))
+    let describe = |why| format!("GET {} on port {}: {why}", source.path, address.port());
+    Some((group, outcome.map_err(describe)))
 }
 
 /// Labels that orch sets keep their meaning, as with Prometheus.
-fn renamed(mut sample: Sample, known: &[String]) -> Sample {
+fn rename_conflicting_labels(mut sample: Sample, known: &[String]) -> Sample {
     for (label, _) in &mut sample.labels {
         if label == "instance" || label == "__name__" || known.contains(label) {
             *label = format!("exported_{label}");
@@ -47,7 +51,7 @@ fn renamed(mut sample: Sample, known: &[String]) -> Sample {
     sample
 }
 
-async fn page(address: SocketAddr, path: &str) -> Result<String, String> {
+async fn fetch_page(address: SocketAddr, path: &str) -> Result<String, String> {
     let stream = TcpStream::connect(address).await.map_err(|error| error.to_string())?;
     let (mut client, connection) =
         http1::handshake(TokioIo::new(stream)).await.map_err(|error| error.to_string())?;
@@ -92,7 +96,7 @@ mod tests {
             let _ = stream.read(&mut [0; 1024]).await;
             let _ = stream.write_all(answer.as_bytes()).await;
         });
-        page(address, "/metrics").await
+        fetch_page(address, "/metrics").await
     }
 
     #[tokio::test]
@@ -111,7 +115,7 @@ mod tests {
         let labels = [("instance", "x"), ("name", "y"), ("path", "/")];
         let labels = labels.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
         let sample = Sample { name: "a".to_owned(), labels, value: 1.0 };
-        let names: Vec<_> = renamed(sample, &["name".to_owned()])
+        let names: Vec<_> = rename_conflicting_labels(sample, &["name".to_owned()])
             .labels
             .into_iter()
             .map(|(name, _)| name)

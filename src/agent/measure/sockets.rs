@@ -1,5 +1,5 @@
-//! The TCP sockets of a network namespace, asked of the kernel over netlink. Reading
-//! `/proc/PID/net/tcp` instead takes 45 times as long.
+//! Lists the TCP sockets of a network namespace over netlink. Reading `/proc/PID/net/tcp` instead
+//! takes 45 times as long.
 
 use std::fs::File;
 use std::io;
@@ -10,8 +10,8 @@ use rustix::io::Errno;
 use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
-/// TCPDIAG_GETSOCK, which lists the sockets of IPv4 and IPv6 at once. `sock_diag(7)` only describes its
-/// successor, which looks at all sockets for each of them.
+/// TCPDIAG_GETSOCK, which lists the sockets of IPv4 and IPv6 at once. `sock_diag(7)` only describes
+/// its successor, which scans all sockets once per family.
 const BOTH_FAMILIES: u16 = 18;
 /// A request for a list.
 const LIST: u16 = 0x301;
@@ -19,41 +19,41 @@ const ERROR: u16 = 2;
 const DONE: u16 = 3;
 const IPV4: u8 = 2;
 const HEAD_BYTES: usize = 16;
-/// Sockets that are read of one namespace: a round must end. Internal.
+/// Maximum number of sockets read per namespace, to bound a round. Internal.
 const SOCKETS_MAX: usize = 200_000;
 
-/// How far a connection is.
+/// The state of a TCP socket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Phase {
+pub(super) enum TcpState {
     Open,
-    /// Nobody has answered yet.
-    Asking,
+    /// SYN_SENT: the peer has not answered yet.
+    Connecting,
     /// It waits for connections.
     Listening,
 }
 
 /// A TCP socket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Socket {
-    pub(super) phase: Phase,
+pub(super) struct TcpSocketInfo {
+    pub(super) phase: TcpState,
     pub(super) local: SocketAddr,
     pub(super) remote: SocketAddr,
     pub(super) inode: u32,
 }
 
-/// Asks about the sockets of one network namespace.
+/// A netlink socket for listing the sockets of one network namespace.
 #[derive(Debug)]
-pub(super) struct Namespace(OwnedFd);
+pub(super) struct DiagSocket(OwnedFd);
 
-impl Namespace {
-    /// That of the calling thread.
+impl DiagSocket {
+    /// For the namespace of the calling thread.
     pub(super) fn own() -> io::Result<Self> {
         let (family, kind) = (AddressFamily::NETLINK, SocketType::DGRAM);
         let protocol = Some(netlink::SOCK_DIAG);
         Ok(Self(rustix::net::socket_with(family, kind, SocketFlags::CLOEXEC, protocol)?))
     }
 
-    /// That of a process. The socket stays in it, so that it is entered only once.
+    /// For the namespace of a process. The socket stays in it, so that it is entered only once.
     pub(super) fn of(process: u32) -> io::Result<Self> {
         let file = File::open(format!("/proc/{process}/ns/net"))?;
         // A thread of its own, since it can't be sure to come back.
@@ -64,15 +64,15 @@ impl Namespace {
         entered.join().unwrap_or_else(|_| Err(io::Error::other("the thread ended")))
     }
 
-    /// All connections, and where connections are awaited.
-    pub(super) fn sockets(&self) -> io::Result<Vec<Socket>> {
+    /// All connections and listening sockets.
+    pub(super) fn sockets(&self) -> io::Result<Vec<TcpSocketInfo>> {
         let mut sockets = Vec::new();
         rustix::net::send(&self.0, &request(), SendFlags::empty())?;
         self.receive(&mut sockets)?;
         Ok(sockets)
     }
 
-    fn receive(&self, sockets: &mut Vec<Socket>) -> io::Result<()> {
+    fn receive(&self, sockets: &mut Vec<TcpSocketInfo>) -> io::Result<()> {
         let mut buffer = vec![0; 32 << 10];
         loop {
             let (length, _) = match rustix::net::recv(&self.0, &mut buffer[..], RecvFlags::empty())
@@ -94,7 +94,7 @@ impl Namespace {
     }
 }
 
-/// `struct inet_diag_req` behind its head: all sockets in these states.
+/// `struct inet_diag_req` after its header: all sockets in these states.
 fn request() -> [u8; 76] {
     let mut request = [0; 76];
     request[0..4].copy_from_slice(&76_u32.to_ne_bytes());
@@ -115,11 +115,11 @@ fn message(bytes: &[u8]) -> Option<(u16, &[u8], &[u8])> {
 }
 
 /// `struct inet_diag_msg`.
-fn socket(body: &[u8]) -> Option<Socket> {
+fn socket(body: &[u8]) -> Option<TcpSocketInfo> {
     let phase = match body.get(1)? {
-        1 | 8 => Phase::Open,
-        2 => Phase::Asking,
-        10 => Phase::Listening,
+        1 | 8 => TcpState::Open,
+        2 => TcpState::Connecting,
+        10 => TcpState::Listening,
         _ => return None,
     };
     let family = *body.first()?;
@@ -135,7 +135,7 @@ fn socket(body: &[u8]) -> Option<Socket> {
     let local = SocketAddr::new(address(8)?, port(4)?);
     let remote = SocketAddr::new(address(24)?, port(6)?);
     let inode = u32::from_ne_bytes(*body.get(68..)?.first_chunk()?);
-    Some(Socket { phase, local, remote, inode })
+    Some(TcpSocketInfo { phase, local, remote, inode })
 }
 
 #[cfg(test)]
@@ -151,17 +151,19 @@ mod tests {
             let port = listener.local_addr().unwrap().port();
             let client = TcpStream::connect(("127.0.0.1", port)).unwrap();
             let (from, to) = (client.local_addr().unwrap(), client.peer_addr().unwrap());
-            let sockets = Namespace::own().unwrap().sockets().unwrap();
+            let sockets = DiagSocket::own().unwrap().sockets().unwrap();
             let find = |phase, local: SocketAddr, remote: SocketAddr| {
-                let is = |socket: &&Socket| {
+                let is = |socket: &&TcpSocketInfo| {
                     socket.phase == phase && socket.local == local && socket.remote == remote
                 };
                 sockets.iter().filter(is).count()
             };
-            assert_eq!(find(Phase::Open, from, to), 1, "{sockets:?}");
-            assert_eq!(find(Phase::Open, to, from), 1, "{sockets:?}");
-            let listens = |socket: &&Socket| {
-                socket.phase == Phase::Listening && socket.local.port() == port && socket.inode > 0
+            assert_eq!(find(TcpState::Open, from, to), 1, "{sockets:?}");
+            assert_eq!(find(TcpState::Open, to, from), 1, "{sockets:?}");
+            let listens = |socket: &&TcpSocketInfo| {
+                socket.phase == TcpState::Listening
+                    && socket.local.port() == port
+                    && socket.inode > 0
             };
             assert_eq!(sockets.iter().filter(listens).count(), 1);
         }

@@ -1,22 +1,22 @@
 //! A running task as it is measured.
 
-use crate::agent::order::TaskKey;
+use crate::agent::launch_spec::TaskKey;
 use crate::model::job::{MetricsSource, TaskRuntime};
 use crate::model::name::JobId;
 use crate::model::time::Timestamp;
 use std::net::SocketAddr;
 
-use super::series::Group;
+use super::series::SampleGroup;
 use super::series::names::{JOB, NAME, PROJECT, REPLICA, TASK};
 
 /// A running task as it is measured.
 #[derive(Debug, Clone)]
-pub(crate) struct Target {
+pub(crate) struct MeasureTarget {
     pub(crate) key: TaskKey,
     pub(crate) job: JobId,
     pub(crate) index: u32,
     pub(crate) runtime: TaskRuntime,
-    /// Its control group, or several places where that may be.
+    /// The possible paths of its control group.
     pub(crate) groups: Vec<String>,
     pub(crate) started_at: Option<Timestamp>,
     pub(crate) restarts: u32,
@@ -24,7 +24,7 @@ pub(crate) struct Target {
     pub(crate) metrics: Option<(MetricsSource, SocketAddr)>,
 }
 
-impl Target {
+impl MeasureTarget {
     /// `PROJECT/JOB.N`, as cAdvisor has a container's name.
     pub(crate) fn replica(&self) -> String {
         format!("{}/{}.{}", self.job.project, self.job.name, self.index)
@@ -35,13 +35,13 @@ impl Target {
         format!("{}/{}", self.job.project, self.job.name)
     }
 
-    /// The labels of all that is measured of it.
-    pub(super) fn group(&self) -> Group {
+    /// An empty group with the labels of all its metrics.
+    pub(super) fn group(&self) -> SampleGroup {
         let image = match &self.runtime {
             TaskRuntime::Docker { image, .. } => image.clone(),
             TaskRuntime::Process => String::new(),
         };
-        Group::new([
+        SampleGroup::new([
             (NAME, self.replica()),
             ("image", image),
             (PROJECT, self.job.project.to_string()),

@@ -4,16 +4,20 @@ use std::time::Duration;
 
 use tokio::sync::mpsc;
 
-use super::{Target, watch};
+use super::{ProbeTarget, watch};
 use crate::agent::converge::{self, CheckKind};
-use crate::agent::keeper::Event;
+use crate::agent::event::Event;
 use crate::model::health::ImageCheck;
 
 /// Delay before the engine is asked for it again.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Runs the check of a container's image, or reports that it has none.
-pub(crate) async fn watch_image(target: Target, settings: ImageCheck, events: mpsc::Sender<Event>) {
+pub(crate) async fn watch_image(
+    target: ProbeTarget,
+    settings: ImageCheck,
+    events: mpsc::Sender<Event>,
+) {
     // Checks are started again when the runtime answers.
     let Some(runtime) = target.runtime.clone() else { return };
     loop {
@@ -32,5 +36,5 @@ pub(crate) async fn watch_image(target: Target, settings: ImageCheck, events: mp
         }
     }
     let event = converge::Event::Unchecked { key: target.key, run: target.run };
-    let _ = events.send(Event::Work(event)).await;
+    let _ = events.send(Event::Reconcile(event)).await;
 }

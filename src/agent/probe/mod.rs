@@ -1,11 +1,11 @@
 //! Health checks: probes a task periodically, and reports when the result changes. Each check is in
-//! flight once at a time; a slow one delays its next run, so they never pile up. Several checks of a
-//! kind have one result: all must pass.
+//! flight once at a time; a slow one delays its next run, so they never pile up. Several checks of
+//! a kind have one result: all must pass.
 //!
 //! Never decides what follows from a result; that is `converge`. Start at [`watch`]; `schedule`
-//! counts results, `verdict` combines them, `ask` runs one check.
+//! counts results, `verdict` combines them, `execute` runs one check.
 
-mod ask;
+mod execute;
 mod image;
 mod schedule;
 mod suspension;
@@ -19,14 +19,14 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use tokio::sync::mpsc;
 
-use self::ask::Trouble;
+use self::execute::ProbeError;
 pub(super) use self::image::watch_image;
-use self::schedule::Schedule;
+use self::schedule::ProbeSchedule;
 pub(super) use self::suspension::Suspension;
-use self::verdict::Verdict;
+use self::verdict::CombinedVerdict;
 use super::converge::{self, CheckKind};
-use super::keeper::Event;
-use super::order::TaskKey;
+use super::event::Event;
+use super::launch_spec::TaskKey;
 use super::runtime::Runtime;
 use crate::model::job::{HealthCheck, JobSpec, TaskSpec};
 use crate::model::name::PortName;
@@ -34,7 +34,7 @@ use crate::model::time::Millis;
 
 /// The task to check.
 #[derive(Debug)]
-pub(super) struct Target {
+pub(super) struct ProbeTarget {
     pub(super) key: TaskKey,
     /// The run of the task; results of an earlier one are ignored.
     pub(super) run: u64,
@@ -52,7 +52,7 @@ pub(super) struct Target {
     pub(super) running_for: Millis,
 }
 
-/// The addresses of a job's ports that the agent's own address is not for.
+/// The addresses of a job's ports that are not published on the agent's own address.
 pub(super) fn addresses(spec: &JobSpec) -> BTreeMap<PortName, IpAddr> {
     let addresses = spec.tasks.iter().flat_map(|task| &task.options.addresses);
     addresses.map(|(name, address)| (name.clone(), *address)).collect()
@@ -69,15 +69,15 @@ pub(super) fn checks(task: &TaskSpec, kind: CheckKind) -> Vec<HealthCheck> {
 
 /// Runs the checks until it is dropped, and reports their common result.
 pub(super) async fn watch(
-    target: Target,
+    target: ProbeTarget,
     kind: CheckKind,
     checks: Vec<HealthCheck>,
     events: mpsc::Sender<Event>,
 ) {
-    let mut verdict = Verdict::new(checks.len());
+    let mut verdict = CombinedVerdict::new(checks.len());
     let (findings, mut found) = mpsc::channel(checks.len().max(1));
     let watches = checks.into_iter().enumerate();
-    let watches = watches.map(|(place, check)| one(&target, place, check, findings.clone()));
+    let watches = watches.map(|(place, check)| probe_loop(&target, place, check, findings.clone()));
     let mut running: FuturesUnordered<_> = watches.collect();
     drop(findings);
     loop {
@@ -87,41 +87,41 @@ pub(super) async fn watch(
             Some(()) = running.next() => return,
             else => return,
         };
-        if let Some(finding) = verdict.after(place, finding) {
+        if let Some(finding) = verdict.update(place, finding) {
             let (key, run) = (target.key.clone(), target.run);
             let event = converge::Event::Checked { key, run, kind, finding };
-            if events.send(Event::Work(event)).await.is_err() {
+            if events.send(Event::Reconcile(event)).await.is_err() {
                 return;
             }
         }
     }
 }
 
-/// Runs one check again and again. The interval starts at the end of a check.
-async fn one(
-    target: &Target,
+/// Runs one check repeatedly. The interval starts at the end of a check.
+async fn probe_loop(
+    target: &ProbeTarget,
     place: usize,
     check: HealthCheck,
-    findings: mpsc::Sender<(usize, converge::Finding)>,
+    findings: mpsc::Sender<(usize, converge::CheckOutcome)>,
 ) {
-    let mut schedule = Schedule::new(check.clone(), target.running_for);
+    let mut schedule = ProbeSchedule::new(check.clone(), target.running_for);
     let suspensions = suspension::count_of(target.key.alloc);
     let mut suspended = suspensions.subscribe();
     loop {
         drop(suspended.wait_for(|count| *count == 0).await);
         let began = tokio::time::Instant::now();
-        let outcome = match ask::ask(target, &check).await {
+        let outcome = match execute::run_check(target, &check).await {
             Ok(()) => Ok(()),
             Err(_) if suspended.has_changed().unwrap_or_default() => continue,
-            Err(Trouble::Task(message)) => Err(message),
-            Err(Trouble::Runtime) => {
+            Err(ProbeError::Task(message)) => Err(message),
+            Err(ProbeError::Runtime) => {
                 tokio::time::sleep(check.interval.as_duration()).await;
                 continue;
             }
         };
         let took = Millis(u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX));
-        let (news, pause) = schedule.result(took, outcome);
-        if let Some(finding) = news
+        let (changed, pause) = schedule.result(took, outcome);
+        if let Some(finding) = changed
             && findings.send((place, finding)).await.is_err()
         {
             return;

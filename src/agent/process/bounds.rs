@@ -30,13 +30,13 @@ const RESOURCES: [(&str, Resource); 15] = [
 
 /// The bounds of a task's processes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
-pub(super) struct Bounds {
+pub(super) struct ProcessBounds {
     ulimits: BTreeMap<String, Ulimit>,
     /// The numbers of the CPUs; empty: all.
     cpus: Vec<usize>,
 }
 
-impl Bounds {
+impl ProcessBounds {
     pub(super) fn of(options: &TaskOptions) -> Self {
         let cpus = options.cpuset.as_deref().map(cpus).unwrap_or_default();
         Self { ulimits: options.ulimits.clone(), cpus }
@@ -65,7 +65,7 @@ impl Bounds {
             }
             Ok(())
         };
-        let outcome = set().and_then(|()| self.on_its_cpus(work));
+        let outcome = set().and_then(|()| self.with_affinity(work));
         for (resource, limit) in before {
             let _ = setrlimit(resource, limit);
         }
@@ -73,7 +73,7 @@ impl Bounds {
     }
 
     /// Runs `work` in a thread of its own, since CPUs belong to a thread.
-    fn on_its_cpus<T: Send>(&self, work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
+    fn with_affinity<T: Send>(&self, work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
         if self.cpus.is_empty() {
             return work();
         }
@@ -112,7 +112,7 @@ mod tests {
             ..TaskOptions::default()
         };
         let shell = "ulimit -c; grep Cpus_allowed_list /proc/self/status";
-        let started = Bounds::of(&options)
+        let started = ProcessBounds::of(&options)
             .within(|| std::process::Command::new("/bin/sh").args(["-c", shell]).output());
         let printed = String::from_utf8(started.unwrap().stdout).unwrap();
         assert_eq!(printed, "0\nCpus_allowed_list:\t0\n");

@@ -4,150 +4,188 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::agent::meter::{ROOT, Sample};
+use rustix::process::{Pid, Signal};
+use serde::{Deserialize, Serialize};
+
+use crate::agent::cgroup::systemd::{self, SLICE};
+use crate::agent::cgroup::{PARENT, ROOT, dir, is_v2, memberships, processes, shares, weight};
 use crate::model::job::TaskSpec;
 
 /// The scheduler's period for CPU quotas, in microseconds.
 const CPU_PERIOD: u64 = 100_000;
-
 /// Controllers that are required for the limits.
-const CONTROLLERS: [&str; 2] = ["memory", "cpu"];
-
-/// The controller of the number of processes. Only tasks that limit it have a group there.
+const REQUIRED: [&str; 2] = ["memory", "cpu"];
+/// The controllers of version 1 in which a task may have a group. CPU time may be counted in a
+/// separate hierarchy.
+const CONTROLLERS: [&str; 4] = ["memory", "cpu", "cpuacct", PIDS];
+/// The controller of the number of processes. In version 1, only tasks that limit it have a group.
 const PIDS: &str = "pids";
-/// The CPU weight of one core in version 1 and in version 2: the default of a group in each.
-const WEIGHT_OF_CORE: (u64, u64) = (1024, 100);
+/// The groups in a scope: the task's, and that of its shim and of commands, which have no limits.
+const TASK: &str = "task";
+const SHIM: &str = "shim";
 
 /// The limits of a task.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(super) struct Limits {
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub(super) struct CgroupLimits {
     /// Bytes.
     pub(super) memory: Option<u64>,
-    /// Bytes that the kernel takes away last, if fewer than the limit.
-    pub(super) memory_reserved: Option<u64>,
+    /// Version 1: the bytes beyond which the kernel reclaims memory first, if fewer than the limit.
+    pub(super) memory_soft: Option<u64>,
+    /// Version 2: the bytes that the kernel reclaims last.
+    pub(super) memory_low: u64,
     /// CPU limit in thousandths of a core.
     pub(super) cpu_milli: Option<u64>,
     /// Share of a busy host's CPU time; 1024 for one core.
-    pub(super) cpu_weight: u64,
+    pub(super) cpu_shares: u64,
     /// Processes and threads.
     pub(super) pids: Option<u64>,
 }
 
-impl Limits {
+impl CgroupLimits {
     pub(super) fn of(spec: &TaskSpec) -> Self {
-        let (resources, options) = (&spec.resources, &spec.options);
+        let resources = &spec.resources;
         Self {
             memory: resources.memory,
-            memory_reserved: resources.memory_reserved,
+            memory_soft: resources.memory_reserved,
+            memory_low: resources.reserved().memory,
             cpu_milli: resources.cpu_milli,
-            cpu_weight: options.cpu_shares.unwrap_or(resources.cpu_weight()),
-            pids: options.pids_limit,
+            cpu_shares: shares(spec),
+            pids: spec.options.pids_limit,
         }
     }
 }
 
-fn is_v2() -> bool {
-    Path::new(ROOT).join("cgroup.controllers").exists()
-}
+/// The groups of one task, by a name that is unique on the host.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct TaskGroups(pub(super) String);
 
-/// The parent groups of all tasks: one, or one per controller.
-fn parents() -> Vec<PathBuf> {
-    // CPU time may be counted in a separate hierarchy.
-    parents_of(&["memory", "cpu", "cpuacct"])
-}
-
-fn parents_of(controllers: &[&str]) -> Vec<PathBuf> {
-    let root = Path::new(ROOT);
-    if is_v2() {
-        vec![root.join("orch")]
-    } else {
-        let controllers = controllers.iter().map(|controller| root.join(controller));
-        let there = controllers.filter(|controller| controller.exists());
-        there.map(|controller| controller.join("orch")).collect()
+impl TaskGroups {
+    /// Its unit, under systemd.
+    pub(super) fn unit(&self) -> String {
+        format!("orch-task-{}.scope", self.0)
     }
+
+    fn scope(&self) -> String {
+        format!("{SLICE}/{}", self.unit())
+    }
+
+    /// Where the group of its processes may be.
+    pub(super) fn possible_paths(&self) -> Vec<String> {
+        vec![format!("{}/{TASK}", self.scope()), format!("{PARENT}/{}", self.0)]
+    }
+
+    /// Creates its groups without systemd; returns their directories.
+    ///
+    /// # Errors
+    /// If one can't be created.
+    pub(super) fn create(&self, limits: CgroupLimits) -> Result<Vec<PathBuf>, String> {
+        enable_controllers("");
+        create(PARENT, &self.0, limits)
+    }
+
+    /// Creates its groups in the scope of this process, its shim; returns the task's.
+    ///
+    /// # Errors
+    /// If one can't be created.
+    pub(super) fn create_in_scope(&self, limits: CgroupLimits) -> Result<Vec<PathBuf>, String> {
+        // A group with processes of its own can't enable controllers.
+        let own = self.shim_dirs();
+        own.iter().try_for_each(|group| make(group))?;
+        enter(&own).map_err(|error| format!("{}: {error}", self.scope()))?;
+        create(&self.scope(), TASK, limits)
+    }
+
+    /// The directories of the group of its shim, in its scope.
+    pub(super) fn shim_dirs(&self) -> Vec<PathBuf> {
+        dirs(&format!("{}/{SHIM}", self.scope()), &CONTROLLERS)
+    }
+
+    /// Kills all other processes in its scope; returns whether there is one.
+    pub(super) fn kill_scope(&self) -> bool {
+        let Some(all) = processes(&dir(&self.scope(), "memory")) else { return false };
+        let others = all.into_iter().filter(|pid| *pid != std::process::id());
+        for pid in others.filter_map(|pid| Pid::from_raw(pid.cast_signed())) {
+            let _ = rustix::process::kill_process(pid, Signal::KILL);
+        }
+        true
+    }
+
+    /// Removes the groups of a stopped task. Its next start can then have the same unit.
+    pub(super) async fn remove(&self) {
+        if systemd::is_used() && self.kill_scope() {
+            // Fails if systemd has removed the empty scope meanwhile.
+            let _ = systemd::systemctl(&["stop", &self.unit()]).await;
+        }
+        for group in dirs(&format!("{PARENT}/{}", self.0), &CONTROLLERS) {
+            let _ = fs::remove_dir(group);
+        }
+    }
+}
+
+/// The directories of a group: one, or one for each of these controllers that the host has.
+fn dirs(group: &str, controllers: &[&str]) -> Vec<PathBuf> {
+    let count = if is_v2() { 1 } else { controllers.len() };
+    let present = controllers.iter().take(count).filter(|controller| dir("", controller).exists());
+    present.map(|controller| dir(group, controller)).collect()
 }
 
 /// Which limits can't be enforced on this host; none if all can.
 pub(crate) fn limits_missing() -> Option<String> {
-    let parents = parents();
-    for parent in &parents {
-        if let Err(error) = make(parent) {
-            return Some(format!("{}: {error}", parent.display()));
-        }
+    let parent = if systemd::is_used() { "" } else { PARENT };
+    if let Err(error) = dirs(parent, &REQUIRED).iter().try_for_each(|parent| make(parent)) {
+        return Some(error);
     }
-    let missing: Vec<_> = match is_v2() {
-        true => {
-            let handed = parents.first().map(|parent| parent.join("cgroup.subtree_control"));
-            let handed = handed.and_then(|file| fs::read_to_string(file).ok()).unwrap_or_default();
-            let is_missing = |name: &&str| !handed.split_whitespace().any(|there| there == *name);
-            CONTROLLERS.into_iter().filter(is_missing).collect()
-        }
-        false => {
-            let is_missing = |name: &&str| !Path::new(ROOT).join(name).exists();
-            CONTROLLERS.into_iter().filter(is_missing).collect()
-        }
+    if !systemd::is_used() {
+        enable_controllers("");
+    }
+    let offered =
+        fs::read_to_string(dir(parent, "").join("cgroup.controllers")).unwrap_or_default();
+    let is_missing = |name: &&str| {
+        !offered.split_whitespace().any(|there| there == *name)
+            && (is_v2() || !dir("", name).exists())
     };
+    let missing: Vec<_> = REQUIRED.into_iter().filter(is_missing).collect();
     (!missing.is_empty())
         .then(|| format!("this host's kernel can't limit {}", missing.join(" or ")))
 }
 
-fn make(dir: &Path) -> io::Result<()> {
-    if is_v2() {
-        // A controller has to be enabled at each level.
-        for above in [Some(Path::new(ROOT)), dir.parent()].into_iter().flatten() {
-            hand_down(above);
-        }
-    }
+fn make(dir: &Path) -> Result<(), String> {
     match fs::create_dir(dir) {
-        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
-        _ => {}
-    }
-    if is_v2() && dir.parent() == Some(Path::new(ROOT)) {
-        hand_down(dir);
-    }
-    Ok(())
-}
-
-/// Enabled one by one, since an unknown controller would make the whole write fail.
-fn hand_down(group: &Path) {
-    for controller in CONTROLLERS.into_iter().chain([PIDS]) {
-        let _ = fs::write(group.join("cgroup.subtree_control"), format!("+{controller}"));
+        Err(error) if !dir.is_dir() => Err(format!("{}: {error}", dir.display())),
+        _ => Ok(()),
     }
 }
 
-/// Creates the control groups of a task, which measure its usage, and sets its limits as far as
-/// possible.
-///
-/// # Errors
-/// If no group can be created.
-pub(super) fn prepare(name: &str, limits: Limits) -> Result<Vec<PathBuf>, String> {
-    let mut controllers = vec!["memory", "cpu", "cpuacct"];
-    controllers.extend(limits.pids.map(|_| PIDS));
-    let mut groups = Vec::new();
-    for parent in parents_of(&controllers) {
-        let group = parent.join(name);
-        let text = |error: io::Error| format!("{}: {error}", group.display());
-        make(&parent).and_then(|()| make(&group)).map_err(text)?;
-        for setting in settings(limits, is_v2()) {
-            if !is_v2() && !group.starts_with(Path::new(ROOT).join(setting.controller)) {
-                continue;
-            }
-            let held = fs::write(group.join(setting.file), &setting.value);
-            if let Err(error) = held
-                && !setting.optional
-            {
-                let limit = setting.file;
-                tracing::debug!(task = name, limit, %error, "a process runs without this limit");
-            }
+/// Enables controllers for the groups below this one. One by one, since an unknown controller would
+/// make the whole write fail.
+fn enable_controllers(group: &str) {
+    for controller in REQUIRED.into_iter().chain([PIDS, "io"]).filter(|_| is_v2()) {
+        let _ = fs::write(dir(group, "").join("cgroup.subtree_control"), format!("+{controller}"));
+    }
+}
+
+/// Creates the groups of a task, which measure its usage, and sets its limits as far as possible.
+fn create(parent: &str, name: &str, limits: CgroupLimits) -> Result<Vec<PathBuf>, String> {
+    let is_needed = |controller: &&str| *controller != PIDS || limits.pids.is_some();
+    let controllers: Vec<_> = CONTROLLERS.into_iter().filter(is_needed).collect();
+    let group = format!("{parent}/{name}");
+    let groups = dirs(&group, &controllers);
+    dirs(parent, &controllers).iter().chain(&groups).try_for_each(|dir| make(dir))?;
+    enable_controllers(parent);
+    for setting in settings(limits, is_v2()) {
+        let held = fs::write(dir(&group, setting.controller).join(setting.file), &setting.value);
+        if let Err(error) = held
+            && !setting.optional
+        {
+            tracing::debug!(group, limit = setting.file, %error, "a process runs without this limit");
         }
-        groups.push(group);
     }
     Ok(groups)
 }
 
 /// A value in a file of a control group.
 #[derive(Debug, PartialEq, Eq)]
-struct Setting {
+struct CgroupSetting {
     controller: &'static str,
     file: &'static str,
     value: String,
@@ -157,11 +195,11 @@ struct Setting {
 
 /// The settings of a task's groups, in the order in which they have to be made. What the host can't
 /// enforce is missing there; the node's attributes already show it for all tasks.
-fn settings(limits: Limits, v2: bool) -> Vec<Setting> {
+fn settings(limits: CgroupLimits, v2: bool) -> Vec<CgroupSetting> {
     let mut settings = Vec::new();
     let mut set = |controller, (v1_file, v2_file), value: String, optional| {
         let file = if v2 { v2_file } else { v1_file };
-        settings.push(Setting { controller, file, value, optional });
+        settings.push(CgroupSetting { controller, file, value, optional });
     };
     if let Some(bytes) = limits.memory {
         set("memory", ("memory.limit_in_bytes", "memory.max"), bytes.to_string(), false);
@@ -170,14 +208,10 @@ fn settings(limits: Limits, v2: bool) -> Vec<Setting> {
         let swap = if v2 { "0".to_owned() } else { bytes.to_string() };
         set("memory", ("memory.memsw.limit_in_bytes", "memory.swap.max"), swap, true);
     }
-    if let Some(bytes) = limits.memory_reserved {
+    if let Some(bytes) = if v2 { Some(limits.memory_low) } else { limits.memory_soft } {
         set("memory", ("memory.soft_limit_in_bytes", "memory.low"), bytes.to_string(), true);
     }
-    let (v1, v2_weight) = WEIGHT_OF_CORE;
-    let weight = match v2 {
-        true => (limits.cpu_weight * v2_weight / v1).clamp(1, 10_000),
-        false => limits.cpu_weight,
-    };
+    let weight = if v2 { weight(limits.cpu_shares) } else { limits.cpu_shares };
     set("cpu", ("cpu.shares", "cpu.weight"), weight.to_string(), false);
     if let Some(milli) = limits.cpu_milli {
         let quota = (milli.saturating_mul(CPU_PERIOD) / 1000).max(1000);
@@ -188,25 +222,6 @@ fn settings(limits: Limits, v2: bool) -> Vec<Setting> {
         set(PIDS, ("pids.max", "pids.max"), pids.to_string(), false);
     }
     settings
-}
-
-/// The resource usage of a task; none if it is in no group.
-pub(super) fn sample(name: &str) -> Option<Sample> {
-    let root = Path::new(ROOT);
-    match is_v2() {
-        true => Sample::of_v2(&root.join("orch").join(name)),
-        false => Sample::of_v1(
-            &root.join("memory/orch").join(name),
-            &root.join("cpuacct/orch").join(name),
-        ),
-    }
-}
-
-/// Removes the control groups of a stopped task.
-pub(super) fn remove(name: &str) {
-    for parent in parents_of(&["memory", "cpu", "cpuacct", PIDS]) {
-        let _ = fs::remove_dir(parent.join(name));
-    }
 }
 
 /// Moves this process into the groups.
@@ -220,17 +235,12 @@ pub(super) fn enter(groups: &[PathBuf]) -> io::Result<()> {
 /// The groups of this process, for the controllers that are used here.
 pub(super) fn own() -> Vec<PathBuf> {
     let text = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    let group = |line: &str| {
-        let mut fields = line.splitn(3, ':');
-        let (_, controllers, path) = (fields.next()?, fields.next()?, fields.next()?);
-        let mut controllers = controllers.split(',');
-        let place = match is_v2() {
-            true => controllers.all(str::is_empty).then_some(""),
-            false => controllers.find(|name| ["memory", "cpu", "cpuacct", PIDS].contains(name)),
-        }?;
-        Some(Path::new(ROOT).join(place).join(path.trim_start_matches('/')))
+    let group = |(controllers, path): (&str, &str)| {
+        let is_used =
+            |name: &&str| if is_v2() { name.is_empty() } else { CONTROLLERS.contains(name) };
+        Some(Path::new(ROOT).join(controllers.split(',').find(is_used)?).join(path))
     };
-    text.lines().filter_map(group).collect()
+    memberships(&text).filter_map(group).collect()
 }
 
 /// The number of processes in the groups that were killed because memory ran out.
@@ -252,18 +262,19 @@ mod tests {
 
     #[test]
     fn a_reservation_is_a_weight_and_a_limit_a_quota() {
-        let shown = |limits: Limits, v2: bool| -> Vec<String> {
+        let shown = |limits: CgroupLimits, v2: bool| -> Vec<String> {
             let settings = settings(limits, v2).into_iter();
             settings.map(|setting| format!("{}={}", setting.file, setting.value)).collect()
         };
-        let reserved = Limits { cpu_weight: 512, ..Limits::default() };
+        let reserved = CgroupLimits { cpu_shares: 512, memory_low: 64, ..CgroupLimits::default() };
         assert_eq!(shown(reserved, false), ["cpu.shares=512"]);
-        assert_eq!(shown(reserved, true), ["cpu.weight=50"]);
-        let capped = Limits {
+        assert_eq!(shown(reserved, true), ["memory.low=64", "cpu.weight=50"]);
+        let capped = CgroupLimits {
             memory: Some(1024),
-            memory_reserved: Some(512),
+            memory_soft: Some(512),
+            memory_low: 512,
             cpu_milli: Some(2000),
-            cpu_weight: 2,
+            cpu_shares: 2,
             pids: Some(7),
         };
         assert_eq!(

@@ -12,16 +12,17 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
 use super::exec;
-use super::files::{Surroundings, TaskDir};
-use crate::agent::runtime::{ExecInput, ExecOrder, ExecOutput, RuntimeError};
+use super::files::{ExecEnv, TaskDir};
+use super::launcher::LaunchRequest;
+use crate::agent::runtime::{ExecInput, ExecOutput, ExecSpec, RuntimeError};
 use crate::archive::pattern::PathPattern;
-use crate::archive::{self, ArchiveError, Top};
+use crate::archive::{self, ArchiveError, TopLevel};
 use crate::limits::{MESSAGE_BYTES_MAX, SESSION_QUEUE_MAX};
 use crate::rpc::v1::FileInfo;
 
 /// The hidden subcommand that copies files.
 const COPY_COMMAND: &str = "process-copy";
-const LOOK: &str = "look";
+const STAT: &str = "look";
 const FIND: &str = "find";
 const READ: &str = "read";
 const WRITE: &str = "write";
@@ -36,13 +37,13 @@ const REFUSED: u8 = 4;
 pub(super) struct Copier<'p> {
     pub(super) program: &'p Path,
     pub(super) dir: TaskDir,
-    pub(super) command: Surroundings,
+    pub(super) command: ExecEnv,
 }
 
 impl Copier<'_> {
-    pub(super) async fn look_at(self, path: &str) -> Result<FileInfo, RuntimeError> {
-        let printed = self.capture(LOOK, path, MESSAGE_BYTES_MAX * 4).await?;
-        let found: Found = serde_json::from_slice(&printed)
+    pub(super) async fn stat(self, path: &str) -> Result<FileInfo, RuntimeError> {
+        let printed = self.capture(STAT, path, MESSAGE_BYTES_MAX * 4).await?;
+        let found: FileStat = serde_json::from_slice(&printed)
             .map_err(|error| RuntimeError::Failed(format!("{path}: {error}")))?;
         Ok(found.into())
     }
@@ -111,12 +112,12 @@ impl Copier<'_> {
         let words = [self.program.as_os_str(), COPY_COMMAND.as_ref(), action.as_ref()]
             .map(|word: &OsStr| word.to_string_lossy().into_owned());
         let places = [sandbox.display().to_string(), path.to_owned()];
-        let command = Surroundings {
+        let command = ExecEnv {
             words: words.into_iter().chain(places).collect(),
             working_dir: PathBuf::from("/"),
             ..self.command
         };
-        let order = ExecOrder { stdin: action == WRITE, ..ExecOrder::default() };
+        let order = ExecSpec { stdin: action == WRITE, ..ExecSpec::default() };
         // Its error messages are read separately.
         let (all, mut pieces) = mpsc::channel(SESSION_QUEUE_MAX);
         let mut complaint = Vec::new();
@@ -135,7 +136,8 @@ impl Copier<'_> {
                 }
             }
         };
-        let run = exec::run(self.program, &self.dir, command, &order, input, all);
+        let launch = LaunchRequest { command, on_terminal: false, cgroups: Vec::new() };
+        let run = exec::run(self.program, launch, &order, input, all);
         let (code, ()) = futures::future::join(run, sort).await;
         let text = String::from_utf8_lossy(&complaint).trim().to_owned();
         match u8::try_from(code?).unwrap_or(FAILED) {
@@ -149,7 +151,7 @@ impl Copier<'_> {
 
 /// The metadata of a file, as the copying process prints it.
 #[derive(Serialize, Deserialize)]
-struct Found {
+struct FileStat {
     name: String,
     size: u64,
     mode: u32,
@@ -159,9 +161,9 @@ struct Found {
     link_target: String,
 }
 
-impl From<Found> for FileInfo {
-    fn from(found: Found) -> Self {
-        let Found { name, size, mode, modified, kind, directory, link_target } = found;
+impl From<FileStat> for FileInfo {
+    fn from(found: FileStat) -> Self {
+        let FileStat { name, size, mode, modified, kind, directory, link_target } = found;
         Self { name, size, mode, modified, kind, directory, link_target }
     }
 }
@@ -171,7 +173,7 @@ impl From<Found> for FileInfo {
 /// Called by `main` before anything else is set up, as the task's user.
 pub fn copy(action: &OsStr, root: &Path, path: &Path) -> u8 {
     let outcome = match action.to_str() {
-        Some(LOOK) => resolve(root, path).and_then(|path| look(&path)),
+        Some(STAT) => resolve(root, path).and_then(|path| print_stat(&path)),
         Some(FIND) => find(root, path),
         Some(READ) => resolve(root, path).and_then(|path| {
             let name = path.file_name().unwrap_or_else(|| OsStr::new("."));
@@ -179,7 +181,7 @@ pub fn copy(action: &OsStr, root: &Path, path: &Path) -> u8 {
             Ok(archive::pack(&path, Path::new(name), out)?)
         }),
         Some(WRITE) => resolve(root, &path.join("."))
-            .and_then(|path| Ok(archive::unpack(io::stdin().lock(), &path, &Top::Keep)?)),
+            .and_then(|path| Ok(archive::unpack(io::stdin().lock(), &path, &TopLevel::Keep)?)),
         _ => Err(CopyError::Refused("unknown action; use look, find, read or write".to_owned())),
     };
     let (code, text) = match outcome {
@@ -255,7 +257,7 @@ fn find(root: &Path, argument: &Path) -> Result<(), CopyError> {
         .map_err(|error| CopyError::Failed(error.to_string()))
 }
 
-fn look(path: &Path) -> Result<(), CopyError> {
+fn print_stat(path: &Path) -> Result<(), CopyError> {
     let failed = |error: io::Error| match error.kind() {
         io::ErrorKind::NotFound => {
             CopyError::NotFound(format!("{} does not exist", path.display()))
@@ -272,7 +274,7 @@ fn look(path: &Path) -> Result<(), CopyError> {
     let modified = data.modified().ok();
     let modified = modified.and_then(|at| at.duration_since(std::time::UNIX_EPOCH).ok());
     let link_target = fs::read_link(path).unwrap_or_default();
-    let found = Found {
+    let found = FileStat {
         name: path.file_name().unwrap_or_default().to_string_lossy().into_owned(),
         size: data.len(),
         mode: data.permissions().mode() & 0o777,

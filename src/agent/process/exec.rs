@@ -9,26 +9,37 @@ use bytes::Bytes;
 use rustix::process::{Pid, Signal};
 use tokio::io::unix::AsyncFd;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _, Interest};
-use tokio::process::{Child, ChildStdin, Command};
+use tokio::net::unix::pipe;
+use tokio::process::Child;
 use tokio::sync::mpsc;
 
-use super::files::{self, Job, Surroundings, TaskDir, TerminalJob};
-use super::runtime::SHIM_COMMAND;
+use super::launcher::LaunchRequest;
 use super::{pid, terminal};
-use crate::agent::runtime::{ExecInput, ExecOrder, ExecOutput, RuntimeError};
+use crate::agent::runtime::{ExecInput, ExecOutput, ExecSpec, RuntimeError};
 
 const PIECE_BYTES: usize = 16 << 10;
 
 /// A running command; killed with its process group when dropped.
-struct Running {
+struct ChildGuard {
     child: Child,
     group: Option<Pid>,
 }
 
-impl Running {
-    fn new(child: Child) -> Self {
+impl ChildGuard {
+    /// Starts a command that leads its own process group.
+    async fn start(program: &Path, launch: &LaunchRequest, input: OwnedFd) -> io::Result<Self> {
+        let (mut command, socket) = LaunchRequest::prepare(program, &input)?;
+        if launch.on_terminal {
+            command.stdout(Stdio::null()).stderr(Stdio::null());
+        } else {
+            command.stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0);
+        }
+        let child = command.spawn()?;
+        // These have the launcher's ends open.
+        drop((command, input));
         let group = child.id().and_then(|pid| i32::try_from(pid).ok()).and_then(Pid::from_raw);
-        Self { child, group }
+        let running = Self { child, group };
+        launch.send(socket).await.map(|()| running)
     }
 
     fn signal(&self, signal: Signal) {
@@ -45,7 +56,7 @@ impl Running {
     }
 }
 
-impl Drop for Running {
+impl Drop for ChildGuard {
     fn drop(&mut self) {
         self.signal(Signal::KILL);
     }
@@ -66,52 +77,37 @@ fn failed(error: io::Error) -> RuntimeError {
 /// Runs a command and returns its exit code.
 pub(super) async fn run(
     program: &Path,
-    dir: &TaskDir,
-    command: Surroundings,
-    order: &ExecOrder,
+    launch: LaunchRequest,
+    order: &ExecSpec,
     input: mpsc::Receiver<ExecInput>,
     output: mpsc::Sender<ExecOutput>,
 ) -> Result<i32, RuntimeError> {
-    if order.tty {
-        on_terminal(program, dir, command, order, input, output).await
+    if launch.on_terminal {
+        on_terminal(program, launch, order, input, output).await
     } else {
-        on_pipes(&command, order.stdin, input, output).await
+        on_pipes(program, &launch, order.stdin, input, output).await
     }
 }
 
 async fn on_pipes(
-    command: &Surroundings,
+    program: &Path,
+    launch: &LaunchRequest,
     with_input: bool,
     mut input: mpsc::Receiver<ExecInput>,
     output: mpsc::Sender<ExecOutput>,
 ) -> Result<i32, RuntimeError> {
-    let name = command.words.first().cloned().unwrap_or_default();
-    let empty = || RuntimeError::Failed("the command is empty".to_owned());
-    let user = command;
-    let mut command = Command::from(command.command().ok_or_else(empty)?);
-    command
-        .stdin(if with_input { Stdio::piped() } else { Stdio::null() })
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .process_group(0);
-    let runtime = tokio::runtime::Handle::current();
-    let spawned = user.as_its_user(|| {
-        let _here = runtime.enter();
-        command.spawn()
-    });
-    let child = spawned.map_err(|error| RuntimeError::Failed(format!("{name}: {error}")))?;
-    let mut running = Running::new(child);
+    let (mut stdin, its_end) = input_pipe(with_input).map_err(failed)?;
+    let mut running = ChildGuard::start(program, launch, its_end).await.map_err(failed)?;
     let (out, err) = (running.child.stdout.take(), running.child.stderr.take());
-    let mut stdin = running.child.stdin.take();
     let group = running.group;
     let feed = async {
         while let Some(item) = input.recv().await {
-            take_in(item, &mut stdin, group).await;
+            handle_input(item, &mut stdin, group).await;
         }
     };
     let read = async {
-        let out = pass(out, ExecOutput::Stdout, &output);
-        let err = pass(err, ExecOutput::Stderr, &output);
+        let out = forward_output(out, ExecOutput::Stdout, &output);
+        let err = forward_output(err, ExecOutput::Stderr, &output);
         let (out, err) = tokio::join!(out, err);
         out && err
     };
@@ -124,7 +120,16 @@ async fn on_pipes(
     }
 }
 
-async fn take_in(item: ExecInput, stdin: &mut Option<ChildStdin>, group: Option<Pid>) {
+/// Both ends of a command's input.
+fn input_pipe(with_input: bool) -> io::Result<(Option<pipe::Sender>, OwnedFd)> {
+    if !with_input {
+        return Ok((None, std::fs::File::open("/dev/null")?.into()));
+    }
+    let (sender, receiver) = pipe::pipe()?;
+    Ok((Some(sender), receiver.into_blocking_fd()?))
+}
+
+async fn handle_input(item: ExecInput, stdin: &mut Option<pipe::Sender>, group: Option<Pid>) {
     match item {
         ExecInput::Stdin(bytes) => {
             if let Some(open) = stdin
@@ -144,7 +149,7 @@ async fn take_in(item: ExecInput, stdin: &mut Option<ChildStdin>, group: Option<
 }
 
 /// Forwards output until it ends; returns whether the receiver took all of it.
-async fn pass(
+async fn forward_output(
     from: Option<impl AsyncRead + Unpin>,
     kind: impl Fn(Bytes) -> ExecOutput,
     output: &mpsc::Sender<ExecOutput>,
@@ -169,35 +174,17 @@ async fn pass(
 
 async fn on_terminal(
     program: &Path,
-    dir: &TaskDir,
-    mut command: Surroundings,
-    order: &ExecOrder,
+    mut launch: LaunchRequest,
+    order: &ExecSpec,
     mut input: mpsc::Receiver<ExecInput>,
     output: mpsc::Sender<ExecOutput>,
 ) -> Result<i32, RuntimeError> {
-    let (near, name) = terminal::open(order.columns, order.rows).map_err(failed)?;
-    if let Some((uid, gid)) = command.ids {
-        std::os::unix::fs::chown(&name, Some(uid), Some(gid)).map_err(failed)?;
+    let (near, far) = terminal::open(order.columns, order.rows).map_err(failed)?;
+    if let Some((uid, gid)) = launch.command.ids {
+        std::os::unix::fs::fchown(&far, Some(uid), Some(gid)).map_err(failed)?;
     }
-    command.environment.entry("TERM".to_owned()).or_insert_with(|| "xterm".to_owned());
-    // Two concurrent commands have two terminals, whose names tell them apart.
-    let job_dir = TaskDir(dir.0.join(format!("terminal{}", name.replace('/', "-"))));
-    let job = Job::Terminal(Box::new(TerminalJob { terminal: name, command }));
-    std::fs::create_dir_all(&job_dir.0).map_err(failed)?;
-    let _remove = RemoveOnDrop(&job_dir.0);
-    files::write(&job_dir.job(), &job).map_err(failed)?;
-    let child = Command::new(program)
-        .arg(SHIM_COMMAND)
-        .arg(&job_dir.0)
-        .env_clear()
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::null())
-        .spawn()
-        .map_err(failed)?;
-    // The command leads its own session, with its PID as ID.
-    let mut running = Running::new(child);
-    let mut word = running.child.stdout.take();
+    launch.command.environment.entry("TERM".to_owned()).or_insert_with(|| "xterm".to_owned());
+    let mut running = ChildGuard::start(program, &launch, far).await.map_err(failed)?;
     let near = Terminal::new(near).map_err(failed)?;
     let group = running.group;
     let feed = async {
@@ -223,47 +210,25 @@ async fn on_terminal(
     };
     let read = async {
         let mut piece = vec![0; PIECE_BYTES];
-        let mut said = Vec::new();
-        // Kept open until the process has become the command, since the terminal has no other user
-        // before.
-        if let Some(word) = &mut word {
-            let _ = word.take(PIECE_BYTES as u64).read_to_end(&mut said).await;
-        }
-        if !said.is_empty() {
-            return match serde_json::from_slice(&said) {
-                Ok(files::Word::Failed(text)) => Err(RuntimeError::Failed(text)),
-                _ => Err(RuntimeError::Failed(
-                    "unexpected answer from its supervisor process (shim)".to_owned(),
-                )),
-            };
-        }
         loop {
             match near.read(&mut piece).await {
                 // The other side is closed, which Linux reports as EIO.
-                Ok(0) | Err(_) => return Ok(true),
+                Ok(0) | Err(_) => return true,
                 Ok(read) => {
                     let bytes = Bytes::copy_from_slice(&piece[..read]);
                     if output.send(ExecOutput::Stdout(bytes)).await.is_err() {
-                        return Ok(false);
+                        return false;
                     }
                 }
             }
         }
     };
     let read_to_end = tokio::select! {
-        read = read => read?,
+        read = read => read,
         () = feed => false,
         () = output.closed() => false,
     };
     if read_to_end { running.wait().await } else { Err(RuntimeError::Cancelled) }
-}
-
-struct RemoveOnDrop<'p>(&'p Path);
-
-impl Drop for RemoveOnDrop<'_> {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(self.0);
-    }
 }
 
 /// The controlling side of a terminal, non-blocking.
@@ -274,7 +239,7 @@ struct Terminal {
 impl Terminal {
     fn new(near: OwnedFd) -> io::Result<Self> {
         rustix::io::ioctl_fionbio(&near, true)?;
-        Ok(Self { fd: pid::watched(near)? })
+        Ok(Self { fd: pid::register_fd(near)? })
     }
 
     async fn read(&self, piece: &mut [u8]) -> io::Result<usize> {

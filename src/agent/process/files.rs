@@ -4,30 +4,30 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use rustix::process::{Gid, Uid};
 use rustix::thread::{set_thread_gid, set_thread_groups, set_thread_uid};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::bounds::Bounds;
-use super::pid::Ident;
-use crate::agent::order::{Owner, TaskKey};
-use crate::agent::runtime::Exit;
-use crate::ground::disk::replace;
+use super::bounds::ProcessBounds;
+use super::cgroup::{CgroupLimits, TaskGroups};
+use super::pid::ProcessIdentity;
+use crate::agent::launch_spec::{TaskKey, TaskOwner};
+use crate::agent::runtime::TaskExit;
+use crate::env::disk::replace;
 use crate::rpc;
 
 /// An instruction for a shim.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) enum Job {
+pub(super) enum ShimInstruction {
     /// Start and supervise a task.
     Task(Box<TaskJob>),
-    /// Become a command on a terminal.
-    Terminal(Box<TerminalJob>),
 }
 
 /// A command with its environment, directory and user.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct Surroundings {
+pub(super) struct ExecEnv {
     pub(super) words: Vec<String>,
     pub(super) environment: BTreeMap<String, String>,
     /// A JSON file in memory with further variables, which must not be on disk.
@@ -44,8 +44,8 @@ pub(super) struct Surroundings {
     pub(super) groups: Vec<u32>,
 }
 
-impl Surroundings {
-    /// The command, to be started [as its user](Self::as_its_user).
+impl ExecEnv {
+    /// The command, to be started [as its user](Self::run_as_user).
     pub(super) fn command(&self) -> Option<std::process::Command> {
         let (program, words) = self.words.split_first()?;
         let mut command = std::process::Command::new(program);
@@ -58,6 +58,18 @@ impl Surroundings {
         Some(command)
     }
 
+    /// Gives this thread the command's user, if it has one.
+    ///
+    /// # Errors
+    /// If this process may not switch to that user.
+    pub(super) fn become_user(&self) -> io::Result<()> {
+        let Some((uid, gid)) = self.ids else { return Ok(()) };
+        let groups: Vec<_> = self.groups.iter().copied().map(Gid::from_raw).collect();
+        set_thread_groups(&groups)?;
+        set_thread_gid(Gid::from_raw(gid))?;
+        Ok(set_thread_uid(Uid::from_raw(uid))?)
+    }
+
     /// Runs `work` as the command's user, so that processes started by it belong to that user.
     ///
     /// Uses a separate thread, since Linux sets users and groups per thread and new processes
@@ -65,18 +77,14 @@ impl Surroundings {
     ///
     /// # Errors
     /// If this process may not switch to that user.
-    pub(super) fn as_its_user<T: Send>(
+    pub(super) fn run_as_user<T: Send>(
         &self,
         work: impl FnOnce() -> io::Result<T> + Send,
     ) -> io::Result<T> {
-        let Some((uid, gid)) = self.ids else { return work() };
-        let become_user = || {
-            let groups: Vec<_> = self.groups.iter().copied().map(Gid::from_raw).collect();
-            set_thread_groups(&groups)?;
-            set_thread_gid(Gid::from_raw(gid))?;
-            set_thread_uid(Uid::from_raw(uid))?;
-            work()
-        };
+        if self.ids.is_none() {
+            return work();
+        }
+        let become_user = || self.become_user().and_then(|()| work());
         std::thread::scope(|scope| scope.spawn(become_user).join()).unwrap_or_else(|_| {
             Err(io::Error::other("the thread that starts the process panicked"))
         })
@@ -87,47 +95,44 @@ impl Surroundings {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct TaskJob {
     pub(super) key: TaskKey,
-    pub(super) owner: Owner,
+    pub(super) owner: TaskOwner,
     /// Counts the starts in this directory.
     pub(super) run: u64,
-    pub(super) command: Surroundings,
+    pub(super) command: ExecEnv,
     pub(super) stop_signal: i32,
-    /// The control groups to join.
-    pub(super) cgroups: Vec<PathBuf>,
     #[serde(default)]
-    pub(super) bounds: Bounds,
-}
-
-/// A command on a terminal.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct TerminalJob {
-    /// The device file of the terminal.
-    pub(super) terminal: String,
-    pub(super) command: Surroundings,
+    pub(super) stop_grace: Duration,
+    /// The control groups to join, which the agent has created.
+    pub(super) cgroups: Vec<PathBuf>,
+    /// Instead, under systemd: those that the shim creates in its scope.
+    #[serde(default)]
+    pub(super) scope: Option<(TaskGroups, CgroupLimits)>,
+    #[serde(default)]
+    pub(super) bounds: ProcessBounds,
 }
 
 /// The running process.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Running {
+pub(super) struct RunningRecord {
     pub(super) run: u64,
-    pub(super) shim: Ident,
-    pub(super) child: Ident,
+    pub(super) shim: ProcessIdentity,
+    pub(super) child: ProcessIdentity,
     /// Milliseconds since 1970.
     pub(super) started_at: u64,
 }
 
 /// The exited process.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Ended {
+pub(super) struct ExitRecord {
     pub(super) run: u64,
-    pub(super) exit: Exit,
+    pub(super) exit: TaskExit,
 }
 
 /// The shim's only message, on its standard output.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) enum Word {
+pub(super) enum ShimStatus {
     /// The process was started.
-    Running(Running),
+    Running(RunningRecord),
     /// The process could not be started.
     Failed(String),
 }
@@ -193,7 +198,7 @@ pub(super) fn write<T: Serialize>(path: &Path, value: &T) -> io::Result<()> {
 ///
 /// # Errors
 /// If something can't be removed.
-pub(super) fn remove_tree(top: &Path) -> io::Result<()> {
+pub(crate) fn remove_tree(top: &Path) -> io::Result<()> {
     let (mut waiting, mut moved) = (vec![top.to_owned()], 0_u64);
     while let Some(dir) = waiting.pop() {
         for entry in fs::read_dir(&dir)?.collect::<io::Result<Vec<_>>>()? {
@@ -213,9 +218,10 @@ pub(super) fn remove_tree(top: &Path) -> io::Result<()> {
                 fs::rename(entry.path(), &place)?;
                 // Another process of the task's user may have replaced it with a link. At the top,
                 // that user has no access any more.
-                match fs::symlink_metadata(&place)?.is_dir() {
-                    true => waiting.push(place),
-                    false => fs::remove_file(place)?,
+                if fs::symlink_metadata(&place)?.is_dir() {
+                    waiting.push(place)
+                } else {
+                    fs::remove_file(place)?
                 }
             }
         }

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 
-use crate::agent::log_files::{LogFiles, Piece};
+use crate::agent::log_files::{LineFragment, LogFiles};
 use crate::limits::LOG_LINE_BYTES_MAX;
 
 /// Maximum size of one file. Internal.
@@ -25,7 +25,7 @@ fn file(dir: &Path, number: usize) -> PathBuf {
 
 /// A line of a task's output, or a part of one that is too long.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Output {
+pub(super) struct OutputFragment {
     pub(super) stderr: bool,
     /// Without the line ending.
     pub(super) text: Vec<u8>,
@@ -35,13 +35,13 @@ pub(super) struct Output {
 
 /// Writes lines to the log; used by the shim.
 #[derive(Debug)]
-pub(super) struct Writer {
+pub(super) struct RotatingLogWriter {
     dir: PathBuf,
     file: File,
     bytes: u64,
 }
 
-impl Writer {
+impl RotatingLogWriter {
     /// Continues at the end of the existing files.
     pub(super) fn open(dir: &Path) -> io::Result<Self> {
         fs::create_dir_all(dir)?;
@@ -51,7 +51,7 @@ impl Writer {
     }
 
     /// Writes one line. Errors are ignored, since the task must not block because of its log.
-    pub(super) fn line(&mut self, at: u64, piece: &Output) {
+    pub(super) fn line(&mut self, at: u64, piece: &OutputFragment) {
         let stream = 1 + u8::from(piece.stderr) + 2 * u8::from(piece.more);
         let mut line = format!("{at} {stream} ").into_bytes();
         line.extend_from_slice(&piece.text);
@@ -78,7 +78,7 @@ impl Writer {
 }
 
 /// Copies a stream to the log line by line, until it ends.
-pub(super) fn copy(from: impl io::Read, stderr: bool, mut write: impl FnMut(Output)) {
+pub(super) fn copy(from: impl io::Read, stderr: bool, mut write: impl FnMut(OutputFragment)) {
     let mut from = BufReader::with_capacity(8 << 10, from);
     let mut line = Vec::new();
     // Whether the last part was marked as continuing.
@@ -87,8 +87,8 @@ pub(super) fn copy(from: impl io::Read, stderr: bool, mut write: impl FnMut(Outp
         let (used, ended) = match from.fill_buf() {
             Ok([]) => break,
             Ok(bytes) => {
-                let room = LOG_LINE_BYTES_MAX - line.len();
-                let piece = &bytes[..bytes.len().min(room)];
+                let remaining = LOG_LINE_BYTES_MAX - line.len();
+                let piece = &bytes[..bytes.len().min(remaining)];
                 match piece.iter().position(|byte| *byte == b'\n') {
                     Some(end) => {
                         line.extend_from_slice(&piece[..end]);
@@ -105,13 +105,13 @@ pub(super) fn copy(from: impl io::Read, stderr: bool, mut write: impl FnMut(Outp
         };
         from.consume(used);
         if ended || line.len() >= LOG_LINE_BYTES_MAX {
-            write(Output { stderr, text: std::mem::take(&mut line), more: !ended });
+            write(OutputFragment { stderr, text: std::mem::take(&mut line), more: !ended });
             inside = !ended;
         }
     }
     // Otherwise, the first line of the next run would be joined to it.
     if inside || !line.is_empty() {
-        write(Output { stderr, text: line, more: false });
+        write(OutputFragment { stderr, text: line, more: false });
     }
 }
 
@@ -120,14 +120,14 @@ pub(super) fn files(dir: &Path) -> LogFiles {
     LogFiles::new(file(dir, 0), OLD_FILES, parse)
 }
 
-fn parse(line: &[u8]) -> Option<Piece> {
+fn parse(line: &[u8]) -> Option<LineFragment> {
     let line = line.strip_suffix(b"\n").unwrap_or(line);
     let space = line.iter().position(|byte| *byte == b' ')?;
     let at = std::str::from_utf8(line.get(..space)?).ok()?.parse().ok()?;
     let stream = *line.get(space + 1)?;
     let text = Bytes::copy_from_slice(line.get(space + 3..)?);
     let (stderr, more) = (matches!(stream, b'2' | b'4'), matches!(stream, b'3' | b'4'));
-    Some(Piece { at, stderr, text, complete: !more })
+    Some(LineFragment { at, stderr, text, complete: !more })
 }
 
 #[cfg(test)]
@@ -135,7 +135,7 @@ mod tests {
     use tokio::sync::mpsc;
 
     use super::*;
-    use crate::agent::runtime::{After, LogQuery};
+    use crate::agent::runtime::{LogQuery, OutputPosition};
 
     fn texts(dir: &Path, query: LogQuery) -> Vec<String> {
         let (sink, mut lines) = mpsc::channel(10_000);
@@ -149,10 +149,10 @@ mod tests {
     #[test]
     fn lines_come_back_in_order_across_rotations() {
         let dir = tempfile::tempdir().unwrap();
-        let mut writer = Writer::open(dir.path()).unwrap();
+        let mut writer = RotatingLogWriter::open(dir.path()).unwrap();
         for number in 0..10 {
             let text = format!("line {number}").into_bytes();
-            writer.line(number + 1, &Output { stderr: number % 2 == 1, text, more: false });
+            writer.line(number + 1, &OutputFragment { stderr: number % 2 == 1, text, more: false });
             if number == 3 || number == 6 {
                 writer.rotate().unwrap();
             }
@@ -162,7 +162,7 @@ mod tests {
         assert_eq!((all[0].as_str(), all[9].as_str()), ("line 0", "line 9"));
         let tail = LogQuery { tail: Some(5), ..LogQuery::default() };
         assert_eq!(texts(dir.path(), tail), all[5..]);
-        let after = LogQuery { after: After::both(8), ..LogQuery::default() };
+        let after = LogQuery { after: OutputPosition::both(8), ..LogQuery::default() };
         assert_eq!(texts(dir.path(), after), all[8..]);
         let none = LogQuery { tail: Some(0), ..LogQuery::default() };
         assert!(texts(dir.path(), none).is_empty());
@@ -171,7 +171,7 @@ mod tests {
     #[test]
     fn long_lines_are_split_and_joined_again_and_the_last_one_needs_no_end() {
         let dir = tempfile::tempdir().unwrap();
-        let mut writer = Writer::open(dir.path()).unwrap();
+        let mut writer = RotatingLogWriter::open(dir.path()).unwrap();
         let long = |bytes: usize| "x".repeat(bytes);
         let input =
             format!("{}\n{}\nlast", long(LOG_LINE_BYTES_MAX + 10), long(LOG_LINE_BYTES_MAX));
@@ -182,8 +182,8 @@ mod tests {
                 writer.line(1, &part);
             });
         }
-        let most = LOG_LINE_BYTES_MAX;
-        assert_eq!(parts[..5], [(most, true), (10, false), (most, true), (0, false), (4, false)]);
+        let max = LOG_LINE_BYTES_MAX;
+        assert_eq!(parts[..5], [(max, true), (10, false), (max, true), (0, false), (4, false)]);
         let (sink, mut lines) = mpsc::channel(100);
         files(dir.path()).read(&LogQuery::default(), &sink, || true);
         drop(sink);
@@ -191,7 +191,7 @@ mod tests {
             .map(|line| (line.stderr, line.text.len(), line.more))
             .collect();
         let of = |stderr| {
-            [(stderr, most, true), (stderr, 10, false), (stderr, most, false), (stderr, 4, false)]
+            [(stderr, max, true), (stderr, 10, false), (stderr, max, false), (stderr, 4, false)]
         };
         assert_eq!(read, [of(false), of(true)].concat());
     }

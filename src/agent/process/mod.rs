@@ -2,16 +2,18 @@
 //!
 //! Each has a small supervisor process, the shim, which is this same binary: it starts the task,
 //! writes its output with the time of each line, and records its exit in the task's directory. So
-//! tasks and their logs survive the agent, and the next agent finds them.
-//! Nothing about a task is kept in memory.
+//! tasks and their logs survive the agent, and the next agent finds them. Nothing about a task is
+//! kept in memory. Under systemd, shim and task have a scope of their own.
 //!
-//! Start at `runtime::Process` for the agent's side, at `shim` for the other.
+//! Start at `runtime::ProcessRuntime` for the agent's side, at `shim` for the other.
 
 mod bounds;
 mod cgroup;
 mod copy;
 mod exec;
 mod files;
+mod inherited;
+mod launcher;
 mod log;
 mod pid;
 mod runtime;
@@ -20,8 +22,11 @@ mod signal;
 mod terminal;
 mod user;
 
+pub(super) use self::files::remove_tree;
+pub(super) use self::runtime::size_of;
 pub(super) use cgroup::limits_missing;
 pub use copy::copy;
-pub(super) use pid::boot;
-pub(super) use runtime::Process;
+pub use launcher::launch;
+pub(super) use pid::boot_id;
+pub(super) use runtime::ProcessRuntime;
 pub use shim::shim;

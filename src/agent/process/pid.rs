@@ -10,39 +10,39 @@ use tokio::io::unix::AsyncFd;
 
 /// Identifies a process by its PID, its start time, and the boot ID of the host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Ident {
+pub(super) struct ProcessIdentity {
     pub(super) pid: i32,
     /// Start time in clock ticks since boot.
     start: u64,
     boot: String,
 }
 
-impl Ident {
+impl ProcessIdentity {
     /// The process that has this PID now.
     pub(super) fn of(pid: i32) -> Option<Self> {
-        Some(Self { pid, start: stat(pid)?.start, boot: boot() })
+        Some(Self { pid, start: stat(pid)?.start, boot: boot_id() })
     }
 
     /// Its PID, if it still exists and is not a zombie.
     pub(super) fn alive(&self) -> Option<Pid> {
         let stat = stat(self.pid)?;
-        let same = stat.start == self.start && stat.state != 'Z' && boot() == self.boot;
+        let same = stat.start == self.start && stat.state != 'Z' && boot_id() == self.boot;
         Pid::from_raw(self.pid).filter(|_| same)
     }
 }
 
-struct Stat {
+struct ProcStat {
     state: char,
     parent: i32,
     start: u64,
 }
 
 /// See proc(5): the second field is in parentheses and may contain anything.
-fn stat(pid: i32) -> Option<Stat> {
+fn stat(pid: i32) -> Option<ProcStat> {
     let text = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let (_, rest) = text.rsplit_once(')')?;
     let fields: Vec<_> = rest.split_whitespace().collect();
-    Some(Stat {
+    Some(ProcStat {
         state: fields.first()?.chars().next()?,
         parent: fields.get(1)?.parse().ok()?,
         start: fields.get(19)?.parse().ok()?,
@@ -50,7 +50,7 @@ fn stat(pid: i32) -> Option<Stat> {
 }
 
 /// The boot ID of the host.
-pub(crate) fn boot() -> String {
+pub(crate) fn boot_id() -> String {
     let text = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
     text.trim().to_owned()
 }
@@ -63,7 +63,7 @@ pub(crate) fn boot() -> String {
     deprecated,
     reason = "an owned descriptor keeps the promise that the newer, unsafe form asks for"
 )]
-pub(super) fn watched(fd: OwnedFd) -> io::Result<AsyncFd<OwnedFd>> {
+pub(super) fn register_fd(fd: OwnedFd) -> io::Result<AsyncFd<OwnedFd>> {
     AsyncFd::new(fd)
 }
 
@@ -81,11 +81,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_process_is_told_from_another_of_the_same_number() {
+    fn a_process_is_distinguished_from_another_of_the_same_number() {
         let own = i32::try_from(std::process::id()).unwrap();
-        let ident = Ident::of(own).unwrap();
+        let ident = ProcessIdentity::of(own).unwrap();
         assert!(ident.alive().is_some());
-        assert!(Ident { start: ident.start + 1, ..ident.clone() }.alive().is_none());
-        assert!(Ident { boot: "another".to_owned(), ..ident }.alive().is_none());
+        assert!(ProcessIdentity { start: ident.start + 1, ..ident.clone() }.alive().is_none());
+        assert!(ProcessIdentity { boot: "another".to_owned(), ..ident }.alive().is_none());
     }
 }

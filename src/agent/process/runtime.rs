@@ -13,72 +13,80 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use rustix::process::{Pid, PidfdFlags, Signal};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
+use tokio::process::Command;
 use tokio::sync::{broadcast, mpsc};
 
-use super::bounds::Bounds;
-use super::cgroup::{self, Limits};
+use super::bounds::ProcessBounds;
+use super::cgroup::{CgroupLimits, TaskGroups};
 use super::copy::Copier;
-use super::files::{self, Ended, Job, Running, Surroundings, TaskDir, TaskJob, Word};
-use super::{exec, log, pid, signal, user};
+use super::files::{
+    self, ExecEnv, ExitRecord, RunningRecord, ShimInstruction, ShimStatus, TaskDir, TaskJob,
+};
+use super::launcher::LaunchRequest;
+use super::{exec, inherited, log, pid, signal, user};
+use crate::agent::cgroup::systemd::{self, SystemdScope};
 use crate::agent::config_files;
 use crate::agent::host_ports;
+use crate::agent::launch_spec::{LaunchSpec, StepInputs, TaskKey, TaskOwner};
 use crate::agent::log_files::LogFiles;
-use crate::agent::meter::Sample;
-use crate::agent::order::{Owner, StepOrder, TaskKey, TaskOrder};
+use crate::agent::meter::UsageSample;
 use crate::agent::runtime::{
-    Answer, Condition, ExecInput, ExecOrder, ExecOutput, Exit, Found, Line, LogQuery, Notice,
-    Runtime, RuntimeError, tail_text,
+    ExecInput, ExecOutput, ExecSpec, ListedTask, LogQuery, OutputLine, Runtime, RuntimeError,
+    RuntimeFuture, RuntimeNotice, TaskCondition, TaskExit, tail_text,
 };
+use crate::agent::sandbox::{self, SandboxPaths};
 use crate::archive::pattern::PathPattern;
-use crate::limits::{AGENT_QUEUE_MAX, COMMAND_WORDS_MAX, FILE_PIECE_BYTES, SESSION_QUEUE_MAX};
+use crate::limits::{AGENT_QUEUE_MAX, COMMAND_WORDS_MAX, FILE_CHUNK_BYTES, SESSION_QUEUE_MAX};
+use crate::model::fetch::MESOS_SANDBOX_VARIABLE;
 use crate::model::job::TaskSpec;
 use crate::model::time::Timestamp;
 use crate::rpc::v1::{FileInfo, FoundContainer};
 
 /// Timeout for looking up a user.
-const USER_LIMIT: Duration = Duration::from_secs(10);
+const USER_LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for a shim to report that the task runs.
-const START_LIMIT: Duration = Duration::from_secs(20);
+const START_TIMEOUT: Duration = Duration::from_secs(20);
 /// Timeout for a killed process to exit.
-const KILL_LIMIT: Duration = Duration::from_secs(10);
+const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum size of a shim's message. Internal.
-const WORD_BYTES_MAX: u64 = 64 << 10;
+const STATUS_BYTES_MAX: u64 = 64 << 10;
 /// This binary, even if the file was replaced since it started.
 pub(super) const OWN_PROGRAM: &str = "/proc/self/exe";
 /// The hidden subcommand that runs a shim.
-pub(super) const SHIM_COMMAND: &str = "process-shim";
+const SHIM_COMMAND: &str = "process-shim";
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// The runtime for processes of the host.
 #[derive(Debug)]
-pub(crate) struct Process {
+pub(crate) struct ProcessRuntime {
     dir: PathBuf,
     program: PathBuf,
     /// Started tasks, for [`Runtime::watch`].
-    started: broadcast::Sender<(TaskKey, Running)>,
+    started: broadcast::Sender<(TaskKey, RunningRecord)>,
 }
 
 /// Looks up the IDs of a task's `user` and `group_add`, possibly at a directory service; none if it
 /// has neither.
-async fn ids_of(name: Option<&str>, groups: &[String]) -> Result<Option<user::Ids>, String> {
+async fn ids_of(name: Option<&str>, groups: &[String]) -> Result<Option<user::UserIds>, String> {
     let (user, groups) = (name.map(str::to_owned), groups.to_vec());
     let found = tokio::task::spawn_blocking(move || user::ids(user.as_deref(), &groups));
-    match tokio::time::timeout(USER_LIMIT, found).await {
+    match tokio::time::timeout(USER_LOOKUP_TIMEOUT, found).await {
         Ok(found) => found.map_err(|error| error.to_string())?,
         Err(_) => Err(format!(
             "the lookup of user {:?} timed out after {}s; check /etc/nsswitch.conf",
             name.unwrap_or_default(),
-            USER_LIMIT.as_secs()
+            USER_LOOKUP_TIMEOUT.as_secs()
         )),
     }
 }
 
-impl Process {
+impl ProcessRuntime {
     /// Keeps the tasks' directories in `dir`; `program` is this binary.
     ///
     /// # Errors
     /// If the directory can't be created.
     pub(crate) fn new(dir: PathBuf, program: Option<PathBuf>) -> io::Result<Self> {
+        inherited::allow_search();
         fs::create_dir_all(&dir)?;
         let dir = fs::canonicalize(dir)?;
         let program = program.unwrap_or_else(|| OWN_PROGRAM.into());
@@ -91,12 +99,12 @@ impl Process {
 
     fn job(
         &self,
-        order: &TaskOrder,
-        ids: Option<user::Ids>,
+        order: &LaunchSpec,
+        ids: Option<user::UserIds>,
         dir: &TaskDir,
     ) -> Result<TaskJob, String> {
         let spec = &order.spec;
-        if !spec.volumes.is_empty() {
+        if !spec.volumes.is_empty() && order.sandbox.dir.is_none() {
             return Err("volumes need an image; a process uses the host's paths directly".into());
         }
         if spec.read_only || !spec.cap_add.is_empty() || !spec.cap_drop.is_empty() {
@@ -118,19 +126,33 @@ impl Process {
         if !spec.options.config.is_empty() {
             environment.insert("ORCH_CONFIG".to_owned(), dir.config().display().to_string());
         }
+        let sandbox = dir.sandbox().display().to_string();
+        environment.insert("ORCH_SANDBOX".to_owned(), sandbox.clone());
         environment.extend(order.environment.clone());
+        // A job can't know the absolute path, and says `.` for it.
+        if environment
+            .get(MESOS_SANDBOX_VARIABLE)
+            .map_or(spec.is_from_marathon(), |path| path == ".")
+        {
+            environment.insert(MESOS_SANDBOX_VARIABLE.to_owned(), sandbox);
+        }
         let last_run = read_job(dir).map_or(0, |job| job.run);
-        let limits = Limits::of(spec);
-        // Without control groups, the task runs without limits; the node's attributes show that.
-        let cgroups = cgroup::prepare(&self.group(&order.key), limits).unwrap_or_else(|why| {
-            tracing::debug!(task = %order.key, why, "running without CPU and memory limits");
-            Vec::new()
-        });
+        let (groups, limits) = (self.task_groups(&order.key), CgroupLimits::of(spec));
+        let (cgroups, scope) = if systemd::is_used() {
+            (Vec::new(), Some((groups, limits)))
+        } else {
+            // Without control groups, the task runs without limits; the node's attributes show that.
+            let cgroups = groups.create(limits).unwrap_or_else(|why| {
+                tracing::debug!(task = %order.key, why, "running without CPU and memory limits");
+                Vec::new()
+            });
+            (cgroups, None)
+        };
         Ok(TaskJob {
             key: order.key.clone(),
             owner: order.owner.clone(),
             run: last_run + 1,
-            command: Surroundings {
+            command: ExecEnv {
                 words,
                 environment,
                 secrets: order.secrets.environment.clone(),
@@ -140,23 +162,48 @@ impl Process {
                 groups: ids.map(|ids| ids.groups).unwrap_or_default(),
             },
             stop_signal: stop_signal.as_raw(),
+            stop_grace: Duration::from_millis(spec.stop_grace.0),
             cgroups,
-            bounds: Bounds::of(&spec.options),
+            scope,
+            bounds: ProcessBounds::of(&spec.options),
         })
     }
 
     /// Several agents on one host have separate groups.
-    fn group(&self, key: &TaskKey) -> String {
+    fn task_groups(&self, key: &TaskKey) -> TaskGroups {
         let own = xxhash_rust::xxh3::xxh3_64(self.dir.as_os_str().as_encoded_bytes());
-        format!("{own:016x}-{key}")
+        TaskGroups(format!("{own:016x}-{key}"))
     }
 
-    async fn start_task(&self, order: &TaskOrder) -> Result<String, RuntimeError> {
+    /// The command that starts the shim of a task, without its arguments.
+    fn shim_command(&self, order: &LaunchSpec, job: &TaskJob) -> Command {
+        let Some((groups, limits)) = &job.scope else {
+            let mut command = Command::new(&self.program);
+            command.env_clear();
+            return command;
+        };
+        let scope = SystemdScope {
+            unit: groups.unit(),
+            description: format!("orch task {} of {}.{}", order.key.task, order.job, order.index),
+            cpu_shares: limits.cpu_shares,
+            memory_low: limits.memory_low,
+            stop_grace: job.stop_grace,
+        };
+        // `self` would be systemd's program.
+        let own = PathBuf::from(format!("/proc/{}/exe", std::process::id()));
+        let program = if self.program == Path::new(OWN_PROGRAM) { &own } else { &self.program };
+        scope.command(program.as_os_str())
+    }
+
+    async fn start_task(&self, order: &LaunchSpec) -> Result<String, RuntimeError> {
         let dir = self.task_dir(&order.key);
         // Leftovers of an earlier start whose shim was killed.
-        self.end_leftovers(&dir).await;
+        self.kill_leftovers(&dir).await;
+        if systemd::is_used() {
+            self.task_groups(&order.key).remove().await;
+        }
         // Checked first, since the task's own error would not name the cause.
-        if let Some(held) = host_ports::held(order) {
+        if let Some(held) = host_ports::check_in_use(order) {
             return Err(held);
         }
         let ids = ids_of(order.spec.user.as_deref(), &order.spec.options.group_add).await;
@@ -165,21 +212,27 @@ impl Process {
         make_dirs(&dir, &job).and_then(|()| write_config(&dir, &job, &order.spec)).map_err(
             |error| RuntimeError::Failed(format!("{} can't be created: {error}", dir.0.display())),
         )?;
-        let command = job.command.clone();
+        let (command, shim) = (job.command.clone(), self.shim_command(order, &job));
+        if order.sandbox.dir.is_some() {
+            let (prepared, dir) = (order.sandbox.clone(), dir.clone());
+            let moved =
+                tokio::task::spawn_blocking(move || take_sandbox(&prepared, &dir, command.ids));
+            moved.await.map_err(io::Error::from).flatten().map_err(failed)?;
+        }
         if let Some((uid, gid)) = command.ids {
             let own = |path| std::os::unix::fs::chown(path, Some(uid), Some(gid));
             order.secrets.files.values().try_for_each(own).map_err(failed)?;
         }
-        files::write(&dir.job(), &Job::Task(Box::new(job))).map_err(failed)?;
+        files::write(&dir.job(), &ShimInstruction::Task(Box::new(job))).map_err(failed)?;
         if let Some(step) = &order.step {
             self.add_files(step, &dir, command).await?;
         }
-        let running = match self.run_shim(&dir).await {
+        let running = match Self::run_shim(shim, &dir).await {
             Ok(running) => running,
             Err(error) => {
                 if !dir.running().exists() {
                     // It never ran, so there are no logs to keep.
-                    cgroup::remove(&self.group(&order.key));
+                    self.task_groups(&order.key).remove().await;
                     let _ = files::remove_tree(&dir.0);
                 }
                 return Err(error);
@@ -190,22 +243,22 @@ impl Process {
         Ok(handle)
     }
 
-    /// Gives a step its shared directory, and what earlier steps have kept.
+    /// Gives a step its shared directory, and the artifacts of earlier steps.
     async fn add_files(
         &self,
-        step: &StepOrder,
+        step: &StepInputs,
         dir: &TaskDir,
-        command: Surroundings,
+        command: ExecEnv,
     ) -> Result<(), RuntimeError> {
         if let Some((uid, gid)) = command.ids {
-            own(&step.shared, uid, gid).map_err(failed)?;
+            chown_shared(&step.shared, uid, gid).map_err(failed)?;
         }
         let Some(path) = &step.files else { return Ok(()) };
         let into = command.working_dir.display().to_string();
         let (pieces, input) = mpsc::channel(SESSION_QUEUE_MAX);
         let opened = tokio::fs::File::open(path).await.map_err(failed)?;
         let read = async move {
-            let mut read = tokio_util::io::ReaderStream::with_capacity(opened, FILE_PIECE_BYTES);
+            let mut read = tokio_util::io::ReaderStream::with_capacity(opened, FILE_CHUNK_BYTES);
             while let Some(Ok(bytes)) = read.next().await {
                 if pieces.send(ExecInput::Stdin(bytes)).await.is_err() {
                     break;
@@ -222,87 +275,96 @@ impl Process {
         })
     }
 
-    async fn run_shim(&self, dir: &TaskDir) -> Result<Running, RuntimeError> {
-        let mut shim = tokio::process::Command::new(&self.program)
+    async fn run_shim(mut command: Command, dir: &TaskDir) -> Result<RunningRecord, RuntimeError> {
+        let mut shim = command
             .arg(SHIM_COMMAND)
             .arg(&dir.0)
-            .env_clear()
             .current_dir("/")
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
-            .stderr(Stdio::null())
+            .stderr(Stdio::piped())
             .spawn()
             .map_err(failed)?;
-        let out = shim.stdout.take();
+        let (out, errors) = (shim.stdout.take(), shim.stderr.take());
         let word = async {
             let mut line = Vec::new();
             if let Some(out) = out {
-                let mut out = BufReader::new(out.take(WORD_BYTES_MAX));
+                let mut out = BufReader::new(out.take(STATUS_BYTES_MAX));
                 out.read_until(b'\n', &mut line).await?;
             }
-            serde_json::from_slice::<Word>(&line).map_err(io::Error::other)
+            // systemd may have refused the scope.
+            if let Some(errors) = errors.filter(|_| line.is_empty()) {
+                let mut error = String::new();
+                errors.take(STATUS_BYTES_MAX).read_to_string(&mut error).await?;
+                let error = Some(error.trim()).filter(|error| !error.is_empty());
+                return Err(io::Error::other(error.unwrap_or("it has ended")));
+            }
+            serde_json::from_slice::<ShimStatus>(&line).map_err(io::Error::other)
         };
-        let word = tokio::time::timeout(START_LIMIT, word).await;
+        let word = tokio::time::timeout(START_TIMEOUT, word).await;
         if word.is_err() {
             // The shim may have started the task without being able to record it, and nothing would
             // find it later.
-            give_up(&mut shim);
+            kill_shim(&mut shim);
         }
         // Awaited to avoid a zombie; a shim outlives the agent.
         tokio::spawn(async move { shim.wait().await });
         match word {
-            Ok(Ok(Word::Running(running))) => Ok(running),
-            Ok(Ok(Word::Failed(text))) => Err(RuntimeError::Failed(text)),
+            Ok(Ok(ShimStatus::Running(running))) => Ok(running),
+            Ok(Ok(ShimStatus::Failed(text))) => Err(RuntimeError::Failed(text)),
             Ok(Err(error)) => Err(RuntimeError::Failed(format!(
                 "its supervisor process (shim) did not start: {error}"
             ))),
             Err(_) => Err(RuntimeError::Failed(format!(
                 "its supervisor process (shim) did not start within {}s",
-                START_LIMIT.as_secs()
+                START_TIMEOUT.as_secs()
             ))),
         }
     }
 
-    async fn end_leftovers(&self, dir: &TaskDir) {
-        let Ok(Some(running)) = files::read::<Running>(&dir.running()) else { return };
+    async fn kill_leftovers(&self, dir: &TaskDir) {
+        let Ok(Some(running)) = files::read::<RunningRecord>(&dir.running()) else { return };
         kill(&running, Signal::KILL);
-        let _ = tokio::time::timeout(KILL_LIMIT, gone(&running)).await;
+        let _ = tokio::time::timeout(KILL_TIMEOUT, wait_for_task_exit(&running)).await;
     }
 
-    fn found(&self, owner: &Owner) -> io::Result<Vec<(Found, Option<Running>)>> {
+    fn list_tasks(
+        &self,
+        owner: &TaskOwner,
+    ) -> io::Result<Vec<(ListedTask, Option<RunningRecord>)>> {
         let mut all = Vec::new();
         for entry in fs::read_dir(&self.dir)? {
             let dir = TaskDir(entry?.path());
             let Some(job) = read_job(&dir).filter(|job| job.owner == *owner) else { continue };
-            let Ok(Some(running)) = files::read::<Running>(&dir.running()) else { continue };
+            let Ok(Some(running)) = files::read::<RunningRecord>(&dir.running()) else { continue };
             let runs = running.shim.alive().is_some();
             let handle = format!("pid:{}", running.child.pid);
-            all.push((Found { key: job.key, handle, running: runs }, runs.then_some(running)));
+            all.push((ListedTask { key: job.key, handle, running: runs }, runs.then_some(running)));
         }
         Ok(all)
     }
 
-    async fn condition(&self, key: &TaskKey) -> Result<Condition, RuntimeError> {
+    async fn condition(&self, key: &TaskKey) -> Result<TaskCondition, RuntimeError> {
         let dir = self.task_dir(key);
-        let Some(running) = files::read::<Running>(&dir.running()).map_err(failed)? else {
-            return Ok(Condition::Absent);
+        let Some(running) = files::read::<RunningRecord>(&dir.running()).map_err(failed)? else {
+            return Ok(TaskCondition::Absent);
         };
         if running.shim.alive().is_some() {
             let started_at = Some(Timestamp(running.started_at));
-            return Ok(Condition::Running { started_at });
+            return Ok(TaskCondition::Running { started_at });
         }
-        let ended = files::read::<Ended>(&dir.ended()).map_err(failed)?;
+        let ended = files::read::<ExitRecord>(&dir.ended()).map_err(failed)?;
         let exit = match ended.filter(|ended| ended.run == running.run) {
             Some(ended) => ended.exit,
             None => {
                 // Its shim is gone, or the host has rebooted.
                 kill(&running, Signal::KILL);
                 let error = "its supervisor process (shim) was killed".to_owned();
-                Exit { code: 137, error, ..Exit::default() }
+                TaskExit { code: 137, error, ..TaskExit::default() }
             }
         };
         let tail = tail(dir.log()).await;
-        Ok(Condition::Ended(Exit { tail, ..exit }))
+        Ok(TaskCondition::Ended(TaskExit { tail, ..exit }))
     }
 
     /// Copies files of the task, with its own user and permissions.
@@ -315,16 +377,16 @@ impl Process {
 
     async fn stop_task(&self, key: &TaskKey, grace: Duration) -> Result<(), RuntimeError> {
         let dir = self.task_dir(key);
-        let running = files::read::<Running>(&dir.running()).map_err(failed)?;
+        let running = files::read::<RunningRecord>(&dir.running()).map_err(failed)?;
         let running =
             running.ok_or_else(|| RuntimeError::NotFound(format!("task {key} has no process")))?;
         let stop = read_job(&dir).and_then(|job| Signal::from_named_raw(job.stop_signal));
         kill(&running, stop.unwrap_or(Signal::TERM));
-        if tokio::time::timeout(grace, gone(&running)).await.is_ok() {
+        if tokio::time::timeout(grace, wait_for_task_exit(&running)).await.is_ok() {
             return Ok(());
         }
         kill(&running, Signal::KILL);
-        match tokio::time::timeout(KILL_LIMIT, gone(&running)).await {
+        match tokio::time::timeout(KILL_TIMEOUT, wait_for_task_exit(&running)).await {
             Ok(()) => Ok(()),
             Err(_) => Err(RuntimeError::Failed(format!(
                 "process {} is still running after SIGKILL",
@@ -334,16 +396,16 @@ impl Process {
     }
 }
 
-/// Gives a step's shared directory to its user. Others of the host don't get there.
-fn own(shared: &Path, uid: u32, gid: u32) -> io::Result<()> {
+/// Makes a step's user the owner of its shared directory. Other users of the host can't reach it.
+fn chown_shared(shared: &Path, uid: u32, gid: u32) -> io::Result<()> {
     use std::os::unix::fs::{PermissionsExt as _, chown};
     let outer = shared.parent().unwrap_or(shared);
     fs::set_permissions(outer, fs::Permissions::from_mode(0o711))?;
-    let mut look = vec![shared.to_owned()];
-    while let Some(path) = look.pop() {
+    let mut pending = vec![shared.to_owned()];
+    while let Some(path) = pending.pop() {
         let data = fs::symlink_metadata(&path)?;
         if data.is_dir() {
-            look.extend(fs::read_dir(&path)?.flatten().map(|entry| entry.path()));
+            pending.extend(fs::read_dir(&path)?.flatten().map(|entry| entry.path()));
             fs::set_permissions(&path, fs::Permissions::from_mode(0o700))?;
         }
         if !data.is_symlink() {
@@ -354,7 +416,7 @@ fn own(shared: &Path, uid: u32, gid: u32) -> io::Result<()> {
 }
 
 /// Kills a shim that does not respond, with everything it has started.
-fn give_up(shim: &mut tokio::process::Child) {
+fn kill_shim(shim: &mut tokio::process::Child) {
     let Some(id) = shim.id().and_then(|id| i32::try_from(id).ok()) else { return };
     // Stopped first, so that it neither exits nor starts another process while its children are
     // listed.
@@ -372,8 +434,8 @@ fn failed(error: io::Error) -> RuntimeError {
 }
 
 fn read_job(dir: &TaskDir) -> Option<TaskJob> {
-    match files::read::<Job>(&dir.job()) {
-        Ok(Some(Job::Task(job))) => Some(*job),
+    match files::read::<ShimInstruction>(&dir.job()) {
+        Ok(Some(ShimInstruction::Task(job))) => Some(*job),
         _ => None,
     }
 }
@@ -392,6 +454,23 @@ fn make_dirs(dir: &TaskDir, job: &TaskJob) -> io::Result<()> {
     Ok(())
 }
 
+/// Replaces the working directory of an earlier start by the sandbox that was prepared.
+fn take_sandbox(prepared: &SandboxPaths, dir: &TaskDir, ids: Option<(u32, u32)>) -> io::Result<()> {
+    let Some(new) = &prepared.dir else { return Ok(()) };
+    if let Some((uid, gid)) = ids {
+        sandbox::chown_tree(new, (uid, gid))?;
+        prepared
+            .volumes
+            .iter()
+            .try_for_each(|dir| std::os::unix::fs::chown(dir, Some(uid), Some(gid)))?;
+    }
+    // It is removed where the task's user has no access.
+    let old = tempfile::Builder::new().tempdir_in(new.parent().unwrap_or(new))?.keep();
+    fs::rename(dir.sandbox(), old.join("sandbox"))?;
+    fs::rename(new, dir.sandbox())?;
+    files::remove_tree(&old)
+}
+
 /// Writes a task's files. They are its user's alone, in a directory that it can't change.
 fn write_config(dir: &TaskDir, job: &TaskJob, spec: &TaskSpec) -> io::Result<()> {
     for (name, file) in &spec.options.config {
@@ -403,25 +482,25 @@ fn write_config(dir: &TaskDir, job: &TaskJob, spec: &TaskSpec) -> io::Result<()>
 }
 
 /// Sends a signal to the task's process group.
-fn kill(running: &Running, signal: Signal) {
+fn kill(running: &RunningRecord, signal: Signal) {
     if let Some(pid) = running.child.alive() {
         let _ = rustix::process::kill_process_group(pid, signal);
     }
 }
 
 /// Returns when the task and its shim have exited.
-async fn gone(running: &Running) {
+async fn wait_for_task_exit(running: &RunningRecord) {
     for ident in [&running.shim, &running.child] {
         if let Some(pid) = ident.alive() {
-            exited(pid).await;
+            wait_for_exit(pid).await;
         }
     }
 }
 
 /// Returns when the process has exited.
-async fn exited(pid: Pid) {
+async fn wait_for_exit(pid: Pid) {
     let opened = rustix::process::pidfd_open(pid, PidfdFlags::NONBLOCK);
-    match opened.map_err(io::Error::from).and_then(pid::watched) {
+    match opened.map_err(io::Error::from).and_then(pid::register_fd) {
         Ok(fd) => {
             let _ = fd.readable().await;
         }
@@ -448,7 +527,7 @@ async fn tail(dir: PathBuf) -> String {
 }
 
 /// The size of all files below a directory; links are not followed.
-fn size_of(dir: &Path) -> u64 {
+pub(crate) fn size_of(dir: &Path) -> u64 {
     use std::os::unix::fs::MetadataExt as _;
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     let size = |entry: fs::DirEntry| match entry.metadata() {
@@ -459,14 +538,14 @@ fn size_of(dir: &Path) -> u64 {
     entries.map(size).sum()
 }
 
-impl Runtime for Process {
-    fn word(&self) -> &'static str {
+impl Runtime for ProcessRuntime {
+    fn name(&self) -> &'static str {
         "process"
     }
 
-    fn list<'a>(&'a self, owner: &'a Owner) -> Answer<'a, Vec<Found>> {
+    fn list<'a>(&'a self, owner: &'a TaskOwner) -> RuntimeFuture<'a, Vec<ListedTask>> {
         async {
-            let found = self.found(owner).map_err(failed)?;
+            let found = self.list_tasks(owner).map_err(failed)?;
             Ok(found.into_iter().map(|(found, _)| found).collect())
         }
         .boxed()
@@ -474,25 +553,25 @@ impl Runtime for Process {
 
     fn watch<'a>(
         &'a self,
-        owner: &'a Owner,
+        owner: &'a TaskOwner,
         _: Timestamp,
-        sink: mpsc::Sender<Notice>,
-    ) -> Answer<'a, ()> {
+        sink: mpsc::Sender<RuntimeNotice>,
+    ) -> RuntimeFuture<'a, ()> {
         async move {
             let mut started = self.started.subscribe();
             let mut watched = FuturesUnordered::new();
             // When the shim exits, its task has ended, or has to be stopped.
-            let wait = |key: TaskKey, running: Running| async move {
+            let wait = |key: TaskKey, running: RunningRecord| async move {
                 if let Some(shim) = running.shim.alive() {
-                    exited(shim).await;
+                    wait_for_exit(shim).await;
                 }
                 key
             };
-            for (found, running) in self.found(owner).map_err(failed)? {
+            for (found, running) in self.list_tasks(owner).map_err(failed)? {
                 match running {
                     Some(running) => watched.push(wait(found.key, running)),
                     None => {
-                        let _ = sink.send(Notice::Task(found.key)).await;
+                        let _ = sink.send(RuntimeNotice::Task(found.key)).await;
                     }
                 }
             }
@@ -504,7 +583,7 @@ impl Runtime for Process {
                         Err(_) => return Ok(()),
                     },
                     Some(key) = watched.next() => {
-                        if sink.send(Notice::Task(key)).await.is_err() {
+                        if sink.send(RuntimeNotice::Task(key)).await.is_err() {
                             return Ok(());
                         }
                     }
@@ -514,27 +593,27 @@ impl Runtime for Process {
         .boxed()
     }
 
-    fn find<'a>(&'a self, _: &'a [String]) -> Answer<'a, Vec<FoundContainer>> {
+    fn find<'a>(&'a self, _: &'a [String]) -> RuntimeFuture<'a, Vec<FoundContainer>> {
         // Processes that run under Mesos are children of its executor and can't be adopted.
         async { Ok(Vec::new()) }.boxed()
     }
 
-    fn start<'a>(&'a self, order: &'a TaskOrder, _: Option<&'a str>) -> Answer<'a, String> {
+    fn start<'a>(&'a self, order: &'a LaunchSpec, _: Option<&'a str>) -> RuntimeFuture<'a, String> {
         self.start_task(order).boxed()
     }
 
-    fn stop<'a>(&'a self, key: &'a TaskKey, _: &'a str, grace: Duration) -> Answer<'a, ()> {
+    fn stop<'a>(&'a self, key: &'a TaskKey, _: &'a str, grace: Duration) -> RuntimeFuture<'a, ()> {
         self.stop_task(key, grace).boxed()
     }
 
-    fn refresh<'a>(&'a self, order: &'a TaskOrder, handle: &'a str) -> Answer<'a, ()> {
+    fn refresh<'a>(&'a self, order: &'a LaunchSpec, handle: &'a str) -> RuntimeFuture<'a, ()> {
         let send = move |name: String| async move { self.signal(&order.key, handle, &name).await };
         let dir = self.task_dir(&order.key).config();
         config_files::refresh(&order.spec, dir, |_, name| name.to_owned(), send).boxed()
     }
 
-    fn signal<'a>(&'a self, key: &'a TaskKey, _: &'a str, name: &'a str) -> Answer<'a, ()> {
-        let running = files::read::<Running>(&self.task_dir(key).running()).map_err(failed);
+    fn signal<'a>(&'a self, key: &'a TaskKey, _: &'a str, name: &'a str) -> RuntimeFuture<'a, ()> {
+        let running = files::read::<RunningRecord>(&self.task_dir(key).running()).map_err(failed);
         let sent = running.map(|running| {
             // To the process itself: its children may not expect it.
             let both = running.and_then(|running| running.child.alive()).zip(signal::by_name(name));
@@ -543,11 +622,11 @@ impl Runtime for Process {
         std::future::ready(sent).boxed()
     }
 
-    fn remove<'a>(&'a self, key: &'a TaskKey, _: &'a str) -> Answer<'a, ()> {
+    fn remove<'a>(&'a self, key: &'a TaskKey, _: &'a str) -> RuntimeFuture<'a, ()> {
         async move {
             let dir = self.task_dir(key);
-            self.end_leftovers(&dir).await;
-            cgroup::remove(&self.group(key));
+            self.kill_leftovers(&dir).await;
+            self.task_groups(key).remove().await;
             let path = dir.0.clone();
             let removed = tokio::task::spawn_blocking(move || files::remove_tree(&path)).await;
             match removed.unwrap_or_else(|error| Err(error.into())) {
@@ -558,7 +637,7 @@ impl Runtime for Process {
         .boxed()
     }
 
-    fn inspect<'a>(&'a self, key: &'a TaskKey, _: &'a str) -> Answer<'a, Condition> {
+    fn inspect<'a>(&'a self, key: &'a TaskKey, _: &'a str) -> RuntimeFuture<'a, TaskCondition> {
         self.condition(key).boxed()
     }
 
@@ -567,14 +646,14 @@ impl Runtime for Process {
         key: &'a TaskKey,
         _: &'a str,
         query: LogQuery,
-        sink: mpsc::Sender<Line>,
-    ) -> Answer<'a, ()> {
+        sink: mpsc::Sender<OutputLine>,
+    ) -> RuntimeFuture<'a, ()> {
         async move {
             let dir = self.task_dir(key);
             if !dir.log().exists() {
                 return Err(RuntimeError::NotFound(format!("task {key} not found")));
             }
-            let running = files::read::<Running>(&dir.running()).map_err(failed)?;
+            let running = files::read::<RunningRecord>(&dir.running()).map_err(failed)?;
             let ended = move || running.as_ref().is_none_or(|r| r.shim.alive().is_none());
             let read = move || log::files(&dir.log()).read(&query, &sink, ended);
             tokio::task::spawn_blocking(read).await.map_err(|error| failed(error.into()))
@@ -582,29 +661,29 @@ impl Runtime for Process {
         .boxed()
     }
 
-    fn output<'a>(&'a self, key: &'a TaskKey, _: &'a str) -> Answer<'a, Option<LogFiles>> {
+    fn output<'a>(&'a self, key: &'a TaskKey, _: &'a str) -> RuntimeFuture<'a, Option<LogFiles>> {
         let dir = self.task_dir(key).log();
         std::future::ready(Ok(dir.exists().then(|| log::files(&dir)))).boxed()
     }
 
     fn groups(&self, key: &TaskKey, _: &str) -> Vec<String> {
-        vec![format!("orch/{}", self.group(key))]
+        self.task_groups(key).possible_paths()
     }
 
     fn exec<'a>(
         &'a self,
         key: &'a TaskKey,
         _: &'a str,
-        order: ExecOrder,
+        order: ExecSpec,
         input: mpsc::Receiver<ExecInput>,
         output: mpsc::Sender<ExecOutput>,
-    ) -> Answer<'a, i32> {
+    ) -> RuntimeFuture<'a, i32> {
         async move {
             let dir = self.task_dir(key);
             let job = read_job(&dir)
                 .ok_or_else(|| RuntimeError::NotFound(format!("task {key} not found")))?;
             let (words, overrides) = (order.command.clone(), order.environment.clone());
-            let mut command = Surroundings { words, overrides, ..job.command };
+            let mut command = ExecEnv { words, overrides, ..job.command };
             if let Some(user) = &order.user
                 && let Some(ids) = ids_of(Some(user), &[]).await.map_err(RuntimeError::Refused)?
             {
@@ -617,17 +696,24 @@ impl Runtime for Process {
                     return Err(RuntimeError::Refused(format!("{path} is not a directory")));
                 }
             }
-            exec::run(&self.program, &dir, command, &order, input, output).await
+            let cgroups = job.scope.map(|(groups, _)| groups.shim_dirs()).unwrap_or_default();
+            let launch = LaunchRequest { command, on_terminal: order.tty, cgroups };
+            exec::run(&self.program, launch, &order, input, output).await
         }
         .boxed()
     }
 
-    fn working_dir<'a>(&'a self, key: &'a TaskKey, _: &'a str) -> Answer<'a, String> {
+    fn working_dir<'a>(&'a self, key: &'a TaskKey, _: &'a str) -> RuntimeFuture<'a, String> {
         async move { Ok(self.copier(key)?.command.working_dir.display().to_string()) }.boxed()
     }
 
-    fn look_at<'a>(&'a self, key: &'a TaskKey, _: &'a str, path: &'a str) -> Answer<'a, FileInfo> {
-        async move { self.copier(key)?.look_at(path).await }.boxed()
+    fn stat<'a>(
+        &'a self,
+        key: &'a TaskKey,
+        _: &'a str,
+        path: &'a str,
+    ) -> RuntimeFuture<'a, FileInfo> {
+        async move { self.copier(key)?.stat(path).await }.boxed()
     }
 
     fn read_files<'a>(
@@ -636,7 +722,7 @@ impl Runtime for Process {
         _: &'a str,
         path: &'a str,
         output: mpsc::Sender<ExecOutput>,
-    ) -> Answer<'a, ()> {
+    ) -> RuntimeFuture<'a, ()> {
         async move { self.copier(key)?.read(path, output).await }.boxed()
     }
 
@@ -646,7 +732,7 @@ impl Runtime for Process {
         _: &'a str,
         dir: &'a str,
         pattern: &'a PathPattern,
-    ) -> Answer<'a, Vec<PathBuf>> {
+    ) -> RuntimeFuture<'a, Vec<PathBuf>> {
         async move { self.copier(key)?.find(dir, pattern).await }.boxed()
     }
 
@@ -656,20 +742,32 @@ impl Runtime for Process {
         _: &'a str,
         path: &'a str,
         input: mpsc::Receiver<ExecInput>,
-    ) -> Answer<'a, ()> {
+    ) -> RuntimeFuture<'a, ()> {
         async move { self.copier(key)?.write(path, input).await }.boxed()
     }
 
-    fn inside<'a>(&'a self, _: &'a TaskKey, _: &'a str) -> Answer<'a, Option<IpAddr>> {
+    fn container_address<'a>(
+        &'a self,
+        _: &'a TaskKey,
+        _: &'a str,
+    ) -> RuntimeFuture<'a, Option<IpAddr>> {
         async { Ok(None) }.boxed()
     }
 
-    fn usage<'a>(&'a self, tasks: &'a [(TaskKey, String)]) -> Answer<'a, Vec<(TaskKey, Sample)>> {
+    fn usage<'a>(
+        &'a self,
+        tasks: &'a [(TaskKey, String)],
+    ) -> RuntimeFuture<'a, Vec<(TaskKey, UsageSample)>> {
         async {
             let groups: Vec<_> =
-                tasks.iter().map(|(key, _)| (key.clone(), self.group(key))).collect();
+                tasks.iter().map(|(key, _)| (key.clone(), self.task_groups(key))).collect();
             let read = move || {
-                let sample = |(key, group): (TaskKey, String)| Some((key, cgroup::sample(&group)?));
+                let sample = |(key, groups): (TaskKey, TaskGroups)| {
+                    Some((
+                        key,
+                        groups.possible_paths().iter().find_map(|group| UsageSample::of(group))?,
+                    ))
+                };
                 groups.into_iter().filter_map(sample).collect()
             };
             tokio::task::spawn_blocking(read).await.map_err(|error| failed(error.into()))
@@ -677,9 +775,9 @@ impl Runtime for Process {
         .boxed()
     }
 
-    fn disk_used<'a>(&'a self, owner: &'a Owner) -> Answer<'a, BTreeMap<TaskKey, u64>> {
+    fn disk_used<'a>(&'a self, owner: &'a TaskOwner) -> RuntimeFuture<'a, BTreeMap<TaskKey, u64>> {
         async {
-            let found = self.found(owner).map_err(failed)?;
+            let found = self.list_tasks(owner).map_err(failed)?;
             let dirs: Vec<_> = found
                 .into_iter()
                 .map(|(found, _)| (self.task_dir(&found.key).sandbox(), found.key))

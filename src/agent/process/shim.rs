@@ -1,57 +1,64 @@
 //! The shim: a small process that supervises one task.
 
-use std::io::{self, Write as _};
+use std::io::{self, Read as _, Write as _};
+use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, WaitOptions, WaitStatus};
 
-use super::files::{self, Ended, Job, Running, TaskDir, TaskJob, Word};
-use super::pid::{self, Ident};
-use super::{cgroup, log, terminal};
-use crate::agent::runtime::Exit;
+use super::files::{
+    self, ExitRecord, RunningRecord, ShimInstruction, ShimStatus, TaskDir, TaskJob,
+};
+use super::inherited::{self, OOM_SCORE_ADJ};
+use super::pid::{self, ProcessIdentity};
+use super::{cgroup, log};
+use crate::agent::cgroup::systemd::STOP_REQUEST;
+use crate::agent::runtime::TaskExit;
 use crate::clock;
 use crate::model::time::Timestamp;
 
 /// Timeout for the remaining output after the task's exit.
-const OUTPUT_LIMIT: Duration = Duration::from_secs(2);
+const OUTPUT_DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// Interval of checks whether the task's directory still exists.
-const HOME_LOOK: Duration = Duration::from_secs(3);
-/// Number of attempts to record the exit, and the delay between them.
-const END_TRIES: u32 = 3;
-/// Grace period of a task whose directory was removed.
-const FORGOTTEN_GRACE: Duration = Duration::from_secs(10);
+const DIR_POLL_INTERVAL: Duration = Duration::from_secs(3);
+/// Number of attempts to record the exit, [`DIR_POLL_INTERVAL`] apart.
+const EXIT_WRITE_ATTEMPTS: u32 = 3;
 /// Maximum number of lines waiting to be written.
-const LINES_WAITING: usize = 256;
-const OOM_SCORE_ADJ: &str = "/proc/self/oom_score_adj";
+const LINE_QUEUE_CAPACITY: usize = 256;
 /// Enough for a thread that only reads.
 const STACK_BYTES: usize = 128 << 10;
+
+/// Whether this shim has stopped its task, which then has not finished, whatever its exit code.
+static HAS_STOPPED_TASK: AtomicBool = AtomicBool::new(false);
 
 /// Runs the instruction in `dir`; returns the exit code of the shim, not of the task.
 ///
 /// Called by `main` before anything else is set up: every task has a shim, which has to stay small.
 pub fn shim(dir: &Path) -> i32 {
+    inherited::reset();
     let dir = TaskDir(dir.to_owned());
-    let outcome = match files::read::<Job>(&dir.job()) {
-        Ok(Some(Job::Task(job))) => see_through(&dir, &job),
-        Ok(Some(Job::Terminal(job))) => Err(terminal::become_command(&job)),
+    let outcome = match files::read::<ShimInstruction>(&dir.job()) {
+        Ok(Some(ShimInstruction::Task(job))) => supervise(&dir, &job),
         Ok(None) => Err(format!("{} has no job file", dir.0.display())),
         Err(error) => Err(format!("{}: {error}", dir.job().display())),
     };
     match outcome {
         Ok(()) => 0,
         Err(text) => {
-            say(&Word::Failed(text));
+            send_status(&ShimStatus::Failed(text));
             1
         }
     }
 }
 
 /// Sends the message to the agent. If the agent has exited, the next one reads the files instead.
-fn say(word: &Word) {
+fn send_status(word: &ShimStatus) {
     let mut out = io::stdout();
     if let Ok(mut line) = serde_json::to_vec(word) {
         line.push(b'\n');
@@ -59,30 +66,40 @@ fn say(word: &Word) {
     }
 }
 
-fn see_through(dir: &TaskDir, job: &TaskJob) -> Result<(), String> {
+fn supervise(dir: &TaskDir, job: &TaskJob) -> Result<(), String> {
     // Detaches from the agent's terminal and its signals.
     let _ = rustix::process::setsid();
     // Orphaned processes of the task become children of the shim, which can then kill them.
     let own = rustix::process::getpid();
     let _ = rustix::process::set_child_subreaper(Some(own));
-    let mut writer = log::Writer::open(&dir.log())
+    let mut writer = log::RotatingLogWriter::open(&dir.log())
         .map_err(|error| format!("its log can't be written: {error}"))?;
-    let kills_before = cgroup::oom_kills(&job.cgroups);
-    let mut child = start(job)?;
+    let stop_requests = stop_requests().map_err(|error| format!("signals: {error}"))?;
+    let cgroups = match &job.scope {
+        Some((groups, limits)) => groups.create_in_scope(*limits)?,
+        None => job.cgroups.clone(),
+    };
+    let kills_before = cgroup::oom_kills(&cgroups);
+    let mut child = start(job, &cgroups)?;
     let child_pid = i32::try_from(child.id()).unwrap_or_default();
     let started_at = clock::wall_nanos();
-    let idents = Ident::of(own.as_raw_nonzero().get()).zip(Ident::of(child_pid));
+    let idents =
+        ProcessIdentity::of(own.as_raw_nonzero().get()).zip(ProcessIdentity::of(child_pid));
     let Some((shim, child_ident)) = idents else {
         return Err("the process can't be found in /proc".to_owned());
     };
-    let running =
-        Running { run: job.run, shim, child: child_ident, started_at: started_at / 1_000_000 };
+    let running = RunningRecord {
+        run: job.run,
+        shim,
+        child: child_ident,
+        started_at: started_at / 1_000_000,
+    };
     if let Err(error) = files::write(&dir.running(), &running) {
         let _ = child.kill();
         return Err(format!("{} can't be written: {error}", dir.running().display()));
     }
 
-    let (lines, waiting) = mpsc::sync_channel::<(u64, log::Output)>(LINES_WAITING);
+    let (lines, waiting) = mpsc::sync_channel::<(u64, log::OutputFragment)>(LINE_QUEUE_CAPACITY);
     let mut readers = Vec::new();
     if let Some(out) = child.stdout.take() {
         readers.push(reader(out, false, lines.clone()));
@@ -102,59 +119,82 @@ fn see_through(dir: &TaskDir, job: &TaskJob) -> Result<(), String> {
         let _ = child.kill();
         return Err(format!("a thread could not be started: {error}"));
     }
-    say(&Word::Running(running));
+    send_status(&ShimStatus::Running(running));
     // Closes the pipe, for whose end the agent waits.
     if let Ok(null) = std::fs::File::options().write(true).open("/dev/null") {
         let _ = rustix::stdio::dup2_stdout(&null);
     }
 
-    let (job_file, group) = (dir.job(), child_pid);
+    let (job_file, stop) = (dir.job(), (job.stop_signal, job.stop_grace));
     let looking = std::thread::Builder::new().stack_size(STACK_BYTES);
     // Without this thread, the task still runs.
-    let _ = looking.spawn(move || end_if_forgotten(&job_file, group));
+    let _ = looking.spawn(move || stop_on_request(stop_requests, &job_file, child_pid, stop));
 
     let status = wait_for(child_pid);
     let finished_at = clock::wall_nanos() / 1_000_000;
-    end_the_rest(own, child_pid);
+    let was_stopped = HAS_STOPPED_TASK.load(Ordering::SeqCst);
+    kill_remaining(own, child_pid);
+    if let Some((groups, _)) = &job.scope {
+        groups.kill_scope();
+    }
     // Ends when no process has the output open any more.
-    let _: Result<(), RecvTimeoutError> = finish.recv_timeout(OUTPUT_LIMIT);
-    let exit = Exit {
+    let _: Result<(), RecvTimeoutError> = finish.recv_timeout(OUTPUT_DRAIN_TIMEOUT);
+    let mut exit = TaskExit {
         code: code(status),
-        oom_killed: cgroup::oom_kills(&job.cgroups) > kills_before,
+        oom_killed: cgroup::oom_kills(&cgroups) > kills_before,
         finished_at: Some(Timestamp(finished_at)),
-        ..Exit::default()
+        ..TaskExit::default()
     };
-    let ended = Ended { run: job.run, exit };
+    if was_stopped {
+        exit.code = if exit.code == 0 { 128 + job.stop_signal } else { exit.code };
+        exit.error = "stopped by its host, as at a shutdown".to_owned();
+    }
+    let ended = ExitRecord { run: job.run, exit };
     // A full disk may have free space soon. Without a recorded exit, the run would count as killed.
-    let mut tries = 0..END_TRIES;
+    let mut tries = 0..EXIT_WRITE_ATTEMPTS;
     loop {
         match files::write(&dir.ended(), &ended) {
             Err(_) if tries.next().is_some() && dir.job().exists() => {
-                std::thread::sleep(HOME_LOOK);
+                std::thread::sleep(DIR_POLL_INTERVAL);
             }
             outcome => return outcome.map_err(|error| error.to_string()),
         }
     }
 }
 
-fn start(job: &TaskJob) -> Result<std::process::Child, String> {
+fn start(job: &TaskJob, cgroups: &[PathBuf]) -> Result<std::process::Child, String> {
     let mut command = job.command.command().ok_or("the command is empty")?;
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0);
     let program = job.command.words.first().cloned().unwrap_or_default();
     // The child starts in its groups; the shim itself is not subject to their limits.
     let home = cgroup::own();
-    cgroup::enter(&job.cgroups).map_err(|error| format!("control groups: {error}"))?;
-    let start = || job.command.as_its_user(|| command.spawn());
-    let child = without_protection(|| job.bounds.within(start));
-    if !job.cgroups.is_empty() {
+    cgroup::enter(cgroups).map_err(|error| format!("control groups: {error}"))?;
+    let start = || job.command.run_as_user(|| command.spawn());
+    let child = without_oom_protection(|| job.bounds.within(start));
+    if !cgroups.is_empty() {
         let _ = cgroup::enter(&home);
     }
-    child.map_err(|error| format!("{program}: {error}"))
+    let remedy = |error: &io::Error| remedy(&program, &job.command.working_dir, error);
+    child.map_err(|error| format!("{program}: {error}{}", remedy(&error)))
+}
+
+/// A hint for when the program is in the working directory, as a fetched one is, and does not
+/// start.
+fn remedy(program: &str, working_dir: &Path, error: &io::Error) -> String {
+    match (error.kind(), working_dir.join(program).metadata()) {
+        (io::ErrorKind::NotFound, Ok(_)) if !program.contains('/') => {
+            format!("; for the file in its directory, write ./{program}")
+        }
+        (io::ErrorKind::PermissionDenied, Ok(file)) if file.mode() & 0o111 == 0 => {
+            "; the file is not executable (under fetch: executable: true)".to_owned()
+        }
+        _ => String::new(),
+    }
 }
 
 /// Runs `work` without the agent's protection from the kernel's OOM killer, which child processes
 /// would inherit; see proc(5), `oom_score_adj`.
-fn without_protection<T>(work: impl FnOnce() -> T) -> T {
+fn without_oom_protection<T>(work: impl FnOnce() -> T) -> T {
     let own = std::fs::read_to_string(OOM_SCORE_ADJ).unwrap_or_default();
     let _ = std::fs::write(OOM_SCORE_ADJ, "0");
     let done = work();
@@ -165,7 +205,7 @@ fn without_protection<T>(work: impl FnOnce() -> T) -> T {
 fn reader(
     from: impl io::Read + Send + 'static,
     stderr: bool,
-    lines: mpsc::SyncSender<(u64, log::Output)>,
+    lines: mpsc::SyncSender<(u64, log::OutputFragment)>,
 ) -> io::Result<std::thread::JoinHandle<()>> {
     std::thread::Builder::new().stack_size(STACK_BYTES).spawn(move || {
         log::copy(from, stderr, |line| {
@@ -174,15 +214,29 @@ fn reader(
     })
 }
 
-/// Stops the task when its directory is removed: no agent would find it again, and its replacement
-/// may already run.
-fn end_if_forgotten(job: &Path, group: i32) {
-    while !matches!(job.try_exists(), Ok(false)) {
-        std::thread::sleep(HOME_LOOK);
-    }
+/// A socket that has a byte for each signal that asks this shim to stop its task.
+fn stop_requests() -> io::Result<UnixStream> {
+    let (requests, handler) = UnixStream::pair()?;
+    signal_hook::low_level::pipe::register(STOP_REQUEST, handler.try_clone()?)?;
+    signal_hook::low_level::pipe::register(signal_hook::consts::SIGTERM, handler)?;
+    requests.set_read_timeout(Some(DIR_POLL_INTERVAL))?;
+    Ok(requests)
+}
+
+/// Stops the task on request, and when its directory is removed: no agent would find it again, and its
+/// replacement may already run.
+fn stop_on_request(
+    mut requests: UnixStream,
+    job: &Path,
+    group: i32,
+    (signal, grace): (i32, Duration),
+) {
+    while requests.read(&mut [0]).is_err() && !matches!(job.try_exists(), Ok(false)) {}
     let Some(group) = Pid::from_raw(group) else { return };
-    let _ = rustix::process::kill_process_group(group, Signal::TERM);
-    std::thread::sleep(FORGOTTEN_GRACE);
+    HAS_STOPPED_TASK.store(true, Ordering::SeqCst);
+    let signal = Signal::from_named_raw(signal).unwrap_or(Signal::TERM);
+    let _ = rustix::process::kill_process_group(group, signal);
+    std::thread::sleep(grace);
     let _ = rustix::process::kill_process_group(group, Signal::KILL);
 }
 
@@ -207,11 +261,11 @@ fn code(status: Option<WaitStatus>) -> i32 {
 }
 
 /// Kills what is left of an exited task: its process group, and processes that have left the group.
-fn end_the_rest(own: Pid, child: i32) {
+fn kill_remaining(own: Pid, child: i32) {
     if let Some(group) = Pid::from_raw(child) {
         let _ = rustix::process::kill_process_group(group, Signal::KILL);
     }
-    let limit = Instant::now() + OUTPUT_LIMIT;
+    let limit = Instant::now() + OUTPUT_DRAIN_TIMEOUT;
     while Instant::now() < limit {
         for orphan in pid::children(own.as_raw_nonzero().get()) {
             let _ = rustix::process::kill_process(orphan, Signal::KILL);

@@ -7,7 +7,7 @@ use rustix::process::{Gid, getegid, geteuid, getgroups};
 
 /// The user and groups of a process.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Ids {
+pub(super) struct UserIds {
     pub(super) uid: u32,
     pub(super) gid: u32,
     /// The user's supplementary groups; none if a group is specified.
@@ -19,14 +19,14 @@ pub(super) struct Ids {
 ///
 /// # Errors
 /// If the user or a group does not exist.
-pub(super) fn ids(user: Option<&str>, groups: &[String]) -> Result<Option<Ids>, String> {
+pub(super) fn ids(user: Option<&str>, groups: &[String]) -> Result<Option<UserIds>, String> {
     let mut ids = match user {
-        Some(user) => find(user, &Host)?,
+        Some(user) => find(user, &HostUsers)?,
         None if groups.is_empty() => return Ok(None),
         None => own()?,
     };
     for name in groups {
-        let gid = group(name, &Host)?;
+        let gid = group(name, &HostUsers)?;
         if !ids.groups.contains(&gid) {
             ids.groups.push(gid);
         }
@@ -35,48 +35,48 @@ pub(super) fn ids(user: Option<&str>, groups: &[String]) -> Result<Option<Ids>, 
 }
 
 /// The user and groups of this process.
-fn own() -> Result<Ids, String> {
+fn own() -> Result<UserIds, String> {
     let groups = getgroups().map_err(|error| format!("the agent's own groups: {error}"))?;
     let (uid, gid) = (geteuid().as_raw(), getegid().as_raw());
-    Ok(Ids { uid, gid, groups: groups.into_iter().map(Gid::as_raw).collect() })
+    Ok(UserIds { uid, gid, groups: groups.into_iter().map(Gid::as_raw).collect() })
 }
 
 /// The sources of users and groups.
-trait Users {
+trait UserDatabase {
     /// The lines of `/etc/passwd` or `/etc/group`.
     fn file(&self, database: &str) -> String;
     /// The entry in other sources, such as LDAP or SSSD; empty if there is none.
-    fn elsewhere(&self, database: &str, key: &str) -> String;
+    fn nss_entry(&self, database: &str, key: &str) -> String;
     /// The numbers of all groups of a user; empty if unknown.
     fn groups(&self, user: &str) -> String;
 }
 
-struct Host;
+struct HostUsers;
 
 /// The output of a program; empty if it fails. A static binary can't load the host's NSS libraries,
 /// which know the other sources.
-fn printed(program: &str, arguments: &[&str]) -> String {
+fn command_output(program: &str, arguments: &[&str]) -> String {
     let output = Command::new(program).args(arguments).stdin(Stdio::null()).output();
     let output = output.ok().filter(|output| output.status.success());
     output.map(|output| String::from_utf8_lossy(&output.stdout).into_owned()).unwrap_or_default()
 }
 
-impl Users for Host {
+impl UserDatabase for HostUsers {
     fn file(&self, database: &str) -> String {
         fs::read_to_string(format!("/etc/{database}")).unwrap_or_default()
     }
 
-    fn elsewhere(&self, database: &str, key: &str) -> String {
-        printed("getent", &[database, key])
+    fn nss_entry(&self, database: &str, key: &str) -> String {
+        command_output("getent", &[database, key])
     }
 
     fn groups(&self, user: &str) -> String {
-        printed("id", &["-G", "--", user])
+        command_output("id", &["-G", "--", user])
     }
 }
 
 /// The fields of the entry with that name or number.
-fn entry(users: &dyn Users, database: &str, key: &str) -> Option<Vec<String>> {
+fn entry(users: &dyn UserDatabase, database: &str, key: &str) -> Option<Vec<String>> {
     let of = |text: String| {
         let mut lines = text.lines().map(|line| line.split(':').map(str::to_owned).collect());
         lines.find(|fields: &Vec<String>| {
@@ -85,17 +85,17 @@ fn entry(users: &dyn Users, database: &str, key: &str) -> Option<Vec<String>> {
     };
     // A leading `-` would be parsed as an option.
     let is_name = !key.is_empty() && !key.starts_with('-');
-    of(users.file(database)).or_else(|| is_name.then(|| of(users.elsewhere(database, key)))?)
+    of(users.file(database)).or_else(|| is_name.then(|| of(users.nss_entry(database, key)))?)
 }
 
 /// The number of a group with that name or number.
-fn group(name: &str, users: &dyn Users) -> Result<u32, String> {
+fn group(name: &str, users: &dyn UserDatabase) -> Result<u32, String> {
     let known = || entry(users, "group", name)?.get(2)?.parse().ok();
     let gid = name.parse().ok().or_else(known);
     gid.ok_or_else(|| format!("group {name:?} is not known on this host"))
 }
 
-fn find(text: &str, users: &dyn Users) -> Result<Ids, String> {
+fn find(text: &str, users: &dyn UserDatabase) -> Result<UserIds, String> {
     let (user, wanted_group) = match text.split_once(':') {
         Some((user, group)) => (user, Some(group)),
         None => (text, None),
@@ -105,14 +105,15 @@ fn find(text: &str, users: &dyn Users) -> Result<Ids, String> {
     let uid = user.parse().ok().or_else(|| known.as_ref().and_then(|fields| number(fields, 2)));
     let uid = uid.ok_or_else(|| format!("user {user:?} is not known on this host"))?;
     if let Some(name) = wanted_group {
-        return Ok(Ids { uid, gid: group(name, users)?, groups: Vec::new() });
+        return Ok(UserIds { uid, gid: group(name, users)?, groups: Vec::new() });
     }
     // For a UID without an entry, the GID is the same number.
     let gid = known.as_ref().and_then(|fields| number(fields, 3)).unwrap_or(uid);
     let name = known.as_ref().and_then(|fields| fields.first()).cloned().unwrap_or_default();
-    let mut groups: Vec<u32> = match name.is_empty() || name.starts_with('-') {
-        true => Vec::new(),
-        false => users.groups(&name).split_whitespace().filter_map(|id| id.parse().ok()).collect(),
+    let mut groups: Vec<u32> = if name.is_empty() || name.starts_with('-') {
+        Vec::new()
+    } else {
+        users.groups(&name).split_whitespace().filter_map(|id| id.parse().ok()).collect()
     };
     if groups.is_empty() && !name.is_empty() {
         // The host has no `id` command.
@@ -124,7 +125,7 @@ fn find(text: &str, users: &dyn Users) -> Result<Ids, String> {
         groups = lines.filter(has).filter_map(|fields| number(&fields, 2)).collect();
     }
     groups.retain(|group| *group != gid);
-    Ok(Ids { uid, gid, groups })
+    Ok(UserIds { uid, gid, groups })
 }
 
 #[cfg(test)]
@@ -136,7 +137,7 @@ mod tests {
         has_tools: bool,
     }
 
-    impl Users for Played {
+    impl UserDatabase for Played {
         fn file(&self, database: &str) -> String {
             match database {
                 "passwd" => "root:x:0:0:root:/root:/bin/sh\nwww:x:33:34::/var/www:/bin/false\n",
@@ -145,7 +146,7 @@ mod tests {
             .to_owned()
         }
 
-        fn elsewhere(&self, database: &str, key: &str) -> String {
+        fn nss_entry(&self, database: &str, key: &str) -> String {
             match (database, key) {
                 ("passwd", "ann" | "5001") if self.has_tools => {
                     "ann:*:5001:5000:Ann:/home/ann:/bin/sh\n"
@@ -176,7 +177,7 @@ mod tests {
                 ("7:8", 7, 8, &[]),
                 ("www:adm", 33, 4, &[]),
             ] {
-                let ids = Ids { uid, gid, groups: groups.to_vec() };
+                let ids = UserIds { uid, gid, groups: groups.to_vec() };
                 assert_eq!(find(text, &users), Ok(ids), "{text}");
             }
             assert!(find("nobody-here", &users).unwrap_err().contains("nobody-here"));
@@ -189,7 +190,7 @@ mod tests {
     fn users_of_a_directory_service_are_known_too() {
         let users = Played { has_tools: true };
         let ids = |text| find(text, &users).unwrap();
-        assert_eq!(ids("ann"), Ids { uid: 5001, gid: 5000, groups: vec![5002, 27] });
+        assert_eq!(ids("ann"), UserIds { uid: 5001, gid: 5000, groups: vec![5002, 27] });
         assert_eq!(ids("5001"), ids("ann"));
         assert_eq!(ids("ann:staff").gid, 5002);
     }

@@ -11,17 +11,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use rustix::fs::{Access, access, statfs};
 
-use crate::agent::order::TaskKey;
+use crate::agent::launch_spec::TaskKey;
 use crate::model::agent::Config;
 
-/// Where it is unless the settings say so; the first that is in memory, and writable.
-const PLACES: [&str; 2] = ["/run", "/dev/shm"];
+/// The default locations; the first that is in memory and writable is used.
+const DEFAULT_ROOTS: [&str; 2] = ["/run", "/dev/shm"];
 /// tmpfs and ramfs, as statfs(2) names them.
 const IN_MEMORY: [u32; 2] = [0x0102_1994, 0x8584_58f6];
 
 /// The directory of one agent.
 #[derive(Debug, Clone)]
-pub(super) struct Memory {
+pub(super) struct SecretsDir {
     root: PathBuf,
     /// Whether it may exist; most agents never need it.
     used: Arc<AtomicBool>,
@@ -31,17 +31,18 @@ fn is_in_memory(dir: &Path) -> bool {
     statfs(dir).is_ok_and(|found| IN_MEMORY.contains(&(found.f_type as u32)))
 }
 
-impl Memory {
+impl SecretsDir {
     pub(super) fn of(config: &Config) -> Self {
         let absolute = |path: &PathBuf| std::path::absolute(path).unwrap_or_else(|_| path.clone());
         let fits = |dir: &PathBuf| is_in_memory(dir) && access(dir, Access::WRITE_OK).is_ok();
-        let usual = || PLACES.map(PathBuf::from).into_iter().find(fits);
+        let usual = || DEFAULT_ROOTS.map(PathBuf::from).into_iter().find(fits);
         let place = config.secrets_dir.as_ref().map(absolute).or_else(usual);
         // Several agents may share a host.
         let own =
             xxhash_rust::xxh3::xxh3_64(absolute(&config.data_dir).as_os_str().as_encoded_bytes());
-        let root =
-            place.unwrap_or_else(|| PLACES[0].into()).join(format!("orch-secrets-{own:016x}"));
+        let root = place
+            .unwrap_or_else(|| DEFAULT_ROOTS[0].into())
+            .join(format!("orch-secrets-{own:016x}"));
         Self { used: Arc::new(root.exists().into()), root }
     }
 

@@ -1,11 +1,11 @@
-//! Secrets and identities of tasks: asked from a server at each start, and kept in memory only.
+//! Secrets and identities of tasks: requested from a server at each start, and kept in memory only.
 //! Assignments, which are on disk, only name them.
 //!
-//! Start at [`Secrets::begin`] for a start, at `attend` for a running task.
+//! Start at [`SecretManager::inject`] for a start, at `renew` for a running task.
 
-mod ask;
-mod attend;
-mod begin;
+mod client;
+mod renew;
+mod inject;
 mod memory;
 mod one_off;
 
@@ -13,27 +13,23 @@ use std::path::PathBuf;
 
 use tokio::sync::watch;
 
-pub use self::begin::SecretsOrder;
-use self::memory::Memory;
-use super::order::TaskKey;
-use crate::ground::Ground;
+pub use self::inject::TaskSecretInputs;
+use self::memory::SecretsDir;
+use super::launch_spec::TaskKey;
+use crate::env::Env;
 use crate::model::agent::Config;
 
 /// The secrets of this node's tasks. Clones share everything.
 #[derive(Debug, Clone)]
-pub(super) struct Secrets {
-    memory: Memory,
-    ground: Ground,
+pub(super) struct SecretManager {
+    memory: SecretsDir,
+    env: Env,
     servers: watch::Receiver<Vec<String>>,
 }
 
-impl Secrets {
-    pub(super) fn new(
-        config: &Config,
-        ground: &Ground,
-        servers: watch::Receiver<Vec<String>>,
-    ) -> Self {
-        Self { memory: Memory::of(config), ground: ground.clone(), servers }
+impl SecretManager {
+    pub(super) fn new(config: &Config, env: &Env, servers: watch::Receiver<Vec<String>>) -> Self {
+        Self { memory: SecretsDir::of(config), env: env.clone(), servers }
     }
 
     /// Removes the secrets of all tasks but these.

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use tokio_util::task::AbortOnDropHandle;
 
-use super::Secrets;
-use super::begin::write_identity;
-use crate::agent::order::{TaskKey, TaskOrder};
+use super::SecretManager;
+use super::inject::write_identity;
+use crate::agent::launch_spec::{LaunchSpec, TaskKey};
 use crate::agent::runtime::RuntimeError;
 use crate::rpc::v1::SecretValues;
 
@@ -31,11 +31,11 @@ impl Drop for SecretsGuard {
     }
 }
 
-impl Secrets {
-    /// Adds the secrets to an order, and the identity of the task `replica`.
-    pub(crate) async fn give_one_off(
+impl SecretManager {
+    /// Adds the secrets to a launch spec, and the identity of the task `replica`.
+    pub(crate) async fn inject_one_off(
         &self,
-        order: &mut TaskOrder,
+        order: &mut LaunchSpec,
         replica: TaskKey,
         values: &SecretValues,
     ) -> Result<Option<SecretsGuard>, RuntimeError> {
@@ -59,7 +59,7 @@ impl Secrets {
         });
         in_use().push(order.key.clone());
         let guard = SecretsGuard { key: order.key.clone(), _renewal };
-        self.give(order, &secrets, values, identity.as_ref())
+        self.apply(order, &secrets, values, identity.as_ref())
             .map_err(|why| RuntimeError::Failed(format!("can't write the secrets: {why}")))?;
         Ok(Some(guard))
     }

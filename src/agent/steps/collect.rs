@@ -12,9 +12,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::spool::{Spool, SpoolWriter};
 use super::step::blocking;
-use crate::agent::order::TaskKey;
+use crate::agent::launch_spec::TaskKey;
 use crate::agent::runtime::{ExecOutput, Runtime, RuntimeError};
-use crate::archive::bundle::Bundle;
+use crate::archive::bundle::TarBundle;
 use crate::archive::pattern::{Match, PathPattern};
 use crate::limits::SESSION_QUEUE_MAX;
 
@@ -24,7 +24,7 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 const SEPARATE_READS: usize = 16;
 
 /// The files of a task.
-pub(super) struct Collector<'a> {
+pub(super) struct ArtifactCollector<'a> {
     pub(super) runtime: &'a dyn Runtime,
     pub(super) key: &'a TaskKey,
     pub(super) handle: &'a str,
@@ -34,31 +34,31 @@ pub(super) struct Collector<'a> {
 }
 
 /// A file or directory to read, relative to the working directory.
-struct Root {
+struct ReadRoot {
     path: PathBuf,
     /// Only its matches are kept; without it, everything.
     filter: Option<PathPattern>,
 }
 
-impl Collector<'_> {
+impl ArtifactCollector<'_> {
     /// Returns the archive of all that could be read, and why one of the other paths could not.
     pub(super) async fn collect(
         &self,
         paths: &[String],
-    ) -> Result<(Spool, Option<Problem>), String> {
+    ) -> Result<(Spool, Option<ArtifactPathError>), String> {
         let work = self.runtime.working_dir(self.key, self.handle).await;
         let work = work.map_err(|error| error.to_string())?;
-        let mut bundle = Bundle::new(SpoolWriter::create(self.dir, self.cancel.clone())?);
+        let mut bundle = TarBundle::new(SpoolWriter::create(self.dir, self.cancel.clone())?);
         let mut problems = Vec::new();
         for path in paths {
             let pattern = PathPattern::new(path);
             let mut parts = Vec::new();
             let found = match self.read_matches(&work, &pattern, &mut parts).await {
-                Ok(()) if parts.is_empty() => Some(Problem::missing(&work, &pattern)),
+                Ok(()) if parts.is_empty() => Some(ArtifactPathError::missing(&work, &pattern)),
                 Ok(()) => None,
-                Err(error) => {
-                    Some(Problem::Unreadable(format!("artifact {path} can't be read: {error}")))
-                }
+                Err(error) => Some(ArtifactPathError::Unreadable(format!(
+                    "artifact {path} can't be read: {error}"
+                ))),
             };
             problems.extend(found);
             bundle = blocking(move || {
@@ -72,7 +72,8 @@ impl Collector<'_> {
             .await?;
         }
         let finish = move || bundle.finish().map_err(|error| error.to_string())?.finish();
-        let worst = problems.into_iter().min_by_key(|one| matches!(one, Problem::Missing(_)));
+        let worst =
+            problems.into_iter().min_by_key(|one| matches!(one, ArtifactPathError::Missing(_)));
         Ok((blocking(finish).await?, worst))
     }
 
@@ -85,7 +86,7 @@ impl Collector<'_> {
     ) -> Result<(), RuntimeError> {
         // A file that is named like the pattern is meant, for example report[1].txt.
         if pattern.is_literal() || !pattern.as_str().contains('*') {
-            let root = Root { path: pattern.as_str().into(), filter: None };
+            let root = ReadRoot { path: pattern.as_str().into(), filter: None };
             self.read_all(work, vec![root], parts).await?;
             if pattern.is_literal() || !parts.is_empty() {
                 return Ok(());
@@ -98,7 +99,7 @@ impl Collector<'_> {
         let roots = fewer_reads(found, Path::new(work)).into_iter().map(|path| {
             let filter =
                 Some(pattern.clone()).filter(|_| pattern.compare(&path) != Match::Selected);
-            Root { path, filter }
+            ReadRoot { path, filter }
         });
         self.read_all(work, roots.collect(), parts).await
     }
@@ -106,7 +107,7 @@ impl Collector<'_> {
     async fn read_all(
         &self,
         work: &str,
-        mut roots: Vec<Root>,
+        mut roots: Vec<ReadRoot>,
         parts: &mut Vec<Spool>,
     ) -> Result<(), RuntimeError> {
         let mut failure = None;
@@ -114,7 +115,8 @@ impl Collector<'_> {
             match self.read(work, root).await {
                 Ok((part, hard_links)) => {
                     parts.extend(part);
-                    roots.extend(hard_links.into_iter().map(|path| Root { path, filter: None }));
+                    roots
+                        .extend(hard_links.into_iter().map(|path| ReadRoot { path, filter: None }));
                 }
                 Err(RuntimeError::NotFound(_)) => {}
                 Err(error @ RuntimeError::Unavailable(_)) => return Err(error),
@@ -128,7 +130,7 @@ impl Collector<'_> {
     async fn read(
         &self,
         work: &str,
-        root: Root,
+        root: ReadRoot,
     ) -> Result<(Option<Spool>, Vec<PathBuf>), RuntimeError> {
         let full = Path::new(work).join(&root.path);
         let not_text = || RuntimeError::Failed(format!("{} is not valid UTF-8", full.display()));
@@ -164,7 +166,7 @@ impl Collector<'_> {
     }
 }
 
-impl Root {
+impl ReadRoot {
     /// Selects from the runtime's stream, and names the entries from the working directory.
     fn repack(
         &self,
@@ -179,22 +181,22 @@ impl Root {
             has_entries.set(has_entries.get() || is_wanted);
             is_wanted.then_some(path)
         };
-        let mut bundle = Bundle::new(to);
+        let mut bundle = TarBundle::new(to);
         let hard_links = bundle.add_selected(from, place).map_err(|error| error.to_string())?;
         let spool = bundle.finish().map_err(|error| error.to_string())?.finish()?;
         Ok((has_entries.get().then_some(spool), hard_links))
     }
 }
 
-/// Why a path of `artifacts` was not kept.
+/// Why a path of `artifacts` was not collected.
 #[derive(Debug)]
-pub(super) enum Problem {
+pub(super) enum ArtifactPathError {
     /// Nothing has this path, which is no error for a task that has failed.
     Missing(String),
     Unreadable(String),
 }
 
-impl Problem {
+impl ArtifactPathError {
     fn missing(work: &str, pattern: &PathPattern) -> Self {
         let (path, remedy) = (pattern.as_str(), "create it, or correct the path in artifacts");
         Self::Missing(match pattern.is_literal() {

@@ -8,26 +8,26 @@ use std::path::{Path, PathBuf};
 
 use tempfile::TempPath;
 
-use crate::archive::bundle::Bundle;
+use crate::archive::bundle::TarBundle;
 use crate::archive::index::{self, Content};
-use crate::limits::FILE_PIECE_BYTES;
-use crate::model::run::Files;
+use crate::limits::FILE_CHUNK_BYTES;
+use crate::model::run::StepArtifacts;
 
 /// The fetched artifacts of one attempt.
-pub(super) struct Input {
-    pub(super) files: Files,
+pub(super) struct MergeInput {
+    pub(super) files: StepArtifacts,
     pub(super) archive: TempPath,
 }
 
-/// The step that has kept the files, for messages.
-pub(super) fn origin(files: &Files) -> String {
+/// The step that produced the files, for messages.
+pub(super) fn origin(files: &StepArtifacts) -> String {
     match files.step.as_str() {
         "" => files.from.to_string(),
         step => format!("step {step} ({})", files.from),
     }
 }
 
-impl Input {
+impl MergeInput {
     fn open(&self) -> Result<File, String> {
         File::open(&self.archive).map_err(|error| self.invalid(&error))
     }
@@ -43,11 +43,11 @@ impl Input {
 }
 
 /// Writes the archives to `to`, in the order of `inputs`, and removes them.
-pub(super) fn merge(inputs: Vec<Input>, to: &Path) -> Result<(), String> {
+pub(super) fn merge(inputs: Vec<MergeInput>, to: &Path) -> Result<(), String> {
     let displaced = check_conflicts(&inputs)?;
     let unwritable = |error: &dyn std::fmt::Display| format!("{}: {error}", to.display());
     let file = File::create(to).map_err(|error| unwritable(&error))?;
-    let mut bundle = Bundle::new(BufWriter::new(file));
+    let mut bundle = TarBundle::new(BufWriter::new(file));
     for (input, displaced) in inputs.into_iter().zip(displaced) {
         let place = |name: &Path| {
             let path = Path::new(&input.files.into).join(name);
@@ -65,7 +65,7 @@ pub(super) fn merge(inputs: Vec<Input>, to: &Path) -> Result<(), String> {
 
 /// Returns for each input its paths at which a later one has a directory instead of a file, or the
 /// reverse: unpacking replaces only files by files.
-fn check_conflicts(inputs: &[Input]) -> Result<Vec<BTreeSet<PathBuf>>, String> {
+fn check_conflicts(inputs: &[MergeInput]) -> Result<Vec<BTreeSet<PathBuf>>, String> {
     let mut claims: BTreeMap<PathBuf, Vec<(usize, Content)>> = BTreeMap::new();
     for (i, input) in inputs.iter().enumerate() {
         let entries = index::read(&input.open()?, usize::MAX);
@@ -110,7 +110,7 @@ fn check_conflicts(inputs: &[Input]) -> Result<Vec<BTreeSet<PathBuf>>, String> {
     Ok(displaced)
 }
 
-fn is_same(left: (&Input, &Content), right: (&Input, &Content)) -> Result<bool, String> {
+fn is_same(left: (&MergeInput, &Content), right: (&MergeInput, &Content)) -> Result<bool, String> {
     let (&Content::File { offset, size }, &Content::File { offset: other, size: other_size }) =
         (left.1, right.1)
     else {
@@ -121,8 +121,8 @@ fn is_same(left: (&Input, &Content), right: (&Input, &Content)) -> Result<bool, 
     }
     let files = (left.0.open()?, right.0.open()?);
     let compare = || -> io::Result<bool> {
-        for at in (0..size).step_by(FILE_PIECE_BYTES) {
-            let length = (size - at).min(FILE_PIECE_BYTES as u64) as usize;
+        for at in (0..size).step_by(FILE_CHUNK_BYTES) {
+            let length = (size - at).min(FILE_CHUNK_BYTES as u64) as usize;
             let mut pieces = (vec![0; length], vec![0; length]);
             files.0.read_exact_at(&mut pieces.0, offset + at)?;
             files.1.read_exact_at(&mut pieces.1, other + at)?;
@@ -140,25 +140,26 @@ mod tests {
     use std::fs;
 
     use super::*;
-    use crate::archive::{Top, pack, unpack};
+    use crate::archive::{TopLevel, pack, unpack};
     use crate::model::name::AllocId;
 
     /// The artifacts of a step: one file.
-    fn input(step: &str, replaces: &[&str], path: &str, text: &str) -> Input {
+    fn input(step: &str, replaces: &[&str], path: &str, text: &str) -> MergeInput {
         let file = tempfile::NamedTempFile::new().unwrap();
         fs::write(&file, text).unwrap();
         let archive = tempfile::NamedTempFile::new().unwrap();
         pack(file.path(), Path::new(path), &archive).unwrap();
         let replaces = replaces.iter().map(ToString::to_string).collect();
-        let files = Files { from: AllocId(1), into: String::new(), step: step.into(), replaces };
-        Input { files, archive: archive.into_temp_path() }
+        let files =
+            StepArtifacts { from: AllocId(1), into: String::new(), step: step.into(), replaces };
+        MergeInput { files, archive: archive.into_temp_path() }
     }
 
     /// What a step finds at `path`.
-    fn merged<const N: usize>(inputs: [Input; N], path: &str) -> Result<String, String> {
+    fn merged<const N: usize>(inputs: [MergeInput; N], path: &str) -> Result<String, String> {
         let (dir, all) = (tempfile::tempdir().unwrap(), tempfile::NamedTempFile::new().unwrap());
         merge(inputs.into(), all.path())?;
-        unpack(all.as_file(), dir.path(), &Top::Keep).unwrap();
+        unpack(all.as_file(), dir.path(), &TopLevel::Keep).unwrap();
         Ok(fs::read_to_string(dir.path().join(path)).unwrap())
     }
 

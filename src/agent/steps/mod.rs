@@ -1,9 +1,10 @@
-//! What steps of runs have beside other tasks: a directory that they share with the agent, files of earlier
-//! steps, checkpoints, and signs of life.
+//! Support for steps of runs: a directory that they share with the agent, artifacts of earlier
+//! steps, checkpoints, and heartbeats.
 //!
-//! Start at [`Step`]: `begin` before the task starts, `attend` while it runs, `end` when it has exited.
+//! Start at [`Step`]: `begin` before the task starts, `supervise` while it runs, `end` when it has
+//! exited.
 
-mod attend;
+mod watchdog;
 mod collect;
 mod merge;
 mod outputs;
@@ -19,39 +20,35 @@ use tokio::sync::watch;
 
 pub use self::outputs::parse_outputs;
 pub(super) use self::step::Step;
-use self::transfer::Transfer;
-use super::order::TaskKey;
-use crate::ground::Ground;
+use self::transfer::TransferClient;
+use super::launch_spec::TaskKey;
+use crate::env::Env;
 use crate::model::agent::Config;
-use crate::model::run::Attempt;
+use crate::model::run::StepAttempt;
 
 /// The steps of this node. Clones share everything.
 #[derive(Debug, Clone)]
-pub(super) struct Steps {
+pub(super) struct StepManager {
     dir: PathBuf,
-    transfer: Transfer,
+    transfer: TransferClient,
 }
 
-impl Steps {
-    pub(super) fn new(
-        config: &Config,
-        ground: &Ground,
-        servers: watch::Receiver<Vec<String>>,
-    ) -> Self {
-        let transfer = Transfer::new(ground.clone(), servers);
+impl StepManager {
+    pub(super) fn new(config: &Config, env: &Env, servers: watch::Receiver<Vec<String>>) -> Self {
+        let transfer = TransferClient::new(env.clone(), servers);
         // Tasks have another working directory.
         let data_dir = std::path::absolute(&config.data_dir);
         let dir = data_dir.unwrap_or_else(|_| config.data_dir.clone()).join("steps");
         Self { dir, transfer }
     }
 
-    /// One of them.
-    pub(super) fn one(&self, key: TaskKey, attempt: Arc<Attempt>) -> Step {
+    /// The step for one attempt.
+    pub(super) fn step(&self, key: TaskKey, attempt: Arc<StepAttempt>) -> Step {
         Step { dir: self.dir.join(key.to_string()), key, attempt, transfer: self.transfer.clone() }
     }
 
-    /// Removes what is left of one.
-    pub(super) async fn forget(&self, key: &TaskKey) {
+    /// Removes the remaining files of a step.
+    pub(super) async fn remove(&self, key: &TaskKey) {
         let dir = self.dir.join(key.to_string());
         // Most tasks have none.
         let _ = tokio::fs::remove_dir_all(dir).await;

@@ -8,22 +8,22 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use super::outputs::parse_outputs;
-use crate::archive::{self, Top};
+use crate::archive::{self, TopLevel};
 use crate::limits::RUN_VALUES_BYTES_MAX;
 
 /// The shared directory of one attempt.
 #[derive(Debug, Clone)]
-pub(super) struct Shared(pub(super) PathBuf);
+pub(super) struct SharedDir(pub(super) PathBuf);
 
-impl Shared {
-    /// What is in it, with the variables that name it to the task.
+impl SharedDir {
+    /// Its entries, with the environment variables that give the task their paths.
     pub(super) const VARIABLES: [(&str, &str); 3] = [
         ("ORCH_OUTPUT", "output"),
         ("ORCH_HEARTBEAT", "heartbeat"),
         ("ORCH_CHECKPOINT", "checkpoint"),
     ];
 
-    /// Makes an empty one. Any user of the task can write to it; those of the host don't get there.
+    /// Creates it empty. Any user of the task can write to it; users of the host can't reach it.
     pub(super) fn create(&self, outer: &Path) -> Result<(), String> {
         let make = || {
             match fs::remove_dir_all(outer) {
@@ -44,19 +44,19 @@ impl Shared {
     pub(super) fn restore(&self, from: &Path) -> Result<(), String> {
         let file = File::open(from).map_err(|error| format!("{}: {error}", from.display()))?;
         let into = self.0.join("checkpoint");
-        archive::unpack(BufReader::new(file), &into, &Top::Keep)
+        archive::unpack(BufReader::new(file), &into, &TopLevel::Keep)
             .map_err(|error| error.to_string())?;
         open_to_all(&into).map_err(|error| error.to_string())
     }
 
     /// When a file below a directory was last changed; none if it has none.
-    pub(super) fn changed(&self, name: &str) -> Option<SystemTime> {
+    pub(super) fn last_modified(&self, name: &str) -> Option<SystemTime> {
         let mut newest = None;
-        let mut look = vec![self.0.join(name)];
-        while let Some(path) = look.pop() {
+        let mut pending = vec![self.0.join(name)];
+        while let Some(path) = pending.pop() {
             let Ok(data) = fs::symlink_metadata(&path) else { continue };
             if data.is_dir() {
-                look.extend(
+                pending.extend(
                     fs::read_dir(&path).into_iter().flatten().flatten().map(|entry| entry.path()),
                 );
             } else {
@@ -68,7 +68,7 @@ impl Shared {
 
     /// Packs the checkpoint; returns whether there is one.
     pub(super) fn pack_checkpoint(&self, to: impl Write) -> Result<bool, String> {
-        if self.changed("checkpoint").is_none() {
+        if self.last_modified("checkpoint").is_none() {
             return Ok(false);
         }
         let from = self.0.join("checkpoint");
@@ -95,13 +95,13 @@ impl Shared {
 
 /// Lets every user read and change a directory with all that it has.
 fn open_to_all(path: &Path) -> io::Result<()> {
-    let mut look = vec![path.to_owned()];
-    while let Some(path) = look.pop() {
+    let mut pending = vec![path.to_owned()];
+    while let Some(path) = pending.pop() {
         let data = fs::symlink_metadata(&path)?;
         if data.is_dir() {
             fs::set_permissions(&path, Permissions::from_mode(0o777))?;
             for entry in fs::read_dir(&path)? {
-                look.push(entry?.path());
+                pending.push(entry?.path());
             }
         } else if data.is_file() {
             fs::set_permissions(&path, Permissions::from_mode(data.permissions().mode() | 0o666))?;
@@ -117,7 +117,7 @@ mod tests {
     #[test]
     fn outputs_are_lines_with_a_name() {
         let dir = tempfile::tempdir().unwrap();
-        let shared = Shared(dir.path().join("x/shared"));
+        let shared = SharedDir(dir.path().join("x/shared"));
         shared.create(&dir.path().join("x")).unwrap();
         assert_eq!(shared.outputs(), Ok(BTreeMap::new()));
         fs::write(shared.0.join("output"), "a=1\n\nb = x=y\na=2\n").unwrap();
@@ -134,7 +134,7 @@ mod tests {
     fn a_checkpoint_is_there_again() {
         let dir = tempfile::tempdir().unwrap();
         let [one, two] = ["one", "two"].map(|name| {
-            let shared = Shared(dir.path().join(name).join("shared"));
+            let shared = SharedDir(dir.path().join(name).join("shared"));
             shared.create(&dir.path().join(name)).unwrap();
             shared
         });

@@ -19,7 +19,7 @@ pub(super) struct Spool {
     pub(super) checksum: Digest,
 }
 
-/// Writes a [`Spool`]; fails at the limit of what a step keeps, and once it is cancelled.
+/// Writes a [`Spool`]; fails at the size limit of a step's files, and once it is cancelled.
 pub(super) struct SpoolWriter {
     to: ChecksumWriter<BufWriter<NamedTempFile>>,
     cancel: CancellationToken,

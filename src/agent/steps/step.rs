@@ -1,4 +1,4 @@
-//! One attempt at a step: what is prepared for it, and what it leaves.
+//! One attempt at a step: prepares its inputs, and collects its results.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -7,20 +7,20 @@ use std::sync::Arc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::collect::{Collector, Problem};
-use super::merge::{self, Input};
-use super::shared::Shared;
+use super::collect::{ArtifactCollector, ArtifactPathError};
+use super::merge::{self, MergeInput};
+use super::shared::SharedDir;
 use super::spool::{SpoolWriter, temporary_file};
-use super::transfer::{COPIES, FetchError, Transfer, Wanted, describe};
-use crate::agent::order::{StepOrder, TaskKey, TaskOrder};
-use crate::agent::runtime::{Exit, Runtime, RuntimeError};
+use super::transfer::{COPIES, DownloadRequest, FetchError, TransferClient, describe};
+use crate::agent::launch_spec::{LaunchSpec, StepInputs, TaskKey};
+use crate::agent::runtime::{Runtime, RuntimeError, TaskExit};
 use crate::model::job::TaskRuntime;
 use crate::model::name::AllocId;
-use crate::model::run::{Attempt, Files};
+use crate::model::run::{StepArtifacts, StepAttempt};
 
-/// What a step keeps for those that need it.
+/// The archive for the steps that need this one.
 const ARTIFACTS: &str = "artifacts";
-/// What it keeps for its next attempt.
+/// The archive for its next attempt.
 const CHECKPOINT: &str = "checkpoint";
 /// Rounds in which one unreachable server is asked for a checkpoint. Few, since a lost host often
 /// takes an attempt and a server with it, and a checkpoint would normally be on a second server.
@@ -30,9 +30,9 @@ const CHECKPOINT_ROUNDS: usize = 3;
 #[derive(Debug, Clone)]
 pub(crate) struct Step {
     pub(super) key: TaskKey,
-    pub(super) attempt: Arc<Attempt>,
+    pub(super) attempt: Arc<StepAttempt>,
     pub(super) dir: PathBuf,
-    pub(super) transfer: Transfer,
+    pub(super) transfer: TransferClient,
 }
 
 pub(super) async fn blocking<T: Send + 'static>(
@@ -42,33 +42,33 @@ pub(super) async fn blocking<T: Send + 'static>(
 }
 
 impl Step {
-    pub(super) fn shared(&self) -> Shared {
-        Shared(self.dir.join("shared"))
+    pub(super) fn shared(&self) -> SharedDir {
+        SharedDir(self.dir.join("shared"))
     }
 
     /// Prepares the directories, with the last checkpoint and the files of earlier steps. Also
     /// returns a warning if there may be a newer checkpoint.
     pub(crate) async fn begin(
         &self,
-        mut order: TaskOrder,
+        mut order: LaunchSpec,
         call: &CancellationToken,
-    ) -> Result<(TaskOrder, Option<String>), RuntimeError> {
+    ) -> Result<(LaunchSpec, Option<String>), RuntimeError> {
         let (prepared, warning) = tokio::select! {
             prepared = self.prepare() => prepared.map_err(RuntimeError::Failed)?,
             () = call.cancelled() => return Err(RuntimeError::Cancelled),
         };
         let place = match order.spec.runtime {
-            TaskRuntime::Docker { .. } => PathBuf::from(StepOrder::TARGET),
+            TaskRuntime::Docker { .. } => PathBuf::from(StepInputs::TARGET),
             TaskRuntime::Process => prepared.shared.clone(),
         };
-        for (name, file) in Shared::VARIABLES {
+        for (name, file) in SharedDir::VARIABLES {
             order.environment.insert(name.to_owned(), place.join(file).display().to_string());
         }
         order.step = Some(prepared);
         Ok((order, warning))
     }
 
-    async fn prepare(&self) -> Result<(StepOrder, Option<String>), String> {
+    async fn prepare(&self) -> Result<(StepInputs, Option<String>), String> {
         let (shared, dir) = (self.shared(), self.dir.clone());
         blocking(move || shared.create(&dir)).await?;
         let warning = self.restore_checkpoint().await?;
@@ -84,21 +84,22 @@ impl Step {
         if let Some(to) = files.clone() {
             blocking(move || merge::merge(inputs, &to)).await?;
         }
-        Ok((StepOrder { shared: self.shared().0, files }, warning))
+        Ok((StepInputs { shared: self.shared().0, files }, warning))
     }
 
     async fn fetch_artifacts(
         &self,
-        files: &Files,
+        files: &StepArtifacts,
         is_required: bool,
-    ) -> Result<Option<Input>, String> {
+    ) -> Result<Option<MergeInput>, String> {
         let archive = temporary_file(&self.dir)?.into_temp_path();
         let (from, by) = (files.from, self.key.alloc);
-        let wanted = Wanted { from, kind: ARTIFACTS, by, is_versioned: false, to: &archive };
+        let wanted =
+            DownloadRequest { from, kind: ARTIFACTS, by, is_versioned: false, to: &archive };
         let step = if files.step.is_empty() { "STEP" } else { &files.step };
         let rerun = format!("run the step again with: orch runs retry RUN --from {step}");
         let problem = match self.transfer.fetch(wanted).await {
-            Ok(()) => return Ok(Some(Input { files: files.clone(), archive })),
+            Ok(()) => return Ok(Some(MergeInput { files: files.clone(), archive })),
             Err(FetchError::Absent) if !is_required => return Ok(None),
             Err(FetchError::Absent) => format!("are on no server; {rerun}"),
             Err(FetchError::Corrupt) => {
@@ -119,7 +120,8 @@ impl Step {
         for &from in &self.attempt.before {
             let archive = temporary_file(&self.dir)?.into_temp_path();
             let by = self.key.alloc;
-            let wanted = Wanted { from, kind: CHECKPOINT, by, is_versioned: true, to: &archive };
+            let wanted =
+                DownloadRequest { from, kind: CHECKPOINT, by, is_versioned: true, to: &archive };
             let problem = match self.fetch_checkpoint(wanted, &unreachable).await {
                 Ok(()) => {
                     let shared = self.shared();
@@ -153,7 +155,7 @@ impl Step {
     /// Waits only briefly for a single server, and not again for one that is `given_up`.
     async fn fetch_checkpoint(
         &self,
-        wanted: Wanted<'_>,
+        wanted: DownloadRequest<'_>,
         given_up: &BTreeMap<String, String>,
     ) -> Result<(), FetchError> {
         let (began, mut round) = (Instant::now(), 1);
@@ -169,15 +171,15 @@ impl Step {
         }
     }
 
-    /// Reads what an exited task has left, and keeps its files on servers. A task that `was_stopped`
-    /// has not succeeded, whatever its exit code.
+    /// Collects the results of an exited task, and uploads its files to servers. A task that
+    /// `was_stopped` has not succeeded, whatever its exit code.
     pub(crate) async fn end(
         self,
         runtime: &dyn Runtime,
         handle: &str,
-        mut exit: Exit,
+        mut exit: TaskExit,
         was_stopped: bool,
-    ) -> Exit {
+    ) -> TaskExit {
         if exit.code == 0 && self.attempt.outputs {
             let shared = self.shared();
             match blocking(move || shared.outputs()).await {
@@ -185,15 +187,17 @@ impl Step {
                 Err(why) => exit.unkept = why,
             }
         }
-        match self.keep_artifacts(runtime, handle).await {
-            Some(Problem::Missing(why) | Problem::Unreadable(why)) if exit.code == 0 => {
+        match self.upload_artifacts(runtime, handle).await {
+            Some(ArtifactPathError::Missing(why) | ArtifactPathError::Unreadable(why))
+                if exit.code == 0 =>
+            {
                 append(&mut exit.unkept, &why);
             }
-            Some(Problem::Unreadable(why)) => append(&mut exit.error, &why),
-            Some(Problem::Missing(_)) | None => {}
+            Some(ArtifactPathError::Unreadable(why)) => append(&mut exit.error, &why),
+            Some(ArtifactPathError::Missing(_)) | None => {}
         }
         let has_failed = exit.code != 0 || was_stopped || !exit.unkept.is_empty();
-        if has_failed && let Err(why) = self.keep_checkpoint().await {
+        if has_failed && let Err(why) = self.upload_checkpoint().await {
             tracing::warn!(task = %self.key, why, "can't keep the checkpoint of a step");
             if exit.code != 0 {
                 append(&mut exit.error, &format!("the checkpoint can't be kept: {why}"));
@@ -202,24 +206,32 @@ impl Step {
         exit
     }
 
-    /// Keeps all that exists, even if that is nothing: an archive that is on no server was lost.
-    async fn keep_artifacts(&self, runtime: &dyn Runtime, handle: &str) -> Option<Problem> {
+    /// Uploads the artifacts that exist, even if there are none: an archive that is on no server
+    /// counts as lost.
+    async fn upload_artifacts(
+        &self,
+        runtime: &dyn Runtime,
+        handle: &str,
+    ) -> Option<ArtifactPathError> {
         if self.attempt.artifacts.is_empty() {
             return None;
         }
         let cancel = CancellationToken::new();
         let _cancel_on_drop = cancel.clone().drop_guard();
-        let collector = Collector { runtime, key: &self.key, handle, dir: &self.dir, cancel };
+        let collector =
+            ArtifactCollector { runtime, key: &self.key, handle, dir: &self.dir, cancel };
         let kept = async {
             let (spool, problem) = collector.collect(&self.attempt.artifacts).await?;
-            self.transfer.keep(self.key.alloc, ARTIFACTS, &spool).await.map(|()| problem)
+            self.transfer.upload(self.key.alloc, ARTIFACTS, &spool).await.map(|()| problem)
         };
-        let failed = |why| Some(Problem::Unreadable(format!("the artifacts can't be kept: {why}")));
+        let failed = |why| {
+            Some(ArtifactPathError::Unreadable(format!("the artifacts can't be kept: {why}")))
+        };
         kept.await.unwrap_or_else(failed)
     }
 
-    /// Keeps the checkpoint, if there is one. Dropping the future also stops the packing.
-    pub(super) async fn keep_checkpoint(&self) -> Result<(), String> {
+    /// Uploads the checkpoint, if there is one. Dropping the future also stops the packing.
+    pub(super) async fn upload_checkpoint(&self) -> Result<(), String> {
         let cancel = CancellationToken::new();
         let _cancel_on_drop = cancel.clone().drop_guard();
         let (shared, dir) = (self.shared(), self.dir.clone());
@@ -228,7 +240,7 @@ impl Step {
             shared.pack_checkpoint(&mut writer)?.then(|| writer.finish()).transpose()
         };
         match blocking(pack).await? {
-            Some(spool) => self.transfer.keep(self.key.alloc, CHECKPOINT, &spool).await,
+            Some(spool) => self.transfer.upload(self.key.alloc, CHECKPOINT, &spool).await,
             None => Ok(()),
         }
     }

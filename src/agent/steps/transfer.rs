@@ -13,37 +13,37 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 
 use super::spool::Spool;
 use crate::agent::measure::ranked;
 use crate::archive::checksum::ChecksumWriter;
-use crate::ground::Ground;
-use crate::limits::{FILE_PIECE_BYTES, RPC_MESSAGE_BYTES_MAX};
+use crate::env::Env;
+use crate::limits::{FILE_CHUNK_BYTES, RPC_MESSAGE_BYTES_MAX};
 use crate::model::name::AllocId;
-use crate::net;
+use crate::net::MemberClient;
 use crate::rpc::v1::files_client::FilesClient;
 use crate::rpc::{NEVER_STORED, v1};
 
 #[cfg(test)]
 mod tests;
 
-/// Servers that get the same.
+/// Number of servers that get each file.
 pub(super) const COPIES: usize = 2;
-/// Rounds over all servers that are made however long they take.
+/// Minimum number of rounds over all servers, however long they take.
 const ROUNDS_MIN: usize = 3;
-/// A server that has failed is asked last for this long.
+/// A server that has failed is tried last for this long.
 const FAILURE_MEMORY: Duration = Duration::from_secs(60);
 /// The slowest disk, in bytes per second: release 0.2.0 syncs a file only at its end.
 const SYNC_RATE: u64 = 20 << 20;
-const PIECES_IN_FLIGHT: usize = 4;
+const CHUNKS_IN_FLIGHT: usize = 4;
 
 #[derive(Debug, Clone, Copy)]
-struct Timeouts {
+struct TransferTimeouts {
     /// For connecting, and for a download to begin.
     response: Duration,
-    /// For the next piece.
+    /// For the next chunk.
     stall: Duration,
     /// Between two rounds over all servers.
     retry_delay: Duration,
@@ -51,25 +51,25 @@ struct Timeouts {
     total: Duration,
 }
 
-const TIMEOUTS: Timeouts = Timeouts {
+const TIMEOUTS: TransferTimeouts = TransferTimeouts {
     response: Duration::from_secs(5),
     stall: Duration::from_secs(15),
     retry_delay: Duration::from_secs(1),
     total: Duration::from_secs(120),
 };
 
-/// Reaches the servers. Clones share what is known of them.
+/// A client for the servers' file service. Clones share the record of failed servers.
 #[derive(Debug, Clone)]
-pub(super) struct Transfer {
-    pub(super) ground: Ground,
+pub(super) struct TransferClient {
+    pub(super) env: Env,
     servers: watch::Receiver<Vec<String>>,
-    timeouts: Timeouts,
+    timeouts: TransferTimeouts,
     failed_at: Arc<Mutex<BTreeMap<String, Instant>>>,
     last_version: Arc<AtomicU64>,
 }
 
 /// Why a transfer with one server failed.
-enum Failure {
+enum TransferError {
     /// A retry may work.
     Unavailable(String),
     /// No retry will, with any server.
@@ -80,7 +80,7 @@ enum Failure {
     Corrupt,
 }
 
-impl From<Status> for Failure {
+impl From<Status> for TransferError {
     fn from(status: Status) -> Self {
         match status.code() {
             // Release 0.2.0 uses this code too if it lags, and does not know the caller's attempt.
@@ -116,8 +116,8 @@ pub(super) fn describe(unreachable: &BTreeMap<String, String>) -> String {
 
 /// A file to fetch.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Wanted<'a> {
-    /// The attempt that has kept it.
+pub(super) struct DownloadRequest<'a> {
+    /// The attempt that has uploaded it.
     pub(super) from: AllocId,
     pub(super) kind: &'a str,
     /// The attempt that needs it.
@@ -128,24 +128,24 @@ pub(super) struct Wanted<'a> {
 }
 
 /// A download that has begun.
-struct Download {
+struct OpenDownload {
     first: v1::FilePiece,
     rest: Streaming<v1::FilePiece>,
 }
 
-async fn within<T>(limit: Duration, work: impl Future<Output = T>) -> Result<T, Failure> {
-    let stalled = |_| Failure::Unavailable(format!("no progress for {}s", limit.as_secs()));
+async fn within<T>(limit: Duration, work: impl Future<Output = T>) -> Result<T, TransferError> {
+    let stalled = |_| TransferError::Unavailable(format!("no progress for {}s", limit.as_secs()));
     timeout(limit, work).await.map_err(stalled)
 }
 
-fn incomplete() -> Failure {
-    Failure::Unavailable("the transfer ended early".to_owned())
+fn incomplete() -> TransferError {
+    TransferError::Unavailable("the transfer ended early".to_owned())
 }
 
-impl Transfer {
-    pub(super) fn new(ground: Ground, servers: watch::Receiver<Vec<String>>) -> Self {
+impl TransferClient {
+    pub(super) fn new(env: Env, servers: watch::Receiver<Vec<String>>) -> Self {
         let (failed_at, last_version) = Default::default();
-        Self { ground, servers, timeouts: TIMEOUTS, failed_at, last_version }
+        Self { env, servers, timeouts: TIMEOUTS, failed_at, last_version }
     }
 
     fn failed_at(&self) -> MutexGuard<'_, BTreeMap<String, Instant>> {
@@ -173,29 +173,23 @@ impl Transfer {
         may
     }
 
-    async fn connect(&self, server: &str) -> Result<FilesClient<Channel>, Failure> {
-        let text =
-            if server.contains("://") { server.to_owned() } else { format!("http://{server}") };
-        let failed = |error: tonic::transport::Error| {
-            let causes =
-                std::iter::successors(Some(&error as &dyn std::error::Error), |e| e.source());
-            Failure::Unavailable(causes.last().map(ToString::to_string).unwrap_or_default())
-        };
-        let endpoint = Endpoint::from_shared(text).map_err(failed)?;
-        let channel = net::connected(&self.ground.members, &endpoint, self.timeouts.response);
-        Ok(FilesClient::new(channel.await.map_err(failed)?)
+    async fn connect(&self, server: &str) -> Result<FilesClient<Channel>, TransferError> {
+        let channel =
+            MemberClient::new(&self.env.members, self.timeouts.response).connect(server).await;
+        let channel = channel.map_err(|error| TransferError::Unavailable(error.to_string()))?;
+        Ok(FilesClient::new(channel)
             .max_encoding_message_size(RPC_MESSAGE_BYTES_MAX)
             .max_decoding_message_size(RPC_MESSAGE_BYTES_MAX))
     }
 
     /// The time in milliseconds, but higher than any version before.
     fn next_version(&self) -> u64 {
-        self.last_version.fetch_max(self.ground.clock.now().0, Ordering::Relaxed);
+        self.last_version.fetch_max(self.env.clock.now().0, Ordering::Relaxed);
         self.last_version.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Has two servers keep a file. One is enough while others are down: servers copy it later.
-    pub(super) async fn keep(
+    /// Uploads a file to two servers. One is enough while others are down: servers copy it later.
+    pub(super) async fn upload(
         &self,
         alloc: AllocId,
         kind: &str,
@@ -217,10 +211,10 @@ impl Transfer {
                         copies += 1;
                         continue;
                     }
-                    Err(Failure::Refused(why)) => return Err(why),
-                    Err(Failure::Unavailable(why)) => why,
-                    Err(Failure::Corrupt) => "checksum mismatch".to_owned(),
-                    Err(Failure::Absent { .. }) => "unknown attempt".to_owned(),
+                    Err(TransferError::Refused(why)) => return Err(why),
+                    Err(TransferError::Unavailable(why)) => why,
+                    Err(TransferError::Corrupt) => "checksum mismatch".to_owned(),
+                    Err(TransferError::Absent { .. }) => "unknown attempt".to_owned(),
                 };
                 self.failed_at().insert(server.clone(), Instant::now());
                 failures.insert(server, why);
@@ -235,12 +229,17 @@ impl Transfer {
         Err(format!("no server accepted the upload: {}", describe(&failures)))
     }
 
-    async fn send(&self, server: &str, first: v1::KeepPiece, spool: &Spool) -> Result<(), Failure> {
+    async fn send(
+        &self,
+        server: &str,
+        first: v1::KeepPiece,
+        spool: &Spool,
+    ) -> Result<(), TransferError> {
         let mut client = self.connect(server).await?;
         let path = spool.file.path();
-        let unreadable = |error| Failure::Refused(format!("{}: {error}", path.display()));
+        let unreadable = |error| TransferError::Refused(format!("{}: {error}", path.display()));
         let mut file = tokio::fs::File::open(path).await.map_err(unreadable)?;
-        let (pieces, stream) = mpsc::channel(PIECES_IN_FLIGHT);
+        let (pieces, stream) = mpsc::channel(CHUNKS_IN_FLIGHT);
         let stall = self.timeouts.stall;
         // Ends only with a failure: the server's response ends the upload.
         let feed = async move {
@@ -252,7 +251,7 @@ impl Transfer {
                     let sync = Duration::from_secs(spool.size / SYNC_RATE);
                     return within(stall + sync, std::future::pending()).await;
                 }
-                let mut data = vec![0; FILE_PIECE_BYTES];
+                let mut data = vec![0; FILE_CHUNK_BYTES];
                 let read = file.read(&mut data).await.map_err(unreadable)?;
                 data.truncate(read);
                 let length = (read == 0).then_some(spool.size);
@@ -266,7 +265,7 @@ impl Transfer {
     }
 
     /// Fetches a file, and waits for servers that may have it.
-    pub(super) async fn fetch(&self, wanted: Wanted<'_>) -> Result<(), FetchError> {
+    pub(super) async fn fetch(&self, wanted: DownloadRequest<'_>) -> Result<(), FetchError> {
         let (began, mut round) = (Instant::now(), 1);
         loop {
             match self.try_fetch(wanted, BTreeMap::new()).await {
@@ -279,7 +278,7 @@ impl Transfer {
     /// Asks each server once, except those that are known to be `unreachable`.
     pub(super) async fn try_fetch(
         &self,
-        wanted: Wanted<'_>,
+        wanted: DownloadRequest<'_>,
         mut unreachable: BTreeMap<String, String>,
     ) -> Result<(), FetchError> {
         let mut servers = self.ranked(wanted.from);
@@ -299,10 +298,10 @@ impl Transfer {
             for (server, download) in opened {
                 match async { self.receive(download?, wanted.to).await }.await {
                     Ok(()) => return Ok(()),
-                    Err(Failure::Refused(why)) => return Err(FetchError::Refused(why)),
-                    Err(Failure::Absent { never_stored }) => was_never_stored |= never_stored,
-                    Err(Failure::Corrupt) => is_corrupt = true,
-                    Err(Failure::Unavailable(why)) => {
+                    Err(TransferError::Refused(why)) => return Err(FetchError::Refused(why)),
+                    Err(TransferError::Absent { never_stored }) => was_never_stored |= never_stored,
+                    Err(TransferError::Corrupt) => is_corrupt = true,
+                    Err(TransferError::Unavailable(why)) => {
                         self.failed_at().insert(server.clone(), Instant::now());
                         unreachable.insert(server.clone(), why);
                     }
@@ -316,19 +315,24 @@ impl Transfer {
         })
     }
 
-    async fn open(&self, server: &str, wanted: Wanted<'_>) -> Result<Download, Failure> {
+    async fn open(
+        &self,
+        server: &str,
+        wanted: DownloadRequest<'_>,
+    ) -> Result<OpenDownload, TransferError> {
         let mut client = self.connect(server).await?;
         let file = Some(v1::KeptFile { alloc: wanted.from.0, kind: wanted.kind.to_owned() });
         let response = client.fetch(v1::FetchRequest { file, for_alloc: wanted.by.0 });
         let mut rest = within(self.timeouts.response, response).await??.into_inner();
         let first = within(self.timeouts.stall, rest.message()).await??.ok_or_else(incomplete)?;
-        Ok(Download { first, rest })
+        Ok(OpenDownload { first, rest })
     }
 
-    async fn receive(&self, download: Download, to: &Path) -> Result<(), Failure> {
-        let Download { first: mut piece, mut rest } = download;
+    async fn receive(&self, download: OpenDownload, to: &Path) -> Result<(), TransferError> {
+        let OpenDownload { first: mut piece, mut rest } = download;
         let expected = piece.header.take().unwrap_or_default().sha256;
-        let unwritable = |error: io::Error| Failure::Refused(format!("{}: {error}", to.display()));
+        let unwritable =
+            |error: io::Error| TransferError::Refused(format!("{}: {error}", to.display()));
         let mut file = tokio::fs::File::create(to).await.map_err(unwritable)?;
         let mut hasher = ChecksumWriter::new(io::sink());
         let received = async {
@@ -336,7 +340,7 @@ impl Transfer {
                 file.write_all(&piece.data).await.map_err(unwritable)?;
                 hasher.write_all(&piece.data).map_err(unwritable)?;
                 if let Some(length) = piece.length {
-                    return Ok::<_, Failure>(length);
+                    return Ok::<_, TransferError>(length);
                 }
                 let next = within(self.timeouts.stall, rest.message()).await??;
                 piece = next.ok_or_else(incomplete)?;
@@ -346,6 +350,6 @@ impl Transfer {
         // Also after a failure: a pending write would land in the next server's download.
         file.flush().await.map_err(unwritable)?;
         let is_intact = expected.is_empty() || expected == hasher.checksum().0[..];
-        if length? == hasher.size() && is_intact { Ok(()) } else { Err(Failure::Corrupt) }
+        if length? == hasher.size() && is_intact { Ok(()) } else { Err(TransferError::Corrupt) }
     }
 }

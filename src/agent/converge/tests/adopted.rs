@@ -46,7 +46,7 @@ fn what_runs_is_taken_over_and_never_started() {
 #[test]
 fn an_agent_that_lost_its_memory_finds_it_again() {
     let mut bench = taken_over();
-    bench.converge = Converge::new(BTreeMap::new(), [RUNTIME].into(), Timestamp(0), 7);
+    bench.converge = AllocReconciler::new(BTreeMap::new(), [RUNTIME].into(), Timestamp(0), 7);
     bench.list();
     bench.sync(vec![adopted(1)]);
     bench.settle();
@@ -59,9 +59,13 @@ fn an_agent_that_lost_its_memory_ends_it_before_it_says_so() {
     for ended in [BTreeSet::new(), [AllocId(1)].into()] {
         let mut bench = taken_over();
         bench.world.reports.clear();
-        bench.converge = Converge::new(BTreeMap::new(), [RUNTIME].into(), Timestamp(0), 7);
+        bench.converge = AllocReconciler::new(BTreeMap::new(), [RUNTIME].into(), Timestamp(0), 7);
         let stop = vec![StopOrder { assignment: Some(adopted(2)), ..stop_order(1, 2) }];
-        bench.hear(Event::Sync(Everything { stop, ended, ..Everything::default() }));
+        bench.handle_event(Event::Sync(AssignmentSnapshot {
+            stop,
+            ended,
+            ..AssignmentSnapshot::default()
+        }));
         assert!(bench.world.reports.get(&AllocId(1)).is_none_or(|r| !r.status.ended()));
         bench.list();
         bench.settle();
@@ -76,7 +80,7 @@ fn one_that_ends_is_replaced_and_removed() {
         let mut bench = taken_over();
         bench.world.tasks.insert(key(1, "web"), (CONTAINER.to_owned(), Some(exit(137))));
         if noticed {
-            bench.hear(Event::ContainerChanged { handle: CONTAINER.to_owned() });
+            bench.handle_event(Event::ContainerChanged { handle: CONTAINER.to_owned() });
         } else {
             bench.list();
         }
@@ -96,7 +100,7 @@ fn one_that_ends_is_replaced_and_removed() {
         bench.sync(vec![adopted(1)]);
         bench.settle();
         assert_eq!((container(&bench).as_deref(), bench.world.started), (Some("h1"), 1));
-        bench.converge = Converge::new(BTreeMap::new(), [RUNTIME].into(), Timestamp(0), 7);
+        bench.converge = AllocReconciler::new(BTreeMap::new(), [RUNTIME].into(), Timestamp(0), 7);
         bench.list();
         bench.sync(vec![adopted(1)]);
         bench.settle();
@@ -125,29 +129,33 @@ fn a_stop_ends_it_and_what_is_left_is_removed_when_it_is_forgotten() {
     bench.pass(10_000);
     assert_eq!(bench.report(1).status, AllocStatus::Stopped);
     assert!(!bench.runs(&key(1, "web")));
-    bench.hear(Event::Orders { run: Vec::new(), stop: Vec::new(), forget: vec![AllocId(1)] });
+    bench.handle_event(Event::Orders {
+        run: Vec::new(),
+        stop: Vec::new(),
+        forget: vec![AllocId(1)],
+    });
     bench.settle();
     assert!(bench.world.tasks.is_empty() && bench.world.dropped.contains(&AllocId(1)));
 }
 
 #[test]
-fn one_whose_check_has_never_passed_is_told_of_and_left_running() {
+fn one_whose_check_has_never_passed_is_reported_and_left_running() {
     let mut bench = synced();
     let mut order = adopted(1);
     Arc::make_mut(&mut order.spec).tasks[0].healthcheck = Some(check());
     bench.world.tasks.insert(key(1, "web"), (CONTAINER.to_owned(), None));
     bench.order(vec![order], Vec::new());
     bench.settle();
-    let fails = || Finding::Fails("connection refused on port 80".to_owned());
+    let fails = || CheckOutcome::Fails("connection refused on port 80".to_owned());
     let run = bench.converge.allocs()[&AllocId(1)].tasks.values().next().unwrap().run;
     for _ in 0..2 {
-        bench.hear(checked_event(run, CheckKind::Liveness, fails()));
+        bench.handle_event(checked_event(run, CheckKind::Liveness, fails()));
         bench.settle();
     }
     assert!(bench.runs(&key(1, "web")) && !bench.report(1).ready);
     assert!(bench.report(1).message.contains("connection refused"), "{:?}", bench.report(1));
-    bench.hear(checked_event(run, CheckKind::Liveness, Finding::Passes));
-    bench.hear(checked_event(run, CheckKind::Liveness, fails()));
+    bench.handle_event(checked_event(run, CheckKind::Liveness, CheckOutcome::Passes));
+    bench.handle_event(checked_event(run, CheckKind::Liveness, fails()));
     bench.settle();
     assert_eq!((bench.world.started, container(&bench).as_deref()), (1, Some("h1")));
 }

@@ -22,12 +22,12 @@ pub(super) fn with_port(spec: &mut JobSpec) {
     }];
 }
 
-fn readiness(bench: &mut Bench, run: u64, finding: Finding) {
-    bench.hear(checked_event(run, CheckKind::Readiness, finding));
+fn readiness(bench: &mut Bench, run: u64, finding: CheckOutcome) {
+    bench.handle_event(checked_event(run, CheckKind::Readiness, finding));
 }
 
-fn fails(text: &str) -> Finding {
-    Finding::Fails(text.to_owned())
+fn fails(text: &str) -> CheckOutcome {
+    CheckOutcome::Fails(text.to_owned())
 }
 
 fn state(bench: &Bench) -> &crate::model::allocation::TaskState {
@@ -43,7 +43,7 @@ fn readiness_decides_who_is_called_and_restarts_nothing() {
     let report = bench.report(1);
     // Alive, since it runs, but not known to be ready.
     assert_eq!((report.health, report.ready), (Health::Healthy, false));
-    readiness(&mut bench, 1, Finding::Passes);
+    readiness(&mut bench, 1, CheckOutcome::Passes);
     assert!(bench.report(1).ready);
     bench.world.now = 9000;
     readiness(&mut bench, 1, fails("GET /ready answered 503"));
@@ -55,16 +55,17 @@ fn readiness_decides_who_is_called_and_restarts_nothing() {
         passing: false,
         message: "GET /ready answered 503".to_owned(),
         since: Timestamp(9000),
+        failures: None,
     };
     assert_eq!((&state(&bench).readiness, state(&bench).restarts), (&Some(result), 0));
-    readiness(&mut bench, 1, Finding::Passes);
+    readiness(&mut bench, 1, CheckOutcome::Passes);
     assert!(bench.report(1).ready && bench.report(1).message.is_empty());
     // A new run is not ready before it says so.
     bench.die(key(1, "web"), exit(1));
     assert!(bench.runs(&key(1, "web")) && !bench.report(1).ready);
-    readiness(&mut bench, 1, Finding::Passes);
+    readiness(&mut bench, 1, CheckOutcome::Passes);
     assert!(!bench.report(1).ready, "that was about the run before");
-    readiness(&mut bench, 2, Finding::Passes);
+    readiness(&mut bench, 2, CheckOutcome::Passes);
     assert!(bench.report(1).ready);
 }
 
@@ -76,15 +77,15 @@ fn without_readiness_it_is_ready_when_healthy_and_without_both_when_it_runs() {
     bench.order(vec![alive, service(2, 1)], Vec::new());
     bench.settle();
     assert!(!bench.report(1).ready && bench.report(2).ready);
-    let not_yet = Finding::NotYet("connection refused on port 80".to_owned());
-    bench.hear(checked_event(1, CheckKind::Liveness, not_yet));
+    let not_yet = CheckOutcome::Pending("connection refused on port 80".to_owned());
+    bench.handle_event(checked_event(1, CheckKind::Liveness, not_yet));
     bench.settle();
     let report = bench.report(1);
     assert_eq!((report.health, restarts(report)), (Health::Unknown, 0), "it may still come up");
     assert_eq!(report.message, "not healthy: connection refused on port 80");
-    bench.hear(checked_event(1, CheckKind::Liveness, Finding::Passes));
+    bench.handle_event(checked_event(1, CheckKind::Liveness, CheckOutcome::Passes));
     assert!(bench.report(1).ready);
-    bench.hear(checked_event(1, CheckKind::Liveness, fails("GET / answered 500")));
+    bench.handle_event(checked_event(1, CheckKind::Liveness, fails("GET / answered 500")));
     assert!(!bench.report(1).ready && !bench.report(1).message.is_empty());
 }
 
@@ -96,7 +97,7 @@ fn all_tasks_must_be_ready() {
     bench.order(vec![order], Vec::new());
     bench.settle();
     assert!(!bench.report(1).ready);
-    readiness(&mut bench, 1, Finding::Passes);
+    readiness(&mut bench, 1, CheckOutcome::Passes);
     assert!(bench.report(1).ready);
     bench.die(key(1, "side"), exit(1));
     bench.settle();
@@ -104,7 +105,7 @@ fn all_tasks_must_be_ready() {
 }
 
 #[test]
-fn a_reason_that_changes_all_the_time_is_told_now_and_then() {
+fn a_reason_that_changes_all_the_time_is_reported_now_and_then() {
     let mut bench = synced();
     bench.order(vec![ready_checked()], Vec::new());
     bench.settle();
@@ -122,7 +123,7 @@ fn a_reason_that_changes_all_the_time_is_told_now_and_then() {
         (last.message.as_str(), last.since),
         ("GET /ready answered 503, try 599", Timestamp(0))
     );
-    // Of two texts in turn the one that is told may stay.
+    // Of two alternating messages, the one that was reported may stay.
     let before = bench.world.said;
     readiness(&mut bench, 1, fails("other"));
     readiness(&mut bench, 1, fails("GET /ready answered 503, try 599"));
@@ -136,7 +137,7 @@ fn who_is_called_leaves_first_and_stops_later() {
     let mut bench = synced();
     bench.order(vec![ready_checked()], Vec::new());
     bench.settle();
-    readiness(&mut bench, 1, Finding::Passes);
+    readiness(&mut bench, 1, CheckOutcome::Passes);
     bench.world.now = 10_000;
     bench.order(Vec::new(), vec![(1, 2)]);
     let report = bench.report(1);
@@ -171,7 +172,7 @@ fn who_left_long_ago_does_not_linger() {
     let mut bench = synced();
     bench.order(vec![ready_checked()], Vec::new());
     bench.settle();
-    readiness(&mut bench, 1, Finding::Passes);
+    readiness(&mut bench, 1, CheckOutcome::Passes);
     readiness(&mut bench, 1, fails("GET /ready answered 503"));
     bench.pass(1000);
     bench.order(Vec::new(), vec![(1, 2)]);
@@ -188,14 +189,14 @@ fn a_kill_and_the_end_of_the_agent_do_not_linger() {
     Arc::make_mut(&mut order.spec).tasks[0].healthcheck = Some(check());
     bench.order(vec![order], Vec::new());
     bench.settle();
-    readiness(&mut bench, 1, Finding::Passes);
-    bench.hear(checked_event(1, CheckKind::Liveness, Finding::Passes));
-    bench.hear(checked_event(1, CheckKind::Liveness, fails("GET / answered 500")));
+    readiness(&mut bench, 1, CheckOutcome::Passes);
+    bench.handle_event(checked_event(1, CheckKind::Liveness, CheckOutcome::Passes));
+    bench.handle_event(checked_event(1, CheckKind::Liveness, fails("GET / answered 500")));
     bench.settle();
     assert_eq!((bench.world.stopped_at, restarts(bench.report(1))), (Some(0), 1));
-    readiness(&mut bench, 2, Finding::Passes);
+    readiness(&mut bench, 2, CheckOutcome::Passes);
     assert!(bench.report(1).ready);
-    bench.hear(Event::EndAll);
+    bench.handle_event(Event::StopAll);
     bench.settle();
     assert!(bench.world.tasks.is_empty());
 }
@@ -205,7 +206,7 @@ fn a_new_agent_lingers_no_longer_than_is_left() {
     let mut bench = synced();
     bench.order(vec![ready_checked()], Vec::new());
     bench.settle();
-    readiness(&mut bench, 1, Finding::Passes);
+    readiness(&mut bench, 1, CheckOutcome::Passes);
     bench.order(Vec::new(), vec![(1, 2)]);
     bench.pass(1500);
     bench.restart();
@@ -220,7 +221,7 @@ fn a_new_agent_knows_who_is_ready() {
     let mut bench = synced();
     bench.order(vec![ready_checked()], Vec::new());
     bench.settle();
-    readiness(&mut bench, 1, Finding::Passes);
+    readiness(&mut bench, 1, CheckOutcome::Passes);
     bench.restart();
     bench.list();
     bench.settle();
@@ -250,19 +251,19 @@ fn what_can_not_be_asked_while_the_engine_is_away_is_asked_anew_and_not_killed()
     Arc::make_mut(&mut checked.spec).tasks[0].healthcheck = Some(check());
     bench.order(vec![checked], Vec::new());
     bench.settle();
-    bench.hear(checked_event(1, CheckKind::Liveness, Finding::Passes));
-    bench.hear(Event::Down { runtime: RUNTIME, message: "no answer".to_owned() });
+    bench.handle_event(checked_event(1, CheckKind::Liveness, CheckOutcome::Passes));
+    bench.handle_event(Event::Down { runtime: RUNTIME, message: "no answer".to_owned() });
     bench.world.probed.clear();
     let refused = || fails("connection refused on port 80");
-    bench.hear(checked_event(1, CheckKind::Liveness, refused()));
+    bench.handle_event(checked_event(1, CheckKind::Liveness, refused()));
     assert!(!bench.report(1).ready, "nobody is to call it meanwhile");
     bench.list();
     bench.settle();
     assert_eq!((bench.world.started, bench.world.stopped_at), (1, None));
     assert_eq!(bench.world.probed, [(key(1, "web"), CheckKind::Liveness)].into());
-    bench.hear(checked_event(1, CheckKind::Liveness, Finding::Passes));
+    bench.handle_event(checked_event(1, CheckKind::Liveness, CheckOutcome::Passes));
     assert!(bench.report(1).ready);
-    bench.hear(checked_event(1, CheckKind::Liveness, refused()));
+    bench.handle_event(checked_event(1, CheckKind::Liveness, refused()));
     bench.settle();
     assert_eq!(bench.world.started, 2, "now it is its own fault");
 }

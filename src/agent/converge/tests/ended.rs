@@ -39,10 +39,14 @@ fn the_last_output_of_a_replica_that_failed_outlives_the_hour() {
     bench.restart();
     bench.list();
     let ended = [AllocId(2)].into();
-    bench.hear(Event::Sync(Everything { ended, ..Everything::default() }));
+    bench.handle_event(Event::Sync(AssignmentSnapshot { ended, ..AssignmentSnapshot::default() }));
     bench.pass(3 * ENDED_ALLOCATION_KEPT_MS);
     assert_eq!(kept(&bench), [2]);
-    bench.hear(Event::Orders { run: Vec::new(), stop: Vec::new(), forget: vec![AllocId(2)] });
+    bench.handle_event(Event::Orders {
+        run: Vec::new(),
+        stop: Vec::new(),
+        forget: vec![AllocId(2)],
+    });
     bench.settle();
     assert!(kept(&bench).is_empty() && bench.world.tasks.is_empty());
 }
@@ -65,15 +69,15 @@ fn what_was_never_ready_leaves_its_last_lines() {
 #[test]
 fn the_limit_holds_for_failed_ones_too() {
     let mut bench = synced();
-    let most = AGENT_ENDED_KEPT as u64;
-    for id in 1..=most + 2 {
+    let max = AGENT_ENDED_KEPT as u64;
+    for id in 1..=max + 2 {
         bench.order(vec![brittle(id, id as u32)], Vec::new());
         bench.settle();
         bench.die(key(id, "web"), exit(3));
         bench.pass(10);
     }
     bench.pass(2 * ENDED_ALLOCATION_KEPT_MS);
-    bench.hear(Event::Tick);
+    bench.handle_event(Event::Tick);
     bench.settle();
-    assert_eq!(kept(&bench), (3..=most + 2).collect::<Vec<_>>());
+    assert_eq!(kept(&bench), (3..=max + 2).collect::<Vec<_>>());
 }

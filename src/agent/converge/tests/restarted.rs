@@ -43,11 +43,11 @@ fn what_must_not_run_twice_is_begun_anew_only_at_the_leaders_word() {
 }
 
 #[test]
-fn a_run_counts_though_nobody_heard_of_its_start() {
+fn a_run_counts_though_its_start_was_not_reported() {
     let mut bench = synced();
     // The agent ends while the start is on its way.
     bench.order(vec![once()], Vec::new());
-    let end = Exit { finished_at: Some(Timestamp(5)), ..exit(0) };
+    let end = TaskExit { finished_at: Some(Timestamp(5)), ..exit(0) };
     bench.world.tasks.insert(key(1, "web"), ("h1".to_owned(), Some(end)));
     bench.restart();
     bench.list();
@@ -80,7 +80,7 @@ fn after_a_reboot_a_task_waits_for_its_dependency_but_not_for_ever() {
     (spec.name, spec.tasks[0].readiness) = ("db".parse().unwrap(), Some(check()));
     let needed = Dependency {
         job: spec.id(),
-        until: dependency::Condition::Healthy,
+        until: dependency::DependencyCondition::Healthy,
         optional: false,
         restart: false,
     };
@@ -89,16 +89,17 @@ fn after_a_reboot_a_task_waits_for_its_dependency_but_not_for_ever() {
         let mut bench = synced();
         bench.order(vec![db.clone(), web.clone()], Vec::new());
         bench.settle();
-        bench.hear(checked_event(1, CheckKind::Readiness, Finding::Passes));
+        bench.handle_event(checked_event(1, CheckKind::Readiness, CheckOutcome::Passes));
         bench.world.tasks.values_mut().for_each(|task| task.1 = Some(exit(255)));
         bench.restart();
         bench.list();
         bench.pass(60_000);
         assert!(bench.runs(&key(1, "web")) && !bench.runs(&key(2, "web")));
         assert_eq!(bench.report(2).message, "waiting for db to start first");
-        match gets_ready {
-            true => bench.hear(checked_event(2, CheckKind::Readiness, Finding::Passes)),
-            false => bench.pass(db.spec.update.deadline.0),
+        if gets_ready {
+            bench.handle_event(checked_event(2, CheckKind::Readiness, CheckOutcome::Passes))
+        } else {
+            bench.pass(db.spec.update.deadline.0)
         }
         bench.settle();
         assert!(bench.runs(&key(2, "web")));

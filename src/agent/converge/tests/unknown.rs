@@ -16,9 +16,9 @@ fn an_order_to_stop_what_never_came_is_answered() {
 fn what_runs_without_being_known_has_ended_before_the_answer() {
     let mut bench = synced();
     bench.world.tasks.insert(key(9, "web"), ("stray".to_owned(), None));
-    let mut everything = Everything::default();
+    let mut everything = AssignmentSnapshot::default();
     everything.stop.push(stop_order(9, 3));
-    bench.hear(Event::Sync(everything));
+    bench.handle_event(Event::Sync(everything));
     // The listing finds it; nothing has ended it yet.
     while let Some(at) = bench.waiting.iter().position(|a| matches!(a, Action::List { .. })) {
         bench.carry_out(at);
@@ -36,7 +36,7 @@ fn what_runs_without_being_known_has_ended_before_the_answer() {
 fn a_runtime_that_is_away_has_to_be_asked_first() {
     let mut bench = synced();
     bench.world.away = true;
-    bench.hear(Event::Down { runtime: RUNTIME, message: "no answer".to_owned() });
+    bench.handle_event(Event::Down { runtime: RUNTIME, message: "no answer".to_owned() });
     bench.order(Vec::new(), vec![(9, 3)]);
     bench.pass(600_000);
     assert!(!bench.world.reports.contains_key(&AllocId(9)));
@@ -49,7 +49,7 @@ fn a_runtime_that_is_away_has_to_be_asked_first() {
 fn a_runtime_that_was_never_there_has_nothing() {
     let offered = [RUNTIME, "docker"].into();
     let mut bench = Bench::new();
-    bench.converge = Converge::new(BTreeMap::new(), offered, Timestamp(0), 7);
+    bench.converge = AllocReconciler::new(BTreeMap::new(), offered, Timestamp(0), 7);
     bench.list();
     bench.sync(Vec::new());
     bench.order(Vec::new(), vec![(9, 3)]);
@@ -65,7 +65,7 @@ fn a_runtime_that_did_not_answer_once_is_asked_again() {
     bench.order(vec![service(1, 1)], Vec::new());
     bench.settle();
     bench.world.away = true;
-    bench.hear(Event::Changed { key: key(1, "web") });
+    bench.handle_event(Event::Changed { key: key(1, "web") });
     bench.settle();
     assert_eq!(bench.converge.unlisted(), [RUNTIME].into());
     bench.world.away = false;

@@ -9,12 +9,12 @@ use tokio::sync::OwnedRwLockWriteGuard;
 
 use crate::agent::docker::client::Client as Engine;
 use crate::agent::docker::engine::{Docker, LABEL_JOB};
-use crate::agent::docker::temporary::{Cleanup, TemporaryContainer, name_of};
-use crate::agent::kept::Output;
+use crate::agent::docker::temporary::{CleanupActions, TemporaryContainer, name_of};
+use crate::agent::launch_spec::TaskOwner;
 use crate::agent::locks::{self, LockKey};
-use crate::agent::order::Owner;
+use crate::agent::log_store::TaskLogStore;
 use crate::agent::runtime::{Runtime as _, RuntimeError};
-use crate::agent::view::View;
+use crate::agent::view::TaskView;
 use crate::archive::volume::DIRECTORY;
 use crate::clock::SharedClock;
 
@@ -25,12 +25,12 @@ const EMPTY_TAR_BYTES: usize = 1024;
 #[derive(Debug)]
 pub(crate) struct VolumeOperation {
     pub(crate) docker: Docker,
-    pub(crate) owner: Owner,
+    pub(crate) owner: TaskOwner,
     pub(crate) name: String,
     pub(crate) project: String,
     /// The agent's tasks when it began.
-    pub(crate) tasks: Vec<View>,
-    pub(crate) output: Option<Output>,
+    pub(crate) tasks: Vec<TaskView>,
+    pub(crate) output: Option<TaskLogStore>,
     pub(crate) clock: SharedClock,
 }
 
@@ -78,21 +78,23 @@ impl VolumeOperation {
         self.engine().list(all, false, &[("volume".to_owned(), vec![self.name.clone()])]).await
     }
 
-    pub(super) fn task_of(&self, container: &ContainerSummary) -> Option<&View> {
+    pub(super) fn task_of(&self, container: &ContainerSummary) -> Option<&TaskView> {
         self.tasks.iter().find(|task| task.handle == container.id)
     }
 
     /// Refuses a volume with any containers but those of ended allocations, which it returns.
-    pub(crate) async fn check_unused(&self) -> Result<Vec<&View>, RuntimeError> {
+    pub(crate) async fn check_unused(&self) -> Result<Vec<&TaskView>, RuntimeError> {
         let ended = |container: &ContainerSummary| {
-            self.task_of(container).filter(|task| task.over && !task.running).ok_or_else(|| {
-                RuntimeError::Refused(format!(
-                    "volume {} is in use by container {} on {}; stop and remove that first",
-                    self.name,
-                    name_of(container),
-                    self.owner.node
-                ))
-            })
+            self.task_of(container).filter(|task| task.has_ended && !task.running).ok_or_else(
+                || {
+                    RuntimeError::Refused(format!(
+                        "volume {} is in use by container {} on {}; stop and remove that first",
+                        self.name,
+                        name_of(container),
+                        self.owner.node
+                    ))
+                },
+            )
         };
         self.containers(true).await?.iter().map(ended).collect()
     }
@@ -107,7 +109,7 @@ impl VolumeOperation {
     pub(super) async fn remove_locked(&self) -> Result<(), RuntimeError> {
         for task in self.check_unused().await? {
             if let Some(output) = &self.output {
-                output.end(task).await;
+                output.flush(task).await;
             }
             match self.docker.remove(&task.key, task.handle.as_deref().unwrap_or_default()).await {
                 Ok(()) | Err(RuntimeError::NotFound(_)) => {}
@@ -121,7 +123,7 @@ impl VolumeOperation {
     pub(super) async fn mount(
         &self,
         source: Option<&str>,
-        cleanup: Cleanup,
+        cleanup: CleanupActions,
     ) -> Result<TemporaryContainer, RuntimeError> {
         let name = format!("orch-volume-{:016x}", self.clock.random());
         let mount = Mount {
@@ -146,7 +148,7 @@ impl VolumeOperation {
         };
         let import = format!("/images/create?fromSrc=-&repo={name}");
         let container =
-            TemporaryContainer::new(name.clone(), Cleanup { image: Some(name), ..cleanup });
+            TemporaryContainer::new(name.clone(), CleanupActions { image: Some(name), ..cleanup });
         let create = async {
             self.engine().call(Method::POST, &import, "\0".repeat(EMPTY_TAR_BYTES)).await?;
             container.create(self.engine(), &self.owner, body).await

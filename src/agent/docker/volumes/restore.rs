@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::VolumeOperation;
 use crate::agent::docker::engine::error;
-use crate::agent::docker::temporary::Cleanup;
+use crate::agent::docker::temporary::CleanupActions;
 use crate::agent::docker::{files, owners};
 use crate::agent::runtime::RuntimeError;
 
@@ -57,7 +57,8 @@ impl VolumeOperation {
     async fn unpack(&self, file: &File, volume: Option<&str>) -> Result<(), RuntimeError> {
         let file = file.try_clone().and_then(|mut file| file.rewind().map(|()| file));
         let file = file.map_err(|error| RuntimeError::Failed(error.to_string()))?;
-        let cleanup = Cleanup { volume: volume.map(str::to_owned), ..Cleanup::default() };
+        let cleanup =
+            CleanupActions { volume: volume.map(str::to_owned), ..CleanupActions::default() };
         let mut container = self.mount(volume, cleanup).await?;
         // From the root, so that the volume's own directory gets its owner and mode too.
         let unpacked = files::unpack(self.engine(), &container.name, "/", file.into()).await;

@@ -10,12 +10,12 @@ use tokio::sync::mpsc;
 use super::VolumeOperation;
 use crate::agent::docker::engine::{LABEL_ALLOC, LABEL_CLUSTER, LABEL_NODE, error};
 use crate::agent::docker::files;
-use crate::agent::docker::temporary::{Cleanup, TemporaryContainer, is_paused, name_of};
+use crate::agent::docker::temporary::{CleanupActions, TemporaryContainer, is_paused, name_of};
 use crate::agent::locks::{self, LockKey};
 use crate::agent::probe::Suspension;
 use crate::agent::runtime::{ExecOutput, RuntimeError};
 use crate::archive::volume::{self, DIRECTORY, VolumeOrigin};
-use crate::limits::{SESSION_PIECE_BYTES, SESSION_QUEUE_MAX, VOLUME_STALL_MS};
+use crate::limits::{SESSION_CHUNK_BYTES, SESSION_QUEUE_MAX, VOLUME_STALL_MS};
 use crate::model::name::AllocId;
 
 impl VolumeOperation {
@@ -41,8 +41,9 @@ impl VolumeOperation {
         if self.inspect().await?.is_none() {
             return Err(RuntimeError::NotFound(format!("volume {} not found", self.name)));
         }
-        let container =
-            self.mount(Some(&self.name), Cleanup { paused, ..Cleanup::default() }).await?;
+        let container = self
+            .mount(Some(&self.name), CleanupActions { paused, ..CleanupActions::default() })
+            .await?;
         let last = self.pause_and_copy(&container, &output).await;
         let removed = container.remove(self.engine()).await;
         drop((suspensions, guards));
@@ -114,7 +115,7 @@ impl VolumeOperation {
         let (sink, mut compressed) = mpsc::channel(1);
         let origin = VolumeOrigin { project: self.project.clone(), name: self.name.clone() };
         let compressing = tokio::task::spawn_blocking(move || {
-            let to = BufWriter::with_capacity(SESSION_PIECE_BYTES, ChannelWriter(sink));
+            let to = BufWriter::with_capacity(SESSION_CHUNK_BYTES, ChannelWriter(sink));
             volume::write(&origin, ChannelReader { chunks, rest: Bytes::new() }, to)
         });
         let read = async {

@@ -77,14 +77,14 @@ impl Files for Mock {
 }
 
 /// A client that asks the servers in this order, and has short timeouts if one is frozen.
-async fn transfer(mocks: &[Mock]) -> Transfer {
+async fn transfer(mocks: &[Mock]) -> TransferClient {
     let mut listeners = BTreeMap::new();
     for _ in mocks {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         listeners.insert(listener.local_addr().unwrap().to_string(), listener);
     }
     let servers = watch::channel(listeners.keys().cloned().collect()).1;
-    let mut transfer = Transfer::new(Ground::machine(), servers);
+    let mut transfer = TransferClient::new(Env::machine(), servers);
     for (server, mock) in transfer.ranked(AllocId(1)).iter().zip(mocks) {
         let incoming = TcpListenerStream::new(listeners.remove(server).unwrap());
         let service = FilesServer::new(*mock);
@@ -99,8 +99,13 @@ async fn transfer(mocks: &[Mock]) -> Transfer {
 
 async fn fetch(mocks: &[Mock], is_versioned: bool) -> Result<String, FetchError> {
     let file = tempfile::NamedTempFile::new().unwrap();
-    let wanted =
-        Wanted { from: AllocId(1), kind: "", by: AllocId(2), is_versioned, to: file.path() };
+    let wanted = DownloadRequest {
+        from: AllocId(1),
+        kind: "",
+        by: AllocId(2),
+        is_versioned,
+        to: file.path(),
+    };
     transfer(mocks).await.fetch(wanted).await?;
     Ok(std::fs::read_to_string(file).unwrap())
 }
@@ -110,10 +115,10 @@ async fn a_frozen_server_holds_no_transfer() {
     let dir = tempfile::tempdir().unwrap();
     let file = spool(dir.path(), "abc");
     assert_eq!(
-        transfer(&[Mock::Frozen, Mock::Absent]).await.keep(AllocId(1), "", &file).await,
+        transfer(&[Mock::Frozen, Mock::Absent]).await.upload(AllocId(1), "", &file).await,
         Ok(())
     );
-    let failed = transfer(&[Mock::Frozen]).await.keep(AllocId(1), "", &file).await;
+    let failed = transfer(&[Mock::Frozen]).await.upload(AllocId(1), "", &file).await;
     assert!(failed.unwrap_err().contains("no progress"));
     assert_eq!(fetch(&[Mock::Frozen, Mock::Has("a", 1)], false).await.unwrap(), "a");
 }

@@ -1,0 +1,48 @@
+//! Starts the health checks of a task.
+
+use tokio_util::task::AbortOnDropHandle;
+
+use super::EventLoop;
+use crate::agent::converge::CheckKind;
+use crate::agent::launch_spec::TaskKey;
+use crate::agent::probe;
+use crate::model::allocation::Assignment;
+use crate::model::time::Millis;
+
+impl EventLoop {
+    pub(super) fn probe(
+        &mut self,
+        key: TaskKey,
+        run: u64,
+        kind: CheckKind,
+        assignment: &Assignment,
+        handle: String,
+    ) {
+        let Some(spec) = assignment.spec.tasks.iter().find(|task| task.name == key.task) else {
+            return;
+        };
+        let task = self.converge.allocs().get(&key.alloc);
+        let task = task.and_then(|alloc| alloc.tasks.get(&key.task));
+        let started_at = task.and_then(|task| task.started_at());
+        let adopted = task.is_some_and(|task| task.is_adopted());
+        let target = probe::ProbeTarget {
+            key: key.clone(),
+            run,
+            handle,
+            // A check may use the port of another task of the job.
+            ports: assignment.grant.ports.clone(),
+            addresses: probe::addresses(&assignment.spec),
+            bind_address: self.config.bind_address,
+            own_address: self.config.address.parse().ok().filter(|_| adopted),
+            runtime: self.runtimes.get(spec.runtime.as_str()).cloned(),
+            running_for: started_at.map_or(Millis(0), |at| self.time.now().since(at)),
+        };
+        let events = self.events.clone();
+        let watching =
+            match spec.options.image_check.clone().filter(|_| kind == CheckKind::Liveness) {
+                Some(settings) => tokio::spawn(probe::watch_image(target, settings, events)),
+                None => tokio::spawn(probe::watch(target, kind, probe::checks(spec, kind), events)),
+            };
+        self.probes.insert((key, kind), AbortOnDropHandle::new(watching));
+    }
+}

@@ -1,0 +1,119 @@
+//! Service DNS on this host: starts the DNS server, and the local cache of services that it answers
+//! from.
+
+use std::io;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use tokio::net::UdpSocket;
+use tokio::sync::watch;
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use super::launch_spec::{ContainerResolver, LaunchSpec};
+use super::store::AgentStore;
+use crate::env::Env;
+use crate::model::agent::{Config, DOMAIN, DnsListen};
+use crate::model::job::NetworkMode;
+use crate::model::node::NodeSpec;
+use crate::network::dns::{Dns, search_domains};
+use crate::network::{ServiceSource, Services, follow};
+
+/// The cache of all services in the agent's data directory.
+const FILE: &str = "services";
+/// An address reserved for documentation, which is reached by the default route.
+const DEFAULT_ROUTE_PROBE: &str = "192.0.2.1:9";
+/// Timeout for resolving a server's name.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The running DNS server; ends when it is dropped.
+#[derive(Debug)]
+pub(super) struct ServiceDns {
+    pub(super) dns: Dns,
+    services: Services,
+    stop: CancellationToken,
+    _end: DropGuard,
+}
+
+impl ServiceDns {
+    /// Starts the DNS server, unless it is disabled.
+    pub(super) fn start(config: &Config, env: &Env) -> Option<Self> {
+        if config.dns == DnsListen::None {
+            return None;
+        }
+        let (services, stop) = (Services::default(), CancellationToken::new());
+        // Before the first question comes.
+        services.load(&config.data_dir.join(FILE));
+        let (choice, legacy) = (config.dns.clone(), config.legacy_domain.clone());
+        let dns = Dns::start(choice, legacy, services.clone(), env.clock.clone(), stop.clone());
+        Some(Self { dns, services, _end: stop.clone().drop_guard(), stop })
+    }
+
+    /// The cache of all services.
+    pub(super) fn services(&self) -> Services {
+        self.services.clone()
+    }
+
+    /// Keeps the cache of all services up to date.
+    pub(super) fn follow(
+        &self,
+        env: &Env,
+        store: &AgentStore,
+        servers: watch::Receiver<Vec<String>>,
+    ) -> impl Future<Output = ()> + Send + 'static + use<> {
+        let (net, clock) = (env.members.clone(), env.clock.clone());
+        let source = ServiceSource { net, clock, servers, file: store.dir().join(FILE) };
+        follow(source, self.services.clone(), self.stop.clone())
+    }
+}
+
+/// The resolver that a task's container gets; none: the engine's.
+pub(super) fn resolver(dns: Option<&Dns>, order: &LaunchSpec) -> Option<ContainerResolver> {
+    let options = &order.spec.options;
+    if options.network != NetworkMode::Bridge
+        || !options.dns.is_empty()
+        || options.network_of.is_some()
+    {
+        return None;
+    }
+    let address = dns?.container_address()?;
+    let mut search = options.dns_search.clone();
+    if search.is_empty() {
+        search.push(format!("{}.{DOMAIN}", order.job.project));
+        search.extend(search_domains());
+    }
+    Some(ContainerResolver { address, search })
+}
+
+/// Finds the address at which other hosts reach this one, if its operator has given a name.
+pub(super) async fn add_address(config: &mut Config) {
+    if config.address.parse::<IpAddr>().is_ok() || config.attributes.contains_key(NodeSpec::IP) {
+        return;
+    }
+    let mut own = Some(config.bind_address).filter(|own| !own.is_unspecified());
+    for to in config.servers.iter().map(String::as_str).chain([DEFAULT_ROUTE_PROBE]) {
+        if own.is_none() {
+            let found = tokio::time::timeout(LOOKUP_TIMEOUT, source_address(to)).await;
+            own = found.ok().and_then(Result::ok).filter(|own| !own.is_loopback());
+        }
+    }
+    if let Some(own) = own {
+        config.attributes.insert(NodeSpec::IP.to_owned(), own.to_string());
+    }
+}
+
+/// The address at which other hosts reach this one, if it is known.
+pub(super) fn own_address(config: &Config) -> Option<IpAddr> {
+    let found = config.attributes.get(NodeSpec::IP).unwrap_or(&config.address);
+    found.parse().ok()
+}
+
+/// This host's source address for a destination. Nothing is sent: it is only a route lookup in the
+/// kernel.
+async fn source_address(to: &str) -> io::Result<IpAddr> {
+    let to = tokio::net::lookup_host(to).await?.next();
+    let to = to.ok_or_else(|| io::Error::other("no address"))?;
+    let any = if to.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
+    let socket = UdpSocket::bind(any).await?;
+    socket.connect(to).await?;
+    Ok(socket.local_addr()?.ip())
+}
