@@ -1,21 +1,21 @@
-//! Chronos' jobs: what `/v1/scheduler/jobs` answers.
+//! Chronos' jobs, as returned by `/v1/scheduler/jobs`.
 //!
-//! What a job runs is described as in Marathon, which ran on Mesos too: `marathon` translates that
-//! part. When it runs is translated here.
+//! Chronos describes a job's task like Marathon, which also ran on Mesos, so `marathon` translates
+//! that part. The schedule is translated here.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 use serde_json::{Map, Value, json};
 
+use super::findings::CronFindings;
 use super::iso8601;
 use super::marathon::{self, Finding, Weight};
 use super::model::name::JobName;
-use super::notes::Notes;
 use super::translate::escape_expressions;
 
-/// Fields that say what has happened, or that changed nothing.
-const QUIET: [&str; 9] = [
+/// Fields that only hold status, or that had no effect.
+const IGNORED_FIELDS: [&str; 9] = [
     "successCount",
     "errorCount",
     "lastSuccess",
@@ -27,7 +27,7 @@ const QUIET: [&str; 9] = [
     "taskInfoData",
 ];
 /// Keys of a service that a batch job does not need.
-const OF_SERVICES: [&str; 9] = [
+const SERVICE_ONLY_KEYS: [&str; 9] = [
     "job",
     "project",
     "replicas",
@@ -38,8 +38,8 @@ const OF_SERVICES: [&str; 9] = [
     "update",
     "depends_on",
 ];
-/// Marathon's names of fields, and Chronos'.
-const FIELDS: [(&str, &str); 6] = [
+/// Marathon's field names, with their Chronos equivalents.
+const FIELD_NAMES: [(&str, &str); 6] = [
     ("container.docker.", "container."),
     ("networks", "container.network"),
     ("env.", "environmentVariables."),
@@ -47,8 +47,9 @@ const FIELDS: [(&str, &str); 6] = [
     ("args", "arguments"),
     ("user", "runAsUser"),
 ];
-/// Resources: the field, the variable that has its amount, and what a task gets if the job says 0.
-const AMOUNTS: [(&str, &str, f64); 3] = [
+/// Resources: the field, the environment variable with its amount, and the default if the job sets
+/// 0.
+const RESOURCE_FIELDS: [(&str, &str, f64); 3] = [
     ("cpus", "CHRONOS_RESOURCE_CPU", 0.1),
     ("mem", "CHRONOS_RESOURCE_MEM", 128.0),
     ("disk", "CHRONOS_RESOURCE_DISK", 0.0),
@@ -69,10 +70,10 @@ export CHRONOS_JOB_RUN_ATTEMPT=\"$((ORCH_ATTEMPT - 1))\" HOST=\"$ORCH_HOST\"
 export mesos_task_id=\"ct:$CHRONOS_JOB_RUN_TIME:$CHRONOS_JOB_RUN_ATTEMPT:$CHRONOS_JOB_NAME:\"
 ";
 /// The priority of a job with `highPriority`.
-const HIGH: u8 = 75;
+const HIGH_PRIORITY: u8 = 75;
 
-/// The jobs of an answer with their names, each name once; others become findings.
-pub(super) fn jobs(
+/// The jobs of a response by name; duplicates and invalid entries become findings.
+pub(super) fn jobs_by_name(
     json: Value,
     findings: &mut Vec<Finding>,
 ) -> BTreeMap<String, Map<String, Value>> {
@@ -82,7 +83,7 @@ pub(super) fn jobs(
     };
     let mut jobs = BTreeMap::new();
     for (index, job) in list.into_iter().enumerate() {
-        let mut notes = Notes::of(&format!("[{index}]"));
+        let mut notes = CronFindings::new(&format!("[{index}]"));
         let name = job.get("name").and_then(Value::as_str).filter(|name| !name.is_empty());
         match (name.map(str::to_owned), job) {
             (Some(name), Value::Object(job)) if !jobs.contains_key(&name) => {
@@ -102,19 +103,19 @@ pub(super) fn jobs(
     jobs
 }
 
-/// The keys of a job file. None if there is to be no job; then a finding says why.
-pub(super) fn file(
+/// The keys of a job file. None if the job can't be translated; a finding then gives the reason.
+pub(super) fn job_file_keys(
     mut job: Map<String, Value>,
     names: &BTreeMap<String, JobName>,
     now: Timestamp,
-    notes: &mut Notes,
+    notes: &mut CronFindings,
 ) -> Option<Map<String, Value>> {
     if flag(&mut job, "disabled") == Some(true) {
         let why = "it is switched off, so there is no job";
         notes.add(Weight::Adapted, "disabled", "true", why, "enable it in Chronos to move it");
         return None;
     }
-    for key in QUIET {
+    for key in IGNORED_FIELDS {
         job.shift_remove(key);
     }
     let trigger = trigger(&mut job, names, now, notes);
@@ -126,7 +127,7 @@ pub(super) fn file(
         file.insert("retries".into(), retries);
     }
     if flag(&mut job, "highPriority") == Some(true) {
-        file.insert("priority".into(), json!(HIGH));
+        file.insert("priority".into(), json!(HIGH_PRIORITY));
     }
     if flag(&mut job, "softError") == Some(true) {
         let why = "jobs that need this one start only after a success";
@@ -146,7 +147,7 @@ pub(super) fn file(
         file.insert("labels".into(), Value::Object(labels));
     }
     job.shift_remove("ownerName");
-    for (key, value) in job.iter().filter(|(_, value)| !says_nothing(value)) {
+    for (key, value) in job.iter().filter(|(_, value)| !is_unset(value)) {
         let remedy = "check whether it matters, and set it by hand";
         notes.add(Weight::Lost, key, value.to_string(), "unknown field", remedy);
     }
@@ -158,7 +159,7 @@ pub(super) fn file(
     (!notes.is_blocked()).then_some(file)
 }
 
-fn says_nothing(value: &Value) -> bool {
+fn is_unset(value: &Value) -> bool {
     match value {
         Value::Null | Value::Bool(false) => true,
         Value::String(text) => text.is_empty(),
@@ -188,7 +189,7 @@ fn trigger(
     job: &mut Map<String, Value>,
     names: &BTreeMap<String, JobName>,
     now: Timestamp,
-    notes: &mut Notes,
+    notes: &mut CronFindings,
 ) -> Option<Map<String, Value>> {
     let (schedule, zone) = (text(job, "schedule"), text(job, "scheduleTimeZone"));
     let epsilon = text(job, "epsilon");
@@ -207,7 +208,7 @@ fn trigger(
             }
             trigger
         }
-        None => after(job, names, notes)?,
+        None => dependency_trigger(job, names, notes)?,
     };
     let overlap = if flag(job, "concurrent") == Some(true) { "allow" } else { "skip" };
     trigger.insert("overlap".into(), json!(overlap));
@@ -215,17 +216,17 @@ fn trigger(
 }
 
 /// The trigger of a job that runs after others.
-fn after(
+fn dependency_trigger(
     job: &mut Map<String, Value>,
     names: &BTreeMap<String, JobName>,
-    notes: &mut Notes,
+    notes: &mut CronFindings,
 ) -> Option<Map<String, Value>> {
     let parents = job.shift_remove("parents");
     let parents = parents.as_ref().and_then(Value::as_array).into_iter().flatten();
     let parents: BTreeSet<&str> = parents.filter_map(Value::as_str).collect();
     let said = parents.iter().copied().collect::<Vec<_>>().join(", ");
     let known: Vec<&JobName> = parents.iter().filter_map(|parent| names.get(*parent)).collect();
-    let blocked = |notes: &mut Notes, field: &str, why: &str, remedy: &str| {
+    let blocked = |notes: &mut CronFindings, field: &str, why: &str, remedy: &str| {
         notes.add(Weight::Blocked, field, said.clone(), why, remedy);
         None
     };
@@ -252,15 +253,19 @@ fn after(
     }
 }
 
-/// What the job runs: the keys that Marathon's translation finds for the same task.
-fn task(job: &mut Map<String, Value>, is_scheduled: bool, notes: &mut Notes) -> Map<String, Value> {
+/// The job's task: the keys that the Marathon translation produces for the same task.
+fn task(
+    job: &mut Map<String, Value>,
+    is_scheduled: bool,
+    notes: &mut CronFindings,
+) -> Map<String, Value> {
     let mut app = json!({ "id": "/job", "instances": 1, "portDefinitions": [] });
     let mut environment = Map::new();
     for (key, name) in [("name", "CHRONOS_JOB_NAME"), ("owner", "CHRONOS_JOB_OWNER")] {
         environment.insert(name.into(), job.get(key).cloned().unwrap_or_else(|| json!("")));
     }
     job.shift_remove("name");
-    for (key, name, default) in AMOUNTS {
+    for (key, name, default) in RESOURCE_FIELDS {
         let amount = job.shift_remove(key);
         let amount = amount.filter(|amount| !amount.is_null() && amount.as_f64() != Some(0.0));
         app[key] = amount.unwrap_or_else(|| json!(default));
@@ -291,7 +296,7 @@ fn task(job: &mut Map<String, Value>, is_scheduled: bool, notes: &mut Notes) -> 
         app["args"] = Value::Array(words);
     } else {
         app["cmd"] = json!(command.map(|command| format!("{EXPORTS}{command}")));
-        if !says_nothing(&arguments) {
+        if !is_unset(&arguments) {
             let why = "Chronos passed arguments only without a shell";
             notes.add(Weight::Lost, "arguments", arguments.to_string(), why, "no action needed");
         }
@@ -299,7 +304,7 @@ fn task(job: &mut Map<String, Value>, is_scheduled: bool, notes: &mut Notes) -> 
     for (key, name) in
         [("runAsUser", "user"), ("uris", "uris"), ("fetch", "fetch"), ("executor", "executor")]
     {
-        if let Some(value) = job.shift_remove(key).filter(|value| !says_nothing(value)) {
+        if let Some(value) = job.shift_remove(key).filter(|value| !is_unset(value)) {
             app[name] = value;
         }
     }
@@ -313,14 +318,14 @@ fn task(job: &mut Map<String, Value>, is_scheduled: bool, notes: &mut Notes) -> 
         let volumes = container.shift_remove("volumes").unwrap_or_else(|| json!([]));
         container.shift_remove("type");
         container.entry("network").or_insert_with(|| json!("HOST"));
-        container.retain(|_, value| !says_nothing(value));
+        container.retain(|_, value| !is_unset(value));
         app["container"] = json!({ "type": "DOCKER", "docker": container, "volumes": volumes });
     }
-    translated(app, notes)
+    translate_app(app, notes)
 }
 
 /// Names the variables that a job lacks without a shell to set them.
-fn report_unset_variables(words: &str, is_scheduled: bool, notes: &mut Notes) {
+fn report_unset_variables(words: &str, is_scheduled: bool, notes: &mut CronFindings) {
     let unset = RUN_VARIABLES.into_iter().filter(|name| !is_scheduled || *name != RUN_TIME);
     let unset: Vec<&str> = unset.collect();
     let mut names = words.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
@@ -331,14 +336,14 @@ fn report_unset_variables(words: &str, is_scheduled: bool, notes: &mut Notes) {
     notes.add(weight, "shell", "", why, remedy);
 }
 
-fn translated(app: Value, notes: &mut Notes) -> Map<String, Value> {
+fn translate_app(app: Value, notes: &mut CronFindings) -> Map<String, Value> {
     let definitions = marathon::definitions(json!([app]));
     let translation = marathon::translate(&definitions, &marathon::Options::default());
     for mut finding in translation.findings {
         if finding.field == "upgradeStrategy" {
             continue;
         }
-        let known = FIELDS.iter().find_map(|(name, own)| {
+        let known = FIELD_NAMES.iter().find_map(|(name, own)| {
             let rest = finding.field.strip_prefix(name)?;
             Some(format!("{own}{rest}"))
         });
@@ -350,7 +355,7 @@ fn translated(app: Value, notes: &mut Notes) -> Map<String, Value> {
     }
     let file = translation.jobs.first().map(|job| serde_saphyr::from_str(&job.file));
     let Some(Ok(Value::Object(mut file))) = file else { return Map::new() };
-    for key in OF_SERVICES {
+    for key in SERVICE_ONLY_KEYS {
         file.shift_remove(key);
     }
     // A container with labels stands below tasks.

@@ -1,31 +1,30 @@
-//! Reads the lines of a crontab: variables, comments, and when which command runs.
+//! Parses the lines of a crontab: variables, comments, and commands with their schedules.
 
 use std::collections::BTreeMap;
 
-use super::pattern::{self, Pattern};
-use super::script::Script;
+use super::pattern::{self, SchedulePattern};
+use super::script::CronCommand;
 use crate::limits::CRON_VARIABLES_BYTES_MAX;
 
-/// What a variable takes beside its name and value.
-const VARIABLE_BYTES: usize = 64;
+/// Bytes counted for each variable in addition to its name and value.
+const VARIABLE_OVERHEAD_BYTES: usize = 64;
 
-/// A crontab.
 #[derive(Debug, Default)]
 pub(super) struct Crontab {
-    pub(super) entries: Vec<Entry>,
+    pub(super) entries: Vec<CrontabEntry>,
     /// Lines that `cron` would refuse: number, text and reason.
-    pub(super) wrong: Vec<(usize, String, String)>,
-    /// The line with the address that got the output, and the address.
+    pub(super) invalid_lines: Vec<(usize, String, String)>,
+    /// The line number and address of the mail recipient for output.
     pub(super) mail: Option<(usize, String)>,
 }
 
 /// A line with a command.
 #[derive(Debug)]
-pub(super) struct Entry {
+pub(super) struct CrontabEntry {
     pub(super) line: usize,
-    pub(super) when: When,
+    pub(super) when: Timing,
     pub(super) user: Option<String>,
-    pub(super) script: Script,
+    pub(super) script: CronCommand,
     /// The variables above it.
     pub(super) variables: BTreeMap<String, String>,
     /// The comment right above it.
@@ -34,8 +33,8 @@ pub(super) struct Entry {
 
 /// When a line runs.
 #[derive(Debug)]
-pub(super) enum When {
-    Times(Pattern),
+pub(super) enum Timing {
+    Times(SchedulePattern),
     /// Once after each start of the machine.
     Boot,
 }
@@ -57,24 +56,31 @@ pub(super) fn read(text: &str, with_user: bool) -> Result<Crontab, usize> {
         }
         if let Some(text) = line.strip_prefix('#') {
             comment = Some(text.trim_matches(['#', ' ', '\t']).to_owned());
-        } else if let Some((name, value)) = variable(line) {
+        } else if let Some((name, value)) = parse_variable(line) {
             if name == "MAILTO" && !value.is_empty() && crontab.mail.is_none() {
                 crontab.mail = Some((number, value.clone()));
             }
-            let overhead = VARIABLE_BYTES + name.len();
+            let overhead = VARIABLE_OVERHEAD_BYTES + name.len();
             variable_bytes += overhead + value.len();
             variable_bytes -= variables.insert(name, value).map_or(0, |old| overhead + old.len());
         } else {
-            match entry(line, with_user) {
+            match parse_entry(line, with_user) {
                 Ok((when, user, script)) => {
                     copied += variable_bytes;
                     if copied > CRON_VARIABLES_BYTES_MAX {
                         return Err(number);
                     }
                     let (line, variables, comment) = (number, variables.clone(), above);
-                    crontab.entries.push(Entry { line, when, user, script, variables, comment });
+                    crontab.entries.push(CrontabEntry {
+                        line,
+                        when,
+                        user,
+                        script,
+                        variables,
+                        comment,
+                    });
                 }
-                Err((said, why)) => crontab.wrong.push((number, said, why)),
+                Err((said, why)) => crontab.invalid_lines.push((number, said, why)),
             }
         }
     }
@@ -82,7 +88,7 @@ pub(super) fn read(text: &str, with_user: bool) -> Result<Crontab, usize> {
 }
 
 /// `NAME = VALUE`; either may stand in quotes.
-fn variable(line: &str) -> Option<(String, String)> {
+fn parse_variable(line: &str) -> Option<(String, String)> {
     let (name, value) = line.split_once('=')?;
     let plain = |text: &str| {
         let text = text.trim();
@@ -95,43 +101,42 @@ fn variable(line: &str) -> Option<(String, String)> {
     is_name.then(|| (name, plain(value)))
 }
 
-type Found = (When, Option<String>, Script);
+type ParsedLine = (Timing, Option<String>, CronCommand);
 
-fn entry(line: &str, with_user: bool) -> Result<Found, (String, String)> {
+fn parse_entry(line: &str, with_user: bool) -> Result<ParsedLine, (String, String)> {
     // A dash in front keeps a line out of the system's log.
     let line = match line.strip_prefix('-') {
         Some(rest) if rest.starts_with(|c: char| c.is_ascii_digit() || c == '*') => rest,
         _ => line,
     };
     let (when, rest) = if line.starts_with('@') {
-        let (word, rest) = next(line);
+        let (word, rest) = split_first_word(line);
         if word.eq_ignore_ascii_case("@reboot") {
-            (When::Boot, rest)
+            (Timing::Boot, rest)
         } else {
             let why = "not a word of cron; use for example @daily";
             let found = pattern::nickname(word).ok_or((word.to_owned(), why.to_owned()))?;
-            (When::Times(found), rest)
+            (Timing::Times(found), rest)
         }
     } else {
         let mut rest = line;
         let mut fields = [""; 5];
         for field in &mut fields {
-            (*field, rest) = next(rest);
+            (*field, rest) = split_first_word(rest);
         }
         if rest.is_empty() {
             let why = "has no command after minute, hour, day of the month, month and weekday";
             return Err((line.to_owned(), why.to_owned()));
         }
-        (When::Times(pattern::pattern(fields, line)?), rest)
+        (Timing::Times(pattern::pattern(fields, line)?), rest)
     };
-    let (user, rest) = match with_user {
-        true => {
-            let (user, rest) = next(rest);
-            (Some(user.to_owned()), rest)
-        }
-        false => (None, rest),
+    let (user, rest) = if with_user {
+        let (user, rest) = split_first_word(rest);
+        (Some(user.to_owned()), rest)
+    } else {
+        (None, rest)
     };
-    let script = Script::read(rest);
+    let script = CronCommand::read(rest);
     if script.command.is_empty() {
         let what = if with_user { "has no command after the user" } else { "has no command" };
         return Err((line.to_owned(), what.to_owned()));
@@ -140,7 +145,7 @@ fn entry(line: &str, with_user: bool) -> Result<Found, (String, String)> {
 }
 
 /// The first word, and what comes after it.
-fn next(text: &str) -> (&str, &str) {
+fn split_first_word(text: &str) -> (&str, &str) {
     let text = text.trim_start();
     let end = text.find(char::is_whitespace).unwrap_or(text.len());
     (&text[..end], text[end..].trim_start())
@@ -148,11 +153,11 @@ fn next(text: &str) -> (&str, &str) {
 
 /// A word that can be a user or a command, with its line.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Ambiguous(pub(super) usize, pub(super) String);
+pub(super) struct AmbiguousWord(pub(super) usize, pub(super) String);
 
-/// Accounts that are no commands.
+/// User names that are never commands.
 const ACCOUNTS: [&str; 4] = ["root", "nobody", "www-data", "daemon"];
-/// Commands that are no accounts.
+/// Commands that are never user names.
 const COMMANDS: [&str; 24] = [
     "cd", "sh", "bash", "php", "python", "python3", "perl", "ruby", "node", "java", "echo", "test",
     "find", "rsync", "curl", "wget", "docker", "sleep", "date", "nice", "flock", "sudo", "rm",
@@ -162,8 +167,8 @@ const COMMANDS: [&str; 24] = [
 /// Whether lines name a user after the time, as in `/etc/crontab`.
 ///
 /// # Errors
-/// It can't be told from the text.
-pub(super) fn has_users(text: &str) -> Result<bool, Ambiguous> {
+/// The text is ambiguous.
+pub(super) fn has_users(text: &str) -> Result<bool, AmbiguousWord> {
     let mut ambiguous = None;
     for (number, line) in (1..).zip(text.lines()) {
         let line = line.trim();
@@ -176,7 +181,7 @@ pub(super) fn has_users(text: &str) -> Result<bool, Ambiguous> {
             }
             continue;
         }
-        if line.is_empty() || variable(line).is_some() {
+        if line.is_empty() || parse_variable(line).is_some() {
             continue;
         }
         let at = if line.starts_with('@') { 1 } else { 5 };
@@ -190,7 +195,7 @@ pub(super) fn has_users(text: &str) -> Result<bool, Ambiguous> {
         if ACCOUNTS.contains(word) {
             return Ok(true);
         }
-        ambiguous.get_or_insert_with(|| Ambiguous(number, (*word).to_owned()));
+        ambiguous.get_or_insert_with(|| AmbiguousWord(number, (*word).to_owned()));
     }
     ambiguous.map_or(Ok(false), Err)
 }
@@ -220,10 +225,10 @@ mod tests {
     }
 
     #[test]
-    fn what_cron_would_refuse_is_told() {
+    fn what_cron_would_refuse_is_reported() {
         let crontab =
             read("0 1 * *\n@often a\n0 25 * * * a\n* * * * *\n@daily root\n", true).unwrap();
-        let lines: Vec<_> = crontab.wrong.iter().map(|(line, ..)| *line).collect();
+        let lines: Vec<_> = crontab.invalid_lines.iter().map(|(line, ..)| *line).collect();
         assert_eq!((lines, crontab.entries.len()), (vec![1, 2, 3, 4, 5], 0));
     }
 
@@ -237,7 +242,7 @@ mod tests {
         assert_eq!(has_users("# m h dom mon dow user\tcommand\n0 1 * * * backup all\n"), Ok(true));
         assert_eq!(has_users("A=b\n@daily joe sync all\n0 1 * * * /bin/sync\n"), Ok(false));
         assert_eq!(has_users("0 1 * * * php /srv/cron.php"), Ok(false));
-        assert_eq!(has_users("\n0 1 * * * backup all"), Err(Ambiguous(2, "backup".into())));
+        assert_eq!(has_users("\n0 1 * * * backup all"), Err(AmbiguousWord(2, "backup".into())));
         assert_eq!(has_users(""), Ok(false));
     }
 }

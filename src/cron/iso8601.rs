@@ -1,6 +1,6 @@
-//! Chronos' repeating intervals, `R/2024-01-01T02:00:00Z/PT24H`, as triggers.
+//! Translates Chronos' repeating intervals, `R/2024-01-01T02:00:00Z/PT24H`, to triggers.
 //!
-//! Chronos moves the start on with each run. A trigger has the same times whenever the source is
+//! Chronos advances the start with each run. A trigger has the same times whenever the source is
 //! read; only its `from` differs.
 
 use jiff::civil::DateTime;
@@ -8,11 +8,11 @@ use jiff::tz::{TimeZone, TimeZoneDatabase};
 use jiff::{Span, Timestamp, Zoned};
 use serde_json::{Map, Value, json};
 
+use super::findings::CronFindings;
 use super::marathon::Weight;
 use super::model::schedule::Zone;
-use super::notes::Notes;
 
-/// Short names that Java knows, with those of the database.
+/// Java's short zone names, with their names in the time zone database.
 const SHORT_ZONES: [(&str, &str); 4] = [
     ("PST", "America/Los_Angeles"),
     ("MST", "America/Denver"),
@@ -24,14 +24,14 @@ const DAY: i64 = 24 * 60;
 
 /// The start of an interval.
 #[derive(Debug, Clone, Copy)]
-struct Start {
-    /// The clock's time in the zone of the schedule.
+struct IntervalStart {
+    /// The local time in the schedule's zone.
     local: DateTime,
     /// The same in UTC.
     utc: DateTime,
 }
 
-impl Start {
+impl IntervalStart {
     fn zoned(self, zone: Option<&Zone>) -> Option<Zoned> {
         let zone = match zone {
             Some(zone) => TimeZoneDatabase::bundled().get(&zone.to_string()).ok()?,
@@ -41,17 +41,17 @@ impl Start {
     }
 }
 
-/// The keys of a trigger for a schedule. Without one, a finding says why.
+/// The keys of a trigger for a schedule. If none, a finding gives the reason.
 pub(super) fn trigger(
     schedule: &str,
     zone: Option<&str>,
     now: Timestamp,
-    notes: &mut Notes,
+    notes: &mut CronFindings,
 ) -> Option<Map<String, Value>> {
-    let blocked = |notes: &mut Notes, why: &str, remedy: &str| {
+    let blocked = |notes: &mut CronFindings, why: &str, remedy: &str| {
         notes.add(Weight::Blocked, "schedule", schedule, why, remedy);
     };
-    let zone = zone.filter(|zone| !zone.is_empty()).and_then(|text| known(text, notes));
+    let zone = zone.filter(|zone| !zone.is_empty()).and_then(|text| parse_zone(text, notes));
     let parts: Vec<&str> = schedule.split('/').collect();
     let parsed = match parts.as_slice() {
         [repeat, start, period] => repeat
@@ -95,7 +95,7 @@ pub(super) fn trigger(
     Some(trigger)
 }
 
-fn known(text: &str, notes: &mut Notes) -> Option<Zone> {
+fn parse_zone(text: &str, notes: &mut CronFindings) -> Option<Zone> {
     let short = SHORT_ZONES.iter().find(|(short, _)| *short == text);
     let found = short.map_or(text, |(_, name)| name).parse::<Zone>();
     if found.is_err() && text != "GMT" {
@@ -105,9 +105,9 @@ fn known(text: &str, notes: &mut Notes) -> Option<Zone> {
     found.ok().filter(|zone| *zone != Zone::default())
 }
 
-/// The start; the inner value is none for an empty one, which is the moment when it was written. Any
-/// offset is ignored if the schedule has a zone.
-fn read_start(text: &str, zone: Option<&Zone>) -> Option<Option<Start>> {
+/// Parses the start. The inner value is none for an empty start, which means the time when the job
+/// was written. Any offset is ignored if the schedule has a zone.
+fn read_start(text: &str, zone: Option<&Zone>) -> Option<Option<IntervalStart>> {
     if text.is_empty() {
         return Some(None);
     }
@@ -122,15 +122,15 @@ fn read_start(text: &str, zone: Option<&Zone>) -> Option<Option<Start>> {
         None if end == text.len() => local,
         None => text.parse::<Timestamp>().ok()?.to_zoned(TimeZone::UTC).datetime(),
     };
-    Some(Some(Start { local: if zone.is_some() { local } else { utc }, utc }))
+    Some(Some(IntervalStart { local: if zone.is_some() { local } else { utc }, utc }))
 }
 
 fn times(
     span: &Span,
-    start: Option<Start>,
+    start: Option<IntervalStart>,
     zone: Option<&Zone>,
     schedule: &str,
-    notes: &mut Notes,
+    notes: &mut CronFindings,
 ) -> Option<Map<String, Value>> {
     let months = i64::from(span.get_years()) * 12 + i64::from(span.get_months());
     let days = i64::from(span.get_weeks()) * 7 + i64::from(span.get_days());
@@ -170,7 +170,8 @@ fn times(
             }
             _ => {
                 let from = at.with().subsec_nanosecond(0).build().ok()?.to_string();
-                let keys = [("every", duration(total)), ("from", from), ("zone", zone.to_string())];
+                let keys =
+                    [("every", format_duration(total)), ("from", from), ("zone", zone.to_string())];
                 return Some(
                     keys.into_iter().map(|(key, text)| (key.into(), json!(text))).collect(),
                 );
@@ -183,15 +184,15 @@ fn times(
         let remedy = format!("for always the same time, use cron with zone: {zone}");
         notes.add(Weight::Adapted, "schedule", schedule, why, remedy);
     }
-    let Some(Start { utc, .. }) = start else {
-        return Some(Map::from_iter([("every".to_owned(), json!(duration(total)))]));
+    let Some(IntervalStart { utc, .. }) = start else {
+        return Some(Map::from_iter([("every".to_owned(), json!(format_duration(total)))]));
     };
     if let Some(pattern) = pattern(total, utc) {
         return Some(Map::from_iter([("cron".to_owned(), json!(pattern))]));
     }
     // The first of its times since 1970, which stays the same.
     let first = utc.to_zoned(TimeZone::UTC).ok()?.timestamp().as_second().rem_euclid(total);
-    let mut map = Map::from_iter([("every".to_owned(), json!(duration(total)))]);
+    let mut map = Map::from_iter([("every".to_owned(), json!(format_duration(total)))]);
     if first != 0 {
         map.insert("from".to_owned(), json!(Timestamp::from_second(first).ok()?.to_string()));
     }
@@ -225,8 +226,8 @@ fn pattern(seconds: i64, at: DateTime) -> Option<String> {
     }
 }
 
-/// The largest unit that needs no fraction.
-fn duration(seconds: i64) -> String {
+/// Formats a duration in the largest unit that needs no fraction.
+fn format_duration(seconds: i64) -> String {
     let units = [("d", 86_400), ("h", 3600), ("m", 60)];
     let unit = units.iter().find(|(_, factor)| seconds % factor == 0);
     unit.map_or_else(
@@ -241,10 +242,10 @@ mod tests {
 
     /// The keys, and the grades of the findings.
     fn of(schedule: &str, zone: &str) -> (Value, Vec<&'static str>) {
-        let mut notes = Notes::of("a");
+        let mut notes = CronFindings::new("a");
         let found =
             trigger(schedule, Some(zone), "2027-01-01T00:00:00Z".parse().unwrap(), &mut notes);
-        let grades = notes.findings.iter().map(|finding| finding.weight.word()).collect();
+        let grades = notes.findings.iter().map(|finding| finding.weight.as_str()).collect();
         (found.map_or(Value::Null, Value::Object), grades)
     }
 
@@ -338,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_schedule_is_told() {
+    fn what_is_no_schedule_is_reported() {
         assert_eq!(of("R0/2024-01-01T02:00:00Z/P1D", ""), (Value::Null, vec!["adapted"]));
         for bad in [
             "",

@@ -1,13 +1,14 @@
 //! Translates crontabs and Chronos' jobs to job files.
 //!
-//! Pure. A line or a job becomes a batch job with a trigger. What has no equivalent becomes a
-//! [`Finding`](marathon::Finding), as for Marathon's apps. Chronos describes tasks as Marathon does,
-//! so their translation is the same.
+//! Pure. A line or a job becomes a batch job with a trigger. Anything without an equivalent becomes
+//! a [`Finding`](marathon::Finding), as for Marathon's apps. Chronos describes tasks as Marathon
+//! does, so their translation is the same.
 //!
-//! Never guesses whether lines name a user: the source says it, or the caller.
+//! Never guesses whether lines name a user: the source or the caller decides.
 //!
 //! Start at [`translate`].
 
+use orch_jobfile as jobfile;
 use orch_marathon as marathon;
 use orch_model::{self as model, limits};
 
@@ -15,7 +16,7 @@ mod chronos;
 mod crontab;
 mod iso8601;
 mod names;
-mod notes;
+mod findings;
 mod pattern;
 mod script;
 mod translate;
@@ -23,4 +24,6 @@ mod translate;
 #[cfg(test)]
 mod tests;
 
-pub use translate::{CronError, Form, Job, Options, Translation, is_same_job, translate};
+pub use translate::{
+    CronError, CronJob, Options, SourceFormat, Translation, is_same_job, translate,
+};

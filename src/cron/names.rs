@@ -1,13 +1,13 @@
-//! Names of jobs, from the comment above a line or from what its command runs.
+//! Derives job names from the comment above a line, or from its command.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::marathon::job_name;
 use super::model::name::JobName;
 
-/// Most words of a comment that names a job; a longer one explains it.
+/// Maximum words of a comment that is used as a name; a longer one is an explanation.
 const COMMENT_WORDS: usize = 5;
-/// Most characters of such a comment.
+/// Maximum characters of such a comment.
 const COMMENT_CHARS: usize = 40;
 
 /// Programs that run another one, which comes after their options.
@@ -32,11 +32,11 @@ const WRAPPERS: [&str; 19] = [
     "cronic",
     "eval",
 ];
-/// Those among them with an argument of their own.
+/// Wrappers that take an argument of their own.
 const WITH_ARGUMENT: [&str; 2] = ["flock", "timeout"];
 /// Options with a separate value, of these programs and of interpreters.
 const WITH_VALUE: [&str; 10] = ["-n", "-c", "-u", "-w", "-p", "-g", "-k", "-s", "-E", "-t"];
-/// Programs whose first argument says more than their own name.
+/// Programs whose first argument is a better name than their own.
 const INTERPRETERS: [&str; 14] = [
     "sh",
     "bash",
@@ -53,8 +53,8 @@ const INTERPRETERS: [&str; 14] = [
     "java",
     "run-parts",
 ];
-/// What only prepares the command that matters.
-const PREPARES: [&str; 22] = [
+/// Setup commands, which precede the main command.
+const SETUP_COMMANDS: [&str; 22] = [
     "cd",
     "test",
     "[",
@@ -85,25 +85,25 @@ const KEYWORDS: [&str; 13] =
 const WITH_SCRIPT: [&str; 8] = ["sh", "bash", "dash", "zsh", "ksh", "su", "runuser", "flock"];
 
 /// FNV-1a, a short hash that is the same on every run.
-pub(super) fn mark(text: &str) -> u32 {
+pub(super) fn stable_hash(text: &str) -> u32 {
     text.bytes()
         .fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193))
 }
 
 /// A name for a line with this command, below this comment.
-pub(super) fn of_line(comment: Option<&str>, command: &str) -> String {
+pub(super) fn name_for_line(comment: Option<&str>, command: &str) -> String {
     let named = comment.map(str::trim).filter(|comment| {
         comment.chars().count() <= COMMENT_CHARS
             && comment.split_whitespace().count() <= COMMENT_WORDS
             && comment.chars().any(char::is_alphabetic)
             && !comment.contains(['*', '=', '@'])
     });
-    let name = named.and_then(dashed).or_else(|| dashed(&of_command(command, 2)?));
+    let name = named.and_then(kebab_case).or_else(|| kebab_case(&name_for_command(command, 2)?));
     name.unwrap_or_else(|| "cron".into())
 }
 
 /// Lower case, with one dash between words.
-fn dashed(text: &str) -> Option<String> {
+fn kebab_case(text: &str) -> Option<String> {
     let words = text.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
     let text = words.collect::<Vec<_>>().join("-");
     job_name(&text).map(|(name, _)| name.to_string())
@@ -111,8 +111,8 @@ fn dashed(text: &str) -> Option<String> {
 
 /// A name that is unique among the files of a directory such as `/etc/cron.d`: it begins with the
 /// name of its file.
-pub(super) fn in_file(file: &str, name: &str) -> String {
-    let Some(file) = dashed(stem(file)).filter(|file| !file.contains("crontab")) else {
+pub(super) fn with_file_prefix(file: &str, name: &str) -> String {
+    let Some(file) = kebab_case(stem(file)).filter(|file| !file.contains("crontab")) else {
         return name.to_owned();
     };
     match name.strip_prefix(&file) {
@@ -163,9 +163,9 @@ fn simple_commands(script: &str) -> Vec<Vec<String>> {
     commands
 }
 
-/// What a script runs: a program, or the script of an interpreter, with a verb behind it. Commands
-/// that only test or prepare something are passed over; `depth` limits the scripts in scripts.
-fn of_command(script: &str, depth: u8) -> Option<String> {
+/// A name for a script: its program, or the script of an interpreter, followed by a verb. Test and
+/// setup commands are skipped; `depth` limits nested scripts.
+fn name_for_command(script: &str, depth: u8) -> Option<String> {
     let (mut is_condition, mut condition) = (false, None);
     for words in simple_commands(script) {
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
@@ -177,7 +177,7 @@ fn of_command(script: &str, depth: u8) -> Option<String> {
                 _ => is_condition,
             };
         }
-        match of_words(&words[keywords..], depth) {
+        match name_for_words(&words[keywords..], depth) {
             Some(name) if !is_condition => return Some(name),
             name => condition = condition.or(name),
         }
@@ -185,23 +185,23 @@ fn of_command(script: &str, depth: u8) -> Option<String> {
     condition
 }
 
-fn of_words(words: &[&str], depth: u8) -> Option<String> {
+fn name_for_words(words: &[&str], depth: u8) -> Option<String> {
     let inner = words.iter().position(|word| ["-c", "-lc", "-ec"].contains(word));
     if let Some((before, [_, script, ..])) = inner.map(|at| words.split_at(at))
         && before.iter().any(|word| WITH_SCRIPT.contains(&stem(word)))
         && script.parse::<u8>().is_err()
     {
-        return of_command(script, depth.checked_sub(1)?);
+        return name_for_command(script, depth.checked_sub(1)?);
     }
     if matches!(words, ["command", "-v" | "-V", ..]) {
         return None;
     }
-    let (first, rest) = program(words).split_first()?;
+    let (first, rest) = skip_wrappers(words).split_first()?;
     let name = stem(first);
-    if PREPARES.contains(&name) || !name.contains(|c: char| c.is_ascii_alphanumeric()) {
+    if SETUP_COMMANDS.contains(&name) || !name.contains(|c: char| c.is_ascii_alphanumeric()) {
         return None;
     }
-    let (name, rest) = match arguments(rest) {
+    let (name, rest) = match skip_options(rest) {
         // Code on the command line, which often only waits for a random time.
         _ if INTERPRETERS.contains(&name)
             && matches!(rest, ["-e" | "-c" | "-r", code, ..] if code.contains([' ', '('])) =>
@@ -219,8 +219,8 @@ fn of_words(words: &[&str], depth: u8) -> Option<String> {
     Some(verb.map_or_else(|| name.to_owned(), |verb| format!("{name} {verb}")))
 }
 
-/// The words from the program on that does the work.
-fn program<'w, 't>(mut words: &'w [&'t str]) -> &'w [&'t str] {
+/// The words from the main program on.
+fn skip_wrappers<'w, 't>(mut words: &'w [&'t str]) -> &'w [&'t str] {
     while let [first, rest @ ..] = words {
         let is_variable = first
             .split_once('=')
@@ -229,9 +229,9 @@ fn program<'w, 't>(mut words: &'w [&'t str]) -> &'w [&'t str] {
         if is_variable {
             words = rest;
         } else if WRAPPERS.contains(&name) {
-            words = arguments(rest);
+            words = skip_options(rest);
             if WITH_ARGUMENT.contains(&name) {
-                words = arguments(words.get(1..).unwrap_or_default());
+                words = skip_options(words.get(1..).unwrap_or_default());
             }
         } else {
             return words;
@@ -241,7 +241,7 @@ fn program<'w, 't>(mut words: &'w [&'t str]) -> &'w [&'t str] {
 }
 
 /// The words after the options.
-fn arguments<'w, 't>(mut words: &'w [&'t str]) -> &'w [&'t str] {
+fn skip_options<'w, 't>(mut words: &'w [&'t str]) -> &'w [&'t str] {
     while let [first, rest @ ..] = words {
         if !first.starts_with('-') {
             break;
@@ -263,18 +263,18 @@ fn stem(word: &str) -> &str {
     }
 }
 
-/// Hands out each name once.
+/// Allocates unique job names.
 #[derive(Debug, Default)]
-pub(super) struct Names {
+pub(super) struct NameAllocator {
     taken: BTreeSet<JobName>,
-    /// The last number that was tried, by the first numbered name: texts can differ in what names
-    /// leave out.
+    /// The last suffix tried, by the first numbered name: different texts can normalize to the same
+    /// name.
     numbers: BTreeMap<JobName, u32>,
 }
 
-impl Names {
-    /// The name itself, or with a number behind it. None for a text without any valid character.
-    pub(super) fn fresh(&mut self, wanted: &str) -> Option<JobName> {
+impl NameAllocator {
+    /// The name itself, or with a numeric suffix. None for a text without any valid character.
+    pub(super) fn allocate(&mut self, wanted: &str) -> Option<JobName> {
         let numbered = |number: u32| job_name(&format!("{wanted}-{number}")).map(|(name, _)| name);
         let (mut name, _) = job_name(wanted)?;
         let number = self.numbers.entry(numbered(2)?).or_insert(1);
@@ -285,8 +285,8 @@ impl Names {
         Some(name)
     }
 
-    /// Keeps a name for the one that asked for it.
-    pub(super) fn keep(&mut self, name: &JobName) {
+    /// Reserves an explicitly requested name.
+    pub(super) fn reserve(&mut self, name: &JobName) {
         self.taken.insert(name.clone());
     }
 }
@@ -329,13 +329,13 @@ mod tests {
             ("sh -e /opt/rotate.sh", "rotate"),
             ("%", "cron"),
         ] {
-            assert_eq!(of_line(None, command), name, "{command}");
+            assert_eq!(name_for_line(None, command), name, "{command}");
         }
     }
 
     #[test]
     fn a_short_comment_names_a_job() {
-        let named = |comment: &str| of_line(Some(comment), "/bin/sync");
+        let named = |comment: &str| name_for_line(Some(comment), "/bin/sync");
         assert_eq!(named("Nightly backup"), "nightly-backup");
         assert_eq!(named("0 5 * * 1 tar -zcf /var/backups/home.tgz /home/"), "sync");
         assert_eq!(named("This has to run before the office opens, see the wiki"), "sync");
@@ -345,22 +345,22 @@ mod tests {
 
     #[test]
     fn a_name_is_given_once() {
-        let mut names = Names::default();
-        let given: Vec<_> = (0..3).filter_map(|_| names.fresh("a")).collect();
+        let mut names = NameAllocator::default();
+        let given: Vec<_> = (0..3).filter_map(|_| names.allocate("a")).collect();
         assert_eq!(given.iter().map(JobName::as_str).collect::<Vec<_>>(), ["a", "a-2", "a-3"]);
         let long = "x".repeat(200);
-        assert_ne!(names.fresh(&long), names.fresh(&long));
-        assert_eq!(names.fresh("--"), None);
+        assert_ne!(names.allocate(&long), names.allocate(&long));
+        assert_eq!(names.allocate("--"), None);
     }
 
     #[test]
     fn the_search_for_a_free_name_continues_where_it_ended() {
-        let mut names = Names::default();
-        names.keep(&"a-b-3".parse().unwrap());
-        let given = ["a-b", "a b", "A.B"].map(|text| names.fresh(text).unwrap().to_string());
+        let mut names = NameAllocator::default();
+        names.reserve(&"a-b-3".parse().unwrap());
+        let given = ["a-b", "a b", "A.B"].map(|text| names.allocate(text).unwrap().to_string());
         assert_eq!(given, ["a-b", "a-b-2", "a-b-4"]);
         // A search from the beginning would find this one.
         names.taken.remove(&"a-b-2".parse::<JobName>().unwrap());
-        assert_eq!(names.fresh("a_b").unwrap().as_str(), "a-b-5");
+        assert_eq!(names.allocate("a_b").unwrap().as_str(), "a-b-5");
     }
 }

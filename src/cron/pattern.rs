@@ -1,17 +1,17 @@
-//! The five fields that say when a line of a crontab runs, as a pattern of a schedule.
+//! Converts the five time fields of a crontab line to the cron pattern of a schedule.
 //!
-//! Both are nearly the same. They differ in ranges that pass the end of a field, and in random
+//! The two syntaxes differ only in ranges that wrap around the end of a field, and in random
 //! values.
 
 use std::collections::BTreeSet;
 
-use super::names::mark;
+use super::names::stable_hash;
 
 /// A field of a pattern.
-struct Field {
+struct CronField {
     name: &'static str,
-    least: u32,
-    most: u32,
+    min: u32,
+    max: u32,
     /// Names of the values, from the first one on.
     names: &'static [&'static str],
 }
@@ -20,16 +20,16 @@ const MONTHS: [&str; 12] =
     ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
 const WEEKDAYS: [&str; 7] = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
 
-const FIELDS: [Field; 5] = [
-    Field { name: "minute", least: 0, most: 59, names: &[] },
-    Field { name: "hour", least: 0, most: 23, names: &[] },
-    Field { name: "day of the month", least: 1, most: 31, names: &[] },
-    Field { name: "month", least: 1, most: 12, names: &MONTHS },
+const FIELDS: [CronField; 5] = [
+    CronField { name: "minute", min: 0, max: 59, names: &[] },
+    CronField { name: "hour", min: 0, max: 23, names: &[] },
+    CronField { name: "day of the month", min: 1, max: 31, names: &[] },
+    CronField { name: "month", min: 1, max: 12, names: &MONTHS },
     // Sunday is both 0 and 7.
-    Field { name: "weekday", least: 0, most: 7, names: &WEEKDAYS },
+    CronField { name: "weekday", min: 0, max: 7, names: &WEEKDAYS },
 ];
 
-/// What a schedule says instead of the five fields.
+/// cron's nicknames, with the patterns that a schedule uses for them.
 const NICKNAMES: [(&str, &str); 8] = [
     ("@yearly", "@yearly"),
     ("@annually", "@yearly"),
@@ -43,27 +43,27 @@ const NICKNAMES: [(&str, &str); 8] = [
 
 /// A pattern for a schedule.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Pattern {
+pub(super) struct SchedulePattern {
     pub(super) text: String,
-    /// What was read in one of several ways, as it was written, with the way.
+    /// Ambiguous parts as they were written, each with the interpretation chosen.
     pub(super) remarks: Vec<(String, String)>,
 }
 
-/// The pattern for one of cron's words, such as `@daily`.
-pub(super) fn nickname(word: &str) -> Option<Pattern> {
+/// The pattern for one of cron's nicknames, such as `@daily`.
+pub(super) fn nickname(word: &str) -> Option<SchedulePattern> {
     let found = NICKNAMES.iter().find(|(name, _)| name.eq_ignore_ascii_case(word));
-    found.map(|(_, text)| Pattern { text: (*text).to_owned(), remarks: Vec::new() })
+    found.map(|(_, text)| SchedulePattern { text: (*text).to_owned(), remarks: Vec::new() })
 }
 
-/// The pattern for five fields; `seed` chooses what cron chooses at random.
+/// The pattern for five fields; `seed` determines the values that cron picks at random.
 ///
 /// # Errors
-/// One is not valid: its text, and why.
-pub(super) fn pattern(fields: [&str; 5], seed: &str) -> Result<Pattern, (String, String)> {
+/// A field is not valid: its text, and the reason.
+pub(super) fn pattern(fields: [&str; 5], seed: &str) -> Result<SchedulePattern, (String, String)> {
     let mut remarks = Vec::new();
     let mut texts = Vec::new();
     for (field, text) in FIELDS.iter().zip(fields) {
-        match one(field, text, seed, &mut remarks) {
+        match convert_field(field, text, seed, &mut remarks) {
             Ok(text) => texts.push(text),
             Err(why) => {
                 return Err((text.to_owned(), format!("not a valid {}: {why}", field.name)));
@@ -81,12 +81,12 @@ pub(super) fn pattern(fields: [&str; 5], seed: &str) -> Result<Pattern, (String,
     {
         last.insert(0, '+');
     }
-    Ok(Pattern { text: texts.join(" "), remarks })
+    Ok(SchedulePattern { text: texts.join(" "), remarks })
 }
 
-/// A field for a schedule.
-fn one(
-    field: &Field,
+/// Converts one field.
+fn convert_field(
+    field: &CronField,
     text: &str,
     seed: &str,
     remarks: &mut Vec<(String, String)>,
@@ -102,14 +102,14 @@ fn one(
             }
         };
         if range == "*" {
-            values.extend((field.least..=field.most).step_by(step as usize));
+            values.extend((field.min..=field.max).step_by(step as usize));
         } else if let Some((from, to)) = range.split_once('~') {
-            let from = if from.is_empty() { field.least } else { field.number(from)? };
-            let to = if to.is_empty() { field.most } else { field.number(to)? };
+            let from = if from.is_empty() { field.min } else { field.number(from)? };
+            let to = if to.is_empty() { field.max } else { field.number(to)? };
             if from > to || item.contains('/') {
                 return Err(format!("{item} is no range"));
             }
-            let value = from + mark(seed) % (to - from + 1);
+            let value = from + stable_hash(seed) % (to - from + 1);
             let why = format!("cron chooses one at random; here it is always {value}");
             remarks.push((item.to_owned(), why));
             values.insert(value);
@@ -120,8 +120,8 @@ fn one(
                 values.extend((from..=to).step_by(step as usize));
             } else {
                 // Sunday stands at the start of the week.
-                let most = if field.most == 7 { 6 } else { field.most };
-                let all = (from..=most).chain(field.least..=to);
+                let max = if field.max == 7 { 6 } else { field.max };
+                let all = (from..=max).chain(field.min..=to);
                 values.extend(all.step_by(step as usize));
                 let why =
                     "the range passes the end, which some crons refuse: it goes on at the start";
@@ -131,7 +131,7 @@ fn one(
         } else if item.contains('/') {
             return Err(format!(
                 "a step needs a range; write {range}-{}/{step}, or {range} alone",
-                field.most
+                field.max
             ));
         } else {
             values.insert(field.number(range)?);
@@ -141,26 +141,26 @@ fn one(
         return Ok(text.to_ascii_lowercase());
     }
     let values: BTreeSet<u32> =
-        values.into_iter().map(|value| if field.most == 7 { value % 7 } else { value }).collect();
-    let word = |value: u32| match field.names.get((value - field.least) as usize) {
+        values.into_iter().map(|value| if field.max == 7 { value % 7 } else { value }).collect();
+    let word = |value: u32| match field.names.get((value - field.min) as usize) {
         Some(name) => (*name).to_owned(),
         None => value.to_string(),
     };
     Ok(values.into_iter().map(word).collect::<Vec<_>>().join(","))
 }
 
-impl Field {
+impl CronField {
     fn number(&self, text: &str) -> Result<u32, String> {
         let named = self.names.iter().position(|name| name.eq_ignore_ascii_case(text));
-        let named = named.and_then(|index| u32::try_from(index).ok()).map(|i| i + self.least);
+        let named = named.and_then(|index| u32::try_from(index).ok()).map(|i| i + self.min);
         let digits = text.len() <= 3 && text.bytes().all(|byte| byte.is_ascii_digit());
         let number = named.or_else(|| text.parse().ok().filter(|_| digits));
-        number.filter(|number| (self.least..=self.most).contains(number)).ok_or_else(|| {
+        number.filter(|number| (self.min..=self.max).contains(number)).ok_or_else(|| {
             let names = match self.names {
                 [first, .., last] => format!(", or a name from {first} to {last}"),
                 _ => String::new(),
             };
-            format!("{text:?} must be a number from {} to {}{names}", self.least, self.most)
+            format!("{text:?} must be a number from {} to {}{names}", self.min, self.max)
         })
     }
 }
@@ -172,10 +172,10 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::model::schedule::{Schedule, Times};
+    use crate::model::schedule::{Recurrence, Schedule};
     use crate::model::time::Timestamp;
 
-    fn of(text: &str) -> Result<Pattern, (String, String)> {
+    fn of(text: &str) -> Result<SchedulePattern, (String, String)> {
         let fields: Vec<&str> = text.split(' ').collect();
         pattern(fields.try_into().unwrap(), "seed")
     }
@@ -184,7 +184,11 @@ mod tests {
     fn what_both_know_stays_as_it_is() {
         for text in ["30 2 * * 1-5", "*/5 0-23/2 1,15 jan-mar mon,wed", "0 0 13 * 5", "5 4 * * 5-7"]
         {
-            assert_eq!(of(text), Ok(Pattern { text: text.into(), remarks: vec![] }), "{text}");
+            assert_eq!(
+                of(text),
+                Ok(SchedulePattern { text: text.into(), remarks: vec![] }),
+                "{text}"
+            );
         }
         assert_eq!(of("0 0 * JAN Sun").unwrap().text, "0 0 * jan sun");
         assert_eq!(nickname("@Midnight").unwrap().text, "@daily");
@@ -234,11 +238,11 @@ mod tests {
             fields[index].split(',').any(|item| {
                 let (range, step) = item.split_once('/').unwrap_or((item, "1"));
                 let (from, to) = match range.split_once('-') {
-                    _ if range == "*" => (field.least, field.most),
+                    _ if range == "*" => (field.min, field.max),
                     Some((from, to)) => (from.parse().unwrap(), to.parse().unwrap()),
                     None => (range.parse().unwrap(), range.parse().unwrap()),
                 };
-                let sunday = (field.most == 7 && value == 0).then_some(7);
+                let sunday = (field.max == 7 && value == 0).then_some(7);
                 let step: u32 = step.parse().unwrap();
                 let fits = |value: u32| {
                     (from..=to).contains(&value) && (value - from).is_multiple_of(step)
@@ -256,15 +260,15 @@ mod tests {
         has(0, at.minute()) && has(1, at.hour()) && has(3, at.month()) && days
     }
 
-    fn field(least: u32, most: u32) -> impl Strategy<Value = String> {
-        let range = (least..=most, least..=most, 1_u32..9);
+    fn field(least: u32, max: u32) -> impl Strategy<Value = String> {
+        let range = (least..=max, least..=max, 1_u32..9);
         let range = range.prop_map(|(a, b, step)| format!("{}-{}/{step}", a.min(b), a.max(b)));
         prop_oneof![
             3 => Just("*".to_owned()),
             2 => (1_u32..9).prop_map(|step| format!("*/{step}")),
-            2 => (least..=most).prop_map(|value| value.to_string()),
+            2 => (least..=max).prop_map(|value| value.to_string()),
             2 => range,
-            1 => (least..=most, least..=most).prop_map(|(a, b)| format!("{a},{b}")),
+            1 => (least..=max, least..=max).prop_map(|(a, b)| format!("{a},{b}")),
         ]
     }
 
@@ -280,7 +284,7 @@ mod tests {
             let fields = ["0", &hour, &day, &month, &weekday];
             let text = pattern(fields, "").unwrap().text;
             // A day that never comes, such as the 31st of June, is refused.
-            let schedule = text.parse().ok().map(|times| Schedule::new(Times::Cron(times)));
+            let schedule = text.parse().ok().map(|times| Schedule::new(Recurrence::Cron(times)));
             let from = Timestamp(u64::try_from(start * 1000).unwrap());
             let next = schedule.and_then(|schedule| schedule.next(from));
             let mut at = start - start.rem_euclid(3600) + 3600;

@@ -1,4 +1,4 @@
-//! What `cron` passes to a shell, as the command of a task.
+//! Converts the command that `cron` passes to a shell to the command of a task.
 
 use serde_json::{Value, json};
 
@@ -7,15 +7,15 @@ const SHELLS: [&str; 7] = ["sh", "bash", "dash", "ash", "ksh", "mksh", "zsh"];
 
 /// A line's command.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(super) struct Script {
+pub(super) struct CronCommand {
     pub(super) command: String,
-    /// What it reads as its input.
+    /// Its standard input.
     pub(super) input: Option<String>,
 }
 
-impl Script {
-    /// Reads the rest of a line: after the first percent sign comes the input, with one for each
-    /// further line; `\%` is a percent sign.
+impl CronCommand {
+    /// Parses the rest of a line: the first percent sign starts the standard input, and each
+    /// further one is a newline; `\%` is a literal percent sign.
     pub(super) fn read(text: &str) -> Self {
         let mut parts = vec![String::new()];
         let mut chars = text.chars().peekable();
@@ -32,8 +32,8 @@ impl Script {
         Self { command, input }
     }
 
-    /// The words that run it with `shell`, in the directory of `user`.
-    pub(super) fn words(&self, shell: &str, user: Option<&str>) -> Value {
+    /// The command line that runs it with `shell`, in the directory of `user`.
+    pub(super) fn argv(&self, shell: &str, user: Option<&str>) -> Value {
         let mut script = String::new();
         if let Some(user) = user {
             // A process begins in a directory of its own, which is its home too.
@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     fn run(text: &str, shell: &str) -> String {
-        let words = Script::read(text).words(shell, None);
+        let words = CronCommand::read(text).argv(shell, None);
         let words: Vec<&str> = words.as_array().unwrap().iter().filter_map(Value::as_str).collect();
         let output = Command::new(words[0]).args(&words[1..]).output().unwrap();
         assert!(output.status.success(), "{words:?}: {output:?}");
@@ -100,15 +100,15 @@ mod tests {
 
     #[test]
     fn a_plain_command_stays_readable() {
-        let script = Script::read("/usr/local/bin/backup ");
+        let script = CronCommand::read("/usr/local/bin/backup ");
         assert_eq!(
-            script.words("/bin/bash", None),
+            script.argv("/bin/bash", None),
             json!(["/bin/bash", "-c", "/usr/local/bin/backup"])
         );
-        let at_home = script.words("/bin/sh", Some("joe"));
+        let at_home = script.argv("/bin/sh", Some("joe"));
         assert_eq!(at_home, json!(["/bin/sh", "-c", "HOME=~joe; cd\n/usr/local/bin/backup"]));
         assert_eq!(
-            script.words("/bin/csh", None),
+            script.argv("/bin/csh", None),
             json!(["/bin/csh", "-c", "/usr/local/bin/backup"])
         );
     }

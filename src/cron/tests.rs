@@ -1,11 +1,11 @@
-//! Sources as people have them.
+//! Tests with realistic crontabs and Chronos jobs.
 
 use super::marathon::Weight;
 use super::model::job::TaskSpec;
-use super::model::job_file::{self, Format};
-use super::model::schedule::{Missed, Times};
-use super::model::workflow::{Action, JobEvent, On, Overlap, Step, Trigger};
+use super::model::schedule::{MissedRunPolicy, Recurrence};
+use super::model::workflow::{JobEvent, OverlapPolicy, Step, StepAction, Trigger, TriggerEvent};
 use super::*;
+use crate::jobfile::{self, Format};
 
 const SYSTEM: &str = include_str!("tests/etc_crontab");
 const USER: &str = include_str!("tests/user_crontab");
@@ -26,32 +26,32 @@ fn names(translation: &Translation) -> Vec<&str> {
 
 fn grades(translation: &Translation) -> Vec<String> {
     let grade = |finding: &marathon::Finding| {
-        format!("{} {} {}", finding.weight.word(), finding.id, finding.field)
+        format!("{} {} {}", finding.weight.as_str(), finding.id, finding.field)
     };
     translation.findings.iter().map(grade).collect()
 }
 
-fn step(job: &Job) -> (&Trigger, &Step, &TaskSpec) {
+fn step(job: &CronJob) -> (&Trigger, &Step, &TaskSpec) {
     let workflow = job.spec.workflow.as_ref().unwrap();
-    let Action::Task(task) = &workflow.steps[0].action else { panic!("{job:?}") };
+    let StepAction::Task(task) = &workflow.steps[0].action else { panic!("{job:?}") };
     (&workflow.triggers[0], &workflow.steps[0], &task.spec.tasks[0])
 }
 
-fn times(job: &Job) -> (String, String) {
-    let On::Schedule(schedule) = &step(job).0.on else { panic!("{job:?}") };
-    let Times::Cron(cron) = &schedule.times else { panic!("{schedule:?}") };
+fn times(job: &CronJob) -> (String, String) {
+    let TriggerEvent::Schedule(schedule) = &step(job).0.on else { panic!("{job:?}") };
+    let Recurrence::Cron(cron) = &schedule.times else { panic!("{schedule:?}") };
     (cron.to_string(), schedule.zone.to_string())
 }
 
 #[test]
 fn the_crontab_of_debian() {
     let found = translate(SYSTEM, &Options::default()).unwrap();
-    assert_eq!(found.form, Form::System);
+    assert_eq!(found.form, SourceFormat::System);
     assert_eq!(names(&found), ["cron-hourly", "cron-daily", "cron-weekly", "cron-monthly"]);
     assert_eq!(grades(&found), ["adapted * placement"]);
     let (trigger, _, task) = step(&found.jobs[2]);
     assert_eq!(times(&found.jobs[2]), ("47 6 * * 7".into(), "UTC".into()));
-    assert_eq!((trigger.overlap, task.user.as_deref()), (Overlap::Allow, Some("root")));
+    assert_eq!((trigger.overlap, task.user.as_deref()), (OverlapPolicy::Allow, Some("root")));
     assert_eq!(task.command[..2], ["/bin/sh", "-c"]);
     assert!(task.command[2].starts_with("HOME=~root; cd\ntest -x "), "{:?}", task.command);
     assert!(task.environment["PATH"].starts_with("/usr/local/sbin:"));
@@ -60,7 +60,7 @@ fn the_crontab_of_debian() {
 #[test]
 fn the_crontab_of_a_user() {
     let found = translate(USER, &joe()).unwrap();
-    assert_eq!(found.form, Form::User);
+    assert_eq!(found.form, SourceFormat::User);
     let expected = ["nightly-backup", "artisan-schedule-run", "mail", "clean", "opening", "night"];
     assert_eq!(names(&found), expected);
     let findings = [
@@ -71,8 +71,8 @@ fn the_crontab_of_a_user() {
     ];
     assert_eq!(grades(&found), findings);
     let (trigger, _, task) = step(&found.jobs[0]);
-    let On::Schedule(schedule) = &trigger.on else { panic!() };
-    assert_eq!(schedule.missed, Missed::None);
+    let TriggerEvent::Schedule(schedule) = &trigger.on else { panic!() };
+    assert_eq!(schedule.missed, MissedRunPolicy::None);
     assert_eq!(task.user.as_deref(), Some("joe"));
     assert_eq!(task.environment.keys().map(String::as_str).collect::<Vec<_>>(), ["SHELL"]);
     assert_eq!(task.command[0], "/bin/bash");
@@ -103,7 +103,7 @@ fn a_user_is_never_guessed() {
     assert_eq!(grades(&found), ["essential * user", "adapted * placement"]);
     let ambiguous = translate("0 1 * * * backup all", &Options::default()).unwrap_err();
     assert_eq!(ambiguous.to_string(), "line 1: \"backup\" can be a user or a command");
-    let system = Options { form: Some(Form::System), ..Options::default() };
+    let system = Options { form: Some(SourceFormat::System), ..Options::default() };
     let found = translate("0 1 * * * backup all", &system).unwrap();
     assert_eq!(
         (names(&found), step(&found.jobs[0]).2.user.as_deref()),
@@ -129,23 +129,26 @@ fn what_looks_like_an_expression_is_text() {
 #[test]
 fn the_jobs_of_chronos() {
     let found = translate(CHRONOS, &Options::default()).unwrap();
-    assert_eq!((found.form, names(&found)), (Form::Chronos, vec!["import-orders", "report"]));
+    assert_eq!(
+        (found.form, names(&found)),
+        (SourceFormat::Chronos, vec!["import-orders", "report"])
+    );
     let findings = grades(&found);
     for expected in [
         "adapted import orders name",
         "lost import orders owner",
         "blocked all parents",
         "adapted old disabled",
-        "essential report fetch[0].uri",
     ] {
         assert!(findings.iter().any(|finding| finding == expected), "{expected}: {findings:#?}");
     }
-    assert_eq!(found.findings.iter().filter(|f| f.weight >= Weight::Essential).count(), 2);
+    assert_eq!(found.findings.iter().filter(|f| f.weight >= Weight::Essential).count(), 1);
+    assert!(!step(&found.jobs[1]).2.options.fetch.is_empty());
 
     let import = &found.jobs[0];
     assert_eq!(times(import), ("0 2 * * *".into(), "Europe/Berlin".into()));
     let (trigger, own, task) = step(import);
-    assert_eq!((trigger.overlap, own.retry.attempts), (Overlap::Skip, 2));
+    assert_eq!((trigger.overlap, own.retry.attempts), (OverlapPolicy::Skip, 2));
     assert_eq!(task.environment["MODE"], "production");
     assert_eq!(task.environment["CHRONOS_JOB_NAME"], "import orders");
     for part in [
@@ -165,13 +168,13 @@ fn the_jobs_of_chronos() {
     }
 
     let (trigger, _, task) = step(&found.jobs[1]);
-    let On::Job { job, event } = &trigger.on else { panic!("{trigger:?}") };
+    let TriggerEvent::Job { job, event } = &trigger.on else { panic!("{trigger:?}") };
     assert_eq!((job.as_str(), *event), ("import-orders", JobEvent::Completed));
     assert_eq!(task.command, ["/srv/report", "--month", "last month"]);
 }
 
 #[test]
-fn what_is_no_source_is_told() {
+fn what_is_no_source_is_reported() {
     assert!(matches!(translate("[{", &joe()), Err(CronError::Json(_))));
     let many = "@daily a\n".repeat(limits::CRON_JOBS_MAX + 1);
     assert!(matches!(translate(&many, &joe()), Err(CronError::TooMany(_))));
@@ -183,7 +186,7 @@ fn what_is_no_source_is_told() {
 fn a_file_says_what_its_job_is() {
     for (text, options) in [(SYSTEM, Options::default()), (USER, joe()), (CHRONOS, joe())] {
         for job in translate(text, &options).unwrap().jobs {
-            assert_eq!(job_file::read(&job.file, Format::Yaml), Ok(vec![job.spec]));
+            assert_eq!(jobfile::read(&job.file, Format::Yaml), Ok(vec![job.spec]));
         }
     }
 }
@@ -206,10 +209,10 @@ fn jobs_of_different_system_files_have_different_names() {
         let options = Options { form: Some(form), file_name: Some(file.into()), ..joe() };
         names(&translate(text, &options).unwrap()).join(" ")
     };
-    assert_eq!(of_file("shop", Form::System), "shop-clean shop-sync");
-    assert_eq!(of_file("web_2", Form::System), "web-2-clean web-2-shop-sync");
-    assert_eq!(of_file("crontab", Form::System), "clean shop-sync");
-    assert!(!of_file("saved", Form::User).contains("saved"));
+    assert_eq!(of_file("shop", SourceFormat::System), "shop-clean shop-sync");
+    assert_eq!(of_file("web_2", SourceFormat::System), "web-2-clean web-2-shop-sync");
+    assert_eq!(of_file("crontab", SourceFormat::System), "clean shop-sync");
+    assert!(!of_file("saved", SourceFormat::User).contains("saved"));
 }
 
 /// Translates a job of Chronos with these fields, at a time.
@@ -233,7 +236,7 @@ fn a_job_of_chronos_runs_as_often_as_it_would_have() {
             format!(r#""command": "a", "schedule": "{schedule}", "scheduleTimeZone": "{zone}""#);
         let found = chronos_job(&fields, NEW_YEAR);
         let (trigger, own, _) = step(&found.jobs[0]);
-        let On::Schedule(times) = &trigger.on else { panic!("{trigger:?}") };
+        let TriggerEvent::Schedule(times) = &trigger.on else { panic!("{trigger:?}") };
         assert_eq!(times.times_after(Default::default()).take(9).count(), count, "{schedule}");
         assert_eq!(own.retry.attempts, 2, "the default of Chronos");
     }
@@ -262,7 +265,7 @@ fn a_shell_command_has_the_variables_of_chronos() {
                    $CHRONOS_RESOURCE_CPU $CHRONOS_RESOURCE_MEM $CHRONOS_RESOURCE_DISK";
     let found = chronos_job(&format!(r#""command": "{command}", "mem": 64, {DAILY}"#), NEW_YEAR);
     assert_eq!(grades(&found), ["adapted * cpus"]);
-    let Action::Task(task) = &step(&found.jobs[0]).1.action else { panic!() };
+    let StepAction::Task(task) = &step(&found.jobs[0]).1.action else { panic!() };
     let output = |trigger: serde_json::Value| {
         let scope: std::collections::BTreeMap<String, model::expression::Value> =
             serde_json::from_value(serde_json::json!({ "trigger": trigger })).unwrap();

@@ -5,20 +5,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Map, Value, json};
 
 use super::chronos;
-use super::crontab::{self, Ambiguous, Entry, When};
+use super::crontab::{self, AmbiguousWord, CrontabEntry, Timing};
+use super::findings::CronFindings;
 use super::limits::{CRON_JOBS_MAX, CRON_VARIABLES_BYTES_MAX};
 use super::marathon::{Finding, Weight};
 use super::model::job::JobSpec;
-use super::model::job_file::{self, Format};
 use super::model::name::{JobName, ProjectName};
 use super::model::schedule::Zone;
 use super::model::time::Timestamp;
-use super::names::{self, Names};
-use super::notes::Notes;
+use super::names::{self, NameAllocator};
+use crate::jobfile::{self, Format};
 
-/// What a source is.
+/// The format of a source.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Form {
+pub enum SourceFormat {
     /// The crontab of a user.
     User,
     /// Lines that name a user, as in `/etc/crontab` and `/etc/cron.d`.
@@ -27,9 +27,9 @@ pub enum Form {
     Chronos,
 }
 
-impl Form {
+impl SourceFormat {
     /// The name shown to users.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::User => "crontab",
             Self::System => "system crontab",
@@ -43,11 +43,11 @@ impl Form {
 pub struct Options {
     /// Project of all jobs.
     pub project: ProjectName,
-    /// Whether it is a user's crontab or one with users; none: the text says it.
-    pub form: Option<Form>,
+    /// Whether it is a user or a system crontab; none: detected from the text.
+    pub form: Option<SourceFormat>,
     /// The user of a user's crontab.
     pub user: Option<String>,
-    /// The zone of the machine whose crontab it is.
+    /// The time zone of the crontab's host.
     pub zone: Zone,
     /// The node on which the jobs run; none: any.
     pub node: Option<String>,
@@ -61,7 +61,7 @@ pub struct Options {
 
 /// A translated job.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Job {
+pub struct CronJob {
     /// `line-3` of a crontab, or the name of Chronos' job.
     pub id: String,
     /// The job file for `orch run`.
@@ -73,11 +73,11 @@ pub struct Job {
 /// The result of a translation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Translation {
-    /// What the source is.
-    pub form: Form,
+    /// The format of the source.
+    pub form: SourceFormat,
     /// In the order of the source, or of their names.
-    pub jobs: Vec<Job>,
-    /// Those about all jobs come first.
+    pub jobs: Vec<CronJob>,
+    /// Findings about all jobs come first.
     pub findings: Vec<Finding>,
 }
 
@@ -92,13 +92,13 @@ pub enum CronError {
         /// The word after the time.
         word: String,
     },
-    /// Text that begins as JSON and is none.
+    /// Text that begins like JSON but is not valid.
     #[error("not valid JSON: {0}")]
     Json(String),
     /// More jobs than are read at once.
     #[error("{0} jobs exceed the maximum of {CRON_JOBS_MAX}; split the file")]
     TooMany(usize),
-    /// The line up to which jobs have too many variables together.
+    /// The line at which the total size of the jobs' variables exceeds its limit.
     #[error(
         "line {0}: the variables of all jobs exceed {CRON_VARIABLES_BYTES_MAX} bytes, since each job \
          gets those above it; split the file"
@@ -113,44 +113,45 @@ pub enum CronError {
 pub fn translate(text: &str, options: &Options) -> Result<Translation, CronError> {
     let text = text.trim_start_matches('\u{feff}');
     if text.trim_start().starts_with(['[', '{']) {
-        return of_chronos(text, options);
+        return translate_chronos(text, options);
     }
     let form = match options.form {
         Some(form) => form,
-        None if options.user.is_some() => Form::User,
+        None if options.user.is_some() => SourceFormat::User,
         None => match crontab::has_users(text) {
-            Ok(true) => Form::System,
-            Ok(false) => Form::User,
-            Err(Ambiguous(line, word)) => return Err(CronError::Ambiguous { line, word }),
+            Ok(true) => SourceFormat::System,
+            Ok(false) => SourceFormat::User,
+            Err(AmbiguousWord(line, word)) => return Err(CronError::Ambiguous { line, word }),
         },
     };
-    let crontab = crontab::read(text, form == Form::System).map_err(CronError::TooManyVariables)?;
-    bounded(crontab.entries.len())?;
-    let mut of_all = Notes::of("*");
+    let crontab =
+        crontab::read(text, form == SourceFormat::System).map_err(CronError::TooManyVariables)?;
+    check_job_count(crontab.entries.len())?;
+    let mut of_all = CronFindings::new("*");
     let mut rest = Vec::new();
-    for (line, said, why) in crontab.wrong {
-        let mut notes = Notes::of(&id_of(line));
+    for (line, said, why) in crontab.invalid_lines {
+        let mut notes = CronFindings::new(&id_of(line));
         notes.add(Weight::Blocked, "schedule", said, why, "correct the line, or remove it");
         rest.append(&mut notes.findings);
     }
     if let Some((line, address)) = crontab.mail {
-        let mut notes = Notes::of(&id_of(line));
+        let mut notes = CronFindings::new(&id_of(line));
         let why = "orch sends no mail, and keeps the output";
         let remedy =
             "read it with `orch logs JOB`; set on_failure: { webhook: URL } to learn of failures";
         notes.add(Weight::Lost, "MAILTO", address, why, remedy);
         rest.append(&mut notes.findings);
     }
-    let mut names = Names::default();
-    options.names.values().for_each(|name| names.keep(name));
+    let mut names = NameAllocator::default();
+    options.names.values().for_each(|name| names.reserve(name));
     let mut jobs = Vec::new();
     for entry in crontab.entries {
-        let mut notes = Notes::of(&id_of(entry.line));
-        jobs.extend(of_entry(entry, options, &mut names, &mut notes));
+        let mut notes = CronFindings::new(&id_of(entry.line));
+        jobs.extend(translate_entry(entry, options, &mut names, &mut notes));
         rest.append(&mut notes.findings);
     }
     if !jobs.is_empty() {
-        about_all(form, options, &mut of_all);
+        add_global_findings(form, options, &mut of_all);
     }
     rest.sort_by_key(|finding| line_of(&finding.id));
     let findings = of_all.findings.into_iter().chain(rest).collect();
@@ -158,7 +159,7 @@ pub fn translate(text: &str, options: &Options) -> Result<Translation, CronError
 }
 
 /// Whether two job files differ at most in a `from` that changes none of their times after `now`.
-/// Chronos moves the start of a job on with each run.
+/// Chronos advances the start of a job with each run.
 pub fn is_same_job(one: &Value, other: &Value, now: jiff::Timestamp) -> bool {
     let now = Timestamp(u64::try_from(now.as_millisecond()).unwrap_or_default());
     let split = |file: &Value| {
@@ -166,14 +167,14 @@ pub fn is_same_job(one: &Value, other: &Value, now: jiff::Timestamp) -> bool {
         let trigger = rest.get_mut("trigger")?.as_object_mut()?;
         let alone = json!({ "job": "a", "command": "a", "trigger": trigger }).to_string();
         trigger.shift_remove("from");
-        let spec = job_file::read(&alone, Format::Yaml).ok()?.pop()?;
+        let spec = jobfile::read(&alone, Format::Yaml).ok()?.pop()?;
         let next = spec.workflow.as_ref()?.schedules().next()?.2.next(now);
         Some((rest, next))
     };
     one == other || split(one).is_some_and(|one| Some(one) == split(other))
 }
 
-fn bounded(count: usize) -> Result<(), CronError> {
+fn check_job_count(count: usize) -> Result<(), CronError> {
     if count > CRON_JOBS_MAX { Err(CronError::TooMany(count)) } else { Ok(()) }
 }
 
@@ -186,8 +187,8 @@ fn line_of(id: &str) -> Option<usize> {
 }
 
 /// Findings about all jobs of a crontab.
-fn about_all(form: Form, options: &Options, notes: &mut Notes) {
-    if form == Form::User && options.user.is_none() {
+fn add_global_findings(form: SourceFormat, options: &Options, notes: &mut CronFindings) {
+    if form == SourceFormat::User && options.user.is_none() {
         let why =
             "a user's crontab does not name the user, so the commands would run as the agent's";
         notes.add(Weight::Essential, "user", "", why, "name the user with --user NAME");
@@ -199,9 +200,14 @@ fn about_all(form: Form, options: &Options, notes: &mut Notes) {
     }
 }
 
-fn of_entry(entry: Entry, options: &Options, names: &mut Names, notes: &mut Notes) -> Option<Job> {
-    let Entry { line, when, user, script, mut variables, comment } = entry;
-    let When::Times(pattern) = when else {
+fn translate_entry(
+    entry: CrontabEntry,
+    options: &Options,
+    names: &mut NameAllocator,
+    notes: &mut CronFindings,
+) -> Option<CronJob> {
+    let CrontabEntry { line, when, user, script, mut variables, comment } = entry;
+    let Timing::Times(pattern) = when else {
         let why = "a start of the machine is no schedule";
         let remedy = "for a program that keeps running, write a job with per: node; otherwise keep it in \
                       cron";
@@ -243,8 +249,10 @@ fn of_entry(entry: Entry, options: &Options, names: &mut Names, notes: &mut Note
     let name = match options.names.get(&id) {
         Some(name) => name.clone(),
         None => {
-            let name = names::of_line(comment.as_deref(), &script.command);
-            names.fresh(&file_name.map(|file| names::in_file(file, &name)).unwrap_or(name))?
+            let name = names::name_for_line(comment.as_deref(), &script.command);
+            names.allocate(
+                &file_name.map(|file| names::with_file_prefix(file, &name)).unwrap_or(name),
+            )?
         }
     };
     let mut file = Map::new();
@@ -254,8 +262,8 @@ fn of_entry(entry: Entry, options: &Options, names: &mut Names, notes: &mut Note
     };
     let at_home = user.as_ref().filter(is_plain).filter(|_| home.is_none());
     let shell = variables.get("SHELL").map_or("/bin/sh", String::as_str);
-    file.insert("command".into(), script.words(shell, at_home.map(String::as_str)));
-    // What cron sets by itself, and what tells it where to send the output.
+    file.insert("command".into(), script.argv(shell, at_home.map(String::as_str)));
+    // Variables that cron sets by itself, and those that configure its mail.
     for name in
         ["MAILTO", "MAILFROM", "CONTENT_TYPE", "CONTENT_TRANSFER_ENCODING", "LOGNAME", "USER"]
     {
@@ -276,22 +284,22 @@ fn of_entry(entry: Entry, options: &Options, names: &mut Names, notes: &mut Note
     finish(&id, &format!("crontab {id}"), &name, file, options, notes)
 }
 
-fn of_chronos(text: &str, options: &Options) -> Result<Translation, CronError> {
+fn translate_chronos(text: &str, options: &Options) -> Result<Translation, CronError> {
     let json = serde_json::from_str(text).map_err(|error| CronError::Json(error.to_string()))?;
     let mut findings = Vec::new();
-    let all = chronos::jobs(json, &mut findings);
-    bounded(all.len())?;
-    let mut names = Names::default();
-    options.names.values().for_each(|name| names.keep(name));
+    let all = chronos::jobs_by_name(json, &mut findings);
+    check_job_count(all.len())?;
+    let mut names = NameAllocator::default();
+    options.names.values().for_each(|name| names.reserve(name));
     let name = |id: &String| {
-        let name = options.names.get(id).cloned().or_else(|| names.fresh(id));
+        let name = options.names.get(id).cloned().or_else(|| names.allocate(id));
         Some((id.clone(), name?))
     };
     let names: BTreeMap<String, JobName> = all.keys().filter_map(name).collect();
     let mut jobs = Vec::new();
     let mut of_all = BTreeSet::new();
     for (id, job) in all {
-        let mut notes = Notes::of(&id);
+        let mut notes = CronFindings::new(&id);
         match names.get(&id) {
             Some(name) => {
                 if name.as_str() != id && !options.names.contains_key(&id) {
@@ -299,7 +307,7 @@ fn of_chronos(text: &str, options: &Options) -> Result<Translation, CronError> {
                     let remedy = "choose another name with --rename ID=NAME";
                     notes.add(Weight::Adapted, "name", id.as_str(), why, remedy);
                 }
-                if let Some(file) = chronos::file(job, &names, options.now, &mut notes) {
+                if let Some(file) = chronos::job_file_keys(job, &names, options.now, &mut notes) {
                     let source = format!("Chronos job {id}");
                     jobs.extend(finish(&id, &source, name, file, options, &mut notes));
                 }
@@ -316,18 +324,18 @@ fn of_chronos(text: &str, options: &Options) -> Result<Translation, CronError> {
         findings.extend(own);
     }
     let findings = of_all.into_iter().chain(findings).collect();
-    Ok(Translation { form: Form::Chronos, jobs, findings })
+    Ok(Translation { form: SourceFormat::Chronos, jobs, findings })
 }
 
-/// Writes the job file and reads it; what is refused becomes a finding.
+/// Renders the job file and parses it; problems become findings.
 fn finish(
     id: &str,
     source: &str,
     name: &JobName,
     rest: Map<String, Value>,
     options: &Options,
-    notes: &mut Notes,
-) -> Option<Job> {
+    notes: &mut CronFindings,
+) -> Option<CronJob> {
     let mut file = Map::from_iter([("job".to_owned(), json!(name.as_str()))]);
     if options.project != ProjectName::default() {
         file.insert("project".into(), json!(options.project.as_str()));
@@ -350,11 +358,11 @@ fn finish(
             return None;
         }
     };
-    match job_file::read_in(&yaml, Format::Yaml, &options.project) {
+    match jobfile::read_in(&yaml, Format::Yaml, &options.project) {
         Ok(mut specs) if specs.len() == 1 => {
             let spec = specs.remove(0);
             let source: String = source.chars().filter(|c| !c.is_control()).collect();
-            Some(Job { id: id.to_owned(), file: format!("# {source}\n{yaml}"), spec })
+            Some(CronJob { id: id.to_owned(), file: format!("# {source}\n{yaml}"), spec })
         }
         Ok(_) => None,
         Err(problems) => {
@@ -370,16 +378,16 @@ fn finish(
 pub(super) fn escape_expressions(file: &mut Map<String, Value>) {
     for key in ["command", "entrypoint", "environment", "labels"] {
         if let Some(value) = file.get_mut(key) {
-            literal(value);
+            escape_value(value);
         }
     }
 }
 
-fn literal(value: &mut Value) {
+fn escape_value(value: &mut Value) {
     match value {
         Value::String(text) if text.contains("${{") => *text = text.replace("${{", "$${{"),
-        Value::Array(items) => items.iter_mut().for_each(literal),
-        Value::Object(map) => map.values_mut().for_each(literal),
+        Value::Array(items) => items.iter_mut().for_each(escape_value),
+        Value::Object(map) => map.values_mut().for_each(escape_value),
         _ => {}
     }
 }

@@ -2,26 +2,31 @@
 
 use serde_json::{Map, Value, json};
 
-use super::container::{self, Container};
-use super::environment::{self, Told};
-use super::fields::{Fields, misread, said, says_nothing};
-use super::finding::Notes;
-use super::job::{Amounts, Draft, LABEL_ID, Limits, give_sandbox};
-use super::names::Names;
-use super::placement::Placement;
-use super::policy::{self, Circumstances};
-use super::ports::{self, Network, Ports};
-use super::secrets::{Secrets, add_files};
-use super::{balancer, checks, normal, volumes};
+use super::container::{self, AppRuntime};
+use super::environment::{self, MarathonEnvValues};
+use super::fields::{JsonFields, format_value, is_blank, report_wrong_type};
+use super::finding::FindingCollector;
+use super::job::{JobDraft, LABEL_ID, TaskLimits, TaskResources, set_sandbox_variable};
+use super::names::UniqueNames;
+use super::placement::PlacementDraft;
+use super::policy::{self, UpdateContext};
+use super::ports::{self, AppNetwork, TaskPorts};
+use super::secrets::{AppSecrets, add_files};
+use super::{checks, marathon_lb, normalize, volumes};
 
 /// Converts an app; `name` is the name of its job.
-pub(super) fn draft(id: &str, app: Map<String, Value>, name: &str, notes: &mut Notes) -> Draft {
-    let mut fields = Fields::new("", normal::app(app, notes));
+pub(super) fn draft(
+    id: &str,
+    app: Map<String, Value>,
+    name: &str,
+    notes: &mut FindingCollector,
+) -> JobDraft {
+    let mut fields = JsonFields::new("", normalize::app(app, notes));
     fields.take("id");
-    let mut draft = Draft::default();
+    let mut draft = JobDraft::default();
     let mut task = Map::new();
-    let mut container = Container::default();
-    let secrets = Secrets::read(&mut fields, notes);
+    let mut container = AppRuntime::default();
+    let secrets = AppSecrets::read(&mut fields, notes);
     let mut inner = fields.object("container", notes);
     if let Some(inner) = &mut inner {
         container = container::read(inner, &secrets, &mut task, notes);
@@ -34,23 +39,29 @@ pub(super) fn draft(id: &str, app: Map<String, Value>, name: &str, notes: &mut N
         inner.finish(notes);
     }
 
-    let instances = fields.whole("instances", notes).unwrap_or(1);
+    let instances = fields.integer("instances", notes).unwrap_or(1);
     draft.replicas = instances;
     let amounts = amounts(&mut fields, notes);
     let cmd = fields.text("cmd", notes).filter(|cmd| !cmd.is_empty());
     let args = fields.texts("args", notes);
     container::command(cmd, args, &container, &mut task, notes);
-    container::fetch(fields.objects("fetch", notes), notes);
+    let fetched = container::fetch(fields.objects("fetch", notes), &mut task, notes);
+    if container.mesos && !process && task.contains_key("fetch") {
+        let why =
+            "the task starts in its sandbox; Mesos did that unless the image names a directory";
+        notes.adapted("container.type", "MESOS", why, "if the image does, change to it in cmd");
+        task.entry("working_dir").or_insert(json!(volumes::SANDBOX));
+    }
     user(&mut fields, &container, &mut task, notes);
 
     draft.labels = labels(&mut fields, "labels", notes);
-    let told = Told {
+    let env_values = MarathonEnvValues {
         id,
         version: fields.text("version", notes),
         image: container.image.clone(),
         amounts: Some(&amounts),
     };
-    let mut variables = environment::told(&told, &draft.labels);
+    let mut variables = environment::marathon_variables(&env_values, &draft.labels);
     draft.labels.insert(LABEL_ID.into(), json!(id));
 
     let mappings = mappings.filter(|_| mapped);
@@ -62,14 +73,14 @@ pub(super) fn draft(id: &str, app: Map<String, Value>, name: &str, notes: &mut N
     if let Some(Value::Object(given)) = task.remove("environment") {
         variables.extend(given);
     }
-    environment::own(fields.object("env", notes), &secrets, &mut variables, notes);
+    environment::add_user_variables(fields.object("env", notes), &secrets, &mut variables, notes);
     task.insert("environment".into(), Value::Object(variables));
     task.insert("legacy_environment".into(), json!("marathon"));
     if !ports.entries.is_empty() {
         task.insert("ports".into(), Value::Object(ports.entries.clone()));
     }
     draft.port_order.clone_from(&ports.order);
-    let exposed = balancer::expose(&draft.labels, &ports, notes);
+    let exposed = marathon_lb::expose(&draft.labels, &ports, notes);
     draft.keep_service_ports(&ports.service, exposed.is_some(), "servicePort", notes);
     if let Some(exposed) = exposed {
         draft.rules.insert("expose".into(), exposed);
@@ -80,7 +91,7 @@ pub(super) fn draft(id: &str, app: Map<String, Value>, name: &str, notes: &mut N
     let sandbox = container::mentions_sandbox(&task);
     let volumes = volumes::of_app(mounts, name, &secrets, process, sandbox, notes);
     add_files(volumes.secrets, &mut task);
-    draft.roots.clone_from(&volumes.roots);
+    draft.roots = [fetched, volumes.roots].concat();
     draft.has_mesos_data = volumes.local;
     // Volumes from Docker parameters are already in the task.
     let passed = task.get("volumes").and_then(Value::as_array).into_iter().flatten();
@@ -92,7 +103,7 @@ pub(super) fn draft(id: &str, app: Map<String, Value>, name: &str, notes: &mut N
             list.extend(volumes.entries.clone());
         }
     }
-    give_sandbox(&mut task, process, notes);
+    set_sandbox_variable(&mut task, process);
     if let Some(grace) = fields.number("taskKillGracePeriodSeconds", notes) {
         task.insert("stop_grace_period".into(), super::job::duration(grace.min(86_400.0)));
     }
@@ -108,14 +119,14 @@ pub(super) fn draft(id: &str, app: Map<String, Value>, name: &str, notes: &mut N
     if let Some(readiness) = checks::readiness(readiness, &ports, notes) {
         task.insert("readiness".into(), readiness);
     }
-    fields.lose(
+    fields.report_lost(
         "check",
         notes,
         "the check was informational only: Marathon never acted on it",
         "set it as readiness if a task that fails it should get no traffic",
     );
 
-    let mut placement = Placement::default();
+    let mut placement = PlacementDraft::default();
     placement.constraints(fields.list("constraints", notes), notes);
     placement.roles(&mut fields, notes);
     if volumes.local {
@@ -123,29 +134,35 @@ pub(super) fn draft(id: &str, app: Map<String, Value>, name: &str, notes: &mut N
         placement.at_most(1);
     }
     let alone = ports.fixed() || volumes.local;
-    rules(&mut fields, placement, Circumstances { instances, alone, grace }, &mut draft, notes);
-    rest(&mut fields, notes);
+    add_policies(
+        &mut fields,
+        placement,
+        UpdateContext { instances, one_per_host: alone, grace },
+        &mut draft,
+        notes,
+    );
+    report_unsupported(&mut fields, notes);
     fields.finish(notes);
     draft.tasks.push((None, task));
     draft
 }
 
-fn amounts(fields: &mut Fields, notes: &mut Notes) -> Amounts {
-    let limits = Limits::read(fields, notes);
-    Amounts {
+fn amounts(fields: &mut JsonFields, notes: &mut FindingCollector) -> TaskResources {
+    let limits = TaskLimits::read(fields, notes);
+    TaskResources {
         cpus: Some(fields.number("cpus", notes).unwrap_or(1.0)),
         mem: Some(fields.number("mem", notes).unwrap_or(128.0)),
         disk: fields.number("disk", notes),
-        gpus: fields.whole("gpus", notes),
+        gpus: fields.integer("gpus", notes),
         limits,
     }
 }
 
 fn user(
-    fields: &mut Fields,
-    container: &Container,
+    fields: &mut JsonFields,
+    container: &AppRuntime,
     task: &mut Map<String, Value>,
-    notes: &mut Notes,
+    notes: &mut FindingCollector,
 ) {
     let Some(user) = fields.text("user", notes).filter(|user| !user.is_empty()) else { return };
     if container.image.is_some() && !container.mesos {
@@ -157,7 +174,11 @@ fn user(
 }
 
 /// Labels must be strings; other values are reported.
-pub(super) fn labels(fields: &mut Fields, key: &str, notes: &mut Notes) -> Map<String, Value> {
+pub(super) fn labels(
+    fields: &mut JsonFields,
+    key: &str,
+    notes: &mut FindingCollector,
+) -> Map<String, Value> {
     let mut labels = Map::new();
     let Some(inner) = fields.object(key, notes) else { return labels };
     for (path, key, value) in inner.entries() {
@@ -166,25 +187,25 @@ pub(super) fn labels(fields: &mut Fields, key: &str, notes: &mut Notes) -> Map<S
                 labels.insert(key, value);
             }
             Value::Null => {}
-            other => misread(&path, &other, "a string", notes),
+            other => report_wrong_type(&path, &other, "a string", notes),
         }
     }
     labels
 }
 
 /// The network mode of an app's or pod's containers.
-pub(super) fn network(list: Vec<Fields>, notes: &mut Notes) -> Option<Network> {
+pub(super) fn network(list: Vec<JsonFields>, notes: &mut FindingCollector) -> Option<AppNetwork> {
     let mut found = None;
     for mut fields in list {
         let mode = fields.text("mode", notes).unwrap_or_else(|| "container".to_owned());
         let kind = match mode.as_str() {
-            "host" => Network::Host,
-            "container/bridge" => Network::Bridge,
-            "container" => Network::Container,
+            "host" => AppNetwork::Host,
+            "container/bridge" => AppNetwork::Bridge,
+            "container" => AppNetwork::Container,
             other => {
                 let why = "unknown network mode";
                 notes.essential(&fields.at("mode"), other, why, "check how callers reach the task");
-                Network::Bridge
+                AppNetwork::Bridge
             }
         };
         if let Some(name) = fields.text("name", notes) {
@@ -193,7 +214,12 @@ pub(super) fn network(list: Vec<Fields>, notes: &mut Notes) -> Option<Network> {
                 "its ports are published on the node: callers find them with `orch endpoints`";
             notes.lost(&fields.at("name"), name, why, remedy);
         }
-        fields.lose("labels", notes, "networks have no labels", "check whether anything uses them");
+        fields.report_lost(
+            "labels",
+            notes,
+            "networks have no labels",
+            "check whether anything uses them",
+        );
         fields.finish(notes);
         found.get_or_insert(kind);
     }
@@ -202,27 +228,27 @@ pub(super) fn network(list: Vec<Fields>, notes: &mut Notes) -> Option<Network> {
 
 /// The ports, and whether they are those of the host's network.
 fn app_ports(
-    fields: &mut Fields,
-    mappings: Option<Vec<Fields>>,
+    fields: &mut JsonFields,
+    mappings: Option<Vec<JsonFields>>,
     process: bool,
-    notes: &mut Notes,
-) -> (Ports, bool) {
+    notes: &mut FindingCollector,
+) -> (TaskPorts, bool) {
     let network = network(fields.objects("networks", notes), notes);
     let maps = mappings.as_ref().is_some_and(|mappings| !mappings.is_empty());
-    let network = network.unwrap_or(if maps { Network::Bridge } else { Network::Host });
+    let network = network.unwrap_or(if maps { AppNetwork::Bridge } else { AppNetwork::Host });
     let defined = fields.peek("portDefinitions").and_then(Value::as_array).map_or(1, Vec::len);
     let mappings = mappings.unwrap_or_else(|| match network {
-        Network::Host => Vec::new(),
-        Network::Bridge | Network::Container => default_mappings(defined),
+        AppNetwork::Host => Vec::new(),
+        AppNetwork::Bridge | AppNetwork::Container => default_mappings(defined),
     });
-    let require = fields.truth("requirePorts", notes).unwrap_or(false);
+    let require = fields.boolean("requirePorts", notes).unwrap_or(false);
     let named = fields.has("portDefinitions");
     let given = fields.take("portDefinitions");
-    let mut names = Names::default();
-    if network != Network::Host {
-        if let Some(given) = given.filter(|given| !maps && !says_nothing(given)) {
+    let mut names = UniqueNames::default();
+    if network != AppNetwork::Host {
+        if let Some(given) = given.filter(|given| !maps && !is_blank(given)) {
             let why = "the container has its own network, where only portMappings apply";
-            notes.lost("portDefinitions", said(&given), why, "set the ports under ports");
+            notes.lost("portDefinitions", format_value(&given), why, "set the ports under ports");
         }
         if process && !mappings.is_empty() {
             if maps {
@@ -230,12 +256,12 @@ fn app_ports(
                 let remedy = "let it listen on $PORT0, $PORT1, …";
                 notes.adapted("container.portMappings", "", why, remedy);
             }
-            let at = |mut fields: Fields| {
+            let at = |mut fields: JsonFields| {
                 fields.take("containerPort");
                 fields
             };
             let mappings = mappings.into_iter().map(at).collect();
-            return (ports::mappings(mappings, Network::Bridge, &mut names, notes), false);
+            return (ports::mappings(mappings, AppNetwork::Bridge, &mut names, notes), false);
         }
         return (ports::mappings(mappings, network, &mut names, notes), false);
     }
@@ -251,26 +277,26 @@ fn app_ports(
     };
     let list = list.into_iter().enumerate();
     let list = list
-        .filter_map(|(i, item)| Fields::of(&format!("portDefinitions[{i}]"), item, notes))
+        .filter_map(|(i, item)| JsonFields::of(&format!("portDefinitions[{i}]"), item, notes))
         .collect();
     (ports::definitions(list, require, &mut names, notes), true)
 }
 
 /// The port mappings that Marathon gives an app without any: as many as it has port definitions, by
 /// default one. The first has a name. An app with an empty list of either has none.
-fn default_mappings(defined: usize) -> Vec<Fields> {
+fn default_mappings(defined: usize) -> Vec<JsonFields> {
     let default = Map::from_iter([("name".to_owned(), json!("default"))]);
     let mappings = std::iter::once(default).chain(std::iter::repeat(Map::new()));
     let mappings = mappings.take(defined).enumerate();
-    mappings.map(|(i, map)| Fields::new(&format!("container.portMappings[{i}]"), map)).collect()
+    mappings.map(|(i, map)| JsonFields::new(&format!("container.portMappings[{i}]"), map)).collect()
 }
 
-fn rules(
-    fields: &mut Fields,
-    placement: Placement,
-    here: Circumstances,
-    draft: &mut Draft,
-    notes: &mut Notes,
+fn add_policies(
+    fields: &mut JsonFields,
+    placement: PlacementDraft,
+    here: UpdateContext,
+    draft: &mut JobDraft,
+    notes: &mut FindingCollector,
 ) {
     if let Some(placement) = placement.entry() {
         draft.rules.insert("placement".into(), placement);
@@ -293,7 +319,7 @@ fn rules(
 }
 
 /// Reports fields of apps and pods that have no equivalent.
-pub(super) fn rest(fields: &mut Fields, notes: &mut Notes) {
+pub(super) fn report_unsupported(fields: &mut JsonFields, notes: &mut FindingCollector) {
     if let Some(executor) = fields.text("executor", notes)
         && !matches!(executor.as_str(), "" | "//cmd" | "/cmd")
     {
@@ -313,6 +339,11 @@ pub(super) fn rest(fields: &mut Fields, notes: &mut Notes) {
         let remedy = "no action needed if all replicas are equal";
         notes.adapted("killSelection", "OLDEST_FIRST", why, remedy);
     }
-    fields.lose("tty", notes, "tasks have no terminal", "run a command with `orch exec -it`");
-    fields.lose("description", notes, "jobs have no description", "keep it as a label");
+    fields.report_lost(
+        "tty",
+        notes,
+        "tasks have no terminal",
+        "run a command with `orch exec -it`",
+    );
+    fields.report_lost("description", notes, "jobs have no description", "keep it as a label");
 }

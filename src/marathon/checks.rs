@@ -2,40 +2,44 @@
 
 use serde_json::{Map, Value, json};
 
-use super::fields::Fields;
-use super::finding::Notes;
+use super::fields::JsonFields;
+use super::finding::FindingCollector;
 use super::job::duration;
-use super::ports::Ports;
+use super::ports::TaskPorts;
 use crate::limits::CHECK_RETRIES_MAX;
 
 /// Longest duration allowed for a check, in seconds.
-const LONGEST: f64 = 24.0 * 60.0 * 60.0;
+const LONGEST_DURATION_SECS: f64 = 24.0 * 60.0 * 60.0;
 const TCP_ONLY: &str = "checks don't support TLS: this one only tests whether the port is open";
 const USE_COMMAND: &str = "use a command check if that is not enough";
 
 /// Converts health checks: returns those that are supported, and how long a task may take to start,
 /// in seconds.
 pub(super) fn health(
-    checks: Vec<Fields>,
-    ports: &Ports,
-    notes: &mut Notes,
+    checks: Vec<JsonFields>,
+    ports: &TaskPorts,
+    notes: &mut FindingCollector,
 ) -> (Option<Value>, f64) {
     let mut found = Vec::new();
     let mut grace = 0.0_f64;
     for fields in checks {
-        let Some((check, wait)) = one(fields, ports, notes) else { continue };
+        let Some((check, wait)) = health_check(fields, ports, notes) else { continue };
         found.push(check);
         grace = grace.max(wait);
     }
-    (listed(found), grace)
+    (one_or_list(found), grace)
 }
 
 /// One check as a map, several as a list.
-fn listed(mut checks: Vec<Value>) -> Option<Value> {
+fn one_or_list(mut checks: Vec<Value>) -> Option<Value> {
     if checks.len() > 1 { Some(Value::Array(checks)) } else { checks.pop() }
 }
 
-fn one(mut fields: Fields, ports: &Ports, notes: &mut Notes) -> Option<(Value, f64)> {
+fn health_check(
+    mut fields: JsonFields,
+    ports: &TaskPorts,
+    notes: &mut FindingCollector,
+) -> Option<(Value, f64)> {
     let protocol = fields.text("protocol", notes).unwrap_or_else(|| "HTTP".to_owned());
     let mut check = Map::new();
     let asked = match protocol.as_str() {
@@ -79,8 +83,9 @@ fn one(mut fields: Fields, ports: &Ports, notes: &mut Notes) -> Option<(Value, f
         }
     };
     let grace = fields.number("gracePeriodSeconds", notes).unwrap_or(300.0);
-    let grace = times(&mut fields, grace, &mut check, notes);
-    fields.lose(
+    let is_of_mesos = protocol == "COMMAND" || protocol.starts_with("MESOS_");
+    let grace = timings(&mut fields, grace, is_of_mesos, &mut check, notes);
+    fields.report_lost(
         "ignoreHttp1xx",
         notes,
         "a status below 200 always fails",
@@ -95,29 +100,21 @@ fn one(mut fields: Fields, ports: &Ports, notes: &mut Notes) -> Option<(Value, f
 }
 
 /// Interval, timeout, retries and startup time; apps and pods use the same field names.
-fn times(
-    fields: &mut Fields,
+fn timings(
+    fields: &mut JsonFields,
     grace: f64,
+    is_of_mesos: bool,
     check: &mut Map<String, Value>,
-    notes: &mut Notes,
+    notes: &mut FindingCollector,
 ) -> f64 {
     let interval = fields.number("intervalSeconds", notes).unwrap_or(60.0);
     let timeout = fields.number("timeoutSeconds", notes).unwrap_or(20.0);
-    let failures = fields.whole("maxConsecutiveFailures", notes).unwrap_or(3);
+    let failures = fields.integer("maxConsecutiveFailures", notes).unwrap_or(3);
     let delay = fields.number("delaySeconds", notes).unwrap_or(15.0);
-    // Failures count only after both periods.
-    let grace = grace.max(delay);
-    if failures == 0 {
-        notes.lost(
-            &fields.at("maxConsecutiveFailures"),
-            "0",
-            "Marathon never killed a task for failing this check; orch does, after the most \
-             retries it supports",
-            "use readiness instead of healthcheck to prevent that",
-        );
-    }
+    // Failures count only after both periods. Marathon's own checks have no delay.
+    let grace = if is_of_mesos { grace.max(delay) } else { grace };
     let max = u64::from(CHECK_RETRIES_MAX);
-    let retries = if failures == 0 { max } else { failures.min(max) };
+    let retries = if failures == 0 { json!("unlimited") } else { json!(failures.min(max)) };
     if failures > max {
         let why = format!("lowered to the maximum of {max}");
         let path = fields.at("maxConsecutiveFailures");
@@ -126,25 +123,29 @@ fn times(
     for (key, value) in
         [("intervalSeconds", interval), ("timeoutSeconds", timeout), ("gracePeriodSeconds", grace)]
     {
-        if value > LONGEST {
+        if value > LONGEST_DURATION_SECS {
             let why = "lowered to the maximum of 24 hours";
             notes.adapted(&fields.at(key), value.to_string(), why, "no action needed");
         }
     }
-    check.insert("interval".into(), duration(interval.clamp(0.1, LONGEST)));
-    check.insert("timeout".into(), duration(timeout.clamp(0.1, LONGEST)));
-    check.insert("retries".into(), json!(retries));
+    check.insert("interval".into(), duration(interval.clamp(0.1, LONGEST_DURATION_SECS)));
+    check.insert("timeout".into(), duration(timeout.clamp(0.1, LONGEST_DURATION_SECS)));
+    check.insert("retries".into(), retries);
+    check.insert("unhealthy_after".into(), json!(1));
     if grace > 0.0 {
-        check.insert("start_period".into(), duration(grace.min(LONGEST)));
+        check.insert("start_period".into(), duration(grace.min(LONGEST_DURATION_SECS)));
     }
-    grace.min(LONGEST)
+    grace.min(LONGEST_DURATION_SECS)
 }
 
-/// The port that a check uses.
-fn port(fields: &mut Fields, ports: &Ports, notes: &mut Notes) -> Option<String> {
-    let (number, name) = (fields.whole("port", notes), fields.text("portName", notes));
-    let index = fields.whole("portIndex", notes);
+/// The port that a check uses; by number, it need not be one of the app.
+fn port(fields: &mut JsonFields, ports: &TaskPorts, notes: &mut FindingCollector) -> Option<Value> {
+    let (number, name) = (fields.integer("port", notes), fields.text("portName", notes));
+    let index = fields.integer("portIndex", notes);
     let (found, said) = match (number, &name, index) {
+        (Some(number @ 1..=65_535), _, _) if ports.numbered(number).is_none() => {
+            return Some(json!({ "number": number }));
+        }
         (Some(number), _, _) => (ports.numbered(number), number.to_string()),
         (None, Some(name), _) => (ports.named(name), name.clone()),
         (None, None, index) => {
@@ -160,11 +161,11 @@ fn port(fields: &mut Fields, ports: &Ports, notes: &mut Notes) -> Option<String>
             "set the port under ports, and the check under healthcheck",
         );
     }
-    found.map(str::to_owned)
+    found.map(Value::from)
 }
 
 /// The command of a check: `{"value": "..."}`, or `{"command": {"shell": ...}}` of a pod.
-fn command(fields: &mut Fields, notes: &mut Notes) -> Option<Vec<String>> {
+fn command(fields: &mut JsonFields, notes: &mut FindingCollector) -> Option<Vec<String>> {
     let mut inner = fields.object("command", notes)?;
     let words = match (inner.text("value", notes), inner.text("shell", notes)) {
         (Some(text), _) | (None, Some(text)) => {
@@ -182,7 +183,11 @@ fn command(fields: &mut Fields, notes: &mut Notes) -> Option<Vec<String>> {
 }
 
 /// Converts the health check of a pod's container.
-pub(super) fn of_pod(mut fields: Fields, ports: &Ports, notes: &mut Notes) -> (Option<Value>, f64) {
+pub(super) fn of_pod(
+    mut fields: JsonFields,
+    ports: &TaskPorts,
+    notes: &mut FindingCollector,
+) -> (Option<Value>, f64) {
     let mut check = Map::new();
     let mut asked = false;
     if let Some(mut http) = fields.object("http", notes) {
@@ -216,12 +221,16 @@ pub(super) fn of_pod(mut fields: Fields, ports: &Ports, notes: &mut Notes) -> (O
         exec.finish(notes);
     }
     let grace = fields.number("gracePeriodSeconds", notes).unwrap_or(300.0);
-    let grace = times(&mut fields, grace, &mut check, notes);
+    let grace = timings(&mut fields, grace, true, &mut check, notes);
     fields.finish(notes);
     if asked { (Some(Value::Object(check)), grace) } else { (None, 0.0) }
 }
 
-fn endpoint(fields: &mut Fields, ports: &Ports, notes: &mut Notes) -> Option<String> {
+fn endpoint(
+    fields: &mut JsonFields,
+    ports: &TaskPorts,
+    notes: &mut FindingCollector,
+) -> Option<String> {
     let name = fields.text("endpoint", notes).unwrap_or_default();
     let found = ports.named(&name).map(str::to_owned);
     if found.is_none() {
@@ -232,7 +241,11 @@ fn endpoint(fields: &mut Fields, ports: &Ports, notes: &mut Notes) -> Option<Str
 }
 
 /// Converts readiness checks: returns those that are supported.
-pub(super) fn readiness(checks: Vec<Fields>, ports: &Ports, notes: &mut Notes) -> Option<Value> {
+pub(super) fn readiness(
+    checks: Vec<JsonFields>,
+    ports: &TaskPorts,
+    notes: &mut FindingCollector,
+) -> Option<Value> {
     let mut found = Vec::new();
     for mut fields in checks {
         let path = fields.at("name");
@@ -251,7 +264,7 @@ pub(super) fn readiness(checks: Vec<Fields>, ports: &Ports, notes: &mut Notes) -
             );
         }
         let why = "orch always keeps the last response";
-        if fields.truth("preserveLastResponse", notes) == Some(true) {
+        if fields.boolean("preserveLastResponse", notes) == Some(true) {
             notes.adapted(&fields.at("preserveLastResponse"), "true", why, "no action needed");
         }
         let secure = fields.text("protocol", notes).is_some_and(|protocol| protocol == "HTTPS");
@@ -271,8 +284,8 @@ pub(super) fn readiness(checks: Vec<Fields>, ports: &Ports, notes: &mut Notes) -
         };
         fields.finish(notes);
         if let Value::Object(check) = &mut check {
-            check.insert("interval".into(), duration(interval.clamp(0.1, LONGEST)));
-            check.insert("timeout".into(), duration(timeout.clamp(0.1, LONGEST)));
+            check.insert("interval".into(), duration(interval.clamp(0.1, LONGEST_DURATION_SECS)));
+            check.insert("timeout".into(), duration(timeout.clamp(0.1, LONGEST_DURATION_SECS)));
         }
         notes.adapted(
             &path,
@@ -283,5 +296,5 @@ pub(super) fn readiness(checks: Vec<Fields>, ports: &Ports, notes: &mut Notes) -
         );
         found.push(check);
     }
-    listed(found)
+    one_or_list(found)
 }

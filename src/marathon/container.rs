@@ -2,33 +2,34 @@
 
 use serde_json::{Map, Value, json};
 
-use super::fields::{Fields, said, shortened};
-use super::finding::Notes;
-use super::secrets::Secrets;
+use super::fields::{JsonFields, format_value, truncate};
+use super::finding::FindingCollector;
+use super::secrets::AppSecrets;
+use crate::model::fetch::Fetch;
 
 /// The runtime that an app asks for.
 #[derive(Debug, Default)]
-pub(super) struct Container {
+pub(super) struct AppRuntime {
     /// The image; none for a process without a container.
     pub(super) image: Option<String>,
     /// Uses Mesos' own container runtime, which applied the app's user.
     pub(super) mesos: bool,
 }
 
-const PULL: &str = "log in to the registry on the nodes, or set registry: { username, password } \
+const PULL_REMEDY: &str = "log in to the registry on the nodes, or set registry: { username, password } \
                     in the job file";
-const SECCOMP: &str = "set them there";
-const ASKS_FOR_HOST: &str = "agents refuse privileged containers and devices by default";
-const ALLOW: &str = "start the agents that may run it with --allow-privileged";
+const SECCOMP_REMEDY: &str = "set them there";
+const PRIVILEGED_REASON: &str = "agents refuse privileged containers and devices by default";
+const PRIVILEGED_REMEDY: &str = "start the agents that may run it with --allow-privileged";
 
 /// Converts `type` and `docker` of a container to fields of a task.
 pub(super) fn read(
-    fields: &mut Fields,
-    secrets: &Secrets,
+    fields: &mut JsonFields,
+    secrets: &AppSecrets,
     task: &mut Map<String, Value>,
-    notes: &mut Notes,
-) -> Container {
-    let mut container = Container {
+    notes: &mut FindingCollector,
+) -> AppRuntime {
+    let mut container = AppRuntime {
         mesos: fields.text("type", notes).is_some_and(|kind| kind == "MESOS"),
         image: None,
     };
@@ -39,21 +40,26 @@ pub(super) fn read(
         {
             task.insert("shm_size".into(), json!(format!("{size}m")));
         }
-        notes.lost(&fields.at("linuxInfo"), said(&info), why, SECCOMP);
+        notes.lost(&fields.at("linuxInfo"), format_value(&info), why, SECCOMP_REMEDY);
     }
     let Some(mut docker) = fields.object("docker", notes) else { return container };
     container.image = docker.text("image", notes).filter(|image| !image.is_empty());
     if let Some(image) = &container.image {
         task.insert("image".into(), json!(image));
     }
-    if docker.truth("forcePullImage", notes) == Some(true) {
+    if docker.boolean("forcePullImage", notes) == Some(true) {
         task.insert("pull_policy".into(), json!("always"));
     }
-    if docker.truth("privileged", notes) == Some(true) {
+    if docker.boolean("privileged", notes) == Some(true) {
         task.insert("privileged".into(), json!(true));
-        notes.adapted(&docker.at("privileged"), "true", ASKS_FOR_HOST, ALLOW);
+        notes.adapted(&docker.at("privileged"), "true", PRIVILEGED_REASON, PRIVILEGED_REMEDY);
     }
-    docker.miss("credential", notes, "the registry password is in a file of Mesos", PULL);
+    docker.report_essential(
+        "credential",
+        notes,
+        "the registry password is in a file of Mesos",
+        PULL_REMEDY,
+    );
     secrets.pull(&mut docker, task, notes);
     for fields in docker.objects("parameters", notes) {
         parameter(fields, task, notes);
@@ -63,7 +69,7 @@ pub(super) fn read(
 }
 
 /// Converts a flag of `docker run`.
-fn parameter(mut fields: Fields, task: &mut Map<String, Value>, notes: &mut Notes) {
+fn parameter(mut fields: JsonFields, task: &mut Map<String, Value>, notes: &mut FindingCollector) {
     let path = fields.at("");
     let path = path.trim_end_matches('.').to_owned();
     let key = fields.text("key", notes).unwrap_or_default();
@@ -72,7 +78,7 @@ fn parameter(mut fields: Fields, task: &mut Map<String, Value>, notes: &mut Note
         other => other.map(|value| value.to_string()).unwrap_or_default(),
     };
     fields.finish(notes);
-    let shown = shortened(&format!("--{key}={value}"));
+    let shown = truncate(&format!("--{key}={value}"));
     let one = |task: &mut Map<String, Value>, name: &str, value: Value| {
         task.entry(name).or_insert(value);
     };
@@ -94,11 +100,11 @@ fn parameter(mut fields: Fields, task: &mut Map<String, Value>, notes: &mut Note
         "ulimit" => ulimit(&value, task),
         "device" => {
             push(task, "devices", json!(value));
-            notes.adapted(&path, shown, ASKS_FOR_HOST, ALLOW);
+            notes.adapted(&path, shown, PRIVILEGED_REASON, PRIVILEGED_REMEDY);
         }
         "privileged" if value != "false" => {
             one(task, "privileged", json!(true));
-            notes.adapted(&path, shown, ASKS_FOR_HOST, ALLOW);
+            notes.adapted(&path, shown, PRIVILEGED_REASON, PRIVILEGED_REMEDY);
         }
         "env" | "e" | "label" | "l" => {
             let name = if key.starts_with('e') { "environment" } else { "container_labels" };
@@ -147,7 +153,7 @@ fn ulimit(value: &str, task: &mut Map<String, Value>) {
 }
 
 /// Converts `--volume HOST:IN:ro`.
-fn volume(path: &str, value: &str, task: &mut Map<String, Value>, notes: &mut Notes) {
+fn volume(path: &str, value: &str, task: &mut Map<String, Value>, notes: &mut FindingCollector) {
     let parts: Vec<&str> = value.split(':').collect();
     let (source, target, options) = match parts.as_slice() {
         [source, target] => (*source, *target, ""),
@@ -174,9 +180,9 @@ fn volume(path: &str, value: &str, task: &mut Map<String, Value>, notes: &mut No
 pub(super) fn command(
     cmd: Option<String>,
     args: Vec<String>,
-    container: &Container,
+    container: &AppRuntime,
     task: &mut Map<String, Value>,
-    notes: &mut Notes,
+    notes: &mut FindingCollector,
 ) {
     let process = container.image.is_none();
     match cmd {
@@ -204,32 +210,61 @@ pub(super) fn command(
     }
 }
 
-/// Reports `fetch`: files that Mesos downloaded into the task's directory before the start.
-pub(super) fn fetch(list: Vec<Fields>, notes: &mut Notes) {
-    for fields in list {
-        let path = fields.at("uri");
-        // The whole entry is lost, so the finding shows all of it.
-        let all: Map<String, Value> =
-            fields.entries().map(|(_, key, value)| (key, value)).collect();
-        let uri = all.get("uri").map(said).unwrap_or_default();
-        let shown = if all.len() > 1 { said(&Value::Object(all)) } else { uri.clone() };
-        let login = [".dockercfg", "docker.tar.gz", "config.json"];
-        if login.iter().any(|name| uri.ends_with(name)) {
-            let why = "it held a registry login, which is now a setting of the container engine";
-            notes.essential(&path, shown, why, PULL);
-        } else {
-            let why = "orch fetches no files before a task starts";
-            let remedy = "put it into the image or on a volume, or fetch it in the command";
-            notes.essential(&path, shown, why, remedy);
+/// The extensions of the archives that Mesos extracted.
+const ARCHIVES: [&str; 9] =
+    [".tar", ".tgz", ".gz", ".tbz2", ".tar.bz2", ".txz", ".tar.xz", ".zip", ".tbz"];
+
+/// Converts `fetch`; returns the paths that it reads on the node.
+pub(super) fn fetch(
+    list: Vec<JsonFields>,
+    task: &mut Map<String, Value>,
+    notes: &mut FindingCollector,
+) -> Vec<String> {
+    let (mut entries, mut paths) = (Vec::new(), Vec::new());
+    for mut fields in list {
+        let (at, uri) = (fields.at("uri"), fields.text("uri", notes).unwrap_or_default());
+        let mut truth = |key, default| fields.boolean(key, notes).unwrap_or(default);
+        let (extract, executable, cache) =
+            (truth("extract", true), truth("executable", false), truth("cache", false));
+        let to = fields.text("destPath", notes).filter(|path| !path.is_empty());
+        fields.finish(notes);
+        let uri = uri.trim().replace("file://localhost/", "file:///");
+        let url = if uri.starts_with('/') { format!("file://{uri}") } else { uri };
+        let mut file = Fetch { url, executable, to, ..Fetch::default() };
+        if !["http://", "https://", "file:///"].iter().any(|scheme| file.url.starts_with(scheme)) {
+            let why = "orch fetches by http and https, and from absolute paths of the node";
+            notes.essential(
+                &at,
+                truncate(&file.redacted_url()),
+                why,
+                "serve the file in one of these ways",
+            );
+            continue;
+        }
+        paths.extend(file.local_path().map(str::to_owned));
+        file.cache = cache && file.local_path().is_none();
+        let is_extracted =
+            extract && !executable && ARCHIVES.iter().any(|end| file.path().ends_with(end));
+        // Mesos extracted into the sandbox itself, and left the archive there unless it was cached.
+        if !is_extracted || !cache {
+            entries.push(json!(file));
+        }
+        if is_extracted {
+            entries.push(json!(Fetch { extract, to: None, ..file }));
         }
     }
+    if !entries.is_empty() {
+        task.insert("fetch".into(), Value::Array(entries));
+    }
+    paths
 }
 
-/// Whether the task refers to its Mesos directory.
+/// Whether the task refers to its Mesos directory, or has files there.
 pub(super) fn mentions_sandbox(task: &Map<String, Value>) -> bool {
     let keys = ["command", "environment", "entrypoint", "working_dir"];
     let texts = keys.iter().filter_map(|key| task.get(*key)).map(Value::to_string);
-    texts
-        .into_iter()
-        .any(|text| text.contains("MESOS_SANDBOX") || text.contains("/mnt/mesos/sandbox"))
+    task.contains_key("fetch")
+        || texts
+            .into_iter()
+            .any(|text| text.contains("MESOS_SANDBOX") || text.contains("/mnt/mesos/sandbox"))
 }

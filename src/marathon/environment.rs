@@ -2,39 +2,42 @@
 
 use serde_json::{Map, Value, json};
 
-use super::fields::{Fields, misread};
-use super::finding::Notes;
-use super::job::Amounts;
+use super::fields::{JsonFields, report_wrong_type};
+use super::finding::FindingCollector;
+use super::job::TaskResources;
 use super::names::variable;
-use super::secrets::Secrets;
+use super::secrets::AppSecrets;
 
 /// Marathon omits longer labels from the environment.
 const LABEL_CHARS: usize = 512;
 
 /// The values that Marathon passes to tasks in variables and that don't change while they run.
 #[derive(Debug, Default)]
-pub(super) struct Told<'a> {
+pub(super) struct MarathonEnvValues<'a> {
     pub(super) id: &'a str,
     pub(super) version: Option<String>,
     pub(super) image: Option<String>,
     /// None for pods: they get no such variables.
-    pub(super) amounts: Option<&'a Amounts>,
+    pub(super) amounts: Option<&'a TaskResources>,
 }
 
 /// The variables that Marathon sets and orch does not.
-pub(super) fn told(told: &Told<'_>, labels: &Map<String, Value>) -> Map<String, Value> {
+pub(super) fn marathon_variables(
+    values: &MarathonEnvValues<'_>,
+    labels: &Map<String, Value>,
+) -> Map<String, Value> {
     let mut map = Map::new();
     let mut set = |key: &str, value: String| {
         map.insert(key.to_owned(), json!(value));
     };
-    set("MARATHON_APP_ID", told.id.to_owned());
-    if let Some(version) = &told.version {
+    set("MARATHON_APP_ID", values.id.to_owned());
+    if let Some(version) = &values.version {
         set("MARATHON_APP_VERSION", version.clone());
     }
-    if let Some(image) = &told.image {
+    if let Some(image) = &values.image {
         set("MARATHON_APP_DOCKER_IMAGE", image.clone());
     }
-    if let Some(amounts) = told.amounts {
+    if let Some(amounts) = values.amounts {
         let words = [("CPUS", amounts.cpus), ("MEM", amounts.mem), ("DISK", amounts.disk)];
         for (word, amount) in words {
             // Marathon formats these as doubles: 128 is 128.0.
@@ -56,11 +59,11 @@ pub(super) fn told(told: &Told<'_>, labels: &Map<String, Value>) -> Map<String, 
 }
 
 /// Adds the user's own variables.
-pub(super) fn own(
-    env: Option<Fields>,
-    secrets: &Secrets,
+pub(super) fn add_user_variables(
+    env: Option<JsonFields>,
+    secrets: &AppSecrets,
     into: &mut Map<String, Value>,
-    notes: &mut Notes,
+    notes: &mut FindingCollector,
 ) {
     let Some(env) = env else { return };
     for (path, key, value) in env.entries() {
@@ -80,9 +83,9 @@ pub(super) fn own(
                     let name = secrets.named(&path, &secret, notes);
                     into.extend(name.map(|name| (key, json!({ "secret": name }))));
                 }
-                _ => misread(&path, &Value::Object(map), "a string or a secret", notes),
+                _ => report_wrong_type(&path, &Value::Object(map), "a string or a secret", notes),
             },
-            other => misread(&path, &other, "a string or a secret", notes),
+            other => report_wrong_type(&path, &other, "a string or a secret", notes),
         }
     }
 }

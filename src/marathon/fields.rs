@@ -1,34 +1,35 @@
-//! [`Fields`], a JSON object that is taken apart: fields that are left at the end become findings.
+//! [`JsonFields`], a JSON object that is consumed field by field: fields that are left at the end
+//! become findings.
 
 use serde_json::{Map, Value};
 
-use super::finding::Notes;
+use super::finding::FindingCollector;
 
-/// Most characters of a value shown in a finding.
-const SAID_CHARS: usize = 120;
+/// Maximum number of characters of a value in a finding.
+const VALUE_CHARS: usize = 120;
 
 /// The remedy for a value of the wrong type.
-pub(super) const MISREAD: &str = "correct it in Marathon, or set it by hand";
+pub(super) const WRONG_TYPE_REMEDY: &str = "correct it in Marathon, or set it by hand";
 
 /// The fields of an object that were not converted yet.
 #[derive(Debug)]
-pub(super) struct Fields {
+pub(super) struct JsonFields {
     path: String,
     map: Map<String, Value>,
 }
 
-impl Fields {
+impl JsonFields {
     pub(super) fn new(path: &str, map: Map<String, Value>) -> Self {
         Self { path: path.to_owned(), map }
     }
 
     /// The fields of an object; another type is reported.
-    pub(super) fn of(path: &str, value: Value, notes: &mut Notes) -> Option<Self> {
+    pub(super) fn of(path: &str, value: Value, notes: &mut FindingCollector) -> Option<Self> {
         match value {
             Value::Object(map) => Some(Self::new(path, map)),
             Value::Null => None,
             other => {
-                misread(path, &other, "an object", notes);
+                report_wrong_type(path, &other, "an object", notes);
                 None
             }
         }
@@ -41,7 +42,7 @@ impl Fields {
 
     /// Whether a field has a value that is not empty.
     pub(super) fn has(&self, key: &str) -> bool {
-        self.map.get(key).is_some_and(|value| !says_nothing(value))
+        self.map.get(key).is_some_and(|value| !is_blank(value))
     }
 
     /// A field's value, without marking it as converted.
@@ -54,48 +55,48 @@ impl Fields {
         self.map.shift_remove(key).filter(|value| !value.is_null())
     }
 
-    pub(super) fn text(&mut self, key: &str, notes: &mut Notes) -> Option<String> {
+    pub(super) fn text(&mut self, key: &str, notes: &mut FindingCollector) -> Option<String> {
         match self.take(key)? {
             Value::String(text) => Some(text),
-            other => self.wrong(key, &other, "a string", notes),
+            other => self.wrong_type(key, &other, "a string", notes),
         }
     }
 
-    pub(super) fn truth(&mut self, key: &str, notes: &mut Notes) -> Option<bool> {
+    pub(super) fn boolean(&mut self, key: &str, notes: &mut FindingCollector) -> Option<bool> {
         match self.take(key)? {
             Value::Bool(truth) => Some(truth),
-            other => self.wrong(key, &other, "true or false", notes),
+            other => self.wrong_type(key, &other, "true or false", notes),
         }
     }
 
     /// A finite number that is not negative.
-    pub(super) fn number(&mut self, key: &str, notes: &mut Notes) -> Option<f64> {
+    pub(super) fn number(&mut self, key: &str, notes: &mut FindingCollector) -> Option<f64> {
         let value = self.take(key)?;
         match value.as_f64().filter(|number| number.is_finite() && *number >= 0.0) {
             Some(number) => Some(number),
-            None => self.wrong(key, &value, "a number of at least 0", notes),
+            None => self.wrong_type(key, &value, "a number of at least 0", notes),
         }
     }
 
     /// An integer that is not negative.
-    pub(super) fn whole(&mut self, key: &str, notes: &mut Notes) -> Option<u64> {
+    pub(super) fn integer(&mut self, key: &str, notes: &mut FindingCollector) -> Option<u64> {
         let value = self.take(key)?;
         let exact = |number: f64| {
             (number >= 0.0 && number.fract() == 0.0 && number < 9e15).then_some(number as u64)
         };
         match value.as_u64().or_else(|| value.as_f64().and_then(exact)) {
             Some(number) => Some(number),
-            None => self.wrong(key, &value, "an integer of at least 0", notes),
+            None => self.wrong_type(key, &value, "an integer of at least 0", notes),
         }
     }
 
-    pub(super) fn object(&mut self, key: &str, notes: &mut Notes) -> Option<Fields> {
+    pub(super) fn object(&mut self, key: &str, notes: &mut FindingCollector) -> Option<JsonFields> {
         let path = self.at(key);
         Self::of(&path, self.take(key)?, notes)
     }
 
     /// The items of a list with their paths; empty if the field is missing.
-    pub(super) fn list(&mut self, key: &str, notes: &mut Notes) -> Vec<(String, Value)> {
+    pub(super) fn list(&mut self, key: &str, notes: &mut FindingCollector) -> Vec<(String, Value)> {
         let path = self.at(key);
         match self.take(key) {
             None => Vec::new(),
@@ -105,25 +106,25 @@ impl Fields {
                 .map(|(i, item)| (format!("{path}[{i}]"), item))
                 .collect(),
             Some(other) => {
-                misread(&path, &other, "a list", notes);
+                report_wrong_type(&path, &other, "a list", notes);
                 Vec::new()
             }
         }
     }
 
     /// The objects in a list.
-    pub(super) fn objects(&mut self, key: &str, notes: &mut Notes) -> Vec<Fields> {
+    pub(super) fn objects(&mut self, key: &str, notes: &mut FindingCollector) -> Vec<JsonFields> {
         let items = self.list(key, notes);
         items.into_iter().filter_map(|(path, item)| Self::of(&path, item, notes)).collect()
     }
 
     /// The strings in a list.
-    pub(super) fn texts(&mut self, key: &str, notes: &mut Notes) -> Vec<String> {
+    pub(super) fn texts(&mut self, key: &str, notes: &mut FindingCollector) -> Vec<String> {
         let items = self.list(key, notes);
         let text = |(path, item): (String, Value)| match item {
             Value::String(text) => Some(text),
             other => {
-                misread(&path, &other, "a string", notes);
+                report_wrong_type(&path, &other, "a string", notes);
                 None
             }
         };
@@ -137,43 +138,61 @@ impl Fields {
     }
 
     /// Reports a field without equivalent as lost, unless it is empty.
-    pub(super) fn lose(&mut self, key: &str, notes: &mut Notes, why: &str, remedy: &str) {
-        if let Some(value) = self.take(key).filter(|value| !says_nothing(value)) {
-            notes.lost(&self.at(key), said(&value), why, remedy);
+    pub(super) fn report_lost(
+        &mut self,
+        key: &str,
+        notes: &mut FindingCollector,
+        why: &str,
+        remedy: &str,
+    ) {
+        if let Some(value) = self.take(key).filter(|value| !is_blank(value)) {
+            notes.lost(&self.at(key), format_value(&value), why, remedy);
         }
     }
 
     /// Reports a field without equivalent as essential, unless it is empty.
-    pub(super) fn miss(&mut self, key: &str, notes: &mut Notes, why: &str, remedy: &str) {
-        if let Some(value) = self.take(key).filter(|value| !says_nothing(value)) {
-            notes.essential(&self.at(key), said(&value), why, remedy);
+    pub(super) fn report_essential(
+        &mut self,
+        key: &str,
+        notes: &mut FindingCollector,
+        why: &str,
+        remedy: &str,
+    ) {
+        if let Some(value) = self.take(key).filter(|value| !is_blank(value)) {
+            notes.essential(&self.at(key), format_value(&value), why, remedy);
         }
     }
 
     /// Reports the fields that are left as unknown.
-    pub(super) fn finish(self, notes: &mut Notes) {
+    pub(super) fn finish(self, notes: &mut FindingCollector) {
         for (key, value) in self.map.iter().filter(|(_, value)| !value.is_null()) {
-            if says_nothing(value) && !matches!(value, Value::Bool(_)) {
+            if is_blank(value) && !matches!(value, Value::Bool(_)) {
                 continue;
             }
             let why = "unknown field";
             notes.lost(
                 &self.at(key),
-                said(value),
+                format_value(value),
                 why,
                 "check whether it matters, and set it by hand",
             );
         }
     }
 
-    fn wrong<T>(&self, key: &str, value: &Value, wanted: &str, notes: &mut Notes) -> Option<T> {
-        misread(&self.at(key), value, wanted, notes);
+    fn wrong_type<T>(
+        &self,
+        key: &str,
+        value: &Value,
+        wanted: &str,
+        notes: &mut FindingCollector,
+    ) -> Option<T> {
+        report_wrong_type(&self.at(key), value, wanted, notes);
         None
     }
 }
 
 /// Whether a value is null, empty or false, so that it requests nothing.
-pub(super) fn says_nothing(value: &Value) -> bool {
+pub(super) fn is_blank(value: &Value) -> bool {
     match value {
         Value::Null => true,
         Value::Bool(truth) => !truth,
@@ -185,23 +204,28 @@ pub(super) fn says_nothing(value: &Value) -> bool {
 }
 
 /// Reports a value of the wrong type.
-pub(super) fn misread(path: &str, value: &Value, wanted: &str, notes: &mut Notes) {
+pub(super) fn report_wrong_type(
+    path: &str,
+    value: &Value,
+    wanted: &str,
+    notes: &mut FindingCollector,
+) {
     let why = format!("must be {wanted}");
-    notes.essential(path, said(value), &why, MISREAD);
+    notes.essential(path, format_value(value), &why, WRONG_TYPE_REMEDY);
 }
 
 /// A value as shown in a finding.
-pub(super) fn said(value: &Value) -> String {
+pub(super) fn format_value(value: &Value) -> String {
     let text = match value {
         Value::String(text) => text.clone(),
         other => other.to_string(),
     };
-    shortened(&text)
+    truncate(&text)
 }
 
 /// A string as shown in a finding, shortened if it is long.
-pub(super) fn shortened(text: &str) -> String {
-    let mut shown: String = text.chars().take(SAID_CHARS).collect();
+pub(super) fn truncate(text: &str) -> String {
+    let mut shown: String = text.chars().take(VALUE_CHARS).collect();
     if shown.len() < text.len() {
         shown.push('…');
     }

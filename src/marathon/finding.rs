@@ -18,7 +18,7 @@ pub enum Weight {
 
 impl Weight {
     /// The name shown to users.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Adapted => "adapted",
             Self::Lost => "lost",
@@ -48,14 +48,14 @@ pub struct Finding {
 
 /// Collects the findings of a definition.
 #[derive(Debug, Default)]
-pub(super) struct Notes {
+pub(super) struct FindingCollector {
     /// Id of the definition.
     pub(super) id: String,
     /// Findings in the order they were made.
     pub(super) findings: Vec<Finding>,
 }
 
-impl Notes {
+impl FindingCollector {
     pub(super) fn of(id: &str) -> Self {
         Self { id: id.to_owned(), findings: Vec::new() }
     }

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value};
 
-use super::fields::{Fields, misread};
-use super::finding::{Finding, Notes};
+use super::fields::{JsonFields, report_wrong_type};
+use super::finding::{Finding, FindingCollector};
 use crate::limits::{MARATHON_DEFINITIONS_MAX, MARATHON_GROUP_DEPTH_MAX};
-pub use crate::model::marathon::Kind;
+pub use crate::model::marathon::DefinitionKind;
 
 /// An app or pod as JSON of Marathon's REST API.
 #[derive(Debug, Clone, PartialEq)]
@@ -15,7 +15,7 @@ pub struct Definition {
     /// Absolute id, for example `/shop/web`.
     pub id: String,
     /// Its type.
-    pub kind: Kind,
+    pub kind: DefinitionKind,
     /// Its fields.
     pub json: Map<String, Value>,
     /// Absolute ids of apps and groups on which it, or one of its groups, depends.
@@ -34,20 +34,20 @@ pub struct Definitions {
 /// Reads a response of `/v2/groups`, `/v2/apps` or `/v2/pods`: a group, a list, an app or a pod.
 pub fn definitions(json: Value) -> Definitions {
     let mut found = Definitions::default();
-    let mut notes = Notes::of("/");
+    let mut notes = FindingCollector::of("/");
     match json {
         Value::Array(items) => {
             for (i, item) in items.into_iter().enumerate() {
-                one(&format!("[{i}]"), item, "/", &mut found, &mut notes);
+                read_definition(&format!("[{i}]"), item, "/", &mut found, &mut notes);
             }
         }
-        Value::Object(map) => object(map, &mut found, &mut notes),
-        other => misread("", &other, "a group, or a list of apps", &mut notes),
+        Value::Object(map) => read_object(map, &mut found, &mut notes),
+        other => report_wrong_type("", &other, "a group, or a list of apps", &mut notes),
     }
     found.findings.extend(notes.findings);
     found.list.sort_by(|a, b| a.id.cmp(&b.id));
     for twins in found.list.windows(2).filter(|pair| pair[0].id == pair[1].id) {
-        let mut notes = Notes::of(&twins[0].id);
+        let mut notes = FindingCollector::of(&twins[0].id);
         let why = "it is defined more than once, and the first definition is used";
         notes.essential("id", twins[0].id.clone(), why, "remove the others in Marathon");
         found.findings.extend(notes.findings);
@@ -56,39 +56,47 @@ pub fn definitions(json: Value) -> Definitions {
     found
 }
 
-fn object(mut map: Map<String, Value>, found: &mut Definitions, notes: &mut Notes) {
+fn read_object(mut map: Map<String, Value>, found: &mut Definitions, notes: &mut FindingCollector) {
     if let Some(Value::Object(app)) = map.get_mut("app").map(Value::take) {
-        return one("app", Value::Object(app), "/", found, notes);
+        return read_definition("app", Value::Object(app), "/", found, notes);
     }
     let is_one = map.contains_key("id")
         && ["cmd", "args", "container", "containers", "instances", "cpus"]
             .iter()
             .any(|key| map.contains_key(*key));
     if is_one {
-        one("", Value::Object(map), "/", found, notes);
+        read_definition("", Value::Object(map), "/", found, notes);
     } else {
-        group(map, "/", 0, found, notes);
+        read_group(map, "/", 0, found, notes);
     }
 }
 
-fn one(path: &str, value: Value, parent: &str, found: &mut Definitions, notes: &mut Notes) {
+fn read_definition(
+    path: &str,
+    value: Value,
+    parent: &str,
+    found: &mut Definitions,
+    notes: &mut FindingCollector,
+) {
     let Value::Object(mut map) = value else {
-        return misread(path, &value, "an app", notes);
+        return report_wrong_type(path, &value, "an app", notes);
     };
     let id = map.get("id").and_then(Value::as_str).unwrap_or_default();
     if id.trim_matches('/').is_empty() {
         let value = Value::Object(map);
-        return misread(&format!("{path}.id"), &value, "an app with an id", notes);
+        return report_wrong_type(&format!("{path}.id"), &value, "an app with an id", notes);
     }
     let id = absolute(id, parent);
     if found.list.len() >= MARATHON_DEFINITIONS_MAX {
         let why = format!("there are more than the maximum of {MARATHON_DEFINITIONS_MAX} apps");
         return notes.blocked("id", id, &why, "migrate one group at a time: --only /group");
     }
-    let kind = if map.contains_key("containers") { Kind::Pod } else { Kind::App };
+    let kind =
+        if map.contains_key("containers") { DefinitionKind::Pod } else { DefinitionKind::App };
     let needs = match map.get("dependencies") {
         Some(Value::Array(items)) if items.iter().all(Value::is_string) => {
-            let needs = items.iter().filter_map(Value::as_str).map(|needed| resolve(needed, &id));
+            let needs =
+                items.iter().filter_map(Value::as_str).map(|needed| resolve(needed, parent));
             let needs = needs.collect();
             map.shift_remove("dependencies");
             needs
@@ -100,9 +108,10 @@ fn one(path: &str, value: Value, parent: &str, found: &mut Definitions, notes: &
 
 /// Makes the id of a dependency absolute, which may be relative to `of`: `../db`.
 pub(super) fn resolve(needed: &str, of: &str) -> String {
-    let mut parts: Vec<&str> = match needed.starts_with('/') {
-        true => Vec::new(),
-        false => of.split('/').filter(|part| !part.is_empty()).collect(),
+    let mut parts: Vec<&str> = if needed.starts_with('/') {
+        Vec::new()
+    } else {
+        of.split('/').filter(|part| !part.is_empty()).collect()
     };
     for part in needed.split('/').filter(|part| !matches!(*part, "" | ".")) {
         match part {
@@ -123,24 +132,24 @@ fn absolute(id: &str, parent: &str) -> String {
     }
 }
 
-fn group(
+fn read_group(
     map: Map<String, Value>,
     parent: &str,
     depth: usize,
     found: &mut Definitions,
-    outer: &mut Notes,
+    outer: &mut FindingCollector,
 ) {
     let id = map.get("id").and_then(Value::as_str).unwrap_or("/");
     let id = if id == "/" { id.to_owned() } else { absolute(id, parent) };
-    let mut notes = Notes::of(&id);
-    let mut fields = Fields::new("", map);
+    let mut notes = FindingCollector::of(&id);
+    let mut fields = JsonFields::new("", map);
     for report in ["id", "version", "versionInfo"] {
         fields.take(report);
     }
     let first = found.list.len();
     for key in ["apps", "pods"] {
         for (path, item) in fields.list(key, &mut notes) {
-            one(&path, item, &id, found, &mut notes);
+            read_definition(&path, item, &id, found, &mut notes);
         }
     }
     let inner = fields.objects_of("groups", &mut notes);
@@ -149,7 +158,7 @@ fn group(
         notes.blocked("groups", "", &why, "nest them less deeply in Marathon");
     } else {
         for map in inner {
-            group(map, &id, depth + 1, found, &mut notes);
+            read_group(map, &id, depth + 1, found, &mut notes);
         }
     }
     for needed in fields.texts("dependencies", &mut notes) {
@@ -158,7 +167,7 @@ fn group(
             definition.needs.insert(needed.clone());
         }
     }
-    fields.lose(
+    fields.report_lost(
         "enforceRole",
         &mut notes,
         "orch has no roles",
@@ -168,14 +177,14 @@ fn group(
     outer.findings.extend(notes.findings);
 }
 
-impl Fields {
-    /// The objects in a list, not wrapped in [`Fields`].
-    fn objects_of(&mut self, key: &str, notes: &mut Notes) -> Vec<Map<String, Value>> {
+impl JsonFields {
+    /// The objects in a list, not wrapped in [`JsonFields`].
+    fn objects_of(&mut self, key: &str, notes: &mut FindingCollector) -> Vec<Map<String, Value>> {
         let items = self.list(key, notes);
         let object = |(path, item): (String, Value)| match item {
             Value::Object(map) => Some(map),
             other => {
-                misread(&path, &other, "an object", notes);
+                report_wrong_type(&path, &other, "an object", notes);
                 None
             }
         };

@@ -1,16 +1,17 @@
-//! [`Draft`], the parts of a job file while it is being built.
+//! [`JobDraft`], the parts of a job file while it is being built.
 
 use serde_json::{Map, Value, json};
 
 use super::container::mentions_sandbox;
-use super::fields::Fields;
-use super::finding::Notes;
+use super::fields::JsonFields;
+use super::finding::FindingCollector;
 use super::volumes::SANDBOX;
+use crate::model::fetch::MESOS_SANDBOX_VARIABLE;
 pub(super) use crate::model::marathon::{LABEL_ID, LABEL_SERVICE_PORTS};
 
 /// The parts of a job file.
 #[derive(Debug, Default)]
-pub(super) struct Draft {
+pub(super) struct JobDraft {
     pub(super) replicas: u64,
     pub(super) labels: Map<String, Value>,
     /// The tasks with their names; a single task has none.
@@ -25,7 +26,7 @@ pub(super) struct Draft {
     pub(super) has_mesos_data: bool,
 }
 
-impl Draft {
+impl JobDraft {
     /// The contents of the job file.
     pub(super) fn file(&self, name: &str, project: &str) -> Map<String, Value> {
         let mut file = Map::new();
@@ -57,7 +58,7 @@ impl Draft {
         ports: &[u64],
         exposed: bool,
         field: &str,
-        notes: &mut Notes,
+        notes: &mut FindingCollector,
     ) {
         if ports.iter().all(|port| *port == 0) {
             return;
@@ -75,34 +76,15 @@ impl Draft {
     }
 }
 
-/// Sets `MESOS_SANDBOX` and provides the directory for tasks that refer to it, and reports the
-/// change.
-pub(super) fn give_sandbox(task: &mut Map<String, Value>, process: bool, notes: &mut Notes) {
-    if !mentions_sandbox(task) {
-        return;
-    }
-    let path = if process { "." } else { SANDBOX };
-    let environment = task.entry("environment").or_insert_with(|| json!({}));
-    if let Value::Object(environment) = environment {
-        environment.entry("MESOS_SANDBOX").or_insert_with(|| json!(path));
-    }
-    if process {
-        let why = "set to the directory that the process starts in, which is empty";
-        let remedy = "no action needed, unless the task needs fetched files";
-        return notes.adapted("cmd", "MESOS_SANDBOX", why, remedy);
-    }
-    let mounted = |volumes: Option<&Value>| {
-        let volumes = volumes.and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
-        volumes.iter().any(|volume| volume["target"] == SANDBOX)
-    };
-    if !mounted(task.get("volumes"))
-        && let Value::Array(list) = task.entry("tmpfs").or_insert_with(|| json!([]))
-        && !list.contains(&json!(SANDBOX))
+/// Sets `MESOS_SANDBOX` for tasks that need it, so that they have it also without Marathon's other
+/// variables. For a process, the agent makes the path absolute.
+pub(super) fn set_sandbox_variable(task: &mut Map<String, Value>, process: bool) {
+    if mentions_sandbox(task)
+        && let Value::Object(environment) = task.entry("environment").or_insert_with(|| json!({}))
     {
-        list.push(json!(SANDBOX));
+        let path = if process { "." } else { SANDBOX };
+        environment.entry(MESOS_SANDBOX_VARIABLE).or_insert_with(|| json!(path));
     }
-    let why = "set to a tmpfs, which is empty at the start and counts as the task's memory";
-    notes.adapted("cmd", "MESOS_SANDBOX", why, "use a volume if the task writes much there");
 }
 
 /// Formats a duration with the largest unit that needs no fraction.
@@ -130,24 +112,24 @@ pub(super) fn size(mib: f64) -> Value {
 
 /// Resources of a task.
 #[derive(Debug, Default)]
-pub(super) struct Amounts {
+pub(super) struct TaskResources {
     pub(super) cpus: Option<f64>,
     pub(super) mem: Option<f64>,
     pub(super) disk: Option<f64>,
     pub(super) gpus: Option<u64>,
-    pub(super) limits: Limits,
+    pub(super) limits: TaskLimits,
 }
 
 /// `resourceLimits`, as values of the job file.
 #[derive(Debug, Default)]
-pub(super) struct Limits {
+pub(super) struct TaskLimits {
     cpu: Option<Value>,
     memory: Option<Value>,
 }
 
-impl Limits {
+impl TaskLimits {
     /// Reads `resourceLimits` of an app or container.
-    pub(super) fn read(fields: &mut Fields, notes: &mut Notes) -> Self {
+    pub(super) fn read(fields: &mut JsonFields, notes: &mut FindingCollector) -> Self {
         let Some(mut limits) = fields.object("resourceLimits", notes) else {
             return Self::default();
         };
@@ -162,11 +144,11 @@ impl Limits {
 }
 
 /// Docker's minimum memory limit in MiB.
-const MEM_LEAST: f64 = 6.0;
+const MEM_MIN: f64 = 6.0;
 /// The smallest request for CPU in cores.
-const CPUS_LEAST: f64 = 0.001;
+const CPUS_MIN: f64 = 0.001;
 
-impl Amounts {
+impl TaskResources {
     /// The field `limits` of a task, with its name; none if it has none.
     pub(super) fn limits(&self) -> Option<(String, Value)> {
         let entries = [("cpu", &self.limits.cpu), ("memory", &self.limits.memory)];
@@ -176,22 +158,22 @@ impl Amounts {
     }
 
     /// The field `resources` of a task.
-    pub(super) fn entry(&self, at: impl Fn(&str) -> String, notes: &mut Notes) -> Value {
+    pub(super) fn entry(&self, at: impl Fn(&str) -> String, notes: &mut FindingCollector) -> Value {
         let mut map = Map::new();
         let cpus = self.cpus.unwrap_or(1.0);
-        if cpus < CPUS_LEAST {
+        if cpus < CPUS_MIN {
             let why = "raised to orch's minimum of 0.001 cores";
             notes.adapted(&at("cpus"), cpus.to_string(), why, "no action needed");
         }
-        let milli = (cpus.max(CPUS_LEAST) * 1000.0).round() / 1000.0;
+        let milli = (cpus.max(CPUS_MIN) * 1000.0).round() / 1000.0;
         let whole = milli.fract() == 0.0 && milli < 1e9;
         map.insert("cpu".into(), if whole { json!(milli as u64) } else { json!(milli) });
         let mem = self.mem.unwrap_or(128.0);
-        if mem < MEM_LEAST {
+        if mem < MEM_MIN {
             let why = "raised to Docker's minimum of 6 MiB";
             notes.adapted(&at("mem"), mem.to_string(), why, "no action needed");
         }
-        map.insert("memory".into(), size(mem.max(MEM_LEAST)));
+        map.insert("memory".into(), size(mem.max(MEM_MIN)));
         if let Some(disk) = self.disk.filter(|disk| *disk > 0.0) {
             let why = "Mesos enforced it only with the disk isolator; orch always limits what a \
                        task writes outside volumes";

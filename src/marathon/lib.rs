@@ -1,23 +1,25 @@
 //! Translates Marathon's apps, groups and pods to job files.
 //!
-//! Pure. The input is the JSON of Marathon's REST API of 1.5 and later; older JSON (`normal`) and
-//! the protobuf messages of its storage (`stored`) are converted to it. `translate` then takes a
-//! definition apart field by field. Each field becomes a part of the job file or a [`Finding`].
-//! Never drops a field silently, not even an unknown one.
+//! Pure. The input is the JSON of Marathon's REST API of 1.5 and later; older JSON (`normalize`)
+//! and the protobuf messages of its storage (`stored`) are converted to it. `translate` then
+//! consumes a definition field by field. Each field becomes a part of the job file or a
+//! [`Finding`]. Never drops a field silently, not even an unknown one. Typed structs would drop
+//! those.
 //!
-//! The resulting text is parsed by `model::job_file`; what that refuses is left out, with a
+//! The resulting text is parsed by `jobfile`; fields that it refuses are left out, with a
 //! finding.
 //!
-//! Start at [`translate`], and at [`api`] for the way back.
+//! Start at [`translate`], and at [`api`] for the conversion of jobs to apps.
 
 #[cfg(test)]
 use crate as marathon;
+use orch_jobfile as jobfile;
 use orch_model::{self as model, limits};
 use orch_view as view;
 
 pub mod api;
 mod app;
-mod balancer;
+mod marathon_lb;
 mod checks;
 mod container;
 mod environment;
@@ -26,7 +28,7 @@ mod finding;
 mod group;
 mod job;
 mod names;
-mod normal;
+mod normalize;
 mod placement;
 mod pod;
 mod policy;
@@ -41,8 +43,8 @@ mod wire;
 mod tests;
 
 pub use finding::{Finding, Weight};
-pub use group::{Definition, Definitions, Kind, definitions};
+pub use group::{Definition, DefinitionKind, Definitions, definitions};
 pub use names::job_name;
-pub use stored::{Find, StoredError, app_json, group_json, path_of, pod_json};
+pub use stored::{FindDefinition, StoredError, app_json, group_json, path_of, pod_json};
 pub use translate::{Job, Options, Translation, translate};
 pub use wire::messages;

@@ -6,7 +6,7 @@ use crate::limits::NAME_CHARS_MAX;
 use crate::model::name::JobName;
 
 /// Length of the hash appended to a shortened name.
-const MARK_CHARS: usize = 8;
+const HASH_CHARS: usize = 8;
 
 /// Converts an id such as `/shop/web/db` to a job name such as `shop-web-db`, and returns whether
 /// other characters had to change. Different ids may result in the same name. None if no valid
@@ -27,20 +27,20 @@ pub(super) fn name(text: &str) -> Option<String> {
         .map(|c| if c.is_ascii_lowercase() || c.is_ascii_digit() { c } else { '-' })
         .collect();
     if name.len() > NAME_CHARS_MAX {
-        name = marked(&name, text);
+        name = with_hash(&name, text);
     }
     let name = name.trim_matches('-');
     (!name.is_empty()).then(|| name.to_owned())
 }
 
 /// A name in ASCII with a hash of `text`, cut so that both fit.
-pub(super) fn marked(name: &str, text: &str) -> String {
-    let stem = &name[..name.len().min(NAME_CHARS_MAX - MARK_CHARS - 1)];
-    format!("{}-{}", stem.trim_end_matches('-'), mark(text))
+pub(super) fn with_hash(name: &str, text: &str) -> String {
+    let stem = &name[..name.len().min(NAME_CHARS_MAX - HASH_CHARS - 1)];
+    format!("{}-{}", stem.trim_end_matches('-'), short_hash(text))
 }
 
 /// FNV-1a, a short hash that is the same on every run.
-fn mark(text: &str) -> String {
+fn short_hash(text: &str) -> String {
     let hash = text
         .bytes()
         .fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
@@ -49,15 +49,15 @@ fn mark(text: &str) -> String {
 
 /// Hands out unique names.
 #[derive(Debug, Default)]
-pub(super) struct Names {
+pub(super) struct UniqueNames {
     taken: BTreeSet<String>,
     /// The last number that was tried, by the first numbered name.
     numbers: BTreeMap<String, u32>,
 }
 
-impl Names {
+impl UniqueNames {
     /// A unique name derived from `text`, or from `otherwise` if `text` has no valid characters.
-    pub(super) fn fresh(&mut self, text: &str, otherwise: &str) -> String {
+    pub(super) fn allocate(&mut self, text: &str, otherwise: &str) -> String {
         let wanted = name(text).unwrap_or_else(|| otherwise.to_owned());
         let numbered = |number: u32| {
             let suffix = format!("-{number}");
@@ -101,22 +101,22 @@ mod tests {
 
     #[test]
     fn a_name_is_given_once() {
-        let mut names = Names::default();
-        let given: Vec<_> = (0..3).map(|_| names.fresh("http", "port0")).collect();
+        let mut names = UniqueNames::default();
+        let given: Vec<_> = (0..3).map(|_| names.allocate("http", "port0")).collect();
         assert_eq!(given, ["http", "http-2", "http-3"]);
-        assert_eq!(names.fresh("__", "port0"), "port0");
+        assert_eq!(names.allocate("__", "port0"), "port0");
         let long = "y".repeat(NAME_CHARS_MAX);
-        assert_eq!(names.fresh(&long, "x"), long);
-        assert_eq!(names.fresh(&long, "x").len(), NAME_CHARS_MAX);
+        assert_eq!(names.allocate(&long, "x"), long);
+        assert_eq!(names.allocate(&long, "x").len(), NAME_CHARS_MAX);
     }
 
     #[test]
     fn the_search_for_a_free_name_continues_where_it_ended() {
-        let mut names = Names::default();
-        let given = ["http-3", "http", "HTTP", "http"].map(|text| names.fresh(text, "x"));
+        let mut names = UniqueNames::default();
+        let given = ["http-3", "http", "HTTP", "http"].map(|text| names.allocate(text, "x"));
         assert_eq!(given, ["http-3", "http", "http-2", "http-4"]);
         // A search from the beginning would find this one.
         names.taken.remove("http-2");
-        assert_eq!(names.fresh("http", "x"), "http-5");
+        assert_eq!(names.allocate("http", "x"), "http-5");
     }
 }

@@ -2,15 +2,15 @@
 
 use serde_json::{Map, Value, json};
 
-use super::fields::{Fields, misread, said};
-use super::finding::Notes;
+use super::fields::{JsonFields, format_value, report_wrong_type};
+use super::finding::FindingCollector;
 use crate::limits::{MARATHON_PATTERN_VALUES_MAX, PLACEMENT_RULES_MAX};
-use crate::model::constraint::{Constraint, Operator, Subject};
+use crate::model::constraint::{Constraint, NodeProperty, Operator};
 use crate::model::pattern::Pattern;
 
 /// `placement` of a job.
 #[derive(Debug, Default)]
-pub(super) struct Placement {
+pub(super) struct PlacementDraft {
     require: Vec<String>,
     spread: Vec<String>,
     max_per_node: Option<u64>,
@@ -20,14 +20,14 @@ pub(super) struct Placement {
 
 /// A constraint of an app or a pod.
 #[derive(Debug)]
-struct Rule {
+struct MarathonConstraint {
     path: String,
     field: String,
     operator: String,
     value: Option<String>,
 }
 
-impl Placement {
+impl PlacementDraft {
     /// Limits the number of replicas per node.
     pub(super) fn at_most(&mut self, count: u64) {
         self.max_per_node = Some(self.max_per_node.map_or(count, |known| known.min(count)));
@@ -42,8 +42,8 @@ impl Placement {
         if !self.spread.is_empty() {
             map.insert("spread".into(), json!(self.spread));
         }
-        if let Some(most) = self.max_per_node {
-            map.insert("max_per_node".into(), json!(most));
+        if let Some(max) = self.max_per_node {
+            map.insert("max_per_node".into(), json!(max));
         }
         if !self.max_per.is_empty() {
             map.insert("max_per".into(), Value::Object(self.max_per));
@@ -54,9 +54,9 @@ impl Placement {
         (!map.is_empty()).then_some(Value::Object(map))
     }
 
-    /// Converts `acceptedResourceRoles`: the role of a node's resources is its class. With `*`, any
-    /// node will do.
-    pub(super) fn roles(&mut self, fields: &mut Fields, notes: &mut Notes) {
+    /// Converts `acceptedResourceRoles`: the role of a node's resources is its class. `*` matches
+    /// any node.
+    pub(super) fn roles(&mut self, fields: &mut JsonFields, notes: &mut FindingCollector) {
         let path = fields.at("acceptedResourceRoles");
         let roles = fields.texts("acceptedResourceRoles", notes);
         if roles.is_empty() || roles.iter().any(|role| role == "*") {
@@ -65,41 +65,41 @@ impl Placement {
         let why = "only nodes whose class is one of these roles take it";
         notes.adapted(&path, roles.join(", "), why, "start their agents with --class ROLE");
         let (field, operator, value) = ("role".to_owned(), "in".to_owned(), roles.join(","));
-        let rule = Rule { path, field, operator, value: Some(value.clone()) };
-        self.rule(&rule, &Subject::Class, Operator::In, value, notes);
+        let rule = MarathonConstraint { path, field, operator, value: Some(value.clone()) };
+        self.rule(&rule, &NodeProperty::Class, Operator::In, value, notes);
     }
 
     /// Converts constraints: lists of `[field, operator, value]`, or objects of a pod.
-    pub(super) fn constraints(&mut self, list: Vec<(String, Value)>, notes: &mut Notes) {
+    pub(super) fn constraints(&mut self, list: Vec<(String, Value)>, notes: &mut FindingCollector) {
         for (path, value) in list {
             let rule = match value {
                 Value::Array(items) => from_list(path, &items, notes),
                 Value::Object(map) => from_object(path, map, notes),
                 other => {
-                    misread(&path, &other, "a list of field, operator and value", notes);
+                    report_wrong_type(&path, &other, "a list of field, operator and value", notes);
                     None
                 }
             };
             let Some(rule) = rule else { continue };
             if self.require.len() + self.spread.len() >= PLACEMENT_RULES_MAX {
                 let why = format!("a job has at most {PLACEMENT_RULES_MAX} placement rules");
-                notes.essential(&rule.path, rule.said(), &why, "combine some of them");
+                notes.essential(&rule.path, rule.describe(), &why, "combine some of them");
                 continue;
             }
             self.constraint(rule, notes);
         }
     }
 
-    fn constraint(&mut self, rule: Rule, notes: &mut Notes) {
+    fn constraint(&mut self, rule: MarathonConstraint, notes: &mut FindingCollector) {
         let host = matches!(rule.field.as_str(), "hostname" | "@hostname");
         let subject = match rule.field.as_str() {
-            "hostname" | "@hostname" => Subject::Attribute("hostname".to_owned()),
-            field => Subject::Attribute(field.trim_start_matches('@').to_owned()),
+            "hostname" | "@hostname" => NodeProperty::Attribute("hostname".to_owned()),
+            field => NodeProperty::Attribute(field.trim_start_matches('@').to_owned()),
         };
         if rule.field.starts_with('@') && !host {
             notes.adapted(
                 &rule.path,
-                rule.said(),
+                rule.describe(),
                 "Mesos reported each node's region and zone; orch agents have to set them",
                 &format!("give the agents the attribute {subject}"),
             );
@@ -109,7 +109,7 @@ impl Placement {
         if host && named && value.is_some() {
             notes.adapted(
                 &rule.path,
-                rule.said(),
+                rule.describe(),
                 "orch uses the host name that is set on the host, which can differ from the one in \
                  Mesos",
                 "if they differ, start that agent with --attr hostname=NAME",
@@ -117,12 +117,12 @@ impl Placement {
         }
         match (rule.operator.as_str(), value) {
             ("UNIQUE", _) if host => self.at_most(1),
-            ("MAX_PER", Some(most)) if host && most.parse::<u64>().is_ok_and(|most| most > 0) => {
-                self.at_most(most.parse().unwrap_or(1));
+            ("MAX_PER", Some(max)) if host && max.parse::<u64>().is_ok_and(|max| max > 0) => {
+                self.at_most(max.parse().unwrap_or(1));
             }
             ("UNIQUE", _) => self.limit(&rule, &subject, 1, notes),
-            ("MAX_PER", Some(most)) if most.parse::<u64>().is_ok_and(|most| most > 0) => {
-                self.limit(&rule, &subject, most.parse().unwrap_or(1), notes);
+            ("MAX_PER", Some(max)) if max.parse::<u64>().is_ok_and(|max| max > 0) => {
+                self.limit(&rule, &subject, max.parse().unwrap_or(1), notes);
             }
             ("GROUP_BY", value) => {
                 if let Some(value) = value {
@@ -135,14 +135,14 @@ impl Placement {
             ("IS", Some(value)) => self.rule(&rule, &subject, Operator::Equal, value, notes),
             ("LIKE", Some(pattern)) => self.pattern(&rule, &subject, &pattern, true, notes),
             ("UNLIKE", Some(pattern)) => self.pattern(&rule, &subject, &pattern, false, notes),
-            ("CLUSTER", None) if !is_writable(&subject) => unwritable(&rule, notes),
+            ("CLUSTER", None) if !is_writable(&subject) => report_unwritable(&rule, notes),
             ("CLUSTER", None) => {
                 self.same.push(subject.to_string());
                 self.rule(&rule, &subject, Operator::Exists, String::new(), notes);
             }
             _ => notes.essential(
                 &rule.path,
-                rule.said(),
+                rule.describe(),
                 "unknown constraint, or its value is missing",
                 "set the same rule under placement",
             ),
@@ -150,21 +150,32 @@ impl Placement {
     }
 
     /// Limits the number of replicas per value.
-    fn limit(&mut self, rule: &Rule, subject: &Subject, most: u64, notes: &mut Notes) {
+    fn limit(
+        &mut self,
+        rule: &MarathonConstraint,
+        subject: &NodeProperty,
+        max: u64,
+        notes: &mut FindingCollector,
+    ) {
         self.spread(rule, subject, notes);
         if is_writable(subject) {
             let known = self.max_per.get(&subject.to_string()).and_then(Value::as_u64);
-            self.max_per.insert(subject.to_string(), json!(known.unwrap_or(most).min(most)));
+            self.max_per.insert(subject.to_string(), json!(known.unwrap_or(max).min(max)));
         }
     }
 
-    fn spread(&mut self, rule: &Rule, subject: &Subject, notes: &mut Notes) {
+    fn spread(
+        &mut self,
+        rule: &MarathonConstraint,
+        subject: &NodeProperty,
+        notes: &mut FindingCollector,
+    ) {
         let text = subject.to_string();
         if !is_writable(subject) {
-            unwritable(rule, notes);
+            report_unwritable(rule, notes);
         } else if !self.spread.contains(&text) {
             self.spread.push(text);
-            if matches!(subject, Subject::Attribute(_)) {
+            if matches!(subject, NodeProperty::Attribute(_)) {
                 // Mesos agents without the attribute got no tasks.
                 self.rule(rule, subject, Operator::Exists, String::new(), notes);
             }
@@ -173,17 +184,17 @@ impl Placement {
 
     fn rule(
         &mut self,
-        rule: &Rule,
-        subject: &Subject,
+        rule: &MarathonConstraint,
+        subject: &NodeProperty,
         operator: Operator,
         value: String,
-        notes: &mut Notes,
+        notes: &mut FindingCollector,
     ) {
         let meant = Constraint { subject: subject.clone(), operator, value };
         let text = meant.to_string();
         // Mesos allows more characters in attributes.
         if text.parse::<Constraint>().as_ref() != Ok(&meant) {
-            unwritable(rule, notes);
+            report_unwritable(rule, notes);
         } else if !self.require.contains(&text) {
             self.require.push(text);
         }
@@ -192,34 +203,34 @@ impl Placement {
     /// Converts a pattern: to a list of values if it matches only a few, which is easier to read.
     fn pattern(
         &mut self,
-        rule: &Rule,
-        subject: &Subject,
+        rule: &MarathonConstraint,
+        subject: &NodeProperty,
         pattern: &str,
         like: bool,
-        notes: &mut Notes,
+        notes: &mut FindingCollector,
     ) {
         if matches!(pattern, ".*" | "^.*$" | ".+") && like {
             return self.rule(rule, subject, Operator::Exists, String::new(), notes);
         }
-        let Some(Written { words, dots }) = written_out(pattern) else {
+        let Some(PatternExpansion { values: words, dots }) = expand_pattern(pattern) else {
             let operator = if like { Operator::Matches } else { Operator::NotMatches };
             match Pattern::new(pattern, false) {
                 Ok(_) => self.rule(rule, subject, operator, pattern.to_owned(), notes),
                 Err(why) => {
                     let remedy = "write it without lookarounds and backreferences";
-                    notes.essential(&rule.path, rule.said(), &why.to_string(), remedy);
+                    notes.essential(&rule.path, rule.describe(), &why.to_string(), remedy);
                 }
             }
             return;
         };
         if dots {
             let why = "a dot matched any character; now it matches only a dot";
-            notes.adapted(&rule.path, rule.said(), why, "no action needed if a dot was meant");
+            notes.adapted(&rule.path, rule.describe(), why, "no action needed if a dot was meant");
         }
         let value = words.join(",");
         // Commas separate the values of a list.
         if words.len() > 1 && words.iter().any(|word| word.contains(',') || word.trim() != word) {
-            return unwritable(rule, notes);
+            return report_unwritable(rule, notes);
         }
         let operator = match (words.len(), like) {
             (1, true) => Operator::Equal,
@@ -231,29 +242,41 @@ impl Placement {
     }
 }
 
-fn is_writable(subject: &Subject) -> bool {
-    subject.to_string().parse::<Subject>().as_ref() == Ok(subject)
+fn is_writable(subject: &NodeProperty) -> bool {
+    subject.to_string().parse::<NodeProperty>().as_ref() == Ok(subject)
 }
 
-fn unwritable(rule: &Rule, notes: &mut Notes) {
+fn report_unwritable(rule: &MarathonConstraint, notes: &mut FindingCollector) {
     let why = "placement rules can't contain an attribute with this name or value";
-    notes.essential(&rule.path, rule.said(), why, "give the nodes an attribute with a plain name");
+    notes.essential(
+        &rule.path,
+        rule.describe(),
+        why,
+        "give the nodes an attribute with a plain name",
+    );
 }
 
-impl Rule {
-    fn said(&self) -> String {
+impl MarathonConstraint {
+    fn describe(&self) -> String {
         let value = self.value.as_deref().unwrap_or_default();
         format!("{} {} {value}", self.field, self.operator).trim_end().to_owned()
     }
 }
 
-fn from_list(path: String, items: &[Value], notes: &mut Notes) -> Option<Rule> {
+fn from_list(
+    path: String,
+    items: &[Value],
+    notes: &mut FindingCollector,
+) -> Option<MarathonConstraint> {
     let texts: Vec<String> = items.iter().filter(|item| !item.is_null()).map(text).collect();
     match texts.as_slice() {
-        [field, operator] => {
-            Some(Rule { path, field: field.clone(), operator: operator.clone(), value: None })
-        }
-        [field, operator, value] => Some(Rule {
+        [field, operator] => Some(MarathonConstraint {
+            path,
+            field: field.clone(),
+            operator: operator.clone(),
+            value: None,
+        }),
+        [field, operator, value] => Some(MarathonConstraint {
             path,
             field: field.clone(),
             operator: operator.clone(),
@@ -261,42 +284,51 @@ fn from_list(path: String, items: &[Value], notes: &mut Notes) -> Option<Rule> {
         }),
         _ => {
             let value = Value::Array(items.to_vec());
-            misread(&path, &value, "a list of field, operator and value", notes);
+            report_wrong_type(&path, &value, "a list of field, operator and value", notes);
             None
         }
     }
 }
 
-fn from_object(path: String, map: Map<String, Value>, notes: &mut Notes) -> Option<Rule> {
-    let mut fields = Fields::new(&path, map);
+fn from_object(
+    path: String,
+    map: Map<String, Value>,
+    notes: &mut FindingCollector,
+) -> Option<MarathonConstraint> {
+    let mut fields = JsonFields::new(&path, map);
     let field = fields.text("fieldName", notes);
     let operator = fields.text("operator", notes);
     let value = fields.take("value").map(|value| text(&value));
     fields.finish(notes);
     let (Some(field), Some(operator)) = (field, operator) else {
-        misread(&path, &Value::Null, "an object with fieldName, operator and value", notes);
+        report_wrong_type(
+            &path,
+            &Value::Null,
+            "an object with fieldName, operator and value",
+            notes,
+        );
         return None;
     };
-    Some(Rule { path, field, operator, value })
+    Some(MarathonConstraint { path, field, operator, value })
 }
 
 fn text(value: &Value) -> String {
     match value {
         Value::String(text) => text.clone(),
-        other => said(other),
+        other => format_value(other),
     }
 }
 
 /// The values that a pattern matches.
 #[derive(Debug, PartialEq, Eq)]
-struct Written {
-    words: Vec<String>,
+struct PatternExpansion {
+    values: Vec<String>,
     /// The pattern has an unescaped dot, which was taken literally.
     dots: bool,
 }
 
 /// Expands a pattern with alternatives, small classes such as `[1-3]` and escaped characters.
-fn written_out(pattern: &str) -> Option<Written> {
+fn expand_pattern(pattern: &str) -> Option<PatternExpansion> {
     let pattern = pattern.strip_prefix('^').unwrap_or(pattern);
     let pattern = match pattern.strip_suffix('$') {
         Some(inner) if !inner.ends_with('\\') => inner,
@@ -304,13 +336,13 @@ fn written_out(pattern: &str) -> Option<Written> {
     };
     let whole = pattern.strip_prefix('(').and_then(|inner| inner.strip_suffix(')'));
     let pattern = whole.map_or(pattern, |inner| inner.strip_prefix("?:").unwrap_or(inner));
-    let mut found = Written { words: Vec::new(), dots: false };
+    let mut found = PatternExpansion { values: Vec::new(), dots: false };
     let mut words = vec![String::new()];
     let mut chars = pattern.chars();
     while let Some(c) = chars.next() {
         let choices: Vec<char> = match c {
             '|' => {
-                found.words.append(&mut words);
+                found.values.append(&mut words);
                 words.push(String::new());
                 continue;
             }
@@ -338,9 +370,9 @@ fn written_out(pattern: &str) -> Option<Written> {
             return None;
         }
     }
-    found.words.append(&mut words);
-    let good = found.words.len() <= MARATHON_PATTERN_VALUES_MAX
-        && found.words.iter().all(|word| !word.is_empty());
+    found.values.append(&mut words);
+    let good = found.values.len() <= MARATHON_PATTERN_VALUES_MAX
+        && found.values.iter().all(|word| !word.is_empty());
     good.then_some(found)
 }
 
@@ -374,7 +406,7 @@ mod tests {
 
     #[test]
     fn small_patterns_are_written_out() {
-        let words = |pattern: &str| written_out(pattern).map(|found| found.words.join(" "));
+        let words = |pattern: &str| expand_pattern(pattern).map(|found| found.values.join(" "));
         for (pattern, written) in [
             ("a", Some("a")),
             ("a|b", Some("a b")),
@@ -397,6 +429,6 @@ mod tests {
         ] {
             assert_eq!(words(pattern).as_deref(), written, "{pattern}");
         }
-        assert!(written_out("h1.example").unwrap().dots);
+        assert!(expand_pattern("h1.example").unwrap().dots);
     }
 }

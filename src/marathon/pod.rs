@@ -4,136 +4,159 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
 
-use super::app::{labels, network, rest};
+use super::app::{labels, network, report_unsupported};
 use super::checks;
 use super::container;
-use super::environment::{self, Told};
-use super::fields::{Fields, said};
-use super::finding::Notes;
-use super::job::{Amounts, Draft, LABEL_ID, Limits, duration, give_sandbox};
-use super::names::Names;
-use super::placement::Placement;
-use super::policy::{self, Circumstances};
-use super::ports::{self, Network};
-use super::secrets::{Secrets, add_files, file};
-use super::volumes::SANDBOX;
+use super::environment::{self, MarathonEnvValues};
+use super::fields::{JsonFields, format_value};
+use super::finding::FindingCollector;
+use super::job::{JobDraft, LABEL_ID, TaskLimits, TaskResources, duration, set_sandbox_variable};
+use super::names::UniqueNames;
+use super::placement::PlacementDraft;
+use super::policy::{self, UpdateContext};
+use super::ports::{self, AppNetwork};
+use super::secrets::{AppSecrets, add_files, file};
+use super::volumes::{PERSISTENT_VOLUME_REASON, SANDBOX, in_sandbox};
 
-/// What applies to all containers of a pod.
-struct Common {
-    secrets: Secrets,
+/// Settings that apply to all containers of a pod.
+struct PodSettings {
+    secrets: AppSecrets,
     environment: Map<String, Value>,
     user: Option<String>,
-    network: Network,
-    volumes: BTreeMap<String, Source>,
-    told: Map<String, Value>,
+    network: AppNetwork,
+    volumes: BTreeMap<String, PodVolume>,
+    marathon_env: Map<String, Value>,
 }
 
 /// Where the files of a pod's volume are stored.
-enum Source {
+enum PodVolume {
     /// A secret of the project.
     Secret(String),
     Host(String),
-    /// Deleted with the pod. Whether several containers share it is checked later.
-    Ephemeral,
+    /// Deleted with the pod.
+    Scratch(String),
     Named(String),
     Gone,
 }
 
 /// Converts a pod; `name` is the name of its job.
-pub(super) fn draft(id: &str, pod: Map<String, Value>, name: &str, notes: &mut Notes) -> Draft {
-    let mut fields = Fields::new("", pod);
+pub(super) fn draft(
+    id: &str,
+    pod: Map<String, Value>,
+    name: &str,
+    notes: &mut FindingCollector,
+) -> JobDraft {
+    let mut fields = JsonFields::new("", pod);
     for report in ["id", "version", "versionInfo"] {
         fields.take(report);
     }
-    let mut draft = Draft { replicas: 1, ..Draft::default() };
+    let mut draft = JobDraft { replicas: 1, ..JobDraft::default() };
     if let Some(mut scaling) = fields.object("scaling", notes) {
         scaling.take("kind");
-        draft.replicas = scaling.whole("instances", notes).unwrap_or(1);
+        draft.replicas = scaling.integer("instances", notes).unwrap_or(1);
         let why = "orch does not scale jobs by itself";
-        scaling.lose("maxInstances", notes, why, "see replicas_owner in the job file");
+        scaling.report_lost("maxInstances", notes, why, "see replicas_owner in the job file");
         scaling.finish(notes);
     }
     draft.labels = labels(&mut fields, "labels", notes);
-    let told = environment::told(&Told { id, ..Told::default() }, &draft.labels);
+    let marathon_env = environment::marathon_variables(
+        &MarathonEnvValues { id, ..MarathonEnvValues::default() },
+        &draft.labels,
+    );
     draft.labels.insert(LABEL_ID.into(), json!(id));
     let mut environment = Map::new();
-    let secrets = Secrets::read(&mut fields, notes);
-    environment::own(fields.object("environment", notes), &secrets, &mut environment, notes);
-    let network = network(fields.objects("networks", notes), notes).unwrap_or(Network::Host);
+    let secrets = AppSecrets::read(&mut fields, notes);
+    environment::add_user_variables(
+        fields.object("environment", notes),
+        &secrets,
+        &mut environment,
+        notes,
+    );
+    let network = network(fields.objects("networks", notes), notes).unwrap_or(AppNetwork::Host);
     let user = fields.text("user", notes);
     let (volumes, local) = sources(fields.objects("volumes", notes), name, &secrets, notes);
-    let common = Common { secrets, environment, user, network, volumes, told };
+    let common = PodSettings { secrets, environment, user, network, volumes, marathon_env };
     let containers = fields.objects("containers", notes);
     if containers.is_empty() {
         let why = "the pod has no containers";
         notes.blocked("containers", "", why, "add one in Marathon");
     }
-    if containers.len() > 1 && network != Network::Host {
-        notes.essential(
-            "containers",
-            format!("{} containers", containers.len()),
-            "they run together on one node, but each has its own network: they can't reach each \
-             other at 127.0.0.1",
-            "use $HOST and $HOST_PORT_<NAME> instead",
-        );
-    }
-    shared(&containers, &common, notes);
-    let (mut task_names, mut port_names) = (Names::default(), Names::default());
+    let (mut task_names, mut port_names) = (UniqueNames::default(), UniqueNames::default());
     let (mut fixed, mut grace, mut slots) = (false, 0.0_f64, 0);
+    let mut first_container: Option<String> = None;
     for (i, fields) in containers.into_iter().enumerate() {
-        let made = task(fields, &common, &mut port_names, &mut draft, notes);
-        let task_name = task_names.fresh(&made.name, &format!("task{i}"));
+        let mut made = task(fields, &common, &mut port_names, &mut draft, notes);
+        let task_name = task_names.allocate(&made.name, &format!("task{i}"));
+        if network != AppNetwork::Host && made.task.contains_key("image") {
+            match &first_container {
+                Some(first) => {
+                    drop(made.task.insert("network_mode".into(), json!(format!("task:{first}"))))
+                }
+                None => first_container = Some(task_name.clone()),
+            }
+        }
         fixed |= made.fixed;
         grace = grace.max(made.grace);
         draft.port_order.extend(made.order.iter().map(|slot| slots + slot));
         slots += made.slots;
         draft.tasks.push((Some(task_name), made.task));
     }
-    let here = Circumstances { instances: draft.replicas, alone: fixed || local, grace };
+    if first_container.is_some() && draft.tasks.iter().any(|(_, task)| !task.contains_key("image"))
+    {
+        let why = "those without an image are on the host's network, and don't share localhost with the others";
+        notes.essential("containers", "", why, "give each an image, or use the network mode host");
+    }
+    let here = UpdateContext { instances: draft.replicas, one_per_host: fixed || local, grace };
     scheduling(&mut fields, here, local, &mut draft, notes);
-    fields.lose("executorResources", notes, "orch has no executors", "no action needed");
-    fields.lose(
+    fields.report_lost("executorResources", notes, "orch has no executors", "no action needed");
+    fields.report_lost(
         "linuxInfo",
         notes,
         "seccomp, IPC and shared memory are settings of the container engine",
         "set them there",
     );
-    rest(&mut fields, notes);
+    report_unsupported(&mut fields, notes);
     fields.finish(notes);
     draft
 }
 
 fn sources(
-    list: Vec<Fields>,
+    list: Vec<JsonFields>,
     owner: &str,
-    secrets: &Secrets,
-    notes: &mut Notes,
-) -> (BTreeMap<String, Source>, bool) {
-    let (mut sources, mut names) = (BTreeMap::new(), Names::default());
+    secrets: &AppSecrets,
+    notes: &mut FindingCollector,
+) -> (BTreeMap<String, PodVolume>, bool) {
+    let (mut sources, mut names) = (BTreeMap::new(), UniqueNames::default());
     let mut local = false;
     for mut fields in list {
         let name = fields.text("name", notes).unwrap_or_default();
         let path = fields.at("");
         let path = path.trim_end_matches('.').to_owned();
         let source = if let Some(host) = fields.text("host", notes) {
-            Source::Host(host)
+            PodVolume::Host(host)
         } else if let Some(mut persistent) = fields.object("persistent", notes) {
-            let size = persistent.take("size").map(|size| said(&size)).unwrap_or_default();
+            let size = persistent.take("size").map(|size| format_value(&size)).unwrap_or_default();
             for key in ["type", "constraints", "maxSize", "profileName"] {
                 let why = "volumes are in the container engine's data directory";
-                persistent.lose(key, notes, why, "put that directory on the right disk");
+                persistent.report_lost(key, notes, why, "put that directory on the right disk");
             }
             persistent.finish(notes);
-            let volume = format!("{owner}.{}", names.fresh(&name, "data"));
-            let why = "the job gets an empty volume; the data is still with the Mesos agent";
+            let volume = format!("{owner}.{}", names.allocate(&name, "data"));
             let remedy = format!("copy it to the volume {volume}");
-            notes.essential(&path, format!("{name} ({size} MiB)"), why, &remedy);
+            notes.essential(
+                &path,
+                format!("{name} ({size} MiB)"),
+                PERSISTENT_VOLUME_REASON,
+                &remedy,
+            );
             local = true;
-            Source::Named(volume)
+            PodVolume::Named(volume)
         } else if let Some(key) = fields.take("secret") {
-            secrets.named(&fields.at("secret"), &key, notes).map_or(Source::Gone, Source::Secret)
+            secrets
+                .named(&fields.at("secret"), &key, notes)
+                .map_or(PodVolume::Gone, PodVolume::Secret)
         } else {
-            Source::Ephemeral
+            PodVolume::Scratch(names.allocate(&name, "scratch"))
         };
         fields.finish(notes);
         sources.insert(name, source);
@@ -141,23 +164,8 @@ fn sources(
     (sources, local)
 }
 
-/// Reports ephemeral volumes shared by several containers, which have no equivalent.
-fn shared(containers: &[Fields], common: &Common, notes: &mut Notes) {
-    for (name, source) in &common.volumes {
-        let users = containers.iter().filter(|fields| fields.mounts(name)).count();
-        if matches!(source, Source::Ephemeral) && users > 1 {
-            notes.essential(
-                &format!("volumes.{name}"),
-                "shared by several containers",
-                "each container gets its own tmpfs: tasks can share only directories of the host",
-                "use a path of the host under volumes in each",
-            );
-        }
-    }
-}
-
 /// A task converted from a container.
-struct Made {
+struct ConvertedTask {
     name: String,
     task: Map<String, Value>,
     order: Vec<usize>,
@@ -167,29 +175,29 @@ struct Made {
 }
 
 fn task(
-    mut fields: Fields,
-    common: &Common,
-    port_names: &mut Names,
-    draft: &mut Draft,
-    notes: &mut Notes,
-) -> Made {
+    mut fields: JsonFields,
+    common: &PodSettings,
+    port_names: &mut UniqueNames,
+    draft: &mut JobDraft,
+    notes: &mut FindingCollector,
+) -> ConvertedTask {
     let mut task = Map::new();
     let name = fields.text("name", notes).unwrap_or_default();
     let mut image = None;
     if let Some(mut inner) = fields.object("image", notes) {
         image = inner.text("id", notes);
         inner.take("kind");
-        if inner.truth("forcePull", notes) == Some(true) {
+        if inner.boolean("forcePull", notes) == Some(true) {
             task.insert("pull_policy".into(), json!("always"));
         }
         common.secrets.pull(&mut inner, &mut task, notes);
-        inner.lose("labels", notes, "orch selects images by name only", "no action needed");
+        inner.report_lost("labels", notes, "orch selects images by name only", "no action needed");
         inner.finish(notes);
     }
     if let Some(image) = &image {
         task.insert("image".into(), json!(image));
     }
-    if image.is_some() && common.network == Network::Host {
+    if image.is_some() && common.network == AppNetwork::Host {
         task.insert("network_mode".into(), json!("host"));
     }
     command(&mut fields, image.is_none(), &mut task, notes);
@@ -199,30 +207,40 @@ fn task(
     }
     let ports =
         ports::mappings(fields.objects("endpoints", notes), common.network, port_names, notes);
-    let mut environment = common.told.clone();
+    let mut environment = common.marathon_env.clone();
     environment.extend(ports.environment.iter().map(|(key, value)| (key.clone(), json!(value))));
     environment.extend(common.environment.clone());
-    environment::own(fields.object("environment", notes), &common.secrets, &mut environment, notes);
+    environment::add_user_variables(
+        fields.object("environment", notes),
+        &common.secrets,
+        &mut environment,
+        notes,
+    );
     task.insert("environment".into(), Value::Object(environment));
     task.insert("legacy_environment".into(), json!("marathon"));
     if !ports.entries.is_empty() {
         task.insert("ports".into(), Value::Object(ports.entries.clone()));
     }
-    let mut amounts = Amounts { cpus: Some(0.1), mem: Some(32.0), ..Amounts::default() };
+    let mut amounts =
+        TaskResources { cpus: Some(0.1), mem: Some(32.0), ..TaskResources::default() };
     let path = fields.at("resources");
     if let Some(mut inner) = fields.object("resources", notes) {
         amounts.cpus = inner.number("cpus", notes).or(amounts.cpus);
         amounts.mem = inner.number("mem", notes).or(amounts.mem);
         amounts.disk = inner.number("disk", notes);
-        amounts.gpus = inner.whole("gpus", notes);
+        amounts.gpus = inner.integer("gpus", notes);
         inner.finish(notes);
     }
     let at = |key: &str| format!("{path}.{key}");
-    amounts.limits = Limits::read(&mut fields, notes);
+    amounts.limits = TaskLimits::read(&mut fields, notes);
     task.insert("resources".into(), amounts.entry(at, notes));
     task.extend(amounts.limits());
     mounts(&mut fields, common, image.is_none(), &mut task, draft, notes);
-    give_sandbox(&mut task, image.is_none(), notes);
+    draft.roots.extend(container::fetch(fields.objects("artifacts", notes), &mut task, notes));
+    if image.is_some() && task.contains_key("fetch") {
+        task.insert("working_dir".into(), json!(SANDBOX));
+    }
+    set_sandbox_variable(&mut task, image.is_none());
     let mut grace = 0.0;
     if let Some(check) = fields.object("healthCheck", notes) {
         let (check, wait) = checks::of_pod(check, &ports, notes);
@@ -232,8 +250,7 @@ fn task(
         }
     }
     let why = "the check was informational only: Marathon never acted on it";
-    fields.lose("check", notes, why, "set it as readiness if it should affect traffic");
-    container::fetch(fields.objects("artifacts", notes), notes);
+    fields.report_lost("check", notes, why, "set it as readiness if it should affect traffic");
     if let Some(mut lifecycle) = fields.object("lifecycle", notes) {
         if let Some(grace) = lifecycle.number("killGracePeriodSeconds", notes) {
             task.insert("stop_grace_period".into(), duration(grace.min(86_400.0)));
@@ -244,8 +261,13 @@ fn task(
     if !own.is_empty() {
         task.insert("labels".into(), Value::Object(own));
     }
-    fields.lose("tty", notes, "tasks have no terminal", "run a command with `orch exec -it`");
-    fields.lose(
+    fields.report_lost(
+        "tty",
+        notes,
+        "tasks have no terminal",
+        "run a command with `orch exec -it`",
+    );
+    fields.report_lost(
         "linuxInfo",
         notes,
         "seccomp, IPC and shared memory are settings of the container engine",
@@ -253,16 +275,21 @@ fn task(
     );
     fields.finish(notes);
     let fixed = ports.fixed();
-    Made { name, task, order: ports.order, slots: ports.slots.len(), fixed, grace }
+    ConvertedTask { name, task, order: ports.order, slots: ports.slots.len(), fixed, grace }
 }
 
-fn command(fields: &mut Fields, process: bool, task: &mut Map<String, Value>, notes: &mut Notes) {
+fn command(
+    fields: &mut JsonFields,
+    process: bool,
+    task: &mut Map<String, Value>,
+    notes: &mut FindingCollector,
+) {
     let path = fields.at("exec");
     let mut words = Vec::new();
     let mut shell = None;
     let mut in_place = false;
     if let Some(mut exec) = fields.object("exec", notes) {
-        in_place = exec.truth("overrideEntrypoint", notes).unwrap_or(false);
+        in_place = exec.boolean("overrideEntrypoint", notes).unwrap_or(false);
         if let Some(mut command) = exec.object("command", notes) {
             shell = command.text("shell", notes);
             words = command.texts("argv", notes);
@@ -294,44 +321,49 @@ fn command(fields: &mut Fields, process: bool, task: &mut Map<String, Value>, no
 }
 
 fn mounts(
-    fields: &mut Fields,
-    common: &Common,
+    fields: &mut JsonFields,
+    common: &PodSettings,
     process: bool,
     task: &mut Map<String, Value>,
-    draft: &mut Draft,
-    notes: &mut Notes,
+    draft: &mut JobDraft,
+    notes: &mut FindingCollector,
 ) {
-    let (mut entries, mut secrets) = (Vec::new(), Vec::new());
+    let (mut entries, mut scratch, mut secrets) = (Vec::new(), Vec::new(), Vec::new());
     for mut mount in fields.objects("volumeMounts", notes) {
         let path = mount.at("name");
         let name = mount.text("name", notes).unwrap_or_default();
         let inside = mount.text("mountPath", notes).unwrap_or_default();
-        let read_only = mount.truth("readOnly", notes).unwrap_or(false);
+        let read_only = mount.boolean("readOnly", notes).unwrap_or(false);
         mount.finish(notes);
-        let target = if inside.starts_with('/') { inside } else { format!("{SANDBOX}/{inside}") };
-        if let Some(Source::Secret(secret)) = common.volumes.get(&name) {
+        let target = match in_sandbox(&inside) {
+            _ if inside.starts_with('/') => inside.clone(),
+            relative if process => relative.to_owned(),
+            relative => format!("{SANDBOX}/{relative}"),
+        };
+        if let Some(PodVolume::Secret(secret)) = common.volumes.get(&name) {
             secrets.push(file(&path, secret, &target, process, notes));
             continue;
         }
-        if process {
-            let why = "a process uses the host's files directly and has no volumes";
-            notes.essential(&path, format!("{name} as {target}"), why, "set an image");
+        if process && (read_only || inside.starts_with('/')) {
+            let why = "a process can have volumes only in its sandbox, and can write to them";
+            let remedy = "use a relative mountPath without readOnly, or set an image";
+            notes.essential(&path, format!("{name} as {target}"), why, remedy);
             continue;
         }
         let mut entry = match common.volumes.get(&name) {
-            Some(Source::Host(host)) => {
+            Some(PodVolume::Host(host)) => {
                 draft.roots.push(host.clone());
                 json!({ "type": "bind", "source": host, "target": target })
             }
-            Some(Source::Named(volume)) => {
+            Some(PodVolume::Named(volume)) => {
                 json!({ "type": "volume", "source": volume, "target": target })
             }
-            Some(Source::Ephemeral) => {
-                let why = "it becomes a tmpfs, which counts as the task's memory";
-                notes.adapted(&path, name, why, "use a path of the host if it holds much data");
-                json!({ "type": "tmpfs", "target": target })
+            Some(PodVolume::Scratch(name)) => {
+                scratch
+                    .push(json!(format!("{name}:{target}{}", if read_only { ":ro" } else { "" })));
+                continue;
             }
-            Some(Source::Gone | Source::Secret(_)) => continue,
+            Some(PodVolume::Gone | PodVolume::Secret(_)) => continue,
             None => {
                 let why = "the pod has no volume of that name";
                 notes.essential(&path, name, why, "add it under volumes");
@@ -344,19 +376,21 @@ fn mounts(
         entries.push(entry);
     }
     add_files(secrets, task);
-    if !entries.is_empty() {
-        task.insert("volumes".into(), Value::Array(entries));
+    for (key, list) in [("volumes", entries), ("scratch", scratch)] {
+        if !list.is_empty() {
+            task.insert(key.into(), Value::Array(list));
+        }
     }
 }
 
 fn scheduling(
-    fields: &mut Fields,
-    here: Circumstances,
+    fields: &mut JsonFields,
+    here: UpdateContext,
     local: bool,
-    draft: &mut Draft,
-    notes: &mut Notes,
+    draft: &mut JobDraft,
+    notes: &mut FindingCollector,
 ) {
-    let mut placement = Placement::default();
+    let mut placement = PlacementDraft::default();
     let mut strategy = None;
     let (mut backoff, mut factor, mut longest) = (None, None, None);
     if let Some(mut scheduling) = fields.object("scheduling", notes) {
@@ -379,7 +413,7 @@ fn scheduling(
         if let Some(disconnect) = disconnect {
             draft.rules.insert("disconnect".into(), disconnect);
         }
-        rest(&mut scheduling, notes);
+        report_unsupported(&mut scheduling, notes);
         scheduling.finish(notes);
     }
     if local {
@@ -391,13 +425,5 @@ fn scheduling(
     policy::backoff(backoff, factor, longest, &mut draft.rules, notes);
     if let Some(update) = policy::update(strategy, here, notes) {
         draft.rules.insert("update".into(), update);
-    }
-}
-
-impl Fields {
-    /// Whether the container mounts a volume.
-    fn mounts(&self, volume: &str) -> bool {
-        let mounts = self.peek("volumeMounts").and_then(Value::as_array);
-        mounts.into_iter().flatten().any(|mount| mount["name"] == volume)
     }
 }

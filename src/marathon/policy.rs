@@ -2,31 +2,31 @@
 
 use serde_json::{Map, Value, json};
 
-use super::fields::Fields;
-use super::finding::Notes;
+use super::fields::JsonFields;
+use super::finding::FindingCollector;
 use super::job::duration;
 use crate::limits::REPLICAS_MAX;
 
 const DAY: f64 = 24.0 * 60.0 * 60.0;
 const YEAR: f64 = 365.0 * DAY;
 /// Minimum progress deadline of a deployment, in seconds.
-const DEADLINE: f64 = 300.0;
+const PROGRESS_DEADLINE_MIN: f64 = 300.0;
 
-/// What determines the update policy besides `upgradeStrategy`.
+/// Inputs of the update policy besides `upgradeStrategy`.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Circumstances {
+pub(super) struct UpdateContext {
     pub(super) instances: u64,
     /// Two replicas can't run on the same host, because of a fixed port or data on the node.
-    pub(super) alone: bool,
+    pub(super) one_per_host: bool,
     /// How long a replica may take to start, in seconds.
     pub(super) grace: f64,
 }
 
 /// Converts `upgradeStrategy` to `update`.
 pub(super) fn update(
-    strategy: Option<Fields>,
-    here: Circumstances,
-    notes: &mut Notes,
+    strategy: Option<JsonFields>,
+    here: UpdateContext,
+    notes: &mut FindingCollector,
 ) -> Option<Value> {
     let (mut least, mut over) = (1.0, 1.0);
     let mut path = String::new();
@@ -40,10 +40,10 @@ pub(super) fn update(
     let kept = (count * least).ceil();
     let more = (count * over).floor();
     let mut update = Map::new();
-    let stop_first = here.alone || (more < 1.0 && kept < count);
+    let stop_first = here.one_per_host || (more < 1.0 && kept < count);
     let parallel = if stop_first { count - kept } else { more };
     let parallel = (parallel.max(1.0) as u64).min(u64::from(REPLICAS_MAX));
-    if here.alone && kept >= count && !path.is_empty() {
+    if here.one_per_host && kept >= count && !path.is_empty() {
         notes.adapted(
             &path,
             least.to_string(),
@@ -52,23 +52,31 @@ pub(super) fn update(
             "let orch choose the host port if all replicas have to keep running",
         );
     }
-    update.insert("max_parallel".into(), json!(parallel));
-    update.insert("order".into(), json!(if stop_first { "stop-first" } else { "start-first" }));
+    if !stop_first && kept < count {
+        update.insert("max_unavailable".into(), json!((count - kept) as u64));
+        update.insert("max_surge".into(), json!(parallel));
+    } else {
+        update.insert("max_parallel".into(), json!(parallel));
+        update.insert("order".into(), json!(if stop_first { "stop-first" } else { "start-first" }));
+    }
     if here.grace > 60.0 {
         // The deadline must leave enough time to start.
-        update.insert("deadline".into(), duration((2.0 * here.grace + DEADLINE).min(DAY)));
+        update.insert(
+            "deadline".into(),
+            duration((2.0 * here.grace + PROGRESS_DEADLINE_MIN).min(DAY)),
+        );
     }
     Some(Value::Object(update))
 }
 
-/// Converts the backoff to `reschedule`, without a limit of attempts as in Marathon. With a longer
-/// one than the default, a task is not restarted on its node before.
+/// Converts the backoff to `reschedule`, with unlimited attempts as in Marathon. If the backoff is
+/// longer than the default, a task is not restarted on its node before it is rescheduled.
 pub(super) fn backoff(
     backoff: Option<f64>,
     factor: Option<(f64, String)>,
     longest: Option<f64>,
     rules: &mut Map<String, Value>,
-    notes: &mut Notes,
+    notes: &mut FindingCollector,
 ) {
     let (said, path) = factor.unwrap_or((1.15, String::new()));
     let factor = said.clamp(1.0, 100.0);
@@ -89,9 +97,12 @@ pub(super) fn backoff(
 }
 
 /// Converts `unreachableStrategy` to `disconnect`.
-pub(super) fn disconnect(strategy: Option<(String, Value)>, notes: &mut Notes) -> Option<Value> {
+pub(super) fn disconnect(
+    strategy: Option<(String, Value)>,
+    notes: &mut FindingCollector,
+) -> Option<Value> {
     let (path, value) = strategy?;
-    let never = |notes: &mut Notes| {
+    let never = |notes: &mut FindingCollector| {
         let why = "replicas of a lost node are replaced after a year";
         notes.adapted(&path, "disabled", why, "no action needed");
         Some(json!({ "replace_after": duration(YEAR) }))
@@ -99,8 +110,8 @@ pub(super) fn disconnect(strategy: Option<(String, Value)>, notes: &mut Notes) -
     if value.as_str() == Some("disabled") {
         return never(notes);
     }
-    let mut fields = Fields::of(&path, value, notes)?;
-    if fields.truth("disabled", notes) == Some(true) {
+    let mut fields = JsonFields::of(&path, value, notes)?;
+    if fields.boolean("disabled", notes) == Some(true) {
         return never(notes);
     }
     let after = fields.number("inactiveAfterSeconds", notes).unwrap_or(0.0).min(YEAR);
@@ -118,7 +129,7 @@ pub(super) fn disconnect(strategy: Option<(String, Value)>, notes: &mut Notes) -
 }
 
 /// Reports `residency`, the strategy of old apps with persistent volumes.
-pub(super) fn residency(fields: Option<Fields>, notes: &mut Notes) {
+pub(super) fn residency(fields: Option<JsonFields>, notes: &mut FindingCollector) {
     let Some(mut fields) = fields else { return };
     let wait = fields.number("relaunchEscalationTimeoutSeconds", notes);
     let lost = fields.text("taskLostBehavior", notes);

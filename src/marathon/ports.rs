@@ -2,13 +2,13 @@
 
 use serde_json::{Map, Value, json};
 
-use super::fields::{Fields, said};
-use super::finding::Notes;
-use super::names::{Names, variable};
+use super::fields::{JsonFields, format_value};
+use super::finding::FindingCollector;
+use super::names::{UniqueNames, variable};
 
 /// Network mode of an app's containers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Network {
+pub(super) enum AppNetwork {
     /// Ports are opened on the host.
     Host,
     /// Host ports are mapped to container ports.
@@ -19,22 +19,22 @@ pub(super) enum Network {
 
 /// A port in Marathon's numbering.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Slot {
+pub(super) struct PortSlot {
     /// The job's name for the TCP port; none if it is only UDP.
     pub(super) tcp: Option<String>,
     /// The name in Marathon.
-    said: Option<String>,
+    marathon_name: Option<String>,
     inside: u16,
     host: Option<u16>,
 }
 
 /// The ports of one task.
 #[derive(Debug, Default)]
-pub(super) struct Ports {
+pub(super) struct TaskPorts {
     /// The field `ports` of the job file.
     pub(super) entries: Map<String, Value>,
     /// In Marathon's order, as counted by `portIndex`.
-    pub(super) slots: Vec<Slot>,
+    pub(super) slots: Vec<PortSlot>,
     /// Index of the slot for each entry.
     pub(super) order: Vec<usize>,
     /// Variables whose values differ from those that orch sets.
@@ -43,16 +43,20 @@ pub(super) struct Ports {
     pub(super) service: Vec<u64>,
     /// UDP entries of ports with both protocols. They are added last, so that the other ports keep
     /// their index.
-    twins: Vec<(String, Value, usize)>,
+    udp_entries: Vec<(String, Value, usize)>,
 }
 
-impl Ports {
+impl TaskPorts {
     /// TCP ports with these service ports.
     #[cfg(test)]
     pub(super) fn for_tests(service: &[u64]) -> Self {
         let names = ["http", "admin", "db"].iter().take(service.len());
-        let slot =
-            |name: &&str| Slot { tcp: Some((*name).to_owned()), said: None, inside: 0, host: None };
+        let slot = |name: &&str| PortSlot {
+            tcp: Some((*name).to_owned()),
+            marathon_name: None,
+            inside: 0,
+            host: None,
+        };
         Self { slots: names.map(slot).collect(), service: service.to_vec(), ..Self::default() }
     }
 
@@ -63,7 +67,7 @@ impl Ports {
 
     /// The job's name for the port with this name in Marathon.
     pub(super) fn named(&self, name: &str) -> Option<&str> {
-        self.slots.iter().find(|slot| slot.said.as_deref() == Some(name))?.tcp.as_deref()
+        self.slots.iter().find(|slot| slot.marathon_name.as_deref() == Some(name))?.tcp.as_deref()
     }
 
     /// The job's name for the port with this index in Marathon.
@@ -71,18 +75,16 @@ impl Ports {
         self.slots.get(usize::try_from(index).ok()?)?.tcp.as_deref()
     }
 
-    /// The job's name for the port with this number in the container.
+    /// The job's name for the port with this number in the container, or else on the host.
     pub(super) fn numbered(&self, number: u64) -> Option<&str> {
-        let is = |slot: &&Slot| {
-            u64::from(slot.inside) == number
-                || (slot.inside == 0 && slot.host.is_some_and(|host| u64::from(host) == number))
-        };
-        self.slots.iter().find(is)?.tcp.as_deref()
+        let inside = self.slots.iter().find(|slot| u64::from(slot.inside) == number);
+        let on_host = || self.slots.iter().find(|slot| slot.host.map(u64::from) == Some(number));
+        inside.or_else(on_host)?.tcp.as_deref()
     }
 
-    /// Adds the UDP twins after all other entries.
+    /// Appends `udp_entries` after all other entries.
     pub(super) fn close(&mut self) {
-        for (name, value, slot) in std::mem::take(&mut self.twins) {
+        for (name, value, slot) in std::mem::take(&mut self.udp_entries) {
             self.entries.insert(name, value);
             self.order.push(slot);
         }
@@ -91,12 +93,12 @@ impl Ports {
 
 /// Converts `portDefinitions` of an app on the host network.
 pub(super) fn definitions(
-    list: Vec<Fields>,
+    list: Vec<JsonFields>,
     require: bool,
-    names: &mut Names,
-    notes: &mut Notes,
-) -> Ports {
-    let mut ports = Ports::default();
+    names: &mut UniqueNames,
+    notes: &mut FindingCollector,
+) -> TaskPorts {
+    let mut ports = TaskPorts::default();
     for (i, mut fields) in list.into_iter().enumerate() {
         let number = port(&mut fields, "port", notes).unwrap_or(0);
         let host = Some(number).filter(|number| require && *number > 0);
@@ -105,7 +107,7 @@ pub(super) fn definitions(
         let transports = transports(&mut fields, notes);
         labels(&mut fields, notes);
         fields.finish(notes);
-        let slot = Slot { tcp: None, said: name, inside: 0, host };
+        let slot = PortSlot { tcp: None, marathon_name: name, inside: 0, host };
         put(&mut ports, i, slot, transports, names, notes);
     }
     ports.close();
@@ -114,29 +116,29 @@ pub(super) fn definitions(
 
 /// Converts `portMappings` of a container, or `endpoints` of a pod's container.
 pub(super) fn mappings(
-    list: Vec<Fields>,
-    network: Network,
-    names: &mut Names,
-    notes: &mut Notes,
-) -> Ports {
-    let mut ports = Ports::default();
+    list: Vec<JsonFields>,
+    network: AppNetwork,
+    names: &mut UniqueNames,
+    notes: &mut FindingCollector,
+) -> TaskPorts {
+    let mut ports = TaskPorts::default();
     for (i, mut fields) in list.into_iter().enumerate() {
         let inside = port(&mut fields, "containerPort", notes).unwrap_or(0);
         // On the host's network, it is the host port.
-        let inside = if network == Network::Host { 0 } else { inside };
+        let inside = if network == AppNetwork::Host { 0 } else { inside };
         let published = fields.has("hostPort");
         let host = port(&mut fields, "hostPort", notes).filter(|number| *number > 0);
-        ports.service.push(fields.whole("servicePort", notes).unwrap_or(0));
+        ports.service.push(fields.integer("servicePort", notes).unwrap_or(0));
         let name = fields.text("name", notes).filter(|name| !name.is_empty());
         let transports = transports(&mut fields, notes);
         labels(&mut fields, notes);
-        fields.lose(
+        fields.report_lost(
             "networkNames",
             notes,
             "orch publishes all ports on the node's address",
             "check that all callers can reach the node",
         );
-        if network == Network::Container && !published {
+        if network == AppNetwork::Container && !published {
             notes.adapted(
                 &fields.at("hostPort"),
                 "",
@@ -144,7 +146,7 @@ pub(super) fn mappings(
                 "callers find it with `orch endpoints`; for marathon-lb or Traefik, use container/bridge",
             );
             if inside > 0 {
-                // Marathon told the container to listen on this port.
+                // Under Marathon, the container listened on this port.
                 ports.environment.push((format!("PORT{i}"), inside.to_string()));
                 if let Some(name) = &name {
                     ports
@@ -157,22 +159,29 @@ pub(super) fn mappings(
             }
         }
         fields.finish(notes);
-        put(&mut ports, i, Slot { tcp: None, said: name, inside, host }, transports, names, notes);
+        put(
+            &mut ports,
+            i,
+            PortSlot { tcp: None, marathon_name: name, inside, host },
+            transports,
+            names,
+            notes,
+        );
     }
     ports.close();
     ports
 }
 
 fn put(
-    ports: &mut Ports,
+    ports: &mut TaskPorts,
     i: usize,
-    mut slot: Slot,
+    mut slot: PortSlot,
     (tcp, udp): (bool, bool),
-    names: &mut Names,
-    notes: &mut Notes,
+    names: &mut UniqueNames,
+    notes: &mut FindingCollector,
 ) {
     let otherwise = format!("port{i}");
-    let name = names.fresh(slot.said.as_deref().unwrap_or(&otherwise), &otherwise);
+    let name = names.allocate(slot.marathon_name.as_deref().unwrap_or(&otherwise), &otherwise);
     let at = ports.slots.len();
     let value = |suffix: &str| match (slot.host, slot.inside) {
         (None, 0) => json!(format!("auto{suffix}")),
@@ -181,7 +190,7 @@ fn put(
         (Some(host), inside) => json!(format!("{host}:{inside}{suffix}")),
     };
     if tcp && udp {
-        let twin = names.fresh(&format!("{name}-udp"), &format!("{otherwise}-udp"));
+        let twin = names.allocate(&format!("{name}-udp"), &format!("{otherwise}-udp"));
         if slot.host.is_none() {
             notes.lost(
                 &format!("ports[{i}].protocol"),
@@ -190,7 +199,7 @@ fn put(
                 "set a fixed host port if callers need the same number for both",
             );
         }
-        ports.twins.push((twin, value("/udp"), at));
+        ports.udp_entries.push((twin, value("/udp"), at));
     }
     let main = value(if tcp { "" } else { "/udp" });
     slot.tcp = tcp.then(|| name.clone());
@@ -200,8 +209,8 @@ fn put(
 }
 
 /// A port number. An invalid one is reported, and orch chooses a port instead.
-fn port(fields: &mut Fields, key: &str, notes: &mut Notes) -> Option<u16> {
-    let number = fields.whole(key, notes)?;
+fn port(fields: &mut JsonFields, key: &str, notes: &mut FindingCollector) -> Option<u16> {
+    let number = fields.integer(key, notes)?;
     let port = u16::try_from(number).ok();
     if port.is_none() {
         let remedy = "use a number from 1 to 65535";
@@ -211,19 +220,19 @@ fn port(fields: &mut Fields, key: &str, notes: &mut Notes) -> Option<u16> {
 }
 
 /// Whether the port uses TCP and UDP. Apps write `udp,tcp` for both, pods a list.
-fn transports(fields: &mut Fields, notes: &mut Notes) -> (bool, bool) {
+fn transports(fields: &mut JsonFields, notes: &mut FindingCollector) -> (bool, bool) {
     let Some(value) = fields.take("protocol") else { return (true, false) };
     let words: Vec<String> = match &value {
         Value::String(text) => text.split(',').map(|word| word.trim().to_lowercase()).collect(),
-        Value::Array(items) => items.iter().map(|item| said(item).to_lowercase()).collect(),
-        other => vec![said(other)],
+        Value::Array(items) => items.iter().map(|item| format_value(item).to_lowercase()).collect(),
+        other => vec![format_value(other)],
     };
     let tcp = words.iter().any(|word| word == "tcp");
     let udp = words.iter().any(|word| word == "udp");
     if words.iter().any(|word| word != "tcp" && word != "udp") {
         notes.essential(
             &fields.at("protocol"),
-            said(&value),
+            format_value(&value),
             "must be tcp or udp",
             "check the port's protocol in the job file",
         );
@@ -231,8 +240,8 @@ fn transports(fields: &mut Fields, notes: &mut Notes) -> (bool, bool) {
     (tcp || !udp, udp)
 }
 
-fn labels(fields: &mut Fields, notes: &mut Notes) {
-    fields.lose(
+fn labels(fields: &mut JsonFields, notes: &mut FindingCollector) {
+    fields.report_lost(
         "labels",
         notes,
         "ports have no labels",

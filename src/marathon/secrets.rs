@@ -5,22 +5,22 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
 
-use super::fields::{Fields, said};
-use super::finding::Notes;
+use super::fields::{JsonFields, format_value};
+use super::finding::FindingCollector;
 use crate::model::secret::SecretName;
 
 /// The secrets of a definition, by their key in it.
 #[derive(Debug, Default)]
-pub(super) struct Secrets(BTreeMap<String, SecretName>);
+pub(super) struct AppSecrets(BTreeMap<String, SecretName>);
 
-impl Secrets {
+impl AppSecrets {
     /// Reads the field `secrets`.
-    pub(super) fn read(fields: &mut Fields, notes: &mut Notes) -> Self {
+    pub(super) fn read(fields: &mut JsonFields, notes: &mut FindingCollector) -> Self {
         let mut secrets = Self::default();
-        let declared = fields.object("secrets", notes).into_iter().flat_map(Fields::entries);
+        let declared = fields.object("secrets", notes).into_iter().flat_map(JsonFields::entries);
         for (path, key, value) in declared {
             let source = value.get("source").unwrap_or(&value);
-            let shown = format!("source {}", said(source));
+            let shown = format!("source {}", format_value(source));
             let Some(name) = source.as_str().and_then(SecretName::of_path) else {
                 let remedy = "set another source, or add the secret to the job file";
                 notes.essential(&path, shown, "the source is no name for a secret", remedy);
@@ -39,12 +39,17 @@ impl Secrets {
     }
 
     /// The secret that a field refers to.
-    pub(super) fn named(&self, path: &str, key: &Value, notes: &mut Notes) -> Option<String> {
+    pub(super) fn named(
+        &self,
+        path: &str,
+        key: &Value,
+        notes: &mut FindingCollector,
+    ) -> Option<String> {
         let found = key.as_str().and_then(|key| self.0.get(key));
         if found.is_none() {
             let (why, remedy) =
                 ("there is no such entry in secrets", "add it there, with its source");
-            notes.essential(path, format!("secret {}", said(key)), why, remedy);
+            notes.essential(path, format!("secret {}", format_value(key)), why, remedy);
         }
         found.map(ToString::to_string)
     }
@@ -52,9 +57,9 @@ impl Secrets {
     /// Converts `pullConfig`, whose secret is Docker's `config.json`.
     pub(super) fn pull(
         &self,
-        image: &mut Fields,
+        image: &mut JsonFields,
         task: &mut Map<String, Value>,
-        notes: &mut Notes,
+        notes: &mut FindingCollector,
     ) {
         let Some(mut config) = image.object("pullConfig", notes) else { return };
         let (path, key) = (config.at("secret"), config.take("secret"));
@@ -71,7 +76,7 @@ pub(super) fn file(
     name: &str,
     target: &str,
     process: bool,
-    notes: &mut Notes,
+    notes: &mut FindingCollector,
 ) -> Value {
     if !process {
         return json!({ "source": name, "target": target });

@@ -26,7 +26,7 @@ pub enum StoredError {
 }
 
 /// Finds an app or pod by its stored id and version.
-pub type Find<'f> = dyn FnMut(&str, &str) -> Option<Map<String, Value>> + 'f;
+pub type FindDefinition<'f> = dyn FnMut(&str, &str) -> Option<Map<String, Value>> + 'f;
 
 /// Converts a `ServiceDefinition` to the JSON of the REST API. Unknown fields are added as
 /// `unknownFields`, so that they are reported.
@@ -59,8 +59,8 @@ pub fn pod_json(bytes: &[u8]) -> Result<Map<String, Value>, StoredError> {
 /// The group or a definition in it is malformed or nested too deeply.
 pub fn group_json(
     group: &m::GroupDefinition,
-    app: &mut Find<'_>,
-    pod: &mut Find<'_>,
+    app: &mut FindDefinition<'_>,
+    pod: &mut FindDefinition<'_>,
 ) -> Result<Map<String, Value>, StoredError> {
     group_at(group, 0, app, pod)
 }
@@ -68,8 +68,8 @@ pub fn group_json(
 fn group_at(
     group: &m::GroupDefinition,
     depth: usize,
-    app: &mut Find<'_>,
-    pod: &mut Find<'_>,
+    app: &mut FindDefinition<'_>,
+    pod: &mut FindDefinition<'_>,
 ) -> Result<Map<String, Value>, StoredError> {
     if depth > MARATHON_GROUP_DEPTH_MAX {
         return Err(StoredError::Depth);

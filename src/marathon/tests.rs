@@ -92,7 +92,7 @@ fn a_command_without_an_image_is_a_process() {
         "portDefinitions": [{"port": 0}, {"port": 31005, "name": "admin"}], "requirePorts": true
     }));
     let task = &translation.jobs[0].spec.tasks[0];
-    assert_eq!(task.runtime.word(), "process");
+    assert_eq!(task.runtime.as_str(), "process");
     assert_eq!(task.command[..2], ["/bin/sh", "-c"]);
     assert_eq!(task.user.as_deref(), Some("nobody"));
     assert_eq!(task.environment["MESOS_SANDBOX"], ".");
@@ -116,7 +116,7 @@ fn what_would_lose_data_is_essential() {
                 {"containerPath": "/etc/x", "hostPath": "/etc/x", "mode": "RO"}]},
         "env": {"PASSWORD": {"secret": "pw"}}, "secrets": {"pw": {"source": "/db/pw"}},
         "constraints": [["rack", "LIKE", "(?!r).*"], ["a b", "CLUSTER"], ["a b", "IS", "x"]],
-        "fetch": [{"uri": "http://files/app.tgz"}]
+        "fetch": [{"uri": "hdfs://files/app.tgz"}]
     }));
     assert_eq!(
         fields(&translation, Weight::Essential),
@@ -251,12 +251,12 @@ fn ports_keep_marathons_order() {
     assert_eq!(job.port_order, [0, 1, 2, 0]);
     assert_eq!(job.spec.labels["marathon.service-ports"], "0,0,10019");
     let check = job.spec.tasks[0].healthcheck.as_ref().unwrap();
-    assert!(matches!(&check.probe, Probe::Tcp { port } if port.as_str() == "dns-2"));
+    assert!(matches!(&check.probe, Probe::Tcp { port } if port.to_string() == "dns-2"));
     assert_eq!(fields(&translation, Weight::Adapted), ["servicePort"]);
 }
 
 #[test]
-fn a_container_with_an_address_of_its_own_is_told_where_it_listens() {
+fn a_container_with_an_address_of_its_own_learns_where_it_listens() {
     let translation = of(json!({
         "id": "/a", "container": {"docker": {"image": "a"}, "portMappings": [{"containerPort": 80, "name": "web"}]},
         "networks": [{"mode": "container", "name": "dcos"}]
@@ -288,10 +288,10 @@ fn a_pod_is_a_job_with_several_tasks() {
         "scheduling": {"placement": {"constraints": [
             {"fieldName": "@hostname", "operator": "MAX_PER", "value": "2"}]}}
     }));
-    assert_eq!(fields(&translation, Weight::Essential), ["containers"]);
+    assert!(fields(&translation, Weight::Essential).is_empty(), "{:#?}", translation.findings);
     assert!(fields(&translation, Weight::Lost).is_empty(), "{:#?}", translation.findings);
     let job = &translation.jobs[0];
-    assert_eq!(job.kind, Kind::Pod);
+    assert_eq!(job.kind, DefinitionKind::Pod);
     let names: Vec<_> = job.spec.tasks.iter().map(|task| task.name.as_str()).collect();
     assert_eq!(names, ["app", "side"]);
     let ports: Vec<_> = job.spec.ports().map(|port| (port.name.as_str(), port.host)).collect();
@@ -299,12 +299,13 @@ fn a_pod_is_a_job_with_several_tasks() {
     assert_eq!(job.port_order, [0, 1]);
     assert_eq!(job.spec.placement.max_per_node, Some(2));
     assert_eq!(job.spec.tasks[1].entrypoint.as_deref(), Some(&["/bin/side".to_owned()][..]));
-    assert_eq!(job.spec.tasks[1].volumes[0].source, VolumeSource::Tmpfs);
+    assert_eq!(job.spec.tasks[1].options.scratch["/tmp/x"].name, "scratch");
+    assert_eq!(job.spec.tasks[1].options.network_of, Some(job.spec.tasks[0].name.clone()));
     assert_eq!(job.spec.tasks[1].stop_grace.0, 7000);
 }
 
 #[test]
-fn two_ids_with_one_name_are_told_and_can_be_renamed() {
+fn two_ids_with_one_name_are_reported_and_can_be_renamed() {
     let source = definitions(json!({
         "id": "/", "dependencies": ["/x"],
         "apps": [{"id": "/a-b", "cmd": "x"}],
@@ -331,7 +332,7 @@ fn two_ids_with_one_name_are_told_and_can_be_renamed() {
 }
 
 #[test]
-fn what_the_reader_does_not_take_is_left_out_and_told() {
+fn what_the_reader_does_not_take_is_left_out_and_reported() {
     let translation = of(json!({
         "id": "/a", "cpus": 5000, "instances": 2,
         "container": {"docker": {"image": "a:1"}, "volumes": [{"containerPath": "/", "hostPath": "/x"}]},
@@ -349,12 +350,12 @@ fn what_the_reader_does_not_take_is_left_out_and_told() {
     ] {
         let translation = of(bad);
         assert!(translation.jobs.is_empty());
-        assert_eq!(translation.weight(), Some(Weight::Blocked), "{translation:?}");
+        assert_eq!(translation.max_weight(), Some(Weight::Blocked), "{translation:?}");
     }
 }
 
 #[test]
-fn what_is_no_definition_is_told() {
+fn what_is_no_definition_is_reported() {
     for bad in [json!(1), json!(["x"]), json!([{"id": "/"}]), json!([{"cmd": "x"}])] {
         let translation = of(bad.clone());
         assert!(translation.jobs.is_empty() && !translation.findings.is_empty(), "{bad}");
@@ -365,7 +366,7 @@ fn what_is_no_definition_is_told() {
     for _ in 0..100 {
         deep = json!({"id": "g", "groups": [deep]});
     }
-    assert_eq!(of(deep).weight(), Some(Weight::Blocked));
+    assert_eq!(of(deep).max_weight(), Some(Weight::Blocked));
 }
 
 #[test]
@@ -408,7 +409,7 @@ fn a_check_s_path_begins_where_marathon_lets_it() {
 }
 
 #[test]
-fn ports_that_a_container_s_network_knows_nothing_of_are_told() {
+fn ports_that_a_container_s_network_knows_nothing_of_are_reported() {
     let translation = of(json!({
         "id": "/a", "cmd": "run --port $PORT0", "container": {"docker": {"image": "a:1"}},
         "networks": [{"mode": "container/bridge"}],

@@ -5,19 +5,19 @@ use std::fmt::Display;
 
 use serde_json::{Map, Value, json};
 
-use super::finding::{Finding, Notes, Weight};
-use super::group::{Definition, Definitions, Kind};
-use super::job::Draft;
+use super::finding::{Finding, FindingCollector, Weight};
+use super::group::{Definition, DefinitionKind, Definitions};
+use super::job::JobDraft;
 use super::names::job_name;
 use super::{app, pod};
+use crate::jobfile::{self, Format};
 use crate::limits::DEPENDENCIES_MAX;
 use crate::model::job::JobSpec;
-use crate::model::job_file::{self, Format};
 use crate::model::name::{JobId, JobName, ProjectName};
 use crate::model::problem::Problem;
 
-/// How often invalid fields are removed and the job file is read again.
-const REPAIRS: usize = 20;
+/// Maximum number of passes that remove invalid fields and parse the job file again.
+const REPAIR_PASSES: usize = 20;
 
 /// Options of a conversion.
 #[derive(Debug, Clone, Default)]
@@ -36,7 +36,7 @@ pub struct Job {
     /// Id of the original app or pod.
     pub id: String,
     /// Type of the original.
-    pub kind: Kind,
+    pub kind: DefinitionKind,
     /// The job file for `orch run`.
     pub file: String,
     /// The parsed job file.
@@ -58,7 +58,7 @@ pub struct Translation {
 
 impl Translation {
     /// The highest severity of all findings.
-    pub fn weight(&self) -> Option<Weight> {
+    pub fn max_weight(&self) -> Option<Weight> {
         self.findings.iter().map(|finding| finding.weight).max()
     }
 }
@@ -92,7 +92,7 @@ pub fn translate(definitions: &Definitions, options: &Options) -> Translation {
         result.findings.extend(findings);
     }
     if !result.jobs.is_empty() {
-        result.findings.extend(of_all(&roots));
+        result.findings.extend(global_findings(&roots));
     }
     // A stable sort, which keeps the order within an id.
     result.findings.sort_by(|a, b| a.id.cmp(&b.id));
@@ -106,17 +106,18 @@ pub(super) fn translate_one(
     job: &JobId,
     names: &BTreeMap<&str, impl Display>,
 ) -> (Option<(Job, Vec<String>)>, Vec<Finding>) {
-    let mut notes = Notes::of(&definition.id);
+    let mut notes = FindingCollector::of(&definition.id);
     let json = definition.json.clone();
-    let owner = match job.project == ProjectName::default() {
-        true => job.name.to_string(),
-        false => format!("{}.{}", job.project, job.name),
+    let owner = if job.project == ProjectName::default() {
+        job.name.to_string()
+    } else {
+        format!("{}.{}", job.project, job.name)
     };
     let mut draft = match definition.kind {
-        Kind::App => app::draft(&definition.id, json, &owner, &mut notes),
-        Kind::Pod => pod::draft(&definition.id, json, &owner, &mut notes),
+        DefinitionKind::App => app::draft(&definition.id, json, &owner, &mut notes),
+        DefinitionKind::Pod => pod::draft(&definition.id, json, &owner, &mut notes),
     };
-    if let Some(needed) = needed(definition, names, &mut notes) {
+    if let Some(needed) = depends_on(definition, names, &mut notes) {
         draft.rules.insert("depends_on".into(), needed);
     }
     let blocked = notes.findings.iter().any(|finding| finding.weight == Weight::Blocked);
@@ -126,10 +127,10 @@ pub(super) fn translate_one(
 
 /// The field `depends_on`: the jobs of all apps that an app depends on, directly or through a group.
 /// Marathon started it when they were healthy. Those that have not moved yet don't count.
-fn needed(
+fn depends_on(
     definition: &Definition,
     names: &BTreeMap<&str, impl Display>,
-    notes: &mut Notes,
+    notes: &mut FindingCollector,
 ) -> Option<Value> {
     let mut jobs = BTreeSet::new();
     for needed in &definition.needs {
@@ -159,8 +160,8 @@ fn needed(
     (!jobs.is_empty()).then_some(Value::Object(jobs))
 }
 
-/// Other definitions with the same name that a finding lists.
-const NAMED: usize = 5;
+/// Maximum number of other definitions with the same name that a finding lists.
+const LISTED_DUPLICATES: usize = 5;
 
 /// Chooses the job names. Definitions with the same name are reported and not converted.
 fn names<'d>(
@@ -171,7 +172,7 @@ fn names<'d>(
     let mut by_name: BTreeMap<JobName, Vec<&'d str>> = BTreeMap::new();
     for definition in wanted {
         let id = definition.id.as_str();
-        let mut notes = Notes::of(id);
+        let mut notes = FindingCollector::of(id);
         let name = match (options.names.get(id), job_name(id)) {
             (Some(name), _) => Some(name.clone()),
             (None, Some((name, changed))) => {
@@ -199,11 +200,11 @@ fn names<'d>(
             continue;
         }
         for id in &ids {
-            let others = ids.iter().filter(|other| *other != id).take(NAMED);
+            let others = ids.iter().filter(|other| *other != id).take(LISTED_DUPLICATES);
             let others = others.copied().collect::<Vec<_>>().join(", ");
-            let more = if ids.len() - 1 > NAMED { ", …" } else { "" };
+            let more = if ids.len() - 1 > LISTED_DUPLICATES { ", …" } else { "" };
             let why = format!("the job name {name} is also that of {others}{more}");
-            let mut notes = Notes::of(id);
+            let mut notes = FindingCollector::of(id);
             notes.blocked("id", *id, &why, "choose another name with --rename ID=NAME");
             findings.extend(notes.findings);
         }
@@ -212,8 +213,8 @@ fn names<'d>(
 }
 
 /// Findings that apply to all jobs, reported once.
-fn of_all(roots: &BTreeSet<String>) -> Vec<Finding> {
-    let mut notes = Notes::of("*");
+fn global_findings(roots: &BTreeSet<String>) -> Vec<Finding> {
+    let mut notes = FindingCollector::of("*");
     notes.adapted(
         "cpus",
         "",
@@ -241,23 +242,28 @@ fn of_all(roots: &BTreeSet<String>) -> Vec<Finding> {
 
 /// Writes the job file and parses it. Invalid fields are removed and reported. None if no valid job
 /// is left.
-fn finish(definition: &Definition, draft: &Draft, job: &JobId, notes: &mut Notes) -> Option<Job> {
+fn finish(
+    definition: &Definition,
+    draft: &JobDraft,
+    job: &JobId,
+    notes: &mut FindingCollector,
+) -> Option<Job> {
     let mut file = draft.file(job.name.as_str(), job.project.as_str());
     let mut ports = draft.port_order.clone();
-    for _ in 0..REPAIRS {
+    for _ in 0..REPAIR_PASSES {
         let yaml = match serde_saphyr::to_string(&file) {
             Ok(yaml) => yaml,
             Err(error) => {
-                notes.blocked("", "", &format!("can't be written as YAML: {error}"), BY_HAND);
+                notes.blocked("", "", &format!("can't be written as YAML: {error}"), MANUAL_REMEDY);
                 return None;
             }
         };
-        match job_file::read_in(&yaml, Format::Yaml, &job.project) {
+        match jobfile::read_in(&yaml, Format::Yaml, &job.project) {
             Ok(mut specs) if specs.len() == 1 => {
                 let spec = specs.remove(0);
                 ports.truncate(spec.ports().count());
                 let kind = definition.kind;
-                let said = format!("# Marathon {} {}\n{yaml}", kind.word(), definition.id);
+                let said = format!("# Marathon {} {}\n{yaml}", kind.as_str(), definition.id);
                 let file = if definition.id.chars().any(char::is_control) { yaml } else { said };
                 let id = definition.id.clone();
                 let (port_order, has_mesos_data) = (ports, draft.has_mesos_data);
@@ -265,28 +271,32 @@ fn finish(definition: &Definition, draft: &Draft, job: &JobId, notes: &mut Notes
             }
             Ok(_) => break,
             Err(problems) => {
-                if !without(&mut file, &problems, notes) {
+                if !remove_invalid(&mut file, &problems, notes) {
                     return None;
                 }
             }
         }
     }
-    notes.blocked("", "", "can't be converted to a job file", BY_HAND);
+    notes.blocked("", "", "can't be converted to a job file", MANUAL_REMEDY);
     None
 }
 
-const BY_HAND: &str = "write the job file by hand";
+const MANUAL_REMEDY: &str = "write the job file by hand";
 
 /// Removes the invalid fields and reports them; false if a required field is among them.
-fn without(file: &mut Map<String, Value>, problems: &[Problem], notes: &mut Notes) -> bool {
-    const NEEDED: [&str; 5] = ["", "job", "project", "replicas", "image"];
+fn remove_invalid(
+    file: &mut Map<String, Value>,
+    problems: &[Problem],
+    notes: &mut FindingCollector,
+) -> bool {
+    const REQUIRED_FIELDS: [&str; 5] = ["", "job", "project", "replicas", "image"];
     let mut removed = false;
     // In reverse order, because removing an item changes the index of later ones.
     for problem in problems.iter().rev() {
         let field = problem.field.as_str();
         let key = field.rsplit('.').next().unwrap_or(field);
-        if NEEDED.contains(&key) {
-            notes.blocked(field, "", &problem.message, BY_HAND);
+        if REQUIRED_FIELDS.contains(&key) {
+            notes.blocked(field, "", &problem.message, MANUAL_REMEDY);
             return false;
         }
         // The field may have been removed for an earlier problem.
@@ -297,7 +307,7 @@ fn without(file: &mut Map<String, Value>, problems: &[Problem], notes: &mut Note
         }
     }
     if !removed && let Some(problem) = problems.first() {
-        notes.blocked(&problem.field, "", &problem.message, BY_HAND);
+        notes.blocked(&problem.field, "", &problem.message, MANUAL_REMEDY);
     }
     removed
 }

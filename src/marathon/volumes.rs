@@ -4,17 +4,20 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::fields::{Fields, said, says_nothing};
-use super::finding::Notes;
-use super::names::Names;
-use super::secrets::{Secrets, file};
+use super::fields::{JsonFields, format_value, is_blank};
+use super::finding::FindingCollector;
+use super::names::UniqueNames;
+use super::secrets::{AppSecrets, file};
 
-/// Path of a task's directory in Mesos containers.
-pub(super) const SANDBOX: &str = "/mnt/mesos/sandbox";
+pub(super) use crate::model::fetch::MESOS_SANDBOX as SANDBOX;
+
+/// The reason in the finding about a persistent volume.
+pub(super) const PERSISTENT_VOLUME_REASON: &str =
+    "the job gets an empty volume without a size limit; the data is still with the Mesos agent";
 
 /// The converted volumes of a task.
 #[derive(Debug, Default)]
-pub(super) struct Volumes {
+pub(super) struct TaskVolumes {
     /// The field `volumes` of the job file.
     pub(super) entries: Vec<Value>,
     /// The field `secrets`.
@@ -26,25 +29,25 @@ pub(super) struct Volumes {
 }
 
 /// A persistent volume of the Mesos sandbox, which other mounts may refer to by its path there.
-struct Store {
+struct PersistentVolume {
     /// The named volume that it becomes.
     volume: String,
     /// Whether it is mounted at another path too.
-    elsewhere: bool,
+    is_mounted_elsewhere: bool,
 }
 
 /// Converts the volumes of a container. Their names begin with `owner`, because volume names are
 /// unique on a node. `sandbox`: whether the task refers to its Mesos directory.
 pub(super) fn of_app(
-    list: Vec<Fields>,
+    list: Vec<JsonFields>,
     owner: &str,
-    secrets: &Secrets,
+    secrets: &AppSecrets,
     process: bool,
     sandbox: bool,
-    notes: &mut Notes,
-) -> Volumes {
-    let mut volumes = Volumes::default();
-    let stores = stores(&list, owner);
+    notes: &mut FindingCollector,
+) -> TaskVolumes {
+    let mut volumes = TaskVolumes::default();
+    let stores = persistent_volumes(&list, owner);
     for mut fields in list {
         let path = fields.at("");
         let path = path.trim_end_matches('.').to_owned();
@@ -53,27 +56,29 @@ pub(super) fn of_app(
         let read_only = fields.text("mode", notes).is_some_and(|mode| mode == "RO");
         let persistent = fields.object("persistent", notes);
         for (key, why, remedy) in [
-            ("external", "orch has no external volumes", REMOTE),
-            ("csi", "orch has no CSI volumes", REMOTE),
+            ("external", "orch has no external volumes", REMOTE_VOLUME_REMEDY),
+            ("csi", "orch has no CSI volumes", REMOTE_VOLUME_REMEDY),
             ("image", "images can't be mounted", "put its files into the task's image"),
         ] {
-            if let Some(value) = fields.take(key).filter(|value| !says_nothing(value)) {
-                let shown = format!("{inside}: {}", said(&value));
+            if let Some(value) = fields.take(key).filter(|value| !is_blank(value)) {
+                let shown = format!("{inside}: {}", format_value(&value));
                 notes.essential(&fields.at(key), shown, why, remedy);
             }
         }
         let target =
             if inside.starts_with('/') { inside.clone() } else { format!("{SANDBOX}/{inside}") };
         let at = fields.at("secret");
-        let secret = fields.take("secret").filter(|key| !says_nothing(key));
+        let secret = fields.take("secret").filter(|key| !is_blank(key));
         if let Some(name) = secret.and_then(|key| secrets.named(&at, &key, notes)) {
             volumes.secrets.push(file(&at, &name, &target, process, notes));
         }
         let store = |path: &str| stores.get(in_sandbox(path)).filter(|_| !process);
         if let Some(persistent) = persistent {
-            if let Some(store) = persist(persistent, &path, &inside, &stores, process, notes) {
+            if let Some(store) = persist(persistent, &path, &inside, &stores, notes) {
                 volumes.local = true;
-                if sandbox || !store.elsewhere {
+                if process {
+                    volumes.entries.push(named(&store.volume, in_sandbox(&inside), read_only));
+                } else if sandbox || !store.is_mounted_elsewhere {
                     volumes.entries.push(named(&store.volume, &target, read_only));
                 }
             }
@@ -88,26 +93,28 @@ pub(super) fn of_app(
 }
 
 /// A path relative to the sandbox in its shortest form.
-fn in_sandbox(path: &str) -> &str {
+pub(super) fn in_sandbox(path: &str) -> &str {
     path.trim_start_matches("./").trim_end_matches('/')
 }
 
 /// The persistent volumes, by their path in the sandbox.
-fn stores(list: &[Fields], owner: &str) -> BTreeMap<String, Store> {
-    let text = |fields: &Fields, key: &str| {
+fn persistent_volumes(list: &[JsonFields], owner: &str) -> BTreeMap<String, PersistentVolume> {
+    let text = |fields: &JsonFields, key: &str| {
         let text = fields.peek(key).and_then(Value::as_str).unwrap_or_default();
         in_sandbox(text).to_owned()
     };
-    let mut names = Names::default();
+    let mut names = UniqueNames::default();
     let persistent = list.iter().filter(|fields| fields.has("persistent"));
     let mut stores = BTreeMap::new();
     for fields in persistent {
         let inside = text(fields, "containerPath");
-        let volume = format!("{owner}.{}", names.fresh(&inside, "data"));
+        let volume = format!("{owner}.{}", names.allocate(&inside, "data"));
         let elsewhere = list.iter().any(|other| {
             !inside.is_empty() && !other.has("persistent") && text(other, "hostPath") == inside
         });
-        stores.entry(inside).or_insert(Store { volume, elsewhere });
+        stores
+            .entry(inside)
+            .or_insert(PersistentVolume { volume, is_mounted_elsewhere: elsewhere });
     }
     stores
 }
@@ -120,7 +127,7 @@ fn named(volume: &str, target: &str, read_only: bool) -> Value {
     entry
 }
 
-const REMOTE: &str = "mount it on the nodes, and use that path under volumes";
+const REMOTE_VOLUME_REMEDY: &str = "mount it on the nodes, and use that path under volumes";
 
 /// Converts a mounted host directory.
 fn bind(
@@ -129,8 +136,8 @@ fn bind(
     target: String,
     read_only: bool,
     process: bool,
-    volumes: &mut Volumes,
-    notes: &mut Notes,
+    volumes: &mut TaskVolumes,
+    notes: &mut FindingCollector,
 ) {
     if process {
         if host == target {
@@ -142,7 +149,7 @@ fn bind(
         return notes.essential(path, format!("{host} as {target}"), why, &remedy);
     }
     if !host.starts_with('/') {
-        let why = "the path is relative to the Mesos sandbox, which orch does not have";
+        let why = "a part of the sandbox can't be mounted at another path";
         let remedy = "use an absolute path on the node, or a named volume, under volumes";
         return notes.essential(path, host, why, remedy);
     }
@@ -156,30 +163,23 @@ fn bind(
 
 /// Reports a persistent volume, whose data stays behind; returns the volume that it becomes.
 fn persist<'s>(
-    mut persistent: Fields,
+    mut persistent: JsonFields,
     path: &str,
     inside: &str,
-    stores: &'s BTreeMap<String, Store>,
-    process: bool,
-    notes: &mut Notes,
-) -> Option<&'s Store> {
-    let size = persistent.take("size").map(|size| said(&size)).unwrap_or_default();
+    stores: &'s BTreeMap<String, PersistentVolume>,
+    notes: &mut FindingCollector,
+) -> Option<&'s PersistentVolume> {
+    let size = persistent.take("size").map(|size| format_value(&size)).unwrap_or_default();
     for key in ["type", "constraints", "maxSize", "profileName"] {
         let why = "volumes are in the container engine's data directory";
-        persistent.lose(key, notes, why, "put that directory on the right disk");
+        persistent.report_lost(key, notes, why, "put that directory on the right disk");
     }
     persistent.finish(notes);
-    if process {
-        let why = "a process has no volumes";
-        let remedy = "set an image, or keep the data in a directory of the host";
-        notes.essential(path, inside, why, remedy);
-        return None;
-    }
     let store = stores.get(in_sandbox(inside))?;
     notes.essential(
         path,
         format!("{inside} ({size} MiB)"),
-        "the job gets an empty volume without a size limit; the data is still with the Mesos agent",
+        PERSISTENT_VOLUME_REASON,
         &format!(
             "copy it from volumes/roles/ in that agent's work directory to the volume {}",
             store.volume

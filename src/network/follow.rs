@@ -1,50 +1,51 @@
-//! Keeps the copy of all services up to date: follows one server, and the next one when it ends.
+//! Keeps the local copy of all services up to date: streams from one server, and from another when
+//! that stream ends.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use orch_env::retry::Backoff;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use tonic::transport::Endpoint;
 
 use super::services::Services;
 use crate::clock::SharedClock;
 use crate::limits::{RPC_MESSAGE_BYTES_MAX, SERVICES_BYTES};
-use crate::net::{self, SharedNet};
+use crate::net::{KeepAlive, MemberClient, SharedNet};
 use crate::rpc::v1::FollowRequest;
 use crate::rpc::v1::endpoints_client::EndpointsClient;
 
 /// Timeout for connecting to a server.
-const CONNECT_LIMIT: Duration = Duration::from_secs(5);
-/// The shortest and longest pause between two attempts.
-const PAUSE_MIN: Duration = Duration::from_millis(100);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The shortest and longest delay between two attempts.
+const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
 /// Internal.
-const PAUSE_MAX: Duration = Duration::from_secs(3);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(3);
 /// Interval of checks whether the connection is still alive.
-const KEEP_ALIVE: Duration = Duration::from_secs(5);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
 /// Time between the last change and the next write of the copy.
 const SAVE_DELAY: Duration = Duration::from_secs(10);
 /// How long the addresses of a host name are used before it is looked up again.
-const HOSTS_LAST: Duration = Duration::from_secs(60);
+const HOST_CACHE_TTL: Duration = Duration::from_secs(60);
 
-/// Where services are heard of.
+/// The servers to follow, and the file that caches their data.
 #[derive(Debug, Clone)]
-pub struct Source {
+pub struct ServiceSource {
     /// Connections to members of the cluster.
     pub net: SharedNet,
     /// For choosing a server.
     pub clock: SharedClock,
     /// gRPC addresses of servers.
     pub servers: watch::Receiver<Vec<String>>,
-    /// Where the copy is kept for the next process.
+    /// Where the copy is saved for the next process.
     pub file: PathBuf,
 }
 
 /// Follows the servers until `stop`.
-pub async fn follow(source: Source, services: Services, stop: CancellationToken) {
-    let mut pause = PAUSE_MIN;
+pub async fn follow(source: ServiceSource, services: Services, stop: CancellationToken) {
+    let mut backoff = Backoff::new(RETRY_DELAY_MIN, RETRY_DELAY_MAX);
     let mut save_at: Option<Instant> = None;
     loop {
         let mut servers = source.servers.borrow().clone();
@@ -56,7 +57,7 @@ pub async fn follow(source: Source, services: Services, stop: CancellationToken)
         if let Some(server) = servers.get(turn) {
             let began = Instant::now();
             let ended = tokio::select! {
-                ended = one(&source, &services, server, &mut save_at) => ended,
+                ended = follow_server(&source, &services, server, &mut save_at) => ended,
                 () = stop.cancelled() => break,
             };
             let why = ended.err().unwrap_or_else(|| "the server ended the stream".to_owned());
@@ -65,31 +66,26 @@ pub async fn follow(source: Source, services: Services, stop: CancellationToken)
             if save_at.take().is_some() {
                 save(&source, &services).await;
             }
-            if began.elapsed() > PAUSE_MAX {
-                pause = PAUSE_MIN;
-            }
+            backoff.reset_after(began.elapsed());
         }
         tokio::select! {
-            () = tokio::time::sleep(pause) => {}
+            () = backoff.wait() => {}
             () = stop.cancelled() => break,
         }
-        pause = (pause * 2).min(PAUSE_MAX);
     }
     save(&source, &services).await;
 }
 
 /// One stream, from connecting to its end. `save_at` is when the copy is written next, if it has changed.
-async fn one(
-    source: &Source,
+async fn follow_server(
+    source: &ServiceSource,
     services: &Services,
     server: &str,
     save_at: &mut Option<Instant>,
 ) -> Result<(), String> {
-    let text = if server.contains("://") { server.to_owned() } else { format!("http://{server}") };
-    let endpoint = Endpoint::from_shared(text).map_err(|error| error.to_string())?;
-    let endpoint = endpoint.http2_keep_alive_interval(KEEP_ALIVE).keep_alive_timeout(KEEP_ALIVE);
-    let channel = net::connected(&source.net, &endpoint, CONNECT_LIMIT);
-    let channel = channel.await.map_err(|error| error.to_string())?;
+    let members = MemberClient::new(&source.net, CONNECT_TIMEOUT)
+        .keep_alive(KeepAlive::every(KEEP_ALIVE_INTERVAL));
+    let channel = members.connect(server).await.map_err(|error| error.to_string())?;
     let mut client = EndpointsClient::new(channel)
         .max_decoding_message_size(RPC_MESSAGE_BYTES_MAX.max(4 * SERVICES_BYTES));
     let request = {
@@ -98,7 +94,7 @@ async fn one(
     };
     let stream = client.follow(request).await.map_err(|status| status.message().to_owned())?;
     let mut stream = stream.into_inner();
-    services.begin();
+    services.discard_partial();
     let mut look_up_at = Instant::now();
     loop {
         let due = save_at.unwrap_or_else(|| Instant::now() + SAVE_DELAY);
@@ -107,7 +103,7 @@ async fn one(
                 Ok(Some(message)) => {
                     let changed = !message.services.is_empty() || message.all;
                     let is_last = !message.more;
-                    services.take(message);
+                    services.apply(message);
                     if changed && save_at.is_none() {
                         *save_at = Some(Instant::now() + SAVE_DELAY);
                     }
@@ -124,7 +120,7 @@ async fn one(
             }
             () = tokio::time::sleep_until(look_up_at) => {
                 look_up(services).await;
-                look_up_at = Instant::now() + HOSTS_LAST;
+                look_up_at = Instant::now() + HOST_CACHE_TTL;
             }
         }
     }
@@ -133,15 +129,15 @@ async fn one(
 fn has_new_hosts(services: &Services) -> bool {
     let named = services.named_hosts();
     let known = services.read();
-    named.iter().any(|host| !known.has_looked_up(host))
+    named.iter().any(|host| !known.lookup_attempted(host))
 }
 
-/// Looks up the hosts that are known by name: agents of earlier releases tell no address.
+/// Resolves the hosts that are known by name: agents of earlier releases report no address.
 async fn look_up(services: &Services) {
     let mut hosts = BTreeMap::new();
     for host in services.named_hosts() {
         let found = tokio::net::lookup_host((host.clone(), 0));
-        let found = match tokio::time::timeout(CONNECT_LIMIT, found).await {
+        let found = match tokio::time::timeout(CONNECT_TIMEOUT, found).await {
             Ok(Ok(found)) => found.map(|address| address.ip()).collect(),
             Ok(Err(_)) | Err(_) => services.read().addresses(&host),
         };
@@ -150,7 +146,7 @@ async fn look_up(services: &Services) {
     services.set_addresses(hosts);
 }
 
-async fn save(source: &Source, services: &Services) {
+async fn save(source: &ServiceSource, services: &Services) {
     let (services, file) = (services.clone(), source.file.clone());
     let saved = tokio::task::spawn_blocking(move || services.save(&file)).await;
     if let Ok(Err(error)) = saved {

@@ -1,11 +1,11 @@
-//! What reaches the tasks of services: a copy of all endpoints, which follows the servers, a DNS server
-//! that answers from it, and a load balancer.
+//! Service discovery and load balancing: a local copy of all endpoints that follows the servers, a
+//! DNS server that answers from it, and a load balancer.
 //!
-//! Never knows the cluster's state, and goes on with what it has while no server answers. Start at
+//! Never knows the cluster's state, and continues with its copy while no server answers. Start at
 //! `services` for the copy, at `dns/mod` for the names, at `proxy/mod` for the load balancer.
 
 use orch_auth as auth;
-use orch_ground::{clock, disk, net};
+use orch_env::{clock, disk, net};
 use orch_model::{self as model, limits};
 use orch_rpc as rpc;
 
@@ -14,5 +14,5 @@ mod follow;
 pub mod proxy;
 mod services;
 
-pub use self::follow::{Source, follow};
-pub use self::services::{Port, Replica, Service, Services};
+pub use self::follow::{ServiceSource, follow};
+pub use self::services::{CatalogPort, ReadyReplica, Service, Services};

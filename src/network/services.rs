@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 
 use crate::disk::replace;
 use crate::limits::SERVICES_FILE_BYTES_MAX;
-use crate::model::expose::Exposed;
+use crate::model::expose::ExposeSpec;
 use crate::model::name::PortName;
 use crate::rpc;
 use crate::rpc::v1;
@@ -18,21 +18,21 @@ use crate::rpc::v1;
 /// A service: a job with the replicas that receive traffic.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Service {
-    /// Its ports.
-    pub ports: Vec<Port>,
+    pub ports: Vec<CatalogPort>,
     /// By replica number. Two may have the same one while a new version replaces the old one.
-    pub replicas: Vec<Replica>,
+    pub replicas: Vec<ReadyReplica>,
     /// The name of its app in Mesos-DNS, for example `web.shop`; empty if it has none.
     pub legacy_name: String,
     /// How its ports are reached through proxies.
-    pub exposed: BTreeMap<PortName, Exposed>,
-    /// What canaries get of the requests that pass through proxies, in thousandths; 0: as much as others.
+    pub exposed: BTreeMap<PortName, ExposeSpec>,
+    /// The canaries' share of the requests through proxies, in thousandths; 0: the same as other
+    /// replicas.
     pub canary_share: u16,
 }
 
 /// A port of a service.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Port {
+pub struct CatalogPort {
     /// Its name in the job.
     pub name: String,
     /// Whether it uses UDP instead of TCP.
@@ -41,22 +41,22 @@ pub struct Port {
 
 /// A replica that receives traffic.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Replica {
+pub struct ReadyReplica {
     /// The replica number.
     pub index: u32,
     /// The allocation.
     pub alloc: u64,
     /// The address or host name of its node.
     pub host: String,
-    /// For each published port its index in the service, its number there, and another host if it
-    /// has one.
+    /// For each published port: its index in the service's ports, its port number, and its host if
+    /// that differs.
     pub ports: Vec<(usize, u16, Option<String>)>,
     /// Whether it runs a version that is not promoted yet.
     pub canary: bool,
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Known {
+pub(crate) struct ServiceCatalog {
     pub(crate) cluster_id: u64,
     /// The last event that is included; 0 if something is missing.
     pub(crate) position: u64,
@@ -68,17 +68,19 @@ pub(crate) struct Known {
     services: BTreeMap<String, BTreeMap<String, Arc<Service>>>,
     /// Project and job by their name in Mesos-DNS: several while a job is renamed.
     legacy: BTreeMap<String, BTreeSet<(String, String)>>,
+    /// The same by the hyphenated name, if that differs.
+    legacy_labels: BTreeMap<String, BTreeSet<(String, String)>>,
     /// The addresses of hosts that are known by name.
     hosts: BTreeMap<String, Vec<IpAddr>>,
 }
 
-impl Known {
+impl ServiceCatalog {
     pub(crate) fn service(&self, project: &str, job: &str) -> Option<&Arc<Service>> {
         self.services.get(project)?.get(job)
     }
 
     /// All services, as project, job and service.
-    pub(crate) fn every(&self) -> impl Iterator<Item = (&str, &str, &Arc<Service>)> {
+    pub(crate) fn all_services(&self) -> impl Iterator<Item = (&str, &str, &Arc<Service>)> {
         self.services.iter().flat_map(|(project, jobs)| {
             jobs.iter().map(move |(job, service)| (project.as_str(), job.as_str(), service))
         })
@@ -93,12 +95,12 @@ impl Known {
         let has_replicas = |(project, job): &&(String, String)| {
             self.service(project, job).is_some_and(|service| !service.replicas.is_empty())
         };
-        let owners = self.legacy.get(name)?;
+        let owners = self.legacy.get(name).or_else(|| self.legacy_labels.get(name))?;
         owners.iter().find(has_replicas).or_else(|| owners.first())
     }
 
-    /// Whether a server has ever told anything.
-    pub(crate) fn is_known(&self) -> bool {
+    /// Whether any data has been received from a server.
+    pub(crate) fn is_populated(&self) -> bool {
         self.cluster_id != 0 || !self.services.is_empty()
     }
 
@@ -110,8 +112,8 @@ impl Known {
         }
     }
 
-    /// Whether a host name was looked up, with success or without.
-    pub(crate) fn has_looked_up(&self, host: &str) -> bool {
+    /// Whether a lookup of this host name was attempted, successfully or not.
+    pub(crate) fn lookup_attempted(&self, host: &str) -> bool {
         self.hosts.contains_key(host)
     }
 
@@ -122,10 +124,14 @@ impl Known {
             self.services.remove(project);
         }
         let name = removed.map(|service| service.legacy_name.clone()).unwrap_or_default();
-        if let Some(owners) = self.legacy.get_mut(&name) {
-            owners.remove(&(project.to_owned(), job.to_owned()));
-            if owners.is_empty() {
-                self.legacy.remove(&name);
+        for (index, name) in
+            [(&mut self.legacy_labels, single_label(&name)), (&mut self.legacy, name)]
+        {
+            if let Some(owners) = index.get_mut(&name) {
+                owners.remove(&(project.to_owned(), job.to_owned()));
+                if owners.is_empty() {
+                    index.remove(&name);
+                }
             }
         }
     }
@@ -138,28 +144,52 @@ impl Known {
         let service = Service::from(&from);
         if !service.legacy_name.is_empty() {
             let owner = (from.project.clone(), from.job.clone());
+            let label = single_label(&service.legacy_name);
+            if label != service.legacy_name {
+                self.legacy_labels.entry(label).or_default().insert(owner.clone());
+            }
             self.legacy.entry(service.legacy_name.clone()).or_default().insert(owner);
         }
         self.services.entry(from.project).or_default().insert(from.job, Arc::new(service));
     }
 
-    fn named_hosts(&self) -> BTreeSet<String> {
+    /// The nodes that have a replica with traffic.
+    pub(crate) fn nodes(&self) -> BTreeSet<&str> {
         let services = self.services.values().flat_map(BTreeMap::values);
-        let replicas = services.flat_map(|service| &service.replicas);
-        let hosts = replicas.map(|replica| &replica.host).chain([&self.leader]);
-        let by_name = hosts.filter(|host| !host.is_empty() && host.parse::<IpAddr>().is_err());
-        by_name.cloned().collect()
+        services
+            .flat_map(|service| &service.replicas)
+            .map(|replica| replica.host.as_str())
+            .collect()
     }
+
+    /// The hosts of the servers.
+    pub(crate) fn server_hosts(&self) -> impl Iterator<Item = &str> {
+        let hosts = self.servers.iter().filter_map(|address| Some(address.rsplit_once(':')?.0));
+        hosts.map(|host| host.trim_matches(['[', ']']))
+    }
+
+    fn named_hosts(&self) -> BTreeSet<String> {
+        let hosts =
+            self.nodes().into_iter().chain(self.server_hosts()).chain([self.leader.as_str()]);
+        let by_name = hosts.filter(|host| !host.is_empty() && host.parse::<IpAddr>().is_err());
+        by_name.map(str::to_owned).collect()
+    }
+}
+
+/// A name as Mesos-DNS made one label of it (RFC 1123): `web-shop` for `web.shop`.
+fn single_label(name: &str) -> String {
+    let label = name.replace(['.', '_'], "-");
+    label[..label.floor_char_boundary(63)].trim_matches('-').to_owned()
 }
 
 impl From<&v1::Service> for Service {
     fn from(from: &v1::Service) -> Self {
-        let port = |port: &v1::ServicePort| Port { name: port.name.clone(), udp: port.udp };
+        let port = |port: &v1::ServicePort| CatalogPort { name: port.name.clone(), udp: port.udp };
         let published = |port: &v1::ReplicaPort| {
             let host = Some(port.host.clone()).filter(|host| !host.is_empty());
             Some((usize::try_from(port.port).ok()?, u16::try_from(port.number).ok()?, host))
         };
-        let replica = |replica: &v1::ServiceReplica| Replica {
+        let replica = |replica: &v1::ServiceReplica| ReadyReplica {
             index: replica.index,
             alloc: replica.alloc,
             host: replica.host.clone(),
@@ -167,9 +197,10 @@ impl From<&v1::Service> for Service {
             canary: replica.canary,
         };
         // What a newer server adds can't be read: then proxies leave the service alone.
-        let exposed = match from.exposed.is_empty() {
-            true => BTreeMap::new(),
-            false => rpc::unpack(&from.exposed).unwrap_or_default(),
+        let exposed = if from.exposed.is_empty() {
+            BTreeMap::new()
+        } else {
+            rpc::unpack(&from.exposed).unwrap_or_default()
         };
         let legacy_name = crate::model::marathon::dns_name(&from.marathon_id);
         Self {
@@ -182,71 +213,71 @@ impl From<&v1::Service> for Service {
     }
 }
 
-/// All services, as last heard of.
+/// All services, as last received from a server.
 #[derive(Debug, Clone, Default)]
 pub struct Services {
-    known: Arc<RwLock<Known>>,
+    known: Arc<RwLock<ServiceCatalog>>,
     /// The parts of a list that is not complete yet.
-    parts: Arc<Mutex<Option<Known>>>,
-    /// Who wants to know what changes.
-    news: Arc<OnceLock<Arc<News>>>,
+    parts: Arc<Mutex<Option<ServiceCatalog>>>,
+    /// The subscriber to changes, if there is one.
+    change_feed: Arc<OnceLock<Arc<ChangeFeed>>>,
 }
 
 /// Services that have changed, as project and job.
 #[derive(Debug, Default)]
-pub(crate) struct Changed {
-    /// Any may have.
+pub(crate) struct ChangedServices {
+    /// Any service may have changed.
     pub(crate) all: bool,
     pub(crate) jobs: BTreeSet<(String, String)>,
 }
 
-/// What has changed since it was last asked for.
+/// Accumulates changes until the subscriber takes them.
 #[derive(Debug, Default)]
-pub(crate) struct News {
-    changed: Mutex<Changed>,
-    some: Notify,
+pub(crate) struct ChangeFeed {
+    changed: Mutex<ChangedServices>,
+    wakeup: Notify,
 }
 
-impl News {
-    fn add(&self, new: Changed) {
+impl ChangeFeed {
+    fn add(&self, new: ChangedServices) {
         let mut changed = self.changed.lock().unwrap_or_else(PoisonError::into_inner);
         changed.all |= new.all;
         changed.jobs.extend(new.jobs);
         drop(changed);
-        self.some.notify_one();
+        self.wakeup.notify_one();
     }
 
     /// Waits until something has changed.
-    pub(crate) async fn next(&self) -> Changed {
-        self.some.notified().await;
+    pub(crate) async fn next(&self) -> ChangedServices {
+        self.wakeup.notified().await;
         std::mem::take(&mut *self.changed.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
 impl Services {
-    pub(crate) fn read(&self) -> RwLockReadGuard<'_, Known> {
+    pub(crate) fn read(&self) -> RwLockReadGuard<'_, ServiceCatalog> {
         self.known.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn write(&self) -> RwLockWriteGuard<'_, Known> {
+    fn write(&self) -> RwLockWriteGuard<'_, ServiceCatalog> {
         self.known.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Forgets the parts of a list whose end did not come.
-    pub(crate) fn begin(&self) {
+    /// Discards the parts of an incomplete list.
+    pub(crate) fn discard_partial(&self) {
         *self.parts.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }
 
-    /// Takes a message of a server. A list replaces everything when its last part is here.
-    pub fn take(&self, message: v1::Services) {
+    /// Applies a message from a server. A list replaces everything once its last part has arrived.
+    pub fn apply(&self, message: v1::Services) {
         let mut parts = self.parts.lock().unwrap_or_else(PoisonError::into_inner);
         if message.all {
-            *parts = Some(Known::default());
+            *parts = Some(ServiceCatalog::default());
         }
         let (position, cluster_id) = (message.position, message.cluster_id);
         let mut list = parts.take();
-        let mut changed = Changed { all: list.is_some(), ..Changed::default() };
-        if !changed.all && self.news.get().is_some() {
+        let mut changed = ChangedServices { all: list.is_some(), ..ChangedServices::default() };
+        if !changed.all && self.change_feed.get().is_some() {
             let id = |service: &v1::Service| (service.project.clone(), service.job.clone());
             changed.jobs.extend(message.services.iter().map(id));
         }
@@ -261,7 +292,7 @@ impl Services {
             list.hosts = std::mem::take(&mut known.hosts);
             *known = list;
         }
-        *known = Known {
+        *known = ServiceCatalog {
             position,
             cluster_id,
             leader: message.leader,
@@ -269,23 +300,23 @@ impl Services {
             ..std::mem::take(&mut *known)
         };
         drop(known);
-        self.tell(changed);
+        self.notify(changed);
     }
 
-    /// Notes for a proxy what has changed.
-    fn tell(&self, changed: Changed) {
-        if let Some(news) = self.news.get() {
-            news.add(changed);
+    /// Notifies the proxy of changes.
+    fn notify(&self, changed: ChangedServices) {
+        if let Some(change_feed) = self.change_feed.get() {
+            change_feed.add(changed);
         }
     }
 
-    /// What changes from now on, for the only proxy.
-    pub(crate) fn news(&self) -> Arc<News> {
-        self.news.get_or_init(Arc::default).clone()
+    /// Subscribes to changes from now on. There is only one subscriber, the proxy.
+    pub(crate) fn subscribe(&self) -> Arc<ChangeFeed> {
+        self.change_feed.get_or_init(Arc::default).clone()
     }
 
     /// The services behind some of these addresses, each as `PROJECT/JOB`.
-    pub fn behind(&self, wanted: &BTreeSet<SocketAddr>) -> BTreeMap<SocketAddr, String> {
+    pub fn by_address(&self, wanted: &BTreeSet<SocketAddr>) -> BTreeMap<SocketAddr, String> {
         let mut found = BTreeMap::new();
         if wanted.is_empty() {
             return found;
@@ -313,7 +344,6 @@ impl Services {
         self.read().services.values().map(BTreeMap::len).sum()
     }
 
-    /// Whether there is none.
     pub fn is_empty(&self) -> bool {
         self.read().services.is_empty()
     }
@@ -328,11 +358,11 @@ impl Services {
         if known.hosts != hosts {
             known.hosts = hosts;
             drop(known);
-            self.tell(Changed { all: true, ..Changed::default() });
+            self.notify(ChangedServices { all: true, ..ChangedServices::default() });
         }
     }
 
-    /// Reads the copy of an earlier process; an unreadable one is as good as none.
+    /// Loads the copy that an earlier process saved; an unreadable one is ignored.
     pub fn load(&self, path: &Path) {
         let size = std::fs::metadata(path).map_or(0, |of| of.len());
         if size == 0 || size > SERVICES_FILE_BYTES_MAX {
@@ -340,7 +370,7 @@ impl Services {
         }
         let read = std::fs::read(path).ok().and_then(|b| v1::Services::decode(&*b).ok());
         if let Some(message) = read {
-            self.take(message);
+            self.apply(message);
         }
     }
 
@@ -373,22 +403,23 @@ impl Services {
 
 impl Service {
     fn as_message(&self, project: &str, job: &str) -> v1::Service {
-        let port = |port: &Port| v1::ServicePort { name: port.name.clone(), udp: port.udp };
+        let port = |port: &CatalogPort| v1::ServicePort { name: port.name.clone(), udp: port.udp };
         let published = |(port, number, host): &(usize, u16, Option<String>)| v1::ReplicaPort {
             port: u32::try_from(*port).unwrap_or(u32::MAX),
             number: u32::from(*number),
             host: host.clone().unwrap_or_default(),
         };
-        let replica = |replica: &Replica| v1::ServiceReplica {
+        let replica = |replica: &ReadyReplica| v1::ServiceReplica {
             index: replica.index,
             alloc: replica.alloc,
             host: replica.host.clone(),
             ports: replica.ports.iter().map(published).collect(),
             canary: replica.canary,
         };
-        let exposed = match self.exposed.is_empty() {
-            true => Vec::new(),
-            false => rpc::pack(&self.exposed).unwrap_or_default(),
+        let exposed = if self.exposed.is_empty() {
+            Vec::new()
+        } else {
+            rpc::pack(&self.exposed).unwrap_or_default()
         };
         let id: Vec<&str> = self.legacy_name.split('.').rev().collect();
         v1::Service {
@@ -427,7 +458,7 @@ mod tests {
         let services = Services::default();
         let first = vec![service("web", "10.0.0.1", "/shop/Web"), service("db", "n1", "")];
         let all = v1::Services { all: true, services: first, position: 5, ..Default::default() };
-        services.take(all);
+        services.apply(all);
         assert_eq!(services.read().legacy("web.shop").unwrap().1, "web");
         assert_eq!(services.named_hosts(), BTreeSet::from(["n1".to_owned()]));
 
@@ -443,15 +474,15 @@ mod tests {
 
         let gone = v1::Service { gone: true, ..service("web", "", "") };
         let change = v1::Services { services: vec![gone], position: 6, ..Default::default() };
-        next.take(change);
+        next.apply(change);
         assert!(next.read().legacy("web.shop").is_none());
         assert_eq!(next.len(), 1);
         // A list that is cut off changes nothing.
         let list = |more| v1::Services { all: true, more, position: 9, ..Default::default() };
-        next.take(list(true));
-        next.begin();
+        next.apply(list(true));
+        next.discard_partial();
         assert_eq!((next.len(), next.read().position), (1, 6));
-        next.take(list(false));
+        next.apply(list(false));
         assert_eq!((next.len(), next.read().position), (0, 9));
     }
 
@@ -460,12 +491,12 @@ mod tests {
         let services = Services::default();
         let old = service("shop-web", "10.0.0.1", "/shop/web");
         let both = vec![old.clone(), service("web", "10.0.0.2", "/shop/web")];
-        services.take(v1::Services { all: true, services: both, ..Default::default() });
+        services.apply(v1::Services { all: true, services: both, ..Default::default() });
         let stopped = v1::Service { replicas: Vec::new(), ..old.clone() };
-        services.take(v1::Services { services: vec![stopped], ..Default::default() });
+        services.apply(v1::Services { services: vec![stopped], ..Default::default() });
         assert_eq!(services.read().legacy("web.shop").unwrap().1, "web");
         let gone = v1::Service { gone: true, ..old };
-        services.take(v1::Services { services: vec![gone], ..Default::default() });
+        services.apply(v1::Services { services: vec![gone], ..Default::default() });
         assert_eq!(services.read().legacy("web.shop").unwrap().1, "web");
     }
 }

@@ -1,10 +1,10 @@
 //! Adds the defaults that Marathon showed, and the current form of older fields. Values of the
-//! wrong type are left for `check`.
+//! wrong type are left for `validate`.
 
 use serde_json::{Value, json};
 
-use crate::fields::says_nothing;
-use crate::model::marathon::Kind;
+use crate::fields::is_blank;
+use crate::model::marathon::DefinitionKind;
 
 /// Adds the fields that an object lacks, or has as null.
 fn add(object: Option<&mut Value>, defaults: Value) {
@@ -20,23 +20,25 @@ fn items<'j>(json: &'j mut Value, pointer: &str) -> impl Iterator<Item = &'j mut
     json.pointer_mut(pointer).and_then(Value::as_array_mut).into_iter().flatten()
 }
 
-fn said<'j>(json: &'j Value, pointer: &str) -> Option<&'j Value> {
-    json.pointer(pointer).filter(|value| !says_nothing(value))
+fn non_blank<'j>(json: &'j Value, pointer: &str) -> Option<&'j Value> {
+    json.pointer(pointer).filter(|value| !is_blank(value))
 }
 
-/// An app's network mode, in whichever way it is said; none if Marathon has no word for it.
+/// An app's network mode, from whichever field sets it; none if it is not one of Marathon's modes.
 fn mode(app: &Value) -> Option<&str> {
-    if said(app, "/networks").is_some() {
+    if non_blank(app, "/networks").is_some() {
         return Some(app["networks"][0]["mode"].as_str().unwrap_or("container"));
     }
     let mapped = ["/container/portMappings", "/container/docker/portMappings"];
-    match said(app, "/container/docker/network").and_then(Value::as_str) {
+    match non_blank(app, "/container/docker/network").and_then(Value::as_str) {
         Some("HOST") => Some("host"),
         Some("BRIDGE") => Some("container/bridge"),
         Some("USER") => Some("container"),
         Some(_) => None,
-        None if said(app, "/ipAddress").is_some() => Some("container"),
-        None if mapped.iter().any(|list| said(app, list).is_some()) => Some("container/bridge"),
+        None if non_blank(app, "/ipAddress").is_some() => Some("container"),
+        None if mapped.iter().any(|list| non_blank(app, list).is_some()) => {
+            Some("container/bridge")
+        }
         None => Some("host"),
     }
 }
@@ -46,10 +48,10 @@ pub(super) fn is_on_host(app: &Value) -> bool {
     mode(app) == Some("host")
 }
 
-pub(super) fn fill(kind: Kind, json: &mut Value) {
+pub(super) fn fill(kind: DefinitionKind, json: &mut Value) {
     match kind {
-        Kind::App => app(json),
-        Kind::Pod => {
+        DefinitionKind::App => app(json),
+        DefinitionKind::Pod => {
             add(Some(json), json!({ "scaling": {}, "networks": [{ "mode": "host" }] }));
             add(json.get_mut("scaling"), json!({ "kind": "fixed", "instances": 1 }));
         }
@@ -71,11 +73,11 @@ fn app(app: &mut Value) {
     );
     let strategy = json!({ "minimumHealthCapacity": 1, "maximumOverCapacity": 1 });
     add(app.get_mut("upgradeStrategy"), strategy);
-    let kind = if said(app, "/container/docker").is_some() { "DOCKER" } else { "MESOS" };
+    let kind = if non_blank(app, "/container/docker").is_some() { "DOCKER" } else { "MESOS" };
     add(app.get_mut("container"), json!({ "type": kind, "volumes": [] }));
     let docker = json!({ "forcePullImage": false, "privileged": false, "parameters": [] });
     add(app.pointer_mut("/container/docker"), docker);
-    if let Some(uris) = said(app, "/uris").and_then(Value::as_array) {
+    if let Some(uris) = non_blank(app, "/uris").and_then(Value::as_array) {
         let fetch: Vec<Value> = uris.iter().map(|uri| json!({ "uri": uri })).collect();
         add(Some(app), json!({ "fetch": fetch }));
     }
@@ -103,7 +105,7 @@ fn ports(app: &mut Value) {
     let mode = mode(app).map(str::to_owned);
     // `ipAddress` has the name of its network.
     if let Some(mode) =
-        mode.as_ref().filter(|mode| *mode != "container" || said(app, "/ipAddress").is_none())
+        mode.as_ref().filter(|mode| *mode != "container" || non_blank(app, "/ipAddress").is_none())
     {
         add(Some(app), json!({ "networks": [{ "mode": mode }] }));
     }

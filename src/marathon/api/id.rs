@@ -1,15 +1,15 @@
 //! Ids of apps, pods and groups: paths such as `/shop/web`.
 
-use super::Invalid;
+use super::InvalidDefinition;
 use crate::limits::{MARATHON_GROUP_DEPTH_MAX, MARATHON_ID_BYTES_MAX};
 use crate::model::name::{JobId, JobName};
-use crate::names::{job_name, marked};
+use crate::names::{job_name, with_hash};
 
 /// The id of the root group.
 pub const ROOT: &str = "/";
 /// Last segments that would make the routes of an app ambiguous.
 const RESERVED: [&str; 3] = ["restart", "tasks", "versions"];
-const SEGMENT: &str = r"must fully match regular expression '^(([a-z0-9]|[a-z0-9][a-z0-9\-]*[a-z0-9])\.)*([a-z0-9]|[a-z0-9][a-z0-9\-]*[a-z0-9])|(\.|\.\.)$'";
+const SEGMENT_ERROR: &str = r"must fully match regular expression '^(([a-z0-9]|[a-z0-9][a-z0-9\-]*[a-z0-9])\.)*([a-z0-9]|[a-z0-9][a-z0-9\-]*[a-z0-9])|(\.|\.\.)$'";
 
 /// The canonical form of an id, which is relative to `base` unless it begins with a slash.
 pub fn absolute(id: &str, base: &str) -> String {
@@ -36,8 +36,8 @@ pub fn is_within(id: &str, group: &str) -> bool {
 /// Refuses a canonical id that Marathon refuses for a group.
 ///
 /// # Errors
-/// What is wrong with it.
-pub fn check_group(id: &str) -> Result<(), Invalid> {
+/// Why the id is invalid.
+pub fn check_group(id: &str) -> Result<(), InvalidDefinition> {
     let segments = || id.split('/').skip(1).filter(|_| id != ROOT);
     let is_label = |label: &str| {
         let is_plain =
@@ -49,27 +49,31 @@ pub fn check_group(id: &str) -> Result<(), Invalid> {
         let why = format!(
             "must have at most {MARATHON_ID_BYTES_MAX} characters and {MARATHON_GROUP_DEPTH_MAX} segments"
         );
-        return Err(Invalid::object("/id", why));
+        return Err(InvalidDefinition::object("/id", why));
     }
-    match id.starts_with('/') && segments().flat_map(|segment| segment.split('.')).all(is_label) {
-        true => Ok(()),
-        false => Err(Invalid::object("/id", SEGMENT)),
+    if id.starts_with('/') && segments().flat_map(|segment| segment.split('.')).all(is_label) {
+        Ok(())
+    } else {
+        Err(InvalidDefinition::object("/id", SEGMENT_ERROR))
     }
 }
 
-/// The same for an app or pod.
+/// Refuses a canonical id that Marathon refuses for an app or pod.
 ///
 /// # Errors
-/// What is wrong with it.
-pub fn check(id: &str) -> Result<(), Invalid> {
+/// Why the id is invalid.
+pub fn check(id: &str) -> Result<(), InvalidDefinition> {
     check_group(id)?;
     if id == ROOT {
-        return Err(Invalid::object("/id", "Path must contain at least one path element"));
+        return Err(InvalidDefinition::object(
+            "/id",
+            "Path must contain at least one path element",
+        ));
     }
     if id.rsplit('/').next().is_some_and(|last| RESERVED.contains(&last)) {
         let words = RESERVED.join(", ");
         let why = format!("must not end with any of the following reserved keywords: {words}");
-        return Err(Invalid::object("/id", why));
+        return Err(InvalidDefinition::object("/id", why));
     }
     Ok(())
 }
@@ -82,6 +86,6 @@ pub fn of_job(job: &JobId) -> String {
 /// Names for the job of an app: the one that a migration gives it, and one for when that is taken.
 pub fn job_names(id: &str) -> impl Iterator<Item = JobName> {
     let usual = job_name(id).map(|(name, _)| name);
-    let other = usual.as_ref().and_then(|name| marked(name.as_str(), id).parse().ok());
+    let other = usual.as_ref().and_then(|name| with_hash(name.as_str(), id).parse().ok());
     usual.into_iter().chain(other)
 }

@@ -1,21 +1,22 @@
-//! Applies the difference between two translations to a job: a three-way merge. What both have in
-//! common stays as the job has it, also where that is something Marathon has no word for.
+//! Three-way merge: applies the difference between two translations to a job. Fields that are equal
+//! in both keep the job's value, even one that Marathon's format can't express.
 
 use std::collections::BTreeSet;
 
 use serde_json::{Map, Value};
 
-use super::{Form, Invalid};
-use crate::model::dependency::{Condition, Dependency};
-use crate::model::job::{JobKind, JobSpec, TaskSpec};
-use crate::model::job_file::{self, Format};
-use crate::model::marathon::{Kind, LABEL_ID};
+use super::{AppDocument, InvalidDefinition};
+use crate::jobfile::writer::with_secrets;
+use crate::jobfile::{self, Format};
+use crate::model::dependency::{Dependency, DependencyCondition};
+use crate::model::job::{JobKind, JobSpec, TaskSpec, UpdatePolicy, VolumeSource};
+use crate::model::marathon::{DefinitionKind, LABEL_ID};
 use crate::model::resources::ResourceRequest;
-use crate::view::job_file::whole;
 
 /// Lists whose items are independent of each other.
-const SETS: [&str; 7] = ["volumes", "require", "spread", "same", "cap_add", "cap_drop", "devices"];
-/// Objects that are there as a whole, or not at all; so are those in `expose`.
+const SETS: [&str; 8] =
+    ["fetch", "volumes", "require", "spread", "same", "cap_add", "cap_drop", "devices"];
+/// Objects that are present as a whole or not at all, like those in `expose`.
 const RECORDS: [&str; 3] = ["runtime", "healthcheck", "readiness"];
 
 /// Whether a job is the app or pod with this id, and not a job that only appears as one.
@@ -32,8 +33,8 @@ pub fn merge(
     base: &JobSpec,
     old: &JobSpec,
     new: &JobSpec,
-    form: &Form,
-) -> Result<JobSpec, Invalid> {
+    form: &AppDocument,
+) -> Result<JobSpec, InvalidDefinition> {
     let is_app = is_app(base, form.id());
     let [old, new] = [old, new].map(|spec| comparable(spec, base, form.kind(), is_app));
     let mut merged = JobSpec { tasks: Vec::new(), ..base.clone() };
@@ -43,7 +44,7 @@ pub fn merge(
         depends_on: Vec::new(),
         ..spec.clone()
     });
-    merged = typed(&merged, &outer_old, &outer_new)?;
+    merged = merge_typed(&merged, &outer_old, &outer_new)?;
     if let JobKind::Service { .. } = base.kind {
         merged.kind = new.kind;
     }
@@ -63,22 +64,62 @@ pub fn merge(
         }
     }
     merged.tasks.extend(new.tasks.iter().filter(|task| named(base, task).is_none()).cloned());
+    if is_app && (merged.update.limits.is_some() || new.update.limits.is_some()) {
+        // They replace each other, and release 0.2.0 made only the first two.
+        let UpdatePolicy { order, max_parallel, limits, .. } = new.update;
+        merged.update = UpdatePolicy { order, max_parallel, limits, ..merged.update };
+    }
     if merged != new {
-        job_file::read(&whole(&merged).to_string(), Format::Json).map_err(|problems| {
+        jobfile::read(&with_secrets(&merged).to_string(), Format::Json).map_err(|problems| {
             let why = |problem: &crate::model::problem::Problem| {
                 let (job, field, message) = (base.id(), &problem.field, &problem.message);
                 ("/".to_owned(), format!("contradicts job {job}: {field}: {message}"))
             };
-            Invalid { is_json: false, errors: problems.iter().map(why).collect() }
+            InvalidDefinition { is_json: false, errors: problems.iter().map(why).collect() }
         })?;
     }
     Ok(merged)
 }
 
+/// Adds the fields that release 0.2.0 left out to an app's job; `translated` is the current
+/// translation of the same definition. A merge alone would never add them, since no definition has
+/// changed.
+pub fn backfill(job: &JobSpec, translated: &JobSpec, form: &AppDocument) -> JobSpec {
+    let (mut job, translated) = (job.clone(), comparable(translated, job, form.kind(), true));
+    let mut before = translated.clone();
+    before.translate_for_format_2();
+    for (port, exposed) in &mut job.expose {
+        exposed.share = exposed.share.take().or_else(|| translated.expose.get(port)?.share.clone());
+    }
+    for (now, before) in translated.tasks.iter().zip(&before.tasks) {
+        let Some(task) = job.tasks.iter_mut().find(|task| task.name == now.name) else { continue };
+        if task.healthcheck.as_ref().is_none_or(|check| check.unhealthy_after.is_none()) {
+            task.healthcheck.clone_from(&now.healthcheck);
+            task.options.healthchecks.clone_from(&now.options.healthchecks);
+        }
+        if task.options.fetch.is_empty() {
+            task.options.fetch.clone_from(&now.options.fetch);
+        }
+        task.options.network_of = task.options.network_of.take().or(now.options.network_of.clone());
+        let scratch = &now.options.scratch;
+        task.options.scratch.extend(scratch.clone());
+        task.volumes.retain(|mount| {
+            let was_substitute = before.volumes.contains(mount) && !now.volumes.contains(mount);
+            mount.source != VolumeSource::Tmpfs
+                || !(was_substitute || scratch.contains_key(&mount.target))
+        });
+        if task.volumes.is_empty() {
+            task.volumes.clone_from(&now.volumes);
+        }
+    }
+    job
+}
+
 /// A translation with the names of the job. A job that is no app gets none of Marathon's variables.
-fn comparable(spec: &JobSpec, base: &JobSpec, kind: Kind, is_app: bool) -> JobSpec {
+fn comparable(spec: &JobSpec, base: &JobSpec, kind: DefinitionKind, is_app: bool) -> JobSpec {
     let mut spec = spec.clone();
-    if let (Kind::App, Some(task), Some(first)) = (kind, spec.tasks.first_mut(), base.tasks.first())
+    if let (DefinitionKind::App, Some(task), Some(first)) =
+        (kind, spec.tasks.first_mut(), base.tasks.first())
     {
         task.name = first.name.clone();
         task.environment.retain(|name, _| is_app || !name.starts_with("MARATHON_APP_"));
@@ -86,11 +127,11 @@ fn comparable(spec: &JobSpec, base: &JobSpec, kind: Kind, is_app: bool) -> JobSp
     spec
 }
 
-/// Those of an app are found again at each change, since groups get new members.
+/// Merges dependencies. An app's are resolved again at each change, since groups get new members.
 fn dependencies(base: &JobSpec, old: &JobSpec, new: &JobSpec, is_app: bool) -> Vec<Dependency> {
     let has = |spec: &JobSpec, one: &Dependency| spec.depends_on.iter().any(|it| it.job == one.job);
     let is_translated =
-        |one: &Dependency| is_app && one.optional && one.until == Condition::Healthy;
+        |one: &Dependency| is_app && one.optional && one.until == DependencyCondition::Healthy;
     let kept = base
         .depends_on
         .iter()
@@ -104,15 +145,20 @@ fn dependencies(base: &JobSpec, old: &JobSpec, new: &JobSpec, is_app: bool) -> V
     all
 }
 
-fn merge_task(base: &TaskSpec, old: &TaskSpec, new: &TaskSpec) -> Result<TaskSpec, Invalid> {
+fn merge_task(
+    base: &TaskSpec,
+    old: &TaskSpec,
+    new: &TaskSpec,
+) -> Result<TaskSpec, InvalidDefinition> {
     let [bare_old, bare_new] =
         [old, new].map(|task| TaskSpec { resources: ResourceRequest::default(), ..task.clone() });
-    let mut task = typed(base, &bare_old, &bare_new)?;
+    let mut task = merge_typed(base, &bare_old, &bare_new)?;
     task.resources = resources(&base.resources, &old.resources, &new.resources);
     Ok(task)
 }
 
-/// A limit that only the job has follows the reservation where it would be below it.
+/// Merges resources. A limit that only the job has follows the reservation if it was equal to it,
+/// or would be below it.
 fn resources(
     base: &ResourceRequest,
     old: &ResourceRequest,
@@ -142,19 +188,20 @@ fn resources(
     merged
 }
 
-fn typed<T: serde::Serialize + serde::de::DeserializeOwned>(
+fn merge_typed<T: serde::Serialize + serde::de::DeserializeOwned>(
     base: &T,
     old: &T,
     new: &T,
-) -> Result<T, Invalid> {
+) -> Result<T, InvalidDefinition> {
     let [base, old, new] = [base, old, new].map(|one| serde_json::to_value(one).ok());
-    let merged = value(("", ""), base.as_ref(), old.as_ref(), new.as_ref()).unwrap_or_default();
+    let merged =
+        merge_value(("", ""), base.as_ref(), old.as_ref(), new.as_ref()).unwrap_or_default();
     serde_json::from_value(merged)
-        .map_err(|error| Invalid::object("/", format!("contradicts its job: {error}")))
+        .map_err(|error| InvalidDefinition::object("/", format!("contradicts its job: {error}")))
 }
 
-/// Merges the value at `key` in the object `parent`; none: there is none.
-fn value(
+/// Merges the value at `key` in the object `parent`; none stands for a missing value.
+fn merge_value(
     (parent, key): (&str, &str),
     base: Option<&Value>,
     old: Option<&Value>,
@@ -181,7 +228,7 @@ fn value(
         all.iter().flatten().filter_map(|one| one.as_object()).flat_map(Map::keys).collect();
     let field = |inner: &String| {
         let [base, old, new] = all.map(|one| one.and_then(|one| one.get(inner)));
-        Some((inner.clone(), value((key, inner), base, old, new)?))
+        Some((inner.clone(), merge_value((key, inner), base, old, new)?))
     };
     Some(Value::Object(keys.into_iter().filter_map(field).collect()))
 }

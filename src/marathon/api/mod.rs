@@ -1,13 +1,13 @@
-//! The pure part of Marathon's API: definitions as clients send them, and the way back from jobs
+//! The pure part of Marathon's API: definitions as clients send them, and the conversion of jobs
 //! and replicas to apps and tasks.
 //!
-//! Start at [`Form`]. A change is a difference between two translations, applied to the job
-//! (`merge`), so that the job keeps what only orch knows.
+//! Start at [`AppDocument`]. A change is a difference between two translations, applied to the job
+//! (`merge`), so that the job keeps its orch-specific settings.
 
-mod back;
-mod check;
+mod from_job;
+mod validate;
 mod defaults;
-mod form;
+mod document;
 pub mod id;
 mod merge;
 mod selector;
@@ -16,8 +16,8 @@ pub mod task;
 #[cfg(test)]
 mod tests;
 
-pub use self::back::service_ports;
-pub use self::check::{Invalid, Surroundings, Translated};
-pub use self::form::{Form, alike};
-pub use self::merge::{is_app, merge};
-pub use self::selector::Selector;
+pub use self::document::{AppDocument, is_equivalent};
+pub use self::from_job::service_ports;
+pub use self::merge::{backfill, is_app, merge};
+pub use self::selector::LabelSelector;
+pub use self::validate::{InvalidDefinition, TranslatedJob, TranslationContext};

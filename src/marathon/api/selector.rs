@@ -7,30 +7,30 @@ use crate::limits::MARATHON_SELECTOR_BYTES_MAX;
 
 /// Conditions on labels, which all have to hold. Each requires that its label exists.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Selector(Vec<Condition>);
+pub struct LabelSelector(Vec<LabelCondition>);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Condition {
+struct LabelCondition {
     label: String,
     /// Whether the label has to have one of the values, or none of them.
     among: bool,
     values: Vec<String>,
 }
 
-impl Selector {
+impl LabelSelector {
     /// Whether the labels meet all conditions.
     pub fn matches(&self, labels: &BTreeMap<String, String>) -> bool {
-        let holds = |one: &Condition| {
+        let holds = |one: &LabelCondition| {
             labels.get(&one.label).is_some_and(|value| one.values.contains(value) == one.among)
         };
         self.0.iter().all(holds)
     }
 }
 
-/// What is left of a selector.
-struct Rest<'t>(&'t str);
+/// The input of a selector that is not parsed yet.
+struct SelectorParser<'t>(&'t str);
 
-impl Rest<'_> {
+impl SelectorParser<'_> {
     fn take(&mut self, sign: &str) -> bool {
         let rest = self.0.trim_start().strip_prefix(sign);
         self.0 = rest.unwrap_or(self.0);
@@ -74,7 +74,7 @@ impl Rest<'_> {
         Ok(values)
     }
 
-    fn condition(&mut self) -> Result<Condition, String> {
+    fn condition(&mut self) -> Result<LabelCondition, String> {
         let label = self.term()?;
         let (among, values) =
             match ["==", "!=", "in", "notin"].into_iter().find(|sign| self.take(sign)) {
@@ -82,11 +82,11 @@ impl Rest<'_> {
                 Some(sign) => (sign == "in", self.set()?),
                 None => (false, Vec::new()),
             };
-        Ok(Condition { label, among, values })
+        Ok(LabelCondition { label, among, values })
     }
 }
 
-impl FromStr for Selector {
+impl FromStr for LabelSelector {
     type Err = String;
     fn from_str(text: &str) -> Result<Self, String> {
         if text.len() > MARATHON_SELECTOR_BYTES_MAX {
@@ -94,7 +94,7 @@ impl FromStr for Selector {
                 "a label selector has at most {MARATHON_SELECTOR_BYTES_MAX} bytes"
             ));
         }
-        let (mut rest, mut all) = (Rest(text), Vec::new());
+        let (mut rest, mut all) = (SelectorParser(text), Vec::new());
         while !rest.0.trim().is_empty() {
             if !all.is_empty() && !rest.take(",") {
                 return Err(rest.expected("==, !=, in, notin or a comma"));

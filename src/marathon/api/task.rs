@@ -6,21 +6,24 @@ use std::ops::Range;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::model::allocation::{AllocStatus, Allocation, Desired, Health, TaskPhase};
-use crate::model::job::{JobSpec, TaskSpec};
+use crate::model::allocation::{
+    AllocStatus, Allocation, Desired, EXITED_WITH_0, Health, TaskPhase, TaskState,
+};
+use crate::model::fetch::MESOS_SANDBOX;
+use crate::model::job::{JobSpec, TaskSpec, VolumeSource};
 use crate::model::marathon::{instance_id, task_id};
-use crate::model::node::Node;
+use crate::model::node::{Node, NodeState};
 use crate::model::time::Timestamp;
 use crate::view::time::Time;
 
 /// The number of health checks that a job has as an app.
-pub fn checks(spec: &JobSpec) -> usize {
+pub fn check_count(spec: &JobSpec) -> usize {
     let first = spec.tasks.first();
     first.map_or(0, |task| task.healthcheck.iter().count() + task.options.healthchecks.len())
 }
 
 /// Mesos' state of a task with this status, and Marathon's condition of its instance.
-pub fn words(status: AllocStatus) -> (&'static str, &'static str) {
+pub fn state_names(status: AllocStatus) -> (&'static str, &'static str) {
     match status {
         AllocStatus::Pending | AllocStatus::Starting => ("TASK_STAGING", "Staging"),
         AllocStatus::Running => ("TASK_RUNNING", "Running"),
@@ -31,12 +34,12 @@ pub fn words(status: AllocStatus) -> (&'static str, &'static str) {
     }
 }
 
-/// The same of one that is being stopped.
+/// The state and condition of a task that is being stopped.
 pub const KILLING: (&str, &str) = ("TASK_KILLING", "Killing");
 
-/// An allocation with what Marathon's clients are told beside it.
+/// An allocation with the context that Marathon's clients see in a task.
 #[derive(Debug, Clone, Copy)]
-pub struct Task<'t> {
+pub struct MarathonTaskView<'t> {
     /// The id of its app or pod.
     pub app: &'t str,
     /// The allocation.
@@ -49,12 +52,16 @@ pub struct Task<'t> {
     pub node: Option<&'t Node>,
     /// The service ports of the app.
     pub service_ports: &'t [u16],
+    /// The time of the request.
+    pub now: Timestamp,
+    /// Selects the start after this many restarts; `u32::MAX` selects the last one.
+    pub restarts: u32,
 }
 
 /// An entry of `ipAddresses`.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Address<'t> {
+pub struct IpAddressEntry<'t> {
     ip_address: &'t str,
     protocol: &'static str,
 }
@@ -66,7 +73,7 @@ fn put(out: &mut Vec<u8>, before: &str, value: &(impl Serialize + ?Sized)) {
     let _ = serde_json::to_writer(out, value);
 }
 
-/// The same; returns where the value is, so that it can be copied.
+/// Like [`put`]; returns the range of the value, so that it can be copied.
 fn put_once(out: &mut Vec<u8>, before: &str, value: &(impl Serialize + ?Sized)) -> Range<usize> {
     let start = out.len() + before.len();
     put(out, before, value);
@@ -78,7 +85,7 @@ fn put_again(out: &mut Vec<u8>, before: &str, value: Range<usize>) {
     out.extend_from_within(value);
 }
 
-impl<'t> Task<'t> {
+impl<'t> MarathonTaskView<'t> {
     /// The ID of its instance.
     pub fn instance(&self) -> String {
         let adopted = self.alloc.grant.mesos_task.as_deref();
@@ -94,8 +101,11 @@ impl<'t> Task<'t> {
     }
 
     fn id_in(&self, instance: &str, task: Option<&TaskSpec>) -> String {
-        let own = || task.map(|task| task_id(instance, &self.spec.name, &task.name));
-        self.alloc.grant.mesos_task.clone().or_else(own).unwrap_or_default()
+        let Some(task) = task else { return String::new() };
+        let restarts = self.alloc.tasks.get(&task.name).map_or(0, |known| known.restarts);
+        let restarts = restarts.min(self.restarts);
+        let own = || task_id(instance, &self.spec.name, &task.name, restarts);
+        self.alloc.grant.mesos_task.clone().unwrap_or_else(own)
     }
 
     /// The IDs of all its tasks, each with its host ports.
@@ -105,7 +115,7 @@ impl<'t> Task<'t> {
         self.spec.tasks.iter().map(one).collect()
     }
 
-    /// Where its ports are reached.
+    /// The host at which clients reach its ports.
     pub fn host(&self) -> &'t str {
         self.node.map_or(self.alloc.node.as_str(), |node| &node.address)
     }
@@ -118,12 +128,12 @@ impl<'t> Task<'t> {
     }
 
     /// The address of its node, if that is known.
-    pub fn addresses(&self) -> Vec<Address<'t>> {
+    pub fn addresses(&self) -> Vec<IpAddressEntry<'t>> {
         let known = self.node.and_then(|node| {
-            let ip_address = node.reached_at();
+            let ip_address = node.advertised_address();
             let protocol =
                 if ip_address.parse::<IpAddr>().ok()?.is_ipv4() { "IPv4" } else { "IPv6" };
-            Some(Address { ip_address, protocol })
+            Some(IpAddressEntry { ip_address, protocol })
         });
         known.into_iter().collect()
     }
@@ -143,29 +153,48 @@ impl<'t> Task<'t> {
         ports
     }
 
-    /// Its state and condition; see [`words`].
+    /// Its state and condition; see [`state_names`].
     pub fn state(&self) -> (&'static str, &'static str) {
         match self.alloc {
-            alloc if alloc.ended() => words(alloc.status),
-            Allocation { disconnected_at: Some(_), .. } => words(AllocStatus::Lost),
+            Allocation { status: AllocStatus::Failed, .. } => self.exit_state(),
+            alloc if alloc.ended() => state_names(alloc.status),
+            Allocation { disconnected_at: Some(_), .. } => state_names(AllocStatus::Lost),
             Allocation { desired: Desired::Stop(_), .. } => KILLING,
-            alloc => words(alloc.status),
+            alloc => state_names(alloc.status),
         }
     }
 
+    /// The state and condition after a task exited without a request to stop.
+    pub fn exit_state(&self) -> (&'static str, &'static str) {
+        let mut ended =
+            self.alloc.tasks.values().filter(|task| task.exit_code.is_some()).peekable();
+        // The error is cleared at the next start.
+        let is_clean = |task: &TaskState| {
+            task.exit_code == Some(0)
+                && (task.error.is_empty() || task.error.starts_with(EXITED_WITH_0))
+        };
+        let has_finished = ended.peek().is_some() && ended.all(is_clean);
+        state_names(if has_finished { AllocStatus::Complete } else { AllocStatus::Failed })
+    }
+
+    /// How often its health check has failed in a row, if its agent counts that.
+    pub fn failures(&self) -> Option<u32> {
+        self.alloc.tasks.values().filter_map(|task| task.liveness.as_ref()?.failures).max()
+    }
+
     /// Whether it runs, and is not being stopped.
-    pub fn runs(&self) -> bool {
-        self.state() == words(AllocStatus::Running)
+    pub fn is_running(&self) -> bool {
+        self.state() == state_names(AllocStatus::Running)
     }
 
     /// Whether it is yet to start.
     pub fn is_staged(&self) -> bool {
-        self.state() == words(AllocStatus::Pending)
+        self.state() == state_names(AllocStatus::Pending)
     }
 
     /// The result of its health checks; none without checks, and before the first result.
     pub fn alive(&self) -> Option<bool> {
-        let is_known = checks(self.spec) > 0 && self.alloc.health != Health::Unknown;
+        let is_known = check_count(self.spec) > 0 && self.alloc.health != Health::Unknown;
         is_known.then_some(self.alloc.health == Health::Healthy)
     }
 
@@ -175,8 +204,8 @@ impl<'t> Task<'t> {
         checks.filter(|check| !check.passing).map(|check| check.message.as_str()).next()
     }
 
-    /// Appends it as the JSON of a task. By hand: a list has tens of thousands, and a derived
-    /// serializer looks at each character of each key.
+    /// Appends it as the JSON of a task. Written by hand: a list has tens of thousands, and a
+    /// derived serializer checks each character of each key.
     pub fn write(&self, out: &mut Vec<u8>) {
         let (alloc, instance) = (self.alloc, self.instance());
         let id = put_once(out, r#"{"id":"#, &self.id_in(&instance, self.spec.tasks.first()));
@@ -195,9 +224,10 @@ impl<'t> Task<'t> {
                 put(out, key, value);
             }
         }
+        self.write_local_volumes(out, &instance);
         // Left out before the first result: older releases of marathon-lb take an empty list for
         // healthy.
-        let (alive, checks) = (self.alive(), checks(self.spec));
+        let (alive, checks) = (self.alive(), check_count(self.spec));
         if alive.is_some() || checks == 0 {
             out.extend_from_slice(br#","healthCheckResults":["#);
             if let Some(alive) = alive {
@@ -209,6 +239,35 @@ impl<'t> Task<'t> {
         out.push(b'}');
     }
 
+    /// Appends `localVolumes`, if it has persistent volumes.
+    fn write_local_volumes(&self, out: &mut Vec<u8>, instance: &str) {
+        let mounts = self.spec.tasks.iter().take(1).flat_map(|task| &task.volumes);
+        let mut volumes: Vec<Value> = Vec::new();
+        for mount in mounts.filter(|_| self.spec.is_from_marathon()) {
+            let VolumeSource::Named(name) = &mount.source else { continue };
+            let path = mount.target.trim_start_matches(MESOS_SANDBOX).trim_start_matches('/');
+            if volumes.iter().all(|known| known["persistenceId"] != **name) {
+                volumes.push(json!({
+                    "runSpecId": self.app, "containerPath": path, "uuid": instance, "persistenceId": name,
+                }));
+            }
+        }
+        if !volumes.is_empty() {
+            put(out, r#","localVolumes":"#, &volumes);
+        }
+    }
+
+    /// The time after which its last check has ended. Agents report only changes and the first
+    /// failures, so this follows from the check's times while the node is connected.
+    fn last_check(&self) -> Timestamp {
+        let check = self.spec.tasks.first().and_then(|task| task.healthcheck.as_ref());
+        let is_connected = self.node.is_some_and(|node| node.state == NodeState::Ready);
+        let check = check.filter(|check| is_connected && check.unhealthy_after == Some(1));
+        let due =
+            check.map_or(0, |check| self.now.0.saturating_sub(check.interval.0 + check.timeout.0));
+        self.alloc.health_since.max(Timestamp(due))
+    }
+
     /// Appends an entry of `healthCheckResults`, and returns where it is. `id` is in `out`.
     fn write_result(
         &self,
@@ -217,21 +276,21 @@ impl<'t> Task<'t> {
         instance: &str,
         id: Range<usize>,
     ) -> Range<usize> {
-        // Agents report when the result changes, not each check.
-        let (start, since) = (out.len(), Time(self.alloc.health_since));
+        let (start, last) = (out.len(), Time(self.last_check()));
         if alive {
             let before =
                 r#"{"alive":true,"consecutiveFailures":0,"lastFailure":null,"firstSuccess":"#;
-            let since = put_once(out, before, &since);
-            put_again(out, r#","lastSuccess":"#, since);
+            put(out, before, &Time(self.alloc.health_since));
+            put(out, r#","lastSuccess":"#, &last);
         } else {
             let first = self.spec.tasks.first().and_then(|task| task.healthcheck.as_ref());
             put(
                 out,
                 r#"{"alive":false,"firstSuccess":null,"lastSuccess":null,"lastFailure":"#,
-                &since,
+                &last,
             );
-            put(out, r#","consecutiveFailures":"#, &first.map_or(0, |check| check.retries));
+            let failures = self.failures().or(first.map(|check| check.retries));
+            put(out, r#","consecutiveFailures":"#, &failures.unwrap_or(0));
         }
         put(out, r#","lastFailureCause":"#, &self.cause());
         put(out, r#","instanceId":"#, instance);
@@ -244,6 +303,12 @@ impl<'t> Task<'t> {
     pub fn failure(&self) -> Option<(Timestamp, Value)> {
         let alloc = self.alloc;
         let failed = alloc.tasks.values().find(|task| !task.error.is_empty());
+        if failed.is_some_and(|task| task.error.starts_with(EXITED_WITH_0)) {
+            return None;
+        }
+        // A task that waits for its restart has the ID of that already.
+        let waits = failed.filter(|task| task.phase != TaskPhase::Ended);
+        let restarts = waits.map_or(u32::MAX, |task| task.restarts.saturating_sub(1));
         let (at, state, message) = match (alloc.status, failed) {
             (AllocStatus::Lost, _) => (alloc.changed_at, "TASK_LOST", &alloc.message),
             (_, Some(task)) => {
@@ -253,7 +318,7 @@ impl<'t> Task<'t> {
             _ => return None,
         };
         let failure = json!({
-            "appId": self.app, "taskId": self.id(), "host": self.host(), "slaveId": alloc.node,
+            "appId": self.app, "taskId": Self { restarts, ..*self }.id(), "host": self.host(), "slaveId": alloc.node,
             "state": state, "message": message, "timestamp": Time(at), "version": Time(self.version),
         });
         Some((at, failure))
@@ -285,7 +350,7 @@ impl<'t> Task<'t> {
             })
         };
         let status = match alloc.status {
-            _ if !alloc.wanted() => "TERMINAL",
+            _ if !alloc.is_active() => "TERMINAL",
             AllocStatus::Pending => "PENDING",
             AllocStatus::Starting => "STAGING",
             _ if alloc.available() => "STABLE",
@@ -302,7 +367,7 @@ impl<'t> Task<'t> {
         })
     }
 
-    /// As the answer to the kill of an instance.
+    /// As the response to a request that kills an instance.
     pub fn of_killed(&self) -> Value {
         let task = |(id, _): (String, _)| {
             let status =

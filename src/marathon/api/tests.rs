@@ -1,29 +1,36 @@
-//! Updates of definitions, the way back from jobs, and selectors.
+//! Updates of definitions, the conversion of jobs to apps, and selectors.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
 use super::*;
+use crate::jobfile::{self, Format};
 use crate::model::allocation::{AllocStatus, Allocation, Desired, Health};
 use crate::model::job::JobSpec;
-use crate::model::job_file::{self, Format};
-use crate::model::marathon::Kind;
+use crate::model::marathon::DefinitionKind;
 use crate::model::resources::Resources;
 use crate::model::time::Timestamp;
 
-fn sent(json: Value, before: Option<&Form>) -> Form {
-    Form::sent("/web", Kind::App, json.as_object().unwrap().clone(), before, true)
+fn sent(json: Value, before: Option<&AppDocument>) -> AppDocument {
+    AppDocument::from_request(
+        "/web",
+        DefinitionKind::App,
+        json.as_object().unwrap().clone(),
+        before,
+        true,
+    )
 }
 
-fn spec(form: &Form) -> JobSpec {
+fn spec(form: &AppDocument) -> JobSpec {
     let (job, needs, jobs) = ("web".parse().unwrap(), BTreeSet::new(), BTreeMap::new());
-    let around = Surroundings { job: &job, version: Timestamp(1), needs: &needs, jobs: &jobs };
+    let around =
+        TranslationContext { job: &job, version: Timestamp(1), needs: &needs, jobs: &jobs };
     form.accept(around).unwrap().spec
 }
 
 fn job(text: &str) -> JobSpec {
-    job_file::read(text, Format::Yaml).unwrap().remove(0)
+    jobfile::read(text, Format::Yaml).unwrap().remove(0)
 }
 
 #[test]
@@ -49,7 +56,7 @@ fn a_job_shown_as_an_app_runs_the_same_things() {
          healthcheck: { http: /up, port: http, interval: 5s }\nvolumes: ['/srv:/data:ro']\n\
          placement: { require: ['attr.rack =~ a.*'], max_per: { attr.rack: 2 }, max_per_node: 1 }\n",
     );
-    let back = spec(&Form::of_job("/web", Kind::App, &own, 4, &|_| None));
+    let back = spec(&AppDocument::of_job("/web", DefinitionKind::App, &own, 4, &|_| None));
     let facts = |spec: &JobSpec| {
         let (task, rules) = (&spec.tasks[0], &spec.placement);
         let probe = task.healthcheck.as_ref().map(|check| (&check.probe, check.interval));
@@ -72,12 +79,12 @@ fn a_change_keeps_what_only_the_job_has() {
         )
     };
     let own = job(&text("web:1", "64Mi"));
-    let old = Form::of_job("/web", Kind::App, &own, 2, &|_| None);
+    let old = AppDocument::of_job("/web", DefinitionKind::App, &own, 2, &|_| None);
     let mut container = old.json()["container"].clone();
     container["docker"]["image"] = json!("web:2");
-    let new = Form::sent(
+    let new = AppDocument::from_request(
         "/web",
-        Kind::App,
+        DefinitionKind::App,
         json!({ "container": container, "mem": 128 }).as_object().unwrap().clone(),
         Some(&old),
         true,
@@ -99,10 +106,10 @@ fn selectors_choose_by_labels() {
         ("zone != a", false),
         ("tier==web,zone", false),
     ] {
-        assert_eq!(text.parse::<Selector>().unwrap().matches(&labels), matches, "{text}");
+        assert_eq!(text.parse::<LabelSelector>().unwrap().matches(&labels), matches, "{text}");
     }
     for text in ["tier = web", "tier in (a", "tier in a", "a,", "==b", "a b"] {
-        assert!(text.parse::<Selector>().unwrap_err().contains("expected"), "{text}");
+        assert!(text.parse::<LabelSelector>().unwrap_err().contains("expected"), "{text}");
     }
 }
 
@@ -119,8 +126,18 @@ fn a_task_has_a_result_for_each_check_once_there_is_one() {
     let results = |health| {
         let alloc = &Allocation { health, ..serde_json::from_value(alloc.clone()).unwrap() };
         let (version, mut out) = (Timestamp(1), b" ".to_vec());
-        task::Task { app: "/web", alloc, spec: &spec, version, node: None, service_ports: &[] }
-            .write(&mut out);
+        let (now, restarts) = (Timestamp(9000), u32::MAX);
+        task::MarathonTaskView {
+            app: "/web",
+            alloc,
+            spec: &spec,
+            version,
+            node: None,
+            service_ports: &[],
+            now,
+            restarts,
+        }
+        .write(&mut out);
         serde_json::from_slice::<Value>(&out).unwrap()["healthCheckResults"].take()
     };
     assert_eq!(results(Health::Unknown), Value::Null);

@@ -20,7 +20,8 @@ fn app() -> Value {
         "killSelection": "OLDEST_FIRST", "tty": true, "dependencies": ["/db"],
         "constraints": [["rack", "IS", "1"]], "env": {"A": "1", "S": {"secret": "s"}},
         "labels": {"l": "1"}, "secrets": {"s": {"source": "/s"}},
-        "fetch": [{"uri": "http://a/b", "extract": true, "executable": false, "cache": true, "destPath": "c"}],
+        "fetch": [{"uri": "http://a/b", "extract": false, "cache": true, "destPath": "c.tgz"},
+            {"uri": "http://a/d", "executable": true}],
         "container": {
             "type": "MESOS",
             "linuxInfo": {"seccomp": {"unconfined": true, "profileName": "p"}, "ipcInfo": {"mode": "PRIVATE", "shmSize": 4}},
@@ -126,12 +127,14 @@ fn free() -> Value {
 }
 
 /// What says the same as its absence, here.
-const SAID_ELSEWHERE: [(&str, &str); 15] = [
+const SAID_ELSEWHERE: [(&str, &str); 16] = [
     ("/all", "/requirePorts"),
     ("/all", "/container/volumes/1/mode"),
     ("/all", "/container/volumes/2/mode"),
     ("/all", "/networks/0/mode"),
     ("/all", "/healthChecks/0/protocol"),
+    // Marathon's own checks have no delay.
+    ("/all", "/healthChecks/0/delaySeconds"),
     ("/all", "/upgradeStrategy/maximumOverCapacity"),
     ("/old", "/container/type"),
     ("/old", "/container/docker/network"),
@@ -175,7 +178,7 @@ fn remove(value: &mut Value, pointer: &str) {
 }
 
 #[test]
-fn every_known_field_changes_the_job_or_is_told() {
+fn every_known_field_changes_the_job_or_is_reported() {
     let (mut checked, mut silent) = (0, Vec::new());
     for whole in [app(), old_app(), pod(), process(), free()] {
         let with = of(whole.clone());
@@ -197,7 +200,7 @@ fn every_known_field_changes_the_job_or_is_told() {
     assert!(checked > 180, "{checked}");
 }
 
-/// Objects whose keys the user chooses, and those that are told as a whole.
+/// Objects whose keys the user chooses, and those that are reported as a whole.
 const FREE: [&str; 17] = [
     "/env",
     "/environment",
@@ -239,7 +242,7 @@ fn objects(value: &Value, path: &str, found: &mut Vec<String>) {
 }
 
 #[test]
-fn a_field_that_nobody_knows_is_told_wherever_it_stands() {
+fn a_field_that_nobody_knows_is_reported_wherever_it_stands() {
     for whole in [app(), old_app(), pod()] {
         let mut pointers = Vec::new();
         objects(&whole, "", &mut pointers);
@@ -251,10 +254,11 @@ fn a_field_that_nobody_knows_is_told_wherever_it_stands() {
                 let map: &mut Map<String, Value> =
                     with.pointer_mut(&pointer).unwrap().as_object_mut().unwrap();
                 map.insert("neverHeardOf".into(), strange);
-                let told = of(with).findings;
+                let reported = of(with).findings;
                 let names = |text: &str| text.contains("neverHeardOf");
-                let told = told.iter().any(|told| names(&told.field) || names(&told.said));
-                if !told {
+                let reported =
+                    reported.iter().any(|reported| names(&reported.field) || names(&reported.said));
+                if !reported {
                     silent.push(pointer.clone());
                 }
             }
@@ -264,7 +268,7 @@ fn a_field_that_nobody_knows_is_told_wherever_it_stands() {
 }
 
 #[test]
-fn a_field_of_the_wrong_type_is_told() {
+fn a_field_of_the_wrong_type_is_reported() {
     for whole in [app(), old_app(), pod()] {
         let mut silent = Vec::new();
         for (key, _) in whole.as_object().unwrap() {
@@ -273,8 +277,8 @@ fn a_field_of_the_wrong_type_is_told() {
             }
             let mut wrong = whole.clone();
             wrong[key.as_str()] = json!([[true]]);
-            let told = of(wrong).findings;
-            if !told.iter().any(|finding| finding.said.contains("true")) {
+            let reported = of(wrong).findings;
+            if !reported.iter().any(|finding| finding.said.contains("true")) {
                 silent.push(key.clone());
             }
         }

@@ -4,8 +4,8 @@ use proptest::prelude::*;
 use serde_json::{Map, Value, json};
 
 use super::of;
+use crate::jobfile::{self, Format};
 use crate::marathon::Weight;
-use crate::model::job_file::{self, Format};
 
 /// Names of fields, so that random values meet the code that reads them.
 const KEYS: [&str; 60] = [
@@ -148,7 +148,7 @@ fn app() -> impl Strategy<Value = Value> {
 fn holds(source: Value) {
     let translation = of(source);
     for job in &translation.jobs {
-        let read = job_file::read(&job.file, Format::Yaml);
+        let read = jobfile::read(&job.file, Format::Yaml);
         assert_eq!(read.as_deref(), Ok(&[job.spec.clone()][..]), "{}", job.file);
         assert_eq!(job.spec.ports().count(), job.port_order.len());
     }
@@ -164,7 +164,7 @@ proptest! {
         let id = app["id"].as_str().is_some_and(|id| !id.trim_matches('/').is_empty());
         let translation = of(app.clone());
         if id && app["containers"].is_null() {
-            let blocked = translation.weight() == Some(Weight::Blocked);
+            let blocked = translation.max_weight() == Some(Weight::Blocked);
             prop_assert!(blocked || translation.jobs.len() == 1, "{translation:#?}");
         }
         holds(app);

@@ -206,13 +206,14 @@ fn an_app_of_before_1_5_is_the_same_app() {
 }
 
 #[test]
-fn a_stored_field_that_nobody_knows_is_told() {
+fn a_stored_field_that_nobody_knows_is_reported() {
     let mut bytes = stored().encode_to_vec();
     // Field 999, a number.
     bytes.extend([0xb8, 0x3e, 0x07]);
-    let told = of(Value::Object(app_json(&bytes).unwrap()));
-    let told = told.findings.iter().find(|finding| finding.field == "unknownFields").unwrap();
-    assert_eq!(told.said, "3 bytes");
+    let reported = of(Value::Object(app_json(&bytes).unwrap()));
+    let reported =
+        reported.findings.iter().find(|finding| finding.field == "unknownFields").unwrap();
+    assert_eq!(reported.said, "3 bytes");
     assert!(matches!(app_json(b"\xff\xff"), Err(StoredError::Malformed { .. })));
 }
 
@@ -252,8 +253,8 @@ fn a_group_brings_what_it_refers_to() {
     let ids: Vec<_> = translation.jobs.iter().map(|job| job.id.as_str()).collect();
     assert_eq!(ids, ["/old", "/shop/pod", "/shop/web"]);
     assert_eq!(asked.len(), 2);
-    let told: Vec<_> = translation.findings.iter().filter(|f| f.id == "/shop").collect();
-    assert_eq!(told.iter().map(|f| f.field.as_str()).collect::<Vec<_>>(), ["enforceRole"]);
+    let reported: Vec<_> = translation.findings.iter().filter(|f| f.id == "/shop").collect();
+    assert_eq!(reported.iter().map(|f| f.field.as_str()).collect::<Vec<_>>(), ["enforceRole"]);
     let needs = translation.findings.iter().filter(|f| f.field == "dependencies");
     let needs: Vec<_> = needs.map(|f| (f.id.as_str(), f.said.as_str())).collect();
     assert_eq!(

@@ -1,4 +1,4 @@
-//! Answers one question from the copy of all services, or says that others have to. Pure.
+//! Answers one DNS query from the copy of all services, or decides to forward it. Pure.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -8,53 +8,58 @@ use hickory_proto::rr::rdata::{A, AAAA, SOA, SRV};
 use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
 use hickory_proto::serialize::binary::{BinEncodable as _, BinEncoder};
 
-use super::names::{Meaning, Target, meaning};
+use super::names::{Resolution, SrvTarget, resolve};
 use crate::limits::{DNS_QUESTION_BYTES_MAX, DNS_TTL_SECONDS};
 use crate::model::agent::{DOMAIN, LegacyDomain};
-use crate::services::{Known, Services};
+use crate::services::{ServiceCatalog, Services};
 
-/// Bytes of an answer over UDP that pass through every network in one piece.
+/// Size of a UDP response that is not fragmented on any network.
 const UDP_BYTES: u16 = 1232;
 /// Bytes of a message's header.
-const HEADER: usize = 12;
+const HEADER_BYTES: usize = 12;
 
-/// What becomes of a question.
+/// How a query is handled.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Outcome {
-    /// This is the answer.
+pub enum QueryOutcome {
+    /// Send this response.
     Answer(Vec<u8>),
-    /// It is about a name of others.
+    /// Forward it: the name is not in our zones.
     Forward,
-    /// It is no question.
+    /// Drop it: it is not a query.
     Drop,
 }
 
-/// How a question came.
+/// How a query arrived.
 #[derive(Debug, Clone, Copy)]
-pub struct Asked {
+pub struct QueryContext {
     /// Over TCP, where answers may be large.
     pub tcp: bool,
-    /// By this host or its containers, which get answers about other names too.
-    pub near: bool,
+    /// From this host or its containers, whose queries for other names are forwarded.
+    pub is_local: bool,
     /// Decides the order of equal records.
     pub random: u64,
 }
 
-/// Answers a question about a service.
-pub fn answer(services: &Services, legacy: &LegacyDomain, asked: Asked, bytes: &[u8]) -> Outcome {
+/// Answers a query for a service.
+pub fn answer(
+    services: &Services,
+    legacy: &LegacyDomain,
+    asked: QueryContext,
+    bytes: &[u8],
+) -> QueryOutcome {
     // An answer must never be answered, or two servers talk for ever.
     let is_answer = bytes.get(2).is_none_or(|flags| flags & 0x80 != 0);
-    if bytes.len() < HEADER || bytes.len() > DNS_QUESTION_BYTES_MAX || is_answer {
-        return Outcome::Drop;
+    if bytes.len() < HEADER_BYTES || bytes.len() > DNS_QUESTION_BYTES_MAX || is_answer {
+        return QueryOutcome::Drop;
     }
     let Ok(question) = Message::from_vec(bytes) else {
         let id = u16::from_be_bytes([bytes[0], bytes[1]]);
         let broken = Message::error_msg(id, OpCode::Query, ResponseCode::FormErr);
-        return encoded(&broken, u16::MAX);
+        return encode_reply(&broken, u16::MAX);
     };
     let mut reply = Message::new(question.metadata.id, MessageType::Response, OpCode::Query);
     reply.metadata = Metadata::response_from_request(&question.metadata);
-    reply.metadata.recursion_available = asked.near;
+    reply.metadata.recursion_available = asked.is_local;
     reply.add_queries(question.queries.iter().cloned());
     let size = match (asked.tcp, &question.edns) {
         (true, _) => u16::MAX,
@@ -67,7 +72,7 @@ pub fn answer(services: &Services, legacy: &LegacyDomain, asked: Asked, bytes: &
         reply.set_edns(edns);
         if theirs.version() > 0 {
             reply.metadata.response_code = ResponseCode::BADVERS;
-            return encoded(&reply, size);
+            return encode_reply(&reply, size);
         }
     }
     reply.metadata.response_code = match (question.metadata.op_code, question.queries.as_slice()) {
@@ -75,69 +80,70 @@ pub fn answer(services: &Services, legacy: &LegacyDomain, asked: Asked, bytes: &
             let known = services.read();
             let labels = query.name().iter().map(|label| String::from_utf8_lossy(label));
             let labels: Vec<String> = labels.map(|label| label.to_ascii_lowercase()).collect();
-            let meaning = meaning(&known, legacy, &labels);
-            if meaning == Meaning::Foreign && asked.near {
-                return Outcome::Forward;
+            let meaning = resolve(&known, legacy, &labels);
+            if meaning == Resolution::Foreign && asked.is_local {
+                return QueryOutcome::Forward;
             }
-            if meaning != Meaning::Foreign && !known.is_known() {
+            if meaning != Resolution::Foreign && !known.is_populated() {
                 // Not that it does not exist.
                 reply.metadata.response_code = ResponseCode::ServFail;
-                return encoded(&reply, size);
+                return encode_reply(&reply, size);
             }
             let (name, kind) = (query.name().clone(), query.query_type());
-            Writer { known: &known, reply: &mut reply, name, kind }.write(meaning, asked.random)
+            RecordWriter { known: &known, reply: &mut reply, name, kind }
+                .write(meaning, asked.random)
         }
         (OpCode::Query, [_]) => ResponseCode::Refused,
         (OpCode::Query, _) => ResponseCode::FormErr,
         _ => ResponseCode::NotImp,
     };
-    encoded(&reply, size)
+    encode_reply(&reply, size)
 }
 
-/// The bytes of an answer. What does not fit is left out, and the answer says so.
-fn encoded(reply: &Message, size: u16) -> Outcome {
+/// Encodes a response. If it does not fit, it is truncated and marked as such.
+fn encode_reply(reply: &Message, size: u16) -> QueryOutcome {
     let mut bytes = Vec::with_capacity(512);
     let mut encoder = BinEncoder::new(&mut bytes);
     encoder.set_max_size(size);
     match reply.emit(&mut encoder) {
-        Ok(()) => Outcome::Answer(bytes),
-        Err(_) => Outcome::Drop,
+        Ok(()) => QueryOutcome::Answer(bytes),
+        Err(_) => QueryOutcome::Drop,
     }
 }
 
 /// Adds the records of an answer.
-struct Writer<'w> {
-    known: &'w Known,
+struct RecordWriter<'w> {
+    known: &'w ServiceCatalog,
     reply: &'w mut Message,
     name: Name,
     kind: RecordType,
 }
 
-impl Writer<'_> {
-    fn write(mut self, meaning: Meaning, random: u64) -> ResponseCode {
+impl RecordWriter<'_> {
+    fn write(mut self, meaning: Resolution, random: u64) -> ResponseCode {
         let wants = |kind| self.kind == kind || self.kind == RecordType::ANY;
         match meaning {
-            Meaning::Foreign => return ResponseCode::Refused,
-            Meaning::Unknown => {
+            Resolution::Foreign => return ResponseCode::Refused,
+            Resolution::Unknown => {
                 self.reply.metadata.authoritative = true;
-                self.deny();
+                self.add_negative_ttl();
                 return ResponseCode::NXDomain;
             }
-            Meaning::Empty => {}
-            Meaning::Leader => self.hosts(vec![self.known.leader.clone()]),
-            Meaning::Hosts(mut hosts) => {
+            Resolution::Empty => {}
+            Resolution::Leader => self.hosts(vec![self.known.leader.clone()]),
+            Resolution::Hosts(mut hosts) => {
                 shuffle(&mut hosts, random);
                 self.hosts(hosts);
             }
-            Meaning::Ports(mut ports) if wants(RecordType::SRV) => {
+            Resolution::Ports(mut ports) if wants(RecordType::SRV) => {
                 shuffle(&mut ports, random);
                 self.ports(&ports);
             }
-            Meaning::Ports(_) => {}
+            Resolution::Ports(_) => {}
         }
         self.reply.metadata.authoritative = true;
         if self.reply.answers.is_empty() {
-            self.deny();
+            self.add_negative_ttl();
         }
         ResponseCode::NoError
     }
@@ -153,7 +159,7 @@ impl Writer<'_> {
         }
     }
 
-    /// The record of an address, if that kind is asked for.
+    /// The A or AAAA record of an address, if the query is for that type.
     fn address(&self, name: Name, address: IpAddr, kind: RecordType) -> Option<Record> {
         let data = match address {
             IpAddr::V4(v4) => RData::A(A(v4)),
@@ -163,7 +169,7 @@ impl Writer<'_> {
         is_asked.then(|| Record::from_rdata(name, DNS_TTL_SECONDS, data))
     }
 
-    fn ports(&mut self, ports: &[(u16, Target)]) {
+    fn ports(&mut self, ports: &[(u16, SrvTarget)]) {
         let mut seen = BTreeSet::new();
         for (number, target) in ports {
             let Ok(host) = Name::from_labels(target.name.iter().map(String::as_bytes)) else {
@@ -172,7 +178,7 @@ impl Writer<'_> {
             let data = RData::SRV(SRV::new(0, 1, *number, host.clone()));
             let record = Record::from_rdata(self.name.clone(), DNS_TTL_SECONDS, data);
             self.reply.add_answer(record);
-            // So that nobody has to ask again.
+            // Saves the client a second query.
             if seen.insert(&target.name) {
                 for address in self.known.addresses(&target.host) {
                     let record = self.address(host.clone(), address, RecordType::ANY);
@@ -182,8 +188,8 @@ impl Writer<'_> {
         }
     }
 
-    /// Says how long nothing may be expected here.
-    fn deny(&mut self) {
+    /// Adds the SOA record that sets the TTL of a negative answer.
+    fn add_negative_ttl(&mut self) {
         let labels = self.name.num_labels();
         let ours = Name::from_labels([DOMAIN.as_bytes()]).unwrap_or_default();
         let zone =
@@ -196,7 +202,7 @@ impl Writer<'_> {
     }
 }
 
-/// Spreads callers that take the first record.
+/// Spreads the load of clients that use the first record.
 fn shuffle<T>(items: &mut [T], mut random: u64) {
     for last in (1..items.len()).rev() {
         // Knuth's constants for MMIX.

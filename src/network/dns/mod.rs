@@ -1,11 +1,11 @@
-//! A DNS server for one host and its containers: answers names of services from the copy, and passes
-//! all others on to the host's resolvers.
+//! A DNS server for one host and its containers: answers names of services from the copy, and
+//! forwards all others to the host's resolvers.
 //!
-//! Start at `answer` for what is answered, at `names` for what a name means.
+//! Start at `answer` for the responses, at `names` for how names are resolved.
 
 mod answer;
 mod bridge;
-mod door;
+mod listener;
 mod names;
 mod upstream;
 
@@ -17,13 +17,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
-pub use self::answer::{Asked, Outcome, answer};
+pub use self::answer::{QueryContext, QueryOutcome, answer};
 pub use self::bridge::Bridge;
 use self::upstream::Upstreams;
 pub use self::upstream::search_domains;
 use crate::clock::SharedClock;
 use crate::limits::{DNS_CONNECTIONS_MAX, DNS_FORWARDS_MAX};
-use crate::model::agent::{DnsChoice, LegacyDomain};
+use crate::model::agent::{DnsListen, LegacyDomain};
 use crate::net::own_addresses;
 use crate::services::Services;
 
@@ -38,14 +38,14 @@ pub struct Dns(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
-    choice: DnsChoice,
+    choice: DnsListen,
     legacy: LegacyDomain,
     services: Services,
     clock: SharedClock,
     upstreams: Upstreams,
     bridge: Mutex<Bridge>,
-    /// The addresses on which it answers, or tries to, and whether it does.
-    doors: Mutex<BTreeMap<SocketAddr, bool>>,
+    /// The addresses to listen on, and whether each is bound.
+    listeners: Mutex<BTreeMap<SocketAddr, bool>>,
     forwards: Arc<Semaphore>,
     connections: Arc<Semaphore>,
     stop: CancellationToken,
@@ -56,18 +56,18 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Dns {
-    /// Answers until `stop`. An address that can't be used is tried again.
+    /// Serves until `stop`. Binding an address is retried until it succeeds.
     pub fn start(
-        choice: DnsChoice,
+        choice: DnsListen,
         legacy: LegacyDomain,
         services: Services,
         clock: SharedClock,
         stop: CancellationToken,
     ) -> Self {
         let at = match &choice {
-            DnsChoice::Usual => vec![SocketAddr::new(OWN_ADDRESS, PORT)],
-            DnsChoice::At(addresses) => addresses.clone(),
-            DnsChoice::None => Vec::new(),
+            DnsListen::Standard => vec![SocketAddr::new(OWN_ADDRESS, PORT)],
+            DnsListen::At(addresses) => addresses.clone(),
+            DnsListen::None => Vec::new(),
         };
         let this = Self(Arc::new(Shared {
             choice,
@@ -76,7 +76,7 @@ impl Dns {
             clock,
             upstreams: Upstreams::default(),
             bridge: Mutex::default(),
-            doors: Mutex::default(),
+            listeners: Mutex::default(),
             forwards: Arc::new(Semaphore::new(DNS_FORWARDS_MAX)),
             connections: Arc::new(Semaphore::new(DNS_CONNECTIONS_MAX)),
             stop,
@@ -86,47 +86,47 @@ impl Dns {
     }
 
     fn open(&self, address: SocketAddr, is_bridge: bool) {
-        if let Entry::Vacant(door) = lock(&self.0.doors).entry(address) {
-            door.insert(false);
-            tokio::spawn(door::keep(self.0.clone(), address, is_bridge));
+        if let Entry::Vacant(slot) = lock(&self.0.listeners).entry(address) {
+            slot.insert(false);
+            tokio::spawn(listener::run(self.0.clone(), address, is_bridge));
         }
     }
 
-    /// Takes note of the engine's networks, and answers containers there.
+    /// Records the engine's networks, and serves containers on the bridge.
     pub fn set_bridge(&self, bridge: Bridge) {
-        if let (DnsChoice::Usual, Some(gateway)) = (&self.0.choice, bridge.gateway) {
+        if let (DnsListen::Standard, Some(gateway)) = (&self.0.choice, bridge.gateway) {
             self.open(SocketAddr::new(gateway, PORT), true);
         }
         *lock(&self.0.bridge) = bridge;
     }
 
     /// The address at which containers reach the server; none if they don't.
-    pub fn for_containers(&self) -> Option<IpAddr> {
+    pub fn container_address(&self) -> Option<IpAddr> {
         let gateway = lock(&self.0.bridge).gateway?;
         let reaches = |(address, open): (&SocketAddr, &bool)| {
             let here = address.ip() == gateway || address.ip().is_unspecified();
             *open && here && address.port() == PORT
         };
-        lock(&self.0.doors).iter().any(reaches).then_some(gateway)
+        lock(&self.0.listeners).iter().any(reaches).then_some(gateway)
     }
 }
 
 impl Shared {
-    /// Whether this host or one of its containers asks.
-    fn is_near(&self, from: IpAddr) -> bool {
+    /// Whether a query comes from this host or one of its containers.
+    fn is_local(&self, from: IpAddr) -> bool {
         let from = from.to_canonical();
         from.is_loopback()
             || lock(&self.bridge).subnets.iter().any(|subnet| subnet.contains(from))
             || own_addresses().contains(&from)
     }
 
-    /// Whether it answers itself at port 53 of an address: asking there would never end.
+    /// Whether this server listens on port 53 of an address: forwarding there would loop.
     fn is_own(&self, server: IpAddr) -> bool {
         let is_here = || server.is_loopback() || own_addresses().contains(&server);
-        let answers = |door: &SocketAddr| {
-            let ip = door.ip();
-            door.port() == PORT && (ip == server || (ip.is_unspecified() && is_here()))
+        let answers = |slot: &SocketAddr| {
+            let ip = slot.ip();
+            slot.port() == PORT && (ip == server || (ip.is_unspecified() && is_here()))
         };
-        lock(&self.doors).keys().any(answers)
+        lock(&self.listeners).keys().any(answers)
     }
 }

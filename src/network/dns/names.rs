@@ -1,16 +1,17 @@
-//! What a name means: `web.shop.orch`, `_http._tcp.web.shop.orch`, and those of Mesos-DNS.
+//! Resolves names: `web.shop.orch`, `_http._tcp.web.shop.orch`, and those of Mesos-DNS.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::model::agent::{DOMAIN, LegacyDomain};
-use crate::services::{Known, Replica, Service};
+use crate::services::{ReadyReplica, Service, ServiceCatalog};
 
-/// What a name means.
+/// The result of resolving a name.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Meaning {
-    /// It belongs to others.
+pub(super) enum Resolution {
+    /// It is outside our zones.
     Foreign,
-    /// It is one of ours, and does not exist.
+    /// It is in our zones, and does not exist.
     Unknown,
     /// It exists, without records of its own.
     Empty,
@@ -19,59 +20,63 @@ pub(super) enum Meaning {
     /// The nodes of replicas.
     Hosts(Vec<String>),
     /// Ports of replicas: number and the name of the host.
-    Ports(Vec<(u16, Target)>),
+    Ports(Vec<(u16, SrvTarget)>),
 }
 
-/// The name of a replica's host, and where that is.
+/// The target of an SRV record: its name, and the host that it resolves to.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Target {
+pub(super) struct SrvTarget {
     pub(super) name: Vec<String>,
     pub(super) host: String,
 }
 
-/// Which ports are asked for.
+/// The ports that a query selects.
 #[derive(Debug, Clone, Copy)]
-struct Which<'n> {
+struct PortFilter<'n> {
     /// None: all.
     port: Option<&'n str>,
     /// None: of both protocols.
     udp: Option<bool>,
 }
 
-/// Finds out what a name means; `labels` in lower case.
-pub(super) fn meaning(known: &Known, legacy: &LegacyDomain, labels: &[String]) -> Meaning {
+/// Resolves a name; `labels` are in lower case.
+pub(super) fn resolve(
+    known: &ServiceCatalog,
+    legacy: &LegacyDomain,
+    labels: &[String],
+) -> Resolution {
     if let Some((last, rest)) = labels.split_last()
         && last == DOMAIN
     {
-        return own(known, rest);
+        return resolve_orch(known, rest);
     }
-    of_mesos(known, legacy.labels(), labels)
+    resolve_mesos(known, legacy.labels(), labels)
 }
 
-/// A name under `orch`, without that.
-fn own(known: &Known, labels: &[String]) -> Meaning {
+/// Resolves a name under `orch`; `labels` exclude that suffix.
+fn resolve_orch(known: &ServiceCatalog, labels: &[String]) -> Resolution {
     let (front, job, project) = match labels {
-        [] => return Meaning::Empty,
-        [project] if known.has_project(project) => return Meaning::Empty,
-        [_] => return Meaning::Unknown,
+        [] => return Resolution::Empty,
+        [project] if known.has_project(project) => return Resolution::Empty,
+        [_] => return Resolution::Unknown,
         [front @ .., job, project] => (front, job, project),
     };
-    let Some(service) = known.service(project, job) else { return Meaning::Unknown };
-    let some = |is_meant: &dyn Fn(&Replica) -> bool| {
+    let Some(service) = known.service(project, job) else { return Resolution::Unknown };
+    let some = |is_meant: &dyn Fn(&ReadyReplica) -> bool| {
         let meant = service.replicas.iter().filter(|replica| is_meant(replica));
         let hosts: Vec<_> = meant.map(|replica| replica.host.clone()).collect();
-        if hosts.is_empty() { Meaning::Unknown } else { Meaning::Hosts(hosts) }
+        if hosts.is_empty() { Resolution::Unknown } else { Resolution::Hosts(hosts) }
     };
     match front {
         [] => hosts(service),
-        [protocol] if udp(protocol).is_some() => Meaning::Empty,
+        [protocol] if udp(protocol).is_some() => Resolution::Empty,
         [one] => match (one.parse::<u32>(), allocation(one)) {
             (Ok(index), _) => some(&|replica| replica.index == index),
             (_, Some(alloc)) => some(&|replica| replica.alloc == alloc),
-            _ => Meaning::Unknown,
+            _ => Resolution::Unknown,
         },
         [port, protocol] if port.starts_with('_') && udp(protocol).is_some() => {
-            let which = Which { port: port.strip_prefix('_'), udp: udp(protocol) };
+            let which = PortFilter { port: port.strip_prefix('_'), udp: udp(protocol) };
             ports(service, (project, job), which)
         }
         // The host of a port that is published on an address of its own.
@@ -82,9 +87,9 @@ fn own(known: &Known, labels: &[String]) -> Meaning {
                 let port = replica.ports.iter().find(|(port, ..)| *port == at)?;
                 port.2.clone().or_else(|| Some(replica.host.clone()))
             });
-            own.map_or(Meaning::Unknown, |host| Meaning::Hosts(vec![host]))
+            own.map_or(Resolution::Unknown, |host| Resolution::Hosts(vec![host]))
         }
-        _ => Meaning::Unknown,
+        _ => Resolution::Unknown,
     }
 }
 
@@ -100,12 +105,12 @@ fn allocation(label: &str) -> Option<u64> {
     label.strip_prefix('a')?.parse().ok()
 }
 
-fn hosts(service: &Arc<Service>) -> Meaning {
-    Meaning::Hosts(service.replicas.iter().map(|replica| replica.host.clone()).collect())
+fn hosts(service: &Arc<Service>) -> Resolution {
+    Resolution::Hosts(service.replicas.iter().map(|replica| replica.host.clone()).collect())
 }
 
 /// The ports of all replicas.
-fn ports(service: &Service, (project, job): (&str, &str), which: Which<'_>) -> Meaning {
+fn ports(service: &Service, (project, job): (&str, &str), which: PortFilter<'_>) -> Resolution {
     let is_meant = |at: usize| {
         service.ports.get(at).is_some_and(|port| {
             which.port.is_none_or(|name| port.name == name)
@@ -113,7 +118,7 @@ fn ports(service: &Service, (project, job): (&str, &str), which: Which<'_>) -> M
         })
     };
     if !(0..service.ports.len()).any(is_meant) {
-        return Meaning::Unknown;
+        return Resolution::Unknown;
     }
     let mut found = Vec::new();
     for replica in &service.replicas {
@@ -122,32 +127,79 @@ fn ports(service: &Service, (project, job): (&str, &str), which: Which<'_>) -> M
             let name = [format!("a{}", replica.alloc), job.into(), project.into(), DOMAIN.into()];
             let name = port.into_iter().chain(name).collect();
             let host = own.as_ref().unwrap_or(&replica.host).clone();
-            found.push((*number, Target { name, host }));
+            found.push((*number, SrvTarget { name, host }));
         }
     }
-    Meaning::Ports(found)
+    Resolution::Ports(found)
 }
 
-/// A name as Mesos-DNS had it: `web.shop.marathon.mesos`, `_web.shop._tcp.marathon.mesos`,
-/// `_http._web.shop._tcp.marathon.mesos`, `web.shop.marathon.slave.mesos` and `leader.mesos`.
-fn of_mesos(known: &Known, domain: &[String], labels: &[String]) -> Meaning {
-    let Some((framework, parent)) = domain.split_first() else { return Meaning::Foreign };
-    let Some(front) = labels.strip_suffix(domain) else {
-        let Some(front) = labels.strip_suffix(parent).filter(|_| !parent.is_empty()) else {
-            return Meaning::Foreign;
-        };
-        return match front {
-            [leader] if leader == "leader" || leader == "master" => Meaning::Leader,
-            [app @ .., known_as, slave] if known_as == framework && slave == "slave" => {
-                app_of(known, &app.join("."))
-                    .map_or(Meaning::Unknown, |(service, _)| hosts(service))
+/// The default ports in the SRV records of Mesos' own programs; only the hosts of these records are
+/// meaningful.
+const MASTER_PORT: u16 = 5050;
+const AGENT_PORT: u16 = 5051;
+const MARATHON_PORT: u16 = 8080;
+
+/// Resolves a Mesos-DNS name. `domain` is that of Marathon's apps, for example `marathon.mesos`.
+fn resolve_mesos(known: &ServiceCatalog, domain: &[String], labels: &[String]) -> Resolution {
+    let Some((framework, parent)) = domain.split_first() else { return Resolution::Foreign };
+    match labels.strip_suffix(domain) {
+        Some([]) => Resolution::Leader,
+        Some([name, tcp]) if name == "_framework" && tcp == "_tcp" => {
+            srv_record(MARATHON_PORT, domain.to_vec(), [known.leader.as_str()])
+        }
+        Some(front) => resolve_app(known, front),
+        None => match labels.strip_suffix(parent).filter(|_| !parent.is_empty()) {
+            Some([front @ .., known_as, slave]) if known_as == framework && slave == "slave" => {
+                resolve_app(known, front)
             }
-            _ => Meaning::Foreign,
-        };
+            Some(front) => resolve_cluster(known, front, parent),
+            None => Resolution::Foreign,
+        },
+    }
+}
+
+/// `leader`, `master`, `master0`, `slave`, and their SRV records such as `_leader._tcp`.
+fn resolve_cluster(known: &ServiceCatalog, front: &[String], domain: &[String]) -> Resolution {
+    let (role, is_srv) = match front {
+        [role] => (role.as_str(), false),
+        [role, protocol] if role.starts_with('_') && udp(protocol).is_some() => (&role[1..], true),
+        _ => return Resolution::Foreign,
     };
+    let leader = known.leader.as_str();
+    let (port, hosts): (u16, BTreeSet<&str>) = match role {
+        "leader" => (MASTER_PORT, [leader].into()),
+        "master" => (MASTER_PORT, known.server_hosts().chain([leader]).collect()),
+        "slave" => (AGENT_PORT, known.nodes()),
+        _ => match role.strip_prefix("master").and_then(|number| number.parse().ok()) {
+            Some(number) => match known.server_hosts().nth(number) {
+                Some(host) => (MASTER_PORT, [host].into()),
+                None => return Resolution::Unknown,
+            },
+            None => return Resolution::Foreign,
+        },
+    };
+    if is_srv {
+        srv_record(port, [&[role.to_owned()], domain].concat(), hosts)
+    } else {
+        Resolution::Hosts(hosts.into_iter().map(str::to_owned).collect())
+    }
+}
+
+/// One SRV record, whose target is the name of these hosts.
+fn srv_record<'h>(
+    port: u16,
+    name: Vec<String>,
+    hosts: impl IntoIterator<Item = &'h str>,
+) -> Resolution {
+    let first = hosts.into_iter().next();
+    Resolution::Ports(Vec::from_iter(
+        first.map(|host| (port, SrvTarget { name, host: host.to_owned() })),
+    ))
+}
+
+/// `web-shop` or `web.shop`, `_web-shop._tcp`, and `_http._web-shop._tcp`.
+fn resolve_app(known: &ServiceCatalog, front: &[String]) -> Resolution {
     let (front, protocol) = match front {
-        // Where Marathon itself was.
-        [] => return Meaning::Leader,
         [front @ .., last] if udp(last).is_some() => (front, udp(last)),
         front => (front, None),
     };
@@ -160,21 +212,24 @@ fn of_mesos(known: &Known, domain: &[String], labels: &[String]) -> Meaning {
             let app = if protocol.is_some() { plain(app) } else { app.clone() };
             (None, std::iter::once(app).chain(rest.iter().cloned()))
         }
-        [] => return Meaning::Empty,
+        [] => return Resolution::Empty,
     };
-    let Some((service, owner)) = app_of(known, &app.collect::<Vec<_>>().join(".")) else {
-        return Meaning::Unknown;
+    let Some((service, owner)) = find_app(known, &app.collect::<Vec<_>>().join(".")) else {
+        return Resolution::Unknown;
     };
     match protocol {
         None => hosts(service),
         udp => {
             let (project, job) = owner;
-            ports(service, (project, job), Which { port: port.as_deref(), udp })
+            ports(service, (project, job), PortFilter { port: port.as_deref(), udp })
         }
     }
 }
 
-fn app_of<'k>(known: &'k Known, name: &str) -> Option<(&'k Arc<Service>, &'k (String, String))> {
+fn find_app<'k>(
+    known: &'k ServiceCatalog,
+    name: &str,
+) -> Option<(&'k Arc<Service>, &'k (String, String))> {
     let owner = known.legacy(name)?;
     Some((known.service(&owner.0, &owner.1)?, owner))
 }

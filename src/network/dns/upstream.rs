@@ -1,4 +1,4 @@
-//! The host's own resolvers, which answer all other names. Questions and answers pass unchanged.
+//! Forwards all other names to the host's resolvers. Queries and responses pass unchanged.
 
 use std::fs;
 use std::io;
@@ -12,59 +12,60 @@ use tokio::time::Instant;
 
 use super::lock;
 
-/// The host's settings, and those behind systemd-resolved.
-const SETTINGS: &str = "/etc/resolv.conf";
-const BEHIND_SYSTEMD: &str = "/run/systemd/resolve/resolv.conf";
-/// The addresses of systemd-resolved, which may ask here in turn.
-const SYSTEMD: [IpAddr; 2] =
+/// The host's resolver configuration, and the one that systemd-resolved uses.
+const RESOLV_CONF: &str = "/etc/resolv.conf";
+const SYSTEMD_RESOLV_CONF: &str = "/run/systemd/resolve/resolv.conf";
+/// The addresses of systemd-resolved, which may forward back to this server.
+const SYSTEMD_ADDRESSES: [IpAddr; 2] =
     [IpAddr::V4(Ipv4Addr::new(127, 0, 0, 53)), IpAddr::V4(Ipv4Addr::new(127, 0, 0, 54))];
 /// How long the settings are used before they are read again.
-const SETTINGS_LAST: Duration = Duration::from_secs(5);
+const RESOLV_CONF_TTL: Duration = Duration::from_secs(5);
 /// How long one resolver may take.
-const ANSWER_WAIT: Duration = Duration::from_secs(2);
-/// Resolvers that are asked for one question. Internal.
-const ASKED_MAX: usize = 3;
+const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+/// Resolvers that are tried for one query. Internal.
+const RESOLVERS_MAX: usize = 3;
 
 /// The host's resolvers.
 #[derive(Debug, Default)]
 pub(super) struct Upstreams(Mutex<Option<(Instant, Vec<IpAddr>)>>);
 
 impl Upstreams {
-    /// Asks the resolvers in turn, but for those that are this server. If none answers, the answer says
-    /// so.
-    pub(super) async fn ask(
+    /// Tries the resolvers in turn, skipping this server's own addresses. If none answers, returns
+    /// an error response.
+    pub(super) async fn forward(
         &self,
         question: &[u8],
         tcp: bool,
         is_own: &(dyn Fn(IpAddr) -> bool + Sync),
     ) -> Vec<u8> {
         let servers = self.servers();
-        let others = servers.iter().filter(|server| !is_own(**server)).take(ASKED_MAX);
+        let others = servers.iter().filter(|server| !is_own(**server)).take(RESOLVERS_MAX);
         for server in others {
             let server = SocketAddr::new(*server, 53);
             let asked = async {
                 if tcp {
-                    over_tcp(server, question).await
+                    query_tcp(server, question).await
                 } else {
-                    over_udp(server, question).await
+                    query_udp(server, question).await
                 }
             };
-            match tokio::time::timeout(ANSWER_WAIT, asked).await {
+            match tokio::time::timeout(QUERY_TIMEOUT, asked).await {
                 Ok(Ok(answer)) => return answer,
                 Ok(Err(error)) => tracing::debug!(%server, %error, "a resolver did not answer"),
                 Err(_) => tracing::debug!(%server, "a resolver did not answer in time"),
             }
         }
-        failed(question)
+        failure_response(question)
     }
 
     fn servers(&self) -> Vec<IpAddr> {
         let mut known = lock(&self.0);
-        if let Some((_, servers)) = known.as_ref().filter(|(at, _)| at.elapsed() < SETTINGS_LAST) {
+        if let Some((_, servers)) = known.as_ref().filter(|(at, _)| at.elapsed() < RESOLV_CONF_TTL)
+        {
             return servers.clone();
         }
         let read = |path| fs::read_to_string(path).unwrap_or_default();
-        let servers = resolvers(&read(SETTINGS), || read(BEHIND_SYSTEMD));
+        let servers = resolvers(&read(RESOLV_CONF), || read(SYSTEMD_RESOLV_CONF));
         *known = Some((Instant::now(), servers.clone()));
         servers
     }
@@ -78,20 +79,20 @@ fn resolvers(settings: &str, behind_systemd: impl FnOnce() -> String) -> Vec<IpA
         named.filter_map(address).collect()
     };
     let mut found = servers(settings);
-    if found.iter().any(|server| SYSTEMD.contains(server)) {
+    if found.iter().any(|server| SYSTEMD_ADDRESSES.contains(server)) {
         found = servers(&behind_systemd());
     }
-    found.retain(|server| !SYSTEMD.contains(server));
+    found.retain(|server| !SYSTEMD_ADDRESSES.contains(server));
     found
 }
 
-/// The domains in which this host searches names, for containers that get a further one.
+/// This host's search domains, for containers that get an additional one.
 pub fn search_domains() -> Vec<String> {
-    searched(&fs::read_to_string(SETTINGS).unwrap_or_default())
+    parse_search_domains(&fs::read_to_string(RESOLV_CONF).unwrap_or_default())
 }
 
-/// Of several lines, the last one counts.
-fn searched(settings: &str) -> Vec<String> {
+/// Parses the search domains; of several lines, the last one counts.
+fn parse_search_domains(settings: &str) -> Vec<String> {
     let words = settings.lines().rev().find_map(|line| {
         let mut words = line.split_whitespace();
         matches!(words.next(), Some("search" | "domain")).then_some(words)
@@ -99,20 +100,20 @@ fn searched(settings: &str) -> Vec<String> {
     words.into_iter().flatten().filter(|word| *word != ".").map(str::to_owned).collect()
 }
 
-/// The answer that no resolver could be reached.
-fn failed(question: &[u8]) -> Vec<u8> {
+/// The response when no resolver could be reached.
+fn failure_response(question: &[u8]) -> Vec<u8> {
     // The header alone: a response, recursion available, server failure.
     let id = question.get(..2).unwrap_or(&[0, 0]);
     let recursion = question.get(2).map_or(0, |flags| flags & 1);
     [id, &[0x80 | recursion, 0x82], &[0; 8]].concat()
 }
 
-async fn over_udp(server: SocketAddr, question: &[u8]) -> io::Result<Vec<u8>> {
+async fn query_udp(server: SocketAddr, question: &[u8]) -> io::Result<Vec<u8>> {
     let any: IpAddr = match server {
         SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
         SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
     };
-    // A port of its own for each question, so that nobody else can guess where to answer.
+    // A new source port for each query, so that a forged answer has to guess it.
     let socket = UdpSocket::bind((any, 0)).await?;
     socket.connect(server).await?;
     socket.send(question).await?;
@@ -126,7 +127,7 @@ async fn over_udp(server: SocketAddr, question: &[u8]) -> io::Result<Vec<u8>> {
     }
 }
 
-async fn over_tcp(server: SocketAddr, question: &[u8]) -> io::Result<Vec<u8>> {
+async fn query_tcp(server: SocketAddr, question: &[u8]) -> io::Result<Vec<u8>> {
     let mut stream = TcpStream::connect(server).await?;
     let length = u16::try_from(question.len()).map_err(io::Error::other)?;
     stream.write_all(&[&length.to_be_bytes(), question].concat()).await?;
@@ -157,8 +158,8 @@ mod tests {
     #[test]
     fn the_last_line_says_where_names_are_searched() {
         let text = "search a.example\nnameserver 10.0.0.1\nsearch b.example c.example .\n";
-        assert_eq!(searched(text), ["b.example", "c.example"]);
-        assert_eq!(searched("domain d.example"), ["d.example"]);
-        assert!(searched("").is_empty());
+        assert_eq!(parse_search_domains(text), ["b.example", "c.example"]);
+        assert_eq!(parse_search_domains("domain d.example"), ["d.example"]);
+        assert!(parse_search_domains("").is_empty());
     }
 }

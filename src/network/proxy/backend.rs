@@ -1,5 +1,5 @@
-//! A port of a service behind a proxy: chooses the replica for each request, and refuses what would be too
-//! much.
+//! A port of a service behind a proxy: picks the replica for each request, and enforces the request
+//! limit and the retry budget.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -7,29 +7,29 @@ use std::sync::atomic::{AtomicI64, AtomicU32, AtomicUsize, Ordering::Relaxed};
 
 use arc_swap::ArcSwap;
 
-use super::counts::Counts;
+use super::counters::BackendCounters;
 use super::replica::Replica;
-use crate::model::expose::{Balance, Exposed};
+use crate::model::expose::{Balance, ExposeSpec};
 
-/// What a request adds to what may be spent on retries, and what a retry costs.
-const REQUEST_EARNS: i64 = 1;
-const RETRY_COSTS: i64 = 5;
-/// The most that can be saved up: retries of a service that is hardly used. Internal.
-const SAVED_MOST: i64 = 20 * RETRY_COSTS;
+/// What a request adds to the retry budget, and what a retry takes from it.
+const REQUEST_CREDIT: i64 = 1;
+const RETRY_COST: i64 = 5;
+/// The cap of the retry budget, which allows retries for a service with little traffic. Internal.
+const RETRY_BUDGET_CAP: i64 = 20 * RETRY_COST;
 
 /// The replicas of a port that receive traffic.
 #[derive(Debug, Default)]
-pub(super) struct Replicas {
-    pub(super) usual: Vec<Arc<Replica>>,
+pub(super) struct ReplicaPool {
+    pub(super) stable: Vec<Arc<Replica>>,
     /// Those of a version that is not promoted yet, if it has a share of its own.
     pub(super) canaries: Vec<Arc<Replica>>,
-    /// What the canaries get, in thousandths.
+    /// The canaries' share of requests, in thousandths.
     pub(super) share: usize,
 }
 
-impl Replicas {
+impl ReplicaPool {
     pub(super) fn all(&self) -> impl Iterator<Item = &Arc<Replica>> {
-        self.usual.iter().chain(&self.canaries)
+        self.stable.iter().chain(&self.canaries)
     }
 }
 
@@ -39,30 +39,34 @@ pub(super) struct Backend {
     pub(super) project: String,
     pub(super) job: String,
     pub(super) port: String,
-    pub(super) exposed: Exposed,
-    pub(super) replicas: ArcSwap<Replicas>,
-    pub(super) counts: Arc<Counts>,
-    /// Requests and connections at the moment.
+    pub(super) exposed: ExposeSpec,
+    pub(super) replicas: ArcSwap<ReplicaPool>,
+    pub(super) counts: Arc<BackendCounters>,
+    /// Requests and connections in flight.
     pub(super) active: AtomicU32,
-    turns: AtomicUsize,
-    /// Of the usual replicas, and of the canaries.
+    picks: AtomicUsize,
+    /// Round-robin counters of the stable replicas and of the canaries.
     next: [AtomicUsize; 2],
-    saved: AtomicI64,
+    retry_budget: AtomicI64,
 }
 
-/// Who asks for a replica.
+/// The inputs for picking a replica.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Asking<'a> {
+pub(super) struct PickContext<'a> {
     pub(super) from: IpAddr,
-    /// The allocation that the client had before.
-    pub(super) before: Option<u64>,
+    /// The allocation that served the client before.
+    pub(super) sticky_alloc: Option<u64>,
     /// Allocations that have just failed.
     pub(super) failed: &'a [u64],
     pub(super) now: u64,
 }
 
 impl Backend {
-    pub(super) fn new(id: (&str, &str, &str), exposed: Exposed, counts: Arc<Counts>) -> Self {
+    pub(super) fn new(
+        id: (&str, &str, &str),
+        exposed: ExposeSpec,
+        counts: Arc<BackendCounters>,
+    ) -> Self {
         let (project, job, port) = id;
         Self {
             project: project.to_owned(),
@@ -72,67 +76,68 @@ impl Backend {
             replicas: ArcSwap::default(),
             counts,
             active: AtomicU32::new(0),
-            turns: AtomicUsize::new(0),
+            picks: AtomicUsize::new(0),
             next: Default::default(),
-            saved: AtomicI64::new(SAVED_MOST),
+            retry_budget: AtomicI64::new(RETRY_BUDGET_CAP),
         }
     }
 
-    /// Its name for people.
+    /// Its display name.
     pub(super) fn name(&self) -> String {
         format!("{}/{}:{}", self.project, self.job, self.port)
     }
 
-    /// Counts one more request; none if there are too many.
-    pub(super) fn enter(self: &Arc<Self>) -> Option<Entered> {
-        let entered = Entered(self.clone());
+    /// Admits one more request; none if the limit is reached.
+    pub(super) fn try_acquire(self: &Arc<Self>) -> Option<BackendPermit> {
+        let permit = BackendPermit(self.clone());
         let before = self.active.fetch_add(1, Relaxed);
-        if self.saved.load(Relaxed) < SAVED_MOST {
-            self.saved.fetch_add(REQUEST_EARNS, Relaxed);
+        if self.retry_budget.load(Relaxed) < RETRY_BUDGET_CAP {
+            self.retry_budget.fetch_add(REQUEST_CREDIT, Relaxed);
         }
-        (before < self.exposed.max_requests).then_some(entered)
+        (before < self.exposed.max_requests).then_some(permit)
     }
 
     /// Whether a request may be tried once more: a fifth of all at most, so that a service that is down
     /// does not get many times its usual load.
     pub(super) fn may_retry(&self) -> bool {
-        let may = self.saved.fetch_sub(RETRY_COSTS, Relaxed) >= RETRY_COSTS;
-        match may {
-            true => self.counts.retries.fetch_add(1, Relaxed),
-            false => self.saved.fetch_add(RETRY_COSTS, Relaxed).unsigned_abs(),
+        let may = self.retry_budget.fetch_sub(RETRY_COST, Relaxed) >= RETRY_COST;
+        if may {
+            self.counts.retries.fetch_add(1, Relaxed)
+        } else {
+            self.retry_budget.fetch_add(RETRY_COST, Relaxed).unsigned_abs()
         };
         may
     }
 
     /// The replica for a request.
-    pub(super) fn pick(&self, asking: Asking<'_>) -> Option<Arc<Replica>> {
+    pub(super) fn pick(&self, context: PickContext<'_>) -> Option<Arc<Replica>> {
         let replicas = self.replicas.load();
         let is_good = |replica: &&Arc<Replica>| {
-            replica.is_in(asking.now) && !asking.failed.contains(&replica.alloc)
+            replica.is_available(context.now) && !context.failed.contains(&replica.alloc)
         };
-        if let Some(before) = asking.before
+        if let Some(before) = context.sticky_alloc
             && let Some(same) = replicas.all().find(|replica| replica.alloc == before)
             && is_good(&same)
         {
-            same.is_asked(asking.now);
+            same.record_pick(context.now);
             return Some(same.clone());
         }
         // Spread evenly: each 20th request for 5 %.
-        let turn = self.turns.fetch_add(1, Relaxed);
+        let turn = self.picks.fetch_add(1, Relaxed);
         let is_canary = (turn % 1000) * replicas.share % 1000 < replicas.share;
-        let groups = [(&replicas.usual, 0), (&replicas.canaries, 1)];
+        let groups = [(&replicas.stable, 0), (&replicas.canaries, 1)];
         let order = if is_canary { [1, 0] } else { [0, 1] };
         let picked =
             order.iter().filter_map(|group| groups.get(*group)).find_map(|(group, which)| {
                 let next = self.next.get(*which)?;
-                self.choose(group, next, asking.from, is_good)
+                self.choose(group, next, context.from, is_good)
             });
         if let Some(picked) = &picked {
-            picked.is_asked(asking.now);
+            picked.record_pick(context.now);
         }
         // If all are left out, any is better than none.
         picked.or_else(|| {
-            let is_new = |replica: &&Arc<Replica>| !asking.failed.contains(&replica.alloc);
+            let is_new = |replica: &&Arc<Replica>| !context.failed.contains(&replica.alloc);
             let left: Vec<_> = replicas.all().filter(is_new).collect();
             left.get(turn % left.len().max(1)).map(|replica| (*replica).clone())
         })
@@ -159,8 +164,8 @@ impl Backend {
     }
 }
 
-/// How well an address and a replica fit: each address has its own order of all replicas, so that when one
-/// leaves, only its clients move.
+/// The rendezvous hash of a client address and a replica: each address has its own order of all
+/// replicas, so that when one leaves, only its clients move.
 fn affinity(from: IpAddr, alloc: u64) -> u64 {
     let bits = match from {
         IpAddr::V4(v4) => u128::from(v4.to_bits()),
@@ -175,31 +180,31 @@ fn affinity(from: IpAddr, alloc: u64) -> u64 {
     mixed ^ (mixed >> 31)
 }
 
-/// A request or connection that is being passed on.
+/// Counts a request or connection against its backend's limit until dropped.
 #[derive(Debug)]
-pub(super) struct Entered(pub(super) Arc<Backend>);
+pub(super) struct BackendPermit(pub(super) Arc<Backend>);
 
-impl Drop for Entered {
+impl Drop for BackendPermit {
     fn drop(&mut self) {
         self.0.active.fetch_sub(1, Relaxed);
     }
 }
 
-/// A request or connection that a replica has.
+/// Counts a request or connection as active on a replica until dropped.
 #[derive(Debug)]
-pub(super) struct Given {
+pub(super) struct ReplicaGuard {
     pub(super) replica: Arc<Replica>,
-    _entered: Arc<Entered>,
+    _permit: Arc<BackendPermit>,
 }
 
-impl Given {
-    pub(super) fn new(entered: Arc<Entered>, replica: Arc<Replica>) -> Self {
+impl ReplicaGuard {
+    pub(super) fn new(permit: Arc<BackendPermit>, replica: Arc<Replica>) -> Self {
         replica.active.fetch_add(1, Relaxed);
-        Self { replica, _entered: entered }
+        Self { replica, _permit: permit }
     }
 }
 
-impl Drop for Given {
+impl Drop for ReplicaGuard {
     fn drop(&mut self) {
         self.replica.active.fetch_sub(1, Relaxed);
     }
@@ -219,17 +224,17 @@ mod tests {
     }
 
     fn backend(balance: Balance, usual: &[u64], canaries: &[u64], share: usize) -> Arc<Backend> {
-        let exposed = Exposed { balance, ..Exposed::new(Mode::Http) };
+        let exposed = ExposeSpec { balance, ..ExposeSpec::new(Mode::Http) };
         let backend = Backend::new(("default", "web", "http"), exposed, Arc::default());
         let all = |allocs: &[u64]| allocs.iter().map(|alloc| replica(*alloc)).collect();
-        let replicas = Replicas { usual: all(usual), canaries: all(canaries), share };
+        let replicas = ReplicaPool { stable: all(usual), canaries: all(canaries), share };
         backend.replicas.store(Arc::new(replicas));
         Arc::new(backend)
     }
 
     fn ask(backend: &Backend, failed: &[u64], now: u64) -> Option<u64> {
-        let asking = Asking { from: FROM, before: None, failed, now };
-        backend.pick(asking).map(|replica| replica.alloc)
+        let context = PickContext { from: FROM, sticky_alloc: None, failed, now };
+        backend.pick(context).map(|replica| replica.alloc)
     }
 
     #[test]
@@ -252,21 +257,21 @@ mod tests {
         let backend = backend(Balance::RoundRobin, &[1, 2], &[], 0);
         assert_eq!([1, 2].map(|failed| ask(&backend, &[failed], 0)), [Some(2), Some(1)]);
         assert_eq!(ask(&backend, &[1, 2], 0), None);
-        let first = backend.replicas.load().usual[0].clone();
-        first.has_failed(0, 0, true);
+        let first = backend.replicas.load().stable[0].clone();
+        first.record_failure(0, 0, true);
         assert!((0..4).all(|_| ask(&backend, &[], 0) == Some(2)));
         // All are left out.
-        let second = backend.replicas.load().usual[1].clone();
-        second.has_failed(0, 0, true);
+        let second = backend.replicas.load().stable[1].clone();
+        second.record_failure(0, 0, true);
         assert!(ask(&backend, &[], 0).is_some());
     }
 
     #[test]
     fn balance_says_which_replica_is_next() {
         let least = backend(Balance::LeastRequests, &[1, 2, 3], &[], 0);
-        let busy = least.replicas.load().usual[0].clone();
-        let entered = Arc::new(least.enter().unwrap());
-        let given = Given::new(entered, busy);
+        let busy = least.replicas.load().stable[0].clone();
+        let permit = Arc::new(least.try_acquire().unwrap());
+        let given = ReplicaGuard::new(permit, busy);
         assert!((0..6).all(|_| ask(&least, &[], 0) != Some(1)));
         drop(given);
         assert_eq!(least.active.load(Relaxed), 0);
@@ -275,12 +280,12 @@ mod tests {
         assert!((0..6).all(|_| ask(&source, &[], 0) == same));
         let of = |last: u8| {
             let from = IpAddr::from([10, 0, 0, last]);
-            let asking = Asking { from, before: None, failed: &[], now: 0 };
-            source.pick(asking).unwrap().alloc
+            let context = PickContext { from, sticky_alloc: None, failed: &[], now: 0 };
+            source.pick(context).unwrap().alloc
         };
         let chosen: std::collections::BTreeSet<u64> = (0..50).map(of).collect();
         assert_eq!(chosen.len(), 3);
-        let sticky = Asking { from: FROM, before: Some(2), failed: &[], now: 0 };
+        let sticky = PickContext { from: FROM, sticky_alloc: Some(2), failed: &[], now: 0 };
         assert_eq!(source.pick(sticky).unwrap().alloc, 2);
     }
 
@@ -288,13 +293,13 @@ mod tests {
     fn requests_and_retries_have_a_limit() {
         let mut backend = backend(Balance::RoundRobin, &[1], &[], 0);
         Arc::get_mut(&mut backend).unwrap().exposed.max_requests = 2;
-        let entered: Vec<_> = (0..2).map(|_| backend.enter().unwrap()).collect();
-        assert!(backend.enter().is_none());
-        drop(entered);
-        assert!(backend.enter().is_some());
+        let permit: Vec<_> = (0..2).map(|_| backend.try_acquire().unwrap()).collect();
+        assert!(backend.try_acquire().is_none());
+        drop(permit);
+        assert!(backend.try_acquire().is_some());
         let retries = (0..1000).filter(|_| backend.may_retry()).count();
         assert_eq!(retries, 20);
-        (0..10).for_each(|_| drop(backend.enter()));
+        (0..10).for_each(|_| drop(backend.try_acquire()));
         assert_eq!((0..1000).filter(|_| backend.may_retry()).count(), 2);
     }
 }

@@ -1,5 +1,5 @@
-//! The bodies of requests and responses on their way through the proxy. Nothing is gathered: each part
-//! is passed on when it comes.
+//! Request and response bodies in the proxy. Nothing is buffered: each frame is forwarded as it
+//! arrives.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -11,59 +11,60 @@ use bytes::Bytes;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use tokio::time::Sleep;
 
-use super::backend::Given;
-use super::replica::Line;
+use super::backend::ReplicaGuard;
+use super::replica::Http1Conn;
 
 /// How long a client may send nothing in the middle of a request.
-const SILENCE: Duration = Duration::from_secs(30);
+const BODY_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The body of a request.
 #[derive(Debug, Default)]
-pub(super) struct Upload {
+pub(super) struct RequestBody {
     body: Option<Incoming>,
-    /// Grows with each part, so that one sees whether it goes on.
-    moved: Arc<AtomicUsize>,
-    /// Whether the client may be silent for as long as it likes.
-    calm: bool,
-    silent: Option<Pin<Box<Sleep>>>,
+    /// Incremented for each frame, to detect progress.
+    progress: Arc<AtomicUsize>,
+    /// Whether the idle timeout is disabled.
+    may_idle: bool,
+    idle_timer: Option<Pin<Box<Sleep>>>,
 }
 
-impl Upload {
-    pub(super) fn new(body: Incoming, moved: Arc<AtomicUsize>, calm: bool) -> Self {
-        Self { body: Some(body), moved, calm, silent: None }
+impl RequestBody {
+    pub(super) fn new(body: Incoming, progress: Arc<AtomicUsize>, may_idle: bool) -> Self {
+        Self { body: Some(body), progress, may_idle, idle_timer: None }
     }
 }
 
-/// Why the rest of a request does not come.
+/// Why a request body is incomplete.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum UploadError {
+pub(super) enum RequestBodyError {
     #[error(transparent)]
     Broken(#[from] hyper::Error),
-    #[error("the client has sent nothing for {} s", SILENCE.as_secs())]
-    Silent,
+    #[error("the client has sent nothing for {} s", BODY_IDLE_TIMEOUT.as_secs())]
+    IdleTimeout,
 }
 
-impl Body for Upload {
+impl Body for RequestBody {
     type Data = Bytes;
-    type Error = UploadError;
+    type Error = RequestBodyError;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, UploadError>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, RequestBodyError>>> {
         let Some(body) = &mut self.body else { return Poll::Ready(None) };
         match Pin::new(body).poll_frame(cx) {
             Poll::Ready(frame) => {
-                self.silent = None;
-                self.moved.fetch_add(1, Relaxed);
-                Poll::Ready(frame.map(|frame| frame.map_err(UploadError::from)))
+                self.idle_timer = None;
+                self.progress.fetch_add(1, Relaxed);
+                Poll::Ready(frame.map(|frame| frame.map_err(RequestBodyError::from)))
             }
-            Poll::Pending if self.calm => Poll::Pending,
+            Poll::Pending if self.may_idle => Poll::Pending,
             Poll::Pending => {
-                let silent =
-                    self.silent.get_or_insert_with(|| Box::pin(tokio::time::sleep(SILENCE)));
+                let silent = self
+                    .idle_timer
+                    .get_or_insert_with(|| Box::pin(tokio::time::sleep(BODY_IDLE_TIMEOUT)));
                 ready!(silent.as_mut().poll(cx));
-                Poll::Ready(Some(Err(UploadError::Silent)))
+                Poll::Ready(Some(Err(RequestBodyError::IdleTimeout)))
             }
         }
     }
@@ -79,71 +80,75 @@ impl Body for Upload {
 
 /// The connection from which a response comes.
 #[derive(Debug)]
-pub(super) enum Source {
-    /// HTTP/1.1, with the thread that may use it again.
-    Line(Line, Option<usize>),
+pub(super) enum UpstreamConn {
+    /// HTTP/1.1, with the thread that may reuse it.
+    Http1(Http1Conn, Option<usize>),
     /// HTTP/2, shared with other requests.
-    Bundle { _count: Stream },
+    Http2 { _count: StreamGuard },
 }
 
-/// Counts a request of an HTTP/2 connection as long as it lives.
+/// Counts a request on an HTTP/2 connection until dropped.
 #[derive(Debug)]
-pub(super) struct Stream(Arc<AtomicUsize>);
+pub(super) struct StreamGuard(Arc<AtomicUsize>);
 
-impl Stream {
+impl StreamGuard {
     pub(super) fn new(all: &Arc<AtomicUsize>) -> Self {
         all.fetch_add(1, Relaxed);
         Self(all.clone())
     }
 }
 
-impl Drop for Stream {
+impl Drop for StreamGuard {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Relaxed);
     }
 }
 
-/// What a response needs until it has ended.
+/// The resources that a response holds until it ends.
 #[derive(Debug)]
-pub(super) struct Held {
-    given: Given,
-    source: Source,
+pub(super) struct ResponseGuard {
+    replica_guard: ReplicaGuard,
+    source: UpstreamConn,
 }
 
-impl Held {
-    /// The response is whole: its connection can have the next request.
+impl ResponseGuard {
+    /// The response is complete: its connection can be reused.
     fn end(self) {
-        if let Source::Line(line, Some(thread)) = self.source {
-            self.given.replica.keep(thread, line);
+        if let UpstreamConn::Http1(line, Some(thread)) = self.source {
+            self.replica_guard.replica.release(thread, line);
         }
     }
 }
 
 /// The body of a response.
 #[derive(Debug)]
-pub(super) enum Reply {
-    /// The proxy's own words.
+pub(super) enum ResponseBody {
+    /// Generated by the proxy.
     Text(Option<Bytes>),
-    /// What a replica says.
-    Passed(Incoming, Option<Box<Held>>),
+    /// Streamed from a replica.
+    Proxied(Incoming, Option<Box<ResponseGuard>>),
 }
 
-impl Reply {
+impl ResponseBody {
     pub(super) fn text(text: impl Into<Bytes>) -> Self {
         Self::Text(Some(text.into()).filter(|text: &Bytes| !text.is_empty()))
     }
 
-    pub(super) fn passed(body: Incoming, given: Given, source: Source) -> Self {
-        let held = Held { given, source };
+    pub(super) fn proxied(
+        body: Incoming,
+        replica_guard: ReplicaGuard,
+        source: UpstreamConn,
+    ) -> Self {
+        let held = ResponseGuard { replica_guard, source };
         if body.is_end_stream() {
             held.end();
-            return Self::Passed(body, None);
+            return Self::Proxied(body, None);
         }
-        Self::Passed(body, Some(Box::new(held)))
+        Self::Proxied(body, Some(Box::new(held)))
     }
 }
 
-impl Body for Reply {
+impl Body for ResponseBody {
     type Data = Bytes;
     type Error = hyper::Error;
 
@@ -153,7 +158,7 @@ impl Body for Reply {
     ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
         match &mut *self {
             Self::Text(text) => Poll::Ready(text.take().map(|text| Ok(Frame::data(text)))),
-            Self::Passed(body, held) => {
+            Self::Proxied(body, held) => {
                 let frame = ready!(Pin::new(&mut *body).poll_frame(cx));
                 let is_over = frame.is_none() || body.is_end_stream();
                 if matches!(frame, Some(Err(_))) {
@@ -170,7 +175,7 @@ impl Body for Reply {
     fn is_end_stream(&self) -> bool {
         match self {
             Self::Text(text) => text.is_none(),
-            Self::Passed(body, _) => body.is_end_stream(),
+            Self::Proxied(body, _) => body.is_end_stream(),
         }
     }
 
@@ -179,7 +184,7 @@ impl Body for Reply {
             Self::Text(text) => {
                 SizeHint::with_exact(text.as_ref().map_or(0, |text| text.len() as u64))
             }
-            Self::Passed(body, _) => body.size_hint(),
+            Self::Proxied(body, _) => body.size_hint(),
         }
     }
 }

@@ -1,42 +1,42 @@
-//! What a proxy has with the servers beside the copy of all services: it gets certificates, and tells
-//! what it does.
+//! A proxy's gRPC client, apart from the copy of all services: fetches certificates and reports the
+//! proxy's status.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use tokio_util::sync::CancellationToken;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 
 use super::certificates::{Certificates, Issuer};
-use crate::auth::authority::{Authority, MemberKey};
+use crate::auth::authority::{CertificateAuthority, MemberKey};
 use crate::clock::SharedClock;
 use crate::limits::RPC_MESSAGE_BYTES_MAX;
-use crate::model::proxy::Report;
-use crate::net::{self, SharedNet};
+use crate::model::proxy::ProxyStatus;
+use crate::net::{KeepAlive, MemberClient, SharedNet};
 use crate::rpc;
 use crate::rpc::v1::proxies_client::ProxiesClient;
 use crate::rpc::v1::{CertificatesRequest, CertifyRequest, HostCertificate, ProxyReport};
 use crate::services::Services;
 
 /// Timeout for connecting to a server, and for its answer.
-const LIMIT: Duration = Duration::from_secs(5);
-/// Pause after a stream has ended.
-const PAUSE: Duration = Duration::from_secs(1);
+const RPC_TIMEOUT: Duration = Duration::from_secs(5);
+/// Delay after a stream has ended.
+const RECONNECT_DELAY: Duration = Duration::from_secs(1);
 /// Interval of checks whether a connection is still alive.
-const KEEP_ALIVE: Duration = Duration::from_secs(10);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// What was said last of the connection to a server.
+/// The last logged state of the connection to a server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Link {
+enum ConnectionState {
     New,
     Up,
     Down,
 }
 
-/// The servers of a proxy.
+/// A proxy's client of the servers.
 #[derive(Debug, Clone)]
-pub struct Cluster {
+pub struct ProxyRpcClient {
     /// Connections to members of the cluster.
     pub net: SharedNet,
     /// For choosing a server.
@@ -48,30 +48,22 @@ pub struct Cluster {
 }
 
 async fn client(net: &SharedNet, server: &str) -> Result<ProxiesClient<Channel>, String> {
-    let endpoint = Endpoint::from_shared(format!("http://{server}"));
-    let endpoint = endpoint.map_err(|error| error.to_string())?;
-    let endpoint = endpoint.http2_keep_alive_interval(KEEP_ALIVE).keep_alive_timeout(KEEP_ALIVE);
-    let channel = net::connected(net, &endpoint, LIMIT).await.map_err(|error| {
-        // The outer errors only say that it failed.
-        let mut cause: &dyn std::error::Error = &error;
-        while let Some(deeper) = cause.source() {
-            cause = deeper;
-        }
-        cause.to_string()
-    })?;
+    let members =
+        MemberClient::new(net, RPC_TIMEOUT).keep_alive(KeepAlive::every(KEEP_ALIVE_INTERVAL));
+    let channel = members.connect(server).await.map_err(|error| error.to_string())?;
     Ok(ProxiesClient::new(channel).max_decoding_message_size(RPC_MESSAGE_BYTES_MAX))
 }
 
-impl Cluster {
+impl ProxyRpcClient {
     /// All servers that are known.
     pub fn servers(&self) -> Vec<String> {
         let known = self.services.read().servers.clone();
         if known.is_empty() { self.configured.clone() } else { known }
     }
 
-    /// Keeps the certificates as the cluster has them, until `stop`.
+    /// Keeps the certificates in sync with the cluster until `stop`.
     pub async fn follow(self, certificates: Certificates, stop: CancellationToken) {
-        let mut link = Link::New;
+        let mut link = ConnectionState::New;
         loop {
             let servers = self.servers();
             let turn = self.clock.random() as usize % servers.len().max(1);
@@ -81,9 +73,9 @@ impl Cluster {
                     () = stop.cancelled() => return,
                 };
                 if let Err(why) = ended
-                    && link != Link::Down
+                    && link != ConnectionState::Down
                 {
-                    link = Link::Down;
+                    link = ConnectionState::Down;
                     tracing::warn!(
                         server,
                         why,
@@ -93,7 +85,7 @@ impl Cluster {
                 }
             }
             tokio::select! {
-                () = tokio::time::sleep(PAUSE) => {}
+                () = tokio::time::sleep(RECONNECT_DELAY) => {}
                 () = stop.cancelled() => return,
             }
         }
@@ -103,13 +95,13 @@ impl Cluster {
         &self,
         server: &str,
         certificates: &Certificates,
-        link: &mut Link,
+        link: &mut ConnectionState,
     ) -> Result<(), String> {
         let refused = |status: tonic::Status| status.message().to_owned();
         let mut client = client(&self.net, server).await?;
         let lists = client.certificates(CertificatesRequest {}).await.map_err(refused)?;
         let mut lists = lists.into_inner();
-        if std::mem::replace(link, Link::Up) != Link::Up {
+        if std::mem::replace(link, ConnectionState::Up) != ConnectionState::Up {
             tracing::info!(server, "the proxy is connected");
         }
         let mut all = Vec::new();
@@ -118,7 +110,7 @@ impl Cluster {
             if list.more {
                 continue;
             }
-            certificates.set_answers(list.answers);
+            certificates.set_challenges(list.answers);
             if !list.answers_only {
                 certificates.set(std::mem::take(&mut all)).await;
             }
@@ -126,21 +118,21 @@ impl Cluster {
         Ok(())
     }
 
-    /// Tells all servers what the proxy does; each forgets it after a while.
-    pub async fn report(&self, report: &Report) {
+    /// Reports the proxy's status to all servers; a report expires after a while.
+    pub async fn report(&self, report: &ProxyStatus) {
         let Ok(packed) = rpc::pack(report) else { return };
         let packed = &packed;
         let servers = self.servers();
-        let told = servers.iter().map(|server| async move {
+        let sending = servers.iter().map(|server| async move {
             let request = ProxyReport { report: packed.clone().into() };
-            let told = async {
+            let sending = async {
                 client(&self.net, server).await?.report(request).await.map_err(|s| s.to_string())
             };
-            if let Ok(Err(why)) = tokio::time::timeout(LIMIT, told).await {
+            if let Ok(Err(why)) = tokio::time::timeout(RPC_TIMEOUT, sending).await {
                 tracing::debug!(server, "can't report: {why}");
             }
         });
-        join_all(told).await;
+        join_all(sending).await;
     }
 }
 
@@ -149,7 +141,7 @@ fn issued(chain: Vec<Bytes>, key: &MemberKey) -> HostCertificate {
     HostCertificate { chain, key, names: Vec::new() }
 }
 
-impl Issuer for Cluster {
+impl Issuer for ProxyRpcClient {
     fn issue(&self, host: String) -> BoxFuture<'static, Result<HostCertificate, String>> {
         let this = self.clone();
         Box::pin(async move {
@@ -164,7 +156,7 @@ impl Issuer for Cluster {
                         .await
                         .map_err(|status| status.message().to_owned())
                 };
-                match tokio::time::timeout(LIMIT, answer).await {
+                match tokio::time::timeout(RPC_TIMEOUT, answer).await {
                     Ok(Ok(reply)) => return Ok(issued(reply.into_inner().chain, &key)),
                     Ok(Err(error)) => why = error,
                     Err(_) => why = format!("{server} does not answer"),
@@ -175,17 +167,17 @@ impl Issuer for Cluster {
     }
 }
 
-/// Makes certificates that nobody trusts, for clusters without an authority.
+/// Issues untrusted certificates, for clusters without an authority.
 #[derive(Debug)]
-pub struct Unsigned(pub SharedClock);
+pub struct UntrustedIssuer(pub SharedClock);
 
-impl Issuer for Unsigned {
+impl Issuer for UntrustedIssuer {
     fn issue(&self, host: String) -> BoxFuture<'static, Result<HostCertificate, String>> {
         let now = self.0.now();
         Box::pin(async move {
             let signed = || {
                 let key = MemberKey::generate()?;
-                let authority = Authority::found(now)?;
+                let authority = CertificateAuthority::generate(now)?;
                 Ok::<_, crate::auth::authority::AuthorityError>((
                     authority.sign_for_host(&key.public(), &host, now)?,
                     key,

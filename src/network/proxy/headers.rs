@@ -1,5 +1,5 @@
-//! The headers that a proxy changes: those that only concern one connection, and those that tell a replica
-//! who its client is.
+//! The headers that a proxy changes: hop-by-hop headers, and those that identify the client to a
+//! replica.
 
 use http::header::{
     CONNECTION, CONTENT_TYPE, COOKIE, EXPECT, FORWARDED, HOST, SET_COOKIE, TE, TRANSFER_ENCODING,
@@ -15,26 +15,26 @@ const FORWARDED_PORT: HeaderName = HeaderName::from_static("x-forwarded-port");
 const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
 const PROXY_CONNECTION: HeaderName = HeaderName::from_static("proxy-connection");
-/// What the names of all such headers begin with.
+/// The prefix of all such headers.
 const FORWARDED_PREFIX: &str = "x-forwarded-";
-/// What the names of the cookies begin with that keep a client at its replica.
-const STICKY: &str = "orch-replica-";
+/// The prefix of the cookies for sticky sessions.
+const STICKY_COOKIE_PREFIX: &str = "orch-replica-";
 
-/// What a connection says of its requests.
+/// Properties of a client's connection, for the `X-Forwarded-*` headers.
 #[derive(Debug)]
-pub(super) struct Origin {
+pub(super) struct ClientOrigin {
     /// The client's address.
     pub(super) address: HeaderValue,
-    /// The port at which it came.
+    /// The port that it connected to.
     pub(super) port: HeaderValue,
     /// `http` or `https`.
     pub(super) proto: HeaderValue,
-    /// Whether it is another proxy, which tells who its client is.
+    /// Whether it is a trusted proxy, whose headers identify the original client.
     pub(super) trusted: bool,
 }
 
-/// Removes what only concerns the connection on which it came.
-fn of_connection(headers: &mut HeaderMap) {
+/// Removes the hop-by-hop headers.
+fn remove_hop_by_hop(headers: &mut HeaderMap) {
     let named: Vec<HeaderName> = headers
         .get_all(CONNECTION)
         .iter()
@@ -48,13 +48,13 @@ fn of_connection(headers: &mut HeaderMap) {
     }
 }
 
-/// Whether the client speaks TLS, as far as one may believe it.
-pub(super) fn is_secure(headers: &HeaderMap, origin: &Origin) -> bool {
-    let told = headers.get(FORWARDED_PROTO).filter(|_| origin.trusted);
-    told.unwrap_or(&origin.proto).as_bytes().eq_ignore_ascii_case(b"https")
+/// Whether the client uses TLS; the header counts only from a trusted proxy.
+pub(super) fn is_secure(headers: &HeaderMap, origin: &ClientOrigin) -> bool {
+    let forwarded = headers.get(FORWARDED_PROTO).filter(|_| origin.trusted);
+    forwarded.unwrap_or(&origin.proto).as_bytes().eq_ignore_ascii_case(b"https")
 }
 
-/// Whether a client wants to go on with another protocol, such as WebSocket.
+/// Whether a client requests a protocol upgrade, for example to WebSocket.
 pub(super) fn wants_upgrade(request: &request::Parts) -> bool {
     let has_token = |value: &HeaderValue| {
         let value = value.to_str().unwrap_or_default();
@@ -71,12 +71,16 @@ pub(super) fn is_grpc(request: &request::Parts) -> bool {
     request.version == Version::HTTP_2 && kind.is_some_and(|k| k.starts_with(b"application/grpc"))
 }
 
-/// Makes a client's headers those that its replica gets.
-pub(super) fn to_replica(request: &mut request::Parts, host: &HeaderValue, origin: &Origin) {
+/// Rewrites a request's headers for the replica.
+pub(super) fn rewrite_request(
+    request: &mut request::Parts,
+    host: &HeaderValue,
+    origin: &ClientOrigin,
+) {
     let (upgrade, grpc) = (wants_upgrade(request), is_grpc(request));
     let headers = &mut request.headers;
     let protocol = headers.remove(UPGRADE).filter(|_| upgrade);
-    of_connection(headers);
+    remove_hop_by_hop(headers);
     if let Some(protocol) = protocol {
         headers.insert(UPGRADE, protocol);
         headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
@@ -88,13 +92,13 @@ pub(super) fn to_replica(request: &mut request::Parts, host: &HeaderValue, origi
     let mut address = origin.address.clone();
     if origin.trusted {
         // Some proxies add a line of their own.
-        let told = headers.get_all(FORWARDED_FOR).iter().chain([&origin.address]);
-        let all = told.map(HeaderValue::as_bytes).collect::<Vec<_>>().join(&b", "[..]);
+        let forwarded = headers.get_all(FORWARDED_FOR).iter().chain([&origin.address]);
+        let all = forwarded.map(HeaderValue::as_bytes).collect::<Vec<_>>().join(&b", "[..]);
         address = HeaderValue::from_bytes(&all).unwrap_or(address);
     } else {
         headers.remove(FORWARDED);
-        let told = headers.keys().filter(|name| name.as_str().starts_with(FORWARDED_PREFIX));
-        for name in told.cloned().collect::<Vec<_>>() {
+        let forwarded = headers.keys().filter(|name| name.as_str().starts_with(FORWARDED_PREFIX));
+        for name in forwarded.cloned().collect::<Vec<_>>() {
             headers.remove(name);
         }
     }
@@ -126,23 +130,23 @@ fn join_cookies(headers: &mut HeaderMap) {
     }
 }
 
-/// Makes a replica's headers those that its client gets.
-pub(super) fn to_client(headers: &mut HeaderMap, upgrade: bool) {
+/// Rewrites a response's headers for the client.
+pub(super) fn rewrite_response(headers: &mut HeaderMap, upgrade: bool) {
     let protocol = headers.remove(UPGRADE).filter(|_| upgrade);
-    of_connection(headers);
+    remove_hop_by_hop(headers);
     if let Some(protocol) = protocol {
         headers.insert(UPGRADE, protocol);
         headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
     }
 }
 
-/// The name of the cookie that keeps a client at its replica of a service.
+/// The name of a service's cookie for sticky sessions.
 fn cookie_name(backend: &Backend) -> String {
-    format!("{STICKY}{}-{}-{}", backend.project, backend.job, backend.port)
+    format!("{STICKY_COOKIE_PREFIX}{}-{}-{}", backend.project, backend.job, backend.port)
 }
 
-/// The allocation to which a client was given before.
-pub(super) fn given_before(headers: &HeaderMap, backend: &Backend) -> Option<u64> {
+/// The allocation in the client's sticky cookie.
+pub(super) fn sticky_alloc(headers: &HeaderMap, backend: &Backend) -> Option<u64> {
     let name = cookie_name(backend);
     let cookies = headers.get_all(COOKIE).iter().filter_map(|value| value.to_str().ok());
     let mut cookies =
@@ -150,8 +154,13 @@ pub(super) fn given_before(headers: &HeaderMap, backend: &Backend) -> Option<u64
     cookies.find(|(key, _)| key.trim() == name)?.1.trim().parse().ok()
 }
 
-/// Tells the client by which allocation it was served.
-pub(super) fn remember(headers: &mut HeaderMap, backend: &Backend, alloc: u64, secure: bool) {
+/// Sets the sticky cookie to the allocation that served the client.
+pub(super) fn set_sticky_cookie(
+    headers: &mut HeaderMap,
+    backend: &Backend,
+    alloc: u64,
+    secure: bool,
+) {
     let secure = if secure { "; Secure" } else { "" };
     let name = cookie_name(backend);
     let cookie = format!("{name}={alloc}; Path=/; HttpOnly; SameSite=Lax{secure}");
@@ -167,22 +176,22 @@ mod tests {
     use http::Request;
 
     use super::*;
-    use crate::model::expose::{Exposed, Mode};
+    use crate::model::expose::{ExposeSpec, Mode};
 
-    fn origin(trusted: bool) -> Origin {
+    fn origin(trusted: bool) -> ClientOrigin {
         let value = HeaderValue::from_static;
         let (address, port, proto) = (value("10.0.0.9"), value("443"), value("https"));
-        Origin { address, port, proto, trusted }
+        ClientOrigin { address, port, proto, trusted }
     }
 
     fn passed(request: request::Builder, trusted: bool) -> request::Parts {
         let mut parts = request.body(()).unwrap().into_parts().0;
-        to_replica(&mut parts, &HeaderValue::from_static("shop.example"), &origin(trusted));
+        rewrite_request(&mut parts, &HeaderValue::from_static("shop.example"), &origin(trusted));
         parts
     }
 
     #[test]
-    fn only_trusted_proxies_tell_who_the_client_is() {
+    fn only_trusted_proxies_state_who_the_client_is() {
         let request = || {
             Request::get("/a?b=c")
                 .header("x-forwarded-for", "6.6.6.6")
@@ -195,13 +204,13 @@ mod tests {
         assert_eq!(own["x-forwarded-for"], "10.0.0.9");
         assert_eq!(own["x-forwarded-proto"], "https");
         assert!(!own.contains_key("x-forwarded-user") && !own.contains_key("forwarded"));
-        let told = passed(request(), true).headers;
-        assert_eq!(told["x-forwarded-for"], "6.6.6.6, 1.2.3.4, 10.0.0.9");
+        let forwarded = passed(request(), true).headers;
+        assert_eq!(forwarded["x-forwarded-for"], "6.6.6.6, 1.2.3.4, 10.0.0.9");
         assert_eq!(
-            (&told["x-forwarded-proto"], &told["x-forwarded-port"]),
+            (&forwarded["x-forwarded-proto"], &forwarded["x-forwarded-port"]),
             (&"http".parse().unwrap(), &"443".parse().unwrap())
         );
-        assert_eq!(told["x-forwarded-host"], "shop.example");
+        assert_eq!(forwarded["x-forwarded-host"], "shop.example");
     }
 
     #[test]
@@ -245,18 +254,18 @@ mod tests {
         let backend = |job| {
             Arc::new(Backend::new(
                 ("default", job, "http"),
-                Exposed::new(Mode::Http),
+                ExposeSpec::new(Mode::Http),
                 Arc::default(),
             ))
         };
         let web = backend("web");
         let mut headers = HeaderMap::new();
-        remember(&mut headers, &web, 17, true);
+        set_sticky_cookie(&mut headers, &web, 17, true);
         let cookie = headers["set-cookie"].to_str().unwrap();
         assert!(cookie.ends_with("; Secure"), "{cookie}");
         let back = format!("x=y; {}", cookie.split(';').next().unwrap());
         let headers = HeaderMap::from_iter([(COOKIE, HeaderValue::try_from(back).unwrap())]);
-        assert_eq!(given_before(&headers, &web), Some(17));
-        assert_eq!(given_before(&headers, &backend("web2")), None);
+        assert_eq!(sticky_alloc(&headers, &web), Some(17));
+        assert_eq!(sticky_alloc(&headers, &backend("web2")), None);
     }
 }

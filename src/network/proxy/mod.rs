@@ -1,26 +1,27 @@
-//! A load balancer for services on any hosts: passes on HTTP and TCP to the replicas in the copy of all
-//! services, and never reloads.
+//! A load balancer for services on any hosts: forwards HTTP and TCP to the replicas in the copy of
+//! all services, and never reloads.
 //!
-//! `keeper` follows the copy: it decides which ports are open (`doors`) and where requests go (`table`).
-//! A connection belongs to one thread for life (`workers`), which has connections to replicas of its own.
-//! Start at `forward` for what happens to a request, at `backend` for which replica gets it.
+//! `reconciler` follows the copy: it decides which ports are open (`listeners`) and where requests
+//! go (`table`). A connection stays on one thread (`workers`), which has its own connections to
+//! replicas. Start at `forward` for what happens to a request, at `backend` for which replica gets
+//! it.
 
 mod backend;
 mod bodies;
 mod certificates;
 mod cluster;
-mod counts;
-mod doors;
+mod counters;
+mod listeners;
 mod forward;
 mod headers;
-mod keeper;
-mod kept;
-mod measured;
-mod patient;
+mod reconciler;
+mod cert_cache;
+mod metrics;
+mod timeout_stream;
 mod replica;
 mod table;
 mod tcp;
-mod watched;
+mod keepalive;
 mod web;
 mod workers;
 
@@ -36,17 +37,17 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 pub use self::certificates::{Certificates, Issuer};
-pub use self::cluster::{Cluster, Unsigned};
-use self::doors::Door;
-pub use self::measured::{Measured, ReplicaMeasured, ServiceMeasured};
-use self::table::Table;
-use self::workers::Workers;
+pub use self::cluster::{ProxyRpcClient, UntrustedIssuer};
+use self::listeners::ProxyListener;
+pub use self::metrics::{BackendMetrics, ProxyMetrics, ReplicaMetrics};
+use self::table::RoutingTable;
+use self::workers::WorkerPool;
 use crate::limits::PROXY_CONNECTIONS_MAX;
 use crate::model::proxy::Config;
 use crate::services::Services;
 
-/// How long connections may go on when the proxy stops.
-const DRAIN: Duration = Duration::from_secs(20);
+/// How long open connections may continue when the proxy stops.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A running proxy. Clones refer to the same one.
 #[derive(Debug, Clone)]
@@ -58,14 +59,14 @@ struct Shared {
     services: Services,
     certificates: Certificates,
     /// Where requests go.
-    table: ArcSwap<Table>,
-    /// The ports that are to be open.
-    doors: Mutex<BTreeMap<u16, Door>>,
+    table: ArcSwap<RoutingTable>,
+    /// The ports that should be open.
+    listeners: Mutex<BTreeMap<u16, ProxyListener>>,
     /// Started with the first port.
-    workers: OnceLock<Workers>,
+    workers: OnceLock<WorkerPool>,
     /// Connections of clients.
     connections: Arc<Semaphore>,
-    /// What is passed on at the moment.
+    /// The connections and requests in flight.
     tasks: TaskTracker,
     started: Instant,
     /// No new connections, and no new requests on those that are open.
@@ -77,7 +78,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Proxy {
-    /// Passes on what comes for the services that proxies of its groups serve.
+    /// Starts forwarding traffic for the services that proxies of its groups serve.
     pub fn start(config: Config, services: Services, certificates: Certificates) -> Self {
         // Each needs two files: one for the client, one for the replica.
         let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX) / 3;
@@ -88,27 +89,27 @@ impl Proxy {
             services,
             certificates,
             table: ArcSwap::default(),
-            doors: Mutex::default(),
+            listeners: Mutex::default(),
             workers: OnceLock::new(),
             connections: Arc::new(Semaphore::new(connections_max)),
             tasks: TaskTracker::new(),
             started: Instant::now(),
             stop: CancellationToken::new(),
         }));
-        tokio::spawn(keeper::keep(this.0.clone()));
+        tokio::spawn(reconciler::run(this.0.clone()));
         this
     }
 
-    /// Closes all ports, and waits for a while until what is passed on has ended.
+    /// Closes all ports, and waits a limited time for open connections to drain.
     pub async fn stop(&self) {
         self.0.stop.cancel();
-        lock(&self.0.doors).clear();
+        lock(&self.0.listeners).clear();
         self.0.tasks.close();
-        if timeout(DRAIN, self.0.tasks.wait()).await.is_err() {
+        if timeout(DRAIN_TIMEOUT, self.0.tasks.wait()).await.is_err() {
             let left = self.0.tasks.len();
             tracing::warn!(
                 "closing {left} connections that did not end within {} s",
-                DRAIN.as_secs()
+                DRAIN_TIMEOUT.as_secs()
             );
         }
     }

@@ -1,4 +1,4 @@
-//! Where requests go: services by their port, and by host name and path.
+//! The routing table: services by their port, and by host name and path.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -7,14 +7,14 @@ use std::sync::Arc;
 use super::backend::Backend;
 use crate::model::expose::PathPrefix;
 
-/// All services that a proxy passes on.
+/// All services that a proxy serves.
 #[derive(Debug, Default)]
-pub(super) struct Table {
+pub(super) struct RoutingTable {
     all: Vec<Arc<Backend>>,
-    /// By the port that each has for itself.
+    /// By dedicated port.
     pub(super) ports: BTreeMap<u16, Arc<Backend>>,
     hosts: BTreeMap<String, Vec<Route>>,
-    /// By the domain below which any name is meant.
+    /// Wildcard routes, by domain.
     domains: BTreeMap<String, Vec<Route>>,
     any: Vec<Route>,
 }
@@ -25,32 +25,38 @@ struct Route {
     backend: Arc<Backend>,
 }
 
-impl Table {
+impl RoutingTable {
     /// The table for these services.
     pub(super) fn new<'b>(backends: impl IntoIterator<Item = &'b Arc<Backend>>) -> Self {
         let mut table = Self::default();
+        let mut backends: Vec<_> = backends.into_iter().collect();
+        backends.sort_by_key(|backend| backend.exposed.standby);
         for backend in backends {
             table.all.push(backend.clone());
             let exposed = &backend.exposed;
             if let Some(port) = exposed.port.and_then(|port| port.number()) {
                 table.ports.entry(port).or_insert_with(|| backend.clone());
             }
-            if !exposed.is_named() {
+            if !exposed.is_routed_by_name() {
                 continue;
             }
             let whole = [PathPrefix::default()];
             let paths = if exposed.paths.is_empty() { &whole[..] } else { &exposed.paths };
             for path in paths {
-                let route = || Route { path: path.clone(), backend: backend.clone() };
+                let add_to = |routes: &mut Vec<Route>| {
+                    if exposed.standby.is_none() || routes.iter().all(|other| other.path != *path) {
+                        routes.push(Route { path: path.clone(), backend: backend.clone() });
+                    }
+                };
                 if exposed.hosts.is_empty() {
-                    table.any.push(route());
+                    add_to(&mut table.any);
                 }
                 for host in &exposed.hosts {
                     let routes = match host.domain() {
                         Some(domain) => table.domains.entry(domain.to_owned()),
                         None => table.hosts.entry(host.as_str().to_owned()),
                     };
-                    routes.or_default().push(route());
+                    add_to(routes.or_default());
                 }
             }
         }
@@ -67,7 +73,7 @@ impl Table {
         &self.all
     }
 
-    /// Whether any service is found by name.
+    /// Whether any service is routed by name.
     pub(super) fn has_names(&self) -> bool {
         !self.hosts.is_empty() || !self.domains.is_empty() || !self.any.is_empty()
     }
@@ -81,7 +87,7 @@ impl Table {
 
     /// The service for a host name, as it was sent, and a path.
     pub(super) fn find(&self, host: &str, path: &str) -> Option<&Arc<Backend>> {
-        let host = plain(host);
+        let host = normalize_host(host);
         let domain = host.split_once('.').and_then(|(_, domain)| self.domains.get(domain));
         let named = || [self.hosts.get(&*host), domain].into_iter().flatten().flatten();
         let may_answer = |Route { backend, .. }: &Route| {
@@ -89,37 +95,38 @@ impl Table {
                 || named().next().is_none()
                 || named().any(|route| route.backend.project == backend.project)
         };
-        let any = || self.any.iter().find(|route| route.path.fits(path) && may_answer(route));
-        let found = named().find(|route| route.path.fits(path)).or_else(any);
+        let any = || self.any.iter().find(|route| route.path.matches(path) && may_answer(route));
+        let found = named().find(|route| route.path.matches(path)).or_else(any);
         found.map(|route| &route.backend)
     }
 }
 
-/// A host name in lower case, without port and last dot.
-pub(super) fn plain(host: &str) -> Cow<'_, str> {
+/// A host name in lower case, without port and trailing dot.
+pub(super) fn normalize_host(host: &str) -> Cow<'_, str> {
     let name = match host.rsplit_once(':') {
         // Not within an IPv6 address.
         Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
         _ => host,
     };
     let name = name.strip_suffix('.').unwrap_or(name);
-    match name.bytes().any(|byte| byte.is_ascii_uppercase()) {
-        true => Cow::Owned(name.to_ascii_lowercase()),
-        false => Cow::Borrowed(name),
+    if name.bytes().any(|byte| byte.is_ascii_uppercase()) {
+        Cow::Owned(name.to_ascii_lowercase())
+    } else {
+        Cow::Borrowed(name)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::expose::{Exposed, Mode, ServicePort};
+    use crate::model::expose::{ExposeSpec, Mode, ServicePort};
 
     fn backend(job: &str, hosts: &[&str], paths: &[&str], priority: u32) -> Arc<Backend> {
-        let exposed = Exposed {
+        let exposed = ExposeSpec {
             hosts: hosts.iter().map(|host| host.parse().unwrap()).collect(),
             paths: paths.iter().map(|path| path.parse().unwrap()).collect(),
             priority,
-            ..Exposed::new(Mode::Http)
+            ..ExposeSpec::new(Mode::Http)
         };
         Arc::new(Backend::new(("default", job, "http"), exposed, Arc::default()))
     }
@@ -134,7 +141,7 @@ mod tests {
             backend("first", &["shop.example"], &["/cart/x"], 9),
             backend("users", &["*.example"], &["/me"], 0),
         ];
-        let table = Table::new(&all);
+        let table = RoutingTable::new(&all);
         let find = |host: &str, path: &str| table.find(host, path).map(|found| found.job.clone());
         for (host, path, job) in [
             ("shop.example", "/", "shop"),
@@ -151,13 +158,13 @@ mod tests {
             assert_eq!(find(host, path).as_deref(), Some(job), "{host}{path}");
         }
         assert!(table.has_host("anna.example") && !table.has_host("other"));
-        assert!(Table::new(&all[1..]).find("other", "/").is_none());
+        assert!(RoutingTable::new(&all[1..]).find("other", "/").is_none());
     }
 
     #[test]
     fn a_confined_route_does_not_answer_for_the_hosts_of_other_projects() {
         let any = |project| {
-            let exposed = Exposed { confined: true, ..Exposed::new(Mode::Http) };
+            let exposed = ExposeSpec { confined: true, ..ExposeSpec::new(Mode::Http) };
             Arc::new(Backend::new((project, "any", "http"), exposed, Arc::default()))
         };
         let named = backend("bank", &["bank.example", "*.bank.example"], &["/app"], 0);
@@ -167,17 +174,17 @@ mod tests {
             ("shop", "other.example", true),
             ("default", "bank.example", true),
         ] {
-            let table = Table::new([&named, &any(project)]);
+            let table = RoutingTable::new([&named, &any(project)]);
             assert_eq!(table.find(host, "/login").is_some(), found, "{project} {host}");
         }
     }
 
     #[test]
     fn a_port_of_its_own_needs_no_name() {
-        let mut exposed = Exposed::new(Mode::Tcp);
+        let mut exposed = ExposeSpec::new(Mode::Tcp);
         exposed.port = Some(ServicePort::Fixed(5432));
         let db = Arc::new(Backend::new(("default", "db", "db"), exposed, Arc::default()));
-        let table = Table::new([&db]);
+        let table = RoutingTable::new([&db]);
         assert!(!table.has_names() && table.ports.contains_key(&5432));
     }
 }

@@ -1,4 +1,4 @@
-//! Connections that are passed on as they are.
+//! Plain TCP forwarding.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -10,66 +10,67 @@ use tokio::io::{AsyncRead, AsyncWrite, copy_bidirectional_with_sizes};
 use tokio::net::TcpStream;
 
 use super::Shared;
-use super::backend::{Asking, Backend, Given};
+use super::backend::{Backend, PickContext, ReplicaGuard};
 
 /// Bytes of a buffer, one for each direction.
-const BUFFER: usize = 16 << 10;
-/// After so much silence, the kernel asks whether the other side is still there, so often, in such
-/// intervals.
-const IDLE: Duration = Duration::from_secs(60);
-const ASKS: u32 = 4;
-const ASK_AGAIN: Duration = Duration::from_secs(10);
+const BUFFER_BYTES: usize = 16 << 10;
+/// TCP keepalive: the idle time before the first probe, the number of probes, and their interval.
+const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
+const KEEPALIVE_PROBES: u32 = 4;
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Passes on what comes from either side until both have ended.
-pub(super) async fn both_ways(
+/// Copies in both directions until both have ended.
+pub(super) async fn relay(
     mut client: impl AsyncRead + AsyncWrite + Unpin,
     mut replica: impl AsyncRead + AsyncWrite + Unpin,
 ) {
-    let done = copy_bidirectional_with_sizes(&mut client, &mut replica, BUFFER, BUFFER).await;
+    let done =
+        copy_bidirectional_with_sizes(&mut client, &mut replica, BUFFER_BYTES, BUFFER_BYTES).await;
     if let Err(error) = done {
         tracing::trace!(%error, "a connection was cut off");
     }
 }
 
-/// A connection that is silent for long must not be one whose other side is gone.
-pub(super) fn watch(stream: &TcpStream) {
+/// Enables TCP keepalive, so that an idle connection to a dead peer is closed.
+pub(super) fn enable_keepalive(stream: &TcpStream) {
     let _ = sockopt::set_socket_keepalive(stream, true);
-    let _ = sockopt::set_tcp_keepidle(stream, IDLE);
-    let _ = sockopt::set_tcp_keepcnt(stream, ASKS);
-    let _ = sockopt::set_tcp_keepintvl(stream, ASK_AGAIN);
+    let _ = sockopt::set_tcp_keepidle(stream, KEEPALIVE_IDLE);
+    let _ = sockopt::set_tcp_keepcnt(stream, KEEPALIVE_PROBES);
+    let _ = sockopt::set_tcp_keepintvl(stream, KEEPALIVE_INTERVAL);
 }
 
-/// Gives a client's connection to a replica. Nothing was sent yet, so that every replica may be tried.
-pub(super) async fn pass(
+/// Forwards a client's connection to a replica. Nothing was sent yet, so every replica may be
+/// tried.
+pub(super) async fn forward_connection(
     shared: &Arc<Shared>,
     backend: &Arc<Backend>,
     client: TcpStream,
     from: IpAddr,
 ) {
-    let Some(entered) = backend.enter() else {
+    let Some(entered) = backend.try_acquire() else {
         return backend.counts.refused.add(503);
     };
     let entered = Arc::new(entered);
     let mut failed = Vec::new();
     loop {
         let began = shared.now();
-        let asking = Asking { from, before: None, failed: &failed, now: began };
+        let asking = PickContext { from, sticky_alloc: None, failed: &failed, now: began };
         let Some(replica) = backend.pick(asking) else {
             return backend.counts.refused.add(503);
         };
-        let given = Given::new(entered.clone(), replica.clone());
+        let given = ReplicaGuard::new(entered.clone(), replica.clone());
         match replica.connect().await {
             Ok(stream) => {
-                replica.has_answered();
-                replica.taken.fetch_add(1, Relaxed);
-                watch(&stream);
-                both_ways(client, stream).await;
+                replica.record_success();
+                replica.accepted.fetch_add(1, Relaxed);
+                enable_keepalive(&stream);
+                relay(client, stream).await;
                 drop(given);
                 return;
             }
             Err(error) => {
                 tracing::debug!(service = backend.name(), %error, "a replica takes no connection");
-                replica.has_failed(began, shared.now(), true);
+                replica.record_failure(began, shared.now(), true);
                 failed.push(replica.alloc);
             }
         }

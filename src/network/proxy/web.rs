@@ -1,4 +1,4 @@
-//! A client's connection, from its first byte to its last.
+//! Serves a client's connection.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -13,66 +13,71 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::Shared;
-use super::doors::Kind;
-use super::forward::{self, Client};
-use super::headers::Origin;
-use super::patient::Patient;
+use super::forward::{self, ClientConn};
+use super::headers::ClientOrigin;
+use super::listeners::ListenerKind;
 use super::tcp;
-use super::workers::Accepted;
+use super::timeout_stream::TimeoutStream;
+use super::workers::AcceptedConn;
 use crate::limits::{PROXY_HEAD_BYTES_MAX, PROXY_HEADERS_MAX, PROXY_STREAMS_MAX};
 use crate::model::expose::Mode;
 
-/// Time for TLS to begin.
-const HANDSHAKE: Duration = Duration::from_secs(10);
-/// Time for the head of a request, and for a connection without any.
-const HEAD: Duration = Duration::from_secs(30);
+/// Timeout for the TLS handshake.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout for the head of a request, and for an idle connection.
+const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval of checks whether an HTTP/2 client is still there.
-const KEEP_ALIVE: Duration = Duration::from_secs(20);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(20);
 
 /// Serves a connection until it ends.
-pub(super) async fn serve(shared: Arc<Shared>, thread: usize, accepted: Accepted) {
-    let Accepted { stream, from, kind, permit } = accepted;
+pub(super) async fn serve(shared: Arc<Shared>, thread: usize, accepted: AcceptedConn) {
+    let AcceptedConn { stream, from, kind, permit } = accepted;
     let Ok(stream) = TcpStream::from_std(stream) else { return };
     let _ = stream.set_nodelay(true);
-    tcp::watch(&stream);
+    tcp::enable_keepalive(&stream);
     let address = from.ip().to_canonical();
     let port = match kind {
-        Kind::Http => shared.config.http_port,
-        Kind::Https => shared.config.https_port,
-        Kind::Service(port) => port,
+        ListenerKind::Http => shared.config.http_port,
+        ListenerKind::Https => shared.config.https_port,
+        ListenerKind::Service(port) => port,
     };
     let text = |text: String| HeaderValue::try_from(text).unwrap_or(HeaderValue::from_static(""));
-    let client = Client {
+    let client = ClientConn {
         thread,
         address,
-        origin: Origin {
+        origin: ClientOrigin {
             address: text(address.to_string()),
             port: text(port.to_string()),
-            proto: HeaderValue::from_static(if kind == Kind::Https { "https" } else { "http" }),
+            proto: HeaderValue::from_static(if kind == ListenerKind::Https {
+                "https"
+            } else {
+                "http"
+            }),
             trusted: shared.config.trusted.iter().any(|range| range.contains(address)),
         },
         port: match kind {
-            Kind::Service(port) => Some(port),
-            Kind::Http | Kind::Https => None,
+            ListenerKind::Service(port) => Some(port),
+            ListenerKind::Http | ListenerKind::Https => None,
         },
         shared,
     };
     match kind {
-        Kind::Http => http(client, stream).await,
-        Kind::Https => {
+        ListenerKind::Http => http(client, stream).await,
+        ListenerKind::Https => {
             let certificates = &client.shared.certificates;
-            let accepted = timeout(HANDSHAKE, certificates.accept(&client.shared, stream)).await;
+            let accepted =
+                timeout(HANDSHAKE_TIMEOUT, certificates.accept(&client.shared, stream)).await;
             match accepted {
                 Ok(Ok(stream)) => http(client, stream).await,
                 Ok(Err(error)) => tracing::trace!(%from, %error, "TLS did not begin"),
                 Err(_) => {}
             }
         }
-        Kind::Service(port) => {
+        ListenerKind::Service(port) => {
             let backend = client.shared.table.load().ports.get(&port).cloned();
             match backend {
                 Some(backend) if backend.exposed.mode == Mode::Tcp => {
-                    tcp::pass(&client.shared, &backend, stream, address).await;
+                    tcp::forward_connection(&client.shared, &backend, stream, address).await;
                 }
                 Some(_) => http(client, stream).await,
                 None => {}
@@ -82,19 +87,19 @@ pub(super) async fn serve(shared: Arc<Shared>, thread: usize, accepted: Accepted
     drop(permit);
 }
 
-async fn http(client: Client, stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) {
+async fn http(client: ClientConn, stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) {
     let mut builder = Builder::new(TokioExecutor::new());
     builder
         .http1()
         .timer(TokioTimer::new())
-        .header_read_timeout(HEAD)
+        .header_read_timeout(HEADER_TIMEOUT)
         .max_buf_size(PROXY_HEAD_BYTES_MAX)
         .max_headers(PROXY_HEADERS_MAX);
     builder
         .http2()
         .timer(TokioTimer::new())
-        .keep_alive_interval(KEEP_ALIVE)
-        .keep_alive_timeout(KEEP_ALIVE)
+        .keep_alive_interval(KEEP_ALIVE_INTERVAL)
+        .keep_alive_timeout(KEEP_ALIVE_INTERVAL)
         .max_concurrent_streams(PROXY_STREAMS_MAX)
         .max_header_list_size(PROXY_HEAD_BYTES_MAX as u32)
         .adaptive_window(true);
@@ -102,9 +107,9 @@ async fn http(client: Client, stream: impl AsyncRead + AsyncWrite + Unpin + Send
     let stop = client.shared.stop.clone();
     let service = service_fn(move |request| {
         let client = client.clone();
-        async move { Ok::<_, Infallible>(forward::answer(client, request).await) }
+        async move { Ok::<_, Infallible>(forward::handle_request(client, request).await) }
     });
-    let stream = TokioIo::new(Patient::new(stream));
+    let stream = TokioIo::new(TimeoutStream::new(stream));
     let mut connection = std::pin::pin!(builder.serve_connection_with_upgrades(stream, service));
     let ended = tokio::select! {
         ended = &mut connection => ended,

@@ -1,5 +1,5 @@
-//! The threads that pass on. Each has a runtime of its own and its own connections to replicas: nothing
-//! moves from one to another, which costs most of the time otherwise.
+//! The worker threads. Each has its own runtime and its own connections to replicas: nothing moves
+//! between threads, which would otherwise take most of the time.
 
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
@@ -8,41 +8,41 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 use super::Shared;
-use super::doors::Kind;
+use super::listeners::ListenerKind;
 use super::web;
 
 /// A client's connection.
 #[derive(Debug)]
-pub(super) struct Accepted {
+pub(super) struct AcceptedConn {
     pub(super) stream: TcpStream,
     pub(super) from: SocketAddr,
-    pub(super) kind: Kind,
+    pub(super) kind: ListenerKind,
     pub(super) permit: OwnedSemaphorePermit,
 }
 
 #[derive(Debug)]
-struct Worker {
-    queue: mpsc::UnboundedSender<Accepted>,
-    /// Its connections.
+struct ProxyWorker {
+    queue: mpsc::UnboundedSender<AcceptedConn>,
+    /// The number of its connections.
     open: Arc<AtomicUsize>,
 }
 
 /// All threads of a proxy. They end when it is dropped.
 #[derive(Debug)]
-pub(super) struct Workers(Vec<Worker>);
+pub(super) struct WorkerPool(Vec<ProxyWorker>);
 
 /// How many threads a proxy has.
 pub(super) fn count() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-impl Workers {
+impl WorkerPool {
     pub(super) fn start(shared: &Arc<Shared>) -> Self {
-        Self((0..count()).filter_map(|number| Worker::start(shared, number)).collect())
+        Self((0..count()).filter_map(|number| ProxyWorker::start(shared, number)).collect())
     }
 
     /// Gives a connection to the thread that has the fewest.
-    pub(super) fn give(&self, accepted: Accepted) {
+    pub(super) fn dispatch(&self, accepted: AcceptedConn) {
         let fewest = self.0.iter().min_by_key(|worker| worker.open.load(Relaxed));
         if let Some(worker) = fewest {
             worker.open.fetch_add(1, Relaxed);
@@ -51,12 +51,12 @@ impl Workers {
     }
 }
 
-impl Worker {
+impl ProxyWorker {
     fn start(shared: &Arc<Shared>, number: usize) -> Option<Self> {
         // It lives as long as the queue, which the proxy has.
         let shared = Arc::downgrade(shared);
         // Bounded by the permits of the connections.
-        let (queue, mut accepted) = mpsc::unbounded_channel::<Accepted>();
+        let (queue, mut accepted) = mpsc::unbounded_channel::<AcceptedConn>();
         let open = Arc::new(AtomicUsize::new(0));
         let count = open.clone();
         let work = move || {

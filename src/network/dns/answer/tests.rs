@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::rpc::v1;
 
-const ASKED: Asked = Asked { tcp: false, near: true, random: 7 };
+const ASKED: QueryContext = QueryContext { tcp: false, is_local: true, random: 7 };
 
 /// `web` of the project `default` with `replicas`, each on a node of its own.
 fn services(replicas: u32) -> Services {
@@ -32,8 +32,15 @@ fn services(replicas: u32) -> Services {
     let idle = v1::Service { project: "shop".into(), job: "idle".into(), ..v1::Service::default() };
     let services = Services::default();
     let leader = "10.0.0.99".to_owned();
-    let all = v1::Services { all: true, services: vec![web, idle], leader, ..Default::default() };
-    services.take(all);
+    let servers = vec!["10.0.0.98:7401".to_owned()];
+    let all = v1::Services {
+        all: true,
+        services: vec![web, idle],
+        leader,
+        servers,
+        ..Default::default()
+    };
+    services.apply(all);
     services
 }
 
@@ -44,12 +51,12 @@ fn question(name: &str, kind: RecordType) -> Message {
     message
 }
 
-fn ask(services: &Services, asked: Asked, message: &Message) -> Option<Message> {
+fn ask(services: &Services, asked: QueryContext, message: &Message) -> Option<Message> {
     let legacy = "marathon.mesos".parse().unwrap();
     match answer(services, &legacy, asked, &message.to_vec().unwrap()) {
-        Outcome::Answer(bytes) => Some(Message::from_vec(&bytes).unwrap()),
-        Outcome::Forward => None,
-        Outcome::Drop => panic!("no answer to {message:?}"),
+        QueryOutcome::Answer(bytes) => Some(Message::from_vec(&bytes).unwrap()),
+        QueryOutcome::Forward => None,
+        QueryOutcome::Drop => panic!("no answer to {message:?}"),
     }
 }
 
@@ -108,6 +115,22 @@ fn names_of_mesos_dns_go_on_working() {
     for (name, kind, expected) in [
         ("web.shop.marathon.mesos", a, "No Error 10.0.0.1, 10.0.0.2".to_owned()),
         ("web.shop.marathon.slave.mesos", a, "No Error 10.0.0.1, 10.0.0.2".to_owned()),
+        ("web-shop.marathon.mesos", a, "No Error 10.0.0.1, 10.0.0.2".to_owned()),
+        ("web-shop.marathon.slave.mesos", a, "No Error 10.0.0.1, 10.0.0.2".to_owned()),
+        ("_web-shop._tcp.marathon.mesos", RecordType::SRV, format!("No Error {http}")),
+        ("_web-shop._tcp.marathon.slave.mesos", RecordType::SRV, format!("No Error {http}")),
+        ("_http._web-shop._tcp.marathon.mesos", RecordType::SRV, format!("No Error {http}")),
+        ("slave.mesos", a, "No Error 10.0.0.1, 10.0.0.2".to_owned()),
+        ("master.mesos", a, "No Error 10.0.0.98, 10.0.0.99".to_owned()),
+        ("master0.mesos", a, "No Error 10.0.0.98".to_owned()),
+        ("master1.mesos", a, "Non-Existent Domain ".to_owned()),
+        ("_leader._udp.mesos", RecordType::SRV, "No Error 0 1 5050 leader.mesos.".to_owned()),
+        ("_slave._tcp.mesos", RecordType::SRV, "No Error 0 1 5051 slave.mesos.".to_owned()),
+        (
+            "_framework._tcp.marathon.mesos",
+            RecordType::SRV,
+            "No Error 0 1 8080 marathon.mesos.".to_owned(),
+        ),
         ("leader.mesos", a, "No Error 10.0.0.99".to_owned()),
         ("marathon.mesos", a, "No Error 10.0.0.99".to_owned()),
         ("_web.shop._tcp.marathon.mesos", RecordType::SRV, format!("No Error {http}")),
@@ -116,7 +139,7 @@ fn names_of_mesos_dns_go_on_working() {
     ] {
         assert_eq!(said(name, kind), expected, "{name} {kind}");
     }
-    assert_eq!(ask(&services(1), ASKED, &question("slave.mesos", a)), None);
+    assert_eq!(ask(&services(1), ASKED, &question("job.chronos.mesos", a)), None);
     for bad in ["", ".", "a..b", "x.orch", "a b"] {
         assert!(bad.parse::<LegacyDomain>().is_err(), "{bad}");
     }
@@ -126,7 +149,7 @@ fn names_of_mesos_dns_go_on_working() {
 fn other_names_are_passed_on_for_those_nearby_alone() {
     let message = question("example.com", RecordType::A);
     assert_eq!(ask(&services(1), ASKED, &message), None);
-    let far = Asked { near: false, ..ASKED };
+    let far = QueryContext { is_local: false, ..ASKED };
     let refused = ask(&services(1), far, &message).unwrap();
     assert_eq!(refused.metadata.response_code, ResponseCode::Refused);
     assert!(!refused.metadata.recursion_available);
@@ -149,7 +172,7 @@ fn large_answers_are_whole_over_tcp() {
         assert!(reply.to_vec().unwrap().len() <= size);
         assert_eq!(reply.edns.is_some(), edns.is_some());
     }
-    let whole = ask(&services, Asked { tcp: true, ..ASKED }, &message).unwrap();
+    let whole = ask(&services, QueryContext { tcp: true, ..ASKED }, &message).unwrap();
     assert_eq!((whole.answers.len(), whole.metadata.truncation), (1000, false));
 }
 
@@ -158,7 +181,7 @@ fn the_order_changes() {
     let services = services(5);
     let message = question("web.default.orch", RecordType::A);
     let first = |random| {
-        let reply = ask(&services, Asked { random, ..ASKED }, &message).unwrap();
+        let reply = ask(&services, QueryContext { random, ..ASKED }, &message).unwrap();
         reply.answers[0].data.to_string()
     };
     let firsts: BTreeSet<_> =
@@ -167,7 +190,7 @@ fn the_order_changes() {
 }
 
 #[test]
-fn what_is_no_question_is_told_or_dropped() {
+fn what_is_no_question_is_reported_or_dropped() {
     let code =
         |message: &Message| ask(&services(1), ASKED, message).unwrap().metadata.response_code;
     let mut two = question("web.default.orch", RecordType::A);
@@ -187,12 +210,12 @@ fn what_is_no_question_is_told_or_dropped() {
     assert_eq!(u16::from(code(&newer)), 16);
     let legacy = LegacyDomain::default();
     let outcome = |bytes: &[u8]| answer(&services(1), &legacy, ASKED, bytes);
-    assert_eq!(outcome(b""), Outcome::Drop);
-    assert_eq!(outcome(&[0; 11]), Outcome::Drop);
+    assert_eq!(outcome(b""), QueryOutcome::Drop);
+    assert_eq!(outcome(&[0; 11]), QueryOutcome::Drop);
     let mut reply = question("web.default.orch", RecordType::A);
     reply.metadata.message_type = MessageType::Response;
-    assert_eq!(outcome(&reply.to_vec().unwrap()), Outcome::Drop);
-    assert_eq!(outcome(&[0; DNS_QUESTION_BYTES_MAX + 1]), Outcome::Drop);
+    assert_eq!(outcome(&reply.to_vec().unwrap()), QueryOutcome::Drop);
+    assert_eq!(outcome(&[0; DNS_QUESTION_BYTES_MAX + 1]), QueryOutcome::Drop);
 }
 
 proptest! {
@@ -200,7 +223,7 @@ proptest! {
     fn whatever_comes_is_survived(bytes in proptest::collection::vec(any::<u8>(), 0..600)) {
         let services = services(3);
         let legacy = "marathon.mesos".parse().unwrap();
-        if let Outcome::Answer(reply) = answer(&services, &legacy, ASKED, &bytes) {
+        if let QueryOutcome::Answer(reply) = answer(&services, &legacy, ASKED, &bytes) {
             prop_assert!(Message::from_vec(&reply).is_ok());
         }
     }

@@ -1,17 +1,17 @@
-//! [`Form`], an app or pod as the API shows it: the fields as they were sent, and defaults.
+//! [`AppDocument`], an app or pod as the API shows it: the fields as they were sent, and defaults.
 
 use std::sync::Arc;
 
 use serde_json::{Map, Value, json};
 
-use super::{Invalid, defaults};
-use crate::fields::says_nothing;
-use crate::model::marathon::{Declaration, Kind};
-use crate::normal::REPORTS;
+use super::{InvalidDefinition, defaults};
+use crate::fields::is_blank;
+use crate::model::marathon::{Declaration, DefinitionKind};
+use crate::normalize::STATUS_FIELDS;
 
-/// Fields that say the same in the words of two releases of Marathon, the older first. The API shows
-/// both. If a client changes only one of them, the other is outdated.
-const TWINS: [(&str, &str); 4] = [
+/// Pairs of equivalent fields from two releases of Marathon, the older first. The API shows both.
+/// If a client changes only one of them, the other is outdated.
+const FIELD_ALIASES: [(&str, &str); 4] = [
     ("/ports", "/portDefinitions"),
     ("/uris", "/fetch"),
     ("/container/docker/portMappings", "/container/portMappings"),
@@ -20,15 +20,15 @@ const TWINS: [(&str, &str); 4] = [
 
 /// An app or pod.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Form {
+pub struct AppDocument {
     pub(super) id: String,
-    pub(super) kind: Kind,
+    pub(super) kind: DefinitionKind,
     /// An object, with the id and the number of instances.
     pub(super) json: Value,
 }
 
-/// Whether two values say the same: `1` and `1.0`, or a missing field and an empty one.
-pub fn alike(one: &Value, other: &Value) -> bool {
+/// Whether two values are equivalent: `1` and `1.0`, or a missing field and an empty one.
+pub fn is_equivalent(one: &Value, other: &Value) -> bool {
     match (one, other) {
         (Value::Object(a), Value::Object(b)) => {
             a.iter().all(|(key, value)| match (b.get(key), key.as_str()) {
@@ -38,14 +38,14 @@ pub fn alike(one: &Value, other: &Value) -> bool {
                 {
                     value == other
                 }
-                (other, _) => alike(value, other.unwrap_or(&Value::Null)),
-            }) && b.iter().all(|(key, value)| a.contains_key(key) || says_nothing(value))
+                (other, _) => is_equivalent(value, other.unwrap_or(&Value::Null)),
+            }) && b.iter().all(|(key, value)| a.contains_key(key) || is_blank(value))
         }
         (Value::Array(a), Value::Array(b)) => {
-            a.len() == b.len() && a.iter().zip(b).all(|(a, b)| alike(a, b))
+            a.len() == b.len() && a.iter().zip(b).all(|(a, b)| is_equivalent(a, b))
         }
         (Value::Number(a), Value::Number(b)) => a.as_f64() == b.as_f64(),
-        _ => one == other || (says_nothing(one) && says_nothing(other)),
+        _ => one == other || (is_blank(one) && is_blank(other)),
     }
 }
 
@@ -56,32 +56,32 @@ fn remove(json: &mut Value, pointer: &str) {
     }
 }
 
-impl Form {
-    pub(super) fn new(id: &str, kind: Kind, mut fields: Map<String, Value>) -> Self {
+impl AppDocument {
+    pub(super) fn new(id: &str, kind: DefinitionKind, mut fields: Map<String, Value>) -> Self {
         fields.shift_insert(0, "id".to_owned(), json!(id));
         let mut json = Value::Object(fields);
         defaults::fill(kind, &mut json);
         Self { id: id.to_owned(), kind, json }
     }
 
-    /// One that was stored.
-    pub fn declared(id: &str, declaration: &Declaration, instances: u32) -> Self {
+    /// Reads a stored declaration.
+    pub fn from_declaration(id: &str, declaration: &Declaration, instances: u32) -> Self {
         let fields: Map<String, Value> =
             serde_json::from_str(&declaration.json).unwrap_or_default();
         let (id, kind, json) = (id.to_owned(), declaration.kind, Value::Object(fields));
         Self { id, kind, json }.with_instances(instances)
     }
 
-    /// What a client has sent. With `partial`, fields that it left out stay as they were `before`;
-    /// service ports that it left to the API always do.
-    pub fn sent(
+    /// Reads a client's request. With `partial`, omitted fields keep their values from `before`;
+    /// service ports that the client leaves to the API always do.
+    pub fn from_request(
         id: &str,
-        kind: Kind,
+        kind: DefinitionKind,
         mut sent: Map<String, Value>,
         before: Option<&Self>,
         partial: bool,
     ) -> Self {
-        sent.retain(|key, _| key != "version" && !REPORTS.contains(&key.as_str()));
+        sent.retain(|key, _| key != "version" && !STATUS_FIELDS.contains(&key.as_str()));
         let Some(before) = before else { return Self::new(id, kind, sent) };
         let mut fields = before.json.as_object().filter(|_| partial).cloned().unwrap_or_default();
         for (key, value) in &sent {
@@ -90,7 +90,7 @@ impl Form {
             }
         }
         let mut json = Value::Object(fields);
-        if kind == Kind::App {
+        if kind == DefinitionKind::App {
             before.drop_outdated(&Value::Object(sent), &mut json);
         }
         let Value::Object(fields) = json else { return before.clone() };
@@ -100,16 +100,16 @@ impl Form {
         form
     }
 
-    /// Removes what `json` still has of this form, and what contradicts the fields that were sent.
+    /// Removes from `json` the fields of this document that contradict the fields that were sent.
     fn drop_outdated(&self, sent: &Value, json: &mut Value) {
         let given = |pointer: &str| sent.pointer(pointer).filter(|value| !value.is_null());
         let changed = |pointer: &str| {
             let before = self.json.pointer(pointer).unwrap_or(&Value::Null);
-            let is_none = |value: &Value| pointer == "/networks" && says_nothing(value);
-            given(pointer).is_some_and(|value| !is_none(value) && !alike(value, before))
+            let is_none = |value: &Value| pointer == "/networks" && is_blank(value);
+            given(pointer).is_some_and(|value| !is_none(value) && !is_equivalent(value, before))
         };
-        for (old, new) in TWINS {
-            let is_empty = |pointer| given(pointer).map(says_nothing);
+        for (old, new) in FIELD_ALIASES {
+            let is_empty = |pointer| given(pointer).map(is_blank);
             // Clients write an empty list for the older one if they don't use it.
             let is_unused = is_empty(old) == Some(true) && is_empty(new) == Some(false);
             match (changed(old), changed(new)) {
@@ -120,7 +120,7 @@ impl Form {
             }
         }
         for (one, other) in [("/cmd", "/args"), ("/args", "/cmd")] {
-            let is_said = |value: &Value| !says_nothing(value);
+            let is_said = |value: &Value| !is_blank(value);
             let is_left = given(other).is_none() && json.pointer(other).is_some_and(is_said);
             if given(one).is_some_and(is_said) && is_left {
                 remove(json, other);
@@ -134,13 +134,12 @@ impl Form {
         }
     }
 
-    /// Its id.
     pub fn id(&self) -> &str {
         &self.id
     }
 
     /// App or pod.
-    pub fn kind(&self) -> Kind {
+    pub fn kind(&self) -> DefinitionKind {
         self.kind
     }
 
@@ -149,16 +148,16 @@ impl Form {
         &self.json
     }
 
-    fn count(&self) -> &'static str {
+    fn instances_pointer(&self) -> &'static str {
         match self.kind {
-            Kind::App => "/instances",
-            Kind::Pod => "/scaling/instances",
+            DefinitionKind::App => "/instances",
+            DefinitionKind::Pod => "/scaling/instances",
         }
     }
 
     /// The number of its instances; none if that is not a valid one.
     pub fn instances(&self) -> Option<u32> {
-        let count = self.json.pointer(self.count())?.as_f64()?;
+        let count = self.json.pointer(self.instances_pointer())?.as_f64()?;
         (count.fract() == 0.0 && (0.0..=f64::from(u32::MAX)).contains(&count))
             .then_some(count as u32)
     }
@@ -166,22 +165,22 @@ impl Form {
     /// The same with another number of instances.
     #[must_use]
     pub fn with_instances(mut self, instances: u32) -> Self {
-        let parent = self.count().trim_end_matches("/instances");
+        let parent = self.instances_pointer().trim_end_matches("/instances");
         if let Some(Value::Object(map)) = self.json.pointer_mut(parent) {
             map.insert("instances".to_owned(), json!(instances));
         }
         self
     }
 
-    /// Whether both say the same, apart from the number of instances.
+    /// Whether both are equivalent, apart from the number of instances.
     pub fn is_configured_like(&self, other: &Self) -> bool {
-        alike(&self.clone().with_instances(0).json, &other.clone().with_instances(0).json)
+        is_equivalent(&self.clone().with_instances(0).json, &other.clone().with_instances(0).json)
     }
 
     /// The text for a [`Declaration`].
-    pub fn stored(&self) -> Arc<str> {
+    pub fn to_stored(&self) -> Arc<str> {
         let mut json = self.json.clone();
-        remove(&mut json, self.count());
+        remove(&mut json, self.instances_pointer());
         json.to_string().into()
     }
 
@@ -191,7 +190,8 @@ impl Form {
         pointers.iter().any(|at| self.json.pointer(at).is_some_and(|one| one == "OLDEST_FIRST"))
     }
 
-    /// The lists that have its service ports, each with the key in its items. The first one counts.
+    /// The lists that contain its service ports, each with the key in its items. The first list
+    /// takes precedence.
     fn port_lists(&self) -> &'static [(&'static str, &'static str)] {
         const MAPPED: [(&str, &str); 3] = [
             ("/container/portMappings", "/servicePort"),
@@ -199,13 +199,12 @@ impl Form {
             ("/ports", ""),
         ];
         const DEFINED: [(&str, &str); 2] = [("/portDefinitions", "/port"), ("/ports", "")];
-        let has =
-            |pointer: &str| self.json.pointer(pointer).is_some_and(|list| !says_nothing(list));
+        let has = |pointer: &str| self.json.pointer(pointer).is_some_and(|list| !is_blank(list));
         match self.kind {
-            Kind::Pod => &[],
-            Kind::App if !defaults::is_on_host(&self.json) => &MAPPED,
-            Kind::App if has("/portDefinitions") => &DEFINED,
-            Kind::App => &DEFINED[1..],
+            DefinitionKind::Pod => &[],
+            DefinitionKind::App if !defaults::is_on_host(&self.json) => &MAPPED,
+            DefinitionKind::App if has("/portDefinitions") => &DEFINED,
+            DefinitionKind::App => &DEFINED[1..],
         }
     }
 
@@ -217,7 +216,7 @@ impl Form {
         items.map(|item| port(item).unwrap_or(0)).collect()
     }
 
-    /// Gives each service port that is 0 what `choose` has for its index.
+    /// Sets each service port that is 0 to the result of `choose` for its index.
     fn set_service_ports(&mut self, mut choose: impl FnMut(usize) -> Option<u16>) {
         let ports = self.service_ports().into_iter().enumerate();
         let ports: Vec<u16> =
@@ -237,7 +236,10 @@ impl Form {
     ///
     /// # Errors
     /// There are too few.
-    pub fn choose_ports(&mut self, mut free: impl Iterator<Item = u16>) -> Result<(), Invalid> {
+    pub fn choose_ports(
+        &mut self,
+        mut free: impl Iterator<Item = u16>,
+    ) -> Result<(), InvalidDefinition> {
         let (own, mut lacks) = (self.service_ports(), false);
         self.set_service_ports(|_| {
             let port = free.find(|port| !own.contains(port));
@@ -245,6 +247,6 @@ impl Form {
             port
         });
         let why = "All service ports are already in use; name one, or remove an app";
-        if lacks { Err(Invalid::object("/", why)) } else { Ok(()) }
+        if lacks { Err(InvalidDefinition::object("/", why)) } else { Ok(()) }
     }
 }

@@ -1,5 +1,5 @@
-//! Certificates in the proxy's data directory, so that it shows the same ones after a restart, even if no
-//! server answers then.
+//! Caches certificates in the proxy's data directory, so that it presents the same ones after a
+//! restart, even if no server answers then.
 
 use std::path::{Path, PathBuf};
 
@@ -9,21 +9,21 @@ use crate::disk::replace;
 use crate::limits::{CERTIFICATE_BYTES_MAX, CERTIFICATES_MAX};
 use crate::rpc::v1::{CertificateList, HostCertificate};
 
-/// A file with certificates and their keys. Without a path it keeps nothing.
+/// A file with certificates and their keys. Without a path it stores nothing.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Kept(Option<PathBuf>);
+pub(super) struct CertCache(Option<PathBuf>);
 
-impl Kept {
+impl CertCache {
     pub(super) fn new(directory: Option<&Path>, name: &str) -> Self {
         Self(directory.map(|directory| directory.join(name)))
     }
 
-    /// What an earlier process has left; none if there is nothing to read.
+    /// The certificates that an earlier process cached; none if there is nothing to read.
     pub(super) fn read(&self) -> Option<Vec<HostCertificate>> {
         let path = self.0.as_ref()?;
-        let most = (CERTIFICATES_MAX * CERTIFICATE_BYTES_MAX) as u64;
+        let max_bytes = (CERTIFICATES_MAX * CERTIFICATE_BYTES_MAX) as u64;
         let size = path.metadata().ok()?.len();
-        let bytes = (size <= most).then(|| std::fs::read(path).ok())??;
+        let bytes = (size <= max_bytes).then(|| std::fs::read(path).ok())??;
         Some(CertificateList::decode(&*bytes).ok()?.certificates)
     }
 
@@ -50,14 +50,14 @@ mod tests {
     #[tokio::test]
     async fn certificates_are_read_again_by_their_owner_alone() {
         let directory = tempfile::tempdir().unwrap();
-        let kept = Kept::new(Some(directory.path()), "certificates");
-        assert_eq!(kept.read(), None);
+        let cache = CertCache::new(Some(directory.path()), "certificates");
+        assert_eq!(cache.read(), None);
         let one = HostCertificate { names: vec!["shop.example".to_owned()], ..Default::default() };
-        kept.write(vec![one.clone()]).await;
-        assert_eq!(kept.read(), Some(vec![one]));
+        cache.write(vec![one.clone()]).await;
+        assert_eq!(cache.read(), Some(vec![one]));
         let path = directory.path().join("certificates");
         assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
         std::fs::write(&path, [1, 2, 3]).unwrap();
-        assert_eq!(kept.read(), None);
+        assert_eq!(cache.read(), None);
     }
 }

@@ -1,20 +1,22 @@
-//! Translates a [`Form`], and refuses what Marathon refused, in its words.
+//! Translates an [`AppDocument`], and refuses the definitions that Marathon refused, with its error
+//! messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value, json};
 
-use super::{Form, id};
-use crate::fields::MISREAD;
+use super::{AppDocument, id};
+use crate::fields::WRONG_TYPE_REMEDY;
 use crate::finding::{Finding, Weight};
 use crate::group::{Definition, resolve};
 use crate::limits::{MARATHON_APP_BYTES_MAX, MARATHON_UNMET_MAX};
 use crate::model::job::JobSpec;
-use crate::model::marathon::Kind;
+use crate::model::marathon::DefinitionKind;
 use crate::model::name::JobId;
 use crate::model::time::Timestamp;
 use crate::translate::translate_one;
 use crate::view::time::Time;
+use crate::volumes::PERSISTENT_VOLUME_REASON;
 
 const NO_COMMAND: &str =
     "AppDefinition must either contain one of 'cmd' or 'args', and/or a 'container'.";
@@ -25,14 +27,14 @@ const PROTOCOLS: [&str; 7] =
 
 /// Why a definition is refused.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Invalid {
+pub struct InvalidDefinition {
     /// A value has the wrong type: `400`, not `422`.
     pub is_json: bool,
     /// The errors by the path of their field, for example `/healthChecks(0)/path`.
     pub errors: Vec<(String, String)>,
 }
 
-impl Invalid {
+impl InvalidDefinition {
     /// A value that is not allowed.
     pub fn object(path: &str, error: impl Into<String>) -> Self {
         Self { is_json: false, errors: vec![(path.to_owned(), error.into())] }
@@ -43,7 +45,7 @@ impl Invalid {
         Self { is_json: true, ..Self::object(path, error) }
     }
 
-    /// The same for one of several definitions in a request.
+    /// The same error for one of several definitions in a request.
     #[must_use]
     pub fn of(mut self, id: &str) -> Self {
         self.errors.iter_mut().for_each(|(path, _)| *path = format!("/apps({id}){path}"));
@@ -57,7 +59,7 @@ impl Invalid {
         json!({ "message": message, "details": self.errors.iter().map(detail).collect::<Vec<_>>() })
     }
 
-    /// All of them in one; those of types, if there are any.
+    /// Combines errors into one; only the type errors, if there are any.
     fn all(found: Vec<Self>) -> Result<(), Self> {
         let is_json = found.iter().any(|one| one.is_json);
         let first = found.into_iter().filter(|one| one.is_json == is_json);
@@ -66,12 +68,12 @@ impl Invalid {
     }
 }
 
-/// What a translation needs beside the definition.
+/// Inputs of a translation besides the definition.
 #[derive(Debug, Clone, Copy)]
-pub struct Surroundings<'s> {
+pub struct TranslationContext<'s> {
     /// The job that it becomes.
     pub job: &'s JobId,
-    /// The version that its tasks are told.
+    /// The version that is passed to its tasks.
     pub version: Timestamp,
     /// The ids on which its groups depend.
     pub needs: &'s BTreeSet<String>,
@@ -79,19 +81,19 @@ pub struct Surroundings<'s> {
     pub jobs: &'s BTreeMap<String, JobId>,
 }
 
-/// A definition as a job.
+/// A definition translated to a job.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Translated {
+pub struct TranslatedJob {
     /// The job, as a migration would make it.
     pub spec: JobSpec,
     /// A sentence for each field that is not honoured as it was sent.
     pub unmet: Vec<String>,
 }
 
-/// Whether a value has a type, Marathon's word for it, and the fields that have it.
-type Typed = (fn(&Value) -> bool, &'static str, &'static str);
+/// A type predicate, Marathon's name of the type, and the fields that must have it.
+type TypeRule = (fn(&Value) -> bool, &'static str, &'static str);
 
-const TYPES: [Typed; 4] = [
+const TYPES: [TypeRule; 4] = [
     (Value::is_object, "jsobject", "env environment labels secrets container ipAddress residency"),
     (
         Value::is_array,
@@ -103,71 +105,86 @@ const TYPES: [Typed; 4] = [
     (Value::is_boolean, "jsboolean", "requirePorts"),
 ];
 
-impl Form {
-    /// Refuses fields of the wrong type, also empty ones, which the translation passes over: a client
-    /// that can't read one app reads none of a list.
+impl AppDocument {
+    /// Refuses fields of the wrong type, also empty ones, which the translation skips: a client
+    /// that can't parse one app can't parse any list that contains it.
     ///
     /// # Errors
-    /// Those fields.
-    pub fn check_types(&self) -> Result<(), Invalid> {
+    /// The fields of the wrong type.
+    pub fn check_types(&self) -> Result<(), InvalidDefinition> {
         let mut found = Vec::new();
         for (has_type, word, keys) in TYPES {
             let is_wrong = |key: &&str| !self.json[*key].is_null() && !has_type(&self.json[*key]);
             let wrong = keys.split(' ').filter(is_wrong);
             found.extend(
-                wrong.map(|key| Invalid::json(&path(key), format!("error.expected.{word}"))),
+                wrong.map(|key| {
+                    InvalidDefinition::json(&path(key), format!("error.expected.{word}"))
+                }),
             );
         }
-        Invalid::all(found)
+        InvalidDefinition::all(found)
     }
 
-    /// The job of it.
+    /// Translates the definition to a job.
     ///
     /// # Errors
-    /// No job can be made of it.
-    pub fn translate(&self, around: Surroundings<'_>) -> Result<Translated, Invalid> {
-        let (spec, findings) = self.job(around);
-        Ok(Translated { spec: spec.ok_or_else(|| blocked(&findings))?, unmet: unmet(&findings) })
+    /// No job can be created from it.
+    pub fn translate(
+        &self,
+        context: TranslationContext<'_>,
+    ) -> Result<TranslatedJob, InvalidDefinition> {
+        let (spec, findings) = self.job(context);
+        Ok(TranslatedJob {
+            spec: spec.ok_or_else(|| blocking_errors(&findings))?,
+            unmet: unmet(&findings),
+        })
     }
 
-    /// The same, if Marathon would have accepted it.
+    /// Like [`Self::translate`], but only for definitions that Marathon would have accepted.
     ///
     /// # Errors
-    /// What is wrong with it.
-    pub fn accept(&self, around: Surroundings<'_>) -> Result<Translated, Invalid> {
-        if self.stored().len() > MARATHON_APP_BYTES_MAX {
+    /// The validation errors.
+    pub fn accept(
+        &self,
+        context: TranslationContext<'_>,
+    ) -> Result<TranslatedJob, InvalidDefinition> {
+        if self.to_stored().len() > MARATHON_APP_BYTES_MAX {
             let why = format!("must have at most {MARATHON_APP_BYTES_MAX} bytes");
-            return Err(Invalid::object("/", why));
+            return Err(InvalidDefinition::object("/", why));
         }
-        let (spec, findings) = self.job(around);
-        let mut found: Vec<Invalid> = findings.iter().filter_map(refused).collect();
-        if self.kind == Kind::App {
-            found.extend(values(&self.json));
-        }
+        let (spec, findings) = self.job(context);
+        // Marathon's own messages come first.
+        let mut found =
+            if self.kind == DefinitionKind::App { value_errors(&self.json) } else { Vec::new() };
+        found.extend(findings.iter().filter_map(error_for));
         if spec.is_none() {
-            found.push(blocked(&findings));
+            found.push(blocking_errors(&findings));
         }
-        Invalid::all(found)?;
-        Ok(Translated { spec: spec.ok_or_else(|| blocked(&findings))?, unmet: unmet(&findings) })
+        InvalidDefinition::all(found)?;
+        Ok(TranslatedJob {
+            spec: spec.ok_or_else(|| blocking_errors(&findings))?,
+            unmet: unmet(&findings),
+        })
     }
 
-    fn job(&self, around: Surroundings<'_>) -> (Option<JobSpec>, Vec<Finding>) {
+    fn job(&self, context: TranslationContext<'_>) -> (Option<JobSpec>, Vec<Finding>) {
         let mut json: Map<String, Value> = self.json.as_object().cloned().unwrap_or_default();
-        json.insert("version".to_owned(), json!(Time(around.version)));
+        json.insert("version".to_owned(), json!(Time(context.version)));
         let own = json.shift_remove("dependencies").unwrap_or_default();
         let own = own.as_array().into_iter().flatten().filter_map(Value::as_str);
-        let mut needs = around.needs.clone();
-        needs.extend(own.map(|needed| resolve(needed, &self.id)));
+        let mut needs = context.needs.clone();
+        needs.extend(own.map(|needed| resolve(needed, id::parent(&self.id).unwrap_or(id::ROOT))));
         let mut names = BTreeMap::new();
         for needed in &needs {
             let near =
-                around.jobs.range(needed.clone()..).take_while(|(id, _)| id.starts_with(needed));
+                context.jobs.range(needed.clone()..).take_while(|(id, _)| id.starts_with(needed));
             let meant = near.filter(|(id, _)| id::is_within(id, needed));
-            names
-                .extend(meant.map(|(id, job)| (id.as_str(), job.from_within(&around.job.project))));
+            names.extend(
+                meant.map(|(id, job)| (id.as_str(), job.relative_to(&context.job.project))),
+            );
         }
         let definition = Definition { id: self.id.clone(), kind: self.kind, json, needs };
-        let (job, findings) = translate_one(&definition, around.job, &names);
+        let (job, findings) = translate_one(&definition, context.job, &names);
         (job.map(|(job, _)| job.spec), findings)
     }
 }
@@ -177,27 +194,44 @@ fn path(field: &str) -> String {
     format!("/{}", field.replace('.', "/").replace('[', "(").replace(']', ")"))
 }
 
-fn blocked(findings: &[Finding]) -> Invalid {
+fn blocking_errors(findings: &[Finding]) -> InvalidDefinition {
     match findings.iter().find(|finding| finding.weight == Weight::Blocked) {
-        Some(finding) if finding.field == "cmd" => Invalid::object("/", NO_COMMAND),
-        Some(finding) => Invalid::object(&path(&finding.field), finding.why.clone()),
-        None => Invalid::object("/", "can't be converted to a job"),
+        Some(finding) if finding.field == "cmd" => InvalidDefinition::object("/", NO_COMMAND),
+        Some(finding) => InvalidDefinition::object(&path(&finding.field), finding.why.clone()),
+        None => InvalidDefinition::object("/", "can't be converted to a job"),
     }
 }
 
-/// The refusal of a field that a migration only reports, because Marathon never stored its like.
-fn refused(finding: &Finding) -> Option<Invalid> {
-    let at = path(&finding.field);
+/// The error for a finding that a migration only reports: Marathon never stored such a value, or
+/// the app must not run without the field.
+fn error_for(finding: &Finding) -> Option<InvalidDefinition> {
+    let at = match finding.field.as_str() {
+        // Keys of the job file that were refused.
+        "resources.cpu" => "/cpus".to_owned(),
+        "resources.memory" => "/mem".to_owned(),
+        "resources.disk" => "/disk".to_owned(),
+        "resources.gpu" => "/gpus".to_owned(),
+        field if field.starts_with("placement") => "/constraints".to_owned(),
+        field => path(field),
+    };
     if finding.field.starts_with("healthChecks") && finding.said.starts_with("port ") {
-        return Some(Invalid::object(at.trim_end_matches("/port"), NO_PORT));
+        return Some(InvalidDefinition::object(at.trim_end_matches("/port"), NO_PORT));
     }
-    if finding.remedy != MISREAD {
-        return None;
+    if finding.remedy != WRONG_TYPE_REMEDY {
+        // The remedy of a constraint is one for job files.
+        let why = || {
+            if finding.field.contains("constraints") {
+                finding.why.clone()
+            } else {
+                format!("{}; {}", finding.why, finding.remedy)
+            }
+        };
+        return is_needed(finding).then(|| InvalidDefinition::object(&at, why()));
     }
     let number = finding.said.parse::<f64>().ok();
     let expected = match finding.why.trim_start_matches("must be ").split(' ').take(2).last()? {
         "number" | "integer" if number.is_some_and(|number| number < 0.0) => {
-            return Some(Invalid::object(&at, "error.min"));
+            return Some(InvalidDefinition::object(&at, "error.min"));
         }
         "integer" if number.is_some_and(|number| number.fract() != 0.0) => "int",
         "number" | "integer" => "jsnumber",
@@ -206,20 +240,44 @@ fn refused(finding: &Finding) -> Option<Invalid> {
         "object" => "jsobject",
         _ => "jsboolean",
     };
-    Some(Invalid::json(&at, format!("error.expected.{expected}")))
+    Some(InvalidDefinition::json(&at, format!("error.expected.{expected}")))
 }
 
-/// Values of an app that the translation tolerates.
-fn values(app: &Value) -> Vec<Invalid> {
+/// Whether without this field, the app could run on nodes that it forbids or that are too small, or
+/// without its files.
+fn is_needed(finding: &Finding) -> bool {
+    let mut keys = finding.field.split(['.', '[']);
+    let is_rule = |key: &str| {
+        matches!(
+            key,
+            "constraints"
+                | "acceptedResourceRoles"
+                | "placement"
+                | "resources"
+                | "profileName"
+                | "fetch"
+                | "artifacts"
+        )
+    };
+    let is_users = ["env", "labels", "secrets"].iter().any(|map| finding.field.starts_with(map));
+    let is_of_disk = finding.weight == Weight::Lost && finding.field.contains(".persistent.");
+    (finding.weight > Weight::Lost || is_of_disk) && !is_users && keys.any(is_rule)
+}
+
+/// Errors for invalid values of an app that the translation tolerates.
+fn value_errors(app: &Value) -> Vec<InvalidDefinition> {
     let mut found = Vec::new();
     let list = |key: &str| app[key].as_array().into_iter().flatten().enumerate();
     for (i, _) in list("dependencies").filter(|(_, needed)| !needed.is_string()) {
-        found.push(Invalid::json(&format!("/dependencies({i})"), "error.expected.jsstring"));
+        found.push(InvalidDefinition::json(
+            &format!("/dependencies({i})"),
+            "error.expected.jsstring",
+        ));
     }
     for key in ["minimumHealthCapacity", "maximumOverCapacity"] {
         if let Some(share) = app["upgradeStrategy"][key].as_f64().filter(|share| *share > 1.0) {
             let why = format!("got {share}, expected between 0.0 and 1.0");
-            found.push(Invalid::object(&format!("/upgradeStrategy/{key}"), why));
+            found.push(InvalidDefinition::object(&format!("/upgradeStrategy/{key}"), why));
         }
     }
     let is_unknown =
@@ -227,7 +285,7 @@ fn values(app: &Value) -> Vec<Invalid> {
     for (i, _) in list("constraints").filter(|(_, rule)| is_unknown(&rule[1], &OPERATORS)) {
         let why =
             format!("Constraint operator must be one of the following: [{}]", OPERATORS.join(", "));
-        found.push(Invalid::object(&format!("/constraints({i})"), why));
+        found.push(InvalidDefinition::object(&format!("/constraints({i})"), why));
     }
     let checks =
         list("healthChecks").filter(|(_, check)| is_unknown(&check["protocol"], &PROTOCOLS));
@@ -236,11 +294,13 @@ fn values(app: &Value) -> Vec<Invalid> {
     if is_unknown(&app["killSelection"], &["YOUNGEST_FIRST", "OLDEST_FIRST"]) {
         unknown.push("/killSelection".to_owned());
     }
-    found.extend(unknown.iter().map(|at| Invalid::object(at, "error.unknown.enum.literal")));
+    found.extend(
+        unknown.iter().map(|at| InvalidDefinition::object(at, "error.unknown.enum.literal")),
+    );
     found
 }
 
-/// The findings that say something to a client of the API, the gravest first.
+/// The findings that are relevant to a client of the API, most severe first.
 fn unmet(findings: &[Finding]) -> Vec<String> {
     // Through the API, these are as they were.
     let is_kept = |finding: &Finding| {
@@ -248,15 +308,19 @@ fn unmet(findings: &[Finding]) -> Vec<String> {
         finding.weight == Weight::Adapted
             && matches!(field, "servicePort" | "killSelection" | "user")
     };
-    let mut told: Vec<&Finding> = findings.iter().filter(|finding| !is_kept(finding)).collect();
-    told.sort_by_key(|finding| std::cmp::Reverse(finding.weight));
+    let mut reported: Vec<&Finding> = findings.iter().filter(|finding| !is_kept(finding)).collect();
+    reported.sort_by_key(|finding| std::cmp::Reverse(finding.weight));
     let sentence = |finding: &&Finding| {
         let Finding { field, why, remedy, weight, .. } = finding;
-        format!("{field} ({}): {why}; {remedy}", weight.word())
+        if why == PERSISTENT_VOLUME_REASON {
+            return format!("{field} (adapted): the volume has no size limit; no action needed");
+        }
+        format!("{field} ({}): {why}; {remedy}", weight.as_str())
     };
-    let mut sentences: Vec<String> = told.iter().take(MARATHON_UNMET_MAX).map(sentence).collect();
-    if told.len() > MARATHON_UNMET_MAX {
-        let more = told.len() - MARATHON_UNMET_MAX;
+    let mut sentences: Vec<String> =
+        reported.iter().take(MARATHON_UNMET_MAX).map(sentence).collect();
+    if reported.len() > MARATHON_UNMET_MAX {
+        let more = reported.len() - MARATHON_UNMET_MAX;
         sentences.push(format!("{more} more; orch migrate marathon FILE --dry-run lists all"));
     }
     sentences

@@ -3,11 +3,11 @@
 
 use serde_json::{Map, Value, json};
 
-use super::fields::{misread, said, says_nothing};
-use super::finding::Notes;
+use super::fields::{format_value, is_blank, report_wrong_type};
+use super::finding::FindingCollector;
 
 /// Fields that report an app's status and configure nothing.
-pub(super) const REPORTS: [&str; 12] = [
+pub(super) const STATUS_FIELDS: [&str; 12] = [
     "versionInfo",
     "tasksStaged",
     "tasksRunning",
@@ -23,8 +23,8 @@ pub(super) const REPORTS: [&str; 12] = [
 ];
 
 /// Converts an app to the format of current Marathon versions.
-pub(super) fn app(mut app: Map<String, Value>, notes: &mut Notes) -> Map<String, Value> {
-    app.retain(|key, _| !REPORTS.contains(&key.as_str()));
+pub(super) fn app(mut app: Map<String, Value>, notes: &mut FindingCollector) -> Map<String, Value> {
+    app.retain(|key, _| !STATUS_FIELDS.contains(&key.as_str()));
     fetches(&mut app);
     container(&mut app, notes);
     ip_address(&mut app, notes);
@@ -32,16 +32,16 @@ pub(super) fn app(mut app: Map<String, Value>, notes: &mut Notes) -> Map<String,
     app
 }
 
-fn taken(map: &mut Map<String, Value>, key: &str) -> Option<Value> {
-    map.shift_remove(key).filter(|value| !says_nothing(value))
+fn take_non_blank(map: &mut Map<String, Value>, key: &str) -> Option<Value> {
+    map.shift_remove(key).filter(|value| !is_blank(value))
 }
 
 /// Converts `uris` and `storeUrls` to `fetch`.
 fn fetches(app: &mut Map<String, Value>) {
-    let uris = [taken(app, "uris"), taken(app, "storeUrls")];
+    let uris = [take_non_blank(app, "uris"), take_non_blank(app, "storeUrls")];
     let mut fetch = match app.shift_remove("fetch") {
         Some(Value::Array(items)) => items,
-        Some(other) if !says_nothing(&other) => {
+        Some(other) if !is_blank(&other) => {
             app.insert("fetch".into(), other);
             return;
         }
@@ -65,20 +65,20 @@ fn fetches(app: &mut Map<String, Value>) {
 }
 
 /// Moves network and port mappings from `container.docker` to their current place.
-fn container(app: &mut Map<String, Value>, notes: &mut Notes) {
+fn container(app: &mut Map<String, Value>, notes: &mut FindingCollector) {
     let Some(Value::Object(container)) = app.get_mut("container") else { return };
     let mut network = None;
     if let Some(Value::Object(docker)) = container.get_mut("docker") {
-        network = taken(docker, "network");
-        if let Some(mappings) = taken(docker, "portMappings") {
+        network = take_non_blank(docker, "network");
+        if let Some(mappings) = take_non_blank(docker, "portMappings") {
             match container.get("portMappings") {
-                Some(newer) if !says_nothing(newer) && *newer != mappings => notes.lost(
+                Some(newer) if !is_blank(newer) && *newer != mappings => notes.lost(
                     "container.docker.portMappings",
-                    said(&mappings),
+                    format_value(&mappings),
                     "container.portMappings differs and takes precedence",
                     "check the ports of the job",
                 ),
-                Some(newer) if !says_nothing(newer) => {}
+                Some(newer) if !is_blank(newer) => {}
                 _ => {
                     container.insert("portMappings".into(), mappings);
                 }
@@ -86,7 +86,7 @@ fn container(app: &mut Map<String, Value>, notes: &mut Notes) {
         }
     }
     let Some(network) = network else { return };
-    if app.get("networks").is_some_and(|networks| !says_nothing(networks)) {
+    if app.get("networks").is_some_and(|networks| !is_blank(networks)) {
         return;
     }
     let mode = match network.as_str() {
@@ -96,7 +96,7 @@ fn container(app: &mut Map<String, Value>, notes: &mut Notes) {
         _ => {
             notes.essential(
                 "container.docker.network",
-                said(&network),
+                format_value(&network),
                 "orch gives every container its own network",
                 "check whether it works with that",
             );
@@ -107,25 +107,25 @@ fn container(app: &mut Map<String, Value>, notes: &mut Notes) {
 }
 
 /// Converts `ipAddress`, which described the container's network before `networks` existed.
-fn ip_address(app: &mut Map<String, Value>, notes: &mut Notes) {
-    let mut address = match taken(app, "ipAddress") {
+fn ip_address(app: &mut Map<String, Value>, notes: &mut FindingCollector) {
+    let mut address = match take_non_blank(app, "ipAddress") {
         Some(Value::Object(address)) => address,
-        Some(other) => return misread("ipAddress", &other, "an object", notes),
+        Some(other) => return report_wrong_type("ipAddress", &other, "an object", notes),
         None => return,
     };
-    let name = taken(&mut address, "networkName");
-    let mut discovery = taken(&mut address, "discovery");
+    let name = take_non_blank(&mut address, "networkName");
+    let mut discovery = take_non_blank(&mut address, "discovery");
     if let Some(Value::Object(discovery)) = &mut discovery {
-        let found = taken(discovery, "ports");
+        let found = take_non_blank(discovery, "ports");
         let mapped = app.get("container").and_then(|container| container.get("portMappings"));
         if let Some(other) = found.as_ref().filter(|found| !found.is_array()) {
-            misread("ipAddress.discovery.ports", other, "a list", notes);
+            report_wrong_type("ipAddress.discovery.ports", other, "a list", notes);
         }
         if let Some(Value::Array(found)) = found {
-            if mapped.is_some_and(|mapped| !says_nothing(mapped)) {
+            if mapped.is_some_and(|mapped| !is_blank(mapped)) {
                 notes.lost(
                     "ipAddress.discovery.ports",
-                    said(&Value::Array(found)),
+                    format_value(&Value::Array(found)),
                     "the app's portMappings take precedence",
                     "check the ports of the job",
                 );
@@ -140,19 +140,19 @@ fn ip_address(app: &mut Map<String, Value>, notes: &mut Notes) {
                 }
             }
         }
-        left(discovery, "ipAddress.discovery", notes);
+        report_remaining(discovery, "ipAddress.discovery", notes);
     } else if let Some(other) = discovery {
-        misread("ipAddress.discovery", &other, "an object", notes);
+        report_wrong_type("ipAddress.discovery", &other, "an object", notes);
     }
     let mut network = json!({ "mode": "container" });
     if let (Some(name), Value::Object(network)) = (name, &mut network) {
         network.insert("name".into(), name);
     }
     let plain = json!([{ "mode": "container" }]);
-    if app.get("networks").is_none_or(|networks| says_nothing(networks) || *networks == plain) {
+    if app.get("networks").is_none_or(|networks| is_blank(networks) || *networks == plain) {
         app.insert("networks".into(), json!([network]));
     }
-    left(&address, "ipAddress", notes);
+    report_remaining(&address, "ipAddress", notes);
 }
 
 fn mapping(port: Value) -> Value {
@@ -167,12 +167,12 @@ fn mapping(port: Value) -> Value {
     }
 }
 
-fn left(map: &Map<String, Value>, path: &str, notes: &mut Notes) {
-    let says = |value: &Value| value.is_boolean() || !says_nothing(value);
+fn report_remaining(map: &Map<String, Value>, path: &str, notes: &mut FindingCollector) {
+    let says = |value: &Value| value.is_boolean() || !is_blank(value);
     for (key, value) in map.iter().filter(|(_, value)| says(value)) {
         notes.lost(
             &format!("{path}.{key}"),
-            said(value),
+            format_value(value),
             "orch gives containers no IP address that others can reach",
             "use labels, and the job's endpoints",
         );
@@ -180,24 +180,24 @@ fn left(map: &Map<String, Value>, path: &str, notes: &mut Notes) {
 }
 
 /// Converts `ports`, the port numbers of `portDefinitions` or the service ports of the mappings.
-fn ports(app: &mut Map<String, Value>, notes: &mut Notes) {
+fn ports(app: &mut Map<String, Value>, notes: &mut FindingCollector) {
     let mapped = app.get("container").and_then(|container| container.get("portMappings")).cloned();
-    let mapped = mapped.filter(|mapped| !says_nothing(mapped));
+    let mapped = mapped.filter(|mapped| !is_blank(mapped));
     let numbers = |list: &Value, key: &str| -> Vec<u64> {
         let items = list.as_array().map(Vec::as_slice).unwrap_or_default();
         items.iter().map(|item| item.get(key).and_then(Value::as_u64).unwrap_or(0)).collect()
     };
-    let has_definitions = app.get("portDefinitions").is_some_and(|list| !says_nothing(list));
+    let has_definitions = app.get("portDefinitions").is_some_and(|list| !is_blank(list));
     if mapped.is_some() && has_definitions {
         let value = app.shift_remove("portDefinitions").unwrap_or_default();
         notes.lost(
             "portDefinitions",
-            said(&value),
+            format_value(&value),
             "the container's portMappings take precedence",
             "check the ports of the job",
         );
     }
-    let Some(ports) = taken(app, "ports") else { return };
+    let Some(ports) = take_non_blank(app, "ports") else { return };
     let numbers_only = |items: &&Vec<Value>| items.iter().all(Value::is_u64);
     let Some(items) = ports.as_array().filter(numbers_only) else {
         // Left in place, so that it is reported as an unknown field.
@@ -207,7 +207,7 @@ fn ports(app: &mut Map<String, Value>, notes: &mut Notes) {
     let given: Vec<u64> = items.iter().map(|item| item.as_u64().unwrap_or(0)).collect();
     let known = match (&mapped, app.get("portDefinitions")) {
         (Some(mapped), _) => Some(numbers(mapped, "servicePort")),
-        (None, Some(list)) if !says_nothing(list) => Some(numbers(list, "port")),
+        (None, Some(list)) if !is_blank(list) => Some(numbers(list, "port")),
         _ => None,
     };
     match known {
@@ -215,7 +215,7 @@ fn ports(app: &mut Map<String, Value>, notes: &mut Notes) {
         Some(known) if known == given || given.iter().all(|port| *port == 0) => {}
         Some(_) => notes.lost(
             "ports",
-            said(&ports),
+            format_value(&ports),
             "portDefinitions or portMappings differ and take precedence",
             "check the ports of the job",
         ),

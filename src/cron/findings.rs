@@ -1,17 +1,17 @@
-//! [`Notes`], the findings about one line or job.
+//! Collects the findings about one line or job.
 
 use super::marathon::{Finding, Weight};
 
 /// Collects findings.
 #[derive(Debug, Default)]
-pub(super) struct Notes {
-    /// What they are about: `line-3`, the name of a job, or `*`.
+pub(super) struct CronFindings {
+    /// The subject of the findings: `line-3`, the name of a job, or `*`.
     pub(super) id: String,
     pub(super) findings: Vec<Finding>,
 }
 
-impl Notes {
-    pub(super) fn of(id: &str) -> Self {
+impl CronFindings {
+    pub(super) fn new(id: &str) -> Self {
         Self { id: id.to_owned(), findings: Vec::new() }
     }
 
@@ -26,7 +26,7 @@ impl Notes {
         self.findings.push(Finding {
             id: self.id.clone(),
             field: field.to_owned(),
-            said: shortened(&said.into()),
+            said: truncate(&said.into()),
             why: why.into(),
             remedy: remedy.into(),
             weight,
@@ -38,11 +38,11 @@ impl Notes {
     }
 }
 
-/// Most characters of a value shown in a finding.
-const SAID_CHARS: usize = 120;
+/// Maximum characters of a value shown in a finding.
+const VALUE_PREVIEW_CHARS: usize = 120;
 
-fn shortened(text: &str) -> String {
-    match text.char_indices().nth(SAID_CHARS) {
+fn truncate(text: &str) -> String {
+    match text.char_indices().nth(VALUE_PREVIEW_CHARS) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text.to_owned(),
     }

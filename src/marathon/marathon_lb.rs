@@ -1,18 +1,19 @@
-//! Translates the labels of marathon-lb, by which HAProxy passed on traffic to an app, to `expose`.
+//! Translates the labels of marathon-lb, which configured HAProxy's routes to an app, to `expose`.
 
 use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
 
-use super::finding::{Notes, Weight};
-use super::ports::Ports;
+use super::finding::{FindingCollector, Weight};
+use super::names::with_hash;
+use super::ports::TaskPorts;
 use crate::model::expose::{HostPattern, PathPrefix};
 use crate::model::name::GroupName;
 
-/// What the names of all its labels begin with.
+/// The prefix of all labels of marathon-lb.
 const PREFIX: &str = "HAPROXY_";
-/// Labels of a port without an equal, each with its weight, why, and what to do.
-const WITHOUT_EQUAL: &[(&str, Weight, &str, &str)] = &[
+/// Port labels without an equivalent, each with its severity, reason and remedy.
+const UNSUPPORTED_LABELS: &[(&str, Weight, &str, &str)] = &[
     ("AUTH", Weight::Essential, "proxies ask for no password", "let the app ask for it"),
     (
         "BACKEND_NETWORK_ALLOWED_ACL",
@@ -29,10 +30,10 @@ const WITHOUT_EQUAL: &[(&str, Weight, &str, &str)] = &[
     ("USE_HSTS", Weight::Lost, "proxies add no such header", "let the app send it"),
 ];
 
-/// The labels of an app that marathon-lb reads, by port and setting; those of the whole app have none.
-struct Labels<'l>(BTreeMap<(Option<usize>, &'l str), &'l str>);
+/// An app's marathon-lb labels, by port and setting; labels of the whole app have no port.
+struct LbLabels<'l>(BTreeMap<(Option<usize>, &'l str), &'l str>);
 
-impl<'l> Labels<'l> {
+impl<'l> LbLabels<'l> {
     fn of(labels: &'l Map<String, Value>) -> Self {
         let all = labels.iter().filter_map(|(name, value)| {
             let rest = name.strip_prefix(PREFIX)?;
@@ -51,7 +52,7 @@ impl<'l> Labels<'l> {
         self.0.remove(&(Some(port), setting)).filter(|value| !value.is_empty())
     }
 
-    fn truth(&mut self, port: usize, setting: &'static str) -> bool {
+    fn take_bool(&mut self, port: usize, setting: &'static str) -> bool {
         self.take(port, setting).is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }
 }
@@ -61,14 +62,19 @@ fn field(port: Option<usize>, setting: &str) -> String {
     format!("labels.{PREFIX}{port}{setting}")
 }
 
-/// What an app with these labels has under `expose`; none if marathon-lb did not serve it.
+/// The field `expose` for an app with these labels; none if marathon-lb did not serve it.
 pub(super) fn expose(
     labels: &Map<String, Value>,
-    ports: &Ports,
-    notes: &mut Notes,
+    ports: &TaskPorts,
+    notes: &mut FindingCollector,
 ) -> Option<Value> {
-    let mut labels = Labels::of(labels);
+    let mut labels = LbLabels::of(labels);
     let everywhere = labels.0.remove(&(None, "GROUP"));
+    let share = labels.0.remove(&(None, "DEPLOYMENT_GROUP")).filter(|name| !name.is_empty());
+    if share.is_some() {
+        // The record that blue-green scripts keep for themselves.
+        labels.0.retain(|(port, name), _| port.is_some() || !name.starts_with("DEPLOYMENT_"));
+    }
     let mut exposed = Map::new();
     let mut unserved = BTreeMap::new();
     for (number, slot) in ports.slots.iter().enumerate() {
@@ -85,17 +91,17 @@ pub(super) fn expose(
             continue;
         };
         let service = ports.service.get(number).copied().unwrap_or_default();
-        let mut entry = one(&mut labels, number, service, notes);
+        let mut entry = expose_port(&mut labels, number, service, notes);
         let groups = groups(group, number, notes);
         // All proxies serve it that have no group, as those of marathon-lb did with `--group *`.
         if !groups.is_empty() {
             entry.insert("group".into(), json!(groups));
         }
+        entry.extend(share.map(|name| ("share".to_owned(), json!(share_name(name)))));
         exposed.insert(name.clone(), Value::Object(entry));
     }
     for ((port, setting), value) in &labels.0 {
-        let known = WITHOUT_EQUAL.iter().find(|(name, ..)| name == setting);
-        let deployment = port.is_none() && setting.starts_with("DEPLOYMENT_");
+        let known = UNSUPPORTED_LABELS.iter().find(|(name, ..)| name == setting);
         let left_out = port.and_then(|port| unserved.get(&port).copied());
         let absent = port.filter(|port| *port >= ports.slots.len());
         let left_out = left_out.or(absent.map(|_| "the app has no port with this number"));
@@ -106,11 +112,6 @@ pub(super) fn expose(
                 "add expose to the job if callers need it",
             ),
             Some((_, weight, why, remedy)) => (*weight, *why, *remedy),
-            None if deployment => (
-                Weight::Lost,
-                "orch replaces versions itself",
-                "set update: { strategy: blue-green } for two complete sets",
-            ),
             None => (
                 Weight::Lost,
                 "a setting of HAProxy that orch's proxies don't have",
@@ -122,12 +123,17 @@ pub(super) fn expose(
     (!exposed.is_empty()).then_some(Value::Object(exposed))
 }
 
-/// How one port is reached.
-fn one(
-    labels: &mut Labels<'_>,
+/// Converts a deployment group to a name that orch accepts; different groups get different names.
+fn share_name(group: &str) -> String {
+    if group.parse::<GroupName>().is_ok() { group.to_owned() } else { with_hash("group", group) }
+}
+
+/// The `expose` entry of one port.
+fn expose_port(
+    labels: &mut LbLabels<'_>,
     number: usize,
     service: u64,
-    notes: &mut Notes,
+    notes: &mut FindingCollector,
 ) -> Map<String, Value> {
     let mut entry = Map::new();
     let hosts = labels.take(number, "VHOST").unwrap_or_default();
@@ -192,7 +198,7 @@ fn one(
     }
     for (label, key) in [("STICKY", "sticky"), ("REDIRECT_TO_HTTPS", "redirect_to_https")] {
         let applies = is_http && (label == "STICKY" || !hosts.is_empty());
-        if labels.truth(number, label) && applies {
+        if labels.take_bool(number, label) && applies {
             entry.insert(key.into(), json!(true));
         }
     }
@@ -205,8 +211,8 @@ fn one(
     entry
 }
 
-/// The groups of proxies, in names that orch accepts.
-fn groups(said: &str, number: usize, notes: &mut Notes) -> Vec<String> {
+/// The proxy groups, converted to names that orch accepts.
+fn groups(said: &str, number: usize, notes: &mut FindingCollector) -> Vec<String> {
     let mut groups = Vec::new();
     for said in said.split(',').map(str::trim).filter(|group| !group.is_empty() && *group != "*") {
         if said.parse::<GroupName>().is_ok() {
@@ -233,8 +239,9 @@ mod tests {
 
     fn exposed(labels: Value, service: &[u64]) -> (Value, Vec<(String, Weight)>) {
         let Value::Object(labels) = labels else { panic!("no labels") };
-        let mut notes = Notes::of("/web");
-        let exposed = expose(&labels, &Ports::for_tests(service), &mut notes).unwrap_or_default();
+        let mut notes = FindingCollector::of("/web");
+        let exposed =
+            expose(&labels, &TaskPorts::for_tests(service), &mut notes).unwrap_or_default();
         let fields = notes.findings.into_iter().map(|finding| (finding.field, finding.weight));
         (exposed, fields.collect())
     }
@@ -279,10 +286,13 @@ mod tests {
             "HAPROXY_DEPLOYMENT_GROUP": "web", "HAPROXY_0_PORT": "443"
         });
         let (exposed, mut findings) = exposed(labels, &[0]);
-        assert_eq!(exposed, json!({ "http": { "port": "auto", "group": ["edge-1"] } }));
+        assert_eq!(
+            exposed,
+            json!({ "http": { "port": "auto", "group": ["edge-1"], "share": "web" } })
+        );
         findings.sort();
         let named: Vec<_> =
-            findings.iter().map(|(field, weight)| (&field[15..], weight.word())).collect();
+            findings.iter().map(|(field, weight)| (&field[15..], weight.as_str())).collect();
         let wanted = [
             ("0_AUTH", "essential"),
             ("0_BACKEND_HEAD", "lost"),
@@ -291,7 +301,6 @@ mod tests {
             ("0_PORT", "essential"),
             ("0_SSL_CERT", "lost"),
             ("0_VHOST", "essential"),
-            ("DEPLOYMENT_GROUP", "lost"),
         ];
         assert_eq!(named, wanted);
     }

@@ -1,4 +1,4 @@
-//! One address on which questions are answered, over UDP and TCP.
+//! A DNS listener on one address, over UDP and TCP.
 
 use std::io;
 use std::net::SocketAddr;
@@ -9,37 +9,37 @@ use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, socket_with, soc
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
 
-use super::answer::{Asked, Outcome, answer};
+use super::answer::{QueryContext, QueryOutcome, answer};
 use super::{Shared, lock};
 use crate::limits::DNS_QUESTION_BYTES_MAX;
 
-/// Pause before an address is tried again that could not be used.
-const TRY_AGAIN: Duration = Duration::from_secs(5);
-/// How long a TCP connection may be silent.
-const IDLE: Duration = Duration::from_secs(10);
+/// Delay before binding an address again after a failure.
+const BIND_RETRY_DELAY: Duration = Duration::from_secs(5);
+/// How long a TCP connection may be idle.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// TCP connections that wait to be accepted.
 const BACKLOG: u32 = 128;
-/// Pause after an error of a socket, such as too many open files.
-const PAUSE: Duration = Duration::from_millis(100);
+/// Delay after a socket error, such as too many open files.
+const ERROR_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Answers on `address` until the server stops. That of a bridge may appear later.
-pub(super) async fn keep(shared: Arc<Shared>, address: SocketAddr, is_bridge: bool) {
+/// Serves `address` until the server stops. A bridge's address may appear later.
+pub(super) async fn run(shared: Arc<Shared>, address: SocketAddr, is_bridge: bool) {
     let stop = shared.stop.clone();
-    let mut told = false;
+    let mut warned = false;
     loop {
         match open(address, is_bridge) {
             Ok((udp, tcp)) => {
-                lock(&shared.doors).insert(address, true);
+                lock(&shared.listeners).insert(address, true);
                 tracing::info!(%address, "answering DNS");
                 tokio::select! {
-                    () = over_udp(&shared, Arc::new(udp)) => {}
-                    () = over_tcp(&shared, tcp) => {}
+                    () = serve_udp(&shared, Arc::new(udp)) => {}
+                    () = serve_tcp(&shared, tcp) => {}
                     () = stop.cancelled() => {}
                 }
                 return;
             }
             Err(error) => {
-                if !std::mem::replace(&mut told, true) {
+                if !std::mem::replace(&mut warned, true) {
                     tracing::warn!(
                         %address,
                         "can't answer DNS here, and will keep trying: {error}; choose other addresses \
@@ -49,7 +49,7 @@ pub(super) async fn keep(shared: Arc<Shared>, address: SocketAddr, is_bridge: bo
             }
         }
         tokio::select! {
-            () = tokio::time::sleep(TRY_AGAIN) => {}
+            () = tokio::time::sleep(BIND_RETRY_DELAY) => {}
             () = stop.cancelled() => return,
         }
     }
@@ -73,12 +73,13 @@ fn open(address: SocketAddr, is_bridge: bool) -> io::Result<(UdpSocket, TcpListe
     Ok((UdpSocket::from_std(udp.into())?, tcp.listen(BACKLOG)?))
 }
 
-fn answered(shared: &Shared, from: SocketAddr, tcp: bool, question: &[u8]) -> Outcome {
-    let asked = Asked { tcp, near: shared.is_near(from.ip()), random: shared.clock.random() };
+fn answer_query(shared: &Shared, from: SocketAddr, tcp: bool, question: &[u8]) -> QueryOutcome {
+    let asked =
+        QueryContext { tcp, is_local: shared.is_local(from.ip()), random: shared.clock.random() };
     answer(&shared.services, &shared.legacy, asked, question)
 }
 
-async fn over_udp(shared: &Arc<Shared>, socket: Arc<UdpSocket>) {
+async fn serve_udp(shared: &Arc<Shared>, socket: Arc<UdpSocket>) {
     let mut buffer = vec![0; DNS_QUESTION_BYTES_MAX + 1];
     loop {
         let (length, from) = match socket.recv_from(&mut buffer).await {
@@ -86,49 +87,49 @@ async fn over_udp(shared: &Arc<Shared>, socket: Arc<UdpSocket>) {
             Err(error) => {
                 // A client that is gone is reported here too.
                 tracing::debug!(%error, "can't receive a DNS question");
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(ERROR_RETRY_DELAY).await;
                 continue;
             }
         };
         let question = buffer.get(..length).unwrap_or_default();
-        match answered(shared, from, false, question) {
-            Outcome::Answer(answer) => {
+        match answer_query(shared, from, false, question) {
+            QueryOutcome::Answer(answer) => {
                 // The client asks again if it gets none.
                 let _ = socket.try_send_to(&answer, from);
             }
-            Outcome::Forward => {
+            QueryOutcome::Forward => {
                 let Ok(permit) = shared.forwards.clone().try_acquire_owned() else { continue };
                 let (shared, socket, question) =
                     (shared.clone(), socket.clone(), question.to_vec());
                 tokio::spawn(async move {
                     let answer = shared
                         .upstreams
-                        .ask(&question, false, &|server| shared.is_own(server))
+                        .forward(&question, false, &|server| shared.is_own(server))
                         .await;
                     let _ = socket.send_to(&answer, from).await;
                     drop(permit);
                 });
             }
-            Outcome::Drop => {}
+            QueryOutcome::Drop => {}
         }
     }
 }
 
-async fn over_tcp(shared: &Arc<Shared>, listener: TcpListener) {
+async fn serve_tcp(shared: &Arc<Shared>, listener: TcpListener) {
     loop {
         let Ok(permit) = shared.connections.clone().acquire_owned().await else { return };
         let (stream, from) = match listener.accept().await {
             Ok(accepted) => accepted,
             Err(error) => {
                 tracing::debug!(%error, "can't accept a DNS connection");
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(ERROR_RETRY_DELAY).await;
                 continue;
             }
         };
         let shared = shared.clone();
         tokio::spawn(async move {
             let ended = tokio::select! {
-                ended = talk(&shared, stream, from) => ended,
+                ended = serve_connection(&shared, stream, from) => ended,
                 () = shared.stop.cancelled() => Ok(()),
             };
             if let Err(error) = ended {
@@ -139,8 +140,12 @@ async fn over_tcp(shared: &Arc<Shared>, listener: TcpListener) {
     }
 }
 
-/// Answers one question after the other. Each message follows its length.
-async fn talk(shared: &Shared, mut stream: TcpStream, from: SocketAddr) -> io::Result<()> {
+/// Answers the queries of a connection in order. Each message has a length prefix.
+async fn serve_connection(
+    shared: &Shared,
+    mut stream: TcpStream,
+    from: SocketAddr,
+) -> io::Result<()> {
     loop {
         let read = async {
             let length = usize::from(stream.read_u16().await?);
@@ -151,22 +156,22 @@ async fn talk(shared: &Shared, mut stream: TcpStream, from: SocketAddr) -> io::R
             stream.read_exact(&mut question).await?;
             Ok(question)
         };
-        let question = match tokio::time::timeout(IDLE, read).await {
+        let question = match tokio::time::timeout(IDLE_TIMEOUT, read).await {
             Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(()),
             Ok(question) => question?,
             Err(_) => return Ok(()),
         };
-        let answer = match answered(shared, from, true, &question) {
-            Outcome::Answer(answer) => answer,
-            Outcome::Forward => {
-                shared.upstreams.ask(&question, true, &|server| shared.is_own(server)).await
+        let answer = match answer_query(shared, from, true, &question) {
+            QueryOutcome::Answer(answer) => answer,
+            QueryOutcome::Forward => {
+                shared.upstreams.forward(&question, true, &|server| shared.is_own(server)).await
             }
-            Outcome::Drop => return Ok(()),
+            QueryOutcome::Drop => return Ok(()),
         };
         let length = u16::try_from(answer.len()).map_err(io::Error::other)?;
         let mut message = length.to_be_bytes().to_vec();
         message.extend(answer);
-        tokio::time::timeout(IDLE, stream.write_all(&message)).await??;
+        tokio::time::timeout(IDLE_TIMEOUT, stream.write_all(&message)).await??;
     }
 }
 
@@ -177,23 +182,23 @@ mod tests {
     use super::super::Dns;
     use super::lock;
     use crate::clock::SystemClock;
-    use crate::model::agent::{DnsChoice, LegacyDomain};
+    use crate::model::agent::{DnsListen, LegacyDomain};
     use crate::services::Services;
 
     #[tokio::test]
     async fn an_address_that_is_taken_is_tried_again() {
         let other = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
         let address = other.local_addr().unwrap();
-        let (choice, stop) = (DnsChoice::At(vec![address]), CancellationToken::new());
+        let (choice, stop) = (DnsListen::At(vec![address]), CancellationToken::new());
         let (services, clock) = (Services::default(), SystemClock::shared());
         let dns = Dns::start(choice, LegacyDomain::default(), services, clock, stop.clone());
-        let is_open = || lock(&dns.0.doors).get(&address).copied();
+        let is_open = || lock(&dns.0.listeners).get(&address).copied();
         // The first attempt is over when this task has its turn again.
         tokio::task::yield_now().await;
         assert_eq!(is_open(), Some(false));
         drop(other);
         while is_open() != Some(true) {
-            tokio::time::sleep(super::PAUSE).await;
+            tokio::time::sleep(super::ERROR_RETRY_DELAY).await;
         }
         stop.cancel();
     }

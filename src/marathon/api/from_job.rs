@@ -1,17 +1,18 @@
-//! A job as an app or pod, as far as it can be said in Marathon's words.
+//! Converts a job to an app or pod, as far as Marathon's format can express it.
 
 use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
 
-use super::Form;
-use crate::model::constraint::{Constraint, Operator, Subject};
+use super::AppDocument;
+use crate::model::constraint::{Constraint, NodeProperty, Operator};
+use crate::model::fetch::Fetch;
 use crate::model::job::{
-    HealthCheck, JobSpec, PortSpec, Probe, PullPolicy, TaskRuntime, TaskSpec, UpdateOrder,
+    CheckPort, HealthCheck, JobSpec, PortSpec, Probe, PullPolicy, TaskRuntime, TaskSpec,
     VolumeMount, VolumeSource,
 };
-use crate::model::marathon::{Kind, LABEL_ID, LABEL_SERVICE_PORTS};
-use crate::model::name::{JobId, PortName};
+use crate::model::marathon::{DefinitionKind, LABEL_ID, LABEL_SERVICE_PORTS};
+use crate::model::name::JobId;
 use crate::model::time::Millis;
 
 /// The service ports of a job's first task: those that it has as an app, or on orch's proxies; 0
@@ -48,11 +49,12 @@ fn object(json: Value) -> Map<String, Value> {
     }
 }
 
-impl Form {
-    /// A job without a declaration. As an app, it is its first task. `id_of` has the ids of other jobs.
+impl AppDocument {
+    /// Converts a job without a declaration; an app has only the job's first task. `id_of` returns
+    /// the ids of other jobs.
     pub fn of_job(
         id: &str,
-        kind: Kind,
+        kind: DefinitionKind,
         spec: &JobSpec,
         instances: u32,
         id_of: &dyn Fn(&JobId) -> Option<String>,
@@ -61,7 +63,7 @@ impl Form {
         let labels: BTreeMap<_, _> = spec.labels.iter().filter(|(key, _)| own(key)).collect();
         let mut fields = object(json!({ "labels": labels }));
         match (kind, spec.tasks.first()) {
-            (Kind::App, Some(task)) => {
+            (DefinitionKind::App, Some(task)) => {
                 fields.extend(app(spec, task));
                 fields.extend(policies(spec, instances));
                 let needs = spec.depends_on.iter().filter_map(|needed| id_of(&needed.job));
@@ -80,7 +82,8 @@ impl Form {
     }
 }
 
-/// Without Marathon's own variables, and without those from orch's, which need another permission.
+/// A task's environment without Marathon's own variables, and without values from orch's variables,
+/// which need another permission.
 fn environment(task: &TaskSpec) -> BTreeMap<&String, &String> {
     let is_own = |name: &String| {
         !name.starts_with("MARATHON_APP_") && !task.options.templates.environment.contains_key(name)
@@ -115,6 +118,7 @@ fn app(spec: &JobSpec, task: &TaskSpec) -> Map<String, Value> {
         "args": Some(&task.command).filter(|words| cmd.is_none() && !words.is_empty()),
         "user": task.user.as_ref().filter(|_| task.runtime == TaskRuntime::Process),
         "env": environment(task),
+        "fetch": Some(fetch_entries(task)).filter(|list| !list.is_empty()),
         "healthChecks": checks.map(|check| health_check(check, task)).collect::<Vec<_>>(),
         "readinessChecks": readiness.collect::<Vec<_>>(),
         "taskKillGracePeriodSeconds": seconds(task.stop_grace),
@@ -153,6 +157,20 @@ fn app(spec: &JobSpec, task: &TaskSpec) -> Map<String, Value> {
     app
 }
 
+/// The files to fetch that Marathon's format can express.
+fn fetch_entries(task: &TaskSpec) -> Vec<Value> {
+    let is_plain = |one: &&Fetch| {
+        one.secret.is_none() && one.sha256.is_none() && (one.to.is_none() || !one.extract)
+    };
+    let entry = |one: &Fetch| {
+        Value::Object(object(json!({
+            "uri": one.url, "extract": one.extract, "executable": one.executable, "cache": one.cache,
+            "destPath": one.to.as_ref().map(|_| one.path()),
+        })))
+    };
+    task.options.fetch.iter().filter(is_plain).map(entry).collect()
+}
+
 fn volume(mount: &VolumeMount) -> Option<Value> {
     let VolumeSource::Path(host) = &mount.source else { return None };
     let mode = if mount.read_only { "RO" } else { "RW" };
@@ -160,7 +178,10 @@ fn volume(mount: &VolumeMount) -> Option<Value> {
 }
 
 fn health_check(check: &HealthCheck, task: &TaskSpec) -> Value {
-    let index = |name: &PortName| task.ports.iter().position(|port| port.name == *name);
+    let index = |checked: &CheckPort| {
+        task.ports.iter().position(|port| *checked == CheckPort::Named(port.name.clone()))
+    };
+    let number = check.probe.port().filter(|_| check.has_unpublished_port());
     let mut json = object(match &check.probe {
         Probe::Http { path, port } => {
             json!({ "protocol": "MESOS_HTTP", "path": path, "portIndex": index(port) })
@@ -179,13 +200,14 @@ fn health_check(check: &HealthCheck, task: &TaskSpec) -> Value {
     json.extend(object(json!({
         "gracePeriodSeconds": seconds(check.start_period), "delaySeconds": 0,
         "intervalSeconds": seconds(check.interval), "timeoutSeconds": seconds(check.timeout),
-        "maxConsecutiveFailures": check.retries,
+        "maxConsecutiveFailures": if check.retries == HealthCheck::UNLIMITED { 0 } else { check.retries },
+        "port": number,
     })));
     Value::Object(json)
 }
 
 fn readiness_check(check: &HealthCheck) -> Option<Value> {
-    let Probe::Http { path, port } = &check.probe else { return None };
+    let Probe::Http { path, port: CheckPort::Named(port) } = &check.probe else { return None };
     Some(json!({
         "name": "readiness", "protocol": "HTTP", "path": path, "portName": port,
         "intervalSeconds": seconds(check.interval), "timeoutSeconds": seconds(check.timeout),
@@ -193,11 +215,9 @@ fn readiness_check(check: &HealthCheck) -> Option<Value> {
 }
 
 fn policies(spec: &JobSpec, instances: u32) -> Map<String, Value> {
-    let share = (f64::from(spec.update.max_parallel) / f64::from(instances.max(1))).min(1.0);
-    let (least, over) = match spec.order() {
-        UpdateOrder::StartFirst => (1.0, share),
-        UpdateOrder::StopFirst => (1.0 - share, 0.0),
-    };
+    let share = |count: u32| (f64::from(count) / f64::from(instances.max(1))).min(1.0);
+    let (unavailable, surge) = spec.unavailable_and_surge(instances);
+    let (least, over) = (1.0 - share(unavailable), share(surge));
     let (delays, after) = (&spec.reschedule, seconds(spec.disconnect.replace_after));
     object(json!({
         "constraints": constraints(spec),
@@ -210,13 +230,13 @@ fn policies(spec: &JobSpec, instances: u32) -> Map<String, Value> {
 }
 
 fn constraints(spec: &JobSpec) -> Vec<Value> {
-    let field = |subject: &Subject| match subject {
-        Subject::Attribute(name) => Some(name.clone()),
-        Subject::Name | Subject::Class => None,
+    let field = |subject: &NodeProperty| match subject {
+        NodeProperty::Attribute(name) => Some(name.clone()),
+        NodeProperty::Name | NodeProperty::Class => None,
     };
-    let most = |field: String, most: u32| match most {
+    let max = |field: String, max: u32| match max {
         1 => json!([field, "UNIQUE"]),
-        most => json!([field, "MAX_PER", most.to_string()]),
+        max => json!([field, "MAX_PER", max.to_string()]),
     };
     let rule = |rule: &Constraint| {
         let words = || {
@@ -240,8 +260,8 @@ fn constraints(spec: &JobSpec) -> Vec<Value> {
     let spread = placement.spread.iter().filter(|subject| !placement.max_per.contains_key(subject));
     let rules = placement.require.iter().filter_map(rule);
     rules
-        .chain(placement.max_per_node.map(|count| most("hostname".to_owned(), count)))
-        .chain(placement.max_per.iter().filter_map(|(of, count)| Some(most(field(of)?, *count))))
+        .chain(placement.max_per_node.map(|count| max("hostname".to_owned(), count)))
+        .chain(placement.max_per.iter().filter_map(|(of, count)| Some(max(field(of)?, *count))))
         .chain(placement.same.iter().filter_map(|of| Some(json!([field(of)?, "CLUSTER"]))))
         .chain(spread.filter_map(|of| Some(json!([field(of)?, "GROUP_BY"]))))
         .collect()

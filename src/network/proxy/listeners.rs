@@ -1,4 +1,4 @@
-//! The ports of a proxy. One that can't be had is tried again, and the others work.
+//! The listeners of a proxy. A port that can't be bound is retried without affecting the others.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -8,49 +8,49 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::workers::{Accepted, Workers};
+use super::workers::{AcceptedConn, WorkerPool};
 use super::{Shared, lock};
 
-/// Pause before a port is tried again that could not be opened.
-const TRY_AGAIN: Duration = Duration::from_secs(2);
+/// Delay before binding a port again after a failure.
+const BIND_RETRY_DELAY: Duration = Duration::from_secs(2);
 /// Connections that wait to be accepted.
 const BACKLOG: u32 = 4096;
-/// Pause after an error of the listener, such as too many open files.
-const PAUSE: Duration = Duration::from_millis(50);
+/// Delay after an accept error, such as too many open files.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// What comes to a port.
+/// The traffic that a port serves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum ListenerKind {
     /// HTTP for all services that have a name.
     Http,
     /// The same with TLS.
     Https,
-    /// What is for the only service with this port.
+    /// Traffic for the one service that has this port.
     Service(u16),
 }
 
-/// A port that is to be open. It closes when this is dropped.
+/// A port that should be open. It closes when this is dropped.
 #[derive(Debug)]
-pub(super) struct Door {
-    pub(super) kind: Kind,
+pub(super) struct ProxyListener {
+    pub(super) kind: ListenerKind,
     /// Why it is not open.
     pub(super) problem: Arc<Mutex<Option<String>>>,
     _open: DropGuard,
 }
 
-impl Door {
-    pub(super) fn open(shared: &Arc<Shared>, port: u16, kind: Kind) -> Self {
+impl ProxyListener {
+    pub(super) fn open(shared: &Arc<Shared>, port: u16, kind: ListenerKind) -> Self {
         let problem = Arc::new(Mutex::new(Some("it is being opened".to_owned())));
         let end = shared.stop.child_token();
-        tokio::spawn(keep(shared.clone(), port, kind, problem.clone(), end.clone()));
+        tokio::spawn(run(shared.clone(), port, kind, problem.clone(), end.clone()));
         Self { kind, problem, _open: end.drop_guard() }
     }
 }
 
-async fn keep(
+async fn run(
     shared: Arc<Shared>,
     port: u16,
-    kind: Kind,
+    kind: ListenerKind,
     problem: Arc<Mutex<Option<String>>>,
     end: CancellationToken,
 ) {
@@ -59,7 +59,7 @@ async fn keep(
             Ok(listener) => {
                 *lock(&problem) = None;
                 tracing::info!(port, "the proxy is listening");
-                let workers = shared.workers.get_or_init(|| Workers::start(&shared));
+                let workers = shared.workers.get_or_init(|| WorkerPool::start(&shared));
                 tokio::select! {
                     () = accept(&shared, workers, &listener, kind) => {}
                     () = end.cancelled() => {}
@@ -67,7 +67,7 @@ async fn keep(
                 return;
             }
             Err(error) => {
-                let why = explained(&error);
+                let why = describe_error(&error);
                 let before = lock(&problem).replace(why.clone());
                 if before.as_ref() != Some(&why) {
                     tracing::warn!(port, "the proxy can't listen, and will keep trying: {why}");
@@ -75,13 +75,13 @@ async fn keep(
             }
         }
         tokio::select! {
-            () = tokio::time::sleep(TRY_AGAIN) => {}
+            () = tokio::time::sleep(BIND_RETRY_DELAY) => {}
             () = end.cancelled() => return,
         }
     }
 }
 
-fn explained(error: &io::Error) -> String {
+fn describe_error(error: &io::Error) -> String {
     match error.kind() {
         io::ErrorKind::AddrInUse => "another program on this host has the port".to_owned(),
         io::ErrorKind::PermissionDenied => {
@@ -108,7 +108,7 @@ fn listen(address: Option<IpAddr>, port: u16) -> io::Result<TcpListener> {
     }
 }
 
-async fn accept(shared: &Shared, workers: &Workers, listener: &TcpListener, kind: Kind) {
+async fn accept(shared: &Shared, workers: &WorkerPool, listener: &TcpListener, kind: ListenerKind) {
     loop {
         let Ok(permit) = shared.connections.clone().acquire_owned().await else { return };
         let accepted = match listener.accept().await {
@@ -117,10 +117,10 @@ async fn accept(shared: &Shared, workers: &Workers, listener: &TcpListener, kind
             Err(error) => Err(error),
         };
         match accepted {
-            Ok((stream, from)) => workers.give(Accepted { stream, from, kind, permit }),
+            Ok((stream, from)) => workers.dispatch(AcceptedConn { stream, from, kind, permit }),
             Err(error) => {
                 tracing::debug!(%error, "can't accept a connection");
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
             }
         }
     }
