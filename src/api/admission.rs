@@ -1,5 +1,5 @@
-//! The permissions that a change of a job needs because of what the job has: powers, secrets and an
-//! identity. Every request that changes what a job runs asks here.
+//! Admission checks: the permissions that a change of a job needs because of the job's powers,
+//! secrets and identity. Every request that changes what a job runs is checked here.
 
 use std::collections::BTreeSet;
 
@@ -12,19 +12,19 @@ use crate::model::access::Verb::{self, Engine, Read, Use};
 use crate::model::job::JobSpec;
 use crate::model::name::JobId;
 use crate::model::ownership::names;
-use crate::model::powers::Power;
+use crate::model::privileges::Privilege;
 use crate::model::role::Subject;
 use crate::model::secret::SecretName;
 use crate::model::variable::VariableKey;
-use crate::model::workflow::{Action, JobStep};
+use crate::model::workflow::{JobStep, StepAction};
 use crate::state::State;
 
-/// Puts the cause before the detail of a refusal.
-fn because(cause: impl FnOnce() -> String) -> impl FnOnce(Problem) -> Problem {
+/// Prefixes the detail of a refusal with its cause.
+fn with_cause(cause: impl FnOnce() -> String) -> impl FnOnce(Problem) -> Problem {
     |problem| Problem { detail: format!("{}: {}", cause(), problem.detail), ..problem }
 }
 
-fn needs(caller: &Caller, verb: Verb, job: &JobSpec) -> Result<(), Problem> {
+fn require_on_job(caller: &Caller, verb: Verb, job: &JobSpec) -> Result<(), Problem> {
     caller.needs_on(Permission::new(verb, Job), Some(&job.project), Some(job.name.as_str()))
 }
 
@@ -41,29 +41,30 @@ pub(super) fn check_jobs(
     }
     for job in jobs {
         let (id, project) = (job.id(), Some(&job.project));
-        needs(caller, verb, job).map_err(because(|| format!("job {id}")))?;
+        require_on_job(caller, verb, job).map_err(with_cause(|| format!("job {id}")))?;
         if job.has_templates() {
             let checked = caller.needs(Permission::new(Read, Variable), project);
-            checked.map_err(because(|| format!("job {id} takes variables")))?;
+            checked.map_err(with_cause(|| format!("job {id} takes variables")))?;
         }
-        check_taken(caller, state, job)?;
+        check_secrets_and_identity(caller, state, job)?;
         for step in job.workflow.iter().flat_map(|workflow| &workflow.steps) {
-            let Action::Job(JobStep { job: name, set }) = &step.action else { continue };
+            let StepAction::Job(JobStep { job: name, set }) = &step.action else { continue };
             let starts = || format!("job {id} starts job {name}");
             let checked = caller.needs_on(Permission::new(verb, Job), project, Some(name.as_str()));
-            checked.map_err(because(starts))?;
+            checked.map_err(with_cause(starts))?;
             let other = state.job(&JobId { project: job.project.clone(), name: name.clone() });
             let changed = other.filter(|_| set.keys().any(|key| key != "replicas"));
-            let checked = changed.map_or(Ok(()), |other| check_taken(caller, state, other.spec()));
-            checked.map_err(because(starts))?;
+            let checked = changed
+                .map_or(Ok(()), |other| check_secrets_and_identity(caller, state, other.spec()));
+            checked.map_err(with_cause(starts))?;
         }
         check_powers(caller, job, state.powers_of_new(job))?;
     }
     Ok(())
 }
 
-/// Refuses a command that has more than its task, unless the caller could submit `changed`: the job
-/// with the command's user and environment.
+/// Refuses a command with more privileges than its task, unless the caller could submit `changed`:
+/// the job with the command's user and environment.
 pub(super) fn check_command(
     caller: &Caller,
     state: &State,
@@ -73,45 +74,45 @@ pub(super) fn check_command(
     let has: BTreeSet<_> = state.powers(job).into_iter().collect();
     let flag = if job.tasks.iter().zip(&changed.tasks).any(|(old, new)| old.user != new.user) {
         "--user"
-    } else if state.powers(changed).iter().any(|power| !power.is_among(&has)) {
+    } else if state.powers(changed).iter().any(|power| !power.is_covered_by(&has)) {
         "--env"
     } else {
         return Ok(());
     };
     check_jobs(caller, state, Verb::Write, std::slice::from_ref(changed))
         .and_then(|()| {
-            let mut policies = state.rules().over(&job.project);
+            let mut policies = state.rules().applying_to(&job.project);
             let refusal = policies.find_map(|policy| state.refusals(policy, changed).pop());
             refusal.map_or(Ok(()), |why| Err(Problem::conflict(why)))
         })
-        .map_err(because(|| format!("{flag} is checked like a change of the job")))
+        .map_err(with_cause(|| format!("{flag} is checked like a change of the job")))
 }
 
 /// Lets a job that is submitted use volumes and networks that exist already, if the caller may.
 pub(super) fn allow_existing(caller: &Caller, state: &State, job: &mut JobSpec) {
     job.adopts_existing = state.ownership().is_active()
-        && needs(caller, Engine, job).is_ok()
+        && require_on_job(caller, Engine, job).is_ok()
         && names(job, false).keys().any(|name| name.kind.is_in_engine());
 }
 
-/// Refuses the return to an earlier version that has more than the current one, unless the caller
-/// could give a job that.
-pub(super) fn check_return(caller: &Caller, state: &State, to: &JobSpec) -> Result<(), Problem> {
+/// Refuses a rollback to a version with more privileges than the current one, unless the caller
+/// could grant them to a job.
+pub(super) fn check_rollback(caller: &Caller, state: &State, to: &JobSpec) -> Result<(), Problem> {
     let now = state.job(&to.id()).filter(|job| !job.purged).map(|job| job.spec());
     let has: BTreeSet<_> = now.map(|now| state.powers(now)).into_iter().flatten().collect();
     let takes: BTreeSet<_> = now.into_iter().flat_map(|now| now.secrets()).collect();
-    let more = state.powers(to).into_iter().filter(|power| !power.is_among(&has));
+    let more = state.powers(to).into_iter().filter(|power| !power.is_covered_by(&has));
     let gains_identity = to.has_identity() && !now.is_some_and(|now| now.has_identity());
     check_powers(caller, to, more)
         .and_then(
             |()| if gains_identity { check_identity(caller, state, &to.id()) } else { Ok(()) },
         )
         .and_then(|()| check_secrets(caller, to, to.secrets().filter(|name| !takes.contains(name))))
-        .map_err(because(|| "the earlier version has more than the current one".to_owned()))
+        .map_err(with_cause(|| "the earlier version has more than the current one".to_owned()))
 }
 
 /// Refuses the change of a variable that a job reads, unless the caller has that job's powers,
-/// secrets and identity: templates make environment variables and files, and so can make programs.
+/// secrets and identity: templates produce environment variables and files, and so can inject code.
 pub(super) async fn check_readers(
     context: &Context,
     caller: &Caller,
@@ -130,8 +131,8 @@ pub(super) async fn check_readers(
         let specs = jobs.into_iter().filter(|(_, job)| !job.purged).map(|(_, job)| job.spec());
         for job in specs.filter(|job| state.reads_variable(job, &key)) {
             check_powers(&caller, job, state.powers_of_new(job))
-                .and_then(|()| check_taken(&caller, &state, job))
-                .map_err(because(|| format!("variable {} changes what a job runs", key.1)))?;
+                .and_then(|()| check_secrets_and_identity(&caller, &state, job))
+                .map_err(with_cause(|| format!("variable {} changes what a job runs", key.1)))?;
         }
         Ok(())
     };
@@ -141,15 +142,20 @@ pub(super) async fn check_readers(
 fn check_powers(
     caller: &Caller,
     job: &JobSpec,
-    powers: impl IntoIterator<Item = Power>,
+    powers: impl IntoIterator<Item = Privilege>,
 ) -> Result<(), Problem> {
     powers.into_iter().try_for_each(|power| {
-        needs(caller, power.verb(), job).map_err(because(|| format!("job {} {power}", job.id())))
+        require_on_job(caller, power.verb(), job)
+            .map_err(with_cause(|| format!("job {} {power}", job.id())))
     })
 }
 
-/// Refuses who would get at secrets or an identity by changing a job.
-fn check_taken(caller: &Caller, state: &State, job: &JobSpec) -> Result<(), Problem> {
+/// Refuses a caller that would gain access to secrets or an identity by changing a job.
+fn check_secrets_and_identity(
+    caller: &Caller,
+    state: &State,
+    job: &JobSpec,
+) -> Result<(), Problem> {
     check_secrets(caller, job, job.secrets())?;
     if job.has_identity() { check_identity(caller, state, &job.id()) } else { Ok(()) }
 }
@@ -162,11 +168,11 @@ fn check_secrets<'n>(
     names.try_for_each(|name| {
         let checked =
             caller.needs_on(Permission::new(Use, Secret), Some(&job.project), Some(name.as_str()));
-        checked.map_err(because(|| format!("job {} takes secret {name}", job.id())))
+        checked.map_err(with_cause(|| format!("job {} takes secret {name}", job.id())))
     })
 }
 
-/// Refuses who lacks something of the roles that are bound to a job.
+/// Refuses a caller that lacks a permission of the roles that are bound to a job.
 pub(super) fn check_identity(caller: &Caller, state: &State, job: &JobId) -> Result<(), Problem> {
     let what = format!("job {job}: its identity has");
     let bound = state.roles().of_subject(&Subject::Job(job.clone()));

@@ -9,21 +9,24 @@ use axum::extract::State as Extracted;
 use super::admission::{allow_existing, check_jobs};
 use super::context::{Context, project};
 use super::error::Problem;
-use super::extract::{NoIdempotencyKey, Params, Segment, SizedJsonBody};
+use super::extract::{NoIdempotencyKey, Params, PathParam, SizedJsonBody};
 use super::guard::Caller;
+use super::permissions::{Route, route};
 use super::view::adopt::{AdoptReply, AdoptRequest, AdoptTask, AdoptedTask, RefusedTask};
 use super::view::problem::ProblemDetails;
 use super::view::query::ProjectWrite;
+use crate::jobfile::{self, Format};
 use crate::limits::{ADOPT_TASKS_MAX, MESOS_TASK_ID_CHARS_MAX};
 use crate::model::access::Verb;
 use crate::model::job::{JobSpec, Protocol};
-use crate::model::job_file::{self, Format};
 use crate::model::name::{JobId, JobName, NodeName};
 use crate::model::node::Node;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
 use crate::rpc::v1::{FindRequest, FoundContainer, SessionRequest};
 use crate::state::{Adoption, Command, Reply, State, format};
+
+pub(crate) const ROUTES: &[Route] = &[route!(adopt_job, Write, Job, Project)];
 
 /// Creates a job and adopts containers that run under Mesos as its first replicas, in place and
 /// without a restart. Every container is looked up on its node first; if one can't be adopted,
@@ -37,20 +40,20 @@ use crate::state::{Adoption, Command, Reply, State, format};
 pub(super) async fn adopt_job(
     Extracted(context): Extracted<Context>,
     caller: Caller,
-    Segment(name): Segment<JobName>,
+    PathParam(name): PathParam<JobName>,
     Params(query): Params<ProjectWrite>,
     NoIdempotencyKey: NoIdempotencyKey,
     SizedJsonBody(ask, bytes): SizedJsonBody<AdoptRequest>,
 ) -> Result<Json<AdoptReply>, Problem> {
     let id = JobId { project: project(query.project.as_deref())?, name };
     let job = id.clone();
-    let parsed = context.work.parse(bytes, move || spec(&ask, &job).map(|spec| (spec, ask)));
+    let parsed = context.work.parse(bytes, move || parse_spec(&ask, &job).map(|spec| (spec, ask)));
     let (mut spec, AdoptRequest { tasks, dry_run, .. }) = parsed.await??;
     let view = context.newest().await?;
     check_jobs(&caller, &view.state, Verb::Write, std::slice::from_ref(&spec))?;
     allow_existing(&caller, &view.state, &mut spec);
     view.state.secrets().check(&spec)?;
-    let spec = format::stored(spec, view.state.format());
+    let spec = format::to_stored(spec, view.state.format());
     let state = view.state.clone();
     let (wanted, mut refused) = context.work.parse(bytes, move || locate(&state, tasks)).await?;
     let mut by_node: BTreeMap<NodeName, Vec<String>> = BTreeMap::new();
@@ -59,7 +62,7 @@ pub(super) async fn adopt_job(
     }
     let mut containers = BTreeMap::new();
     for (node, tasks) in by_node {
-        containers.insert(node.clone(), find(&context, &node, tasks).await);
+        containers.insert(node.clone(), find_containers(&context, &node, tasks).await);
     }
     let checked = context.work.parse(bytes, move || {
         let (mut fit, mut adoptions) = (Vec::new(), Vec::new());
@@ -82,7 +85,7 @@ pub(super) async fn adopt_job(
             }
         }
         let both = fit.iter().zip(&adoptions);
-        let adopted = both.map(|(task, adoption)| adopted(&spec, task, adoption)).collect();
+        let adopted = both.map(|(task, adoption)| adopted_task(&spec, task, adoption)).collect();
         (spec, adoptions, adopted, refused)
     });
     let (spec, adoptions, adopted, refused) = checked.await?;
@@ -99,7 +102,7 @@ pub(super) async fn adopt_job(
     Ok(Json(AdoptReply { project, job, version, adopted, refused }))
 }
 
-/// The tasks with their nodes, and those whose host is no node.
+/// The tasks with their nodes, and the tasks whose host is not a node.
 fn locate(state: &State, tasks: Vec<AdoptTask>) -> (Vec<(AdoptTask, NodeName)>, Vec<RefusedTask>) {
     let (mut located, mut refused) = (Vec::new(), Vec::new());
     for task in tasks {
@@ -112,7 +115,7 @@ fn locate(state: &State, tasks: Vec<AdoptTask>) -> (Vec<(AdoptTask, NodeName)>, 
 }
 
 /// Reads the job file, which must contain exactly this job.
-fn spec(ask: &AdoptRequest, id: &JobId) -> Result<JobSpec, Problem> {
+fn parse_spec(ask: &AdoptRequest, id: &JobId) -> Result<JobSpec, Problem> {
     if ask.tasks.is_empty() || ask.tasks.len() > ADOPT_TASKS_MAX {
         return Err(Problem::invalid(format!("tasks: must have 1 to {ADOPT_TASKS_MAX} entries")));
     }
@@ -128,11 +131,10 @@ fn spec(ask: &AdoptRequest, id: &JobId) -> Result<JobSpec, Problem> {
             return Err(Problem::invalid(format!("tasks: duplicate task_id {}", task.task_id)));
         }
     }
-    let mut specs =
-        job_file::read_in(&ask.file, Format::Yaml, &id.project).map_err(|problems| {
-            let detail = "invalid job file; nothing was changed";
-            Problem::of_input(detail, problems.into_iter().map(Into::into).collect())
-        })?;
+    let mut specs = jobfile::read_in(&ask.file, Format::Yaml, &id.project).map_err(|problems| {
+        let detail = "invalid job file; nothing was changed";
+        Problem::invalid_input(detail, problems.into_iter().map(Into::into).collect())
+    })?;
     match (specs.pop(), specs.is_empty()) {
         (Some(spec), true) if spec.id() == *id => Ok(spec),
         _ => Err(Problem::invalid(format!("file: must contain exactly one job, {id}"))),
@@ -166,7 +168,7 @@ fn node_of(state: &State, host: &str) -> Result<NodeName, String> {
 }
 
 /// The containers of these tasks that a node runs, by task; or why the lookup failed.
-async fn find(
+async fn find_containers(
     context: &Context,
     node: &NodeName,
     mesos_tasks: Vec<String>,
@@ -227,11 +229,11 @@ fn adoption(
         node,
         ports,
         containers: [(only.name.clone(), container.id.clone())].into(),
-        origin: format!("{}{}", Adoption::MESOS, task.task_id),
+        origin: format!("{}{}", Adoption::MESOS_ORIGIN_PREFIX, task.task_id),
     })
 }
 
-fn adopted(spec: &JobSpec, task: &AdoptTask, adoption: &Adoption) -> AdoptedTask {
+fn adopted_task(spec: &JobSpec, task: &AdoptTask, adoption: &Adoption) -> AdoptedTask {
     let ports = spec.ports().zip(&adoption.ports);
     AdoptedTask {
         task_id: task.task_id.clone(),
@@ -252,7 +254,7 @@ mod tests {
     use crate::rpc::v1::FoundPort;
 
     fn spec_of(text: &str) -> JobSpec {
-        job_file::read(text, Format::Yaml).unwrap().remove(0)
+        jobfile::read(text, Format::Yaml).unwrap().remove(0)
     }
 
     #[test]

@@ -10,28 +10,30 @@ use super::error::Problem;
 use crate::model::name::NodeName;
 use crate::model::node::Node;
 use crate::rpc::v1::SessionRequest;
-use crate::server::{ServerHandle, Session, SessionError, Usage};
+use crate::server::{AgentUsage, ServerHandle, SessionChannels, SessionError};
 
 /// Reaches agents from any server.
 pub trait Agents: Send + Sync + fmt::Debug {
     /// Opens a session (logs, exec) with the agent of the node that the request names.
-    fn open_session(&self, request: SessionRequest)
-    -> BoxFuture<'_, Result<Session, SessionError>>;
+    fn open_session(
+        &self,
+        request: SessionRequest,
+    ) -> BoxFuture<'_, Result<SessionChannels, SessionError>>;
 
     /// The last measurements and heartbeats of one node or of all; none if the leader does not
     /// respond in time.
-    fn usage<'a>(&'a self, node: Option<&'a NodeName>) -> BoxFuture<'a, Option<Usage>>;
+    fn usage<'a>(&'a self, node: Option<&'a NodeName>) -> BoxFuture<'a, Option<AgentUsage>>;
 }
 
 impl Agents for ServerHandle {
     fn open_session(
         &self,
         request: SessionRequest,
-    ) -> BoxFuture<'_, Result<Session, SessionError>> {
+    ) -> BoxFuture<'_, Result<SessionChannels, SessionError>> {
         ServerHandle::open_session(self, request).boxed()
     }
 
-    fn usage<'a>(&'a self, node: Option<&'a NodeName>) -> BoxFuture<'a, Option<Usage>> {
+    fn usage<'a>(&'a self, node: Option<&'a NodeName>) -> BoxFuture<'a, Option<AgentUsage>> {
         ServerHandle::usage(self, node).boxed()
     }
 }
@@ -42,7 +44,7 @@ pub(super) fn check_release(node: &Node, what: &str) -> Result<(), Problem> {
     let (name, version) = (&node.name, &node.version);
     if ["0.1.", "0.2."].iter().any(|release| version.starts_with(release)) {
         let why = format!("the agent of {name} ({version}) does not support {what}; upgrade it");
-        return Err(Problem::of_agent("refused", why));
+        return Err(Problem::from_agent("refused", why));
     }
     Ok(())
 }

@@ -4,10 +4,11 @@ use axum::extract::State;
 
 use super::context::{Context, Indexed, blocking};
 use super::error::Problem;
-use super::extract::{Params, Segment};
-use super::from_state::allocation::{Entry, Key, Rows, entries, status};
-use super::guard::Listed;
+use super::extract::{Params, PathParam};
+use super::from_state::allocation::{AllocationEntry, AllocationKey, RowBuilder, entries, status};
+use super::guard::ProjectScope;
 use super::page;
+use super::permissions::{Route, route};
 use super::view::Page;
 use super::view::allocation::{AllocationRow, AllocationStatus};
 use super::view::problem::ProblemDetails;
@@ -15,9 +16,11 @@ use super::view::query::{ListAllocations, Read};
 use crate::model::name::{AllocId, JobId, JobName, NodeName};
 use crate::state::State as ClusterState;
 
-/// The filter of a list of allocations.
-struct Filter {
-    projects: Listed,
+pub(crate) const ROUTES: &[Route] =
+    &[route!(list_allocations, Read, Job, List), route!(read_allocation, Read, Job, Allocation)];
+
+struct AllocationFilter {
+    projects: ProjectScope,
     job: Option<JobName>,
     node: Option<NodeName>,
     all: bool,
@@ -31,14 +34,15 @@ struct Filter {
 pub(super) async fn list_allocations(
     State(context): State<Context>,
     Params(query): Params<ListAllocations>,
-    listed: Listed,
+    listed: ProjectScope,
 ) -> Result<Indexed<Page<AllocationRow>>, Problem> {
-    let ask: page::Ask<Key> = page::ask(query.limit, query.cursor.as_deref())?;
+    let ask: page::PageRequest<AllocationKey> =
+        page::parse_request(query.limit, query.cursor.as_deref())?;
     let parsed =
         |what: &str, error: &dyn std::fmt::Display| Problem::invalid(format!("?{what}=: {error}"));
     let job = query.job.as_deref().map(str::parse::<JobName>).transpose();
     let node = query.node.as_deref().map(str::parse::<NodeName>).transpose();
-    let filter = Filter {
+    let filter = AllocationFilter {
         projects: listed.of_job(query.job.as_ref())?,
         job: job.map_err(|error| parsed("job", &error))?,
         node: node.map_err(|error| parsed("node", &error))?,
@@ -56,28 +60,34 @@ pub(super) async fn list_allocations(
         }
         // One more than requested, to see whether there is another page.
         let found = find(state, &filter, ask.after.as_ref(), ask.limit + 1);
-        let mut rows = Rows::new(state);
+        let mut rows = RowBuilder::new(state);
         let keyed = found.iter().filter_map(|entry| Some((entry.key.clone(), rows.row(entry)?)));
         Ok(Indexed(view.applied_index, page::page(ask.limit, keyed)))
     })
     .await?
 }
 
-/// At most `most` entries after `after`.
-fn find(state: &ClusterState, filter: &Filter, after: Option<&Key>, most: usize) -> Vec<Entry> {
+/// At most `max` entries after `after`.
+fn find(
+    state: &ClusterState,
+    filter: &AllocationFilter,
+    after: Option<&AllocationKey>,
+    max: usize,
+) -> Vec<AllocationEntry> {
     let wanted = |id: &JobId| {
-        filter.projects.has(&id.project) && filter.job.as_ref().is_none_or(|job| id.name == *job)
+        filter.projects.includes(&id.project)
+            && filter.job.as_ref().is_none_or(|job| id.name == *job)
     };
     let mut found = Vec::new();
     if let Some(node) = &filter.node {
-        let mut entries: Vec<Entry> = state
+        let mut entries: Vec<AllocationEntry> = state
             .allocs_on(node)
             .filter(|alloc| wanted(&alloc.job) && (filter.all || !alloc.ended()))
-            .map(|alloc| Entry::placed(alloc))
+            .map(|alloc| AllocationEntry::placed(alloc))
             .filter(|entry| after.is_none_or(|after| entry.key > *after))
             .collect();
         entries.sort_by(|left, right| left.key.cmp(&right.key));
-        entries.truncate(most);
+        entries.truncate(max);
         return entries;
     }
     let first = after.map(|after| &after.job);
@@ -86,8 +96,8 @@ fn find(state: &ClusterState, filter: &Filter, after: Option<&Key>, most: usize)
         let behind = entries(state, id, job, filter.all)
             .into_iter()
             .filter(|entry| after.is_none_or(|after| entry.key > *after));
-        found.extend(behind.take(most - found.len()));
-        if found.len() >= most {
+        found.extend(behind.take(max - found.len()));
+        if found.len() >= max {
             break;
         }
     }
@@ -102,7 +112,7 @@ fn find(state: &ClusterState, filter: &Filter, after: Option<&Key>, most: usize)
 )]
 pub(super) async fn read_allocation(
     State(context): State<Context>,
-    Segment(id): Segment<AllocId>,
+    PathParam(id): PathParam<AllocId>,
     Params(query): Params<Read>,
 ) -> Result<Indexed<AllocationStatus>, Problem> {
     let view = context.view(query.consistency).await?;

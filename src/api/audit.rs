@@ -1,8 +1,8 @@
-//! `GET /v1/audit`, and the middleware that records requests: every change, reads of what is sensitive,
-//! and refusals.
+//! `GET /v1/audit`, and the middleware that records requests: every change, sensitive reads, and
+//! refusals.
 //!
-//! Rows never have a body as it came. `details` says what each proposed command changes; a handler
-//! that changes something without a command, or knows more, calls [`describe`].
+//! Rows never contain a raw request body. `details` describes what each proposed command changes; a
+//! handler that changes something without a command, or has more details, calls [`describe`].
 
 mod details;
 
@@ -21,20 +21,23 @@ use super::context::Context;
 use super::error::Problem;
 use super::extract::Params;
 use super::guard::Caller;
+use super::permissions::{Route, route};
 use super::view::audit::{AuditRow, AuditedJob, ReadAudit};
 use super::view::problem::ProblemDetails;
-use super::work;
+use super::work_queues;
 use crate::AuditLog;
-use crate::consensus::Committed;
-use crate::ground::work::Cancellation;
+use crate::consensus::CommittedReply;
+use crate::env::work::Cancellation;
 use crate::limits::AUDIT_ROWS_MAX;
-use crate::model::access::EVERYBODY;
+use crate::model::access::ANONYMOUS_TOKEN;
 use crate::model::name::JobId;
 use crate::state::marathon::MarathonChange;
 use crate::state::{Command, Reply};
 
-/// Routes whose GET requests are recorded too: they reach into tasks, or return what may be secret, or
-/// who may do what.
+pub(crate) const ROUTES: &[Route] = &[route!(read_audit, Read, Audit, Cluster)];
+
+/// Routes whose GET requests are recorded too: they access tasks, or return permissions or data
+/// that may be secret.
 const RECORDED_READS: &[&str] = &[
     "/v1/jobs/{name}/logs",
     "/v1/jobs/{name}/spec",
@@ -64,9 +67,9 @@ const RECORDED_READS: &[&str] = &[
     "/v1/audit",
 ];
 
-/// Query parameters that are never secret. Of a command only its program is kept: arguments often
-/// have passwords.
-const SHOWN_PARAMETERS: [&str; 21] = [
+/// Query parameters that are never secret. Only the program of a command is recorded: arguments
+/// often contain passwords.
+const RECORDED_PARAMETERS: [&str; 21] = [
     "project",
     "path",
     "task",
@@ -90,8 +93,9 @@ const SHOWN_PARAMETERS: [&str; 21] = [
     "dry_run",
 ];
 
-/// Codes of errors whose text is about the cluster, not about what the request had in its body.
-const EXPLAINED: [&str; 4] = ["not_found", "conflict", "name_taken", "precondition_failed"];
+/// Error codes whose message is recorded: it describes the cluster, not the request body.
+const CODES_WITH_MESSAGE: [&str; 4] =
+    ["not_found", "conflict", "name_taken", "precondition_failed"];
 
 /// Rows of this server's audit log, newest last.
 #[utoipa::path(
@@ -116,7 +120,7 @@ pub(super) async fn read_audit(
     let search = move |cancellation: &Cancellation| {
         Ok(log.search(&query, &|| cancellation.check().is_err()))
     };
-    let rows = work::read(&context.work.audit_searches, timeout, search).await?;
+    let rows = work_queues::read(&context.work.audit_searches, timeout, search).await?;
     let rows =
         rows.map_err(|error| Problem::internal(format!("can't read the audit log: {error}")))?;
     let kind = HeaderValue::from_static("application/x-ndjson");
@@ -125,39 +129,39 @@ pub(super) async fn read_audit(
 
 tokio::task_local! {
     /// Of the current request.
-    static PROGRESS: Progress;
+    static PROGRESS: AuditProgress;
 }
 
 /// What a request has done so far, also if its client closes the connection.
 #[derive(Debug, Clone, Default)]
-struct Progress(Arc<Mutex<Done>>);
+struct AuditProgress(Arc<Mutex<AuditFacts>>);
 
 #[derive(Debug, Default)]
-struct Done {
-    /// It was allowed.
+struct AuditFacts {
+    /// The request passed authorization.
     allowed: bool,
     jobs: Vec<AuditedJob>,
     details: BTreeMap<String, Value>,
-    /// Who it turned out to be of.
+    /// The user that a login request authenticated.
     who: Option<String>,
     /// The last log entry that it wrote.
     index: Option<u64>,
 }
 
-impl Progress {
-    fn lock(&self) -> MutexGuard<'_, Done> {
+impl AuditProgress {
+    fn lock(&self) -> MutexGuard<'_, AuditFacts> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Notes that the current request has passed all checks of its caller.
-pub(super) fn allowed() {
+/// Records that the current request has passed all authorization checks.
+pub(super) fn mark_allowed() {
     // Without an audit log, there is nothing to note it in.
     let _ = PROGRESS.try_with(|progress| progress.lock().allowed = true);
 }
 
-/// Notes whose login the current request is.
-pub(super) fn made_by(who: String) {
+/// Records the user that the current request logs in.
+pub(super) fn set_login_user(who: String) {
     let _ = PROGRESS.try_with(|progress| progress.lock().who = Some(who));
 }
 
@@ -177,40 +181,40 @@ pub(super) fn describe(details: Value) {
 
 /// The jobs that a command gives new versions.
 #[derive(Debug)]
-pub(super) enum Versions {
-    /// The reply has the version of this one.
-    Replied(JobId),
+pub(super) enum JobVersions {
+    /// The version of this job is in the command's reply.
+    FromReply(JobId),
     Known(Vec<AuditedJob>),
 }
 
-/// Notes what the current request is about to change: its client may not wait for the outcome.
-pub(super) fn proposed(command: &Command) -> Versions {
+/// Records what the current request is about to change: its client may not wait for the outcome.
+pub(super) fn record_proposal(command: &Command) -> JobVersions {
     if PROGRESS.try_with(|_| ()).is_err() {
-        return Versions::Known(Vec::new());
+        return JobVersions::Known(Vec::new());
     }
     describe(details::of(command));
     match command {
         Command::SubmitJob { spec, .. } | Command::AdoptJob { spec, .. } => {
-            Versions::Replied(spec.id())
+            JobVersions::FromReply(spec.id())
         }
         Command::ScaleJob { job, .. }
         | Command::StopJob { job, .. }
         | Command::RollbackJob { job, .. }
-        | Command::RestartJob { job } => Versions::Replied(job.clone()),
-        Command::ChangeMarathon(change) => Versions::Known(match &**change {
+        | Command::RestartJob { job } => JobVersions::FromReply(job.clone()),
+        Command::ChangeMarathon(change) => JobVersions::Known(match &**change {
             MarathonChange::Deploy(deploy) => details::versions(deploy),
             _ => Vec::new(),
         }),
-        _ => Versions::Known(Vec::new()),
+        _ => JobVersions::Known(Vec::new()),
     }
 }
 
-fn audited(id: &JobId, version: u64) -> AuditedJob {
+fn audited_job(id: &JobId, version: u64) -> AuditedJob {
     AuditedJob { project: id.project.to_string(), job: id.name.to_string(), version }
 }
 
-/// Notes what the current request has changed.
-pub(super) fn changed(jobs: Versions, committed: &Committed) {
+/// Records what the current request has changed.
+pub(super) fn record_commit(jobs: JobVersions, committed: &CommittedReply) {
     let _ = PROGRESS.try_with(|progress| {
         let mut done = progress.lock();
         done.index = Some(match &committed.reply {
@@ -218,15 +222,15 @@ pub(super) fn changed(jobs: Versions, committed: &Committed) {
             _ => committed.index,
         });
         match (jobs, &committed.reply) {
-            (Versions::Known(jobs), _) => done.jobs.extend(jobs),
-            (Versions::Replied(id), Reply::Job { version, .. }) => {
-                done.jobs.push(audited(&id, *version));
+            (JobVersions::Known(jobs), _) => done.jobs.extend(jobs),
+            (JobVersions::FromReply(id), Reply::Job { version, .. }) => {
+                done.jobs.push(audited_job(&id, *version));
                 // A file may have several jobs, and the last would seem to be the only one.
                 if done.jobs.len() > 1 {
                     done.details.clear();
                 }
             }
-            (Versions::Replied(_), _) => {}
+            (JobVersions::FromReply(_), _) => {}
         }
         if let Reply::Run { number: Some(number) } = &committed.reply {
             done.details.insert("run".to_owned(), (*number).into());
@@ -236,7 +240,7 @@ pub(super) fn changed(jobs: Versions, committed: &Committed) {
 
 /// Why a request failed; in the extensions of its response.
 #[derive(Debug, Clone)]
-pub(super) struct Reason {
+pub(super) struct FailureReason {
     pub(super) code: &'static str,
     pub(super) detail: String,
 }
@@ -251,20 +255,20 @@ pub(super) async fn record(
     let route = request.extensions().get::<MatchedPath>().cloned();
     let route = route.as_ref().map_or("unknown", MatchedPath::as_str);
     let caller = request.extensions().get::<Caller>();
-    let who = caller.map_or(EVERYBODY, Caller::name).to_owned();
+    let who = caller.map_or(ANONYMOUS_TOKEN, Caller::name).to_owned();
     let from = caller.map(|caller| caller.from.ip().to_canonical());
     context.metrics.count_caller(&who, route);
     // Questions can be too long for a URL.
     let reads =
         [Method::GET, Method::HEAD].contains(request.method()) || route.starts_with("/prometheus/");
     let is_login = request.method() == Method::POST && route.starts_with("/v1/login");
-    let mut asked = Asked {
+    let mut asked = PendingAudit {
         log: Some(log),
         who,
         from,
         method: request.method().clone(),
         uri: request.uri().clone(),
-        progress: Progress::default(),
+        progress: AuditProgress::default(),
         // Anybody can send these two, and could fill the log with them.
         is_recorded: (!reads && !is_login) || RECORDED_READS.contains(&route),
     };
@@ -283,26 +287,27 @@ fn is_refusal(response: &Response) -> bool {
         .contains(&response.status())
 }
 
-/// A request without an answer yet. One whose client closes the connection is dropped, and may have
-/// changed something all the same.
-struct Asked {
+/// A request in flight. It is dropped if its client closes the connection, and may still have
+/// changed something.
+struct PendingAudit {
     log: Option<AuditLog>,
     who: String,
     from: Option<IpAddr>,
     method: Method,
     uri: Uri,
-    progress: Progress,
+    progress: AuditProgress,
     is_recorded: bool,
 }
 
-impl Asked {
+impl PendingAudit {
     fn row(&self, row: AuditRow, response: Option<&Response>) -> AuditRow {
-        let Done { jobs, details, index, who, .. } = std::mem::take(&mut *self.progress.lock());
+        let AuditFacts { jobs, details, index, who, .. } =
+            std::mem::take(&mut *self.progress.lock());
         let path = percent_decode_str(self.uri.path()).decode_utf8_lossy();
         let mut row = AuditRow {
             who: who.or_else(|| Some(self.who.clone())),
             from: self.from.map(|from| from.to_string()),
-            what: format!("{} {path}{}", self.method, shown_query(&self.uri)),
+            what: format!("{} {path}{}", self.method, redacted_query(&self.uri)),
             jobs,
             details,
             index,
@@ -314,33 +319,33 @@ impl Asked {
             return row;
         };
         row.status = Some(response.status().as_u16());
-        if let Some(Reason { code, detail }) = response.extensions().get::<Reason>() {
+        if let Some(FailureReason { code, detail }) = response.extensions().get::<FailureReason>() {
             row.code = Some((*code).to_owned());
             row.message =
-                (is_refusal(response) || EXPLAINED.contains(code)).then(|| detail.clone());
+                (is_refusal(response) || CODES_WITH_MESSAGE.contains(code)).then(|| detail.clone());
         }
         row
     }
 }
 
-impl Drop for Asked {
+impl Drop for PendingAudit {
     fn drop(&mut self) {
         if let Some(log) = self.log.take()
             && self.is_recorded
             && self.progress.lock().allowed
         {
-            log.tell(self.row(log.request(), None));
+            log.enqueue(self.row(log.request(), None));
         }
     }
 }
 
-/// The parameters that are not secret, as people read them.
-fn shown_query(uri: &Uri) -> String {
+/// The parameters that are not secret, decoded for display.
+fn redacted_query(uri: &Uri) -> String {
     let mut shown = String::new();
     let mut has_command = false;
     let pairs = Query::<Vec<(String, String)>>::try_from_uri(uri);
     for (name, value) in pairs.map(|Query(pairs)| pairs).unwrap_or_default() {
-        if !SHOWN_PARAMETERS.contains(&name.as_str()) {
+        if !RECORDED_PARAMETERS.contains(&name.as_str()) {
             continue;
         }
         let mut value = value.as_str();
@@ -363,7 +368,7 @@ mod tests {
 
     #[test]
     fn a_query_is_shown_without_what_could_be_secret() {
-        let shown = |uri: &'static str| shown_query(&Uri::from_static(uri));
+        let shown = |uri: &'static str| redacted_query(&Uri::from_static(uri));
         assert_eq!(
             shown("/v1/allocations/a1/exec?command=mysql&command=-psecret&tty=true&task=db"),
             "?command=mysql&task=db"

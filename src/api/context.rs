@@ -15,40 +15,40 @@ use super::agents::Agents;
 use super::audit;
 use super::error::Problem;
 use super::gauges::GaugeSources;
-use super::guard::{Caller, Held, Rates, https_required};
-use super::live::Hub;
+use super::guard::{ApiRateLimiter, Caller, RatePermit, https_required};
+use super::live::LiveHub;
+use super::policies;
 use super::program::Upgrades;
-use super::rules;
 use super::view::query::ConsistencyChoice;
-use super::work::Work;
+use super::work_queues::WorkQueues;
 use crate::AuditLog;
 use crate::auth::signer::Signer;
 use crate::clock::SharedClock;
-use crate::consensus::{Committed, Consensus, Consistency, ProposeError, ReadError, View};
+use crate::consensus::{CommittedReply, Consensus, Consistency, ProposeError, ReadError, View};
 use crate::limits::API_STREAMS_MAX;
 use crate::model::name::ProjectName;
 use crate::observe::metrics::Metrics;
 use crate::server::issuers::Issuers;
-use crate::server::vault::Vault;
-use crate::server::{Files, History, ProxyReports};
+use crate::server::secrets::vault::Vault;
+use crate::server::{ArtifactStore, MetricsStore, ProxyReports};
 use crate::state::access::AccessChange;
 use crate::state::{Command, Request};
 
 /// How a secure server protects its API.
-pub struct Security {
+pub struct ApiSecurity {
     /// For TLS connections.
     pub acceptor: TlsAcceptor,
-    /// The same, which asks clients for a certificate.
-    pub asking: TlsAcceptor,
+    /// Like `acceptor`, but requests a client certificate.
+    pub client_cert_acceptor: TlsAcceptor,
     /// The host names and addresses in the server's certificate.
     pub names: Vec<String>,
     /// Accept requests without TLS, and without a token, while a cluster becomes secure.
     pub accept_insecure: bool,
-    /// Signs for members.
+    /// Signs the certificates of members.
     pub signer: Arc<Signer>,
 }
 
-impl std::fmt::Debug for Security {
+impl std::fmt::Debug for ApiSecurity {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Security").field("names", &self.names).finish_non_exhaustive()
     }
@@ -56,37 +56,37 @@ impl std::fmt::Debug for Security {
 
 /// Context shared by all handlers; clones refer to the same one.
 #[derive(Debug, Clone)]
-pub struct Context(Arc<Parts>);
+pub struct Context(Arc<ContextParts>);
 
 impl Deref for Context {
-    type Target = Parts;
-    fn deref(&self) -> &Parts {
+    type Target = ContextParts;
+    fn deref(&self) -> &ContextParts {
         &self.0
     }
 }
 
-impl From<Parts> for Context {
-    fn from(parts: Parts) -> Self {
+impl From<ContextParts> for Context {
+    fn from(parts: ContextParts) -> Self {
         Self(Arc::new(parts))
     }
 }
 
-/// What the context consists of.
+/// The contents of a [`Context`].
 #[derive(Debug)]
-pub struct Parts {
+pub struct ContextParts {
     /// Reads and changes the state.
     pub consensus: Consensus,
     /// Reaches agents.
     pub agents: Arc<dyn Agents>,
-    /// What was measured; none where nothing is kept.
-    pub history: Option<History>,
-    /// The artifacts of steps; none where nothing is kept.
-    pub files: Option<Files>,
-    /// What proxies have said lately.
+    /// The metrics store; none if this server keeps no measurements.
+    pub history: Option<MetricsStore>,
+    /// The artifacts of steps; none if this server keeps none.
+    pub files: Option<ArtifactStore>,
+    /// Recent status reports of proxies.
     pub proxies: ProxyReports,
     /// Exported at `/metrics`.
     pub metrics: Metrics,
-    /// Set gauges of `metrics` for each scrape.
+    /// Update gauges of `metrics` on each scrape.
     pub gauges: GaugeSources,
     /// The current time, for plans.
     pub clock: SharedClock,
@@ -95,22 +95,22 @@ pub struct Parts {
     /// The API listens on loopback only.
     pub on_loopback: bool,
     /// Certificates and tokens; none with `--insecure` and in `orch dev`.
-    pub security: Option<Arc<Security>>,
+    pub security: Option<Arc<ApiSecurity>>,
     /// Records requests; none without `security`.
     pub audit: Option<AuditLog>,
     /// Seals and opens secrets.
     pub vault: Vault,
-    /// What callers and addresses have sent.
-    pub rates: Rates,
+    /// Rate limits of callers and addresses.
+    pub rates: ApiRateLimiter,
     /// How the server replaces its program; none if it does not.
     pub upgrades: Option<Upgrades>,
     pub(super) issuers: Issuers,
-    pub(super) live: Hub,
-    pub(super) work: Work,
+    pub(super) live: LiveHub,
+    pub(super) work: WorkQueues,
     streams: Arc<Semaphore>,
 }
 
-impl Parts {
+impl ContextParts {
     /// Without certificates, audit log and limits.
     pub fn new(
         vault: Vault,
@@ -121,9 +121,9 @@ impl Parts {
         let streams = Arc::new(Semaphore::new(API_STREAMS_MAX));
         Self {
             consensus: vault.consensus().clone(),
-            work: Work::new(vault.consensus().ground().offload),
+            work: WorkQueues::new(vault.consensus().env().offload),
             vault,
-            rates: Rates::default(),
+            rates: ApiRateLimiter::default(),
             upgrades: None,
             issuers: Issuers::default(),
             agents,
@@ -137,7 +137,7 @@ impl Parts {
             on_loopback: false,
             security: None,
             audit: None,
-            live: Hub::default(),
+            live: LiveHub::default(),
             streams,
         }
     }
@@ -149,15 +149,16 @@ impl Context {
         let consistency = match consistency {
             ConsistencyChoice::Linearizable => Consistency::Linearizable,
             ConsistencyChoice::Stale => {
-                self.has_joined()?;
+                self.check_joined()?;
                 Consistency::Stale
             }
         };
         Ok(self.consensus.read(consistency).await?)
     }
 
-    /// A server that is still joining knows nothing, which is not the same as that there is nothing.
-    pub(super) fn has_joined(&self) -> Result<(), Problem> {
+    /// Refuses reads while this server is joining: its empty state would be mistaken for an empty
+    /// cluster.
+    pub(super) fn check_joined(&self) -> Result<(), Problem> {
         if self.consensus.server_addrs().is_empty() {
             let detail = "this server has not joined its cluster yet; ask another server";
             return Err(Problem::unavailable("no_leader", detail));
@@ -165,7 +166,7 @@ impl Context {
         Ok(())
     }
 
-    /// The newest state, for requests to which a stale one is no alternative.
+    /// The newest state, for requests that can't use a stale read.
     pub(super) async fn newest(&self) -> Result<View, Problem> {
         self.consensus.read(Consistency::Linearizable).await.map_err(|error| match error {
             ReadError::NoLeader(_) => Problem::unavailable("no_leader", error.to_string()),
@@ -178,33 +179,33 @@ impl Context {
         &self,
         idempotency_key: Option<String>,
         command: Command,
-    ) -> Result<Committed, Problem> {
-        let jobs = audit::proposed(&command);
+    ) -> Result<CommittedReply, Problem> {
+        let jobs = audit::record_proposal(&command);
         if let Command::SubmitJob { spec, .. } | Command::AdoptJob { spec, .. } = &command {
-            rules::scan(self, spec).await?;
+            policies::scan(self, spec).await?;
         }
         let request = match idempotency_key {
-            Some(key) => Request::once(key, command)
+            Some(key) => Request::idempotent(key, command)
                 .map_err(|error| ProposeError::TooLarge(error.to_string()))?,
             None => command.into(),
         };
         let state = self.consensus.views().borrow().state.clone();
-        let request = match state.lacks_bounds_for(&request.command) {
-            true => {
-                let state = self.newest().await?.state;
-                blocking(self, move || state.check_bounds(&request).map(|()| request)).await??
-            }
-            false => request,
+        let request = if state.needs_bounds_check(&request.command) {
+            let state = self.newest().await?.state;
+            blocking(self, move || state.check_bounds(&request).map(|()| request)).await??
+        } else {
+            request
         };
         drop(state);
         let committed = self.consensus.propose(request).await?;
-        audit::changed(jobs, &committed);
+        audit::record_commit(jobs, &committed);
         Ok(committed)
     }
 
-    /// What requests about tokens and certificates need: a secure server, and a caller whom it knows.
-    /// Without TLS, anybody could get a token that stays valid once the cluster is secure.
-    pub(super) fn secured(&self, caller: &Caller) -> Result<&Security, Problem> {
+    /// Requires a secure server and an authenticated caller, for requests about tokens and
+    /// certificates. Without TLS, any client could get a token that stays valid once the cluster is
+    /// secure.
+    pub(super) fn require_secure(&self, caller: &Caller) -> Result<&ApiSecurity, Problem> {
         let Some(security) = &self.security else {
             return Err(Problem::new(
                 StatusCode::CONFLICT,
@@ -216,17 +217,17 @@ impl Context {
         caller.token()?.map(|_| &**security).ok_or_else(|| https_required("route"))
     }
 
-    /// Changes who may do what.
+    /// Proposes a change of access control.
     pub(super) async fn change_access(
         &self,
         idempotency_key: Option<String>,
         change: AccessChange,
-    ) -> Result<Committed, Problem> {
+    ) -> Result<CommittedReply, Problem> {
         self.propose(idempotency_key, Command::ChangeAccess(Box::new(change))).await
     }
 
     /// Waits until all streams have ended.
-    pub(super) async fn streams_over(&self) {
+    pub(super) async fn wait_for_streams(&self) {
         let all = u32::try_from(API_STREAMS_MAX).unwrap_or(u32::MAX);
         let _ = self.streams.acquire_many(all).await;
     }
@@ -243,7 +244,7 @@ impl Context {
             ));
         };
         self.metrics.api_event_streams.inc();
-        Ok(StreamSlot { metrics: self.metrics.clone(), _permit: permit, _held: held })
+        Ok(StreamSlot { metrics: self.metrics.clone(), _permit: permit, _rate_permit: held })
     }
 }
 
@@ -252,7 +253,7 @@ impl Context {
 pub(super) struct StreamSlot {
     metrics: Metrics,
     _permit: OwnedSemaphorePermit,
-    _held: Held,
+    _rate_permit: RatePermit,
 }
 
 impl Drop for StreamSlot {

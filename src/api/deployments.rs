@@ -3,14 +3,15 @@
 use axum::Json;
 use axum::extract::State;
 
-use super::admission::{check_identity, check_return};
+use super::admission::{check_identity, check_rollback};
 use super::context::{Context, Indexed, blocking, project};
 use super::error::Problem;
-use super::extract::{IdempotencyKey, NoParams, OptionalJsonBody, Params, Segment};
+use super::extract::{IdempotencyKey, NoParams, OptionalJsonBody, Params, PathParam};
 use super::from_state::deployment;
-use super::guard::{Caller, Listed};
-use super::jobs::changed;
+use super::guard::{Caller, ProjectScope};
+use super::jobs::job_changed_reply;
 use super::page;
+use super::permissions::{Route, route};
 use super::view::Page;
 use super::view::deployment::{AbortRequest, DeploymentRow, RollbackRequest};
 use super::view::job::JobChanged;
@@ -19,6 +20,17 @@ use super::view::query::{ConsistencyChoice, ListDeployments, ProjectWrite, Read,
 use crate::model::deployment::DeploymentId;
 use crate::model::name::{JobId, JobName};
 use crate::state::Command;
+
+pub(crate) const ROUTES: &[Route] = &[
+    route!(list_deployments, Read, Job, List),
+    route!(read_deployment, Read, Job, Deployment),
+    route!(promote_deployment, Control, Job, Deployment),
+    route!(pause_deployment, Control, Job, Deployment),
+    route!(resume_deployment, Control, Job, Deployment),
+    route!(abort_deployment, Control, Job, Deployment),
+    route!(rollback_job, Control, Job, Project),
+    route!(restart_job, Control, Job, Project),
+];
 
 /// The reason of a deployment that a user aborted.
 const ABORTED: &str = "aborted by a user";
@@ -31,9 +43,10 @@ const ABORTED: &str = "aborted by a user";
 pub(super) async fn list_deployments(
     State(context): State<Context>,
     Params(query): Params<ListDeployments>,
-    listed: Listed,
+    listed: ProjectScope,
 ) -> Result<Indexed<Page<DeploymentRow>>, Problem> {
-    let ask: page::Ask<DeploymentId> = page::ask(query.limit, query.cursor.as_deref())?;
+    let ask: page::PageRequest<DeploymentId> =
+        page::parse_request(query.limit, query.cursor.as_deref())?;
     let job = query.job.as_deref().map(str::parse::<JobName>).transpose();
     let job = job.map_err(|error| Problem::invalid(format!("?job=: {error}")))?;
     let listed = listed.of_job(job.as_ref())?;
@@ -49,7 +62,7 @@ pub(super) async fn list_deployments(
             .deployments()
             .rev()
             .filter(|known| ask.after.is_none_or(|after| known.id < after))
-            .filter(|known| listed.has(&known.job.project))
+            .filter(|known| listed.includes(&known.job.project))
             .filter(|known| job.as_ref().is_none_or(|job| known.job.name == *job))
             .filter(|known| !query.active || known.active())
             .map(|known| (known.id, deployment::row(state, now, known)));
@@ -67,13 +80,13 @@ pub(super) async fn list_deployments(
 )]
 pub(super) async fn read_deployment(
     State(context): State<Context>,
-    Segment(id): Segment<DeploymentId>,
+    PathParam(id): PathParam<DeploymentId>,
     Params(query): Params<Read>,
 ) -> Result<Indexed<DeploymentRow>, Problem> {
-    shown(&context, id, query.consistency).await
+    read_row(&context, id, query.consistency).await
 }
 
-async fn shown(
+async fn read_row(
     context: &Context,
     id: DeploymentId,
     consistency: ConsistencyChoice,
@@ -95,7 +108,7 @@ async fn write(
     command: Command,
 ) -> Result<Indexed<DeploymentRow>, Problem> {
     context.propose(key, command).await?;
-    shown(context, deployment, ConsistencyChoice::Linearizable).await
+    read_row(context, deployment, ConsistencyChoice::Linearizable).await
 }
 
 /// Promotes a deployment: replaces the remaining replicas after a canary, or switches traffic to
@@ -107,7 +120,7 @@ async fn write(
 )]
 pub(super) async fn promote_deployment(
     State(context): State<Context>,
-    Segment(deployment): Segment<DeploymentId>,
+    PathParam(deployment): PathParam<DeploymentId>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<Indexed<DeploymentRow>, Problem> {
@@ -122,7 +135,7 @@ pub(super) async fn promote_deployment(
 )]
 pub(super) async fn pause_deployment(
     State(context): State<Context>,
-    Segment(deployment): Segment<DeploymentId>,
+    PathParam(deployment): PathParam<DeploymentId>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<Indexed<DeploymentRow>, Problem> {
@@ -138,7 +151,7 @@ pub(super) async fn pause_deployment(
 )]
 pub(super) async fn resume_deployment(
     State(context): State<Context>,
-    Segment(deployment): Segment<DeploymentId>,
+    PathParam(deployment): PathParam<DeploymentId>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<Indexed<DeploymentRow>, Problem> {
@@ -157,7 +170,7 @@ pub(super) async fn resume_deployment(
 pub(super) async fn abort_deployment(
     State(context): State<Context>,
     caller: Caller,
-    Segment(deployment): Segment<DeploymentId>,
+    PathParam(deployment): PathParam<DeploymentId>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
     OptionalJsonBody(ask): OptionalJsonBody<AbortRequest>,
@@ -166,7 +179,7 @@ pub(super) async fn abort_deployment(
         let state = context.newest().await?.state;
         let active = state.deployment(deployment).filter(|known| known.active());
         let to = active.and_then(|known| state.job(&known.job)?.version(known.from?));
-        to.map_or(Ok(()), |to| check_return(&caller, &state, &to.spec))?;
+        to.map_or(Ok(()), |to| check_rollback(&caller, &state, &to.spec))?;
     }
     let reason = ABORTED.to_owned();
     let command = Command::FailDeployment { deployment, reason, revert: ask.revert };
@@ -184,7 +197,7 @@ pub(super) async fn abort_deployment(
 pub(super) async fn rollback_job(
     State(context): State<Context>,
     caller: Caller,
-    Segment(name): Segment<JobName>,
+    PathParam(name): PathParam<JobName>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
     OptionalJsonBody(ask): OptionalJsonBody<RollbackRequest>,
@@ -195,11 +208,11 @@ pub(super) async fn rollback_job(
         // An earlier version may be the caller's own, from before the roles were bound.
         check_identity(&caller, &state, &job)?;
         if let Some(to) = state.job(&job).and_then(|known| known.rollback_target(ask.version)) {
-            check_return(&caller, &state, &to.spec)?;
+            check_rollback(&caller, &state, &to.spec)?;
         }
     }
     let command = Command::RollbackJob { job: job.clone(), to: ask.version };
-    changed(job, context.propose(key, command).await?.reply)
+    job_changed_reply(job, context.propose(key, command).await?.reply)
 }
 
 /// Restarts a job: a deployment replaces all replicas with new ones of the same version. A stopped
@@ -211,10 +224,10 @@ pub(super) async fn rollback_job(
 )]
 pub(super) async fn restart_job(
     State(context): State<Context>,
-    Segment(name): Segment<JobName>,
+    PathParam(name): PathParam<JobName>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<Json<JobChanged>, Problem> {
     let job = JobId { project: project(query.project.as_deref())?, name };
-    changed(job.clone(), context.propose(key, Command::RestartJob { job }).await?.reply)
+    job_changed_reply(job.clone(), context.propose(key, Command::RestartJob { job }).await?.reply)
 }

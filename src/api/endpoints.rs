@@ -16,9 +16,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::context::{Context, Indexed, StreamSlot, project};
 use super::error::Problem;
-use super::extract::{Params, Segment};
+use super::extract::{Params, PathParam};
 use super::from_state::endpoint;
-use super::sse::{KEEP_ALIVE, event, last};
+use super::permissions::{Route, route};
+use super::sse::{KEEP_ALIVE_INTERVAL, error_event, event};
 use super::view::endpoint::{Endpoint, Endpoints};
 use super::view::problem::ProblemDetails;
 use super::view::query::ReadEndpoints;
@@ -26,6 +27,8 @@ use crate::consensus::{Consensus, View};
 use crate::limits::{ENDPOINTS_GATHER_MS, ENDPOINTS_LEADERLESS_MS};
 use crate::model::name::{JobId, JobName, PortName};
 use crate::state::{Event, State as ClusterState};
+
+pub(crate) const ROUTES: &[Route] = &[route!(read_endpoints, Read, Job, Project)];
 
 /// The addresses of the replicas that receive traffic, for each named port: replicas that are ready
 /// and not stopping, on connected nodes. A replica leaves the list `shutdown_delay` before its stop
@@ -45,7 +48,7 @@ use crate::state::{Event, State as ClusterState};
 )]
 pub(super) async fn read_endpoints(
     State(context): State<Context>,
-    Segment(name): Segment<JobName>,
+    PathParam(name): PathParam<JobName>,
     Params(query): Params<ReadEndpoints>,
 ) -> Result<Response, Problem> {
     let id = JobId { project: project(query.project.as_deref())?, name };
@@ -53,7 +56,7 @@ pub(super) async fn read_endpoints(
     let port = port.map_err(|error| Problem::invalid(format!("?port=: {error}")))?;
     let slot = query.follow.then(|| context.stream_slot()).transpose()?;
     // Subscribed before the first list is read, so that no later one is missed.
-    let views = context.consensus.news();
+    let views = context.consensus.event_views();
     let view = context.view(query.consistency).await?;
     if let Some(port) = &port {
         check_port(&view.state, &id, port)?;
@@ -62,7 +65,7 @@ pub(super) async fn read_endpoints(
     let Some(slot) = slot else {
         return Ok(Indexed(view.applied_index, first).into_response());
     };
-    let follower = Follower {
+    let follower = EndpointWatcher {
         views,
         consensus: context.consensus.clone(),
         stop: context.stop.clone(),
@@ -73,7 +76,7 @@ pub(super) async fn read_endpoints(
         first: Some(first),
         _slot: slot,
     };
-    let keep_alive = KeepAlive::new().interval(KEEP_ALIVE);
+    let keep_alive = KeepAlive::new().interval(KEEP_ALIVE_INTERVAL);
     Ok(Sse::new(as_sse(follower)).keep_alive(keep_alive).into_response())
 }
 
@@ -96,7 +99,7 @@ fn list(view: &View, id: &JobId, port: Option<&PortName>) -> Result<Endpoints, P
 }
 
 /// The position of one reader.
-struct Follower {
+struct EndpointWatcher {
     views: watch::Receiver<View>,
     consensus: Consensus,
     stop: CancellationToken,
@@ -109,17 +112,17 @@ struct Follower {
     _slot: StreamSlot,
 }
 
-impl Follower {
+impl EndpointWatcher {
     async fn next(&mut self) -> Result<Endpoints, Problem> {
         if let Some(first) = self.first.take() {
             return Ok(first);
         }
         loop {
-            let view = self.newer().await?;
+            let view = self.next_view().await?;
             let events = view.state.events_after(self.seen_event);
             // Expired events may have concerned this job.
             let concerns = events.map_or(true, |events| {
-                events.iter().any(|record| concerns(&record.event, &self.id))
+                events.iter().any(|record| affects_endpoints(&record.event, &self.id))
             });
             self.seen_event = view.state.last_event();
             if !concerns {
@@ -134,14 +137,14 @@ impl Follower {
     }
 
     /// The next state with new events; changes in quick succession are combined.
-    async fn newer(&mut self) -> Result<View, Problem> {
+    async fn next_view(&mut self) -> Result<View, Problem> {
         let stopping =
             || Problem::unavailable("stopping", "this server is stopping; connect to another one");
         let seen = self.seen_event;
-        let patience = Duration::from_millis(ENDPOINTS_LEADERLESS_MS);
+        let leaderless_timeout = Duration::from_millis(ENDPOINTS_LEADERLESS_MS);
         tokio::select! {
             () = self.stop.cancelled() => return Err(stopping()),
-            () = self.consensus.cut_off(patience) => {
+            () = self.consensus.wait_leader_lost(leaderless_timeout) => {
                 return Err(Problem::unavailable(
                     "no_leader",
                     "this server can't reach a leader, and its endpoints may be outdated; connect \
@@ -158,7 +161,7 @@ impl Follower {
 }
 
 /// Whether an event may change the job's endpoints.
-fn concerns(event: &Event, id: &JobId) -> bool {
+fn affects_endpoints(event: &Event, id: &JobId) -> bool {
     match event {
         Event::Restored | Event::NodeChanged { .. } => true,
         Event::JobChanged { job, .. }
@@ -176,12 +179,12 @@ fn concerns(event: &Event, id: &JobId) -> bool {
     }
 }
 
-fn as_sse(follower: Follower) -> impl Stream<Item = Result<sse::Event, Infallible>> {
+fn as_sse(follower: EndpointWatcher) -> impl Stream<Item = Result<sse::Event, Infallible>> {
     futures::stream::unfold(Some(follower), |follower| async {
         let mut follower = follower?;
         Some(match follower.next().await {
             Ok(list) => (Ok(event("endpoints", list.index, &list)), Some(follower)),
-            Err(problem) => (Ok(last(&problem)), None),
+            Err(problem) => (Ok(error_event(&problem)), None),
         })
     })
 }

@@ -5,11 +5,11 @@ use std::time::Duration;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 
-use super::audit::Reason;
+use super::audit::FailureReason;
 use super::view::problem::{FieldProblem, ProblemDetails};
 use super::view::query::STALE;
 use crate::consensus::{ProposeError, ReadError};
-use crate::server::vault::VaultError;
+use crate::server::secrets::vault::VaultError;
 use crate::state::{Rejected, RejectedCode};
 
 /// `Retry-After` in seconds if there is no leader; an election takes less.
@@ -40,8 +40,8 @@ impl Problem {
         Self { status, code, detail, problems, oldest_index: None, retry_after }
     }
 
-    /// A caller or address is beyond the limit that `flag` sets.
-    pub fn limited(what: &str, wait: Duration, flag: &str) -> Self {
+    /// A caller or address has exceeded the rate limit that `flag` sets.
+    pub fn rate_limited(what: &str, wait: Duration, flag: &str) -> Self {
         let seconds = u32::try_from(wait.as_millis().div_ceil(1000)).unwrap_or(u32::MAX).max(1);
         let detail = format!("{what}; retry in {seconds}s, or change {flag} of the servers");
         let problem = Self::new(StatusCode::TOO_MANY_REQUESTS, "rate_limited", detail);
@@ -74,7 +74,7 @@ impl Problem {
     }
 
     /// The error reported by an agent's session.
-    pub fn of_agent(code: &str, message: String) -> Self {
+    pub fn from_agent(code: &str, message: String) -> Self {
         match code {
             "not_found" => Self::new(StatusCode::NOT_FOUND, "not_found", message),
             "refused" => Self::new(StatusCode::CONFLICT, "agent_refused", message),
@@ -94,7 +94,7 @@ impl Problem {
     }
 
     /// An invalid input with these problems.
-    pub fn of_input(detail: impl Into<String>, problems: Vec<FieldProblem>) -> Self {
+    pub fn invalid_input(detail: impl Into<String>, problems: Vec<FieldProblem>) -> Self {
         Self { problems, ..Self::invalid(detail) }
     }
 
@@ -151,7 +151,7 @@ pub const PROBLEMS: &[(&str, u16, &str)] = &[
     (INTERNAL, 500, "Internal error"),
 ];
 
-/// A schema or a scanner has to allow the request first.
+/// The request has yet to be checked against a schema or by a scanner.
 pub(super) const UNCHECKED: &str = "unchecked";
 const INTERNAL: &str = "internal";
 
@@ -169,7 +169,7 @@ impl IntoResponse for Problem {
             body,
         )
             .into_response();
-        let reason = Reason { code: self.code, detail: self.detail };
+        let reason = FailureReason { code: self.code, detail: self.detail };
         response.extensions_mut().insert(reason);
         if let Some(seconds) = self.retry_after {
             response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from(seconds));

@@ -19,10 +19,11 @@ use tokio_util::sync::CancellationToken;
 use super::context::{Context, INDEX_HEADER, StreamSlot};
 use super::error::Problem;
 use super::extract::Params;
-use super::from_state::event::{Filter, row};
-use super::guard::Listed;
+use super::from_state::event::{EventFilter, row};
+use super::guard::ProjectScope;
+use super::permissions::{Route, route};
 use super::socket::bounded;
-use super::sse::{KEEP_ALIVE, Resumable, event, json, stream};
+use super::sse::{KEEP_ALIVE_INTERVAL, Resumable, event, json, stream};
 use super::view::event::{EventPage, EventRow};
 use super::view::problem::ProblemDetails;
 use super::view::query::EventsQuery;
@@ -33,6 +34,8 @@ use crate::model::name::{JobId, NodeName};
 use crate::model::time::Timestamp;
 use crate::state::query::EventsGone;
 use crate::state::{EventRecord, State as ClusterState};
+
+pub(crate) const ROUTES: &[Route] = &[route!(events, Read, Job, List)];
 
 /// A WebSocket whose client reads nothing for this long is closed.
 const SEND_TIMEOUT: Duration = Duration::from_secs(30);
@@ -52,11 +55,11 @@ const SEND_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) async fn events(
     State(context): State<Context>,
     Params(query): Params<EventsQuery>,
-    listed: Listed,
+    listed: ProjectScope,
     headers: HeaderMap,
     upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,
 ) -> Result<Response, Problem> {
-    let filter = Filter {
+    let filter = EventFilter {
         projects: listed,
         job: query
             .job
@@ -80,7 +83,7 @@ pub(super) async fn events(
             let since = text.parse::<Time>();
             let since =
                 since.map_err(|error| Problem::bad_request(format!("?since_time=: {error}")))?;
-            Some(before(&context.newest().await?.state, since.0))
+            Some(last_index_before(&context.newest().await?.state, since.0))
         }
         _ => since(&query, &headers)?,
     };
@@ -91,7 +94,7 @@ pub(super) async fn events(
         return Err(Problem::bad_request("?limit= requires ?follow=false"));
     }
     let slot = context.stream_slot()?;
-    let views = context.consensus.news();
+    let views = context.consensus.event_views();
     if let Some(since) = since
         && since > views.borrow().state.last_event()
     {
@@ -99,15 +102,15 @@ pub(super) async fn events(
         // any more.
         let last = context.newest().await?.state.last_event();
         if since > last {
-            return Err(ahead(since, last));
+            return Err(ahead_problem(since, last));
         }
     }
     let state = views.borrow().state.clone();
     let since = since.unwrap_or_else(|| state.last_event());
     // Checked now, while the response can still have an error status.
-    state.events_after(since).map_err(gone)?;
+    state.events_after(since).map_err(gone_problem)?;
     drop(state);
-    let reader = Reader {
+    let reader = EventReader {
         views,
         since,
         filter,
@@ -116,7 +119,7 @@ pub(super) async fn events(
         _slot: slot,
     };
     match upgrade {
-        Ok(upgrade) => Ok(bounded(upgrade).on_upgrade(move |socket| over_socket(socket, reader))),
+        Ok(upgrade) => Ok(bounded(upgrade).on_upgrade(move |socket| serve_socket(socket, reader))),
         Err(_) if headers.contains_key("upgrade") => {
             Err(Problem::bad_request("unsupported upgrade; only WebSocket is supported"))
         }
@@ -132,19 +135,19 @@ fn since(query: &EventsQuery, headers: &HeaderMap) -> Result<Option<u64>, Proble
 }
 
 /// The last event before a time.
-fn before(state: &ClusterState, since: Timestamp) -> u64 {
+fn last_index_before(state: &ClusterState, since: Timestamp) -> u64 {
     let events = state.events_after(0).or_else(|gone| state.events_after(gone.oldest));
     let events = events.unwrap_or_default();
     let first = events.partition_point(|record| record.at < since);
     events.get(first).map_or(state.last_event(), |record| record.index.saturating_sub(1))
 }
 
-fn gone(gone: EventsGone) -> Problem {
+fn gone_problem(gone: EventsGone) -> Problem {
     let oldest_index = Some(gone.oldest);
     Problem { oldest_index, ..Problem::new(StatusCode::GONE, "events_gone", gone.to_string()) }
 }
 
-fn ahead(since: u64, last: u64) -> Problem {
+fn ahead_problem(since: u64, last: u64) -> Problem {
     let detail = format!(
         "event {since} does not exist yet; the last one is {last}. If the cluster was restored \
          from a snapshot, read its state again and resume from there"
@@ -155,7 +158,7 @@ fn ahead(since: u64, last: u64) -> Problem {
 
 async fn page(
     context: &Context,
-    filter: &Filter,
+    filter: &EventFilter,
     since: Option<u64>,
     query: &EventsQuery,
 ) -> Result<Response, Problem> {
@@ -171,10 +174,10 @@ async fn page(
         Err(EventsGone { oldest }) if from_oldest => view.state.events_after(oldest),
         records => records,
     }
-    .map_err(gone)?;
+    .map_err(gone_problem)?;
     let last = view.state.last_event();
     if since > last {
-        return Err(ahead(since, last));
+        return Err(ahead_problem(since, last));
     }
     let mut page = EventPage { items: Vec::new(), next_since: since };
     for record in records {
@@ -182,7 +185,7 @@ async fn page(
             break;
         }
         page.next_since = record.index;
-        if filter.wants(&record.event) {
+        if filter.matches(&record.event) {
             page.items.push(row(&record));
         }
     }
@@ -191,27 +194,27 @@ async fn page(
 }
 
 /// The position of one reader of events.
-struct Reader {
+struct EventReader {
     views: watch::Receiver<View>,
     since: u64,
-    filter: Filter,
+    filter: EventFilter,
     stop: CancellationToken,
     batch: std::vec::IntoIter<Arc<EventRecord>>,
     _slot: StreamSlot,
 }
 
 /// Why an event stream ended.
-enum End {
+enum EventStreamEnd {
     /// The reader fell behind the oldest event kept.
     Behind(EventsGone),
     /// The server is stopping.
     Stopping,
 }
 
-impl End {
+impl EventStreamEnd {
     fn problem(&self) -> Problem {
         match self {
-            Self::Behind(behind) => gone(*behind),
+            Self::Behind(behind) => gone_problem(*behind),
             Self::Stopping => {
                 Problem::unavailable("stopping", "this server is stopping; resume on another one")
             }
@@ -219,12 +222,12 @@ impl End {
     }
 }
 
-impl Reader {
-    async fn next(&mut self) -> Result<EventRow, End> {
+impl EventReader {
+    async fn next(&mut self) -> Result<EventRow, EventStreamEnd> {
         loop {
             for record in self.batch.by_ref() {
                 self.since = record.index;
-                if self.filter.wants(&record.event) {
+                if self.filter.matches(&record.event) {
                     return Ok(row(&record));
                 }
             }
@@ -232,23 +235,23 @@ impl Reader {
         }
     }
 
-    async fn wait_for_more(&mut self) -> Result<Vec<Arc<EventRecord>>, End> {
+    async fn wait_for_more(&mut self) -> Result<Vec<Arc<EventRecord>>, EventStreamEnd> {
         let since = self.since;
         let more = |view: &View| view.state.last_event() > since;
         let state: Arc<ClusterState> = tokio::select! {
-            () = self.stop.cancelled() => return Err(End::Stopping),
+            () = self.stop.cancelled() => return Err(EventStreamEnd::Stopping),
             found = self.views.wait_for(more) => match found {
                 Ok(view) => view.state.clone(),
-                Err(_) => return Err(End::Stopping),
+                Err(_) => return Err(EventStreamEnd::Stopping),
             },
         };
-        let mut records = state.events_after(since).map_err(End::Behind)?;
+        let mut records = state.events_after(since).map_err(EventStreamEnd::Behind)?;
         records.truncate(EVENT_QUEUE_MAX);
         Ok(records)
     }
 }
 
-impl Resumable for Reader {
+impl Resumable for EventReader {
     async fn next_event(&mut self) -> Result<sse::Event, Problem> {
         match self.next().await {
             Ok(row) => Ok(event(&row.kind, row.index, &row)),
@@ -261,11 +264,11 @@ impl Resumable for Reader {
     }
 }
 
-async fn over_socket(mut socket: WebSocket, mut reader: Reader) {
+async fn serve_socket(mut socket: WebSocket, mut reader: EventReader) {
     loop {
         let row = tokio::select! {
             row = reader.next() => row,
-            heard = socket.recv() => match heard {
+            received = socket.recv() => match received {
                 // No messages are expected from the client; the library answers pings.
                 Some(Ok(Message::Ping(_) | Message::Pong(_))) => continue,
                 Some(Ok(Message::Close(_))) | Some(Err(_)) | None => return,
@@ -275,7 +278,7 @@ async fn over_socket(mut socket: WebSocket, mut reader: Reader) {
                     return;
                 }
             },
-            () = tokio::time::sleep(KEEP_ALIVE) => {
+            () = tokio::time::sleep(KEEP_ALIVE_INTERVAL) => {
                 if !send(&mut socket, Message::Ping(Default::default())).await {
                     return;
                 }

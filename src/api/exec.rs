@@ -15,8 +15,9 @@ use super::agents::check_release;
 use super::audit;
 use super::context::{Context, blocking};
 use super::error::Problem;
-use super::extract::{Segment, check_known, names, pairs};
+use super::extract::{PathParam, check_known, names, pairs};
 use super::guard::Caller;
+use super::permissions::{Route, route};
 use super::socket::{self, Upgrade};
 use super::view::allocation::ExecExit;
 use super::view::problem::ProblemDetails;
@@ -28,6 +29,8 @@ use crate::model::name::{AllocId, TaskName};
 use crate::rpc::v1::session_request::Kind;
 use crate::rpc::v1::{CustomExecRequest, ExecRequest, SessionRequest};
 use crate::state::State as ClusterState;
+
+pub(crate) const ROUTES: &[Route] = &[route!(exec, Exec, Job, Allocation)];
 
 /// The query; `command` may be repeated.
 #[derive(Debug)]
@@ -141,15 +144,15 @@ pub(super) async fn check_options(
 pub(super) async fn exec(
     State(context): State<Context>,
     caller: Caller,
-    Segment(id): Segment<AllocId>,
+    PathParam(id): PathParam<AllocId>,
     ExecParams(query): ExecParams,
     upgrade: Upgrade,
 ) -> Result<Response, Problem> {
-    let upgrade = socket::wanted(upgrade)?;
+    let upgrade = socket::require_upgrade(upgrade)?;
     let view = context.newest().await?;
     let alloc = view.state.alloc(id).ok_or_else(|| Problem::not_found("allocation", id))?;
     if alloc.ended() {
-        let word = alloc.status.word();
+        let word = alloc.status.as_str();
         let detail = format!("allocation {id} is {word}; commands need a running allocation");
         return Err(Problem::new(StatusCode::CONFLICT, "conflict", detail));
     }

@@ -16,7 +16,7 @@ use super::context::Context;
 use super::error::Problem;
 use super::view::problem::FieldProblem;
 use crate::limits::{
-    API_BODY_BYTES_MAX, API_BODY_DRAIN_BYTES, API_BODY_WAIT_MS, API_SMALL_BODY_BYTES,
+    API_BODY_BYTES_MAX, API_BODY_DRAIN_BYTES, API_BODY_TIMEOUT_MS, API_SMALL_BODY_BYTES,
     IDEMPOTENCY_KEY_CHARS_MAX,
 };
 use crate::model::problem::nearest;
@@ -50,7 +50,7 @@ pub(super) fn pairs(parts: &Parts) -> Result<Vec<(String, String)>, Problem> {
     pairs_of(&parts.uri)
 }
 
-/// The same of a URI.
+/// Like [`pairs`], for a URI.
 pub(super) fn pairs_of(uri: &Uri) -> Result<Vec<(String, String)>, Problem> {
     Query::<Vec<(String, String)>>::try_from_uri(uri)
         .map(|Query(pairs)| pairs)
@@ -82,9 +82,9 @@ pub(super) struct NoParams {}
 
 /// The only parameter of the path: a name or an ID.
 #[derive(Debug)]
-pub(super) struct Segment<T>(pub(super) T);
+pub(super) struct PathParam<T>(pub(super) T);
 
-impl<S: Send + Sync, T: FromStr<Err: Display>> FromRequestParts<S> for Segment<T> {
+impl<S: Send + Sync, T: FromStr<Err: Display>> FromRequestParts<S> for PathParam<T> {
     type Rejection = Problem;
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
         let Path(text) = Path::<String>::from_request_parts(parts, state)
@@ -126,14 +126,14 @@ impl<S: Send + Sync> FromRequestParts<S> for NoIdempotencyKey {
     type Rejection = Problem;
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
         if parts.headers.contains_key("idempotency-key") {
-            return Err(no_key());
+            return Err(idempotency_key_refusal());
         }
         Ok(Self)
     }
 }
 
 /// The refusal of an `Idempotency-Key` by a request that can't be deduplicated.
-pub(super) fn no_key() -> Problem {
+pub(super) fn idempotency_key_refusal() -> Problem {
     Problem::bad_request(
         "Idempotency-Key is not supported for this request; leave the header out, and check the \
          outcome before you retry",
@@ -151,19 +151,19 @@ impl<S: Send + Sync> FromRequest<S> for WholeBody {
     }
 }
 
-/// A body of at most `most` bytes.
-pub(super) async fn body_within(body: Body, most: usize) -> Result<Bytes, Problem> {
-    let patience = Duration::from_millis(API_BODY_WAIT_MS);
-    tokio::time::timeout(patience, read_whole(body, most)).await.unwrap_or_else(|_| {
+/// A body of at most `max` bytes.
+pub(super) async fn body_within(body: Body, max: usize) -> Result<Bytes, Problem> {
+    let body_timeout = Duration::from_millis(API_BODY_TIMEOUT_MS);
+    tokio::time::timeout(body_timeout, read_whole(body, max)).await.unwrap_or_else(|_| {
         Err(Problem::new(
             StatusCode::REQUEST_TIMEOUT,
             "bad_request",
-            format!("timed out after {} s waiting for the request body", patience.as_secs()),
+            format!("timed out after {} s waiting for the request body", body_timeout.as_secs()),
         ))
     })
 }
 
-async fn read_whole(body: Body, most: usize) -> Result<Bytes, Problem> {
+async fn read_whole(body: Body, max: usize) -> Result<Bytes, Problem> {
     let mut stream = body.into_data_stream();
     let mut whole = Vec::new();
     let mut length = 0_usize;
@@ -171,7 +171,7 @@ async fn read_whole(body: Body, most: usize) -> Result<Bytes, Problem> {
         let bytes = bytes
             .map_err(|error| Problem::bad_request(format!("incomplete request body: {error}")))?;
         length += bytes.len();
-        if length <= most {
+        if length <= max {
             whole.extend_from_slice(&bytes);
         } else {
             // A client that is cut off while it sends may never read the response.
@@ -181,9 +181,9 @@ async fn read_whole(body: Body, most: usize) -> Result<Bytes, Problem> {
             }
         }
     }
-    if length > most {
+    if length > max {
         return Err(Problem::too_large(format!(
-            "the request body exceeds the limit of {most} bytes"
+            "the request body exceeds the limit of {max} bytes"
         )));
     }
     Ok(whole.into())
@@ -197,7 +197,7 @@ pub(super) fn media_type(headers: &HeaderMap) -> Option<String> {
 }
 
 /// The error for a body whose content type the route does not accept.
-pub(super) fn unsupported(got: Option<&str>, wanted: &str) -> Problem {
+pub(super) fn unsupported_media_type(got: Option<&str>, wanted: &str) -> Problem {
     let got = match got {
         None => "missing content type".to_owned(),
         Some(got) => format!("unsupported content type {got:?}"),
@@ -232,7 +232,7 @@ impl<T: DeserializeOwned + Send + 'static> FromRequest<Context> for SizedJsonBod
     async fn from_request(request: Request, context: &Context) -> Result<Self, Problem> {
         let media_type = media_type(request.headers());
         if media_type.as_deref() != Some("application/json") {
-            return Err(unsupported(media_type.as_deref(), "application/json"));
+            return Err(unsupported_media_type(media_type.as_deref(), "application/json"));
         }
         let WholeBody(body) = WholeBody::from_request(request, context).await?;
         let bytes = body.len();
@@ -249,12 +249,12 @@ impl<T: DeserializeOwned + Default + Send + 'static> FromRequest<Context> for Op
     async fn from_request(request: Request, context: &Context) -> Result<Self, Problem> {
         let media_type = media_type(request.headers());
         if media_type.as_deref().is_some_and(|kind| kind != "application/json") {
-            return Err(unsupported(media_type.as_deref(), "application/json"));
+            return Err(unsupported_media_type(media_type.as_deref(), "application/json"));
         }
         let WholeBody(body) = WholeBody::from_request(request, context).await?;
         match media_type {
             None if body.is_empty() => Ok(Self(T::default())),
-            None => Err(unsupported(None, "application/json")),
+            None => Err(unsupported_media_type(None, "application/json")),
             Some(_) => read_json(context, body).await.map(Self),
         }
     }
@@ -265,9 +265,10 @@ async fn read_json<T: DeserializeOwned + Send + 'static>(
     body: Bytes,
 ) -> Result<T, Problem> {
     // A small body is parsed faster than it is handed to another thread.
-    match body.len() <= API_SMALL_BODY_BYTES {
-        true => parse_json(&body),
-        false => context.work.parse(body.len(), move || parse_json(&body)).await?,
+    if body.len() <= API_SMALL_BODY_BYTES {
+        parse_json(&body)
+    } else {
+        context.work.parse(body.len(), move || parse_json(&body)).await?
     }
 }
 
@@ -283,18 +284,18 @@ fn parse_json<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
 }
 
 fn json_problem(field: String, error: &serde_json::Error) -> Problem {
-    let message = helpful(&error.to_string());
+    let message = with_suggestion(&error.to_string());
     let problem = FieldProblem {
         line: u32::try_from(error.line()).unwrap_or(u32::MAX),
         column: u32::try_from(error.column()).unwrap_or(u32::MAX),
         field,
         message: message.clone(),
     };
-    Problem::of_input(format!("invalid request body: {message}"), vec![problem])
+    Problem::invalid_input(format!("invalid request body: {message}"), vec![problem])
 }
 
 /// Adds the closest known field to serde's message about an unknown one.
-fn helpful(message: &str) -> String {
+fn with_suggestion(message: &str) -> String {
     let mut words = message.split('`').skip(1).step_by(2);
     if message.starts_with("unknown field")
         && let Some(wrong) = words.next()

@@ -10,18 +10,22 @@ use futures::StreamExt;
 use super::context::{Context, StreamSlot};
 use super::error::Problem;
 use super::exec::task_of;
-use super::extract::{Params, Segment, media_type, unsupported};
+use super::extract::{Params, PathParam, media_type, unsupported_media_type};
+use super::permissions::{Route, route};
 use super::view::files::FileStatus;
 use super::view::problem::ProblemDetails;
 use super::view::query::{ReadFiles, WriteFiles};
 use super::view::time::Time;
-use crate::limits::{API_BODY_DRAIN_BYTES, FILE_PATH_BYTES_MAX, SESSION_PIECE_BYTES};
+use crate::limits::{API_BODY_DRAIN_BYTES, FILE_PATH_BYTES_MAX, SESSION_CHUNK_BYTES};
 use crate::model::name::AllocId;
 use crate::model::time::Timestamp;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
 use crate::rpc::v1::{FileInfo, FilesAction, FilesRequest, SessionFrame, SessionRequest, StdinEnd};
-use crate::server::Session;
+use crate::server::SessionChannels;
+
+pub(crate) const ROUTES: &[Route] =
+    &[route!(read_files, Exec, Job, Allocation), route!(write_files, Exec, Job, Allocation)];
 
 const TAR: &str = "application/x-tar";
 
@@ -31,7 +35,7 @@ async fn open(
     path: String,
     task: Option<&str>,
     action: FilesAction,
-) -> Result<Session, Problem> {
+) -> Result<SessionChannels, Problem> {
     if path.is_empty() || path.len() > FILE_PATH_BYTES_MAX {
         return Err(Problem::bad_request(format!(
             "?path= must have 1 to {FILE_PATH_BYTES_MAX} bytes"
@@ -49,16 +53,16 @@ async fn open(
 }
 
 /// The next frame from the agent.
-pub(super) async fn next(session: &mut Session) -> Result<Frame, Problem> {
+pub(super) async fn next(session: &mut SessionChannels) -> Result<Frame, Problem> {
     match session.from.recv().await.and_then(|frame| frame.frame) {
-        Some(Frame::Error(error)) => Err(Problem::of_agent(&error.code, error.message)),
+        Some(Frame::Error(error)) => Err(Problem::from_agent(&error.code, error.message)),
         Some(frame) => Ok(frame),
-        None => Err(broke_off()),
+        None => Err(interrupted_problem()),
     }
 }
 
-fn broke_off() -> Problem {
-    Problem::of_agent(
+fn interrupted_problem() -> Problem {
+    Problem::from_agent(
         "unreachable",
         "the agent closed the session without giving a reason".to_owned(),
     )
@@ -72,7 +76,7 @@ fn broke_off() -> Problem {
 )]
 pub(super) async fn read_files(
     State(context): State<Context>,
-    Segment(id): Segment<AllocId>,
+    PathParam(id): PathParam<AllocId>,
     Params(query): Params<ReadFiles>,
 ) -> Result<Response, Problem> {
     let action = if query.look { FilesAction::Look } else { FilesAction::Read };
@@ -81,7 +85,7 @@ pub(super) async fn read_files(
     match next(&mut session).await? {
         Frame::File(info) => Ok(Json(status(info)).into_response()),
         Frame::Stdout(bytes) => Ok(stream(TAR, bytes, session, slot)),
-        _ => Err(Problem::of_agent(
+        _ => Err(Problem::from_agent(
             "failed",
             "unexpected response from the agent (expected files)".into(),
         )),
@@ -104,7 +108,7 @@ fn status(info: FileInfo) -> FileStatus {
 pub(super) fn stream(
     kind: &'static str,
     first: Bytes,
-    session: Session,
+    session: SessionChannels,
     slot: StreamSlot,
 ) -> Response {
     let rest = futures::stream::unfold(Some((session, slot)), |open| async {
@@ -134,20 +138,20 @@ pub(super) fn stream(
 )]
 pub(super) async fn write_files(
     State(context): State<Context>,
-    Segment(id): Segment<AllocId>,
+    PathParam(id): PathParam<AllocId>,
     Params(query): Params<WriteFiles>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<StatusCode, Problem> {
     let media_type = media_type(&headers);
     if media_type.as_deref() != Some(TAR) {
-        return Err(unsupported(media_type.as_deref(), TAR));
+        return Err(unsupported_media_type(media_type.as_deref(), TAR));
     }
     let _slot = context.stream_slot()?;
     let task = query.task.as_deref();
     let mut session = open(&context, id, query.path, task, FilesAction::Write).await?;
     let Frame::Opened(_) = next(&mut session).await? else {
-        return Err(Problem::of_agent(
+        return Err(Problem::from_agent(
             "failed",
             "unexpected response from the agent (expected opened)".into(),
         ));
@@ -158,7 +162,7 @@ pub(super) async fn write_files(
 /// Sends a body to the agent, and waits for the outcome.
 pub(super) async fn upload(
     context: &Context,
-    mut session: Session,
+    mut session: SessionChannels,
     body: Body,
 ) -> Result<(), Problem> {
     let mut body = body.into_data_stream();
@@ -189,8 +193,8 @@ pub(super) async fn upload(
     };
     match last.and_then(|frame| frame.frame) {
         Some(Frame::Exit(_)) => Ok(()),
-        Some(Frame::Error(error)) => Err(Problem::of_agent(&error.code, error.message)),
-        _ => Err(broke_off()),
+        Some(Frame::Error(error)) => Err(Problem::from_agent(&error.code, error.message)),
+        _ => Err(interrupted_problem()),
     }
 }
 
@@ -202,7 +206,7 @@ async fn send(
         let mut bytes = bytes
             .map_err(|error| Problem::bad_request(format!("incomplete tar stream: {error}")))?;
         while !bytes.is_empty() {
-            let piece = bytes.split_to(bytes.len().min(SESSION_PIECE_BYTES));
+            let piece = bytes.split_to(bytes.len().min(SESSION_CHUNK_BYTES));
             let frame = SessionFrame { frame: Some(Frame::Stdin(piece)) };
             if to.send(frame).await.is_err() {
                 // The agent's error follows.

@@ -5,7 +5,8 @@ use axum::response::Response;
 
 use super::context::Context;
 use super::error::Problem;
-use super::extract::{Params, Segment};
+use super::extract::{Params, PathParam};
+use super::permissions::{Route, route};
 use super::socket::{self, Upgrade};
 use super::view::allocation::ExecExit;
 use super::view::problem::ProblemDetails;
@@ -14,6 +15,8 @@ use crate::model::name::{AllocId, PortName};
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
 use crate::rpc::v1::{ForwardRequest, SessionRequest};
+
+pub(crate) const ROUTES: &[Route] = &[route!(forward, Exec, Job, Allocation)];
 
 /// Connects to a port. The connection becomes a WebSocket with binary messages, whose first byte is
 /// the channel: 0 to the port, 1 from it (empty: end of the stream), 4 ExecExit as JSON (the last
@@ -25,7 +28,7 @@ use crate::rpc::v1::{ForwardRequest, SessionRequest};
 )]
 pub(super) async fn forward(
     State(context): State<Context>,
-    Segment(id): Segment<AllocId>,
+    PathParam(id): PathParam<AllocId>,
     Params(query): Params<Forward>,
     upgrade: Upgrade,
 ) -> Result<Response, Problem> {
@@ -44,7 +47,7 @@ pub(super) async fn forward(
             (0, name.to_string())
         }
     };
-    let upgrade = socket::wanted(upgrade)?;
+    let upgrade = socket::require_upgrade(upgrade)?;
     let view = context.newest().await?;
     let alloc = view.state.alloc(id).ok_or_else(|| Problem::not_found("allocation", id))?;
     let task = match &query.task {
@@ -61,8 +64,8 @@ pub(super) async fn forward(
     let mut session = context.agents.open_session(request).await?;
     match session.from.recv().await.and_then(|frame| frame.frame) {
         Some(Frame::Opened(_)) => Ok(socket::serve(&context, upgrade, session, slot)),
-        Some(Frame::Error(error)) => Err(Problem::of_agent(&error.code, error.message)),
-        _ => Err(Problem::of_agent(
+        Some(Frame::Error(error)) => Err(Problem::from_agent(&error.code, error.message)),
+        _ => Err(Problem::from_agent(
             "failed",
             "unexpected response from the agent (expected opened)".into(),
         )),

@@ -5,16 +5,16 @@ use std::sync::{Mutex, PoisonError};
 use crate::auth::client::Authorities;
 use crate::auth::identity::{expiries, validity};
 use crate::auth::secret::digest;
-use crate::model::issuer::Proof;
+use crate::model::issuer::AuthMethod;
 use crate::model::time::Timestamp;
 use crate::observe::metrics::Metrics;
 use crate::state::State;
 
-type Source = Box<dyn Fn(&Metrics, &State) + Send>;
+type GaugeSource = Box<dyn Fn(&Metrics, &State) + Send>;
 
-/// What sets gauges before the metrics are read.
+/// Callbacks that set gauges before the metrics are read.
 #[derive(Default)]
-pub struct GaugeSources(Mutex<Vec<Source>>);
+pub struct GaugeSources(Mutex<Vec<GaugeSource>>);
 
 impl std::fmt::Debug for GaugeSources {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -23,13 +23,13 @@ impl std::fmt::Debug for GaugeSources {
 }
 
 impl GaugeSources {
-    /// Adds one; it may read files.
+    /// Adds a callback; it may read files.
     pub fn add(&self, source: impl Fn(&Metrics, &State) + Send + 'static) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).push(Box::new(source));
     }
 
     /// Sets the gauges, and calls `read`. One scrape at a time, since each removes series first.
-    pub(super) fn refreshed<T>(
+    pub(super) fn refresh_and_read<T>(
         &self,
         metrics: &Metrics,
         (state, now): (&State, Timestamp),
@@ -37,7 +37,8 @@ impl GaugeSources {
     ) -> T {
         let sources = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         metrics.certificate_expiry.reset();
-        of_state(metrics, state, now);
+        export_from_state(metrics, state, now);
+        super::zk::export_gauges(metrics, state, now);
         sources.iter().for_each(|source| source(metrics, state));
         read()
     }
@@ -56,7 +57,7 @@ pub fn export_expiries(
     }
 }
 
-fn of_state(metrics: &Metrics, state: &State, now: Timestamp) {
+fn export_from_state(metrics: &Metrics, state: &State, now: Timestamp) {
     let authorities = state.access().trusted(now).filter_map(|authority| {
         let (_, end) = validity(&authority.certificate.as_slice().into())?;
         Some((digest(&authority.certificate).to_string(), end))
@@ -67,8 +68,8 @@ fn of_state(metrics: &Metrics, state: &State, now: Timestamp) {
     export_expiries(metrics, "host", hosts);
     for issuer in state.roles().issuers() {
         let text = match &issuer.proof {
-            Proof::Oidc(provider) => provider.authorities.as_ref(),
-            Proof::Certificates(text) => Some(text),
+            AuthMethod::Oidc(provider) => provider.authorities.as_ref(),
+            AuthMethod::Certificates(text) => Some(text),
         };
         let parsed = text.and_then(|text| Authorities::parse(text.as_bytes()).ok());
         let all = parsed.iter().flat_map(|parsed| expiries(parsed.certificates()));

@@ -1,4 +1,4 @@
-//! Asks nodes what the image names of submitted jobs stand for now.
+//! Resolves the image names of submitted jobs by querying nodes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,16 +22,16 @@ use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
 use crate::state::{Job, State, format};
 
-/// Queries of one request that are in flight.
-const QUERIES_AT_ONCE: usize = 32;
+/// Number of concurrent queries per request.
+const CONCURRENT_QUERIES: usize = 32;
 /// Timeout for the queries that only lead to warnings.
 const WARNINGS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What was found out about the images of one job.
+/// The resolved images of one job.
 #[derive(Debug, Clone, Default)]
 pub(super) struct ImageChanges {
     update: ImageUpdate,
-    /// The names that stand for another image.
+    /// The names that resolve to a different image.
     pub(super) changes: Vec<FieldChange>,
     pub(super) warnings: Vec<String>,
 }
@@ -79,12 +79,12 @@ struct NodeQuery {
     /// The allocation whose secrets have the credentials.
     alloc: Option<AllocId>,
     query: ImageQuery,
-    /// What the job runs there; none if that is not known.
+    /// The image that the job runs on that node; none if it is unknown.
     pinned: Option<ImageRef>,
 }
 
 impl NodeQuery {
-    /// A query without credentials, for which no registry is asked.
+    /// A query without credentials, which contacts no registry.
     fn new(job: usize, node: &NodeName, task: &TaskSpec) -> Self {
         let (image, pull) = task.image().unwrap_or_default();
         let runtime = TaskRuntime::Docker { image: image.to_owned(), pull, registry: None };
@@ -121,13 +121,14 @@ async fn send_all(
 ) -> Vec<(NodeQuery, Result<ImageLookup, String>)> {
     let deadline = Instant::now() + timeout;
     let send = |query: NodeQuery| async move {
-        let answer = match Instant::now() < deadline {
-            true => timeout_at(deadline, query.send(context)).await.ok(),
-            false => None,
+        let answer = if Instant::now() < deadline {
+            timeout_at(deadline, query.send(context)).await.ok()
+        } else {
+            None
         };
         (query, answer.unwrap_or_else(|| Err("timed out".to_owned())))
     };
-    futures::stream::iter(queries).map(send).buffered(QUERIES_AT_ONCE).collect().await
+    futures::stream::iter(queries).map(send).buffered(CONCURRENT_QUERIES).collect().await
 }
 
 /// Finds the changed images of Compose services, and with `pull` those of all jobs.
@@ -221,7 +222,7 @@ fn queries_for(
         let asks_registry = pin.is_some_and(|pin| pin.local_ids().next().is_none())
             && (found.update.pull || policy == PullPolicy::Always);
         for (node, alloc) in nodes.iter().take(if asks_registry { 1 } else { nodes.len() }) {
-            let pinned = pin.and_then(|pin| pin.on(node));
+            let pinned = pin.and_then(|pin| pin.for_node(node));
             let has_started = alloc.began_at.is_some() && job.runs_current(alloc.version);
             // It has yet to resolve the name, unless it has failed for lack of the image.
             if pinned.is_none() && !has_started && !has_failed {

@@ -6,21 +6,32 @@ use axum::response::{IntoResponse, Response};
 
 use super::context::{Context, Indexed, blocking, project};
 use super::error::Problem;
-use super::extract::{IdempotencyKey, JsonBody, Params, Segment};
+use super::extract::{IdempotencyKey, JsonBody, Params, PathParam};
 use super::from_state::{graph, job};
-use super::guard::Listed;
+use super::guard::ProjectScope;
 use super::page;
-use super::proxies::tell_closed;
+use super::permissions::{Route, route};
+use super::proxies::add_port_problems;
 use super::view::Page;
 use super::view::graph::GraphRow;
 use super::view::job::{JobChanged, JobRow, JobStatus, JobVersionRow, ScaleRequest};
-use super::view::job_file;
 use super::view::problem::ProblemDetails;
 use super::view::query::{
     ListJobs, ListVersions, ProjectRead, ProjectWrite, ReadSpec, StopJob, WriteHeaders,
 };
+use crate::jobfile::writer;
 use crate::model::name::{JobId, JobName};
 use crate::state::{Command, Reply};
+
+pub(crate) const ROUTES: &[Route] = &[
+    route!(list_jobs, Read, Job, List),
+    route!(read_graph, Read, Job, List),
+    route!(read_job, Read, Job, Project),
+    route!(read_job_spec, Read, Job, Project),
+    route!(list_job_versions, Read, Job, Project),
+    route!(scale_job, Control, Job, Project),
+    route!(stop_job, Write, Job, Project),
+];
 
 const YAML: &str = "application/yaml";
 
@@ -32,15 +43,15 @@ const YAML: &str = "application/yaml";
 pub(super) async fn list_jobs(
     State(context): State<Context>,
     Params(query): Params<ListJobs>,
-    listed: Listed,
+    listed: ProjectScope,
 ) -> Result<Indexed<Page<JobRow>>, Problem> {
-    let ask: page::Ask<JobId> = page::ask(query.limit, query.cursor.as_deref())?;
+    let ask: page::PageRequest<JobId> = page::parse_request(query.limit, query.cursor.as_deref())?;
     let view = context.view(query.consistency).await?;
     blocking(&context, move || {
         let rows = view
             .state
             .jobs_after(ask.after.as_ref())
-            .filter(|(id, _)| listed.has(&id.project))
+            .filter(|(id, _)| listed.includes(&id.project))
             .map(|(id, known)| (id.clone(), job::row(&view.state, id, known)));
         Indexed(view.applied_index, page::page(ask.limit, rows))
     })
@@ -55,7 +66,7 @@ pub(super) async fn list_jobs(
 pub(super) async fn read_graph(
     State(context): State<Context>,
     Params(query): Params<ProjectRead>,
-    listed: Listed,
+    listed: ProjectScope,
 ) -> Result<Indexed<Vec<GraphRow>>, Problem> {
     let view = context.view(query.consistency).await?;
     blocking(&context, move || Indexed(view.applied_index, graph::rows(&view.state, &listed))).await
@@ -69,7 +80,7 @@ pub(super) async fn read_graph(
 )]
 pub(super) async fn read_job(
     State(context): State<Context>,
-    Segment(name): Segment<JobName>,
+    PathParam(name): PathParam<JobName>,
     Params(query): Params<ProjectRead>,
 ) -> Result<Indexed<JobStatus>, Problem> {
     let id = JobId { project: project(query.project.as_deref())?, name };
@@ -78,7 +89,7 @@ pub(super) async fn read_job(
     blocking(&context, move || {
         let known = view.state.job(&id).ok_or_else(|| Problem::not_found("job", &id))?;
         let mut status = job::status(&view.state, now, &id, known);
-        tell_closed(&mut status.exposed, &id, &proxies.all());
+        add_port_problems(&mut status.exposed, &id, &proxies.all());
         Ok(Indexed(view.applied_index, status))
     })
     .await?
@@ -92,7 +103,7 @@ pub(super) async fn read_job(
 )]
 pub(super) async fn read_job_spec(
     State(context): State<Context>,
-    Segment(name): Segment<JobName>,
+    PathParam(name): PathParam<JobName>,
     Params(query): Params<ReadSpec>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
@@ -108,7 +119,7 @@ pub(super) async fn read_job_spec(
             .map(|version| &version.spec)
             .ok_or_else(|| Problem::not_found("version", format!("{wanted} of job {id}")))?,
     };
-    let shown = job_file::shown(spec);
+    let shown = writer::redacted(spec);
     if headers.get(header::ACCEPT).is_none_or(|kind| kind != YAML) {
         return Ok(Indexed(view.applied_index, shown).into_response());
     }
@@ -125,11 +136,11 @@ pub(super) async fn read_job_spec(
 )]
 pub(super) async fn list_job_versions(
     State(context): State<Context>,
-    Segment(name): Segment<JobName>,
+    PathParam(name): PathParam<JobName>,
     Params(query): Params<ListVersions>,
 ) -> Result<Indexed<Page<JobVersionRow>>, Problem> {
     let id = JobId { project: project(query.project.as_deref())?, name };
-    let ask: page::Ask<u64> = page::ask(query.limit, query.cursor.as_deref())?;
+    let ask: page::PageRequest<u64> = page::parse_request(query.limit, query.cursor.as_deref())?;
     let view = context.view(query.consistency).await?;
     let known = view.state.job(&id).ok_or_else(|| Problem::not_found("job", &id))?;
     let rows = job::versions(&view.state, known)
@@ -148,14 +159,14 @@ pub(super) async fn list_job_versions(
 )]
 pub(super) async fn scale_job(
     State(context): State<Context>,
-    Segment(name): Segment<JobName>,
+    PathParam(name): PathParam<JobName>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
     JsonBody(ask): JsonBody<ScaleRequest>,
 ) -> Result<axum::Json<JobChanged>, Problem> {
     let job = JobId { project: project(query.project.as_deref())?, name };
     let command = Command::ScaleJob { job: job.clone(), replicas: ask.replicas };
-    changed(job, context.propose(key, command).await?.reply)
+    job_changed_reply(job, context.propose(key, command).await?.reply)
 }
 
 /// Stops a job, and with `purge` deletes it.
@@ -166,17 +177,20 @@ pub(super) async fn scale_job(
 )]
 pub(super) async fn stop_job(
     State(context): State<Context>,
-    Segment(name): Segment<JobName>,
+    PathParam(name): PathParam<JobName>,
     Params(query): Params<StopJob>,
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<axum::Json<JobChanged>, Problem> {
     let job = JobId { project: project(query.project.as_deref())?, name };
     let command = Command::StopJob { job: job.clone(), purge: query.purge };
-    changed(job, context.propose(key, command).await?.reply)
+    job_changed_reply(job, context.propose(key, command).await?.reply)
 }
 
 /// The response to a command that creates a version of a job.
-pub(super) fn changed(job: JobId, reply: Reply) -> Result<axum::Json<JobChanged>, Problem> {
+pub(super) fn job_changed_reply(
+    job: JobId,
+    reply: Reply,
+) -> Result<axum::Json<JobChanged>, Problem> {
     let Reply::Job { version, changed } = reply else {
         return Err(Problem::internal("unexpected reply from the state machine (bug)"));
     };

@@ -7,7 +7,7 @@
 //! - Writes take the header `Idempotency-Key`, except where each call decides anew what to change.
 //! - Lists are pages `{items, next_cursor}`, requested with `?limit=&cursor=`.
 //! - Errors are problem details ([`view::problem::ProblemDetails`]).
-//! - Requests have an API token, except with `--insecure`; `permissions` has what each route needs.
+//! - Requests have an API token, except with `--insecure`; each handler's file declares what it needs.
 //! - `?project=` defaults to `default`, in lists to all projects that the caller may see.
 
 use crate as api;
@@ -15,7 +15,8 @@ use orch_audit::AuditLog;
 use orch_auth as auth;
 use orch_consensus as consensus;
 use orch_console as console_files;
-use orch_ground::{self as ground, clock, fault, net, observe};
+use orch_env::{self as env, clock, fault, net, observe};
+use orch_jobfile as jobfile;
 use orch_jute as jute;
 use orch_manual as manual;
 use orch_migrate as migrate;
@@ -34,7 +35,7 @@ mod adopt;
 mod agents;
 mod allocations;
 mod audit;
-mod blocks;
+mod streamed_body;
 mod console;
 mod context;
 mod deployments;
@@ -51,7 +52,7 @@ mod guard;
 mod history;
 mod images;
 mod jobs;
-mod lines;
+mod revocation;
 mod live;
 mod logs;
 mod marathon;
@@ -65,7 +66,7 @@ mod projects;
 mod proxies;
 mod rebalance;
 mod router;
-mod rules;
+mod policies;
 mod runs;
 mod secrets;
 mod serve;
@@ -79,15 +80,16 @@ mod time;
 mod usage;
 mod variables;
 mod volumes;
-mod work;
+mod work_queues;
 mod zk;
 
 pub use self::agents::Agents;
-pub use self::context::{Context, Parts, Security};
+pub use self::context::{ApiSecurity, Context, ContextParts};
 pub use self::error::{PROBLEMS, Problem};
 pub use self::gauges::{GaugeSources, export_expiries};
-pub use self::guard::Rates;
+pub use self::guard::ApiRateLimiter;
 pub use self::marathon::serve_marathon;
 pub use self::program::Upgrades;
 pub use self::router::{openapi, router};
 pub use self::serve::serve;
+pub use self::zk::zk_settings;

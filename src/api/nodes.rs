@@ -5,10 +5,11 @@ use axum::http::StatusCode;
 
 use super::context::{Context, Indexed, blocking};
 use super::error::Problem;
-use super::extract::{IdempotencyKey, JsonBody, NoParams, Params, Segment};
+use super::extract::{IdempotencyKey, JsonBody, NoParams, Params, PathParam};
 use super::from_state::node;
 use super::guard::Caller;
 use super::page;
+use super::permissions::{Route, route};
 use super::view::Page;
 use super::view::node::{DrainRequest, EligibilityRequest, NodeRow, NodeStatus};
 use super::view::problem::ProblemDetails;
@@ -19,6 +20,15 @@ use crate::model::time::Millis;
 use crate::state::Command;
 use crate::state::access::AccessChange;
 
+pub(crate) const ROUTES: &[Route] = &[
+    route!(list_nodes, Read, Node, Cluster),
+    route!(read_node, Read, Node, Cluster),
+    route!(set_eligibility, Write, Node, Cluster),
+    route!(drain_node, Write, Node, Cluster),
+    route!(revoke_node, Write, Token, Cluster),
+    route!(remove_node, Write, Node, Cluster),
+];
+
 /// Nodes, by name.
 #[utoipa::path(
     get, path = "/v1/nodes", tag = "nodes", params(List),
@@ -28,7 +38,8 @@ pub(super) async fn list_nodes(
     State(context): State<Context>,
     Params(query): Params<List>,
 ) -> Result<Indexed<Page<NodeRow>>, Problem> {
-    let ask: page::Ask<NodeName> = page::ask(query.limit, query.cursor.as_deref())?;
+    let ask: page::PageRequest<NodeName> =
+        page::parse_request(query.limit, query.cursor.as_deref())?;
     let view = context.view(query.consistency).await?;
     let usage = context.agents.usage(None).await.unwrap_or_default();
     let now = context.clock.now();
@@ -37,7 +48,9 @@ pub(super) async fn list_nodes(
             .state
             .nodes()
             .filter(|known| ask.after.as_ref().is_none_or(|after| known.name > *after))
-            .map(|known| (known.name.clone(), node::heard(&view.state, known, &usage, now)));
+            .map(|known| {
+                (known.name.clone(), node::row_with_heartbeat(&view.state, known, &usage, now))
+            });
         Indexed(view.applied_index, page::page(ask.limit, rows))
     })
     .await
@@ -51,7 +64,7 @@ pub(super) async fn list_nodes(
 )]
 pub(super) async fn read_node(
     State(context): State<Context>,
-    Segment(name): Segment<NodeName>,
+    PathParam(name): PathParam<NodeName>,
     Params(query): Params<Read>,
 ) -> Result<Indexed<NodeStatus>, Problem> {
     let view = context.view(query.consistency).await?;
@@ -70,7 +83,7 @@ pub(super) async fn read_node(
 )]
 pub(super) async fn set_eligibility(
     State(context): State<Context>,
-    Segment(node): Segment<NodeName>,
+    PathParam(node): PathParam<NodeName>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
     JsonBody(ask): JsonBody<EligibilityRequest>,
@@ -89,7 +102,7 @@ pub(super) async fn set_eligibility(
 )]
 pub(super) async fn drain_node(
     State(context): State<Context>,
-    Segment(node): Segment<NodeName>,
+    PathParam(node): PathParam<NodeName>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
     JsonBody(ask): JsonBody<DrainRequest>,
@@ -111,11 +124,11 @@ pub(super) async fn drain_node(
 pub(super) async fn revoke_node(
     State(context): State<Context>,
     caller: Caller,
-    Segment(node): Segment<NodeName>,
+    PathParam(node): PathParam<NodeName>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<StatusCode, Problem> {
-    context.secured(&caller)?;
+    context.require_secure(&caller)?;
     let member = MemberId { role: MemberRole::Agent, name: node.to_string() };
     context.change_access(key, AccessChange::Revoke { member }).await?;
     Ok(StatusCode::NO_CONTENT)
@@ -135,7 +148,7 @@ async fn after_change(context: &Context, name: &NodeName) -> Result<Indexed<Node
 )]
 pub(super) async fn remove_node(
     State(context): State<Context>,
-    Segment(node): Segment<NodeName>,
+    PathParam(node): PathParam<NodeName>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<StatusCode, Problem> {

@@ -15,8 +15,9 @@ use super::audit;
 use super::context::{Context, blocking, project};
 use super::error::Problem;
 use super::exec::{check_options, parse, request_of, task_of};
-use super::extract::{Segment, names};
+use super::extract::{PathParam, names};
 use super::guard::Caller;
+use super::permissions::{Route, route};
 use super::socket::{self, Upgrade};
 use super::view::allocation::ExecExit;
 use super::view::problem::ProblemDetails;
@@ -34,6 +35,8 @@ use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
 use crate::rpc::v1::{OneOffRequest, SecretValue, SessionFrame, SessionRequest};
 use crate::state::{Job, State as ClusterState};
+
+pub(crate) const ROUTES: &[Route] = &[route!(exec_new, Exec, Job, Project)];
 
 /// The query; `command` and `env` may be repeated.
 #[derive(Debug)]
@@ -57,11 +60,11 @@ impl<S: Send + Sync> FromRequestParts<S> for OneOffParams {
 pub(super) async fn exec_new(
     State(context): State<Context>,
     caller: Caller,
-    Segment(name): Segment<JobName>,
+    PathParam(name): PathParam<JobName>,
     OneOffParams(query, wanted): OneOffParams,
     upgrade: Upgrade,
 ) -> Result<Response, Problem> {
-    let upgrade = socket::wanted(upgrade)?;
+    let upgrade = socket::require_upgrade(upgrade)?;
     let id = JobId { project: project(wanted.project.as_deref())?, name };
     let state = context.newest().await?.state;
     let missing = || Problem::not_found("job", &id);
@@ -129,8 +132,8 @@ fn check_task(alloc: &Allocation, task: &TaskSpec) -> Result<(), Problem> {
     Err(Problem::conflict(format!("task {} {why}", task.name)))
 }
 
-/// The allocation that the container is modelled on. If the current version has none, it is made up
-/// for a node of an earlier version or of the job's group.
+/// The allocation that the container is modelled on. If the current version has none, one is
+/// synthesized for a node of an earlier version or of the job's group.
 fn replica(
     state: &ClusterState,
     id: &JobId,

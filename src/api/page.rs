@@ -13,9 +13,8 @@ use crate::limits::{API_PAGE_ROWS, API_PAGE_ROWS_MAX};
 /// Maximum length of a cursor. The names of znodes may have several thousand characters. Internal.
 const CURSOR_CHARS_MAX: usize = 32 << 10;
 
-/// The requested page.
 #[derive(Debug)]
-pub(super) struct Ask<K> {
+pub(super) struct PageRequest<K> {
     /// Maximum number of rows.
     pub(super) limit: usize,
     /// Key of the last row of the previous page.
@@ -23,10 +22,10 @@ pub(super) struct Ask<K> {
 }
 
 /// Reads the parameters `limit` and `cursor`.
-pub(super) fn ask<K: DeserializeOwned>(
+pub(super) fn parse_request<K: DeserializeOwned>(
     limit: Option<usize>,
     cursor: Option<&str>,
-) -> Result<Ask<K>, Problem> {
+) -> Result<PageRequest<K>, Problem> {
     let limit = limit.unwrap_or(API_PAGE_ROWS);
     if !(1..=API_PAGE_ROWS_MAX).contains(&limit) {
         return Err(Problem::bad_request(format!(
@@ -39,7 +38,7 @@ pub(super) fn ask<K: DeserializeOwned>(
         })?),
         None => None,
     };
-    Ok(Ask { limit, after })
+    Ok(PageRequest { limit, after })
 }
 
 /// The cursor of the rows after `key`.
@@ -82,7 +81,7 @@ mod tests {
         let mut seen = Vec::new();
         let mut cursor = None;
         loop {
-            let ask: Ask<u32> = ask(Some(limit), cursor.as_deref()).unwrap();
+            let ask: PageRequest<u32> = parse_request(Some(limit), cursor.as_deref()).unwrap();
             let rest = numbers.iter().filter(|n| ask.after.is_none_or(|after| **n > after));
             let page = page(ask.limit, rest.map(|n| (*n, *n)));
             assert!(page.items.len() <= limit);
@@ -111,7 +110,7 @@ mod tests {
 
         #[test]
         fn any_text_as_a_cursor_is_refused_or_read(text in ".{0,200}") {
-            match ask::<(String, u64)>(None, Some(&text)) {
+            match parse_request::<(String, u64)>(None, Some(&text)) {
                 Ok(ask) => prop_assert!(ask.after.is_some()),
                 Err(problem) => prop_assert_eq!(problem.status.as_u16(), 400),
             }
@@ -126,8 +125,8 @@ mod tests {
 
     #[test]
     fn a_limit_has_bounds() {
-        assert!(ask::<u32>(Some(0), None).is_err());
-        assert!(ask::<u32>(Some(API_PAGE_ROWS_MAX + 1), None).is_err());
-        assert!(ask::<u32>(Some(API_PAGE_ROWS_MAX), None).is_ok());
+        assert!(parse_request::<u32>(Some(0), None).is_err());
+        assert!(parse_request::<u32>(Some(API_PAGE_ROWS_MAX + 1), None).is_err());
+        assert!(parse_request::<u32>(Some(API_PAGE_ROWS_MAX), None).is_ok());
     }
 }

@@ -1,282 +1,127 @@
-//! The permission that each route needs, in one table. `admission` has those that a job needs.
+//! What a route needs to be authorized. Each file of handlers declares that in its `ROUTES`, so that
+//! no handler can be served without it. `admission` has the permissions that a job needs.
 
 use std::collections::BTreeMap;
-use std::sync::LazyLock;
 
 use axum::http::Method;
+use utoipa::openapi::Paths;
+use utoipa_axum::router::UtoipaMethodRouter;
 
-use crate::model::access::Kind::{
-    self, Audit, Job, Metrics, Node, Policy, Proxy, Role, Secret, Server, Snapshot, Token,
-    Variable, Znode,
-};
+use super::context::Context;
 use crate::model::access::Permission;
-use crate::model::access::Verb::{self, Control, Exec, Logs, Read, Reveal, Write};
 
-/// What a request needs.
+/// What a request needs to be authorized.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Needs {
-    /// Nothing: anybody may send it, with TLS or without.
+pub(super) enum Requirement {
+    /// Nothing: any client may send it, with or without TLS.
     Nothing,
     /// TLS, if this server has a certificate.
     Tls,
     /// A valid token.
     Token,
-    /// A permission, in the project of what it concerns.
-    Permission(Permission, Of),
+    /// A permission in the request's project.
+    Permission(Permission, ProjectSource),
 }
 
-/// The project of what a request concerns.
+/// Where the project of a request comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Of {
+pub(super) enum ProjectSource {
     /// None: it concerns the whole cluster.
     Cluster,
     /// The parameter `project`, or the default project.
     Project,
     /// The parameter `project`; without it, everything that the caller may see.
     List,
-    /// That of the allocation in the path.
+    /// The project of the allocation in the path.
     Allocation,
-    /// That of the deployment in the path.
+    /// The project of the deployment in the path.
     Deployment,
-    /// The one in the path.
+    /// The project named in the path.
     Named,
-    /// Those in the body or the answer, which the handler checks.
+    /// The projects in the request body or the response, which the handler checks.
     Body,
 }
 
-use Of::{Allocation, Body, Cluster, Deployment, List, Named, Project};
-
-struct Row(&'static str, &'static str, Needs);
-
-const fn row(method: &'static str, route: &'static str, verb: Verb, kind: Kind, of: Of) -> Row {
-    Row(method, route, Needs::Permission(Permission::new(verb, kind), of))
+/// A handler with `#[utoipa::path]`, and what its requests need. Create it with [`route`].
+pub(crate) struct Route {
+    pub(crate) handler: fn() -> UtoipaMethodRouter<Context>,
+    pub(crate) requirement: Requirement,
 }
 
-/// Every route. A test compares it with the OpenAPI document.
-#[rustfmt::skip]
-const TABLE: &[Row] = &[
-    Row("GET", "/", Needs::Tls),
-    Row("GET", "/ui/{path}", Needs::Tls),
-    Row("DELETE", "/v1/session", Needs::Tls),
-    Row("POST", "/v1/session", Needs::Token),
-    Row("GET", "/v1/manual", Needs::Token),
-    Row("GET", "/v1/manual/{page}", Needs::Token),
-    Row("GET", "/v1/login", Needs::Tls),
-    Row("POST", "/v1/login", Needs::Tls),
-    Row("POST", "/v1/login/finish", Needs::Tls),
-    Row("POST", "/v1/login/device", Needs::Tls),
-    Row("POST", "/v1/login/device/finish", Needs::Tls),
-    Row("DELETE", "/v1/login", Needs::Token),
-    // It checks a secret of its own.
-    Row("POST", "/v1/hooks/{name}", Needs::Tls),
-    Row("GET", "/healthz", Needs::Nothing),
-    Row("GET", "/readyz", Needs::Nothing),
-    Row("GET", "/v1/openapi.json", Needs::Token),
-    Row("GET", "/v1/whoami", Needs::Token),
-    Row("GET", "/v1/can", Needs::Token),
-    // It has only what its caller may read.
-    Row("GET", "/v1/marathon", Needs::Token),
-    Row("GET", "/v1/time", Needs::Token),
-    row("GET", "/metrics", Read, Metrics, Cluster),
-    row("GET", "/prometheus/api/v1/query", Read, Metrics, Body),
-    row("POST", "/prometheus/api/v1/query", Read, Metrics, Body),
-    row("GET", "/prometheus/api/v1/query_range", Read, Metrics, Body),
-    row("POST", "/prometheus/api/v1/query_range", Read, Metrics, Body),
-    row("GET", "/prometheus/api/v1/series", Read, Metrics, Body),
-    row("POST", "/prometheus/api/v1/series", Read, Metrics, Body),
-    row("GET", "/prometheus/api/v1/labels", Read, Metrics, Body),
-    row("POST", "/prometheus/api/v1/labels", Read, Metrics, Body),
-    row("GET", "/prometheus/api/v1/label/{name}/values", Read, Metrics, Body),
-    row("GET", "/prometheus/api/v1/metadata", Read, Metrics, Body),
-    row("GET", "/prometheus/api/v1/status/buildinfo", Read, Metrics, Body),
-
-    row("GET", "/v1/jobs", Read, Job, List),
-    row("POST", "/v1/jobs", Write, Job, Body),
-    row("POST", "/v1/plan", Read, Job, Body),
-    row("GET", "/v1/graph", Read, Job, List),
-    row("GET", "/v1/jobs/{name}", Read, Job, Project),
-    row("DELETE", "/v1/jobs/{name}", Write, Job, Project),
-    row("GET", "/v1/jobs/{name}/spec", Read, Job, Project),
-    row("GET", "/v1/jobs/{name}/versions", Read, Job, Project),
-    row("GET", "/v1/jobs/{name}/endpoints", Read, Job, Project),
-    row("GET", "/v1/jobs/{name}/logs", Logs, Job, Project),
-    row("PUT", "/v1/jobs/{name}/scale", Control, Job, Project),
-    row("POST", "/v1/jobs/{name}/rollback", Control, Job, Project),
-    row("POST", "/v1/jobs/{name}/restart", Control, Job, Project),
-    row("POST", "/v1/jobs/{name}/adopt", Write, Job, Project),
-    row("PUT", "/v1/jobs/{name}/marathon", Write, Job, Project),
-    row("GET", "/v1/deployments", Read, Job, List),
-    row("GET", "/v1/deployments/{id}", Read, Job, Deployment),
-    row("POST", "/v1/deployments/{id}/promote", Control, Job, Deployment),
-    row("POST", "/v1/deployments/{id}/pause", Control, Job, Deployment),
-    row("POST", "/v1/deployments/{id}/resume", Control, Job, Deployment),
-    row("POST", "/v1/deployments/{id}/abort", Control, Job, Deployment),
-    row("GET", "/v1/runs", Read, Job, List),
-    row("POST", "/v1/runs", Control, Job, Body),
-    row("POST", "/v1/runs/control", Control, Job, Body),
-    row("GET", "/v1/runs/{id}", Read, Job, Project),
-    row("GET", "/v1/runs/{id}/ledger", Read, Job, Project),
-    row("GET", "/v1/runs/{id}/artifacts", Logs, Job, Project),
-    row("GET", "/v1/runs/{id}/artifacts/download", Logs, Job, Project),
-    row("POST", "/v1/runs/{id}/answer", Control, Job, Project),
-    row("POST", "/v1/runs/{id}/retry", Control, Job, Project),
-    row("GET", "/v1/schedules", Read, Job, List),
-    row("POST", "/v1/jobs/{name}/hook", Write, Job, Project),
-    row("DELETE", "/v1/jobs/{name}/hook", Write, Job, Project),
-    row("GET", "/v1/allocations", Read, Job, List),
-    row("GET", "/v1/allocations/{id}", Read, Job, Allocation),
-    row("GET", "/v1/allocations/{id}/logs", Logs, Job, Allocation),
-    row("GET", "/v1/allocations/{id}/exec", Exec, Job, Allocation),
-    row("GET", "/v1/allocations/{id}/files", Exec, Job, Allocation),
-    row("PUT", "/v1/allocations/{id}/files", Exec, Job, Allocation),
-    row("GET", "/v1/allocations/{id}/forward", Exec, Job, Allocation),
-    row("GET", "/v1/jobs/{name}/exec", Exec, Job, Project),
-    row("GET", "/v1/volumes", Read, Job, List),
-    row("DELETE", "/v1/volumes/{name}", Write, Job, Project),
-    row("GET", "/v1/volumes/{name}/archive", Exec, Job, Project),
-    row("PUT", "/v1/volumes/{name}/archive", Exec, Job, Project),
-    row("GET", "/v1/usage", Read, Job, List),
-    row("GET", "/v1/map", Read, Job, List),
-    row("GET", "/v1/services", Read, Job, List),
-    row("GET", "/v1/live", Read, Job, List),
-    row("GET", "/v1/events", Read, Job, List),
-
-    row("GET", "/v1/variables", Read, Variable, List),
-    row("GET", "/v1/variables/{path}", Read, Variable, Project),
-    row("PUT", "/v1/variables/{path}", Write, Variable, Project),
-    row("DELETE", "/v1/variables/{path}", Write, Variable, Project),
-    row("GET", "/v1/config/history/{path}", Read, Variable, Project),
-    row("GET", "/v1/config/explain/{path}", Read, Variable, Project),
-    row("POST", "/v1/config/rollback/{path}", Write, Variable, Project),
-
-    row("GET", "/v1/secrets", Read, Secret, List),
-    row("GET", "/v1/secrets/{name}", Reveal, Secret, Project),
-    row("PUT", "/v1/secrets/{name}", Write, Secret, Project),
-    row("DELETE", "/v1/secrets/{name}", Write, Secret, Project),
-    row("GET", "/v1/secrets/{name}/versions", Read, Secret, Project),
-    row("POST", "/v1/keyring/rekey", Write, Server, Cluster),
-
-    row("GET", "/v1/projects", Read, Kind::Project, Body),
-    row("POST", "/v1/projects", Write, Kind::Project, Cluster),
-    row("GET", "/v1/projects/{name}", Read, Kind::Project, Named),
-    row("PATCH", "/v1/projects/{name}", Write, Kind::Project, Cluster),
-    row("DELETE", "/v1/projects/{name}", Write, Kind::Project, Cluster),
-    row("POST", "/v1/projects/{name}/start", Write, Kind::Project, Cluster),
-    row("POST", "/v1/projects/{name}/pause", Write, Kind::Project, Cluster),
-    row("POST", "/v1/projects/{name}/complete", Write, Kind::Project, Cluster),
-    row("GET", "/v1/projects/{name}/usage", Read, Kind::Project, Named),
-    row("POST", "/v1/projects/{name}/names", Write, Kind::Project, Cluster),
-    row("GET", "/v1/exceptions", Read, Kind::Project, Body),
-    row("GET", "/v1/policies", Read, Policy, List),
-    row("POST", "/v1/policies", Write, Policy, Cluster),
-    row("DELETE", "/v1/policies/{name}", Write, Policy, Cluster),
-    row("POST", "/v1/policy-tests", Read, Policy, Body),
-
-    row("GET", "/v1/nodes", Read, Node, Cluster),
-    row("GET", "/v1/nodes/{name}", Read, Node, Cluster),
-    row("DELETE", "/v1/nodes/{name}", Write, Node, Cluster),
-    row("POST", "/v1/nodes/{name}/eligibility", Write, Node, Cluster),
-    row("POST", "/v1/nodes/{name}/drain", Write, Node, Cluster),
-    row("POST", "/v1/nodes/{name}/revoke", Write, Token, Cluster),
-    row("POST", "/v1/rebalance", Write, Node, Cluster),
-
-    row("GET", "/v1/servers", Read, Server, Cluster),
-    row("GET", "/v1/audit", Read, Audit, Cluster),
-    row("DELETE", "/v1/servers/{name}", Write, Server, Cluster),
-    row("POST", "/v1/servers/transfer", Write, Server, Cluster),
-    row("POST", "/v1/time/set", Write, Server, Cluster),
-    row("GET", "/v1/servers/self/checksum", Read, Server, Cluster),
-    row("GET", "/v1/servers/self/program", Read, Server, Cluster),
-    row("PUT", "/v1/servers/self/program", Write, Server, Cluster),
-    row("POST", "/v1/servers/self/program/start", Write, Server, Cluster),
-    row("GET", "/v1/authorities", Read, Server, Cluster),
-    row("POST", "/v1/authorities/rotate", Write, Server, Cluster),
-
-    row("GET", "/v1/proxies", Read, Proxy, Cluster),
-    row("GET", "/v1/certificates", Read, Proxy, Cluster),
-    row("POST", "/v1/certificates", Write, Proxy, Cluster),
-    row("DELETE", "/v1/certificates/{host}", Write, Proxy, Cluster),
-
-    row("GET", "/v1/tokens", Read, Token, Cluster),
-    row("POST", "/v1/tokens", Write, Token, Cluster),
-    row("DELETE", "/v1/tokens/{name}", Write, Token, Cluster),
-    row("POST", "/v1/join-tokens", Write, Token, Cluster),
-    row("GET", "/v1/issuers", Read, Token, Cluster),
-    row("PUT", "/v1/issuers/{name}", Write, Token, Cluster),
-    row("DELETE", "/v1/issuers/{name}", Write, Token, Cluster),
-    row("GET", "/v1/roles", Read, Role, Body),
-    row("PUT", "/v1/roles/{name}", Write, Role, Cluster),
-    row("DELETE", "/v1/roles/{name}", Write, Role, Cluster),
-    row("POST", "/v1/roles/{name}/bind", Write, Role, Body),
-    row("POST", "/v1/roles/{name}/unbind", Write, Role, Body),
-
-    row("GET", "/v1/zk/node", Read, Znode, Cluster),
-    row("PUT", "/v1/zk/node", Write, Znode, Cluster),
-    row("DELETE", "/v1/zk/node", Write, Znode, Cluster),
-    row("GET", "/v1/zk/children", Read, Znode, Cluster),
-    row("GET", "/v1/zk/tree", Read, Znode, Cluster),
-    row("GET", "/v1/zk/summary", Read, Znode, Cluster),
-    row("GET", "/v1/zk/dump", Read, Znode, Cluster),
-    row("GET", "/v1/zk/watch", Read, Znode, Cluster),
-    row("GET", "/v1/zk/imports", Read, Znode, Cluster),
-    row("GET", "/v1/zk/imports/{name}", Read, Znode, Cluster),
-    row("POST", "/v1/zk/imports/{name}/steps", Write, Znode, Cluster),
-    row("POST", "/v1/zk/imports/{name}/rows", Write, Znode, Cluster),
-    row("POST", "/v1/zk/imports/{name}/transactions", Write, Znode, Cluster),
-    row("GET", "/v1/zk/imports/{name}/snapshot", Read, Snapshot, Cluster),
-
-    row("GET", "/v1/snapshot", Read, Snapshot, Cluster),
-    row("PUT", "/v1/snapshot", Write, Snapshot, Cluster),
-];
-
-static BY_ROUTE: LazyLock<BTreeMap<(&str, &str), Needs>> = LazyLock::new(|| {
-    TABLE.iter().map(|Row(method, route, needs)| ((*route, *method), *needs)).collect()
-});
-
-/// What a request needs; a valid token if there is no such route.
-pub(super) fn needs(method: &Method, route: Option<&str>) -> Needs {
-    let method = if method == Method::HEAD { "GET" } else { method.as_str() };
-    let route = match route {
-        // Those whose parameter matches the rest of the path.
-        Some("/v1/variables/{*path}") => "/v1/variables/{path}",
-        Some("/v1/config/history/{*path}") => "/v1/config/history/{path}",
-        Some("/v1/config/explain/{*path}") => "/v1/config/explain/{path}",
-        Some("/v1/config/rollback/{*path}") => "/v1/config/rollback/{path}",
-        Some("/ui/{*path}") => "/ui/{path}",
-        route => route.unwrap_or_default(),
+/// `route!(handler, Verb, Kind, ProjectSource)` needs a permission; `route!(handler, Token)` names
+/// another [`Requirement`].
+macro_rules! route {
+    ($handler:ident, $requirement:ident) => {
+        $crate::permissions::Route {
+            handler: || utoipa_axum::routes!($handler),
+            requirement: $crate::permissions::Requirement::$requirement,
+        }
     };
-    BY_ROUTE.get(&(route, method)).copied().unwrap_or(Needs::Token)
+    ($handler:ident, $verb:ident, $kind:ident, $source:ident) => {
+        $crate::permissions::Route {
+            handler: || utoipa_axum::routes!($handler),
+            requirement: $crate::permissions::Requirement::Permission(
+                $crate::model::access::Permission::new(
+                    $crate::model::access::Verb::$verb,
+                    $crate::model::access::Kind::$kind,
+                ),
+                $crate::permissions::ProjectSource::$source,
+            ),
+        }
+    };
+}
+pub(crate) use route;
+
+/// The requirements of all routes, by path and method.
+#[derive(Debug, Default)]
+pub(super) struct Requirements(BTreeMap<String, Vec<(Method, Requirement)>>);
+
+impl Requirements {
+    pub(super) fn add(&mut self, paths: &Paths, requirement: Requirement) {
+        for (path, item) in &paths.paths {
+            let operations = [
+                (Method::GET, &item.get),
+                (Method::PUT, &item.put),
+                (Method::POST, &item.post),
+                (Method::PATCH, &item.patch),
+                (Method::DELETE, &item.delete),
+            ];
+            let methods = operations.into_iter().filter(|(_, operation)| operation.is_some());
+            let known = self.0.entry(path.clone()).or_default();
+            known.extend(methods.map(|(method, _)| (method, requirement)));
+        }
+    }
+
+    /// What a request needs; a valid token if there is no such route.
+    pub(super) fn of(&self, method: &Method, route: Option<&str>) -> Requirement {
+        let method = if method == Method::HEAD { &Method::GET } else { method };
+        let mut known = route.and_then(|route| self.0.get(route)).into_iter().flatten();
+        known.find(|(known, _)| known == method).map_or(Requirement::Token, |(_, needs)| *needs)
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
     use super::*;
+    use crate::model::access::{Kind, Verb};
+    use crate::router::{openapi, requirements};
 
     #[test]
-    fn the_table_has_every_route_once_and_no_other() {
-        let document = serde_json::to_value(crate::router::openapi()).unwrap();
-        let paths = document["paths"].as_object().unwrap();
-        let routes: BTreeSet<_> = paths
-            .iter()
-            .flat_map(|(path, item)| {
-                let methods = item.as_object().unwrap().keys();
-                methods.map(move |method| (path.as_str(), method.to_uppercase()))
-            })
-            .collect();
-        let table: BTreeSet<_> =
-            TABLE.iter().map(|Row(method, route, _)| (*route, (*method).to_owned())).collect();
-        assert_eq!(table, routes);
-        assert_eq!(table.len(), TABLE.len());
+    fn every_operation_has_one_requirement() {
+        let document = serde_json::to_value(openapi()).unwrap();
+        let paths = document["paths"].as_object().unwrap().values();
+        let operations: usize = paths.map(|item| item.as_object().unwrap().len()).sum();
+        assert_eq!(requirements().0.values().map(Vec::len).sum::<usize>(), operations);
     }
 
     #[test]
-    fn what_is_not_in_the_table_needs_a_token() {
-        assert_eq!(needs(&Method::GET, None), Needs::Token);
-        assert_eq!(needs(&Method::PATCH, Some("/healthz")), Needs::Token);
-        assert_eq!(needs(&Method::HEAD, Some("/healthz")), Needs::Nothing);
-        let write = Needs::Permission(Permission::new(Write, Variable), Project);
-        assert_eq!(needs(&Method::PUT, Some("/v1/variables/{*path}")), write);
+    fn what_is_no_route_needs_a_token() {
+        let all = requirements();
+        assert_eq!(all.of(&Method::GET, None), Requirement::Token);
+        assert_eq!(all.of(&Method::PATCH, Some("/healthz")), Requirement::Token);
+        assert_eq!(all.of(&Method::HEAD, Some("/healthz")), Requirement::Nothing);
+        let write = Permission::new(Verb::Write, Kind::Variable);
+        let needs = all.of(&Method::PUT, Some("/v1/variables/{*path}"));
+        assert_eq!(needs, Requirement::Permission(write, ProjectSource::Project));
     }
 }

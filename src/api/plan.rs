@@ -15,25 +15,28 @@ use super::from_state::job::{changes, unplaced, warnings};
 use super::from_state::workflow_warnings;
 use super::guard::Caller;
 use super::images::{self, ImageChanges};
+use super::permissions::{Route, route};
 use super::projects::change::check_exists;
-use super::submit::JobFile;
-use super::view::job_file;
+use super::submit::JobFileBody;
 use super::view::plan::{JobPlan, PlanReply, PlannedPlacement, PlannedStop};
 use super::view::problem::ProblemDetails;
 use super::view::query::PlanQuery;
-use super::work;
-use crate::ground::work::Cancellation;
+use super::work_queues;
+use crate::env::work::Cancellation;
+use crate::jobfile::writer;
 use crate::limits::PLAN_ROUNDS_MAX;
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::allocation::{AllocReport, AllocStatus, Allocation, Health, TaskState};
-use crate::model::dependency::needed_first_of;
+use crate::model::dependency::topological_ranks;
 use crate::model::job::{JobSpec, Promotion};
 use crate::model::name::JobId;
-use crate::model::rules::Verdict;
+use crate::model::policy::ScanVerdict;
 use crate::model::time::{Millis, Timestamp};
-use crate::planner::{GROUP_WAIT, Inputs, Scope, plan};
-use crate::state::rules::RuleChange;
+use crate::planner::{GROUP_PLACEMENT_DELAY, PlanInputs, PlanScope, plan};
+use crate::state::policies::PolicyChange;
 use crate::state::{Command, Job, Reply, Stamp, State as ClusterState, format};
+
+pub(crate) const ROUTES: &[Route] = &[route!(plan_jobs, Read, Job, Body)];
 
 /// Plans a job file: returns what submitting it would change, and changes nothing.
 #[utoipa::path(
@@ -45,7 +48,7 @@ pub(super) async fn plan_jobs(
     State(context): State<Context>,
     caller: Caller,
     Params(query): Params<PlanQuery>,
-    file: JobFile,
+    file: JobFileBody,
 ) -> Result<Response, Problem> {
     let specs = file.jobs(&context, project(query.project.as_deref())?).await?;
     let known = context.consensus.views().borrow().state.clone();
@@ -61,8 +64,8 @@ pub(super) async fn plan_jobs(
     let timeout = ("the plan", "plan fewer jobs or replicas at once");
     let changes = images::changes(&context, &view.state, &specs, query.pull).await?;
     let state = (*view.state).clone();
-    let planned = work::read(&context.work.dry_runs, timeout, move |cancellation| {
-        let mut copy = Copy { state, now, cancellation: cancellation.clone() };
+    let planned = work_queues::read(&context.work.dry_runs, timeout, move |cancellation| {
+        let mut copy = DryRun { state, now, cancellation: cancellation.clone() };
         Ok((copy.plan_file(&specs, &changes)?, specs))
     });
     let (mut jobs, specs) = planned.await?;
@@ -78,17 +81,17 @@ pub(super) async fn plan_jobs(
 }
 
 /// A copy of the state that the plan is applied to.
-struct Copy {
+struct DryRun {
     state: ClusterState,
     now: Timestamp,
     cancellation: Cancellation,
 }
 
-impl Copy {
+impl DryRun {
     fn apply(&mut self, command: Command) -> Result<Reply, Problem> {
         self.cancellation.check()?;
         let stamp = Stamp { index: self.state.stamp().index + 1, at: self.now };
-        Ok(self.state.apply_wholly(stamp, &command.into()).reply?)
+        Ok(self.state.apply_to_completion(stamp, &command.into()).reply?)
     }
 
     /// Plans the jobs in the order of their submission; returns them in that of the file.
@@ -97,7 +100,7 @@ impl Copy {
         file: &[JobSpec],
         images: &[ImageChanges],
     ) -> Result<Vec<JobPlan>, Problem> {
-        let (original, order) = (self.state.clone(), needed_first_of(file));
+        let (original, order) = (self.state.clone(), topological_ranks(file));
         let mut jobs: Vec<_> = file.iter().zip(images).enumerate().collect();
         jobs.sort_by_key(|(_, (spec, _))| order.get(&spec.id()).copied());
         let mut plans = BTreeMap::new();
@@ -120,15 +123,17 @@ impl Copy {
     ) -> Result<JobPlan, Problem> {
         let id = spec.id();
         let mut said = workflow_warnings::warnings(&self.state, spec, file);
-        let spec = format::stored(spec.clone(), self.state.format());
+        let spec = format::to_stored(spec.clone(), self.state.format());
         let spec = Arc::new(spec);
         said.extend(warnings(&self.state, &spec));
         for scan in self.state.scans_for(&spec) {
             let ((_, policy), image) = &scan;
             said.push(format!("the scanner of policy {policy} will be asked about {image}"));
             let allowed =
-                Verdict { allowed: true, digest: None, message: String::new(), at: self.now };
-            for change in [RuleChange::Ask(vec![scan.clone()]), RuleChange::Judge(scan, allowed)] {
+                ScanVerdict { allowed: true, digest: None, message: String::new(), at: self.now };
+            for change in
+                [PolicyChange::Ask(vec![scan.clone()]), PolicyChange::Judge(scan, allowed)]
+            {
                 self.apply(Command::ChangeRules(Box::new(change)))?;
             }
         }
@@ -149,10 +154,10 @@ impl Copy {
                 && before.is_some_and(|before| job.current().runs_as <= before.current().version)
         });
         if spec.placement.together.is_some() {
-            self.now = self.now + GROUP_WAIT;
+            self.now = self.now + GROUP_PLACEMENT_DELAY;
         }
         let outcome = self.run(&spec)?;
-        if outcome.cut_short {
+        if outcome.truncated {
             said.push(format!(
                 "plan truncated after {PLAN_ROUNDS_MAX} rounds; more replicas would follow"
             ));
@@ -161,14 +166,14 @@ impl Copy {
         Ok(JobPlan {
             project: id.project.to_string(),
             job: id.name.to_string(),
-            r#type: spec.kind.word().to_owned(),
+            r#type: spec.kind.as_str().to_owned(),
             action: action.to_owned(),
             version_now: before.as_ref().map_or(0, |job| job.current().version),
             version_then: version,
             in_place,
             changes: match &before {
                 Some(job) => changes(job.spec(), &spec),
-                None => super::from_state::diff::changes(&nothing, &job_file::whole(&spec)),
+                None => super::from_state::diff::changes(&nothing, &writer::with_secrets(&spec)),
             },
             placements: outcome.placements,
             stops: outcome.stops,
@@ -181,20 +186,20 @@ impl Copy {
     }
 
     /// Alternates between the planner and the simulated agents until nothing is left to do.
-    fn run(&mut self, spec: &JobSpec) -> Result<Outcome, Problem> {
-        let mut outcome = Outcome::default();
+    fn run(&mut self, spec: &JobSpec) -> Result<PlanOutcome, Problem> {
+        let mut outcome = PlanOutcome::default();
         let id = spec.id();
-        let scope = Scope { all: false, jobs: BTreeSet::from([id.clone()]) };
+        let scope = PlanScope { all: false, jobs: BTreeSet::from([id.clone()]) };
         for _ in 0..PLAN_ROUNDS_MAX {
             self.cancellation.check()?;
             let plan = plan(&self.state, &self.inputs(), &scope);
             outcome.unplaced = plan.unplaced.get(&id).map_or(0, |unplaced| unplaced.count);
-            let next = plan.next_look.filter(|_| self.waits_for_promotion(&id));
+            let next = plan.replan_at.filter(|_| self.waits_for_promotion(&id));
             let mut busy = false;
             for command in plan.commands {
-                busy |= self.carry_out(command, &id, &mut outcome)?;
+                busy |= self.apply_placement(command, &id, &mut outcome)?;
             }
-            busy |= self.agents_obey()?;
+            busy |= self.simulate_agents()?;
             // The simulation skips the waiting time between the steps of an update.
             self.now = self.now + spec.update.min_healthy + Millis(1);
             if !busy {
@@ -202,7 +207,7 @@ impl Copy {
                 self.now = next;
             }
         }
-        outcome.cut_short = true;
+        outcome.truncated = true;
         Ok(outcome)
     }
 
@@ -211,20 +216,20 @@ impl Copy {
         let Some(job) = self.state.job(id) else { return false };
         let promotion = job.spec().update.strategy.promotion();
         matches!(promotion, Some(Promotion::After(_)))
-            && self.state.allocs_of(id).any(|a| a.wanted() && !job.runs_current(a.version))
+            && self.state.allocs_of(id).any(|a| a.is_active() && !job.runs_current(a.version))
     }
 
-    fn inputs(&self) -> Inputs {
-        Inputs { now: self.now, node_timeout: Millis(u64::MAX), ..Inputs::default() }
+    fn inputs(&self) -> PlanInputs {
+        PlanInputs { now: self.now, node_timeout: Millis(u64::MAX), ..PlanInputs::default() }
     }
 
     /// Applies a command that places or stops replicas, and ignores others; whether it was applied.
     /// Changes to other jobs (for example from a drain) are applied, but not reported.
-    fn carry_out(
+    fn apply_placement(
         &mut self,
         command: Command,
         job: &JobId,
-        outcome: &mut Outcome,
+        outcome: &mut PlanOutcome,
     ) -> Result<bool, Problem> {
         match &command {
             Command::StopAllocs { stops } => {
@@ -250,10 +255,10 @@ impl Copy {
                         id: alloc.id.to_string(),
                         index: alloc.index,
                         node: alloc.node.to_string(),
-                        reason: match self.state.priorities_decide(&by.project, &alloc.job.project)
-                        {
-                            true => format!("preempted by {by}, whose priority is {priority}"),
-                            false => format!("preempted by {by}: it runs on borrowed capacity"),
+                        reason: if self.state.priorities_decide(&by.project, &alloc.job.project) {
+                            format!("preempted by {by}, whose priority is {priority}")
+                        } else {
+                            format!("preempted by {by}: it runs on borrowed capacity")
                         },
                     });
                 }
@@ -280,16 +285,16 @@ impl Copy {
     }
 
     /// Simulates the agents: starts and stops what is assigned; whether there was anything to do.
-    fn agents_obey(&mut self) -> Result<bool, Problem> {
+    fn simulate_agents(&mut self) -> Result<bool, Problem> {
         let mut reports: BTreeMap<_, Vec<AllocReport>> = BTreeMap::new();
         for alloc in self.state.allocs().filter(|alloc| !alloc.ended()) {
-            let status = match (alloc.wanted(), alloc.status) {
+            let status = match (alloc.is_active(), alloc.status) {
                 (true, AllocStatus::Running) => continue,
                 (true, _) => AllocStatus::Running,
                 (false, _) => AllocStatus::Stopped,
             };
             // The simulation does not assume that failing replicas recover.
-            if alloc.wanted() && alloc.status != AllocStatus::Pending {
+            if alloc.is_active() && alloc.status != AllocStatus::Pending {
                 continue;
             }
             reports.entry(alloc.node.clone()).or_default().push(self.report(alloc, status));
@@ -322,23 +327,23 @@ impl Copy {
 
 /// The result of a plan.
 #[derive(Default)]
-struct Outcome {
+struct PlanOutcome {
     placements: Vec<PlannedPlacement>,
     stops: Vec<PlannedStop>,
     unplaced: u32,
-    cut_short: bool,
+    truncated: bool,
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::job_file::{Format, read};
+    use crate::jobfile::{Format, read};
 
     #[test]
     fn a_cancelled_plan_makes_no_further_round() {
         let spec = read("job: web\nimage: nginx:1\n", Format::Yaml).unwrap().remove(0);
         let (state, cancellation) = (ClusterState::default(), Cancellation::default());
-        let mut copy = Copy { state, now: Timestamp(1), cancellation };
+        let mut copy = DryRun { state, now: Timestamp(1), cancellation };
         assert_eq!(copy.plan_job(&spec, &[], None).unwrap().action, "create");
         copy.cancellation.cancel();
         assert_eq!(copy.run(&spec).err().unwrap().code, "timeout");

@@ -1,5 +1,5 @@
-//! `/v1/servers/self/program`: which program this server runs; receives another one, and restarts with
-//! it. The order of the servers is up to `orch server upgrade`.
+//! `/v1/servers/self/program`: shows the binary that this server runs, receives a new one, and
+//! restarts with it. `orch server upgrade` decides the order of the servers.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -19,23 +19,32 @@ use tokio::time::timeout;
 use super::audit;
 use super::context::{Context, blocking};
 use super::error::Problem;
-use super::extract::{JsonBody, NoIdempotencyKey, NoParams, Params, media_type, unsupported};
+use super::extract::{
+    JsonBody, NoIdempotencyKey, NoParams, Params, media_type, unsupported_media_type,
+};
 use super::guard::Caller;
-use super::system::READY_WAIT;
+use super::permissions::{Route, route};
+use super::system::READY_TIMEOUT;
 use super::view::problem::ProblemDetails;
 use super::view::server::{ProgramReceived, ProgramReply, StartProgram};
-use crate::ground::program::{self, Programs};
+use crate::env::staged_binaries::{self, StagedBinaries};
 use crate::limits::PROGRAM_BYTES_MAX;
+
+pub(crate) const ROUTES: &[Route] = &[
+    route!(read_program, Read, Server, Cluster),
+    route!(receive_program, Write, Server, Cluster),
+    route!(start_program, Write, Server, Cluster),
+];
 
 const BYTES: &str = "application/octet-stream";
 /// How long an upload may pause, and a program may take to print its version.
-const PATIENCE: Duration = Duration::from_secs(30);
-/// What is read of that output.
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// Bytes of the version output that are read.
 const VERSION_BYTES: u64 = 4096;
 
 /// How a server replaces its program.
 pub struct Upgrades {
-    programs: Programs,
+    programs: StagedBinaries,
     instance: u64,
     restart: Box<dyn Fn() + Send + Sync>,
     running: OnceCell<String>,
@@ -52,7 +61,7 @@ impl std::fmt::Debug for Upgrades {
 impl Upgrades {
     /// `instance` is a random number; `restart` stops the server and starts the next program.
     pub fn new(
-        programs: Programs,
+        programs: StagedBinaries,
         instance: u64,
         restart: impl Fn() + Send + Sync + 'static,
     ) -> Self {
@@ -77,19 +86,19 @@ fn upgrades(context: &Context) -> Result<&Upgrades, Problem> {
     )))
 }
 
-/// A program can do all that the server can.
-fn allowed<'a>(context: &'a Context, caller: &Caller) -> Result<&'a Upgrades, Problem> {
+/// Authorizes an upgrade: an uploaded program can do everything that the server can.
+fn authorize_upgrade<'a>(context: &'a Context, caller: &Caller) -> Result<&'a Upgrades, Problem> {
     let upgrades = upgrades(context)?;
-    context.secured(caller)?;
+    context.require_secure(caller)?;
     caller.needs_all("replacing a server's program includes")?;
     Ok(upgrades)
 }
 
 async fn sha256(context: &Context, path: PathBuf) -> Result<io::Result<String>, Problem> {
-    blocking(context, move || program::sha256(&path)).await
+    blocking(context, move || staged_binaries::sha256(&path)).await
 }
 
-fn unusable(path: &Path, error: &io::Error) -> Problem {
+fn io_problem(path: &Path, error: &io::Error) -> Problem {
     Problem::internal(format!("{}: {error}", path.display()))
 }
 
@@ -104,15 +113,15 @@ pub(super) async fn read_program(
 ) -> Result<Json<ProgramReply>, Problem> {
     let upgrades = upgrades(&context)?;
     let running = upgrades.running.get_or_try_init(|| async {
-        let path = Path::new(program::RUNNING);
-        sha256(&context, path.into()).await?.map_err(|error| unusable(path, &error))
+        let path = Path::new(staged_binaries::RUNNING);
+        sha256(&context, path.into()).await?.map_err(|error| io_problem(path, &error))
     });
     Ok(Json(ProgramReply {
         server: context.consensus.me().name.to_string(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         sha256: running.await?.clone(),
         instance: format!("{:016x}", upgrades.instance),
-        ready: timeout(READY_WAIT, context.newest()).await.is_ok_and(|read| read.is_ok()),
+        ready: timeout(READY_TIMEOUT, context.newest()).await.is_ok_and(|read| read.is_ok()),
     }))
 }
 
@@ -131,10 +140,10 @@ pub(super) async fn receive_program(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<ProgramReceived>, Problem> {
-    let upgrades = allowed(&context, &caller)?;
+    let upgrades = authorize_upgrade(&context, &caller)?;
     let media_type = media_type(&headers);
     if media_type.as_deref() != Some(BYTES) {
-        return Err(unsupported(media_type.as_deref(), BYTES));
+        return Err(unsupported_media_type(media_type.as_deref(), BYTES));
     }
     let _busy = upgrades.busy.try_lock().map_err(|_| conflict("another upgrade is under way"))?;
     let (programs, part) = (upgrades.programs.clone(), upgrades.programs.part());
@@ -146,7 +155,10 @@ pub(super) async fn receive_program(
         })?;
         let sha256 = sha256(&context, part.clone()).await?;
         let accepted = blocking(&context, move || programs.accept().and(sha256)).await?;
-        Ok(ProgramReceived { version, sha256: accepted.map_err(|error| unusable(&part, &error))? })
+        Ok(ProgramReceived {
+            version,
+            sha256: accepted.map_err(|error| io_problem(&part, &error))?,
+        })
     };
     let received: Result<_, Problem> = received.await;
     if received.is_err() {
@@ -158,13 +170,14 @@ pub(super) async fn receive_program(
     Ok(Json(received))
 }
 
-async fn write(programs: &Programs, body: Body) -> Result<(), Problem> {
-    let failed = |error: io::Error| unusable(&programs.part(), &error);
+async fn write(programs: &StagedBinaries, body: Body) -> Result<(), Problem> {
+    let failed = |error: io::Error| io_problem(&programs.part(), &error);
     let mut file = tokio::fs::File::from_std(programs.receive().map_err(failed)?);
     let (mut stream, mut length) = (body.into_data_stream(), 0);
     let incomplete = |why: String| Problem::bad_request(format!("incomplete upload: {why}"));
-    while let Some(bytes) =
-        timeout(PATIENCE, stream.next()).await.map_err(|_| incomplete("it has stalled".into()))?
+    while let Some(bytes) = timeout(STALL_TIMEOUT, stream.next())
+        .await
+        .map_err(|_| incomplete("it has stalled".into()))?
     {
         let bytes = bytes.map_err(|error| incomplete(error.to_string()))?;
         length += bytes.len() as u64;
@@ -193,7 +206,7 @@ async fn version_of(program: &Path) -> Result<String, String> {
     let mut text = String::new();
     if let Some(out) = child.stdout.take() {
         // What is missing is reported below.
-        let _ = timeout(PATIENCE, out.take(VERSION_BYTES).read_to_string(&mut text)).await;
+        let _ = timeout(STALL_TIMEOUT, out.take(VERSION_BYTES).read_to_string(&mut text)).await;
     }
     let version = text.strip_prefix("orch ").and_then(|rest| rest.split_whitespace().next());
     version.map(str::to_owned).ok_or_else(|| "it does not print a version of orch".to_owned())
@@ -213,7 +226,7 @@ pub(super) async fn start_program(
     NoIdempotencyKey: NoIdempotencyKey,
     JsonBody(ask): JsonBody<StartProgram>,
 ) -> Result<StatusCode, Problem> {
-    let upgrades = allowed(&context, &caller)?;
+    let upgrades = authorize_upgrade(&context, &caller)?;
     audit::describe(json!({ "sha256": ask.sha256 }));
     let busy = upgrades.busy.try_lock().map_err(|_| conflict("another upgrade is under way"))?;
     if sha256(&context, upgrades.programs.next()).await?.ok() != Some(ask.sha256) {

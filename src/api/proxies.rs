@@ -1,4 +1,5 @@
-//! `/v1/proxies` and `/v1/certificates`: how proxies are doing, and the certificates that they share.
+//! `/v1/proxies` and `/v1/certificates`: the status of proxies, and the certificates that they
+//! share.
 
 use axum::Json;
 use axum::extract::State;
@@ -6,23 +7,31 @@ use axum::http::StatusCode;
 
 use super::context::{Context, Indexed};
 use super::error::Problem;
-use super::extract::{IdempotencyKey, NoParams, Params, Segment, WholeBody};
+use super::extract::{IdempotencyKey, NoParams, Params, PathParam, WholeBody};
 use super::guard::Caller;
+use super::permissions::{Route, route};
 use super::view::Page;
 use super::view::job::ExposedPort;
 use super::view::problem::ProblemDetails;
 use super::view::proxy::{CertificateRow, ProxyPort, ProxyRow};
 use super::view::query::{Read, WriteHeaders};
 use crate::limits::CERTIFICATE_BYTES_MAX;
-use crate::model::certificate::{Certificate, Failure, Origin};
+use crate::model::certificate::{Certificate, CertificateOrigin, IssuanceFailure};
 use crate::model::expose::HostPattern;
 use crate::model::name::JobId;
-use crate::model::proxy::Report;
+use crate::model::proxy::ProxyStatus;
 use crate::state::Command;
 use crate::state::certificates::CertificateChange;
 
-/// What proxies call their ports for services with a host name.
-const NAMED: [&str; 2] = ["http", "https"];
+pub(crate) const ROUTES: &[Route] = &[
+    route!(list_proxies, Read, Proxy, Cluster),
+    route!(list_certificates, Read, Proxy, Cluster),
+    route!(add_certificate, Write, Proxy, Cluster),
+    route!(remove_certificate, Write, Proxy, Cluster),
+];
+
+/// The names of the proxy ports that route by host name.
+const HOST_ROUTED_PORTS: [&str; 2] = ["http", "https"];
 
 /// The proxies that have reported within the last seconds, by name.
 #[utoipa::path(
@@ -33,8 +42,8 @@ pub(super) async fn list_proxies(
     State(context): State<Context>,
     Params(NoParams {}): Params<NoParams>,
 ) -> Result<Json<Page<ProxyRow>>, Problem> {
-    context.has_joined()?;
-    let row = |report: Report| ProxyRow {
+    context.check_joined()?;
+    let row = |report: ProxyStatus| ProxyRow {
         name: report.name,
         address: report.address,
         version: report.version,
@@ -52,14 +61,14 @@ pub(super) async fn list_proxies(
     Ok(Json(Page { items, next_cursor: None }))
 }
 
-/// Adds the ports of proxies that could not be opened to the ports of a job for which they are.
-pub(super) fn tell_closed(exposed: &mut [ExposedPort], id: &JobId, proxies: &[Report]) {
+/// Adds a problem to a job's exposed ports for each proxy port that could not be opened.
+pub(super) fn add_port_problems(exposed: &mut [ExposedPort], id: &JobId, proxies: &[ProxyStatus]) {
     for one in exposed {
         let own = format!("{}/{}:{}", id.project, id.name, one.port);
         let is_named = one.places.iter().any(|place| !place.starts_with("port "));
         for proxy in proxies {
             let closed = proxy.ports.iter().filter(|port| {
-                port.what == own || (is_named && NAMED.contains(&port.what.as_str()))
+                port.what == own || (is_named && HOST_ROUTED_PORTS.contains(&port.what.as_str()))
             });
             one.problems.extend(closed.filter_map(|port| {
                 let why = port.problem.as_ref()?;
@@ -72,17 +81,17 @@ pub(super) fn tell_closed(exposed: &mut [ExposedPort], id: &JobId, proxies: &[Re
 fn row(one: &Certificate) -> CertificateRow {
     CertificateRow {
         hosts: one.hosts.iter().map(ToString::to_string).collect(),
-        origin: one.origin.word().to_owned(),
+        origin: one.origin.as_str().to_owned(),
         valid_until: Some(one.valid_until.into()),
         problem: None,
         again_at: None,
     }
 }
 
-fn missing(failure: &Failure) -> CertificateRow {
+fn failure_row(failure: &IssuanceFailure) -> CertificateRow {
     CertificateRow {
         hosts: vec![failure.host.to_string()],
-        origin: Origin::Acme.word().to_owned(),
+        origin: CertificateOrigin::Acme.as_str().to_owned(),
         valid_until: None,
         problem: Some(failure.reason.clone()),
         again_at: Some(failure.again_at.into()),
@@ -102,7 +111,7 @@ pub(super) async fn list_certificates(
     let view = context.view(query.consistency).await?;
     let certificates = view.state.certificates();
     let rows = certificates.all().map(|one| row(one));
-    let items = rows.chain(certificates.failures().map(missing)).collect();
+    let items = rows.chain(certificates.failures().map(failure_row)).collect();
     Ok(Indexed(view.applied_index, Page { items, next_cursor: None }))
 }
 
@@ -120,12 +129,12 @@ pub(super) async fn add_certificate(
     IdempotencyKey(key): IdempotencyKey,
     WholeBody(body): WholeBody,
 ) -> Result<Json<CertificateRow>, Problem> {
-    let signer = &context.secured(&caller)?.signer;
+    let signer = &context.require_secure(&caller)?.signer;
     if body.len() > CERTIFICATE_BYTES_MAX {
         let detail = format!("the certificate has more than {CERTIFICATE_BYTES_MAX} bytes");
         return Err(Problem::invalid(detail));
     }
-    let certificate = signer.host_certificate(&body, Origin::Given);
+    let certificate = signer.host_certificate(&body, CertificateOrigin::Given);
     let certificate = certificate.map_err(|error| Problem::invalid(error.to_string()))?;
     if certificate.valid_until <= context.clock.now() {
         let until: super::view::time::Time = certificate.valid_until.into();
@@ -147,7 +156,7 @@ pub(super) async fn add_certificate(
 )]
 pub(super) async fn remove_certificate(
     State(context): State<Context>,
-    Segment(host): Segment<HostPattern>,
+    PathParam(host): PathParam<HostPattern>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<StatusCode, Problem> {

@@ -7,15 +7,17 @@ use super::audit;
 use super::context::{Context, Indexed};
 use super::error::Problem;
 use super::extract::{JsonBody, NoIdempotencyKey, NoParams, Params};
+use super::permissions::{Route, route};
 use super::view::problem::ProblemDetails;
 use super::view::rebalance::{MoveRow, RebalanceReply, RebalanceRequest};
-use super::work;
+use super::work_queues;
 use crate::limits::REBALANCE_MOVES_MAX;
-use crate::planner::rebalance::{Proposal, propose};
+use crate::planner::rebalance::{MoveProposal, propose};
 use crate::state::Command;
 
-/// Default number of moves.
-const MOVES: u32 = 10;
+pub(crate) const ROUTES: &[Route] = &[route!(rebalance, Write, Node, Cluster)];
+
+const DEFAULT_MOVES: u32 = 10;
 
 /// Moves healthy replicas of services to improve packing and spread; each stops only after its
 /// replacement is ready. Replicas with named volumes, and jobs with an active deployment, are not
@@ -31,18 +33,18 @@ pub(super) async fn rebalance(
     NoIdempotencyKey: NoIdempotencyKey,
     JsonBody(ask): JsonBody<RebalanceRequest>,
 ) -> Result<Indexed<RebalanceReply>, Problem> {
-    let most = ask.max_moves.unwrap_or(MOVES);
-    if most > REBALANCE_MOVES_MAX {
+    let max_moves = ask.max_moves.unwrap_or(DEFAULT_MOVES);
+    if max_moves > REBALANCE_MOVES_MAX {
         return Err(Problem::invalid(format!(
-            "max_moves is {most}; must be at most {REBALANCE_MOVES_MAX}"
+            "max_moves is {max_moves}; must be at most {REBALANCE_MOVES_MAX}"
         )));
     }
     audit::describe(json!({ "dry_run": ask.dry_run }));
     let view = context.newest().await?;
     let (now, mut index) = (context.clock.now(), view.applied_index);
     let timeout = ("the search for moves", "ask for fewer moves");
-    let search = move |_: &_| Ok(propose(&view.state, now, most));
-    let proposals = work::read(&context.work.dry_runs, timeout, search).await?;
+    let search = move |_: &_| Ok(propose(&view.state, now, max_moves));
+    let proposals = work_queues::read(&context.work.dry_runs, timeout, search).await?;
     if !ask.dry_run && !proposals.is_empty() {
         let moves = proposals.iter().map(Into::into).collect();
         index = context.propose(None, Command::MoveAllocs { moves }).await?.index;
@@ -51,7 +53,7 @@ pub(super) async fn rebalance(
     Ok(Indexed(index, RebalanceReply { dry_run: ask.dry_run, moves }))
 }
 
-fn row(proposal: Proposal) -> MoveRow {
+fn row(proposal: MoveProposal) -> MoveRow {
     MoveRow {
         project: proposal.job.project.to_string(),
         job: proposal.job.name.to_string(),

@@ -6,13 +6,14 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde_json::json;
 
-use super::access::NO_STORE;
+use super::access::tokens::NO_STORE;
 use super::audit;
 use super::context::{Context, Indexed, project};
 use super::error::Problem;
-use super::extract::{IdempotencyKey, NoIdempotencyKey, Params, Segment, body_within};
-use super::guard::{Caller, Listed};
+use super::extract::{IdempotencyKey, NoIdempotencyKey, Params, PathParam, body_within};
+use super::guard::{Caller, ProjectScope};
 use super::page;
+use super::permissions::{Route, route};
 use super::projects::change::check_exists;
 use super::view::Page;
 use super::view::problem::ProblemDetails;
@@ -27,6 +28,15 @@ use crate::model::job::JobKind;
 use crate::model::secret::{SecretId, SecretName, SecretVersion};
 use crate::state::State as ClusterState;
 use crate::state::secrets::SecretChange;
+
+pub(crate) const ROUTES: &[Route] = &[
+    route!(list_secrets, Read, Secret, List),
+    route!(list_secret_versions, Read, Secret, Project),
+    route!(read_secret, Reveal, Secret, Project),
+    route!(write_secret, Write, Secret, Project),
+    route!(remove_secret, Write, Secret, Project),
+    route!(rekey, Write, Server, Cluster),
+];
 
 fn row(state: &ClusterState, id: &SecretId, version: &SecretVersion, is_newest: bool) -> SecretRow {
     let jobs = state.users_of(id).take_while(|_| is_newest);
@@ -50,15 +60,16 @@ fn row(state: &ClusterState, id: &SecretId, version: &SecretVersion, is_newest: 
 pub(super) async fn list_secrets(
     State(context): State<Context>,
     Params(query): Params<ListSecrets>,
-    listed: Listed,
+    listed: ProjectScope,
 ) -> Result<Indexed<Page<SecretRow>>, Problem> {
-    let ask: page::Ask<SecretId> = page::ask(query.limit, query.cursor.as_deref())?;
+    let ask: page::PageRequest<SecretId> =
+        page::parse_request(query.limit, query.cursor.as_deref())?;
     let view = context.view(query.consistency).await?;
     let rows = view
         .state
         .secrets()
         .all()
-        .filter(|(id, _)| listed.has(&id.project))
+        .filter(|(id, _)| listed.includes(&id.project))
         .filter(|(id, _)| ask.after.as_ref().is_none_or(|after| *id > after))
         .filter_map(|(id, all)| Some((id.clone(), row(&view.state, id, all.back()?, true))));
     Ok(Indexed(view.applied_index, page::page(ask.limit, rows)))
@@ -72,7 +83,7 @@ pub(super) async fn list_secrets(
 )]
 pub(super) async fn list_secret_versions(
     State(context): State<Context>,
-    Segment(name): Segment<SecretName>,
+    PathParam(name): PathParam<SecretName>,
     Params(query): Params<OfSecret>,
 ) -> Result<Indexed<Page<SecretRow>>, Problem> {
     let id = SecretId { project: project(query.project.as_deref())?, name };
@@ -92,7 +103,7 @@ pub(super) async fn list_secret_versions(
 )]
 pub(super) async fn read_secret(
     State(context): State<Context>,
-    Segment(name): Segment<SecretName>,
+    PathParam(name): PathParam<SecretName>,
     Params(query): Params<ReadSecret>,
 ) -> Result<Response, Problem> {
     let id = SecretId { project: project(query.project.as_deref())?, name };
@@ -122,7 +133,7 @@ pub(super) async fn read_secret(
 pub(super) async fn write_secret(
     State(context): State<Context>,
     caller: Caller,
-    Segment(name): Segment<SecretName>,
+    PathParam(name): PathParam<SecretName>,
     Params(query): Params<OfSecret>,
     IdempotencyKey(_key): IdempotencyKey,
     body: axum::body::Body,
@@ -155,7 +166,7 @@ pub(super) async fn write_secret(
 )]
 pub(super) async fn remove_secret(
     State(context): State<Context>,
-    Segment(name): Segment<SecretName>,
+    PathParam(name): PathParam<SecretName>,
     Params(query): Params<OfSecret>,
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<StatusCode, Problem> {
@@ -182,7 +193,7 @@ pub(super) async fn rekey(
     Ok(Json(Rekeyed { key, versions, lost: lost(&context) }))
 }
 
-/// The secrets that no key opens.
+/// The secrets that no key in the keyring can decrypt.
 pub(super) fn lost(context: &Context) -> Vec<String> {
     let state = context.consensus.views().borrow().state.clone();
     state.secrets().lost().map(ToString::to_string).collect()

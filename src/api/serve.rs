@@ -17,30 +17,30 @@ use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 use tower::Service;
 
 use super::context::Context;
-use super::lines::{Line, Lines};
+use super::revocation::{ConnectionRegistry, TrackedConnection};
 use super::router::router;
 use crate::auth::sniff::sniff;
-use crate::limits::{API_CONNECTIONS_MAX, API_HEAD_WAIT_MS, HANDSHAKE_WAIT_MS};
-use crate::net::{Connection, Listener, silence};
+use crate::limits::{API_CONNECTIONS_MAX, API_HEAD_TIMEOUT_MS, HANDSHAKE_TIMEOUT_MS};
+use crate::net::{Connection, Listener, timeout_error};
 
 /// How long open requests may continue when the server stops.
 const STOP_GRACE: Duration = Duration::from_millis(1500);
 /// Delay after an error of the listener, such as too many open files.
-const PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Interval of keep-alive probes on idle connections.
-const KEEP_ALIVE: Duration = Duration::from_secs(30);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Serves requests until `context.stop`, then gives open ones a short time to finish.
 pub async fn serve(listener: Listener, context: Context) {
     listen(listener, context.clone(), router(context)).await;
 }
 
-/// The same with any routes.
+/// Like [`serve`], with any router.
 pub(super) async fn listen(mut listener: Listener, context: Context, router: Router) {
     let stop = context.stop.clone();
-    let room = Arc::new(Semaphore::new(API_CONNECTIONS_MAX));
-    let lines = Lines::default();
-    let watching = lines.clone().watch(context.consensus.clone());
+    let permits = Arc::new(Semaphore::new(API_CONNECTIONS_MAX));
+    let registry = ConnectionRegistry::default();
+    let watching = registry.clone().watch(context.consensus.clone());
     let _watching =
         context.security.is_some().then(|| AbortOnDropHandle::new(tokio::spawn(watching)));
     let connections = TaskTracker::new();
@@ -48,7 +48,7 @@ pub(super) async fn listen(mut listener: Listener, context: Context, router: Rou
         // Further clients wait in the kernel's accept queue.
         let permit = tokio::select! {
             () = stop.cancelled() => break,
-            permit = room.clone().acquire_owned() => permit,
+            permit = permits.clone().acquire_owned() => permit,
         };
         let (stream, from) = tokio::select! {
             () = stop.cancelled() => break,
@@ -56,7 +56,7 @@ pub(super) async fn listen(mut listener: Listener, context: Context, router: Rou
                 Ok(accepted) => accepted,
                 Err(error) => {
                     tracing::warn!(%error, "can't accept a connection to the API");
-                    tokio::time::sleep(PAUSE).await;
+                    tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                     continue;
                 }
             },
@@ -66,11 +66,11 @@ pub(super) async fn listen(mut listener: Listener, context: Context, router: Rou
             continue;
         };
         let (router, stop) = (router.clone(), stop.clone());
-        let (context, lines) = (context.clone(), lines.clone());
+        let (context, registry) = (context.clone(), registry.clone());
         connections.spawn(async move {
-            let line = context.security.is_some().then(|| lines.open());
-            match arrive(stream, from, &context, line.as_ref()).await {
-                Ok((stream, arrival)) => carry(stream, arrival, line, router, stop).await,
+            let tracked = context.security.is_some().then(|| registry.register());
+            match accept_tls(stream, from, &context, tracked.as_ref()).await {
+                Ok((stream, info)) => serve_connection(stream, info, tracked, router, stop).await,
                 Err(error) => tracing::debug!(%from, %error, "connection to the API failed"),
             }
             drop((permit, held));
@@ -80,63 +80,67 @@ pub(super) async fn listen(mut listener: Listener, context: Context, router: Rou
     let all_over = async {
         connections.wait().await;
         // WebSocket connections are no longer counted above.
-        context.streams_over().await;
+        context.wait_for_streams().await;
     };
     if tokio::time::timeout(STOP_GRACE, all_over).await.is_err() {
         tracing::info!(open = connections.len(), "open requests were aborted at shutdown");
     }
 }
 
-/// How a request has reached this server.
+/// The connection that a request arrived on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Arrival {
+pub(super) struct ApiConnectionInfo {
     /// The other end of the connection.
     pub(super) from: SocketAddr,
     /// Whether it is encrypted.
     pub(super) tls: bool,
 }
 
-/// Encrypts a connection, if this server has a certificate. A client that speaks clear text is
-/// served too, since `guard` tells it what is wrong.
-async fn arrive(
+/// Performs the TLS handshake, if this server has a certificate. A plaintext client is served too,
+/// so that `guard` can return a useful error.
+async fn accept_tls(
     stream: Connection,
     from: SocketAddr,
     context: &Context,
-    line: Option<&Arc<Line>>,
-) -> std::io::Result<(Connection, Arrival)> {
-    let (Some(security), Some(line)) = (&context.security, line) else {
-        return Ok((stream, Arrival { from, tls: false }));
+    tracked: Option<&Arc<TrackedConnection>>,
+) -> std::io::Result<(Connection, ApiConnectionInfo)> {
+    let (Some(security), Some(tracked)) = (&context.security, tracked) else {
+        return Ok((stream, ApiConnectionInfo { from, tls: false }));
     };
-    let limit = Duration::from_millis(HANDSHAKE_WAIT_MS);
+    let limit = Duration::from_millis(HANDSHAKE_TIMEOUT_MS);
     let handshake = async {
         let (tls, stream) = sniff(stream).await?;
-        let stream: Connection = match tls {
-            true => {
-                // A browser would offer its user's certificates.
-                let state = context.consensus.views().borrow().state.clone();
-                let asks = state.roles().issuers().any(|issuer| issuer.provider().is_none());
-                let acceptor = if asks { &security.asking } else { &security.acceptor };
-                let stream = acceptor.accept(stream).await?;
-                stream.get_ref().1.peer_certificates().inspect(|chain| line.shows((*chain).into()));
-                Box::new(line.carry(stream))
-            }
-            false => Box::new(line.carry(stream)),
+        let stream: Connection = if tls {
+            // A browser would offer its user's certificates.
+            let state = context.consensus.views().borrow().state.clone();
+            let asks = state.roles().issuers().any(|issuer| issuer.provider().is_none());
+            let acceptor = if asks { &security.client_cert_acceptor } else { &security.acceptor };
+            let stream = acceptor.accept(stream).await?;
+            stream
+                .get_ref()
+                .1
+                .peer_certificates()
+                .inspect(|chain| tracked.set_chain((*chain).into()));
+            Box::new(tracked.wrap(stream))
+        } else {
+            Box::new(tracked.wrap(stream))
         };
-        Ok((stream, Arrival { from, tls }))
+        Ok((stream, ApiConnectionInfo { from, tls }))
     };
-    tokio::time::timeout(limit, handshake).await.map_err(|_| silence(limit))?
+    tokio::time::timeout(limit, handshake).await.map_err(|_| timeout_error(limit))?
 }
 
-/// Records that a connection has received a request, and says how the request came.
+/// Records that a connection has received a request, and adds the [`ApiConnectionInfo`] to the
+/// request.
 #[derive(Clone)]
-struct Noting {
+struct ConnectionService {
     router: Router,
-    asked: Arc<AtomicBool>,
-    arrival: Arrival,
-    line: Option<Arc<Line>>,
+    has_request: Arc<AtomicBool>,
+    info: ApiConnectionInfo,
+    tracked: Option<Arc<TrackedConnection>>,
 }
 
-impl<B> Service<Request<B>> for Noting
+impl<B> Service<Request<B>> for ConnectionService
 where
     Router: Service<Request<B>>,
 {
@@ -149,29 +153,34 @@ where
     }
 
     fn call(&mut self, mut request: Request<B>) -> Self::Future {
-        self.asked.store(true, Ordering::Relaxed);
-        request.extensions_mut().insert(self.arrival);
-        if let Some(line) = &self.line {
-            request.extensions_mut().insert(line.clone());
+        self.has_request.store(true, Ordering::Relaxed);
+        request.extensions_mut().insert(self.info);
+        if let Some(tracked) = &self.tracked {
+            request.extensions_mut().insert(tracked.clone());
         }
         self.router.call(request)
     }
 }
 
-async fn carry(
+async fn serve_connection(
     stream: Connection,
-    arrival: Arrival,
-    line: Option<Arc<Line>>,
+    info: ApiConnectionInfo,
+    tracked: Option<Arc<TrackedConnection>>,
     router: Router,
     stop: CancellationToken,
 ) {
-    let asked = Arc::new(AtomicBool::new(false));
-    let service = TowerToHyperService::new(Noting { router, asked: asked.clone(), arrival, line });
+    let has_request = Arc::new(AtomicBool::new(false));
+    let service = TowerToHyperService::new(ConnectionService {
+        router,
+        has_request: has_request.clone(),
+        info,
+        tracked,
+    });
     // The library's header timeout starts only once it has detected the protocol, so idle
     // connections need their own.
     let silent = async {
-        tokio::time::sleep(Duration::from_millis(API_HEAD_WAIT_MS)).await;
-        if asked.load(Ordering::Relaxed) {
+        tokio::time::sleep(Duration::from_millis(API_HEAD_TIMEOUT_MS)).await;
+        if has_request.load(Ordering::Relaxed) {
             std::future::pending::<()>().await;
         }
     };
@@ -179,8 +188,8 @@ async fn carry(
     builder
         .http1()
         .timer(TokioTimer::new())
-        .header_read_timeout(Duration::from_millis(API_HEAD_WAIT_MS));
-    builder.http2().timer(TokioTimer::new()).keep_alive_interval(KEEP_ALIVE);
+        .header_read_timeout(Duration::from_millis(API_HEAD_TIMEOUT_MS));
+    builder.http2().timer(TokioTimer::new()).keep_alive_interval(KEEP_ALIVE_INTERVAL);
     let connection = builder.serve_connection_with_upgrades(TokioIo::new(stream), service);
     tokio::pin!(connection);
     let ended = tokio::select! {

@@ -8,14 +8,26 @@ use serde_json::json;
 use super::audit;
 use super::context::{Context, blocking};
 use super::error::Problem;
-use super::extract::{JsonBody, NoIdempotencyKey, NoParams, Params, Segment};
+use super::extract::{JsonBody, NoIdempotencyKey, NoParams, Params, PathParam};
+use super::guard::Caller;
+use super::permissions::{Route, route};
 use super::view::Page;
 use super::view::problem::ProblemDetails;
-use super::view::server::{ChecksumReply, ServerRow, TransferReply, TransferRequest};
-use crate::consensus::{Consistency, ServerStatus};
-use crate::model::access::{MemberId, MemberRole};
+use super::view::server::{
+    ChecksumReply, ControllerErrorRow, ServerRow, TransferReply, TransferRequest,
+};
+use crate::consensus::{Consistency, MemberStatus};
+use crate::model::access::{Kind, MemberId, MemberRole, Permission, Verb};
 use crate::model::name::ServerName;
 use crate::state::access::AccessChange;
+
+pub(crate) const ROUTES: &[Route] = &[
+    route!(list_servers, Read, Server, Cluster),
+    route!(list_controller_errors, Token),
+    route!(remove_server, Write, Server, Cluster),
+    route!(transfer_leadership, Write, Server, Cluster),
+    route!(read_checksum, Read, Server, Cluster),
+];
 
 /// All members of the cluster, each with its current state.
 #[utoipa::path(
@@ -26,13 +38,13 @@ pub(super) async fn list_servers(
     State(context): State<Context>,
     Params(NoParams {}): Params<NoParams>,
 ) -> Result<Json<Page<ServerRow>>, Problem> {
-    context.has_joined()?;
+    context.check_joined()?;
     Ok(Json(Page { items: rows(&context).await, next_cursor: None }))
 }
 
 /// The members, by name.
 pub(super) async fn rows(context: &Context) -> Vec<ServerRow> {
-    let row = |status: ServerStatus| ServerRow {
+    let row = |status: MemberStatus| ServerRow {
         name: status.server.name.to_string(),
         id: format!("{:016x}", status.server.id),
         role: status.role.to_owned(),
@@ -50,6 +62,31 @@ pub(super) async fn rows(context: &Context) -> Vec<ServerRow> {
     context.consensus.servers().await.into_iter().map(row).collect()
 }
 
+/// Errors of the last 10 minutes in the background work of all reachable servers, unless it has
+/// recovered. Empty for a caller that may not read servers.
+#[utoipa::path(
+    get, path = "/v1/controllers/errors", tag = "servers",
+    responses((status = 200, body = Page<ControllerErrorRow>), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
+)]
+pub(super) async fn list_controller_errors(
+    State(context): State<Context>,
+    caller: Caller,
+    Params(NoParams {}): Params<NoParams>,
+) -> Result<Json<Page<ControllerErrorRow>>, Problem> {
+    let mut items = Vec::new();
+    if caller.may(Permission::new(Verb::Read, Kind::Server), None) {
+        for MemberStatus { server, controller_errors, .. } in context.consensus.servers().await {
+            items.extend(controller_errors.into_iter().map(|error| ControllerErrorRow {
+                server: server.name.to_string(),
+                controller: error.controller,
+                at: error.at.into(),
+                message: error.message,
+            }));
+        }
+    }
+    Ok(Json(Page { items, next_cursor: None }))
+}
+
 /// Removes a server from the cluster, and revokes its certificate. Takes no Idempotency-Key: membership is not part of the
 /// replicated state. A server that is already removed is not found.
 #[utoipa::path(
@@ -59,11 +96,11 @@ pub(super) async fn rows(context: &Context) -> Vec<ServerRow> {
 )]
 pub(super) async fn remove_server(
     State(context): State<Context>,
-    Segment(name): Segment<ServerName>,
+    PathParam(name): PathParam<ServerName>,
     Params(NoParams {}): Params<NoParams>,
     NoIdempotencyKey: NoIdempotencyKey,
 ) -> Result<StatusCode, Problem> {
-    let found = known(&context, &name).await;
+    let found = check_exists(&context, &name).await;
     let member = MemberId { role: MemberRole::Server, name: name.to_string() };
     let is_secure = context.security.is_some();
     let admitted = || context.consensus.views().borrow().state.access().has_admitted(&member);
@@ -88,7 +125,7 @@ pub(super) async fn remove_server(
 }
 
 /// Returns 404 for an unknown server.
-async fn known(context: &Context, name: &ServerName) -> Result<(), Problem> {
+async fn check_exists(context: &Context, name: &ServerName) -> Result<(), Problem> {
     let servers = context.consensus.servers().await;
     let found = servers.iter().any(|status| status.server.name == *name);
     found.then_some(()).ok_or_else(|| Problem::not_found("server", name))
@@ -110,7 +147,7 @@ pub(super) async fn transfer_leadership(
     audit::describe(json!({ "to": ask.to }));
     if let Some(to) = &ask.to {
         let to = to.parse().map_err(|error| Problem::invalid(format!("to: {error}")))?;
-        known(&context, &to).await?;
+        check_exists(&context, &to).await?;
     }
     let leader = context.consensus.transfer_leadership(ask.to.as_deref()).await?;
     audit::describe(json!({ "to": leader }));

@@ -14,21 +14,30 @@ use orch_backup::TRAILER_BYTES;
 use xxhash_rust::xxh3::Xxh3;
 use zeroize::Zeroizing;
 
-use super::blocks::in_blocks;
 use super::context::{Context, INDEX_HEADER, only_project};
 use super::error::Problem;
-use super::extract::{NoIdempotencyKey, Params, media_type, unsupported};
+use super::extract::{NoIdempotencyKey, Params, media_type, unsupported_media_type};
 use super::guard::Caller;
+use super::permissions::{Route, route};
+use super::streamed_body::from_writer;
 use super::view::problem::ProblemDetails;
 use super::view::query::{RestoreSnapshot, SaveSnapshot};
 use super::view::server::{KEYRING_HEADER, RestoreReply};
 use crate::auth::keys;
+use crate::consensus::View;
 use crate::fault::{self, Point};
+use crate::jute::txn::epoch_start;
 use crate::limits::{API_BODY_BYTES_MAX, RESTORE_BYTES_MAX, RESTORE_CHUNK_BYTES};
 use crate::model::name::ProjectName;
 use crate::state::Command;
+use crate::state::format::THIRD;
 use crate::state::projects::ProjectChange;
 use crate::state::secrets::SecretChange;
+
+pub(crate) const ROUTES: &[Route] = &[
+    route!(save_snapshot, Read, Snapshot, Cluster),
+    route!(restore_snapshot, Write, Snapshot, Cluster),
+];
 
 const BYTES: &str = "application/octet-stream";
 
@@ -49,7 +58,7 @@ pub(super) async fn save_snapshot(
         None => (*view.state).clone(),
     };
     let slot = (context.stream_slot()?, context.work.download().await?);
-    let body = in_blocks(move |out| {
+    let body = from_writer(move |out| {
         let _slot = slot;
         orch_backup::write(&state, out).map_err(io::Error::other)
     });
@@ -79,11 +88,11 @@ pub(super) async fn restore_snapshot(
     let only = only_project(query.project.as_deref())?;
     let media_type = media_type(&headers);
     if media_type.as_deref() != Some(BYTES) {
-        return Err(unsupported(media_type.as_deref(), BYTES));
+        return Err(unsupported_media_type(media_type.as_deref(), BYTES));
     }
     if context.security.is_some() {
         // A snapshot of another cluster brings its tokens.
-        context.secured(&caller)?;
+        context.require_secure(&caller)?;
         caller.needs_all("restoring a snapshot includes")?;
     }
     if let Err(problem) = add_keys(&context, &headers).await {
@@ -91,11 +100,12 @@ pub(super) async fn restore_snapshot(
         let _ = to_bytes(body, API_BODY_BYTES_MAX).await;
         return Err(problem);
     }
-    let mut upload = Upload { context, held: Vec::new(), sent: 0, sum: Xxh3::new(), done: false };
-    let outcome = upload.run(body, only, query.without_keyring).await;
+    let mut upload =
+        SnapshotUpload { context, buffer: Vec::new(), sent: 0, sum: Xxh3::new(), done: false };
+    let outcome = upload.run(body, only, &query).await;
     if outcome.is_err() {
         // Before the response, so that a retry does not find leftovers.
-        upload.forget().await;
+        upload.discard().await;
     }
     outcome.map(Json)
 }
@@ -117,33 +127,42 @@ async fn add_keys(context: &Context, headers: &HeaderMap) -> Result<(), Problem>
 }
 
 /// The upload of a snapshot into the log.
-struct Upload {
+struct SnapshotUpload {
     context: Context,
     /// Received and not yet proposed; the last bytes may be the trailer.
-    held: Vec<u8>,
+    buffer: Vec<u8>,
     sent: u64,
     sum: Xxh3,
     /// The snapshot was restored, or nothing is left to delete.
     done: bool,
 }
 
+async fn delete_chunks(context: Context) {
+    // A first chunk replaces all others. If this fails, the next restore does the same.
+    let command = Command::RestoreChunk { offset: 0, bytes: Vec::new() };
+    if let Err(problem) = context.propose(None, command).await {
+        tracing::info!(
+            why = problem.detail,
+            "can't delete the chunks of an incomplete snapshot upload"
+        );
+    }
+}
+
 /// The client may disconnect at any time.
-impl Drop for Upload {
+impl Drop for SnapshotUpload {
     fn drop(&mut self) {
         if !self.done && self.sent > 0 {
-            let (context, held, sum) = (self.context.clone(), Vec::new(), Xxh3::new());
-            let mut left = Self { context, held, sent: self.sent, sum, done: false };
-            tokio::spawn(async move { left.forget().await });
+            tokio::spawn(delete_chunks(self.context.clone()));
         }
     }
 }
 
-impl Upload {
+impl SnapshotUpload {
     async fn run(
         &mut self,
         body: Body,
         only: Option<ProjectName>,
-        without_keyring: bool,
+        query: &RestoreSnapshot,
     ) -> Result<RestoreReply, Problem> {
         let mut stream = body.into_data_stream();
         while let Some(bytes) = stream.next().await {
@@ -152,41 +171,33 @@ impl Upload {
             })?;
             self.take(&bytes).await?;
         }
-        self.commit(only, without_keyring).await
+        self.commit(only, query).await
     }
 
     /// Deletes the chunks of an incomplete upload from the state.
-    async fn forget(&mut self) {
+    async fn discard(&mut self) {
         self.done = true;
-        if self.sent == 0 {
-            return;
-        }
-        // A first chunk replaces all others. If this fails, the next restore does the same.
-        let command = Command::RestoreChunk { offset: 0, bytes: Vec::new() };
-        if let Err(problem) = self.context.propose(None, command).await {
-            tracing::info!(
-                why = problem.detail,
-                "can't delete the chunks of an incomplete snapshot upload"
-            );
+        if self.sent > 0 {
+            delete_chunks(self.context.clone()).await;
         }
     }
 
     async fn take(&mut self, bytes: &[u8]) -> Result<(), Problem> {
-        self.held.extend_from_slice(bytes);
-        if self.sent + self.held.len() as u64 > RESTORE_BYTES_MAX {
+        self.buffer.extend_from_slice(bytes);
+        if self.sent + self.buffer.len() as u64 > RESTORE_BYTES_MAX {
             return Err(Problem::too_large(format!(
                 "the snapshot exceeds the limit of {RESTORE_BYTES_MAX} bytes"
             )));
         }
-        while self.held.len() >= RESTORE_CHUNK_BYTES + TRAILER_BYTES {
+        while self.buffer.len() >= RESTORE_CHUNK_BYTES + TRAILER_BYTES {
             self.send(RESTORE_CHUNK_BYTES).await?;
         }
         Ok(())
     }
 
     async fn send(&mut self, length: usize) -> Result<(), Problem> {
-        let rest = self.held.split_off(length);
-        let bytes = std::mem::replace(&mut self.held, rest);
+        let rest = self.buffer.split_off(length);
+        let bytes = std::mem::replace(&mut self.buffer, rest);
         self.sum.update(&bytes);
         let command = Command::RestoreChunk { offset: self.sent, bytes };
         let proposed = self.context.propose(None, command).await;
@@ -204,32 +215,58 @@ impl Upload {
     async fn commit(
         &mut self,
         only: Option<ProjectName>,
-        without_keyring: bool,
+        query: &RestoreSnapshot,
     ) -> Result<RestoreReply, Problem> {
-        let end = self.held.len().saturating_sub(TRAILER_BYTES);
+        let end = self.buffer.len().saturating_sub(TRAILER_BYTES);
         // Checked before the last chunk is proposed, so that an invalid file changes nothing.
         let mut sum = self.sum.clone();
-        sum.update(&self.held[..end]);
+        sum.update(&self.buffer[..end]);
         let checksum = sum.digest();
-        orch_backup::check(&self.held[end..], checksum)
+        orch_backup::check(&self.buffer[end..], checksum)
             .map_err(|error| Problem::invalid(error.to_string()))?;
         if end > 0 {
             self.send(end).await?;
         }
         fault::point(Point::RestoreStaged);
         let length = self.sent;
+        let before = self.context.newest().await?.state;
+        let is_whole = only.is_none() && !query.keep_zk;
+        let sessions = before.zk().session_count() as u64;
+        if is_whole && sessions > 0 && before.format() < THIRD {
+            let detail = format!(
+                "{sessions} ZooKeeper sessions would see the tree go back, since not all servers run \
+                 this release yet; upgrade every server, or stop ZooKeeper's clients first"
+            );
+            return Err(Problem::new(StatusCode::CONFLICT, "conflict", detail));
+        }
+        let keep_zk = query.keep_zk;
         let command = match only {
             Some(project) => Command::ChangeProject {
                 project,
                 change: ProjectChange::Restore { length, checksum },
             },
-            None if without_keyring => SecretChange::RestoreWithoutKeys { length, checksum }.into(),
-            None => Command::RestoreCommit { length, checksum },
+            None if query.without_keyring => {
+                SecretChange::RestoreWithoutKeys { length, checksum, keep_zk }.into()
+            }
+            None => Command::RestoreCommit { length, checksum, keep_zk },
         };
         let committed = self.context.propose(None, command).await?;
         fault::point(Point::Restored);
         self.done = true;
         let (bytes, index) = (self.sent + TRAILER_BYTES as u64, committed.index);
-        Ok(RestoreReply { bytes, index, lost_secrets: super::secrets::lost(&self.context) })
+        // Another tree begins another epoch.
+        let is_newer = |after: &View| epoch_start(after.state.zk().zxid()) > before.zk().zxid();
+        let after = self.context.newest().await.ok().filter(|_| is_whole);
+        let is_unchanged = after.as_ref().is_some_and(|after| !is_newer(after));
+        let replaced = after.filter(is_newer);
+        let revoked = |after: &View| after.state.zk().revoked().sessions().count() as u64;
+        Ok(RestoreReply {
+            bytes,
+            index,
+            lost_secrets: super::secrets::lost(&self.context),
+            zk_sessions_ended: replaced.as_ref().map(|_| sessions),
+            zk_sessions_kept: (is_unchanged && sessions > 0).then_some(sessions),
+            zk_sessions_revoked: replaced.as_ref().map(revoked),
+        })
     }
 }

@@ -20,22 +20,22 @@ use crate::auth::session::PROTOCOL;
 use crate::limits::{EXEC_MESSAGE_BYTES_MAX, SOCKET_WAITING_BYTES_MAX};
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::{Resize, SessionError, SessionFrame, StdinEnd};
-use crate::server::Session;
+use crate::server::SessionChannels;
 
 /// Interval of pings on an idle connection.
-const PING: Duration = Duration::from_secs(15);
+const PING_INTERVAL: Duration = Duration::from_secs(15);
 
 /// How long a slow client has to receive the message that the server is stopping.
-const FAREWELL: Duration = Duration::from_millis(500);
+const SHUTDOWN_SEND_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// How long a client has to read the last messages.
-const LAST_WORDS: Duration = Duration::from_secs(30);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The WebSocket upgrade of a request.
 pub(super) type Upgrade = Result<WebSocketUpgrade, WebSocketUpgradeRejection>;
 
 /// Refuses a request without a WebSocket upgrade.
-pub(super) fn wanted(upgrade: Upgrade) -> Result<WebSocketUpgrade, Problem> {
+pub(super) fn require_upgrade(upgrade: Upgrade) -> Result<WebSocketUpgrade, Problem> {
     upgrade.map_err(|_| {
         let detail = "this route requires a WebSocket upgrade";
         Problem::new(StatusCode::UPGRADE_REQUIRED, "bad_request", detail)
@@ -52,39 +52,44 @@ pub(super) fn bounded(upgrade: WebSocketUpgrade) -> WebSocketUpgrade {
 pub(super) fn serve(
     context: &Context,
     upgrade: WebSocketUpgrade,
-    session: Session,
+    session: SessionChannels,
     slot: StreamSlot,
 ) -> Response {
     let stop = context.stop.clone();
     bounded(upgrade).max_message_size(EXEC_MESSAGE_BYTES_MAX).on_upgrade(move |socket| async move {
         let too_slow = async {
             stop.cancelled().await;
-            tokio::time::sleep(FAREWELL).await;
+            tokio::time::sleep(SHUTDOWN_SEND_TIMEOUT).await;
         };
         tokio::select! {
-            () = carry(socket, session, slot, &stop) => {}
+            () = relay(socket, session, slot, &stop) => {}
             () = too_slow => {}
         }
     })
 }
 
 /// Relays bytes in both directions until the command ends or the client disconnects.
-async fn carry(socket: WebSocket, session: Session, _slot: StreamSlot, stop: &CancellationToken) {
+async fn relay(
+    socket: WebSocket,
+    session: SessionChannels,
+    _slot: StreamSlot,
+    stop: &CancellationToken,
+) {
     let (sink, stream) = socket.split();
-    let Session { to, from } = session;
-    let mut input = std::pin::pin!(input(stream, to));
+    let SessionChannels { to, from } = session;
+    let mut input = std::pin::pin!(relay_input(stream, to));
     tokio::select! {
-        () = output(sink, from, stop) => {
+        () = relay_output(sink, from, stop) => {
             // Closing a connection with unread data discards what was sent, so wait for the client
             // to close it.
-            let _ = tokio::time::timeout(LAST_WORDS, input).await;
+            let _ = tokio::time::timeout(DRAIN_TIMEOUT, input).await;
         }
         // The client disconnected without ending its input, so the command is cancelled.
         () = &mut input => {}
     }
 }
 
-async fn output(
+async fn relay_output(
     mut sink: SplitSink<WebSocket, Message>,
     mut from: mpsc::Receiver<SessionFrame>,
     stop: &CancellationToken,
@@ -98,7 +103,7 @@ async fn output(
                 Some(Frame::Error(SessionError { code, message: message.to_owned() }))
             }
             frame = from.recv() => frame.and_then(|frame| frame.frame),
-            () = tokio::time::sleep(PING) => {
+            () = tokio::time::sleep(PING_INTERVAL) => {
                 if sink.send(Message::Ping(Bytes::new())).await.is_err() {
                     return;
                 }
@@ -109,11 +114,13 @@ async fn output(
             Some(Frame::Stdout(bytes)) => (exec_channel::STDOUT, bytes, false),
             Some(Frame::StdoutEnd(_)) => (exec_channel::STDOUT, Bytes::new(), false),
             Some(Frame::Stderr(bytes)) => (exec_channel::STDERR, bytes, false),
-            Some(Frame::Exit(exit)) => (exec_channel::EXIT, ended(Ok(exit.code)), true),
-            Some(Frame::Error(error)) => (exec_channel::EXIT, ended(Err(error.message)), true),
+            Some(Frame::Exit(exit)) => (exec_channel::EXIT, encode_exit(Ok(exit.code)), true),
+            Some(Frame::Error(error)) => {
+                (exec_channel::EXIT, encode_exit(Err(error.message)), true)
+            }
             None => {
                 let error = "the agent closed the session without giving a reason".to_owned();
-                (exec_channel::EXIT, ended(Err(error)), true)
+                (exec_channel::EXIT, encode_exit(Err(error)), true)
             }
             Some(_) => continue,
         };
@@ -131,7 +138,7 @@ async fn output(
     }
 }
 
-fn ended(outcome: Result<i32, String>) -> Bytes {
+fn encode_exit(outcome: Result<i32, String>) -> Bytes {
     let exit = match outcome {
         Ok(code) => ExecExit { code: Some(code), error: None },
         Err(error) => ExecExit { code: None, error: Some(error) },
@@ -141,7 +148,7 @@ fn ended(outcome: Result<i32, String>) -> Bytes {
 }
 
 /// Relays the client's messages until it disconnects. After the command has ended they are ignored.
-async fn input(mut stream: SplitStream<WebSocket>, to: mpsc::Sender<SessionFrame>) {
+async fn relay_input(mut stream: SplitStream<WebSocket>, to: mpsc::Sender<SessionFrame>) {
     while let Some(Ok(message)) = stream.next().await {
         let bytes = match message {
             Message::Binary(bytes) => bytes,

@@ -11,7 +11,7 @@ use super::error::Problem;
 use crate::limits::STREAM_KEEP_ALIVE_MS;
 
 /// Interval of keep-alives on an idle stream.
-pub(super) const KEEP_ALIVE: Duration = Duration::from_millis(STREAM_KEEP_ALIVE_MS);
+pub(super) const KEEP_ALIVE_INTERVAL: Duration = Duration::from_millis(STREAM_KEEP_ALIVE_MS);
 
 /// A source of numbered events, filtered for one reader.
 pub(super) trait Resumable: Send + 'static {
@@ -25,13 +25,13 @@ pub(super) trait Resumable: Send + 'static {
 /// position: too many filtered events may follow the last one sent to resume from there.
 pub(super) fn stream(source: impl Resumable) -> Response {
     let events = futures::stream::unfold(Some((source, Duration::ZERO)), |state| async {
-        let (mut source, patience) = state?;
-        let event = match tokio::time::timeout(patience, source.next_event()).await {
+        let (mut source, idle_timeout) = state?;
+        let event = match tokio::time::timeout(idle_timeout, source.next_event()).await {
             Ok(Ok(event)) => event,
-            Ok(Err(problem)) => return Some((Ok(last(&problem)), None)),
+            Ok(Err(problem)) => return Some((Ok(error_event(&problem)), None)),
             Err(_) => Event::default().id(source.position().to_string()),
         };
-        Some((Ok::<_, Infallible>(event), Some((source, KEEP_ALIVE))))
+        Some((Ok::<_, Infallible>(event), Some((source, KEEP_ALIVE_INTERVAL))))
     });
     Sse::new(events).into_response()
 }
@@ -42,7 +42,7 @@ pub(super) fn event(kind: &str, id: u64, row: &impl Serialize) -> Event {
 }
 
 /// The error event that ends a stream.
-pub(super) fn last(problem: &Problem) -> Event {
+pub(super) fn error_event(problem: &Problem) -> Event {
     Event::default().event("error").data(json(&problem.details()))
 }
 

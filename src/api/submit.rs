@@ -9,24 +9,27 @@ use axum::extract::{FromRequest, Request, State};
 use super::admission::{allow_existing, check_jobs};
 use super::context::{Context, project};
 use super::error::Problem;
-use super::extract::{IdempotencyKey, Params, WholeBody, media_type, unsupported};
+use super::extract::{IdempotencyKey, Params, WholeBody, media_type, unsupported_media_type};
 use super::from_state::job::warnings;
 use super::from_state::workflow_warnings;
 use super::guard::Caller;
 use super::images::{self, ImageChanges};
+use super::permissions::{Route, route};
 use super::projects::change::check_exists;
 use super::view::job::{SubmitReply, SubmittedJob};
 use super::view::problem::ProblemDetails;
 use super::view::query::{ConsistencyChoice, Submit, WriteHeaders};
+use crate::jobfile::{self, Format};
 use crate::limits::IDEMPOTENCY_KEY_CHARS_MAX;
 use crate::model::access::Verb;
-use crate::model::dependency::needed_first_of;
+use crate::model::dependency::topological_ranks;
 use crate::model::job::JobSpec;
-use crate::model::job_file::{self, Format};
 use crate::model::name::ProjectName;
-use crate::model::rules::Policy;
-use crate::state::dependencies::in_a_circle;
+use crate::model::policy::Policy;
+use crate::state::dependencies::cycle_message;
 use crate::state::{Command, Reply, format};
+
+pub(crate) const ROUTES: &[Route] = &[route!(submit_jobs, Write, Job, Body)];
 
 /// The format is detected from the text, for clients that don't know it.
 const ANY_FORMAT: &str = "application/x-orch-job";
@@ -36,13 +39,13 @@ const FORMATS: &str =
 /// A received job file. Requires a content type that a cross-origin page can't send without a
 /// preflight, unlike `text/plain`.
 #[derive(Debug)]
-pub(super) struct JobFile {
+pub(super) struct JobFileBody {
     body: Bytes,
     /// None: detected from the text.
     format: Option<Format>,
 }
 
-impl JobFile {
+impl JobFileBody {
     /// Parses the jobs; `project` applies to those that name none.
     pub(super) async fn jobs(
         self,
@@ -50,7 +53,7 @@ impl JobFile {
         project: ProjectName,
     ) -> Result<Vec<JobSpec>, Problem> {
         self.parse(context, move |text, format| {
-            job_file::read_in(text, format, &project).map_err(|all| invalid("job", all))
+            jobfile::read_in(text, format, &project).map_err(|all| invalid("job", all))
         })
         .await
     }
@@ -62,7 +65,7 @@ impl JobFile {
         project: Option<ProjectName>,
     ) -> Result<Vec<Policy>, Problem> {
         self.parse(context, move |text, format| {
-            job_file::read_policies(text, format, project.as_ref())
+            jobfile::read_policies(text, format, project.as_ref())
                 .map_err(|all| invalid("policy", all))
         })
         .await
@@ -75,7 +78,7 @@ impl JobFile {
     ) -> Result<T, Problem> {
         let Self { body, format } = self;
         let parsed = context.work.parse(body.len(), move || {
-            let text = job_file::decode(body.into())
+            let text = jobfile::decode(body.into())
                 .map_err(|why| Problem::invalid(format!("the job file {why}")))?;
             read(&text, format.unwrap_or_else(|| Format::of_text(&text)))
         });
@@ -89,10 +92,10 @@ fn invalid(kind: &str, problems: Vec<crate::model::problem::Problem>) -> Problem
         [only] => format!("invalid {kind} file: {only}"),
         _ => format!("the {kind} file has {count} problems; nothing was changed"),
     };
-    Problem::of_input(detail, problems.into_iter().map(Into::into).collect())
+    Problem::invalid_input(detail, problems.into_iter().map(Into::into).collect())
 }
 
-impl<S: Send + Sync> FromRequest<S> for JobFile {
+impl<S: Send + Sync> FromRequest<S> for JobFileBody {
     type Rejection = Problem;
     async fn from_request(request: Request, state: &S) -> Result<Self, Problem> {
         let media_type = media_type(request.headers());
@@ -100,9 +103,9 @@ impl<S: Send + Sync> FromRequest<S> for JobFile {
             Some(ANY_FORMAT) => None,
             Some(other) => match Format::of_content_type(other) {
                 Some(format) => Some(format),
-                None => return Err(unsupported(Some(other), FORMATS)),
+                None => return Err(unsupported_media_type(Some(other), FORMATS)),
             },
-            None => return Err(unsupported(None, FORMATS)),
+            None => return Err(unsupported_media_type(None, FORMATS)),
         };
         let WholeBody(body) = WholeBody::from_request(request, state).await?;
         Ok(Self { body, format })
@@ -121,7 +124,7 @@ pub(super) async fn submit_jobs(
     caller: Caller,
     Params(query): Params<Submit>,
     IdempotencyKey(key): IdempotencyKey,
-    file: JobFile,
+    file: JobFileBody,
 ) -> Result<Json<SubmitReply>, Problem> {
     let bytes = file.body.len();
     let mut jobs = file.jobs(&context, project(query.project.as_deref())?).await?;
@@ -130,9 +133,10 @@ pub(super) async fn submit_jobs(
     let takes = |job: &JobSpec| {
         job.has_identity() || job.secrets().next().is_some() || job.workflow.is_some()
     };
-    let state = match is_limited || jobs.iter().any(takes) {
-        true => context.newest().await?.state,
-        false => context.consensus.views().borrow().state.clone(),
+    let state = if is_limited || jobs.iter().any(takes) {
+        context.newest().await?.state
+    } else {
+        context.consensus.views().borrow().state.clone()
     };
     check_jobs(&caller, &state, Verb::Write, &jobs)?;
     jobs.iter_mut().for_each(|job| allow_existing(&caller, &state, job));
@@ -143,8 +147,8 @@ pub(super) async fn submit_jobs(
         ));
     }
     let checked = context.work.parse(bytes, move || {
-        match state.circle_with(&jobs.iter().collect::<Vec<_>>()) {
-            Some(circle) => Err(Problem::invalid(in_a_circle(&circle))),
+        match state.find_cycle(&jobs.iter().collect::<Vec<_>>()) {
+            Some(circle) => Err(Problem::invalid(cycle_message(&circle))),
             None => {
                 let of_job = |job| workflow_warnings::warnings(&state, job, &jobs);
                 let of_workflows: Vec<_> = jobs.iter().map(of_job).collect();
@@ -165,18 +169,17 @@ pub(super) async fn submit_jobs(
         });
         jobs = checked.await??;
     }
-    let images = match query.pull || jobs.iter().any(JobSpec::is_compose) {
-        true => {
-            images::changes(&context, &context.newest().await?.state, &jobs, query.pull).await?
-        }
-        false => vec![ImageChanges::default(); jobs.len()],
+    let images = if query.pull || jobs.iter().any(JobSpec::is_compose) {
+        images::changes(&context, &context.newest().await?.state, &jobs, query.pull).await?
+    } else {
+        vec![ImageChanges::default(); jobs.len()]
     };
-    let order = needed_first_of(&jobs);
+    let order = topological_ranks(&jobs);
     let mut jobs: Vec<_> = jobs.into_iter().enumerate().collect();
     jobs.sort_by_key(|(_, spec)| order.get(&spec.id()).copied());
     let mut submitted = Vec::with_capacity(jobs.len());
     for (i, spec) in jobs {
-        let spec = Arc::new(images[i].applied_to(stored(&context, spec).await?));
+        let spec = Arc::new(images[i].applied_to(to_stored_format(&context, spec).await?));
         let key = key.as_ref().map(|key| if several { key_of_part(key, i) } else { key.clone() });
         let command = Command::SubmitJob { spec: spec.clone(), if_version: query.if_version };
         let outcome = context.propose(key, command).await.map_err(|mut problem| {
@@ -210,12 +213,12 @@ pub(super) async fn submit_jobs(
     Ok(Json(SubmitReply { jobs: submitted.into_iter().map(|(_, job)| job).collect() }))
 }
 
-/// The job in the format of the cluster, which only the newest state tells for certain.
-pub(super) async fn stored(context: &Context, spec: JobSpec) -> Result<JobSpec, Problem> {
+/// The job in the cluster's log format, which is only certain in the newest state.
+pub(super) async fn to_stored_format(context: &Context, spec: JobSpec) -> Result<JobSpec, Problem> {
     if spec.workflow.is_none() && !spec.is_compose() && spec == spec.clone().in_format_1() {
         return Ok(spec);
     }
-    Ok(format::stored(spec, context.newest().await?.state.format()))
+    Ok(format::to_stored(spec, context.newest().await?.state.format()))
 }
 
 /// Warnings need no linearizable read: nodes change at any time.

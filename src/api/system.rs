@@ -13,20 +13,28 @@ use super::context::{Context, blocking};
 use super::error::Problem;
 use super::extract::{NoParams, Params};
 use super::from_state::job::{missing, why_unplaced};
+use super::permissions::{Route, route};
 use super::router;
 use super::view::problem::ProblemDetails;
 use crate::model::allocation::AllocStatus;
 use crate::model::node::NodeState;
 use crate::model::quota::Measure;
-use crate::planner::scheduler::Refusal;
+use crate::planner::scheduler::NodeRefusal;
 use crate::state::State as ClusterState;
+
+pub(crate) const ROUTES: &[Route] = &[
+    route!(read_openapi, Token),
+    route!(read_metrics, Read, Metrics, Cluster),
+    route!(read_health, Nothing),
+    route!(read_readiness, Nothing),
+];
 
 /// Built once, since it takes a moment.
 static DOCUMENT: LazyLock<serde_json::Value> =
     LazyLock::new(|| serde_json::to_value(router::openapi()).unwrap_or_default());
 
 /// How long a readiness check waits for the leader.
-pub(super) const READY_WAIT: Duration = Duration::from_secs(2);
+pub(super) const READY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Maximum number of jobs whose unplaced replicas are explained per scrape, which is expensive.
 /// Internal.
@@ -51,7 +59,7 @@ pub(super) async fn read_metrics(
     let text = blocking(&shared, move || {
         let state = context.consensus.views().borrow().state.clone();
         let now = context.consensus.state_time();
-        context.gauges.refreshed(&context.metrics, (&state, now), || {
+        context.gauges.refresh_and_read(&context.metrics, (&state, now), || {
             refresh(&context, &state);
             context.metrics.render()
         })
@@ -73,18 +81,19 @@ fn refresh(context: &Context, state: &ClusterState) {
         AllocStatus::Failed,
         AllocStatus::Lost,
     ]
-    .map(|status| (status.word(), 0))
+    .map(|status| (status.as_str(), 0))
     .into();
     for alloc in state.allocs() {
-        *by_status.entry(alloc.status.word()).or_default() += 1;
+        *by_status.entry(alloc.status.as_str()).or_default() += 1;
     }
     for (status, count) in by_status {
         context.metrics.allocations.with_label_values(&[status]).set(count);
     }
-    let mut by_state: BTreeMap<&str, i64> =
-        [NodeState::Ready, NodeState::Lost, NodeState::Left].map(|state| (state.word(), 0)).into();
+    let mut by_state: BTreeMap<&str, i64> = [NodeState::Ready, NodeState::Lost, NodeState::Left]
+        .map(|state| (state.as_str(), 0))
+        .into();
     for node in state.nodes() {
-        *by_state.entry(node.state.word()).or_default() += 1;
+        *by_state.entry(node.state.as_str()).or_default() += 1;
     }
     for (state, count) in by_state {
         context.metrics.nodes.with_label_values(&[state]).set(count);
@@ -101,7 +110,7 @@ fn refresh(context: &Context, state: &ClusterState) {
         let reserved = reserved.filter(|has| *has > 0 || guaranteed.or(max).is_some());
         for (kind, amount) in [("reserved", reserved), ("guaranteed", guaranteed), ("max", max)] {
             if let Some(amount) = amount {
-                let labels = [name.as_str(), measure.word(), kind];
+                let labels = [name.as_str(), measure.as_str(), kind];
                 context
                     .metrics
                     .project_quota
@@ -128,7 +137,8 @@ fn pending(state: &ClusterState) -> BTreeMap<&'static str, i64> {
             let (_, explanation) = why_unplaced(state, job.spec());
             // Nodes that already run a system job are not the reason why another one does not.
             let counts = explanation.refusals.counts();
-            let others = counts.iter().find(|(refusal, _)| !matches!(refusal, Refusal::HasCopy));
+            let others =
+                counts.iter().find(|(refusal, _)| !matches!(refusal, NodeRefusal::HasReplica));
             match others.or(counts.first()).map(|(refusal, _)| refusal) {
                 _ if !explanation.fits.is_empty() => "waiting",
                 Some(refusal) => refusal.label(),
@@ -158,11 +168,14 @@ pub(super) async fn read_readiness(
 ) -> Result<&'static str, Problem> {
     // A linearizable read succeeds only if the server has caught up with its leader.
     let read = context.newest();
-    match tokio::time::timeout(READY_WAIT, read).await {
+    match tokio::time::timeout(READY_TIMEOUT, read).await {
+        Ok(Ok(_)) if context.consensus.is_raising_format_alone() => {
+            Err(Problem::unavailable("no_leader", "the server is still setting up its cluster"))
+        }
         Ok(read) => read.map(|_| "ready\n"),
         Err(_) => Err(Problem::unavailable(
             "no_leader",
-            format!("no leader answered within {} s", READY_WAIT.as_secs()),
+            format!("no leader answered within {} s", READY_TIMEOUT.as_secs()),
         )),
     }
 }

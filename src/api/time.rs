@@ -6,6 +6,7 @@ use axum::extract::State;
 use super::context::Context;
 use super::error::Problem;
 use super::extract::{NoIdempotencyKey, NoParams, Params};
+use super::permissions::{Route, route};
 use super::servers;
 use super::view::next_step::NextStep;
 use super::view::problem::ProblemDetails;
@@ -16,18 +17,21 @@ use crate::limits::CLOCK_DIFFERENCE_MS;
 use crate::model::time::ahead_or_behind;
 use crate::state::{Command, Rejected, RejectedCode, State as ClusterState};
 
+pub(crate) const ROUTES: &[Route] =
+    &[route!(read_time, Token), route!(set_time, Write, Server, Cluster)];
+
 /// How the clocks of the servers compare with cluster time.
 #[derive(Debug, PartialEq, Eq)]
-enum Clocks {
-    /// None is far from it.
+enum ClockSkew {
+    /// All clocks are close to cluster time.
     Close,
-    /// They agree, and are so many milliseconds ahead of it.
+    /// The clocks agree, and are this many milliseconds ahead of cluster time.
     Ahead(i64),
-    /// They disagree; the sentence names those that are far from it.
-    Apart(String),
+    /// The clocks disagree; the message names those that are far from cluster time.
+    Diverged(String),
 }
 
-impl Clocks {
+impl ClockSkew {
     fn of(servers: &[ServerRow]) -> Self {
         let known = servers.iter().filter_map(|row| Some((row.clock_ahead_ms?, &row.name)));
         let mut known: Vec<_> = known.collect();
@@ -46,11 +50,11 @@ impl Clocks {
         let far = known.iter().filter(|(ahead, _)| is_far(*ahead)).map(|(ahead, name)| {
             format!("the clock of server {name} is {} cluster time", ahead_or_behind(*ahead))
         });
-        Self::Apart(far.collect::<Vec<_>>().join(", "))
+        Self::Diverged(far.collect::<Vec<_>>().join(", "))
     }
 }
 
-/// What wrong clocks have caused, with the remedies.
+/// Warnings about wrong clocks, with the remedies.
 pub(super) fn warnings(
     context: &Context,
     state: &ClusterState,
@@ -61,9 +65,9 @@ pub(super) fn warnings(
         sentence,
         next_step: NextStep { command: command.to_owned(), why: why.to_owned() },
     };
-    let clocks = match Clocks::of(servers) {
-        Clocks::Close => None,
-        Clocks::Ahead(ahead) => {
+    let clocks = match ClockSkew::of(servers) {
+        ClockSkew::Close => None,
+        ClockSkew::Ahead(ahead) => {
             let sentence = format!(
                 "cluster time is {} the clocks of the servers, so that schedules run at wrong times",
                 ahead_or_behind(-ahead)
@@ -71,7 +75,7 @@ pub(super) fn warnings(
             let why = "if the clocks are right, set cluster time to them";
             Some(warning("cluster time", sentence, why, "orch server set-time"))
         }
-        Clocks::Apart(sentence) => {
+        ClockSkew::Diverged(sentence) => {
             let why = "set the clocks of all servers by NTP, then check again";
             Some(warning("clocks", sentence, why, "orch server ls"))
         }
@@ -93,7 +97,7 @@ pub(super) async fn read_time(
     State(context): State<Context>,
     Params(NoParams {}): Params<NoParams>,
 ) -> Result<Json<TimeStatus>, Problem> {
-    context.has_joined()?;
+    context.check_joined()?;
     let servers = servers::rows(&context).await;
     let state = context.consensus.views().borrow().state.clone();
     let warnings = warnings(&context, &state, &servers);
@@ -121,7 +125,7 @@ pub(super) async fn set_time(
     }
     let moved_ms = correction(&servers).map_err(conflict)?;
     if moved_ms != 0 {
-        context.propose(None, Command::SetTime { from, to: from.moved(moved_ms) }).await?;
+        context.propose(None, Command::SetTime { from, to: from.shifted(moved_ms) }).await?;
         // This server may not have applied it yet.
         context.newest().await?;
         tracing::warn!("cluster time was {} the clocks, and was set", ahead_or_behind(-moved_ms));
@@ -143,10 +147,10 @@ fn correction(servers: &[ServerRow]) -> Result<i64, String> {
             servers.len()
         ));
     }
-    match Clocks::of(servers) {
-        Clocks::Close => Ok(0),
-        Clocks::Ahead(ahead) => Ok(ahead),
-        Clocks::Apart(which) => {
+    match ClockSkew::of(servers) {
+        ClockSkew::Close => Ok(0),
+        ClockSkew::Ahead(ahead) => Ok(ahead),
+        ClockSkew::Diverged(which) => {
             Err(format!("the clocks of the servers disagree: {which}; set them by NTP first"))
         }
     }

@@ -5,10 +5,11 @@ use axum::extract::State;
 use super::context::{Context, Indexed, blocking};
 use super::error::Problem;
 use super::extract::Params;
-use super::from_state::allocation::word;
+use super::from_state::allocation::state_name;
 use super::from_state::node;
-use super::guard::{Caller, Listed};
+use super::guard::{Caller, ProjectScope};
 use super::history;
+use super::permissions::{Route, route};
 use super::view::problem::ProblemDetails;
 use super::view::query::UsageQuery;
 use super::view::usage::{AllocationUse, NodeUse, UsageReply};
@@ -16,8 +17,10 @@ use crate::limits::USAGE_ROWS_MAX;
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::name::{AllocId, JobId, JobName};
 use crate::model::time::Timestamp;
-use crate::server::Usage;
+use crate::server::AgentUsage;
 use crate::state::State as ClusterState;
+
+pub(crate) const ROUTES: &[Route] = &[route!(read_usage, Read, Job, List)];
 
 /// The resource usage of nodes and replicas, as last measured by their agents, or at a past moment. Without the permission
 /// read:node, the list of nodes is empty.
@@ -29,7 +32,7 @@ pub(super) async fn read_usage(
     State(context): State<Context>,
     caller: Caller,
     Params(query): Params<UsageQuery>,
-    listed: Listed,
+    listed: ProjectScope,
 ) -> Result<Indexed<UsageReply>, Problem> {
     let job = query.job.as_deref().map(str::parse::<JobName>).transpose();
     let job = job.map_err(|error| Problem::invalid(format!("?job=: {error}")))?;
@@ -53,7 +56,7 @@ pub(super) async fn read_usage(
     let now = context.clock.now();
     blocking(&context, move || {
         let wanted =
-            |id: &JobId| of.has(&id.project) && job.as_ref().is_none_or(|job| id.name == *job);
+            |id: &JobId| of.includes(&id.project) && job.as_ref().is_none_or(|job| id.name == *job);
         let mut reply = reply(&view.state, &usage, now, wanted);
         if !sees_nodes {
             reply.nodes.clear();
@@ -65,19 +68,19 @@ pub(super) async fn read_usage(
 
 fn reply(
     state: &ClusterState,
-    usage: &Usage,
+    usage: &AgentUsage,
     now: Timestamp,
     wanted: impl Fn(&JobId) -> bool,
 ) -> UsageReply {
     let nodes = state.nodes().map(|known| {
-        let row = node::heard(state, known, usage, now);
+        let row = node::row_with_heartbeat(state, known, usage, now);
         let stats = usage.nodes.get(&known.name).and_then(|info| info.stats.as_ref());
         NodeUse {
             node: row.name,
             state: row.state,
             resources: row.resources,
             allocated: row.allocated,
-            usage: stats.map(node::measured),
+            usage: stats.map(node::measured_usage),
             last_heard: row.last_heard,
             history: None,
         }
@@ -94,7 +97,7 @@ fn reply(
                 index: alloc.index,
                 id: alloc.id.to_string(),
                 node: alloc.node.to_string(),
-                state: word(alloc).to_owned(),
+                state: state_name(alloc).to_owned(),
                 cpu: if used.cpu.is_finite() { used.cpu.max(0.0) } else { 0.0 },
                 cpu_reserved: alloc.reserved.cpu_milli as f64 / 1000.0,
                 memory: used.memory,

@@ -27,7 +27,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         let tag = format!("\"{:08x}-{:x}\"", crc.sum(), bytes.len());
         writeln!(
             table,
-            "File {{ name: {name:?}, tag: {tag:?}, packed: include_bytes!({packed:?}) }},"
+            "StaticFile {{ name: {name:?}, etag: {tag:?}, gzipped: include_bytes!({packed:?}) }},"
         )?;
     }
     table.push(']');
@@ -38,10 +38,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
 fn collect(directory: &Path, files: &mut Vec<PathBuf>) -> std::io::Result<()> {
     for entry in fs::read_dir(directory)? {
         let path = entry?.path();
-        match path.is_dir() {
-            true => collect(&path, files)?,
-            false => files.push(path),
-        }
+        if path.is_dir() { collect(&path, files)? } else { files.push(path) }
     }
     Ok(())
 }

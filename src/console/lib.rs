@@ -2,6 +2,9 @@
 //!
 //! `app/` is their source, in Svelte and TypeScript. `dist/` is what `scripts/console build` makes of it, and is
 //! committed, so that `cargo build` needs no Node.js.
+//!
+//! CI builds `dist/` again and compares. The map draws on a canvas: with 10,000 elements in a page,
+//! or a graph library, it takes seconds without a graphics card.
 
 use std::io::Read as _;
 
@@ -9,30 +12,29 @@ use flate2::read::GzDecoder;
 
 /// A file of the built pages.
 #[derive(Debug)]
-pub struct File {
+pub struct StaticFile {
     /// Its path below `dist/`.
     pub name: &'static str,
     /// Changes with its contents; for the header `ETag`.
-    pub tag: &'static str,
+    pub etag: &'static str,
     /// Its contents, compressed as gzip.
-    pub packed: &'static [u8],
+    pub gzipped: &'static [u8],
 }
 
-const FILES: &[File] = include!(concat!(env!("OUT_DIR"), "/files.rs"));
+const FILES: &[StaticFile] = include!(concat!(env!("OUT_DIR"), "/files.rs"));
 
-/// The page that shows all others.
+/// The entry page of the single-page app.
 pub const INDEX: &str = "index.html";
-/// Where files are whose names change with their contents.
+/// The directory of files whose names change with their contents.
 pub const ASSETS: &str = "assets/";
 
 /// The file with this name.
-pub fn file(name: &str) -> Option<&'static File> {
+pub fn file(name: &str) -> Option<&'static StaticFile> {
     FILES.iter().find(|file| file.name == name)
 }
 
-impl File {
-    /// Its media type.
-    pub fn kind(&self) -> &'static str {
+impl StaticFile {
+    pub fn media_type(&self) -> &'static str {
         match self.name.rsplit('.').next().unwrap_or_default() {
             "html" => "text/html; charset=utf-8",
             "js" => "text/javascript; charset=utf-8",
@@ -42,11 +44,11 @@ impl File {
         }
     }
 
-    /// Its contents, for clients that can't unpack them.
-    pub fn plain(&self) -> Vec<u8> {
+    /// Its contents, for clients that don't accept gzip.
+    pub fn decompressed(&self) -> Vec<u8> {
         let mut plain = Vec::new();
         // Packed by this package's build.
-        let _ = GzDecoder::new(self.packed).read_to_end(&mut plain);
+        let _ = GzDecoder::new(self.gzipped).read_to_end(&mut plain);
         plain
     }
 }
@@ -57,7 +59,7 @@ mod tests {
 
     #[test]
     fn the_pages_are_there_and_name_files_that_are_there() {
-        let page = String::from_utf8(file(INDEX).unwrap().plain()).unwrap();
+        let page = String::from_utf8(file(INDEX).unwrap().decompressed()).unwrap();
         let named = page.split('"').filter_map(|text| text.strip_prefix("/ui/"));
         let named: Vec<&str> = named.collect();
         assert!(named.iter().any(|name| name.ends_with(".js")), "{page}");
@@ -69,9 +71,9 @@ mod tests {
 
     #[test]
     fn the_first_page_is_small() {
-        let page = String::from_utf8(file(INDEX).unwrap().plain()).unwrap();
+        let page = String::from_utf8(file(INDEX).unwrap().decompressed()).unwrap();
         let named = page.split('"').filter_map(|text| file(text.strip_prefix("/ui/")?));
-        let bytes: usize = named.map(|file| file.packed.len()).sum();
+        let bytes: usize = named.map(|file| file.gzipped.len()).sum();
         assert!((1..150 << 10).contains(&bytes), "{bytes} bytes before the first paint");
     }
 }

@@ -7,6 +7,7 @@ use crate::api::context::Context;
 use crate::api::error::Problem;
 use crate::api::extract::{IdempotencyKey, JsonBody, NoParams, Params};
 use crate::api::guard::Caller;
+use crate::api::permissions::{Route, route};
 use crate::api::view::Page;
 use crate::api::view::access::{AuthorityRow, RotateRequest};
 use crate::api::view::problem::ProblemDetails;
@@ -18,6 +19,11 @@ use crate::model::access::Authority;
 use crate::model::time::Millis;
 use crate::state::access::AccessChange;
 
+pub(crate) const ROUTES: &[Route] = &[
+    route!(list_authorities, Read, Server, Cluster),
+    route!(rotate_authority, Write, Server, Cluster),
+];
+
 /// The authorities whose certificates are accepted, the one that signs first.
 #[utoipa::path(
     get, path = "/v1/authorities", tag = "access", params(Read),
@@ -28,7 +34,7 @@ pub(crate) async fn list_authorities(
     caller: Caller,
     Params(query): Params<Read>,
 ) -> Result<Json<Page<AuthorityRow>>, Problem> {
-    context.secured(&caller)?;
+    context.require_secure(&caller)?;
     let view = context.view(query.consistency).await?;
     let now = context.consensus.state_time();
     let items = view.state.access().trusted(now).map(|authority| row(authority)).collect();
@@ -50,10 +56,10 @@ pub(crate) async fn rotate_authority(
     IdempotencyKey(key): IdempotencyKey,
     JsonBody(ask): JsonBody<RotateRequest>,
 ) -> Result<Json<AuthorityRow>, Problem> {
-    let security = context.secured(&caller)?;
-    let keep = keep(ask.keep.as_deref())?;
+    let security = context.require_secure(&caller)?;
+    let keep = parse_keep(ask.keep.as_deref())?;
     let (old, authority) =
-        security.signer.successor().map_err(|error| Problem::internal(error.to_string()))?;
+        security.signer.next_authority().map_err(|error| Problem::internal(error.to_string()))?;
     let until = context.consensus.state_time() + keep;
     let reply = row(&authority);
     let change = AccessChange::RotateAuthority { authority, after: old.created_at, until };
@@ -61,9 +67,9 @@ pub(crate) async fn rotate_authority(
     Ok(Json(reply))
 }
 
-/// The field `keep`. Agents need up to an hour for their renewals; less is for an authority whose
-/// key is in other hands.
-fn keep(text: Option<&str>) -> Result<Millis, Problem> {
+/// Parses the field `keep`. Agents need up to an hour to renew their certificates; shorter times
+/// are for an authority whose key is compromised.
+fn parse_keep(text: Option<&str>) -> Result<Millis, Problem> {
     let Some(text) = text else { return Ok(Millis(AUTHORITY_KEPT_MS)) };
     let keep: Millis = text.parse().map_err(|error| Problem::invalid(format!("keep: {error}")))?;
     if (AUTHORITY_KEPT_MS_MIN..=AUTHORITY_KEPT_MS_MAX).contains(&keep.0) {
@@ -92,10 +98,10 @@ mod tests {
 
     #[test]
     fn an_authority_is_kept_for_a_minute_to_a_year() {
-        assert_eq!(keep(None).unwrap(), Millis(AUTHORITY_KEPT_MS));
-        assert_eq!(keep(Some("1m")).unwrap(), Millis::from_secs(60));
+        assert_eq!(parse_keep(None).unwrap(), Millis(AUTHORITY_KEPT_MS));
+        assert_eq!(parse_keep(Some("1m")).unwrap(), Millis::from_secs(60));
         for bad in ["59s", "0", "366d", "now"] {
-            assert!(keep(Some(bad)).is_err(), "{bad}");
+            assert!(parse_keep(Some(bad)).is_err(), "{bad}");
         }
     }
 }

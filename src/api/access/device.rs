@@ -6,19 +6,23 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 
-use super::login::{Attempt, internal};
+use super::login::{LoginAttempt, internal};
 use super::tokens::NO_STORE;
 use crate::api::context::Context;
 use crate::api::error::Problem;
 use crate::api::extract::{JsonBody, NoIdempotencyKey, NoParams, Params};
 use crate::api::guard::Caller;
+use crate::api::permissions::{Route, route};
 use crate::api::view::problem::ProblemDetails;
 use crate::api::view::role::{
     DeviceBegun, DevicePending, DevicePoll, DeviceRequest, LoginFinished,
 };
 use crate::auth::secret::random;
 use crate::limits::JWT_BYTES_MAX;
-use crate::server::issuers::{Polled, Ticket};
+use crate::server::issuers::{DevicePollResult, LoginTicket};
+
+pub(crate) const ROUTES: &[Route] =
+    &[route!(begin_device_login, Tls), route!(finish_device_login, Tls)];
 
 /// Begins a login by the device flow: returns a page and a code for the user, and a ticket to poll with.
 #[utoipa::path(
@@ -33,9 +37,9 @@ pub(crate) async fn begin_device_login(
     JsonBody(ask): JsonBody<DeviceRequest>,
 ) -> Result<Response, Problem> {
     context.rates.device_login(caller.from.ip(), context.clock.uptime())?;
-    let attempt = Attempt::at(&context, &caller, &ask.issuer).await?;
+    let attempt = LoginAttempt::for_issuer(&context, &caller, &ask.issuer).await?;
     let (own, secret) = (random().map_err(internal)?, attempt.secret().await?);
-    let codes = attempt.client(&secret)?.begin_device(Ticket(&own)).await;
+    let codes = attempt.client(&secret)?.begin_device(LoginTicket(&own)).await;
     let codes = codes.map_err(|error| attempt.problem(error))?;
     let begun = DeviceBegun {
         url: codes.url,
@@ -65,18 +69,22 @@ pub(crate) async fn finish_device_login(
     let parts = ask.ticket.split_once(' ').filter(|_| ask.ticket.len() <= JWT_BYTES_MAX);
     let (own, device_code) = parts
         .ok_or_else(|| Problem::invalid("ticket: not valid; use that of POST /v1/login/device"))?;
-    let attempt = Attempt::at(&context, &caller, &ask.issuer).await?;
+    let attempt = LoginAttempt::for_issuer(&context, &caller, &ask.issuer).await?;
     let pending = |slow_down, interval| {
         Ok((StatusCode::ACCEPTED, Json(DevicePending { slow_down, interval })).into_response())
     };
     let answer = async {
         let secret = attempt.secret().await?;
         let client = attempt.client(&secret)?;
-        match client.poll(Ticket(own), device_code).await.map_err(|error| attempt.problem(error))? {
-            Polled::Pending => pending(false, None),
-            Polled::SlowDown(interval) => pending(true, interval),
-            Polled::Confirmed(tokens) => attempt.finish(client, &tokens, None).await,
+        match client
+            .poll(LoginTicket(own), device_code)
+            .await
+            .map_err(|error| attempt.problem(error))?
+        {
+            DevicePollResult::Pending => pending(false, None),
+            DevicePollResult::SlowDown(interval) => pending(true, interval),
+            DevicePollResult::Confirmed(tokens) => attempt.finish(client, &tokens, None).await,
         }
     };
-    attempt.counted(answer.await).await
+    attempt.count_failure(answer.await).await
 }

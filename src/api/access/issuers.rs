@@ -1,4 +1,4 @@
-//! `/v1/issuers`: the systems whose word the cluster takes for who somebody is.
+//! `/v1/issuers`: the identity providers that the cluster trusts.
 
 use axum::Json;
 use axum::extract::State;
@@ -7,30 +7,39 @@ use axum::http::StatusCode;
 use super::tokens::ttl;
 use crate::api::context::{Context, Indexed};
 use crate::api::error::Problem;
-use crate::api::extract::{IdempotencyKey, JsonBody, NoParams, Params, Segment};
+use crate::api::extract::{IdempotencyKey, JsonBody, NoParams, Params, PathParam};
 use crate::api::guard::Caller;
+use crate::api::permissions::{Route, route};
 use crate::api::view::Page;
 use crate::api::view::problem::ProblemDetails;
 use crate::api::view::query::WriteHeaders;
 use crate::api::view::role::{IssuerRow, IssuerSettings};
 use crate::auth::client::Authorities;
 use crate::limits::{CLAIM_BYTES_MAX, ISSUER_ANSWER_BYTES_MAX, LOGIN_MS_MAX, ROLE_RULES_MAX};
-use crate::model::issuer::{Issuer, Proof, Provider};
+use crate::model::issuer::{AuthMethod, Issuer, OidcProvider};
 use crate::model::name::IssuerName;
 use crate::model::role::is_plain;
 use crate::model::time::Millis;
 use crate::server::issuers::{Issuers, private_url};
-use crate::server::vault::VaultError;
+use crate::server::secrets::vault::VaultError;
 use crate::state::roles::RoleChange;
 
-/// How long a login is valid unless the issuer's settings say it: a day at work.
-const TTL: Millis = Millis::from_secs(12 * 3600);
+pub(crate) const ROUTES: &[Route] = &[
+    route!(list_issuers, Read, Token, Cluster),
+    route!(put_issuer, Write, Token, Cluster),
+    route!(remove_issuer, Write, Token, Cluster),
+];
+
+/// How long a login is valid by default: a working day.
+const DEFAULT_LOGIN_TTL: Millis = Millis::from_secs(12 * 3600);
 const OPENID: &str = "openid";
 
 pub(crate) fn issuer_row(issuer: &Issuer) -> IssuerRow {
     let settings = match issuer.proof.clone() {
-        Proof::Certificates(text) => IssuerSettings { client_ca: Some(text), ..Default::default() },
-        Proof::Oidc(provider) => IssuerSettings {
+        AuthMethod::Certificates(text) => {
+            IssuerSettings { client_ca: Some(text), ..Default::default() }
+        }
+        AuthMethod::Oidc(provider) => IssuerSettings {
             url: Some(provider.url),
             ca: provider.authorities,
             client_id: provider.client_id,
@@ -58,7 +67,7 @@ pub(crate) async fn list_issuers(
     caller: Caller,
     Params(NoParams {}): Params<NoParams>,
 ) -> Result<Indexed<Page<IssuerRow>>, Problem> {
-    context.secured(&caller)?;
+    context.require_secure(&caller)?;
     let view = context.newest().await?;
     let items = view.state.roles().issuers().map(|issuer| issuer_row(issuer)).collect();
     Ok(Indexed(view.applied_index, Page { items, next_cursor: None }))
@@ -75,15 +84,15 @@ pub(crate) async fn list_issuers(
 pub(crate) async fn put_issuer(
     State(context): State<Context>,
     caller: Caller,
-    Segment(name): Segment<IssuerName>,
+    PathParam(name): PathParam<IssuerName>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(_key): IdempotencyKey,
     JsonBody(ask): JsonBody<IssuerSettings>,
 ) -> Result<Json<IssuerRow>, Problem> {
-    context.secured(&caller)?;
+    context.require_secure(&caller)?;
     caller.needs_all("an issuer can name anybody, which includes")?;
     let mut proof = proof(&ask)?;
-    if let Proof::Oidc(provider) = &mut proof {
+    if let AuthMethod::Oidc(provider) = &mut proof {
         let url = Issuers::check(provider).await;
         provider.url = url.map_err(|why| Problem::invalid(format!("url: {why}")))?;
         if let Some(secret) = &ask.client_secret {
@@ -107,11 +116,11 @@ pub(crate) async fn put_issuer(
 pub(crate) async fn remove_issuer(
     State(context): State<Context>,
     caller: Caller,
-    Segment(name): Segment<IssuerName>,
+    PathParam(name): PathParam<IssuerName>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<StatusCode, Problem> {
-    context.secured(&caller)?;
+    context.require_secure(&caller)?;
     context.propose(key, RoleChange::RemoveIssuer(name).into()).await?;
     Ok(StatusCode::NO_CONTENT)
 }
@@ -121,18 +130,17 @@ fn certificates(field: &str, text: &str) -> Result<String, Problem> {
     let parsed =
         Authorities::parse(text.as_bytes()).ok().filter(|_| text.len() <= ISSUER_ANSWER_BYTES_MAX);
     parsed.map(|found| found.to_text()).ok_or_else(|| {
-        let most = ISSUER_ANSWER_BYTES_MAX;
-        Problem::invalid(format!("{field}: no valid certificate; use PEM, at most {most} bytes"))
+        let max = ISSUER_ANSWER_BYTES_MAX;
+        Problem::invalid(format!("{field}: no valid certificate; use PEM, at most {max} bytes"))
     })
 }
 
-fn proof(ask: &IssuerSettings) -> Result<Proof, Problem> {
+fn proof(ask: &IssuerSettings) -> Result<AuthMethod, Problem> {
     if let Some(text) = &ask.client_ca {
-        return match *ask
-            == (IssuerSettings { client_ca: Some(text.clone()), ..Default::default() })
-        {
-            true => certificates("client_ca", text).map(Proof::Certificates),
-            false => Err(Problem::invalid("client_ca has no other settings; make two issuers")),
+        return if *ask == (IssuerSettings { client_ca: Some(text.clone()), ..Default::default() }) {
+            certificates("client_ca", text).map(AuthMethod::Certificates)
+        } else {
+            Err(Problem::invalid("client_ca has no other settings; make two issuers"))
         };
     }
     let url = ask.url.clone().ok_or_else(|| {
@@ -169,7 +177,7 @@ fn proof(ask: &IssuerSettings) -> Result<Proof, Problem> {
     let usual = ["email", "profile"].map(str::to_owned);
     let further = if ask.scopes.is_empty() { &usual[..] } else { &ask.scopes };
     let further = further.iter().filter(|scope| *scope != OPENID).cloned();
-    Ok(Proof::Oidc(Box::new(Provider {
+    Ok(AuthMethod::Oidc(Box::new(OidcProvider {
         url,
         authorities: ask.ca.as_ref().map(|text| certificates("ca", text)).transpose()?,
         client_id: ask.client_id.clone(),
@@ -180,6 +188,6 @@ fn proof(ask: &IssuerSettings) -> Result<Proof, Problem> {
         groups_claim: ask.groups_claim.clone().unwrap_or_else(|| "groups".to_owned()),
         groups_separator: ask.groups_separator.clone(),
         require: ask.require.clone(),
-        ttl: ttl(ask.ttl.as_deref(), LOGIN_MS_MAX)?.unwrap_or(TTL),
+        ttl: ttl(ask.ttl.as_deref(), LOGIN_MS_MAX)?.unwrap_or(DEFAULT_LOGIN_TTL),
     })))
 }

@@ -10,6 +10,7 @@ use crate::api::context::Context;
 use crate::api::error::Problem;
 use crate::api::extract::{IdempotencyKey, JsonBody, NoParams, Params};
 use crate::api::guard::Caller;
+use crate::api::permissions::{Route, route};
 use crate::api::view::access::{JoinTokenCreated, JoinTokenRequest};
 use crate::api::view::problem::ProblemDetails;
 use crate::api::view::query::WriteHeaders;
@@ -18,6 +19,8 @@ use crate::limits::{JOIN_TOKEN_MS, JOIN_TOKEN_MS_MAX};
 use crate::model::access::{JoinToken, MemberRole};
 use crate::model::time::Millis;
 use crate::state::access::AccessChange;
+
+pub(crate) const ROUTES: &[Route] = &[route!(create_join_token, Write, Token, Cluster)];
 
 /// Creates a join token. Only the reply has it, so that a retry with the same Idempotency-Key is
 /// refused. A token for servers requires all permissions, since a server has them.
@@ -33,7 +36,7 @@ pub(crate) async fn create_join_token(
     IdempotencyKey(key): IdempotencyKey,
     JsonBody(ask): JsonBody<JoinTokenRequest>,
 ) -> Result<Response, Problem> {
-    let security = context.secured(&caller)?;
+    let security = context.require_secure(&caller)?;
     let role: MemberRole =
         ask.role.parse().map_err(|error| Problem::invalid(format!("role: {error}")))?;
     let ttl = ttl(ask.ttl.as_deref(), JOIN_TOKEN_MS_MAX)?.unwrap_or(Millis(JOIN_TOKEN_MS));

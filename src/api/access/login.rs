@@ -1,5 +1,6 @@
-//! `/v1/login`: people log in at an issuer, by OpenID Connect's code flow, and get a token. Command
-//! line and console do the same: they only carry a browser there and back.
+//! `/v1/login`: users log in at an issuer with OpenID Connect's authorization code flow, and get a
+//! token. The command line and the console use the same routes: they only handle the browser's
+//! redirects.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -16,7 +17,10 @@ use crate::api::audit;
 use crate::api::context::Context;
 use crate::api::error::Problem;
 use crate::api::extract::{JsonBody, NoIdempotencyKey, NoParams, Params, pairs_of};
-use crate::api::guard::{Caller, checked, https_required, issuer_away, slowed, unauthenticated};
+use crate::api::guard::{
+    Caller, https_required, issuer_unreachable, throttle_failed_login, unauthenticated, verify_jwt,
+};
+use crate::api::permissions::{Route, route};
 use crate::api::view::access::TokenCreated;
 use crate::api::view::problem::ProblemDetails;
 use crate::api::view::role::{LoginAnswer, LoginBegun, LoginChoices, LoginFinished, LoginRequest};
@@ -26,16 +30,23 @@ use crate::auth::oauth::OauthError;
 use crate::auth::secret::{api_secret, digest, random};
 use crate::limits::{CLAIM_BYTES_MAX, ISSUER_REQUESTS_MAX, JWT_BYTES_MAX, USER_GROUPS_MAX};
 use crate::model::access::{ApiToken, Digest};
-use crate::model::issuer::{Holder, Issuer, Provider, User};
+use crate::model::issuer::{Issuer, OidcProvider, TokenHolder, User};
 use crate::model::role::Subject;
-use crate::server::issuers::{Client, LoginError, Ticket, Tokens, private_url};
+use crate::server::issuers::{LoginError, LoginTicket, LoginTokens, OidcClient, private_url};
 use crate::state::access::AccessChange;
 use crate::state::roles::Roles;
 
-/// orch's secret at an issuer, if it has one.
+pub(crate) const ROUTES: &[Route] = &[
+    route!(list_logins, Tls),
+    route!(begin_login, Tls),
+    route!(finish_login, Tls),
+    route!(end_login, Token),
+];
+
+/// orch's client secret at an issuer, if it has one.
 type ClientSecret = Option<Zeroizing<Vec<u8>>>;
 
-fn offers_logins(issuer: &Issuer) -> Option<&Provider> {
+fn login_provider(issuer: &Issuer) -> Option<&OidcProvider> {
     issuer.provider().filter(|provider| provider.client_id.is_some())
 }
 
@@ -53,7 +64,7 @@ pub(crate) async fn list_logins(
     Params(NoParams {}): Params<NoParams>,
 ) -> Json<LoginChoices> {
     let state = context.consensus.views().borrow().state.clone();
-    let issuers = state.roles().issuers().filter(|issuer| offers_logins(issuer).is_some());
+    let issuers = state.roles().issuers().filter(|issuer| login_provider(issuer).is_some());
     let issuers = issuers.filter(|_| context.security.is_some());
     let issuers = issuers.map(|issuer| issuer.name.to_string()).collect();
     Json(LoginChoices { issuers, device_flow: true })
@@ -79,11 +90,13 @@ pub(crate) async fn begin_login(
     NoIdempotencyKey: NoIdempotencyKey,
     JsonBody(ask): JsonBody<LoginRequest>,
 ) -> Result<Response, Problem> {
-    let Attempt { issuer, provider, .. } = Attempt::at(&context, &caller, &ask.issuer).await?;
+    let LoginAttempt { issuer, provider, .. } =
+        LoginAttempt::for_issuer(&context, &caller, &ask.issuer).await?;
     check_redirect(&ask.redirect_uri)?;
     let ticket = random().map_err(internal)?;
-    let url = context.issuers.page(&provider, Ticket(&ticket), &ask.redirect_uri).await;
-    let url = url.map_err(|why| issuer_away(&issuer, &why))?.into();
+    let url =
+        context.issuers.authorization_url(&provider, LoginTicket(&ticket), &ask.redirect_uri).await;
+    let url = url.map_err(|why| issuer_unreachable(&issuer, &why))?.into();
     Ok((NO_STORE, Json(LoginBegun { url, ticket })).into_response())
 }
 
@@ -99,11 +112,11 @@ pub(crate) async fn finish_login(
     NoIdempotencyKey: NoIdempotencyKey,
     JsonBody(ask): JsonBody<LoginAnswer>,
 ) -> Result<Response, Problem> {
-    let attempt = Attempt::at(&context, &caller, &ask.issuer).await?;
+    let attempt = LoginAttempt::for_issuer(&context, &caller, &ask.issuer).await?;
     check_redirect(&ask.redirect_uri)?;
-    let ticket = Ticket(&ask.ticket);
+    let ticket = LoginTicket(&ask.ticket);
     let answer = async {
-        let code = code_in(&ask.answer, ticket, &attempt.provider);
+        let code = authorization_code(&ask.answer, ticket, &attempt.provider);
         let code = code.map_err(|why| attempt.failed(&why))?;
         let secret = attempt.secret().await?;
         let client = attempt.client(&secret)?;
@@ -115,11 +128,15 @@ pub(crate) async fn finish_login(
         })?;
         attempt.finish(client, &tokens, Some(&ticket.nonce())).await
     };
-    attempt.counted(answer.await).await
+    attempt.count_failure(answer.await).await
 }
 
-/// The code in the query with which a browser came back.
-fn code_in(answer: &str, ticket: Ticket<'_>, provider: &Provider) -> Result<String, String> {
+/// The authorization code in the query of the redirect.
+fn authorization_code(
+    answer: &str,
+    ticket: LoginTicket<'_>,
+    provider: &OidcProvider,
+) -> Result<String, String> {
     let uri = format!("/?{answer}").parse::<Uri>().ok();
     let pairs = uri.filter(|_| answer.len() <= JWT_BYTES_MAX).and_then(|uri| pairs_of(&uri).ok());
     let pairs = pairs.unwrap_or_default();
@@ -140,17 +157,17 @@ fn code_in(answer: &str, ticket: Ticket<'_>, provider: &Provider) -> Result<Stri
 }
 
 /// One request of a login at an issuer.
-pub(super) struct Attempt<'c> {
+pub(super) struct LoginAttempt<'c> {
     context: &'c Context,
     from: SocketAddr,
     issuer: Arc<Issuer>,
-    provider: Provider,
+    provider: OidcProvider,
 }
 
-impl<'c> Attempt<'c> {
-    /// Reads the newest state: another server may have written the issuer, and without a leader a
-    /// code would be used up for nothing.
-    pub(super) async fn at(
+impl<'c> LoginAttempt<'c> {
+    /// Reads the newest state: another server may have written the issuer, and without a leader the
+    /// single-use code would be wasted.
+    pub(super) async fn for_issuer(
         context: &'c Context,
         caller: &Caller,
         name: &str,
@@ -161,7 +178,8 @@ impl<'c> Attempt<'c> {
         let state = context.newest().await?.state;
         let issuer = name.parse().ok().and_then(|name| state.roles().issuer(&name));
         let found = issuer.filter(|_| context.security.is_some());
-        let found = found.and_then(|issuer| Some((issuer.clone(), offers_logins(issuer)?.clone())));
+        let found =
+            found.and_then(|issuer| Some((issuer.clone(), login_provider(issuer)?.clone())));
         let (issuer, provider) = found
             .ok_or_else(|| Problem::not_found("issuer", &name[..name.floor_char_boundary(64)]))?;
         Ok(Self { context, from: caller.from, issuer, provider })
@@ -187,18 +205,18 @@ impl<'c> Attempt<'c> {
                      --no-browser"
                 ),
             ),
-            LoginError::Unreachable(why) => issuer_away(&self.issuer, &why),
+            LoginError::Unreachable(why) => issuer_unreachable(&self.issuer, &why),
             LoginError::Refused(why) => self.failed(&why),
         }
     }
 
     /// Counts a refusal as a failed login.
-    pub(super) async fn counted(
+    pub(super) async fn count_failure(
         &self,
         answer: Result<Response, Problem>,
     ) -> Result<Response, Problem> {
         if answer.as_ref().is_err_and(|problem| problem.status == StatusCode::UNAUTHORIZED) {
-            slowed(self.context, self.from).await?;
+            throttle_failed_login(self.context, self.from).await?;
         }
         answer
     }
@@ -206,26 +224,30 @@ impl<'c> Attempt<'c> {
     pub(super) async fn secret(&self) -> Result<ClientSecret, Problem> {
         let sealed = &self.provider.client_secret;
         let Some(key) = sealed.first_chunk() else { return Ok(None) };
-        let keyring = self.context.vault.with(&[*key]).await?;
+        let keyring = self.context.vault.keyring_with(&[*key]).await?;
         Ok(Some(keyring.open_client(&self.issuer.name, sealed).map_err(internal)?))
     }
 
-    pub(super) fn client<'s>(&'s self, secret: &'s ClientSecret) -> Result<Client<'s>, Problem> {
+    pub(super) fn client<'s>(
+        &'s self,
+        secret: &'s ClientSecret,
+    ) -> Result<OidcClient<'s>, Problem> {
         let secret = secret.as_ref().and_then(|secret| std::str::from_utf8(secret).ok());
         self.context.issuers.client(&self.provider, secret).map_err(|error| self.problem(error))
     }
 
-    /// The claims that an issuer's tokens prove, and why those of UserInfo are not among them.
+    /// The verified claims of an issuer's tokens, and why those of UserInfo are missing, if they
+    /// are.
     async fn claims(
         &self,
-        client: Client<'_>,
-        tokens: &Tokens,
+        client: OidcClient<'_>,
+        tokens: &LoginTokens,
         nonce: Option<&str>,
     ) -> Result<(Claims, Option<String>), Problem> {
-        let jwt = Jwt::of_issuer(&tokens.id);
+        let jwt = Jwt::parse_from_issuer(&tokens.id);
         let jwt = jwt.ok_or_else(|| self.failed("its ID token is no signed JWT"))?;
         let id = self.provider.client_id.as_deref().unwrap_or_default();
-        checked(self.context, (&self.issuer, &self.provider), id, &jwt).await?;
+        verify_jwt(self.context, (&self.issuer, &self.provider), id, &jwt).await?;
         if (nonce.is_some() && jwt.text("nonce") != nonce)
             || jwt.text("azp").is_some_and(|to| to != id)
         {
@@ -241,11 +263,12 @@ impl<'c> Attempt<'c> {
         Ok((claims, added.err().map(|why| format!("UserInfo was not used: {why}"))))
     }
 
-    /// Creates the token of the user that an issuer's tokens prove. The device flow has no nonce.
+    /// Creates an API token for the user that an issuer's tokens identify. The device flow has no
+    /// nonce.
     pub(super) async fn finish(
         &self,
-        client: Client<'_>,
-        tokens: &Tokens,
+        client: OidcClient<'_>,
+        tokens: &LoginTokens,
         nonce: Option<&str>,
     ) -> Result<Response, Problem> {
         let Self { context, issuer, provider, .. } = self;
@@ -253,8 +276,8 @@ impl<'c> Attempt<'c> {
         let remark = unused.as_ref().map(|unused| format!("{unused}; ")).unwrap_or_default();
         let user = claims.user(&issuer.name, provider);
         let mut user = user.map_err(|why| self.failed(&format!("{remark}its ID token {why}")))?;
-        let who = Holder::User(user.clone()).subject().to_string();
-        audit::made_by(who.clone());
+        let who = TokenHolder::User(user.clone()).subject().to_string();
+        audit::set_login_user(who.clone());
         let forbidden = |detail| Problem::new(StatusCode::FORBIDDEN, "forbidden", detail);
         let state = context.newest().await?.state;
         let (roles, all) = (state.roles(), user.clone());
@@ -275,7 +298,7 @@ impl<'c> Attempt<'c> {
             created_at: now,
             created_by: format!("issuer {}", issuer.name),
             expires_at: Some(now + provider.ttl),
-            holder: Some(Holder::User(user)),
+            holder: Some(TokenHolder::User(user)),
             ..ApiToken::named(name.parse().map_err(internal)?)
         };
         let groups = claims.describe(&provider.groups_claim);
@@ -296,9 +319,9 @@ impl<'c> Attempt<'c> {
     }
 }
 
-/// What helps a user without a role.
+/// The remedy for a user without a role.
 fn remedy(user: &User, roles: &Roles, is_left_out: bool) -> String {
-    let (issuer, who) = (&user.issuer, Holder::User(user.clone()).subject());
+    let (issuer, who) = (&user.issuer, TokenHolder::User(user.clone()).subject());
     let lower: BTreeSet<_> = user.groups.iter().map(|group| group.to_lowercase()).collect();
     let similar = roles.bindings().find_map(|binding| match &binding.subject {
         Subject::Group(of, name) if of == issuer && lower.contains(&name.to_lowercase()) => {

@@ -1,22 +1,11 @@
-//! Who may do what: tokens, roles, issuers, logins, sessions of browsers, and the authorities that
-//! sign certificates.
+//! Access control: tokens, roles, issuers, logins, browser sessions, and certificate authorities.
 
-mod authorities;
-mod device;
-mod issuers;
-mod join_tokens;
-mod login;
-mod roles;
-mod session;
-mod tokens;
-mod whoami;
-
-pub(super) use self::authorities::*;
-pub(super) use self::device::*;
-pub(super) use self::issuers::*;
-pub(super) use self::join_tokens::*;
-pub(super) use self::login::*;
-pub(super) use self::roles::*;
-pub(super) use self::session::*;
-pub(super) use self::tokens::*;
-pub(super) use self::whoami::*;
+pub(super) mod authorities;
+pub(super) mod device;
+pub(super) mod issuers;
+pub(super) mod join_tokens;
+pub(super) mod login;
+pub(super) mod roles;
+pub(super) mod session;
+pub(super) mod tokens;
+pub(super) mod whoami;

@@ -1,4 +1,5 @@
-//! `/v1/roles`: custom roles, and the bindings of all roles. Nobody passes on more than they have.
+//! `/v1/roles`: custom roles, and the bindings of all roles. Callers can only grant permissions
+//! that they have.
 
 use axum::Json;
 use axum::extract::State;
@@ -6,8 +7,9 @@ use axum::http::StatusCode;
 
 use crate::api::context::{Context, Indexed, only_project};
 use crate::api::error::Problem;
-use crate::api::extract::{IdempotencyKey, JsonBody, NoParams, Params, Segment};
+use crate::api::extract::{IdempotencyKey, JsonBody, NoParams, Params, PathParam};
 use crate::api::guard::Caller;
+use crate::api::permissions::{Route, route};
 use crate::api::projects::change::check_exists;
 use crate::api::view::Page;
 use crate::api::view::problem::ProblemDetails;
@@ -16,8 +18,16 @@ use crate::api::view::role::{BindingRow, RoleRequest, RoleRow};
 use crate::limits::ROLE_RULES_MAX;
 use crate::model::access::{Kind, Permission, Role, Verb};
 use crate::model::name::RoleName;
-use crate::model::role::{Binding, CustomRole, Rule, Subject};
-use crate::state::roles::{Definition, Granted, RoleChange};
+use crate::model::role::{CustomRole, RoleBinding, RoleRule, Subject};
+use crate::state::roles::{GrantedRole, RoleChange, RoleDefinition};
+
+pub(crate) const ROUTES: &[Route] = &[
+    route!(list_roles, Read, Role, Body),
+    route!(put_role, Write, Role, Cluster),
+    route!(remove_role, Write, Role, Cluster),
+    route!(bind_role, Write, Role, Body),
+    route!(unbind_role, Write, Role, Body),
+];
 
 /// The four roles and the custom ones, with their bindings.
 #[utoipa::path(
@@ -29,18 +39,18 @@ pub(crate) async fn list_roles(
     caller: Caller,
     Params(NoParams {}): Params<NoParams>,
 ) -> Result<Indexed<Page<RoleRow>>, Problem> {
-    context.secured(&caller)?;
+    context.require_secure(&caller)?;
     let view = context.newest().await?;
     let roles = view.state.roles();
-    let row = |name: &str, definition: Definition| RoleRow {
+    let row = |name: &str, definition: RoleDefinition| RoleRow {
         name: name.to_owned(),
-        built_in: matches!(definition, Definition::BuiltIn(_)),
-        rules: definition.rules().iter().map(Rule::to_string).collect(),
+        built_in: matches!(definition, RoleDefinition::BuiltIn(_)),
+        rules: definition.rules().iter().map(RoleRule::to_string).collect(),
         bindings: Vec::new(),
     };
-    let built_in = Role::ALL.iter().map(|role| row(role.word(), Definition::BuiltIn(*role)));
+    let built_in = Role::ALL.iter().map(|role| row(role.as_str(), RoleDefinition::BuiltIn(*role)));
     let custom =
-        roles.custom().map(|role| row(role.name.as_str(), Definition::Custom(role.clone())));
+        roles.custom().map(|role| row(role.name.as_str(), RoleDefinition::Custom(role.clone())));
     let mut items: Vec<_> = built_in.chain(custom).collect();
     let read = Permission::new(Verb::Read, Kind::Role);
     for binding in roles.bindings().filter(|binding| caller.may(read, binding.project.as_ref())) {
@@ -63,17 +73,17 @@ pub(crate) async fn list_roles(
 pub(crate) async fn put_role(
     State(context): State<Context>,
     caller: Caller,
-    Segment(name): Segment<RoleName>,
+    PathParam(name): PathParam<RoleName>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
     JsonBody(ask): JsonBody<RoleRequest>,
 ) -> Result<StatusCode, Problem> {
-    context.secured(&caller)?;
+    context.require_secure(&caller)?;
     if !(1..=ROLE_RULES_MAX).contains(&ask.rules.len()) {
         let detail = format!("rules: must be 1 to {ROLE_RULES_MAX}, for example write:job:web-*");
         return Err(Problem::invalid(detail));
     }
-    let rules = ask.rules.iter().map(|rule| rule.parse()).collect::<Result<Vec<Rule>, _>>();
+    let rules = ask.rules.iter().map(|rule| rule.parse()).collect::<Result<Vec<RoleRule>, _>>();
     let rules = rules.map_err(|error| Problem::invalid(format!("rules: {error}")))?;
     caller.needs_rules(&rules, None, &format!("role {name} would have more than its author"))?;
     let (rules, changed_by) = (rules.into_iter().collect(), caller.name().to_owned());
@@ -91,22 +101,22 @@ pub(crate) async fn put_role(
 pub(crate) async fn remove_role(
     State(context): State<Context>,
     caller: Caller,
-    Segment(name): Segment<RoleName>,
+    PathParam(name): PathParam<RoleName>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<StatusCode, Problem> {
-    context.secured(&caller)?;
+    context.require_secure(&caller)?;
     context.propose(key, RoleChange::Remove(name).into()).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
 /// The binding of a request, if its caller may change bindings there.
-fn binding(caller: &Caller, role: RoleName, ask: &BindingRow) -> Result<Binding, Problem> {
+fn binding(caller: &Caller, role: RoleName, ask: &BindingRow) -> Result<RoleBinding, Problem> {
     let project = only_project(ask.project.as_deref())?;
-    let subject = Subject::seen_from(&project.clone().unwrap_or_default(), &ask.subject);
+    let subject = Subject::parse_relative(&project.clone().unwrap_or_default(), &ask.subject);
     let subject = subject.map_err(|error| Problem::invalid(format!("subject: {error}")))?;
     caller.needs(Permission::new(Verb::Write, Kind::Role), project.as_ref())?;
-    Ok(Binding { subject, role, project })
+    Ok(RoleBinding { subject, role, project })
 }
 
 /// Gives a role to a user, a group, a token or a job, in the whole cluster or in one project.
@@ -119,12 +129,12 @@ fn binding(caller: &Caller, role: RoleName, ask: &BindingRow) -> Result<Binding,
 pub(crate) async fn bind_role(
     State(context): State<Context>,
     caller: Caller,
-    Segment(name): Segment<RoleName>,
+    PathParam(name): PathParam<RoleName>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
     JsonBody(ask): JsonBody<BindingRow>,
 ) -> Result<Json<BindingRow>, Problem> {
-    context.secured(&caller)?;
+    context.require_secure(&caller)?;
     let binding = binding(&caller, name, &ask)?;
     // From then on, only those who have the role can change the job.
     if let Subject::Job(job) = &binding.subject {
@@ -135,8 +145,8 @@ pub(crate) async fn bind_role(
     }
     let definition = context.newest().await?.state.roles().definition(&binding.role);
     let definition = definition.ok_or_else(|| Problem::not_found("role", &binding.role))?;
-    let granted = Granted { binding, definition };
-    let Granted { binding: Binding { subject, role, project }, .. } = &granted;
+    let granted = GrantedRole { binding, definition };
+    let GrantedRole { binding: RoleBinding { subject, role, project }, .. } = &granted;
     caller.needs_rules(
         &granted.rules(),
         project.as_ref(),
@@ -157,12 +167,12 @@ pub(crate) async fn bind_role(
 pub(crate) async fn unbind_role(
     State(context): State<Context>,
     caller: Caller,
-    Segment(name): Segment<RoleName>,
+    PathParam(name): PathParam<RoleName>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
     JsonBody(ask): JsonBody<BindingRow>,
 ) -> Result<Json<BindingRow>, Problem> {
-    context.secured(&caller)?;
+    context.require_secure(&caller)?;
     let binding = binding(&caller, name, &ask)?;
     let row = BindingRow { subject: binding.subject.to_string(), ..ask };
     context.propose(key, RoleChange::Unbind(binding).into()).await?;

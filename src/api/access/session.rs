@@ -12,14 +12,17 @@ use crate::api::context::Context;
 use crate::api::error::Problem;
 use crate::api::extract::{NoIdempotencyKey, NoParams, Params};
 use crate::api::guard::{Caller, bearer};
+use crate::api::permissions::{Route, route};
 use crate::api::view::access::SessionOpened;
 use crate::api::view::problem::ProblemDetails;
-use crate::auth::session::{COOKIE, halves};
+use crate::auth::session::{COOKIE, split_secret};
 
-/// A browser forgets a session after this time.
-const DAYS: u32 = 30;
+pub(crate) const ROUTES: &[Route] = &[route!(open_session, Token), route!(close_session, Tls)];
 
-/// The header that keeps one half of a session, or forgets it.
+/// The lifetime of a session cookie.
+const COOKIE_DAYS: u32 = 30;
+
+/// The header that sets or clears the cookie with one half of a session.
 fn cookie(half: &str, seconds: u32) -> Result<HeaderValue, Problem> {
     let mut cookie = format!("{COOKIE}={half}; Path=/; Secure; HttpOnly; SameSite=Strict");
     let _ = write!(cookie, "; Max-Age={seconds}");
@@ -39,14 +42,14 @@ pub(crate) async fn open_session(
     Params(NoParams {}): Params<NoParams>,
     NoIdempotencyKey: NoIdempotencyKey,
 ) -> Result<Response, Problem> {
-    context.secured(&caller)?;
+    context.require_secure(&caller)?;
     let token = headers.get(header::AUTHORIZATION).and_then(|header| bearer(header.as_bytes()));
     let token = token.ok_or_else(|| {
         Problem::bad_request("a session needs a token: send the header Authorization: Bearer TOKEN")
     })?;
     let [kept, session] =
-        halves(token).map_err(|error| Problem::internal(format!("can't log in: {error}")))?;
-    let cookie = (header::SET_COOKIE, cookie(&kept, DAYS * 24 * 3600)?);
+        split_secret(token).map_err(|error| Problem::internal(format!("can't log in: {error}")))?;
+    let cookie = (header::SET_COOKIE, cookie(&kept, COOKIE_DAYS * 24 * 3600)?);
     Ok(([cookie], NO_STORE, Json(SessionOpened { session })).into_response())
 }
 

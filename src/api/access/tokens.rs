@@ -9,21 +9,28 @@ use serde_json::json;
 use crate::api::audit;
 use crate::api::context::{Context, Indexed};
 use crate::api::error::Problem;
-use crate::api::extract::{IdempotencyKey, JsonBody, NoParams, Params, Segment};
+use crate::api::extract::{IdempotencyKey, JsonBody, NoParams, Params, PathParam};
 use crate::api::guard::Caller;
 use crate::api::page;
+use crate::api::permissions::{Route, route};
 use crate::api::view::Page;
 use crate::api::view::access::{TokenBinding, TokenCreated, TokenRequest, TokenRow};
 use crate::api::view::problem::ProblemDetails;
 use crate::api::view::query::{List, WriteHeaders};
 use crate::auth::secret::{api_secret, digest};
 use crate::limits::API_TOKEN_MS_MAX;
-use crate::model::access::{ApiToken, Digest, EVERYBODY, Permission};
+use crate::model::access::{ANONYMOUS_TOKEN, ApiToken, Digest, Permission};
 use crate::model::name::TokenName;
 use crate::model::time::{Millis, Timestamp};
 use crate::state::State as ClusterState;
 use crate::state::access::AccessChange;
-use crate::state::roles::Granted;
+use crate::state::roles::GrantedRole;
+
+pub(crate) const ROUTES: &[Route] = &[
+    route!(list_tokens, Read, Token, Cluster),
+    route!(create_token, Write, Token, Cluster),
+    route!(revoke_token, Write, Token, Cluster),
+];
 
 /// For replies with a secret.
 pub(crate) const NO_STORE: [(HeaderName, HeaderValue); 1] =
@@ -39,8 +46,9 @@ pub(crate) async fn list_tokens(
     caller: Caller,
     Params(query): Params<List>,
 ) -> Result<Indexed<Page<TokenRow>>, Problem> {
-    context.secured(&caller)?;
-    let ask: page::Ask<TokenName> = page::ask(query.limit, query.cursor.as_deref())?;
+    context.require_secure(&caller)?;
+    let ask: page::PageRequest<TokenName> =
+        page::parse_request(query.limit, query.cursor.as_deref())?;
     let view = context.view(query.consistency).await?;
     let now = context.consensus.state_time();
     let tokens = view.state.access().tokens();
@@ -51,7 +59,7 @@ pub(crate) async fn list_tokens(
 }
 
 /// Creates an API token. Only the reply has its secret, so that a retry with the same
-/// Idempotency-Key is refused. Nobody can give a token more permissions than their own.
+/// Idempotency-Key is refused. A token can't get more permissions than the caller has.
 #[utoipa::path(
     post, path = "/v1/tokens", tag = "access", params(WriteHeaders),
     request_body = TokenRequest,
@@ -64,7 +72,7 @@ pub(crate) async fn create_token(
     IdempotencyKey(key): IdempotencyKey,
     JsonBody(ask): JsonBody<TokenRequest>,
 ) -> Result<Response, Problem> {
-    context.secured(&caller)?;
+    context.require_secure(&caller)?;
     let now = context.consensus.state_time();
     let mut token = token(&ask, now, caller.name())?;
     let state = context.newest().await?.state;
@@ -84,7 +92,7 @@ pub(crate) async fn create_token(
         caller.needs_granted(granted, &format!("token {} would have", token.name))?;
     }
     let project = token.project.as_ref();
-    for permission in Permission::every().filter(|one| token.allows(*one, project)) {
+    for permission in Permission::all().filter(|one| token.allows(*one, project)) {
         caller.needs(permission, project).map_err(|problem| {
             let detail = format!(
                 "token {} would have more permissions than its creator: {}",
@@ -94,7 +102,7 @@ pub(crate) async fn create_token(
         })?;
     }
     let secret = match token.name.as_str() {
-        EVERYBODY => None,
+        ANONYMOUS_TOKEN => None,
         _ => Some(api_secret().map_err(|error| Problem::internal(error.to_string()))?),
     };
     token.digest = secret.as_deref().map(|secret| digest(secret.as_bytes())).unwrap_or_default();
@@ -114,11 +122,11 @@ pub(crate) async fn create_token(
 pub(crate) async fn revoke_token(
     State(context): State<Context>,
     caller: Caller,
-    Segment(name): Segment<TokenName>,
+    PathParam(name): PathParam<TokenName>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<StatusCode, Problem> {
-    context.secured(&caller)?;
+    context.require_secure(&caller)?;
     context.change_access(key, AccessChange::RevokeToken { name }).await?;
     Ok(StatusCode::NO_CONTENT)
 }
@@ -126,7 +134,7 @@ pub(crate) async fn revoke_token(
 pub(super) fn row(token: &ApiToken, state: &ClusterState, now: Timestamp) -> TokenRow {
     let memberships = state.projects().memberships(&token.name).filter(|_| token.holder.is_none());
     let memberships = memberships.into_iter().flatten();
-    let binding = |Granted { binding, .. }| TokenBinding {
+    let binding = |GrantedRole { binding, .. }| TokenBinding {
         role: binding.role.to_string(),
         project: binding.project.map(|project| project.to_string()),
     };
@@ -141,7 +149,7 @@ pub(super) fn row(token: &ApiToken, state: &ClusterState, now: Timestamp) -> Tok
         created_by: token.created_by.clone(),
         expires_at: token.expires_at.map(Into::into),
         expired: token.has_expired(now),
-        user: token.holder.as_ref().map(|_| token.who()),
+        user: token.holder.as_ref().map(|_| token.audit_name()),
     }
 }
 
@@ -177,14 +185,14 @@ fn invalid(field: &str, error: impl std::fmt::Display) -> Problem {
     Problem::invalid(format!("{field}: {error}"))
 }
 
-/// The field `ttl`: how long something is valid, up to `most` milliseconds.
-pub(crate) fn ttl(text: Option<&str>, most: u64) -> Result<Option<Millis>, Problem> {
+/// Parses the field `ttl`, which may be up to `max` milliseconds.
+pub(crate) fn ttl(text: Option<&str>, max: u64) -> Result<Option<Millis>, Problem> {
     let Some(text) = text else { return Ok(None) };
     let ttl: Millis = text.parse().map_err(|error| invalid("ttl", error))?;
-    if (1..=most).contains(&ttl.0) {
+    if (1..=max).contains(&ttl.0) {
         return Ok(Some(ttl));
     }
-    Err(Problem::invalid(format!("ttl: {text} is out of range; must be 1ms to {}", Millis(most))))
+    Err(Problem::invalid(format!("ttl: {text} is out of range; must be 1ms to {}", Millis(max))))
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! `/v1/whoami` and `/v1/can`: who the caller is, and what they may do.
+//! `/v1/whoami` and `/v1/can`: the caller's identity and permissions.
 
 use std::collections::BTreeSet;
 
@@ -7,12 +7,15 @@ use axum::Json;
 use crate::api::context::project;
 use crate::api::error::Problem;
 use crate::api::extract::{NoParams, Params};
-use crate::api::guard::{Caller, described};
+use crate::api::guard::{Caller, describe_token};
+use crate::api::permissions::{Route, route};
 use crate::api::view::access::{CanQuery, CanReply, Whoami};
 use crate::api::view::problem::ProblemDetails;
 use crate::model::access::{Permission, Role};
 use crate::model::name::ProjectName;
 use crate::model::role::Subject;
+
+pub(crate) const ROUTES: &[Route] = &[route!(whoami, Token), route!(can, Token)];
 
 /// The caller's token and permissions.
 #[utoipa::path(
@@ -26,7 +29,7 @@ pub(crate) async fn whoami(
     let token = caller.token()?;
     let project = token.and_then(|token| token.project.as_ref());
     let allowed = |project| {
-        let all = Permission::every().filter(|one| caller.may(*one, project));
+        let all = Permission::all().filter(|one| caller.may(*one, project));
         all.map(|one| one.to_string()).collect()
     };
     let projects = caller.projects();
@@ -35,7 +38,8 @@ pub(crate) async fn whoami(
         user.groups.iter().map(|group| Subject::Group(user.issuer.clone(), group.clone()))
     });
     let role_in = |project: &ProjectName| {
-        let member = caller.roles.as_ref().and_then(|all| all.get(project)).map(|role| role.word());
+        let member =
+            caller.roles.as_ref().and_then(|all| all.get(project)).map(|role| role.as_str());
         let bound = caller.granted.iter().map(|one| &one.binding);
         let bound = bound.filter(|binding| binding.project.as_ref() == Some(project));
         let all: BTreeSet<_> =
@@ -74,7 +78,7 @@ pub(crate) async fn can(
     let allowed = checked.is_ok();
     let reason = match (checked, caller.token()?) {
         (Err(problem), _) => problem.detail,
-        (Ok(()), Some(token)) => format!("{} allows {permission}", described(token)),
+        (Ok(()), Some(token)) => format!("{} allows {permission}", describe_token(token)),
         (Ok(()), None) => {
             "tokens are not checked: this server runs with --insecure or --accept-insecure"
                 .to_owned()

@@ -6,28 +6,28 @@
 
 use serde_json::{Value, json};
 
-use crate::api::access::issuer_row;
+use crate::api::access::issuers::issuer_row;
 use crate::api::view::audit::AuditedJob;
+use crate::api::view::policy::PolicyRow;
 use crate::api::view::project::ALL_PROJECTS;
-use crate::api::view::rules::PolicyRow;
 use crate::api::view::time::Time;
 use crate::auth::secret::digest;
 use crate::model::access::ApiToken;
 use crate::model::issuer::Issuer;
 use crate::model::name::JobId;
-use crate::model::project::Edit;
+use crate::model::project::SettingsPatch;
 use crate::model::quota::QuotaEdit;
-use crate::model::role::Binding;
+use crate::model::role::RoleBinding;
 use crate::model::variable::Layer;
 use crate::state::Command;
 use crate::state::access::AccessChange;
 use crate::state::certificates::CertificateChange;
-use crate::state::marathon::{Deploy, MarathonChange};
-use crate::state::ownership::{NameAction, Sharing};
+use crate::state::marathon::{MarathonChange, MarathonDeploy};
+use crate::state::ownership::{NameAction, SharedWith};
+use crate::state::policies::PolicyChange;
 use crate::state::projects::ProjectChange;
 use crate::state::roles::RoleChange;
-use crate::state::rules::RuleChange;
-use crate::state::runs::{RunChange, Verb};
+use crate::state::runs::{RunChange, RunVerb};
 use crate::state::secrets::SecretChange;
 use crate::state::variables::{VariableChange, VariableEdit};
 use crate::state::znodes::ZkImportStep;
@@ -54,7 +54,9 @@ pub(super) fn of(command: &Command) -> Value {
         Command::PutVariable { project, path, .. } | Command::DeleteVariable { project, path, .. } => {
             json!({ "project": project, "variable": path.as_str() })
         }
-        Command::RestoreCommit { length, checksum } => snapshot(*length, *checksum),
+        Command::RestoreCommit { length, checksum, keep_zk } => {
+            with(snapshot(*length, *checksum), json!({ "keep_zk": flag(*keep_zk) }))
+        }
         Command::SetTime { from, to } => json!({ "from": Time(*from), "to": Time(*to) }),
         Command::ImportZk { step, .. } => import(step),
         Command::ChangeAccess(change) => access(change),
@@ -99,9 +101,9 @@ pub(super) fn of(command: &Command) -> Value {
 }
 
 /// The versions that a request to Marathon's API gives its jobs, if it is accepted.
-pub(super) fn versions(deploy: &Deploy) -> Vec<AuditedJob> {
+pub(super) fn versions(deploy: &MarathonDeploy) -> Vec<AuditedJob> {
     let written = deploy.writes.iter().filter(|write| write.after.is_some());
-    written.map(|write| super::audited(&write.job, write.if_version + 1)).collect()
+    written.map(|write| super::audited_job(&write.job, write.if_version + 1)).collect()
 }
 
 fn with(mut details: Value, more: Value) -> Value {
@@ -165,7 +167,7 @@ fn role(change: &RoleChange) -> Value {
         RoleChange::Put(role) => json!({ "role": role.name, "rules": role.rules }),
         RoleChange::Remove(name) => json!({ "role": name }),
         RoleChange::Bind(binding) | RoleChange::Unbind(binding) => {
-            let Binding { subject, role, project } = binding;
+            let RoleBinding { subject, role, project } = binding;
             json!({ "subject": subject, "role": role, "project": project })
         }
         RoleChange::PutIssuer(new) => issuer(new),
@@ -199,19 +201,20 @@ fn project(change: &ProjectChange) -> Value {
                 NameAction::Unshare(sharing) => ("unshare", Some(sharing)),
             };
             let other = sharing.map(|sharing| match sharing {
-                Sharing::Project(project) => project.as_str(),
-                Sharing::All => ALL_PROJECTS,
+                SharedWith::Project(project) => project.as_str(),
+                SharedWith::All => ALL_PROJECTS,
             });
-            json!({ "action": action, name.kind.word(): name.text, "with": other })
+            json!({ "action": action, name.kind.as_str(): name.text, "with": other })
         }
         ProjectChange::Start | ProjectChange::Complete => Value::Null,
     }
 }
 
-fn settings(edit: &Edit) -> Value {
+fn settings(edit: &SettingsPatch) -> Value {
     let amounts = |quota: &QuotaEdit| -> Value {
         let each = quota.iter();
-        each.map(|(of, amount)| (of.word(), json!(amount.map(|amount| of.text(amount))))).collect()
+        each.map(|(of, amount)| (of.as_str(), json!(amount.map(|amount| of.format_amount(amount)))))
+            .collect()
     };
     let readable = json!({
         "defaults": amounts(&edit.defaults),
@@ -223,9 +226,9 @@ fn settings(edit: &Edit) -> Value {
     with(json!(edit), readable)
 }
 
-fn policy(change: &RuleChange) -> Value {
+fn policy(change: &PolicyChange) -> Value {
     match change {
-        RuleChange::Put(policies) => {
+        PolicyChange::Put(policies) => {
             let each = policies.iter().map(|policy| {
                 let PolicyRow { policy, project, rules, scanner } = PolicyRow::from(&**policy);
                 let name = project.map_or(policy.clone(), |project| format!("{project}/{policy}"));
@@ -233,8 +236,8 @@ fn policy(change: &RuleChange) -> Value {
             });
             json!({ "policies": each.collect::<Value>() })
         }
-        RuleChange::Remove((project, name)) => json!({ "project": project, "policy": name }),
-        RuleChange::Ask(_) | RuleChange::Judge(..) => Value::Null,
+        PolicyChange::Remove((project, name)) => json!({ "project": project, "policy": name }),
+        PolicyChange::Ask(_) | PolicyChange::Judge(..) => Value::Null,
     }
 }
 
@@ -257,9 +260,10 @@ fn secret(change: &SecretChange) -> Value {
         SecretChange::Put { id, .. } | SecretChange::Remove { id } => {
             json!({ "project": id.project, "secret": id.name.as_str() })
         }
-        SecretChange::RestoreWithoutKeys { length, checksum } => {
-            with(snapshot(*length, *checksum), json!({ "without_keyring": true }))
-        }
+        SecretChange::RestoreWithoutKeys { length, checksum, keep_zk } => with(
+            snapshot(*length, *checksum),
+            json!({ "without_keyring": true, "keep_zk": flag(*keep_zk) }),
+        ),
         SecretChange::Keys { .. } | SecretChange::Reseal { .. } => Value::Null,
     }
 }
@@ -287,10 +291,10 @@ fn run(change: &RunChange) -> Value {
         ),
         RunChange::Control { of, verb, .. } => {
             let action = match verb {
-                Verb::Pause => "pause",
-                Verb::Resume => "resume",
-                Verb::Cancel => "cancel",
-                Verb::CancelNow => "cancel now",
+                RunVerb::Pause => "pause",
+                RunVerb::Resume => "resume",
+                RunVerb::Cancel => "cancel",
+                RunVerb::CancelNow => "cancel now",
             };
             json!({ "project": of.project, "job": of.job, "run": of.run, "action": action })
         }
@@ -302,7 +306,7 @@ fn run(change: &RunChange) -> Value {
 
 fn marathon(change: &MarathonChange) -> Value {
     match change {
-        MarathonChange::Deploy(Deploy { writes, groups, .. }) => {
+        MarathonChange::Deploy(MarathonDeploy { writes, groups, .. }) => {
             let apps = |stay| {
                 texts(writes.iter().filter(|one| one.after.is_some() == stay).map(|one| &one.id))
             };
@@ -339,7 +343,10 @@ fn import(step: &ZkImportStep) -> Value {
         ZkImportStep::Copied { .. } => ("copied", Value::Null),
         ZkImportStep::Exact { .. } => ("exact", Value::Null),
         ZkImportStep::Compare => ("compare", Value::Null),
-        ZkImportStep::CutOver { .. } => ("cut_over", Value::Null),
+        ZkImportStep::CutOver { grace, .. } => {
+            ("cut_over", json!({ "grace": grace.map(|grace| grace.to_string()) }))
+        }
+        ZkImportStep::SourceSettings { .. } => ("source_settings", Value::Null),
         ZkImportStep::CallOff => ("call_off", Value::Null),
         ZkImportStep::PortsOpen { .. } => ("ports_open", Value::Null),
         ZkImportStep::Finish => ("finish", Value::Null),

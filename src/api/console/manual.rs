@@ -5,10 +5,13 @@ use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 
 use crate::api::error::Problem;
-use crate::api::extract::{NoParams, Params, Segment};
+use crate::api::extract::{NoParams, Params, PathParam};
+use crate::api::permissions::{Route, route};
 use crate::manual::{PAGES, Page, page};
 use crate::view::manual::{ListManual, ManualRow};
 use crate::view::problem::ProblemDetails;
+
+pub(crate) const ROUTES: &[Route] = &[route!(list_manual, Token), route!(read_manual, Token)];
 
 fn row(page: &Page, section: Option<&str>) -> ManualRow {
     ManualRow {
@@ -42,7 +45,7 @@ pub(crate) async fn list_manual(Params(query): Params<ListManual>) -> Json<Vec<M
     responses((status = 200, body = String, content_type = "text/markdown"), (status = "4XX", body = ProblemDetails, content_type = "application/problem+json")),
 )]
 pub(crate) async fn read_manual(
-    Segment(name): Segment<String>,
+    PathParam(name): PathParam<String>,
     Params(NoParams {}): Params<NoParams>,
 ) -> Result<Response, Problem> {
     let found = page(&name).ok_or_else(|| Problem::not_found("manual page", &name))?;

@@ -1,14 +1,19 @@
-//! `/` and `/ui/`: the console's files. Without a token, since they tell nothing about a cluster.
+//! `/` and `/ui/`: the console's files. They need no token, since they reveal nothing about a
+//! cluster.
 
 use axum::extract::Path;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 
 use crate::api::error::Problem;
-use crate::console_files::{ASSETS, File, INDEX, file};
+use crate::api::permissions::{Route, route};
+use crate::console_files::{ASSETS, INDEX, StaticFile, file};
 
-/// Nothing but the files of this server, and no script in a page. The terminal and the editor add styles.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; \
+pub(crate) const ROUTES: &[Route] = &[route!(read_home, Tls), route!(read_page, Tls)];
+
+/// Allows only files of this server, and no inline scripts. The terminal and the editor add inline
+/// styles.
+const CSP: &str = "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; \
      img-src 'self' data:; connect-src 'self'; base-uri 'none'; form-action 'none'; \
      frame-ancestors 'none'";
 
@@ -16,7 +21,7 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self' 'u
 #[utoipa::path(get, path = "/", tag = "console", responses((status = 200, body = String, content_type = "text/html")))]
 pub(crate) async fn read_home(headers: HeaderMap) -> Result<Response, Problem> {
     let page = file(INDEX).ok_or_else(|| Problem::internal("the console is missing (bug)"))?;
-    Ok(answer(page, &headers))
+    Ok(file_response(page, &headers))
 }
 
 /// A file of the console, or the console itself, which shows the page of that path.
@@ -30,34 +35,36 @@ pub(crate) async fn read_page(
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     match file(&path) {
-        Some(found) => Ok(answer(found, &headers)),
+        Some(found) => Ok(file_response(found, &headers)),
         // Of another release: its page has to be loaded again.
         None if path.starts_with(ASSETS) => Err(Problem::not_found("file", path)),
         None => read_home(headers).await,
     }
 }
 
-fn answer(file: &'static File, headers: &HeaderMap) -> Response {
+fn file_response(file: &'static StaticFile, headers: &HeaderMap) -> Response {
     let text = |name: HeaderName| headers.get(name).and_then(|value| value.to_str().ok());
     let fixed = |name: HeaderName, value: &'static str| (name, HeaderValue::from_static(value));
-    let cached = match file.name.starts_with(ASSETS) {
-        true => "public, max-age=31536000, immutable",
-        false => "no-cache",
+    let cached = if file.name.starts_with(ASSETS) {
+        "public, max-age=31536000, immutable"
+    } else {
+        "no-cache"
     };
     let about = [
-        fixed(header::CONTENT_TYPE, file.kind()),
-        fixed(header::ETAG, file.tag),
+        fixed(header::CONTENT_TYPE, file.media_type()),
+        fixed(header::ETAG, file.etag),
         fixed(header::CACHE_CONTROL, cached),
         fixed(header::VARY, "accept-encoding"),
-        fixed(header::CONTENT_SECURITY_POLICY, POLICY),
+        fixed(header::CONTENT_SECURITY_POLICY, CSP),
         fixed(header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
         fixed(header::REFERRER_POLICY, "no-referrer"),
     ];
-    if text(header::IF_NONE_MATCH).is_some_and(|known| known.contains(file.tag)) {
+    if text(header::IF_NONE_MATCH).is_some_and(|known| known.contains(file.etag)) {
         return (StatusCode::NOT_MODIFIED, about).into_response();
     }
-    match text(header::ACCEPT_ENCODING).is_some_and(|known| known.contains("gzip")) {
-        true => (about, [fixed(header::CONTENT_ENCODING, "gzip")], file.packed).into_response(),
-        false => (about, file.plain()).into_response(),
+    if text(header::ACCEPT_ENCODING).is_some_and(|known| known.contains("gzip")) {
+        (about, [fixed(header::CONTENT_ENCODING, "gzip")], file.gzipped).into_response()
+    } else {
+        (about, file.decompressed()).into_response()
     }
 }

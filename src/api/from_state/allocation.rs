@@ -10,13 +10,15 @@ use crate::model::allocation::{
 use crate::model::job::JobKind;
 use crate::model::name::{AllocId, JobId, NodeName, TaskName};
 use crate::planner::dependencies::waits_for;
-use crate::planner::scheduler::{Explanation, explain, explain_replica, refusal_when_empty};
+use crate::planner::scheduler::{
+    PlacementExplanation, explain, explain_replica, refusal_when_empty,
+};
 use crate::state::{Job, State};
 use crate::view::allocation::{AllocationRow, AllocationStatus, CheckRow, NoteRow, TaskRow};
 
 /// The sort key of an entry; a cursor contains one.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Key {
+pub(crate) struct AllocationKey {
     pub(crate) job: JobId,
     pub(crate) index: u32,
     /// Unplaced replicas sort after placed ones.
@@ -27,34 +29,36 @@ const NOT_PLACED: AllocId = AllocId(u64::MAX);
 
 /// An entry of the list: an allocation or an unplaced replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Entry {
-    pub(crate) key: Key,
+pub(crate) struct AllocationEntry {
+    pub(crate) key: AllocationKey,
     /// For an unplaced replica of a system job: its node.
     node: Option<NodeName>,
 }
 
-impl Entry {
+impl AllocationEntry {
     pub(crate) fn placed(alloc: &Allocation) -> Self {
-        let key = Key { job: alloc.job.clone(), index: alloc.index, alloc: alloc.id };
+        let key = AllocationKey { job: alloc.job.clone(), index: alloc.index, alloc: alloc.id };
         Self { key, node: None }
     }
 
-    fn missing(job: &JobId, index: u32, node: Option<NodeName>) -> Self {
-        Self { key: Key { job: job.clone(), index, alloc: NOT_PLACED }, node }
+    fn unplaced(job: &JobId, index: u32, node: Option<NodeName>) -> Self {
+        Self { key: AllocationKey { job: job.clone(), index, alloc: NOT_PLACED }, node }
     }
 }
 
 /// A job's entries in order: each desired replica, those still stopping, and the runs of a finished
 /// batch job; with `all`, also every ended allocation that is kept.
-pub(crate) fn entries(state: &State, id: &JobId, job: &Job, all: bool) -> Vec<Entry> {
-    let mut entries: Vec<Entry> = match job.spec().kind {
+pub(crate) fn entries(state: &State, id: &JobId, job: &Job, all: bool) -> Vec<AllocationEntry> {
+    let mut entries: Vec<AllocationEntry> = match job.spec().kind {
         JobKind::System => of_system(state, id, job),
         _ => of_replicas(state, id, job),
     };
     let shown: BTreeSet<AllocId> = entries.iter().map(|entry| entry.key.alloc).collect();
     let others = state.allocs_of(id).filter(|alloc| all || !alloc.ended());
     entries.extend(
-        others.filter(|alloc| !shown.contains(&alloc.id)).map(|alloc| Entry::placed(alloc)),
+        others
+            .filter(|alloc| !shown.contains(&alloc.id))
+            .map(|alloc| AllocationEntry::placed(alloc)),
     );
     entries.sort_by(|left, right| left.key.cmp(&right.key));
     entries
@@ -84,19 +88,19 @@ pub(crate) fn runs_version(job: &Job, alloc: &Allocation, version: u64) -> bool 
         || (job.version(version).is_some() && job.runs_alike(version, alloc.version))
 }
 
-fn of_replicas(state: &State, id: &JobId, job: &Job) -> Vec<Entry> {
+fn of_replicas(state: &State, id: &JobId, job: &Job) -> Vec<AllocationEntry> {
     let newest = newest(state, id);
     if !job.active() {
         // A finished batch job shows its runs.
         let shown = newest.values().filter(|alloc| job.outcome.is_some() || !alloc.ended());
-        return shown.map(|alloc| Entry::placed(alloc)).collect();
+        return shown.map(|alloc| AllocationEntry::placed(alloc)).collect();
     }
     (0..job.replicas())
         .map(|index| match newest.get(&index) {
             Some(alloc) if !alloc.ended() || gave_up(job, alloc) || is_done(job, alloc) => {
-                Entry::placed(alloc)
+                AllocationEntry::placed(alloc)
             }
-            _ => Entry::missing(id, index, None),
+            _ => AllocationEntry::unplaced(id, index, None),
         })
         .collect()
 }
@@ -114,7 +118,7 @@ pub(super) fn is_steady(state: &State, job: &Job, alloc: &Allocation) -> bool {
 }
 
 /// How many more replicas of a job may be placed now: batch jobs have a limit.
-pub(super) fn at_once(state: &State, id: &JobId, job: &Job) -> usize {
+pub(super) fn placeable_now(state: &State, id: &JobId, job: &Job) -> usize {
     match job.spec().kind {
         JobKind::Batch { parallelism, .. } => {
             let live = state.allocs_of(id).filter(|alloc| !alloc.ended()).count();
@@ -131,7 +135,7 @@ pub(super) fn gave_up(job: &Job, alloc: &Allocation) -> bool {
         && job.runs_current(alloc.version)
 }
 
-fn of_system(state: &State, id: &JobId, job: &Job) -> Vec<Entry> {
+fn of_system(state: &State, id: &JobId, job: &Job) -> Vec<AllocationEntry> {
     if !job.active() {
         return Vec::new();
     }
@@ -147,42 +151,44 @@ fn of_system(state: &State, id: &JobId, job: &Job) -> Vec<Entry> {
         }
     }
     let mut free = (0..).filter(|index| !taken.contains(index));
-    wanted_nodes(state, job)
+    target_nodes(state, job)
         .filter_map(|node| match on.get(&node) {
-            Some(alloc) if !alloc.ended() || gave_up(job, alloc) => Some(Entry::placed(alloc)),
-            _ => Some(Entry::missing(id, free.next()?, Some(node.clone()))),
+            Some(alloc) if !alloc.ended() || gave_up(job, alloc) => {
+                Some(AllocationEntry::placed(alloc))
+            }
+            _ => Some(AllocationEntry::unplaced(id, free.next()?, Some(node.clone()))),
         })
         .collect()
 }
 
 /// The nodes that a system job should run on.
-pub(super) fn wanted_nodes<'s>(
+pub(super) fn target_nodes<'s>(
     state: &'s State,
     job: &'s Job,
 ) -> impl Iterator<Item = &'s NodeName> {
     let active = job.active();
     state
         .nodes()
-        .filter(move |node| active && node.takes_work())
+        .filter(move |node| active && node.is_schedulable())
         .filter(|node| refusal_when_empty(state, job.spec(), node).is_none())
         .map(|node| &node.name)
 }
 
 /// Converts entries to rows; asks the scheduler at most once per job.
 #[derive(Debug)]
-pub(crate) struct Rows<'s> {
+pub(crate) struct RowBuilder<'s> {
     state: &'s State,
     /// Why nodes can't take replicas of a job, and how many may be placed now.
-    explained: BTreeMap<JobId, (Explanation, usize)>,
+    explained: BTreeMap<JobId, (PlacementExplanation, usize)>,
 }
 
-impl<'s> Rows<'s> {
+impl<'s> RowBuilder<'s> {
     pub(crate) fn new(state: &'s State) -> Self {
         Self { state, explained: BTreeMap::new() }
     }
 
     /// The entry as a row; none if it no longer exists.
-    pub(crate) fn row(&mut self, entry: &Entry) -> Option<AllocationRow> {
+    pub(crate) fn row(&mut self, entry: &AllocationEntry) -> Option<AllocationRow> {
         if entry.key.alloc != NOT_PLACED {
             return self.state.alloc(entry.key.alloc).map(|alloc| row(self.state, alloc));
         }
@@ -191,7 +197,7 @@ impl<'s> Rows<'s> {
         let explain_this = || explain_replica(self.state, job.spec(), index, None);
         let own_home = job.spec().has_local_data() && job.homes.contains_key(&index);
         let (shared, at_once) = self.explained.entry(entry.key.job.clone()).or_insert_with(|| {
-            (explain(self.state, job.spec()), at_once(self.state, &entry.key.job, job))
+            (explain(self.state, job.spec()), placeable_now(self.state, &entry.key.job, job))
         });
         let explanation = if own_home { &explain_this() } else { &*shared };
         Some(AllocationRow {
@@ -201,7 +207,7 @@ impl<'s> Rows<'s> {
             id: None,
             node: entry.node.as_ref().map(ToString::to_string),
             version: job.current().version,
-            state: AllocStatus::Pending.word().to_owned(),
+            state: AllocStatus::Pending.as_str().to_owned(),
             health: "unknown".to_owned(),
             ready: false,
             gave_up: false,
@@ -217,16 +223,16 @@ impl<'s> Rows<'s> {
             message: match (waits_for(self.state, job), at_once) {
                 (Some(why), _) => why,
                 (None, 0) => "queued: parallelism reached".to_owned(),
-                (None, _) => why_missing(explanation),
+                (None, _) => unplaced_reason(explanation),
             },
         })
     }
 }
 
 /// Why a replica is not placed.
-fn why_missing(explanation: &Explanation) -> String {
+fn unplaced_reason(explanation: &PlacementExplanation) -> String {
     let refusals = &explanation.refusals;
-    if refusals.main().is_some_and(|refusal| refusal.is_whole_story()) {
+    if refusals.most_frequent().is_some_and(|refusal| refusal.applies_to_all_nodes()) {
         refusals.to_string()
     } else if explanation.fits.is_empty() {
         format!("can't be placed ({refusals})")
@@ -236,10 +242,10 @@ fn why_missing(explanation: &Explanation) -> String {
 }
 
 /// Its state; `stopping` from the order to stop until it has ended.
-pub(crate) fn word(alloc: &Allocation) -> &'static str {
+pub(crate) fn state_name(alloc: &Allocation) -> &'static str {
     match alloc.desired {
         Desired::Stop(_) if !alloc.ended() => "stopping",
-        _ => alloc.status.word(),
+        _ => alloc.status.as_str(),
     }
 }
 
@@ -252,13 +258,13 @@ pub(crate) fn row(state: &State, alloc: &Allocation) -> AllocationRow {
         id: Some(alloc.id.to_string()),
         node: Some(alloc.node.to_string()),
         version: alloc.version,
-        state: word(alloc).to_owned(),
-        health: alloc.health.word().to_owned(),
+        state: state_name(alloc).to_owned(),
+        health: alloc.health.as_str().to_owned(),
         ready: alloc.available(),
         gave_up: alloc.gave_up,
         moving: alloc.moving.as_ref().map(|to| to.reason.sentence().to_owned()),
-        checks: in_order(state, alloc).flat_map(|(name, task)| checks(name, task)).collect(),
-        container_id: in_order(state, alloc).find_map(|(_, task)| task.container_id.clone()),
+        checks: ordered_tasks(state, alloc).flat_map(|(name, task)| checks(name, task)).collect(),
+        container_id: ordered_tasks(state, alloc).find_map(|(_, task)| task.container_id.clone()),
         ports: alloc.grant.ports.iter().map(|(name, port)| (name.to_string(), *port)).collect(),
         address: state.node(&alloc.node).map(|node| node.address.clone()),
         port_addresses: port_addresses(state, alloc),
@@ -269,7 +275,7 @@ pub(crate) fn row(state: &State, alloc: &Allocation) -> AllocationRow {
     }
 }
 
-/// The ports that the job publishes on an address of its own choice.
+/// The ports that the job publishes on an explicit address.
 fn port_addresses(state: &State, alloc: &Allocation) -> BTreeMap<String, String> {
     let tasks = state.spec_of(alloc).map(|spec| &spec.tasks);
     let addresses = tasks.into_iter().flatten().flat_map(|task| &task.options.addresses);
@@ -289,7 +295,7 @@ pub(super) fn message(alloc: &Allocation) -> String {
 }
 
 /// Its tasks, in the order of the job file.
-pub(super) fn in_order<'s>(
+pub(super) fn ordered_tasks<'s>(
     state: &'s State,
     alloc: &'s Allocation,
 ) -> impl Iterator<Item = (&'s TaskName, &'s TaskState)> {
@@ -304,7 +310,9 @@ pub(super) fn in_order<'s>(
 pub(crate) fn status(state: &State, alloc: &Allocation) -> AllocationStatus {
     AllocationStatus {
         row: row(state, alloc),
-        tasks: in_order(state, alloc).map(|(name, task)| task_row(name.as_str(), task)).collect(),
+        tasks: ordered_tasks(state, alloc)
+            .map(|(name, task)| task_row(name.as_str(), task))
+            .collect(),
         reserved: alloc.reserved.into(),
         gpus: alloc.grant.gpus.clone(),
         stop_reason: match alloc.desired {

@@ -4,7 +4,7 @@ use super::job::failures_of_version;
 use crate::model::deployment::{Deployment, DeploymentStatus};
 use crate::model::job::UpdateStrategy;
 use crate::model::time::Timestamp;
-use crate::planner::progress::{Progress, progress};
+use crate::planner::progress::{ProgressReport, progress};
 use crate::state::{Job, State};
 use crate::view::deployment::{DeploymentProgress, DeploymentRow, DeploymentWait};
 
@@ -33,9 +33,9 @@ pub(crate) fn row(state: &State, now: Timestamp, deployment: &Deployment) -> Dep
         version: deployment.version,
         from: deployment.from,
         strategy: job
-            .map_or("", |job| job.spec_of(deployment.version).update.strategy.word())
+            .map_or("", |job| job.spec_of(deployment.version).update.strategy.as_str())
             .to_owned(),
-        status: deployment.status.word().to_owned(),
+        status: deployment.status.as_str().to_owned(),
         reason: deployment.reason.clone(),
         progress: progress.as_ref().map(|progress| DeploymentProgress {
             wanted: progress.wanted,
@@ -72,7 +72,12 @@ pub(crate) fn status(state: &State, now: Timestamp, deployment: &Deployment) -> 
 }
 
 /// Whether it is only waiting for a manual or timed promotion.
-fn needs_promotion(state: &State, job: &Job, deployment: &Deployment, progress: &Progress) -> bool {
+fn needs_promotion(
+    state: &State,
+    job: &Job,
+    deployment: &Deployment,
+    progress: &ProgressReport,
+) -> bool {
     deployment.status == DeploymentStatus::Running
         && job.spec().update.strategy != UpdateStrategy::Rolling
         && deployment.promoted_at.is_none()

@@ -2,8 +2,8 @@
 
 use serde_json::{Map, Value};
 
+use crate::jobfile::writer::HIDDEN_FIELDS;
 use crate::view::job::FieldChange;
-use crate::view::job_file::HIDDEN_FIELDS;
 
 /// Replaces the values of secret fields.
 const HIDDEN: &str = "(hidden)";
@@ -41,9 +41,10 @@ fn compare(
                     .iter()
                     .any(|end| field.ends_with(end) && !field.contains("config."));
             // An address, unless it is the name of a secret.
-            let hidden = match field.starts_with("on_failure.webhook") {
-                true => name == "webhook" && value.is_string(),
-                false => HIDDEN_FIELDS.contains(&name) && !is_name,
+            let hidden = if field.starts_with("on_failure.webhook") {
+                name == "webhook" && value.is_string()
+            } else {
+                HIDDEN_FIELDS.contains(&name) && !is_name
             };
             if hidden { Value::from(HIDDEN) } else { value.clone() }
         };

@@ -5,7 +5,7 @@ use crate::model::allocation::{Allocation, Desired};
 use crate::model::job::JobKind;
 use crate::model::node::{Drain, Node};
 use crate::model::time::Timestamp;
-use crate::planner::scheduler::{Refusal, explain_replica};
+use crate::planner::scheduler::{NodeRefusal, explain_replica};
 use crate::state::{Job, State};
 use crate::view::node::{DrainLeft, DrainRow};
 
@@ -13,7 +13,7 @@ use crate::view::node::{DrainLeft, DrainRow};
 pub(super) fn row(state: &State, now: Timestamp, node: &Node, drain: &Drain) -> DrainRow {
     let deadline = drain.deadline.map(|deadline| drain.since + deadline);
     let on_it = state.allocs_on(&node.name).filter(|alloc| !alloc.ended());
-    let mut left: Vec<_> = on_it.map(|alloc| one(state, node, drain, alloc)).collect();
+    let mut left: Vec<_> = on_it.map(|alloc| remaining_row(state, node, drain, alloc)).collect();
     left.sort_by_key(|left| left.moves);
     DrainRow {
         since: drain.since.into(),
@@ -23,7 +23,7 @@ pub(super) fn row(state: &State, now: Timestamp, node: &Node, drain: &Drain) -> 
     }
 }
 
-fn one(state: &State, node: &Node, drain: &Drain, alloc: &Allocation) -> DrainLeft {
+fn remaining_row(state: &State, node: &Node, drain: &Drain, alloc: &Allocation) -> DrainLeft {
     let (moves, what) = match (&alloc.desired, state.job(&alloc.job)) {
         (Desired::Stop(reason), _) => (true, format!("is stopping: {}", reason.sentence())),
         (Desired::Run, None) => (true, "is about to be stopped".to_owned()),
@@ -49,7 +49,7 @@ fn one(state: &State, node: &Node, drain: &Drain, alloc: &Allocation) -> DrainLe
             _ => format!("{name} {what}"),
         },
         moves,
-        alone: matches!(kind, Some(JobKind::Service { .. })) && alloc.wanted(),
+        alone: matches!(kind, Some(JobKind::Service { .. })) && alloc.is_active(),
     }
 }
 
@@ -60,7 +60,7 @@ fn of_service(state: &State, node: &Node, job: &Job, alloc: &Allocation) -> (boo
     }
     let replacement = state.allocs_of(&alloc.job).find(|other| {
         other.index == alloc.index
-            && other.wanted()
+            && other.is_active()
             && other.id > alloc.id
             && other.node != node.name
     });
@@ -70,15 +70,17 @@ fn of_service(state: &State, node: &Node, job: &Job, alloc: &Allocation) -> (boo
     }
     let explanation = explain_replica(state, spec, alloc.index, Some(alloc));
     if explanation.fits.iter().any(|other| *other != node.name) {
-        let most = spec.update.max_parallel;
-        let turn = if most == 1 { "one moves".to_owned() } else { format!("{most} move") };
+        let max_parallel = spec.max_parallel(job.replicas());
+        let turn =
+            if max_parallel == 1 { "one moves".to_owned() } else { format!("{max_parallel} move") };
         return (true, format!("waits for its turn: {turn} at a time"));
     }
     if state.nodes().count() == 1 {
         return (false, "can't move: there is no other node".to_owned());
     }
     // The refusal of the draining node itself does not count.
-    let own = |refusal: &Refusal| matches!(refusal, Refusal::Draining | Refusal::Leaving);
+    let own =
+        |refusal: &NodeRefusal| matches!(refusal, NodeRefusal::Draining | NodeRefusal::Leaving);
     let mut mine = 1;
     let mut others = Vec::new();
     for (refusal, count) in explanation.refusals.counts() {
@@ -88,8 +90,10 @@ fn of_service(state: &State, node: &Node, job: &Job, alloc: &Allocation) -> (boo
         }
     }
     let why = match others.as_slice() {
-        [(Refusal::Lacks { resource }, _)] => format!("no other node has enough free {resource}"),
-        [(Refusal::TooSmall { resource }, _)] => {
+        [(NodeRefusal::NoCapacity { resource }, _)] => {
+            format!("no other node has enough free {resource}")
+        }
+        [(NodeRefusal::TooSmall { resource }, _)] => {
             format!("every other node is too small ({resource})")
         }
         others => {

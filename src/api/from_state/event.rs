@@ -1,7 +1,7 @@
 //! Converts events to the API's JSON type, and filters them.
 
-use super::job::change_word;
-use crate::api::guard::Listed;
+use super::job::change_name;
+use crate::api::guard::ProjectScope;
 use crate::model::name::{JobId, NodeName};
 use crate::model::time::ahead_or_behind;
 use crate::model::variable::Layer;
@@ -11,20 +11,19 @@ use crate::state::{
 };
 use crate::view::event::EventRow;
 
-/// The filter of an event stream.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Filter {
+pub(crate) struct EventFilter {
     /// Only events of this job.
     pub(crate) job: Option<JobId>,
     /// Only events of these projects.
-    pub(crate) projects: Listed,
+    pub(crate) projects: ProjectScope,
     /// Only events of this node.
     pub(crate) node: Option<NodeName>,
 }
 
-impl Filter {
+impl EventFilter {
     /// Whether an event passes the filter. `Restored` always does: the whole state was replaced.
-    pub(crate) fn wants(&self, event: &Event) -> bool {
+    pub(crate) fn matches(&self, event: &Event) -> bool {
         let (job, project, node) = match event {
             Event::Restored => return true,
             Event::JobChanged { job, .. }
@@ -46,7 +45,7 @@ impl Filter {
             }
         };
         self.job.as_ref().is_none_or(|wanted| job == Some(wanted))
-            && self.projects.has_owner(project)
+            && self.projects.includes_owner(project)
             && self.node.as_ref().is_none_or(|wanted| node == Some(wanted))
     }
 }
@@ -74,7 +73,7 @@ pub(crate) fn row(record: &EventRecord) -> EventRow {
     match &record.event {
         Event::JobChanged { job, version, change } => EventRow {
             kind: "job".to_owned(),
-            change: change_word(*change).to_owned(),
+            change: change_name(*change).to_owned(),
             project: Some(job.project.to_string()),
             job: Some(job.name.to_string()),
             version: Some(*version),
@@ -83,23 +82,23 @@ pub(crate) fn row(record: &EventRecord) -> EventRow {
         Event::AllocChanged { alloc, job, index, node, change, status, health, message } => {
             EventRow {
                 kind: "allocation".to_owned(),
-                change: alloc_word(*change).to_owned(),
+                change: alloc_change_name(*change).to_owned(),
                 project: Some(job.project.to_string()),
                 job: Some(job.name.to_string()),
                 allocation: Some(alloc.to_string()),
                 replica: Some(*index),
                 node: Some(node.to_string()),
-                state: Some(status.word().to_owned()),
-                health: Some(health.word().to_owned()),
+                state: Some(status.as_str().to_owned()),
+                health: Some(health.as_str().to_owned()),
                 message: message.clone(),
                 ..bare
             }
         }
         Event::NodeChanged { node, change, state, message } => EventRow {
             kind: "node".to_owned(),
-            change: node_word(*change).to_owned(),
+            change: node_change_name(*change).to_owned(),
             node: Some(node.to_string()),
-            state: Some(state.word().to_owned()),
+            state: Some(state.as_str().to_owned()),
             message: message.clone(),
             ..bare
         },
@@ -141,14 +140,14 @@ pub(crate) fn row(record: &EventRecord) -> EventRow {
         }
         Event::ProjectChanged { project, change, message } => EventRow {
             kind: "project".to_owned(),
-            change: project_word(*change).to_owned(),
+            change: project_change_name(*change).to_owned(),
             project: Some(project.to_string()),
             message: message.clone(),
             ..bare
         },
         Event::PolicyChanged { project, name, change, message } => EventRow {
             kind: "policy".to_owned(),
-            change: policy_word(*change).to_owned(),
+            change: policy_change_name(*change).to_owned(),
             project: project.as_ref().map(ToString::to_string),
             path: Some(name.to_string()),
             message: message.clone(),
@@ -156,7 +155,7 @@ pub(crate) fn row(record: &EventRecord) -> EventRow {
         },
         Event::DeploymentChanged { deployment, job, version, change, message } => EventRow {
             kind: "deployment".to_owned(),
-            change: deployment_word(*change).to_owned(),
+            change: deployment_change_name(*change).to_owned(),
             project: Some(job.project.to_string()),
             job: Some(job.name.to_string()),
             version: Some(*version),
@@ -166,7 +165,7 @@ pub(crate) fn row(record: &EventRecord) -> EventRow {
         },
         Event::RunChanged { job, run, step, change, message } => EventRow {
             kind: "run".to_owned(),
-            change: run_word(*change).to_owned(),
+            change: run_change_name(*change).to_owned(),
             project: Some(job.project.to_string()),
             job: Some(job.name.to_string()),
             replica: Some(*run).filter(|run| *run > 0),
@@ -176,7 +175,7 @@ pub(crate) fn row(record: &EventRecord) -> EventRow {
         },
         Event::AccessChanged { change, name } => EventRow {
             kind: "access".to_owned(),
-            change: access_word(*change).to_owned(),
+            change: access_change_name(*change).to_owned(),
             message: name.clone(),
             ..bare
         },
@@ -192,7 +191,7 @@ pub(crate) fn row(record: &EventRecord) -> EventRow {
     }
 }
 
-fn access_word(change: AccessEvent) -> &'static str {
+fn access_change_name(change: AccessEvent) -> &'static str {
     match change {
         AccessEvent::AuthorityCreated => "authority created",
         AccessEvent::AuthorityRotated => "authority rotated",
@@ -214,7 +213,7 @@ fn access_word(change: AccessEvent) -> &'static str {
     }
 }
 
-fn project_word(change: ProjectEvent) -> &'static str {
+fn project_change_name(change: ProjectEvent) -> &'static str {
     match change {
         ProjectEvent::Created => "created",
         ProjectEvent::Changed => "changed",
@@ -227,7 +226,7 @@ fn project_word(change: ProjectEvent) -> &'static str {
     }
 }
 
-fn policy_word(change: PolicyEvent) -> &'static str {
+fn policy_change_name(change: PolicyEvent) -> &'static str {
     match change {
         PolicyEvent::Written => "written",
         PolicyEvent::Removed => "removed",
@@ -237,7 +236,7 @@ fn policy_word(change: PolicyEvent) -> &'static str {
     }
 }
 
-fn run_word(change: RunEvent) -> &'static str {
+fn run_change_name(change: RunEvent) -> &'static str {
     match change {
         RunEvent::Created => "created",
         RunEvent::Step => "step",
@@ -251,7 +250,7 @@ fn run_word(change: RunEvent) -> &'static str {
     }
 }
 
-fn alloc_word(change: AllocChange) -> &'static str {
+fn alloc_change_name(change: AllocChange) -> &'static str {
     match change {
         AllocChange::Placed => "placed",
         AllocChange::Stopping => "stopping",
@@ -265,7 +264,7 @@ fn alloc_word(change: AllocChange) -> &'static str {
     }
 }
 
-fn deployment_word(change: DeploymentChange) -> &'static str {
+fn deployment_change_name(change: DeploymentChange) -> &'static str {
     match change {
         DeploymentChange::Started => "started",
         DeploymentChange::Promoted => "promoted",
@@ -277,7 +276,7 @@ fn deployment_word(change: DeploymentChange) -> &'static str {
     }
 }
 
-fn node_word(change: NodeChange) -> &'static str {
+fn node_change_name(change: NodeChange) -> &'static str {
     match change {
         NodeChange::Joined => "joined",
         NodeChange::Registered => "registered",

@@ -1,15 +1,15 @@
-//! Converts what jobs need to rows.
+//! Converts the dependencies of jobs to rows.
 
-use crate::api::guard::Listed;
+use crate::api::guard::ProjectScope;
 use crate::model::job::JobSpec;
 use crate::model::name::JobId;
-use crate::planner::dependencies::unmet;
+use crate::planner::dependencies::unmet_reason;
 use crate::state::State;
 use crate::view::graph::GraphRow;
 
 /// Every job of these projects with each job that it needs.
-pub(crate) fn rows(state: &State, listed: &Listed) -> Vec<GraphRow> {
-    let jobs = state.jobs().filter(|(id, _)| listed.has(&id.project));
+pub(crate) fn rows(state: &State, listed: &ProjectScope) -> Vec<GraphRow> {
+    let jobs = state.jobs().filter(|(id, _)| listed.includes(&id.project));
     jobs.flat_map(|(id, job)| of_job(state, id, job.spec())).collect()
 }
 
@@ -26,10 +26,10 @@ fn of_job(state: &State, id: &JobId, spec: &JobSpec) -> Vec<GraphRow> {
     let depends = spec
         .depends_on
         .iter()
-        .map(|needed| row(&needed.job, needed.until.word(), unmet(state, spec, needed)));
+        .map(|needed| row(&needed.job, needed.until.as_str(), unmet_reason(state, spec, needed)));
     let with = spec.placement.with.iter().map(|other| {
-        let runs = state.live_of(other).any(|alloc| alloc.wanted());
-        let why = (!runs).then(|| format!("{} has no replica", other.from_within(&id.project)));
+        let runs = state.live_of(other).any(|alloc| alloc.is_active());
+        let why = (!runs).then(|| format!("{} has no replica", other.relative_to(&id.project)));
         row(other, "with", why)
     });
     depends.chain(with).collect()

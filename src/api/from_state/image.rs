@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::model::dependency::Condition;
+use crate::model::dependency::DependencyCondition;
 use crate::model::image::ImageConfig;
 use crate::model::job::{JobKind, JobSpec, TaskSpec, UpdateOrder};
 use crate::state::{Job, State};
@@ -11,7 +11,7 @@ use crate::view::job::PinnedImage;
 /// IDs of local images that are shown for one name.
 const IDS_SHOWN: usize = 5;
 
-/// What the image names of a version stand for.
+/// The images that the names in a version resolve to.
 pub(super) fn pinned(job: &Job, version: u64) -> Vec<PinnedImage> {
     let row = |task: &TaskSpec| {
         let (name, _) = task.image()?;
@@ -78,7 +78,7 @@ fn unchecked_dependencies(state: &State, spec: &JobSpec) -> Vec<String> {
     };
     let needed = spec.depends_on.iter().filter(|needed| {
         spec.is_compose()
-            && needed.until == Condition::Healthy
+            && needed.until == DependencyCondition::Healthy
             && needed.job.project == spec.project
             && state.job(&needed.job).is_some_and(|job| is_unchecked(job))
     });

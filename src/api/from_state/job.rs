@@ -2,29 +2,31 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::allocation::{self, Entry, Rows};
+use super::allocation::{self, AllocationEntry, RowBuilder};
 use super::deployment;
 use super::image;
 use super::run;
-use super::sentence::Subject;
+use super::sentence::SummaryInput;
 use super::unplaced::port_owner;
+use crate::jobfile::warnings as variables_in;
+use crate::jobfile::writer;
 use crate::limits::{API_FAILURES_SHOWN_MAX, API_PAGE_ROWS_MAX};
 use crate::model::allocation::{AllocStatus, Allocation, Health, TaskState};
+use crate::model::container::COMPOSE_SERVICE_LABEL;
 use crate::model::job::{JobKind, JobSpec};
-use crate::model::job_file::compose::LABEL;
-use crate::model::job_file::warnings as variables_in;
 use crate::model::name::JobId;
-use crate::model::quota::Held;
+use crate::model::quota::QuotaUsage;
 use crate::model::run::RunStatus;
 use crate::model::time::Timestamp;
 use crate::planner::dependencies::{Blocker, blocked_by, waits_for};
-use crate::planner::scheduler::{Explanation, explain, explain_replica, refusal_when_empty};
+use crate::planner::scheduler::{
+    PlacementExplanation, explain, explain_replica, refusal_when_empty,
+};
 use crate::state::{Job, JobChange, JobOutcome, State};
 use crate::view::job::{
     BlockingJob, ExposedPort, Failure, FieldChange, JobRow, JobStatus, JobVersionRow, Refusal,
     Unplaced, VersionDeployment,
 };
-use crate::view::job_file;
 
 /// Runs in the status of a workflow.
 const RUNS_SHOWN: usize = 5;
@@ -33,7 +35,7 @@ const NODES_NAMED: usize = 3;
 
 /// The replicas of a job, counted by state.
 #[derive(Debug, Default)]
-pub(super) struct Counts {
+pub(super) struct ReplicaCounts {
     pub(super) desired: u32,
     /// Desired replicas that are placed and have not ended.
     live: u32,
@@ -50,11 +52,11 @@ pub(super) struct Counts {
 }
 
 /// The runs of a workflow that have not ended.
-fn count_runs(state: &State, id: &JobId) -> Counts {
+fn count_runs(state: &State, id: &JobId) -> ReplicaCounts {
     let desired = state.runs().active_of(id).len() as u32;
     let last = state.runs().of(id).next_back();
     let failed = last.filter(|run| run.status == RunStatus::Failed);
-    Counts {
+    ReplicaCounts {
         desired,
         live: desired,
         running: desired,
@@ -62,30 +64,30 @@ fn count_runs(state: &State, id: &JobId) -> Counts {
         up_to_date: desired,
         failing: u32::from(failed.is_some()),
         trouble: failed.map(|run| format!("{}: {}", run.id, run.reason)),
-        ..Counts::default()
+        ..ReplicaCounts::default()
     }
 }
 
-fn count(state: &State, id: &JobId, job: &Job) -> Counts {
+fn count(state: &State, id: &JobId, job: &Job) -> ReplicaCounts {
     if job.spec().kind == JobKind::Workflow {
         return count_runs(state, id);
     }
     let desired = match job.spec().kind {
-        JobKind::System => allocation::wanted_nodes(state, job).count() as u32,
+        JobKind::System => allocation::target_nodes(state, job).count() as u32,
         _ => job.replicas(),
     };
-    let mut counts = Counts { desired, ..Counts::default() };
+    let mut counts = ReplicaCounts { desired, ..ReplicaCounts::default() };
     for alloc in state.allocs_of(id) {
-        if !alloc.ended() && (!alloc.wanted() || job.stopped) {
+        if !alloc.ended() && (!alloc.is_active() || job.stopped) {
             counts.stopping += 1;
         }
         let is_complete = alloc.status == AllocStatus::Complete;
         counts.complete += u32::from(is_complete && job.runs_current(alloc.version));
-        if !alloc.wanted() {
+        if !alloc.is_active() {
             continue;
         }
         // Replicas on nodes that accept no new work don't count as desired.
-        let counts_here = || state.node(&alloc.node).is_some_and(|node| node.takes_work());
+        let counts_here = || state.node(&alloc.node).is_some_and(|node| node.is_schedulable());
         if job.spec().kind == JobKind::System && !counts_here() {
             continue;
         }
@@ -115,7 +117,7 @@ fn trouble(alloc: &Allocation) -> String {
     let error = alloc.tasks.values().map(|task| &task.error).find(|error| !error.is_empty());
     match (allocation::message(alloc), error) {
         (message, Some(error)) if message.is_empty() => error.clone(),
-        (message, None) if message.is_empty() => alloc.status.word().to_owned(),
+        (message, None) if message.is_empty() => alloc.status.as_str().to_owned(),
         (message, _) => message,
     }
 }
@@ -132,7 +134,7 @@ fn failing<'s>(
             return Some(alloc);
         }
         let is_steady = allocation::is_steady(state, job, alloc);
-        if !alloc.wanted() || alloc.available() || alloc.failures == 0 || is_steady {
+        if !alloc.is_active() || alloc.available() || alloc.failures == 0 || is_steady {
             return None;
         }
         // The new attempt may have no error yet.
@@ -142,7 +144,7 @@ fn failing<'s>(
     })
 }
 
-fn state_word(job: &Job, counts: &Counts) -> &'static str {
+fn state_name(job: &Job, counts: &ReplicaCounts) -> &'static str {
     match job.outcome {
         Some(JobOutcome::Complete) => return "complete",
         Some(JobOutcome::Failed) => return "failed",
@@ -163,7 +165,8 @@ fn state_word(job: &Job, counts: &Counts) -> &'static str {
             _ => "pending",
         };
     }
-    let Counts { desired, live, running, healthy, up_to_date, failing, unhealthy, .. } = *counts;
+    let ReplicaCounts { desired, live, running, healthy, up_to_date, failing, unhealthy, .. } =
+        *counts;
     let system = job.spec().kind == JobKind::System;
     if desired == 0 && system {
         "pending"
@@ -191,7 +194,7 @@ pub(crate) fn row(state: &State, id: &JobId, job: &Job) -> JobRow {
     row_of(id, job, &count(state, id, job))
 }
 
-fn row_of(id: &JobId, job: &Job, counts: &Counts) -> JobRow {
+fn row_of(id: &JobId, job: &Job, counts: &ReplicaCounts) -> JobRow {
     let batch = matches!(job.spec().kind, JobKind::Batch { .. } | JobKind::Workflow);
     let missing = counts.desired.saturating_sub(counts.live);
     let message = match &counts.trouble {
@@ -206,8 +209,8 @@ fn row_of(id: &JobId, job: &Job, counts: &Counts) -> JobRow {
         project: id.project.to_string(),
         job: id.name.to_string(),
         version: job.current().version,
-        r#type: job.spec().kind.word().to_owned(),
-        state: state_word(job, counts).to_owned(),
+        r#type: job.spec().kind.as_str().to_owned(),
+        state: state_name(job, counts).to_owned(),
         desired: counts.desired,
         running: counts.running,
         healthy: counts.healthy,
@@ -223,7 +226,7 @@ fn row_of(id: &JobId, job: &Job, counts: &Counts) -> JobRow {
 /// The summary of a job.
 pub(super) fn sentence(state: &State, now: Timestamp, id: &JobId, job: &Job) -> String {
     let (counts, missing) = (&count(state, id, job), &missing(state, id, job));
-    Subject { state, now, id, job, counts, missing }.sentence()
+    SummaryInput { state, now, id, job, counts, missing }.sentence()
 }
 
 /// The status of a job.
@@ -231,16 +234,16 @@ pub(crate) fn status(state: &State, now: Timestamp, id: &JobId, job: &Job) -> Jo
     let entries = allocation::entries(state, id, job, false);
     let missing = missing_of(state, id, job, &entries);
     let unplaced = (!missing.is_empty()).then(|| unplaced(state, job.spec(), missing.len() as u32));
-    let mut rows = Rows::new(state);
+    let mut rows = RowBuilder::new(state);
     let counts = count(state, id, job);
-    let subject = Subject { state, now, id, job, counts: &counts, missing: &missing };
+    let subject = SummaryInput { state, now, id, job, counts: &counts, missing: &missing };
     let is_workflow = job.spec().kind == JobKind::Workflow;
     let runs = state.runs().of(id).rev().filter(|_| is_workflow).take(RUNS_SHOWN);
     JobStatus {
         row: row_of(id, job, &counts),
         sentence: subject.sentence(),
         deployments: deployment::latest(state, now, job),
-        spec: job_file::shown(job.spec()),
+        spec: writer::redacted(job.spec()),
         purged: job.purged,
         allocations: entries
             .iter()
@@ -261,7 +264,7 @@ pub(crate) fn status(state: &State, now: Timestamp, id: &JobId, job: &Job) -> Jo
         schedules: run::schedules(state, now, id, job),
         unmet: job.current().marathon.as_ref().map(|known| known.unmet.clone()).unwrap_or_default(),
         images: image::pinned(job, job.current().version),
-        warnings: image::warnings(state, job),
+        warnings: image::warnings(state, job).into_iter().chain(standby(state, id, job)).collect(),
         blocked_by: blocking_job(state, job),
         restarts_jobs: state
             .restarted_after(id)
@@ -273,7 +276,7 @@ pub(crate) fn status(state: &State, now: Timestamp, id: &JobId, job: &Job) -> Jo
 
 fn blocking_job(state: &State, job: &Job) -> Option<BlockingJob> {
     let (id, blocker) = blocked_by(state, job).filter(|_| job.active())?;
-    let name = id.from_within(&job.spec().project);
+    let name = id.relative_to(&job.spec().project);
     let message = match blocker {
         Blocker::Missing => format!("there is no job {name}; submit it with: orch run FILE"),
         Blocker::Stopped => format!("{name} is stopped; start it with: orch restart {id}"),
@@ -288,12 +291,12 @@ fn blocking_job(state: &State, job: &Job) -> Option<BlockingJob> {
     Some(BlockingJob { job: id.to_string(), exists: blocker != Blocker::Missing, message })
 }
 
-/// Where the ports of a job are found on proxies.
+/// Where proxies expose the ports of a job.
 fn exposed(job: &Job) -> Vec<ExposedPort> {
     let ports = job.spec().expose.iter().filter(|_| job.active());
     let ports = ports.map(|(port, how)| ExposedPort {
         port: port.to_string(),
-        places: how.places().map(|place| place.to_string()).collect(),
+        places: how.route_keys().map(|place| place.to_string()).collect(),
         problems: Vec::new(),
     });
     ports.collect()
@@ -310,9 +313,9 @@ pub(crate) fn missing(state: &State, id: &JobId, job: &Job) -> Vec<u32> {
     missing_of(state, id, job, &allocation::entries(state, id, job, false))
 }
 
-fn missing_of(state: &State, id: &JobId, job: &Job, entries: &[Entry]) -> Vec<u32> {
+fn missing_of(state: &State, id: &JobId, job: &Job, entries: &[AllocationEntry]) -> Vec<u32> {
     let missing = entries.iter().filter(|entry| state.alloc(entry.key.alloc).is_none());
-    missing.map(|entry| entry.key.index).take(allocation::at_once(state, id, job)).collect()
+    missing.map(|entry| entry.key.index).take(allocation::placeable_now(state, id, job)).collect()
 }
 
 /// Replicas that are not ready and have not been rescheduled yet.
@@ -320,7 +323,7 @@ fn restarting<'s>(state: &'s State, id: &JobId) -> impl Iterator<Item = &'s Allo
     state
         .allocs_of(id)
         .map(|alloc| &**alloc)
-        .filter(|alloc| alloc.wanted() && !alloc.available() && alloc.failures == 0)
+        .filter(|alloc| alloc.is_active() && !alloc.available() && alloc.failures == 0)
 }
 
 /// The last allocations of a failed batch job.
@@ -349,8 +352,9 @@ pub(super) fn failures_of_version(
 ) -> Vec<Failure> {
     let mut last = BTreeMap::new();
     for alloc in state.allocs_of(id).filter(|alloc| allocation::runs_version(job, alloc, version)) {
-        let told = |task: &TaskState| !task.error.is_empty() || !task.output_tail.is_empty();
-        if alloc.status == AllocStatus::Failed || alloc.tasks.values().any(told) {
+        let has_diagnostics =
+            |task: &TaskState| !task.error.is_empty() || !task.output_tail.is_empty();
+        if alloc.status == AllocStatus::Failed || alloc.tasks.values().any(has_diagnostics) {
             last.insert(alloc.index, alloc);
         }
     }
@@ -374,7 +378,7 @@ fn failures_of(state: &State, alloc: &Allocation) -> Vec<Failure> {
         version: alloc.version,
         node: alloc.node.to_string(),
         task: task.to_owned(),
-        state: allocation::word(alloc).to_owned(),
+        state: allocation::state_name(alloc).to_owned(),
         error: if state.error.is_empty() {
             allocation::message(alloc)
         } else {
@@ -386,7 +390,7 @@ fn failures_of(state: &State, alloc: &Allocation) -> Vec<Failure> {
         finished_at: state.finished_at.map(Into::into),
         output_tail: state.output_tail.clone(),
     };
-    let mut failures: Vec<Failure> = allocation::in_order(state, alloc)
+    let mut failures: Vec<Failure> = allocation::ordered_tasks(state, alloc)
         .filter(|(_, task)| wrong(task))
         .map(|(name, task)| failure(name.as_str(), task))
         .collect();
@@ -402,7 +406,8 @@ pub(crate) fn unplaced(state: &State, spec: &JobSpec, replicas: u32) -> Option<U
     if let Some(index) = index {
         let mut unplaced = of_explanation(state, &explanation, replicas);
         let (name, why) = (&spec.name, &explanation.refusals);
-        unplaced.message = format!("{} not placed; {name}.{index}: {why}", how_many(replicas));
+        unplaced.message =
+            format!("{} not placed; {name}.{index}: {why}", format_replicas(replicas));
         return Some(unplaced);
     }
     let waits = !explanation.fits.is_empty() && spec.kind != JobKind::System;
@@ -410,15 +415,15 @@ pub(crate) fn unplaced(state: &State, spec: &JobSpec, replicas: u32) -> Option<U
 }
 
 /// Why nodes refuse a job's replicas: the first one that can't run where its data is, else any.
-pub(crate) fn why_unplaced(state: &State, spec: &JobSpec) -> (Option<u32>, Explanation) {
-    match kept_by_data(state, spec) {
+pub(crate) fn why_unplaced(state: &State, spec: &JobSpec) -> (Option<u32>, PlacementExplanation) {
+    match blocked_by_data(state, spec) {
         Some((index, explanation)) => (Some(index), explanation),
         None => (None, explain(state, spec)),
     }
 }
 
 /// The first replica that can't run on the node with its data.
-fn kept_by_data(state: &State, spec: &JobSpec) -> Option<(u32, Explanation)> {
+fn blocked_by_data(state: &State, spec: &JobSpec) -> Option<(u32, PlacementExplanation)> {
     let id = spec.id();
     let job = state.job(&id).filter(|_| spec.has_local_data())?;
     let live: BTreeSet<u32> =
@@ -430,16 +435,16 @@ fn kept_by_data(state: &State, spec: &JobSpec) -> Option<(u32, Explanation)> {
         .find(|(_, explanation)| explanation.fits.is_empty())
 }
 
-fn how_many(count: u32) -> String {
+fn format_replicas(count: u32) -> String {
     if count == 1 { "1 replica".to_owned() } else { format!("{count} replicas") }
 }
 
-fn of_explanation(state: &State, explanation: &Explanation, replicas: u32) -> Unplaced {
+fn of_explanation(state: &State, explanation: &PlacementExplanation, replicas: u32) -> Unplaced {
     let nodes = state.nodes().count() as u32;
     let refusals = &explanation.refusals;
     let never_fits = explanation.never && nodes > 0;
-    let what = how_many(replicas);
-    let whole = refusals.main().is_some_and(|refusal| refusal.is_whole_story());
+    let what = format_replicas(replicas);
+    let whole = refusals.most_frequent().is_some_and(|refusal| refusal.applies_to_all_nodes());
     let never = if never_fits { ", not even an empty one" } else { "" };
     Unplaced {
         replicas,
@@ -463,13 +468,25 @@ fn of_explanation(state: &State, explanation: &Explanation, replicas: u32) -> Un
     }
 }
 
+/// Warnings for ports whose proxy route is held by another job.
+fn standby(state: &State, id: &JobId, job: &Job) -> Vec<String> {
+    let waiting = job.spec().expose.iter().filter(|(_, how)| job.active() && how.standby.is_some());
+    let sentences = waiting.filter_map(|(port, how)| {
+        how.route_keys().find_map(|place| {
+            let other = state.jobs_ahead(id, how, &place).next()?;
+            Some(format!("port {port} waits for {place} on the proxies, which job {other} has"))
+        })
+    });
+    sentences.collect()
+}
+
 /// Warnings for the user when a job is submitted.
 pub(crate) fn warnings(state: &State, spec: &JobSpec) -> Vec<String> {
     // In a Compose file, they were filled in.
-    let is_filled = spec.labels.contains_key(LABEL);
+    let is_filled = spec.labels.contains_key(COMPOSE_SERVICE_LABEL);
     let mut warnings = if is_filled { Vec::new() } else { variables_in(spec) };
     warnings.extend(never_fits(state, spec));
-    warnings.extend(state.at_rest(&spec.project).map(|why| why.to_string()));
+    warnings.extend(state.inactive_block(&spec.project).map(|why| why.to_string()));
     warnings.extend(above_quota(state, spec));
     if spec.is_compose() && state.format() < crate::state::format::THIRD {
         let what = "new images under the same name, their checks, and restart under depends_on";
@@ -478,23 +495,23 @@ pub(crate) fn warnings(state: &State, spec: &JobSpec) -> Vec<String> {
     warnings
 }
 
-/// Says that the maximum of its project has no room for all replicas of a job beside the other jobs.
+/// A warning if the project's maximum is too low for all replicas of a job beside the other jobs.
 fn above_quota(state: &State, spec: &JobSpec) -> Option<String> {
     let (project, id) = (&spec.project, spec.id());
     let settings =
         &state.projects().get(project).filter(|one| !one.settings.max.is_empty())?.settings;
     let mut spec = spec.clone();
-    settings.fill(&mut spec);
+    settings.apply_defaults(&mut spec);
     let replicas = match spec.kind {
         JobKind::Service { replicas } => replicas,
         JobKind::Batch { .. } | JobKind::System | JobKind::Workflow => 1,
     };
-    let own = state.live_of(&id).map(|alloc| Held::one(alloc.reserved));
-    let others = own.fold(state.projects().held(project), Held::minus);
-    let all = Held { resources: spec.reserved().times(replicas), replicas: replicas.into() };
+    let own = state.live_of(&id).map(|alloc| QuotaUsage::one(alloc.reserved));
+    let others = own.fold(state.projects().held(project), QuotaUsage::minus);
+    let all = QuotaUsage { resources: spec.reserved().times(replicas), replicas: replicas.into() };
     let (measure, max) = settings.max.exceeded(others, all)?;
     let [max, needs, others] =
-        [max, all.of(measure), others.of(measure)].map(|one| measure.text(one));
+        [max, all.of(measure), others.of(measure)].map(|one| measure.format_amount(one));
     Some(format!(
         "the quota of project {project} is max {measure}={max}: the job needs {needs}, and others have \
          {others}; what exceeds it waits"
@@ -538,13 +555,13 @@ pub(crate) fn versions(state: &State, job: &Job) -> Vec<JobVersionRow> {
         .map(|version| JobVersionRow {
             version: version.version,
             at: version.at.into(),
-            change: change_word(version.change).to_owned(),
+            change: change_name(version.change).to_owned(),
             current: version.version == job.current().version,
             was_healthy: version.was_healthy,
             same_as: (version.runs_as != version.version).then_some(version.runs_as),
             deployment: deployment(version.version).map(|known| VersionDeployment {
                 id: known.id.to_string(),
-                status: known.status.word().to_owned(),
+                status: known.status.as_str().to_owned(),
                 reason: known.reason.clone(),
             }),
             changes: before
@@ -559,7 +576,8 @@ pub(crate) fn versions(state: &State, job: &Job) -> Vec<JobVersionRow> {
 
 /// The changed fields between two job files.
 pub(crate) fn changes(before: &JobSpec, after: &JobSpec) -> Vec<FieldChange> {
-    let mut changes = super::diff::changes(&job_file::whole(before), &job_file::whole(after));
+    let mut changes =
+        super::diff::changes(&writer::with_secrets(before), &writer::with_secrets(after));
     // Release 0.1.0 kept the labels of a job from its only container. The job file is the same.
     let labelled = |spec: &JobSpec| spec.tasks.iter().any(|task| !task.labels.is_empty());
     if changes.iter().all(|change| !change.field.starts_with("labels"))
@@ -567,9 +585,12 @@ pub(crate) fn changes(before: &JobSpec, after: &JobSpec) -> Vec<FieldChange> {
         && !before.labels.is_empty()
         && labelled(after) != labelled(before)
     {
-        let on = |spec: &JobSpec| match labelled(spec) {
-            true => Some("on the job and its container".into()),
-            false => Some("on the job".into()),
+        let on = |spec: &JobSpec| {
+            if labelled(spec) {
+                Some("on the job and its container".into())
+            } else {
+                Some("on the job".into())
+            }
         };
         changes.push(FieldChange {
             field: "labels".to_owned(),
@@ -581,7 +602,7 @@ pub(crate) fn changes(before: &JobSpec, after: &JobSpec) -> Vec<FieldChange> {
 }
 
 /// The name of a change, for JSON.
-pub(super) fn change_word(change: JobChange) -> &'static str {
+pub(super) fn change_name(change: JobChange) -> &'static str {
     match change {
         JobChange::Created => "created",
         JobChange::Updated => "updated",

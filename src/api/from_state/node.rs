@@ -4,7 +4,7 @@ use super::{allocation, drain};
 use crate::model::node::{Node, NodeState};
 use crate::model::time::Timestamp;
 use crate::rpc::v1::NodeStats;
-use crate::server::Usage;
+use crate::server::AgentUsage;
 use crate::state::State;
 use crate::view::node::{NodeRow, NodeStatus, NodeUsage};
 
@@ -17,7 +17,7 @@ pub(crate) fn row(state: &State, node: &Node) -> NodeRow {
         state: match node.state {
             NodeState::Ready if draining => "draining",
             NodeState::Ready if node.probation_until.is_some() => "probation",
-            state => state.word(),
+            state => state.as_str(),
         }
         .to_owned(),
         reason: node.reason.clone(),
@@ -39,13 +39,18 @@ pub(crate) fn row(state: &State, node: &Node) -> NodeRow {
 
 /// A node as a row, with data from its agent stream: a node that misses heartbeats is `suspect`
 /// until the next one, or until it is lost.
-pub(crate) fn heard(state: &State, node: &Node, usage: &Usage, now: Timestamp) -> NodeRow {
+pub(crate) fn row_with_heartbeat(
+    state: &State,
+    node: &Node,
+    usage: &AgentUsage,
+    now: Timestamp,
+) -> NodeRow {
     let mut row = row(state, node);
     if let Some(info) = usage.nodes.get(&node.name) {
-        row.last_heard = Some((now - info.silent).into());
+        row.last_heard = Some((now - info.heartbeat_age).into());
         if node.state == NodeState::Ready && usage.is_suspect(info) {
             row.state = "suspect".to_owned();
-            let silent = format!("no heartbeat for {}s", info.silent.0 / 1000);
+            let silent = format!("no heartbeat for {}s", info.heartbeat_age.0 / 1000);
             row.reason = match row.reason.as_str() {
                 "" => silent,
                 reason => format!("{silent}; {reason}"),
@@ -56,14 +61,14 @@ pub(crate) fn heard(state: &State, node: &Node, usage: &Usage, now: Timestamp) -
 }
 
 /// The details of a node.
-pub(crate) fn status(state: &State, node: &Node, usage: &Usage, now: Timestamp) -> NodeStatus {
+pub(crate) fn status(state: &State, node: &Node, usage: &AgentUsage, now: Timestamp) -> NodeStatus {
     let stats = usage.nodes.get(&node.name).and_then(|info| info.stats.as_ref());
     NodeStatus {
-        row: heard(state, node, usage, now),
+        row: row_with_heartbeat(state, node, usage, now),
         volume_roots: node.volume_roots.clone(),
         port_range: node.port_range,
         drain: node.drain.as_ref().map(|drain| drain::row(state, now, node, drain)),
-        usage: stats.map(measured),
+        usage: stats.map(measured_usage),
         placed: state
             .allocs_on(&node.name)
             .filter(|alloc| !alloc.ended())
@@ -73,7 +78,7 @@ pub(crate) fn status(state: &State, node: &Node, usage: &Usage, now: Timestamp) 
 }
 
 /// The resource usage measured by a node's agent.
-pub(crate) fn measured(stats: &NodeStats) -> NodeUsage {
+pub(crate) fn measured_usage(stats: &NodeStats) -> NodeUsage {
     NodeUsage {
         cpu_used: if stats.cpu_used.is_finite() { stats.cpu_used.max(0.0) } else { 0.0 },
         memory_used: stats.memory_used,

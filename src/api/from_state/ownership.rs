@@ -2,13 +2,13 @@
 
 use crate::limits::API_PAGE_ROWS_MAX;
 use crate::model::name::{JobId, ProjectName};
-use crate::model::ownership::{Claim, ClusterName};
-use crate::model::work::Meter;
+use crate::model::ownership::{ClusterName, NameClaim};
+use crate::model::work::WorkMeter;
 use crate::state::State;
 use crate::view::project::{ALL_PROJECTS, ExceptionRow, NameRow};
 
-/// A name as `project` sees it: only the owner learns who else may use it.
-pub(crate) fn row(name: &ClusterName, claim: Option<&Claim>, project: &ProjectName) -> NameRow {
+/// A name as `project` sees it: only the owner sees which other projects may use it.
+pub(crate) fn row(name: &ClusterName, claim: Option<&NameClaim>, project: &ProjectName) -> NameRow {
     let shared_with = claim.filter(|claim| claim.owner == *project).map(|claim| {
         let all = claim.shared_with_all.then(|| ALL_PROJECTS.to_owned());
         all.into_iter().chain(claim.shared_with.iter().map(ToString::to_string)).collect()
@@ -30,17 +30,18 @@ pub(super) fn names(state: &State, project: &ProjectName) -> (Vec<NameRow>, u64)
     (rows.map(|(name, claim)| row(name, Some(claim), project)).collect(), all.count() as u64)
 }
 
-/// What a job keeps, without names that were shared with it since.
+/// The exceptions of a job, without names that have since been shared with it.
 pub(crate) fn exceptions(state: &State, id: &JobId) -> Vec<ExceptionRow> {
     let Some(kept) = state.exceptions(id) else { return Vec::new() };
-    let (table, meter, project) = (state.ownership(), Meter::unlimited(), &id.project);
+    let (table, meter, project) = (state.ownership(), WorkMeter::unlimited(), &id.project);
     let powers = kept.powers.iter().map(|one| (one.to_string(), format!("{}:job", one.verb())));
     let names = kept.names.iter().filter_map(|name| {
         let overlap = || table.overlap(name, &meter, |_, claim| !claim.allows(project));
         let (other, owner) = table.conflict(name, project, &meter).or_else(overlap)?;
-        Some(match other == *name {
-            true => format!("uses {name} of project {owner}"),
-            false => format!("uses {name}, which overlaps with {other} of project {owner}"),
+        Some(if other == *name {
+            format!("uses {name} of project {owner}")
+        } else {
+            format!("uses {name}, which overlaps with {other} of project {owner}")
         })
     });
     let any_host = "has routes without a host name that answer for other projects' hosts too";

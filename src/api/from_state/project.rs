@@ -1,4 +1,4 @@
-//! Converts projects to the API's JSON types: what they reserve, and who waits.
+//! Converts projects to the API's JSON types: their reservations and waiting jobs.
 
 use std::cmp::Reverse;
 
@@ -34,13 +34,15 @@ fn waiting<'s>(
 /// A project as a row, in a cluster of this capacity.
 pub(crate) fn row(state: &State, project: &Project, capacity: Resources) -> ProjectRow {
     let (name, settings) = (&project.name, &project.settings);
-    let cover = state.cover(name, capacity);
+    let cover = state.coverage(name, capacity);
     let borrowed = state.projects().held(name).resources.minus(cover.covered_from(0));
     let quota = Measure::ALL.iter().map(|measure| {
         let number = |amount| measure.number(amount);
         let row = QuotaRow {
             reserved: number(state.reserved_by(name, *measure)),
-            borrowed: Measure::OF_NODES.contains(measure).then(|| number(measure.of(borrowed))),
+            borrowed: Measure::NODE_RESOURCES
+                .contains(measure)
+                .then(|| number(measure.of(borrowed))),
             guaranteed: settings.guaranteed.get(*measure).map(number),
             guaranteed_now: cover.guarantee.get(*measure).map(number),
             max: settings.max.get(*measure).map(number),
@@ -50,7 +52,7 @@ pub(crate) fn row(state: &State, project: &Project, capacity: Resources) -> Proj
     let shrunk = (cover.guarantee != settings.guaranteed)
         .then(|| format!("nodes are missing: its guarantee is {} for now", cover.guarantee));
     let defaults =
-        settings.defaults.each().map(|(one, amount)| (one.to_string(), one.number(amount)));
+        settings.defaults.amounts().map(|(one, amount)| (one.to_string(), one.number(amount)));
     ProjectRow {
         name: name.to_string(),
         state: project.state.to_string(),
@@ -100,6 +102,6 @@ pub(crate) fn status(state: &State, now: Timestamp, name: &ProjectName) -> Optio
         more_names,
         exceptions: exceptions.take(API_PAGE_ROWS_MAX).collect(),
         waiting_jobs: jobs.into_iter().take(EXPLAINED_MAX).map(one).collect(),
-        policies: state.rules().over(name).map(|policy| policy.name.to_string()).collect(),
+        policies: state.rules().applying_to(name).map(|policy| policy.name.to_string()).collect(),
     })
 }

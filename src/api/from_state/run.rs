@@ -4,20 +4,20 @@ use std::collections::BTreeMap;
 
 use serde_json::Value as Json;
 
-use super::unplaced::because;
+use super::unplaced::no_node_reason;
 use crate::model::access::Digest;
 use crate::model::expression::Value;
 use crate::model::name::JobId;
 use crate::model::run::{RunStatus as Status, StepStatus};
 use crate::model::time::{Millis, Timestamp};
-use crate::model::workflow::{Action, Awaits, Gate, Otherwise, Step};
-use crate::state::runs::{Cell, Run, StepState, chained};
+use crate::model::workflow::{Gate, GateCondition, Step, StepAction, TimeoutAction};
+use crate::state::runs::{Cell, Run, StepState, chain_hash};
 use crate::state::{Job, State};
 use crate::view::run::{CellRow, Ledger, LedgerRow, RunRow, RunStatus, ScheduleRow, StepRow};
 use crate::view::time::Time;
 
 /// Times up to this long from now are shown without a date.
-const SOON: Millis = Millis::from_secs(12 * 3600);
+const SHORT_TIME_WINDOW: Millis = Millis::from_secs(12 * 3600);
 /// Cells that are shown of a step.
 const CELLS_SHOWN: usize = 200;
 
@@ -31,7 +31,7 @@ pub(crate) fn row(state: &State, now: Timestamp, run: &Run) -> RunRow {
     let message = match run.status {
         _ if run.cleanup_until().is_some() => cleanup(now, run),
         _ if !run.reason.is_empty() => run.reason.clone(),
-        Status::Running => waits(state, now, run),
+        Status::Running => wait_message(state, now, run),
         _ => String::new(),
     };
     RunRow {
@@ -40,7 +40,7 @@ pub(crate) fn row(state: &State, now: Timestamp, run: &Run) -> RunRow {
         run: run.id.number,
         id: format!("{}.{}", run.id.job.name, run.id.number),
         version: run.version,
-        state: run.status.word().to_owned(),
+        state: run.status.as_str().to_owned(),
         paused: run.paused && run.active(),
         message,
         trigger: run.trigger.get("kind").map(ToString::to_string).unwrap_or_default(),
@@ -62,7 +62,7 @@ fn cleanup(now: Timestamp, run: &Run) -> String {
             "{}; waiting for the cleanup ({}) until {}; stop it with: orch runs cancel {} --now",
             run.reason,
             names.join(", "),
-            moment(now, until),
+            format_time(now, until),
             run.id
         ),
         None => run.reason.clone(),
@@ -70,21 +70,21 @@ fn cleanup(now: Timestamp, run: &Run) -> String {
 }
 
 /// What a run waits for: the first step that does not run by itself.
-fn waits(state: &State, now: Timestamp, run: &Run) -> String {
+fn wait_message(state: &State, now: Timestamp, run: &Run) -> String {
     let steps = run.workflow.steps.iter().zip(&run.steps).zip(0..);
     let open = steps.filter(|((_, known), _)| known.status == StepStatus::Running);
-    let mut told = open.filter_map(|((step, known), index)| {
+    let mut messages = open.filter_map(|((step, known), index)| {
         let waits = |cell: &Cell| {
             matches!(cell.status, StepStatus::Queued | StepStatus::Waiting | StepStatus::Retrying)
         };
         let (_, cell) = known.cells.iter().find(|(_, cell)| waits(cell))?;
-        Some(format!("{}: {}", step.name, why(state, now, run, index, cell)))
+        Some(format!("{}: {}", step.name, cell_message(state, now, run, index, cell)))
     });
-    told.next().unwrap_or_default()
+    messages.next().unwrap_or_default()
 }
 
 /// Why a cell is in its state, or what it waits for.
-fn why(state: &State, now: Timestamp, run: &Run, index: u16, cell: &Cell) -> String {
+fn cell_message(state: &State, now: Timestamp, run: &Run, index: u16, cell: &Cell) -> String {
     let Some(step) = run.workflow.steps.get(usize::from(index)) else { return String::new() };
     let project = &run.id.job.project;
     match (cell.status, &step.action) {
@@ -93,7 +93,7 @@ fn why(state: &State, now: Timestamp, run: &Run, index: u16, cell: &Cell) -> Str
         }
         (StepStatus::Queued, action) => match (&cell.group, action) {
             (Some((group, _)), _) if !cell.has_place => {
-                let inside = state.runs().inside(project, group);
+                let inside = state.runs().slot_holders(project, group);
                 let who: Vec<_> = inside
                     .iter()
                     .take(3)
@@ -103,19 +103,19 @@ fn why(state: &State, now: Timestamp, run: &Run, index: u16, cell: &Cell) -> Str
                     })
                     .collect();
                 let turn = match action {
-                    Action::Job(_) => format!("with {group}"),
+                    StepAction::Job(_) => format!("with {group}"),
                     _ => format!("in the group {group}"),
                 };
                 format!("waits for its turn {turn}; now it is that of {}", who.join(", "))
             }
-            (_, Action::Task(task)) => because(state, &task.spec),
-            (_, Action::Job(step)) => {
+            (_, StepAction::Task(task)) => no_node_reason(state, &task.spec),
+            (_, StepAction::Job(step)) => {
                 let job = step.id(&run.id.job);
                 format!(
                     "waits until job {job} has ended, which runs already; see: orch status {job}"
                 )
             }
-            (_, Action::Gate(_)) => String::new(),
+            (_, StepAction::Gate(_)) => String::new(),
         },
         (StepStatus::Retrying, _) => {
             let left = cell.due.map_or(Millis(0), |due| due.since(now));
@@ -125,10 +125,10 @@ fn why(state: &State, now: Timestamp, run: &Run, index: u16, cell: &Cell) -> Str
                 cell.attempt, cell.reason
             )
         }
-        (StepStatus::Waiting, Action::Gate(gate)) => {
+        (StepStatus::Waiting, StepAction::Gate(gate)) => {
             of_gate(now, run, (step, &run.steps[usize::from(index)]), gate, cell)
         }
-        (StepStatus::Running, Action::Job(_)) => match &cell.child {
+        (StepStatus::Running, StepAction::Job(_)) => match &cell.child {
             Some((child, number)) => format!("waits for {}", state.child_name(child, *number)),
             None => String::new(),
         },
@@ -136,10 +136,10 @@ fn why(state: &State, now: Timestamp, run: &Run, index: u16, cell: &Cell) -> Str
     }
 }
 
-/// A time of the next hours without its date.
-fn moment(now: Timestamp, at: Timestamp) -> String {
+/// Formats a time, without the date if it is within the next hours.
+fn format_time(now: Timestamp, at: Timestamp) -> String {
     let time = at.time_of_day();
-    if at.since(now) < SOON {
+    if at.since(now) < SHORT_TIME_WINDOW {
         return time;
     }
     let whole = Time(at).to_string();
@@ -153,18 +153,18 @@ fn of_gate(
     gate: &Gate,
     cell: &Cell,
 ) -> String {
-    let until = cell.due.map(|at| moment(now, at)).unwrap_or_default();
+    let until = cell.due.map(|at| format_time(now, at)).unwrap_or_default();
     let answers = gate.awaits.answers().into_iter().flat_map(|answers| answers.keys());
     let answers: String = answers.map(|name| format!(" --answer {name}=VALUE")).collect();
     let then = match gate.otherwise {
         _ if known.was_rejected => "it fails",
-        Otherwise::Fail => "it fails",
-        Otherwise::Skip => "steps that need it are skipped",
-        Otherwise::Continue => "the run goes on",
+        TimeoutAction::Fail => "it fails",
+        TimeoutAction::Skip => "steps that need it are skipped",
+        TimeoutAction::Continue => "the run goes on",
     };
     let (id, name) = (&run.id, &step.name);
     match &gate.awaits {
-        Awaits::Approve { from, .. } => {
+        GateCondition::Approve { from, .. } => {
             let from: Vec<_> = from.iter().map(|name| name.as_str()).collect();
             let from =
                 if from.is_empty() { String::new() } else { format!(" by {}", from.join(" or ")) };
@@ -172,13 +172,13 @@ fn of_gate(
                 "waits for approval{from} until {until}, then {then}; orch runs approve {id} {name}{answers}"
             )
         }
-        Awaits::Signal { .. } => {
+        GateCondition::Signal { .. } => {
             format!(
                 "waits for a signal until {until}, then {then}; orch runs signal {id} {name}{answers}"
             )
         }
-        Awaits::Sleep => format!("sleeps until {until}"),
-        Awaits::Check { .. } => format!("{}, at {until}", cell.reason),
+        GateCondition::Sleep => format!("sleeps until {until}"),
+        GateCondition::Check { .. } => format!("{}, at {until}", cell.reason),
     }
 }
 
@@ -201,12 +201,12 @@ fn step_row(
     (index, step, known): (u16, &Step, &StepState),
 ) -> StepRow {
     let kind = match &step.action {
-        Action::Task(_) => "task",
-        Action::Job(_) => "job",
-        Action::Gate(gate) => gate.awaits.word(),
+        StepAction::Task(_) => "task",
+        StepAction::Job(_) => "job",
+        StepAction::Gate(gate) => gate.awaits.as_str(),
     };
     let answers = match &step.action {
-        Action::Gate(gate) => gate.awaits.answers(),
+        StepAction::Gate(gate) => gate.awaits.answers(),
         _ => None,
     };
     let answers = answers.into_iter().flatten();
@@ -222,8 +222,8 @@ fn step_row(
             CellRow {
                 cell: *at,
                 matrix: json(&known.values(*at)),
-                state: cell.status.word().to_owned(),
-                message: why(state, now, run, index, cell),
+                state: cell.status.as_str().to_owned(),
+                message: cell_message(state, now, run, index, cell),
                 attempt: cell.attempt,
                 allocation: alloc.map(|alloc| alloc.to_string()),
                 node: alloc
@@ -241,7 +241,7 @@ fn step_row(
     StepRow {
         step: step.name.clone(),
         kind: kind.to_owned(),
-        state: only.map_or(known.status.word().to_owned(), |cell| cell.state.clone()),
+        state: only.map_or(known.status.as_str().to_owned(), |cell| cell.state.clone()),
         message: match only {
             Some(cell) => cell.message.clone(),
             None if known.early.is_some() && !known.status.ended() => {
@@ -250,7 +250,7 @@ fn step_row(
             None => known.reason.clone(),
         },
         needs: needs.map(|step| step.name.clone()).collect(),
-        answers: answers.map(|(name, kind)| (name.clone(), kind.word().to_owned())).collect(),
+        answers: answers.map(|(name, kind)| (name.clone(), kind.as_str().to_owned())).collect(),
         cells: known.total,
         cells_ended: known.ended,
         cells_failed: known.failed,
@@ -270,7 +270,7 @@ pub(crate) fn ledger(run: &Run, server: String) -> Ledger {
         None => text.to_owned(),
     };
     let entries = run.ledger.iter().map(|entry| {
-        hash = chained(&hash, entry);
+        hash = chain_hash(&hash, entry);
         LedgerRow {
             at: entry.at.into(),
             step: entry.step.clone(),
@@ -285,7 +285,7 @@ pub(crate) fn ledger(run: &Run, server: String) -> Ledger {
 
 /// The schedules of a job.
 pub(crate) fn schedules(state: &State, now: Timestamp, id: &JobId, job: &Job) -> Vec<ScheduleRow> {
-    let of_job = state.runs().of_job(id);
+    let of_job = state.runs().workflow_state(id);
     let last = state.runs().of(id).next_back();
     let workflow = job.spec().workflow.iter().filter(|_| job.active());
     let schedules = workflow.flat_map(|workflow| workflow.schedules());

@@ -1,7 +1,7 @@
 //! The one-line summary of a job: its state, and the main reason for it.
 
 use super::allocation::newest;
-use super::job::Counts;
+use super::job::ReplicaCounts;
 use super::{run, unplaced};
 use crate::model::allocation::{AllocStatus, Allocation};
 use crate::model::deployment::{Deployment, DeploymentStatus};
@@ -11,83 +11,83 @@ use crate::model::run::RunId;
 use crate::model::time::Timestamp;
 use crate::planner::dependencies::waits_for;
 use crate::planner::progress::progress;
-use crate::planner::scheduler::{Refusal, explain_replica};
-use crate::state::projects::Hindrance;
+use crate::planner::scheduler::{NodeRefusal, explain_replica};
+use crate::state::projects::PlacementBlock;
 use crate::state::{Job, JobOutcome, State};
 
 /// The data that the summary is built from.
-pub(super) struct Subject<'s> {
+pub(super) struct SummaryInput<'s> {
     pub(super) state: &'s State,
     pub(super) now: Timestamp,
     pub(super) id: &'s JobId,
     pub(super) job: &'s Job,
-    pub(super) counts: &'s Counts,
+    pub(super) counts: &'s ReplicaCounts,
     /// Unplaced replicas, by number.
     pub(super) missing: &'s [u32],
 }
 
 /// Why a replica is not ready, by severity.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-enum Trouble {
+enum ReplicaProblem {
     /// It is being placed or started.
     Starting(String),
     /// It runs, but a check fails.
     NotReady(String),
     /// Its node is disconnected, and it is not replaced yet.
-    Unheard(String),
-    /// Another job has to come first.
-    Waits(String),
+    Disconnected(String),
+    /// It waits for a job that it depends on.
+    Dependency(String),
     /// No node can take it now.
-    NoPlace(String),
+    Unplaced(String),
     /// Its project has reached its maximum.
     Quota(String),
     /// Its project is not active.
-    AtRest(String),
+    ProjectInactive(String),
     /// The only node with its data can't take it now.
-    FarFromData(String),
+    DataNodeUnavailable(String),
     /// No node could take it, not even an empty one.
-    Never(String),
+    NeverFits(String),
     /// It fails before it runs.
     CannotStart(String),
-    /// It exits again and again.
-    Crashes(String),
+    /// It exits repeatedly.
+    CrashLoop(String),
     /// It failed and will not be rescheduled.
     GaveUp(String),
 }
 
-impl Trouble {
+impl ReplicaProblem {
     fn clause(&self) -> &str {
         match self {
             Self::Starting(text)
             | Self::NotReady(text)
-            | Self::Unheard(text)
-            | Self::Waits(text)
-            | Self::NoPlace(text)
+            | Self::Disconnected(text)
+            | Self::Dependency(text)
+            | Self::Unplaced(text)
             | Self::Quota(text)
-            | Self::AtRest(text)
-            | Self::FarFromData(text)
-            | Self::Never(text)
+            | Self::ProjectInactive(text)
+            | Self::DataNodeUnavailable(text)
+            | Self::NeverFits(text)
             | Self::CannotStart(text)
-            | Self::Crashes(text)
+            | Self::CrashLoop(text)
             | Self::GaveUp(text) => text,
         }
     }
 
     /// The state of a job whose worst problem this is.
-    fn head(&self, some_ready: bool) -> &'static str {
+    fn job_state(&self, some_ready: bool) -> &'static str {
         match self {
             Self::Starting(_) => "is starting",
             Self::NotReady(_) if some_ready => "is partly ready",
             Self::NotReady(_) => "is not ready",
-            Self::Unheard(_) => "is partly disconnected",
-            Self::Waits(_) => "is waiting for another job",
-            Self::NoPlace(_) => "is waiting for free capacity",
+            Self::Disconnected(_) => "is partly disconnected",
+            Self::Dependency(_) => "is waiting for another job",
+            Self::Unplaced(_) => "is waiting for free capacity",
             Self::Quota(_) => "is waiting for quota",
-            Self::AtRest(_) => "is waiting for its project",
-            Self::FarFromData(_) => "is waiting for the node with its data",
-            Self::Never(_) => "can't run on any node",
+            Self::ProjectInactive(_) => "is waiting for its project",
+            Self::DataNodeUnavailable(_) => "is waiting for the node with its data",
+            Self::NeverFits(_) => "can't run on any node",
             Self::CannotStart(_) => "fails to start",
-            Self::Crashes(_) => "is in a crash loop",
+            Self::CrashLoop(_) => "is in a crash loop",
             Self::GaveUp(_) if some_ready => "is degraded",
             Self::GaveUp(_) => "has failed",
         }
@@ -99,7 +99,7 @@ pub(super) fn replicas(count: u32) -> String {
     if count == 1 { "1 replica".to_owned() } else { format!("{count} replicas") }
 }
 
-impl Subject<'_> {
+impl SummaryInput<'_> {
     /// The summary.
     pub(super) fn sentence(&self) -> String {
         let (id, job) = (self.id, self.job);
@@ -128,7 +128,7 @@ impl Subject<'_> {
                 _ => "is complete",
             }
             .to_owned(),
-            JobOutcome::Failed => match self.worst() {
+            JobOutcome::Failed => match self.worst_problem() {
                 Some(trouble) => format!("has failed: {}", trouble.clause()),
                 None => "has failed".to_owned(),
             },
@@ -136,11 +136,11 @@ impl Subject<'_> {
     }
 
     fn batch(&self, completions: u32) -> String {
-        let Counts { complete, running, .. } = *self.counts;
-        let trouble = self.worst();
+        let ReplicaCounts { complete, running, .. } = *self.counts;
+        let trouble = self.worst_problem();
         let mut text = match running {
             0 => match &trouble {
-                Some(trouble) => trouble.head(false).to_owned(),
+                Some(trouble) => trouble.job_state(false).to_owned(),
                 None => "is about to start".to_owned(),
             },
             _ => "is running".to_owned(),
@@ -171,7 +171,7 @@ impl Subject<'_> {
                     "" => String::new(),
                     reason => format!(" ({reason})"),
                 };
-                format!("is not running; {} {}{why}", last.id, last.status.word())
+                format!("is not running; {} {}{why}", last.id, last.status.as_str())
             }
             (1, Some(last)) => {
                 let row = run::row(self.state, self.now, last);
@@ -183,7 +183,7 @@ impl Subject<'_> {
             }
             (count, _) => format!("has {count} runs that have not ended"),
         };
-        let now = match runs.of_job(self.id).and_then(|of_job| of_job.refused.as_ref()) {
+        let now = match runs.workflow_state(self.id).and_then(|of_job| of_job.refused.as_ref()) {
             Some(why) => format!("{now}; its last trigger started no run: {why}"),
             None => now,
         };
@@ -197,7 +197,7 @@ impl Subject<'_> {
         }
     }
 
-    /// The summary of the latest deployment; none if the replicas say as much.
+    /// The summary of the latest deployment; none if that of the replicas is enough.
     fn of_deployment(&self) -> Option<String> {
         let (state, job) = (self.state, self.job);
         let latest = state.latest_deployment(job)?;
@@ -208,7 +208,7 @@ impl Subject<'_> {
                 Some(from) => format!("between version {from} and {version}"),
                 None => format!("while deploying version {version}"),
             };
-            let updated = self.how_many_new();
+            let updated = self.format_updated();
             return Some(format!("is paused {way} (deployment {}): {updated}", latest.id));
         }
         if let Some(failed) = latest.reverts.and_then(|id| state.deployment(id)) {
@@ -218,9 +218,9 @@ impl Subject<'_> {
             // Without an earlier version, the state of the replicas is more informative.
             (DeploymentStatus::Failed, Some(_)) => {
                 let why = &latest.reason;
-                Some(format!("failed to deploy version {version}: {why}; {}", self.how_many()))
+                Some(format!("failed to deploy version {version}: {why}; {}", self.format_ready()))
             }
-            (DeploymentStatus::Running, Some(from)) => Some(self.under_way(latest, from)),
+            (DeploymentStatus::Running, Some(from)) => Some(self.in_progress(latest, from)),
             _ => None,
         }
     }
@@ -232,12 +232,12 @@ impl Subject<'_> {
         let end = format!("version {} failed: {why}", failed.version);
         match latest.status {
             DeploymentStatus::Running => {
-                Some(format!("is reverting to version {back}: {}; {end}", self.how_many()))
+                Some(format!("is reverting to version {back}: {}; {end}", self.format_ready()))
             }
             DeploymentStatus::Successful => {
-                let now = match self.worst() {
+                let now = match self.worst_problem() {
                     Some(trouble) => trouble.clause().to_owned(),
-                    None => self.how_many(),
+                    None => self.format_ready(),
                 };
                 Some(format!("was reverted to version {back}: {now}; {end}"))
             }
@@ -245,21 +245,21 @@ impl Subject<'_> {
         }
     }
 
-    fn under_way(&self, latest: &Deployment, from: u64) -> String {
+    fn in_progress(&self, latest: &Deployment, from: u64) -> String {
         let (state, job) = (self.state, self.job);
         let progress = progress(state, self.now, job, latest);
         let set = state.set_size(job);
         let strategy = job.spec().update.strategy;
         let tried = strategy != UpdateStrategy::Rolling && latest.promoted_at.is_none();
         let version = latest.version;
-        let trouble = match self.worst() {
+        let trouble = match self.worst_problem() {
             Some(trouble) => format!("; {}", trouble.clause()),
-            None => self.project_holds().map(|why| format!("; {why}")).unwrap_or_default(),
+            None => self.project_block().map(|why| format!("; {why}")).unwrap_or_default(),
         };
         if !tried {
             return format!(
                 "is updating from version {from} to {version}: {}{trouble}",
-                self.how_many_new()
+                self.format_updated()
             );
         }
         let (what, ready) = match (strategy, progress.ready >= set) {
@@ -276,40 +276,41 @@ impl Subject<'_> {
         format!("runs version {from} and is testing version {version} in {what}: {then}{trouble}")
     }
 
-    /// Why its project allows no replica beside those that run.
-    fn project_holds(&self) -> Option<Hindrance> {
+    /// Why its project blocks the placement of further replicas.
+    fn project_block(&self) -> Option<PlacementBlock> {
         let (state, project, job) = (self.state, &self.id.project, self.job);
         let is_under_way = state.live_of(self.id).count() as u32 > job.replicas();
         let held = state.projects().held(project);
-        match job.lets_overlap() && !is_under_way {
-            true => state.hindrance(project, held, job.spec().reserved()),
-            false => state.at_rest(project),
+        if job.allows_overlap() && !is_under_way {
+            state.placement_block(project, held, job.spec().reserved())
+        } else {
+            state.inactive_block(project)
         }
     }
 
     fn of_replicas(&self) -> String {
-        let Counts { desired, healthy, .. } = *self.counts;
+        let ReplicaCounts { desired, healthy, .. } = *self.counts;
         if desired == 0 {
             return match self.job.spec().kind {
                 JobKind::System => {
-                    let why = unplaced::because(self.state, self.job.spec());
+                    let why = unplaced::no_node_reason(self.state, self.job.spec());
                     format!("has no node to run on: {why}")
                 }
                 _ => "is scaled to 0 replicas".to_owned(),
             };
         }
-        match self.worst() {
-            None if healthy >= desired => format!("is running: {}", self.how_many()),
-            None => format!("is starting: {}", self.how_many()),
+        match self.worst_problem() {
+            None if healthy >= desired => format!("is running: {}", self.format_ready()),
+            None => format!("is starting: {}", self.format_ready()),
             Some(trouble) => {
-                let head = trouble.head(healthy > 0);
-                format!("{head}: {}; {}", self.how_many(), trouble.clause())
+                let head = trouble.job_state(healthy > 0);
+                format!("{head}: {}; {}", self.format_ready(), trouble.clause())
             }
         }
     }
 
     /// `2 of 3 replicas ready`.
-    fn how_many(&self) -> String {
+    fn format_ready(&self) -> String {
         let desired = self.counts.desired;
         // While old and new ones overlap, more are ready than desired.
         let ready = self.counts.healthy.min(desired);
@@ -317,19 +318,19 @@ impl Subject<'_> {
     }
 
     /// `1 of 3 replicas updated and ready`.
-    fn how_many_new(&self) -> String {
+    fn format_updated(&self) -> String {
         let (desired, new) = (self.counts.desired, self.counts.up_to_date);
         format!("{new} of {desired} replicas updated and ready")
     }
 
     /// The most severe problem of any replica.
-    fn worst(&self) -> Option<Trouble> {
+    fn worst_problem(&self) -> Option<ReplicaProblem> {
         let newest = newest(self.state, self.id);
-        let placed = newest.into_values().filter_map(|alloc| self.trouble(alloc));
+        let placed = newest.into_values().filter_map(|alloc| self.problem_of(alloc));
         // Of several equally severe problems, the first one is reported.
         let mut worst = match waits_for(self.state, self.job) {
-            Some(why) => Some(Trouble::Waits(why)),
-            None => self.no_place(),
+            Some(why) => Some(ReplicaProblem::Dependency(why)),
+            None => self.placement_problem(),
         };
         for trouble in placed {
             let known = worst.as_ref().map(std::mem::discriminant);
@@ -341,102 +342,107 @@ impl Subject<'_> {
         worst
     }
 
-    fn no_place(&self) -> Option<Trouble> {
+    fn placement_problem(&self) -> Option<ReplicaProblem> {
         let first = *self.missing.first()?;
         let (state, spec) = (self.state, self.job.spec());
         let name = &self.id.name;
         let explanation = explain_replica(state, spec, first, None);
-        match explanation.refusals.main() {
-            Some(refusal @ Refusal::Data { .. }) => {
+        match explanation.refusals.most_frequent() {
+            Some(refusal @ NodeRefusal::Data { .. }) => {
                 let data = format!("its data ({}) is on", unplaced::volumes(spec));
                 let why = refusal.to_string().replacen("its data is on", &data, 1);
-                return Some(Trouble::FarFromData(format!("{name}.{first}: {why}")));
+                return Some(ReplicaProblem::DataNodeUnavailable(format!("{name}.{first}: {why}")));
             }
-            Some(Refusal::Project(why @ Hindrance::State(..))) => {
-                return Some(Trouble::AtRest(why.to_string()));
+            Some(NodeRefusal::Project(why @ PlacementBlock::State(..))) => {
+                return Some(ReplicaProblem::ProjectInactive(why.to_string()));
             }
-            Some(Refusal::Project(why)) => {
-                return Some(Trouble::Quota(format!("{name}.{first}: {why}")));
+            Some(NodeRefusal::Project(why)) => {
+                return Some(ReplicaProblem::Quota(format!("{name}.{first}: {why}")));
             }
-            Some(refusal) if refusal.is_whole_story() => {
-                return Some(Trouble::NoPlace(format!("{name}.{first}: {refusal}")));
+            Some(refusal) if refusal.applies_to_all_nodes() => {
+                return Some(ReplicaProblem::Unplaced(format!("{name}.{first}: {refusal}")));
             }
             _ => {}
         }
         if !explanation.fits.is_empty() {
             if let Some(why) = unplaced::held_back(state, self.now, self.job) {
-                return Some(Trouble::NoPlace(format!("{name}.{first}: {why}")));
+                return Some(ReplicaProblem::Unplaced(format!("{name}.{first}: {why}")));
             }
-            return Some(Trouble::Starting(format!("{name}.{first} is about to be placed")));
+            return Some(ReplicaProblem::Starting(format!("{name}.{first} is about to be placed")));
         }
         let which = match self.missing.len() {
             1 => format!("{name}.{first} can't be placed"),
             many => format!("{many} replicas can't be placed"),
         };
-        let text = format!("{which}: {}", unplaced::because(state, spec));
+        let text = format!("{which}: {}", unplaced::no_node_reason(state, spec));
         let never = explanation.never && state.nodes().next().is_some();
-        Some(if never { Trouble::Never(text) } else { Trouble::NoPlace(text) })
+        Some(if never { ReplicaProblem::NeverFits(text) } else { ReplicaProblem::Unplaced(text) })
     }
 
-    fn trouble(&self, alloc: &Allocation) -> Option<Trouble> {
+    fn problem_of(&self, alloc: &Allocation) -> Option<ReplicaProblem> {
         let failed_now = alloc.status == AllocStatus::Failed
             && (self.job.runs_current(alloc.version) || self.job.outcome.is_some());
-        if (!alloc.wanted() && !failed_now) || alloc.available() {
+        if (!alloc.is_active() && !failed_now) || alloc.available() {
             return None;
         }
         // A new attempt may have no message yet: use the previous one's.
         let silent = text_of(alloc).is_none() && alloc.restarts() == 0;
         let before = alloc.previous.and_then(|id| self.state.alloc(id));
-        let told = match before {
+        let reported = match before {
             Some(before) if silent && alloc.failures > 0 => before,
             _ => alloc,
         };
-        let who = format!("{}.{} on {}", self.id.name, alloc.index, told.node);
-        let text = text_of(told);
+        let who = format!("{}.{} on {}", self.id.name, alloc.index, reported.node);
+        let text = text_of(reported);
         if alloc.gave_up {
             let why = alloc.notes.last().map(|note| note.text.clone()).unwrap_or_default();
             let why = if why.is_empty() { text.unwrap_or_default() } else { why };
-            return Some(Trouble::GaveUp(format!(
+            return Some(ReplicaProblem::GaveUp(format!(
                 "{who}: {why}; it will not be rescheduled until the job is changed or restarted"
             )));
         }
         if alloc.disconnected_at.is_some() {
-            return Some(Trouble::Unheard(format!(
+            return Some(ReplicaProblem::Disconnected(format!(
                 "{who}: the node's agent is disconnected; waiting before replacing the replica"
             )));
         }
         if super::allocation::is_steady(self.state, self.job, alloc) {
             // Why it exited long ago no longer matters.
-            return Some(self.not_yet(alloc, &who, &text_of(alloc).unwrap_or_default()));
+            return Some(self.not_ready_problem(alloc, &who, &text_of(alloc).unwrap_or_default()));
         }
-        let ran = told.tasks.values().any(|task| task.exit_code.is_some() || task.oom_killed);
-        let text = text.or_else(|| last_end(told)).unwrap_or_default();
-        let restarts = if text.contains("restart") { 0 } else { told.restarts() };
-        let tries = tries(restarts, alloc.failures);
-        match (ran, failed_now || alloc.failures > 0 || told.restarts() > 0) {
+        let ran = reported.tasks.values().any(|task| task.exit_code.is_some() || task.oom_killed);
+        let text = text.or_else(|| last_end(reported)).unwrap_or_default();
+        let restarts = if text.contains("restart") { 0 } else { reported.restarts() };
+        let tries = format_attempts(restarts, alloc.failures);
+        match (ran, failed_now || alloc.failures > 0 || reported.restarts() > 0) {
             (true, true) if self.job.outcome.is_some() => {
-                Some(Trouble::Crashes(format!("{who}: {text}")))
+                Some(ReplicaProblem::CrashLoop(format!("{who}: {text}")))
             }
-            (true, true) => Some(Trouble::Crashes(format!("{who} keeps exiting: {text}{tries}"))),
-            (false, true) => Some(Trouble::CannotStart(format!("{who}: {text}{tries}"))),
-            (false, false) if told.tasks.values().any(|task| !task.error.is_empty()) => {
-                Some(Trouble::CannotStart(format!("{who}: {text}")))
+            (true, true) => {
+                Some(ReplicaProblem::CrashLoop(format!("{who} keeps exiting: {text}{tries}")))
             }
-            _ => Some(self.not_yet(alloc, &who, &text)),
+            (false, true) => Some(ReplicaProblem::CannotStart(format!("{who}: {text}{tries}"))),
+            (false, false) if reported.tasks.values().any(|task| !task.error.is_empty()) => {
+                Some(ReplicaProblem::CannotStart(format!("{who}: {text}")))
+            }
+            _ => Some(self.not_ready_problem(alloc, &who, &text)),
         }
     }
 
-    fn not_yet(&self, alloc: &Allocation, who: &str, text: &str) -> Trouble {
+    fn not_ready_problem(&self, alloc: &Allocation, who: &str, text: &str) -> ReplicaProblem {
         let failing = alloc.tasks.values().find_map(|task| {
             let liveness = task.liveness.as_ref().map(|check| ("health", check));
             let readiness = task.readiness.as_ref().map(|check| ("readiness", check));
             [liveness, readiness].into_iter().flatten().find(|(_, check)| !check.passing)
         });
         match failing {
-            Some((kind, check)) if alloc.status == AllocStatus::Running => Trouble::NotReady(
-                format!("{who} fails its {kind} check: {}", first_line(&check.message)),
-            ),
-            _ if text.is_empty() => Trouble::Starting(match alloc.status {
+            Some((kind, check)) if alloc.status == AllocStatus::Running => {
+                ReplicaProblem::NotReady(format!(
+                    "{who} fails its {kind} check: {}",
+                    first_line(&check.message)
+                ))
+            }
+            _ if text.is_empty() => ReplicaProblem::Starting(match alloc.status {
                 AllocStatus::Pending => {
                     let (node, name) = (&alloc.node, &self.id.name);
                     format!("waiting for the agent on {node} to start {name}.{}", alloc.index)
@@ -444,7 +450,7 @@ impl Subject<'_> {
                 AllocStatus::Running => format!("{who} is running, but not ready yet"),
                 _ => format!("{who} is starting"),
             }),
-            _ => Trouble::Starting(format!("{who}: {text}")),
+            _ => ReplicaProblem::Starting(format!("{who}: {text}")),
         }
     }
 }
@@ -466,7 +472,7 @@ fn first_line(text: &str) -> String {
     text.lines().next().unwrap_or_default().to_owned()
 }
 
-fn tries(restarts: u32, failures: u32) -> String {
+fn format_attempts(restarts: u32, failures: u32) -> String {
     let times = |count: u32| match count {
         1 => "once".to_owned(),
         count => format!("{count} times"),

@@ -6,16 +6,16 @@ use std::sync::Arc;
 use proptest::prelude::*;
 
 use super::{allocation, event, job, node};
+use crate::jobfile::writer;
+use crate::jobfile::{Format, read};
 use crate::model::allocation::{AllocReport, AllocStatus, Health, TaskState};
 use crate::model::job::JobSpec;
-use crate::model::job_file::{Format, read};
 use crate::model::name::{JobId, NodeName};
 use crate::model::node::{Node, NodeState};
 use crate::model::resources::ResourceRequest;
 use crate::model::time::{Millis, Timestamp};
-use crate::planner::{Inputs, Scope, plan};
+use crate::planner::{PlanInputs, PlanScope, plan};
 use crate::state::{Command, Stamp, State};
-use crate::view::job_file;
 
 struct Cluster {
     state: State,
@@ -44,10 +44,10 @@ impl Cluster {
     }
 
     fn plan(&mut self) {
-        let last_heard = BTreeMap::new();
+        let last_heartbeat = BTreeMap::new();
         let node_timeout = Millis(10_000);
-        let inputs = Inputs { now: self.now, last_heard, node_timeout, successors: None };
-        let scope = Scope { all: true, ..Scope::default() };
+        let inputs = PlanInputs { now: self.now, last_heartbeat, node_timeout, replacements: None };
+        let scope = PlanScope { all: true, ..PlanScope::default() };
         for command in plan(&self.state, &inputs, &scope).commands {
             self.apply(command);
         }
@@ -87,7 +87,7 @@ impl Cluster {
 
     fn rows(&self, id: &JobId) -> Vec<crate::view::allocation::AllocationRow> {
         let known = self.state.job(id).expect("a job");
-        let mut rows = allocation::Rows::new(&self.state);
+        let mut rows = allocation::RowBuilder::new(&self.state);
         let entries = allocation::entries(&self.state, id, known, false);
         entries.iter().map(|entry| rows.row(entry).expect("a row")).collect()
     }
@@ -285,15 +285,15 @@ fn a_filter_keeps_a_job_s_or_a_node_s_events() {
     let web = cluster.submit(WEB);
     cluster.plan();
     let events = cluster.state.events_after(0).unwrap();
-    let of_job = event::Filter { job: Some(web), ..Default::default() };
-    let of_node = event::Filter { node: Some("n0".parse().unwrap()), ..Default::default() };
-    let kinds = |filter: &event::Filter| -> Vec<String> {
-        let wanted = events.iter().filter(|record| filter.wants(&record.event));
+    let of_job = event::EventFilter { job: Some(web), ..Default::default() };
+    let of_node = event::EventFilter { node: Some("n0".parse().unwrap()), ..Default::default() };
+    let kinds = |filter: &event::EventFilter| -> Vec<String> {
+        let wanted = events.iter().filter(|record| filter.matches(&record.event));
         wanted.map(|record| event::row(record).kind).collect()
     };
     assert_eq!(kinds(&of_job), ["job", "deployment", "allocation", "allocation"]);
     assert_eq!(kinds(&of_node), ["node", "allocation"]);
-    assert_eq!(kinds(&event::Filter::default()).len(), events.len());
+    assert_eq!(kinds(&event::EventFilter::default()).len(), events.len());
 }
 
 const EVERYTHING: &str = r#"
@@ -405,7 +405,7 @@ fn a_job_read_back_from_what_is_shown_is_the_same_job() {
         "job: logs\nper: node\ncommand: run\nports: { a: \"9100:9100\" }\n".to_owned(),
     ] {
         let spec = one(&file, Format::Yaml);
-        let shown = serde_json::to_string_pretty(&job_file::whole(&spec)).unwrap();
+        let shown = serde_json::to_string_pretty(&writer::with_secrets(&spec)).unwrap();
         assert_eq!(one(&shown, Format::Json), spec, "{shown}");
     }
 }
@@ -423,7 +423,7 @@ fn the_examples_read_back_the_same_too() {
         let format = Format::of_file_name(path.to_str().unwrap());
         let text = std::fs::read_to_string(&path).unwrap();
         for spec in read(&text, format).unwrap_or_else(|wrong| panic!("{path:?}: {wrong:?}")) {
-            let shown = job_file::whole(&spec).to_string();
+            let shown = writer::with_secrets(&spec).to_string();
             assert_eq!(one(&shown, Format::Json), spec, "{path:?}: {shown}");
             jobs += 1;
         }
@@ -435,7 +435,7 @@ fn the_examples_read_back_the_same_too() {
 fn passwords_are_never_shown() {
     let file = EVERYTHING.replace("1500Ki", "15000Ki");
     let spec = one(&file, Format::Yaml);
-    assert!(!job_file::shown(&spec).to_string().contains("hush"));
+    assert!(!writer::redacted(&spec).to_string().contains("hush"));
     let other = one(&file.replace("hush", "quiet"), Format::Yaml);
     let changes = job::changes(&spec, &other);
     let fields: Vec<&str> = changes.iter().map(|change| change.field.as_str()).collect();
@@ -460,7 +460,7 @@ proptest! {
         spec.restart.attempts = attempts;
         spec.restart.delay_min = Millis(least);
         spec.restart.delay_max = Millis(least + more);
-        let shown = job_file::whole(&spec).to_string();
+        let shown = writer::with_secrets(&spec).to_string();
         prop_assert_eq!(one(&shown, Format::Json), spec);
     }
 }
@@ -474,9 +474,9 @@ fn a_ledger_of_release_0_2_0_does_not_show_the_webhook() {
     ));
     let (inputs, trigger, by) = Default::default();
     cluster.apply(Command::ChangeRuns(Box::new(RunChange::Start { job, inputs, trigger, by })));
-    let run = cluster.state.runs().untold().next().expect("a failed run").id.clone();
-    let told = RunChange::Told { run: run.clone(), text: format!("{url} answered 200") };
-    cluster.apply(Command::ChangeRuns(Box::new(told)));
+    let run = cluster.state.runs().unnotified().next().expect("a failed run").id.clone();
+    let change = RunChange::Told { run: run.clone(), text: format!("{url} answered 200") };
+    cluster.apply(Command::ChangeRuns(Box::new(change)));
     let ledger = super::run::ledger(cluster.state.runs().get(&run).unwrap(), String::new());
     assert_eq!(ledger.entries.last().unwrap().text, "the webhook answered 200");
 }

@@ -2,26 +2,26 @@
 
 use std::collections::BTreeSet;
 
-use crate::model::constraint::{Constraint, Subject};
+use crate::model::constraint::{Constraint, NodeProperty};
 use crate::model::job::{JobSpec, VolumeSource};
 use crate::model::node::{Node, NodeState};
-use crate::model::resources::{Bytes, ResourceKind, Resources};
+use crate::model::resources::{ByteSize, ResourceKind, Resources};
 use crate::model::time::{Millis, Timestamp};
 use crate::planner::dependencies::waits_for;
-use crate::planner::kept;
-use crate::planner::scheduler::{Refusal, Refusals, explain};
+use crate::planner::node_reservation;
+use crate::planner::scheduler::{NodeRefusal, NodeRefusals, explain};
 use crate::state::{Job, State};
 
 /// Maximum number of nodes or values in a message.
-const NAMED: usize = 3;
+const LISTED_ITEMS: usize = 3;
 
 /// A replica that fits and is not placed after this time is held back.
 const PLACED_WITHIN: Millis = Millis::from_secs(5);
 
-/// Why a replica that fits is not placed: its node is kept for a job that has waited for longer.
+/// Why a replica that fits is not placed: its node is reserved for a job that has waited longer.
 pub(super) fn held_back(state: &State, now: Timestamp, job: &Job) -> Option<String> {
     let (other, node) =
-        (now.since(job.current().at) > PLACED_WITHIN).then(|| kept(state, now))??;
+        (now.since(job.current().at) > PLACED_WITHIN).then(|| node_reservation(state, now))??;
     (other != job.spec().id()).then(|| {
         format!("free capacity on {node} is kept for {other}, which has waited for longer")
     })
@@ -33,11 +33,11 @@ pub(super) fn why_waiting(state: &State, now: Timestamp, job: &Job) -> String {
     let placing = || held_back(state, now, job).unwrap_or_else(|| "about to be placed".to_owned());
     waits_for(state, job)
         .or_else(|| fits().then(placing))
-        .unwrap_or_else(|| because(state, job.spec()))
+        .unwrap_or_else(|| no_node_reason(state, job.spec()))
 }
 
 /// Why no node can take another replica: `no node has 6Gi of memory free; the most is 2Gi, on n1`.
-pub(super) fn because(state: &State, spec: &JobSpec) -> String {
+pub(super) fn no_node_reason(state: &State, spec: &JobSpec) -> String {
     let nodes = state.nodes().count();
     if nodes == 0 {
         return "the cluster has no nodes yet; start an agent on each host".to_owned();
@@ -50,12 +50,13 @@ pub(super) fn because(state: &State, spec: &JobSpec) -> String {
     // A reason that all nodes share is given in detail.
     let reasons: BTreeSet<_> = counts.iter().map(|(refusal, _)| refusal.label()).collect();
     // Except for amounts: where nodes lack different resources, no single one is the reason.
-    let by_amount = |refusal: &Refusal| {
-        matches!(refusal, Refusal::Lacks { .. } | Refusal::TooSmall { .. }) && counts.len() > 1
+    let by_amount = |refusal: &NodeRefusal| {
+        matches!(refusal, NodeRefusal::NoCapacity { .. } | NodeRefusal::TooSmall { .. })
+            && counts.len() > 1
     };
     if reasons.len() == 1
         && let Some((refusal, _)) = counts.first().filter(|(refusal, _)| !by_amount(refusal))
-        && let Some(text) = in_detail(state, spec, refusal)
+        && let Some(text) = describe_refusal(state, spec, refusal)
     {
         return text;
     }
@@ -69,10 +70,10 @@ pub(super) fn because(state: &State, spec: &JobSpec) -> String {
     format!("no node can take it ({}){}", each.join(", "), port_owner(state, &refusals))
 }
 
-/// A job that has a fixed host port for which nodes were refused, as the end of a sentence.
-pub(super) fn port_owner(state: &State, refusals: &Refusals) -> String {
+/// The job that holds a fixed host port for which nodes were refused, as the end of a sentence.
+pub(super) fn port_owner(state: &State, refusals: &NodeRefusals) -> String {
     let owner = refusals.counts().into_iter().find_map(|(refusal, _)| {
-        let Refusal::PortTaken { port } = refusal else { return None };
+        let NodeRefusal::PortTaken { port } = refusal else { return None };
         let mut allocs = state.nodes().flat_map(|node| state.allocs_on(&node.name));
         let has_port = |ports: &[(u16, _)]| ports.iter().any(|(taken, _)| *taken == *port);
         let alloc = allocs.find(|alloc| !alloc.ended() && has_port(&alloc.reserved_ports))?;
@@ -81,37 +82,37 @@ pub(super) fn port_owner(state: &State, refusals: &Refusals) -> String {
     owner.unwrap_or_default()
 }
 
-fn in_detail(state: &State, spec: &JobSpec, refusal: &Refusal) -> Option<String> {
+fn describe_refusal(state: &State, spec: &JobSpec, refusal: &NodeRefusal) -> Option<String> {
     let needs = spec.reserved();
     match refusal {
-        Refusal::Constraint { .. } => Some(rules(state, spec)),
-        Refusal::TooSmall { resource } => {
-            let most = |node: &Node| part(node.resources, *resource);
-            let node = state.nodes().max_by_key(|node| most(node))?;
-            let (needs, has) = (amount(*resource, part(needs, *resource)), most(node));
-            let has = bare(*resource, has);
+        NodeRefusal::Constraint { .. } => Some(unmatched_constraints(state, spec)),
+        NodeRefusal::TooSmall { resource } => {
+            let total_of = |node: &Node| part(node.resources, *resource);
+            let node = state.nodes().max_by_key(|node| total_of(node))?;
+            let (needs, has) = (amount(*resource, part(needs, *resource)), total_of(node));
+            let has = format_quantity(*resource, has);
             Some(format!("the job needs {needs}, and the largest node, {}, has {has}", node.name))
         }
-        Refusal::Lacks { resource } => {
+        NodeRefusal::NoCapacity { resource } => {
             let left = |node: &Node| {
                 part(node.resources.minus(state.node_use(&node.name).resources), *resource)
             };
             let node = state.nodes().max_by_key(|node| left(node))?;
             let needs = amount(*resource, part(needs, *resource));
-            let has = bare(*resource, left(node));
+            let has = format_quantity(*resource, left(node));
             Some(format!("no node has {needs} free; the most is {has}, on {}", node.name))
         }
-        Refusal::NotReady { .. }
-        | Refusal::Draining
-        | Refusal::NotEligible
-        | Refusal::Probation { .. } => {
-            let each = state.nodes().filter_map(|node| Some((node, away(node)?)));
+        NodeRefusal::NotReady { .. }
+        | NodeRefusal::Draining
+        | NodeRefusal::NotEligible
+        | NodeRefusal::Probation { .. } => {
+            let each = state.nodes().filter_map(|node| Some((node, unavailable_reason(node)?)));
             let each: Vec<_> =
-                each.map(|(node, how)| format!("{} {how}", node.name)).take(NAMED).collect();
+                each.map(|(node, how)| format!("{} {how}", node.name)).take(LISTED_ITEMS).collect();
             Some(format!("no node accepts new work ({})", each.join(", ")))
         }
-        _ if refusal.is_whole_story() => Some(refusal.to_string()),
-        Refusal::Without { job } => {
+        _ if refusal.applies_to_all_nodes() => Some(refusal.to_string()),
+        NodeRefusal::MissingCompanion { job } => {
             Some(format!("it has to run with {job}, which has no replica (placement.with)"))
         }
         _ => None,
@@ -119,7 +120,7 @@ fn in_detail(state: &State, spec: &JobSpec, refusal: &Refusal) -> Option<String>
 }
 
 /// Why a node accepts no new work at all.
-fn away(node: &Node) -> Option<String> {
+fn unavailable_reason(node: &Node) -> Option<String> {
     let how = match (node.state, node.probation_until) {
         (NodeState::Lost, _) => "is lost",
         (NodeState::Left, _) => "has left",
@@ -134,7 +135,7 @@ fn away(node: &Node) -> Option<String> {
 }
 
 /// The constraints that no node matches, each with the values that the nodes have.
-fn rules(state: &State, spec: &JobSpec) -> String {
+fn unmatched_constraints(state: &State, spec: &JobSpec) -> String {
     let broken = |rule: &&Constraint| !state.nodes().any(|node| rule.holds(node));
     let rules: Vec<_> = spec.placement.require.iter().filter(broken).collect();
     if rules.is_empty() {
@@ -149,13 +150,14 @@ fn rules(state: &State, spec: &JobSpec) -> String {
     }
 }
 
-fn values(state: &State, subject: &Subject) -> String {
+fn values(state: &State, subject: &NodeProperty) -> String {
     let values: BTreeSet<&str> = state.nodes().filter_map(|node| subject.of(node)).collect();
-    let shown: Vec<&str> = values.iter().copied().take(NAMED).collect();
-    let more = if values.len() > NAMED { ", …" } else { "" };
-    match shown.is_empty() {
-        true => format!("no node has {subject}"),
-        false => format!("the nodes have {}{more}", shown.join(", ")),
+    let shown: Vec<&str> = values.iter().copied().take(LISTED_ITEMS).collect();
+    let more = if values.len() > LISTED_ITEMS { ", …" } else { "" };
+    if shown.is_empty() {
+        format!("no node has {subject}")
+    } else {
+        format!("the nodes have {}{more}", shown.join(", "))
     }
 }
 
@@ -170,20 +172,20 @@ fn part(all: Resources, kind: ResourceKind) -> u64 {
 
 /// Formats an amount of a resource: `256Mi of memory`, `0.5 cpu`.
 fn amount(kind: ResourceKind, of: u64) -> String {
-    let of = bare(kind, of);
+    let of = format_quantity(kind, of);
     match kind {
         ResourceKind::Cpu | ResourceKind::Gpu => format!("{of} {kind}"),
         ResourceKind::Memory | ResourceKind::Disk => format!("{of} of {kind}"),
     }
 }
 
-fn bare(kind: ResourceKind, of: u64) -> String {
+fn format_quantity(kind: ResourceKind, of: u64) -> String {
     match kind {
         ResourceKind::Cpu => {
             let cores = format!("{:.3}", of as f64 / 1000.0);
             cores.trim_end_matches('0').trim_end_matches('.').to_owned()
         }
-        ResourceKind::Memory | ResourceKind::Disk => Bytes(of).to_string(),
+        ResourceKind::Memory | ResourceKind::Disk => ByteSize(of).to_string(),
         ResourceKind::Gpu => of.to_string(),
     }
 }

@@ -4,12 +4,12 @@ use crate::limits::CHECK_WORK_MS;
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::{JobId, JobName};
 use crate::model::schedule::Schedule;
-use crate::model::work::{MILLISECOND, Meter};
-use crate::model::workflow::{Action, Awaits, Gate, JobEvent, On, Workflow};
+use crate::model::work::{MILLISECOND, WorkMeter};
+use crate::model::workflow::{Gate, GateCondition, JobEvent, StepAction, TriggerEvent, Workflow};
 use crate::state::State;
 use crate::state::runs::check_set;
 
-/// Of each kind.
+/// Number of warnings of each kind.
 const WARNINGS_SHOWN: usize = 10;
 
 /// The warnings for a job, if it is a workflow. The jobs of its `file` count as submitted.
@@ -20,7 +20,7 @@ pub(crate) fn warnings(state: &State, spec: &JobSpec, file: &[JobSpec]) -> Vec<S
         let of_state = || state.job(&id).filter(|job| !job.purged).map(|job| &**job.spec());
         file.iter().find(|job| job.id() == id).or_else(of_state)
     };
-    let (id, meter) = (spec.id(), Meter::new(CHECK_WORK_MS * MILLISECOND));
+    let (id, meter) = (spec.id(), WorkMeter::new(CHECK_WORK_MS * MILLISECOND));
     let missing = state.layers().missing_in(&id, workflow, &meter).map(|(.., why)| why);
     let mut found = workflow.warnings();
     found.extend(missing.take(WARNINGS_SHOWN));
@@ -33,33 +33,33 @@ pub(crate) fn warnings(state: &State, spec: &JobSpec, file: &[JobSpec]) -> Vec<S
     found.into_iter().map(|text| format!("job {id}: {text}")).collect()
 }
 
-type Find<'f> = &'f dyn Fn(&JobName) -> Option<&'f JobSpec>;
+type JobLookup<'f> = &'f dyn Fn(&JobName) -> Option<&'f JobSpec>;
 
 fn of_steps<'f>(
     state: &'f State,
     workflow: &'f Workflow,
-    find: Find<'f>,
+    find: JobLookup<'f>,
 ) -> impl Iterator<Item = String> {
     workflow.steps.iter().filter_map(move |step| {
         let why = match &step.action {
-            Action::Job(starts) => match find(&starts.job) {
+            StepAction::Job(starts) => match find(&starts.job) {
                 Some(target) => check_set(starts, target).err()?,
                 None => format!("job: there is no job {} yet; submit it before a run", starts.job),
             },
-            Action::Gate(Gate { awaits: Awaits::Approve { from, .. }, .. })
+            StepAction::Gate(Gate { awaits: GateCondition::Approve { from, .. }, .. })
                 if !from.is_empty() && state.access().signer().is_none() =>
             {
                 "from: this cluster has no tokens, so that anybody can approve".to_owned()
             }
-            Action::Gate(_) | Action::Task(_) => return None,
+            StepAction::Gate(_) | StepAction::Task(_) => return None,
         };
         Some(format!("{}{why}", workflow.path_of(step)))
     })
 }
 
-fn of_triggers<'f>(workflow: &'f Workflow, find: Find<'f>) -> impl Iterator<Item = String> {
+fn of_triggers<'f>(workflow: &'f Workflow, find: JobLookup<'f>) -> impl Iterator<Item = String> {
     workflow.triggers.iter().filter_map(move |trigger| {
-        let On::Job { job, event } = &trigger.on else { return None };
+        let TriggerEvent::Job { job, event } = &trigger.on else { return None };
         let Some(kind) = find(job).map(|job| job.kind) else {
             return Some(format!("trigger.job: there is no job {job} yet; check its name"));
         };
@@ -79,8 +79,8 @@ fn of_triggers<'f>(workflow: &'f Workflow, find: Find<'f>) -> impl Iterator<Item
         };
         Some(format!(
             "trigger.event: the {kind} job {job} is never {}; use {}",
-            event.word(),
-            other.word()
+            event.as_str(),
+            other.as_str()
         ))
     })
 }

@@ -1,7 +1,8 @@
-//! Decides whether a request is carried out: its origin, its caller, and the permission that its
-//! route needs in the project that it concerns.
+//! Authorizes a request: checks its origin, its caller, and the permission that its route needs in
+//! its project.
 //!
-//! Only callers with roles in projects need the project, and only rules with a pattern the name.
+//! The project is only looked up for callers with roles in projects, and the name only for rules
+//! with a pattern.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,19 +14,20 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
 use super::caller::{Caller, https_required};
-use super::listed::{Listed, project_missing};
 use super::origin::Origins;
+use super::project_scope::{ProjectScope, project_missing};
 use crate::api::audit;
 use crate::api::context::{Context, only_project};
 use crate::api::error::Problem;
 use crate::api::extract::pairs_of;
-use crate::api::permissions::{Needs, Of, needs};
-use crate::api::serve::Arrival;
+use crate::api::permissions::{ProjectSource, Requirement};
+use crate::api::router::requirements;
+use crate::api::serve::ApiConnectionInfo;
 use crate::model::access::{Kind, Permission};
 use crate::model::name::{JobId, JobName, ProjectName};
 use crate::state::State as ClusterState;
 
-/// Refuses what the caller of a request may not do.
+/// Refuses a request that its caller is not authorized for.
 pub(crate) async fn check(
     State((context, origins)): State<(Context, Arc<Origins>)>,
     mut request: Request,
@@ -33,7 +35,7 @@ pub(crate) async fn check(
 ) -> Response {
     match admit(&context, &origins, &mut request).await {
         Ok(()) => {
-            audit::allowed();
+            audit::mark_allowed();
             next.run(request).await
         }
         Err(problem) => {
@@ -48,16 +50,16 @@ pub(crate) async fn check(
 
 async fn admit(context: &Context, origins: &Origins, request: &mut Request) -> Result<(), Problem> {
     let route = request.extensions().get::<MatchedPath>().map(MatchedPath::as_str);
-    let (needs, is_route) = (needs(request.method(), route), route.is_some());
-    let tls = request.extensions().get::<Arrival>().is_some_and(|arrival| arrival.tls);
+    let (needs, is_route) = (requirements().of(request.method(), route), route.is_some());
+    let tls = request.extensions().get::<ApiConnectionInfo>().is_some_and(|arrival| arrival.tls);
     let caller = request.extensions().get::<Caller>().cloned();
     let caller = caller.ok_or_else(|| Problem::internal("a request without a caller (bug)"))?;
 
-    if let Some(problem) = caller.limited.as_ref().filter(|_| needs != Needs::Nothing) {
+    if let Some(problem) = caller.limited.as_ref().filter(|_| needs != Requirement::Nothing) {
         return Err(problem.clone());
     }
     // Probes use any host name; and the first thing that a client of http:// has to know is https://.
-    let is_probe = context.security.is_some() && needs == Needs::Nothing;
+    let is_probe = context.security.is_some() && needs == Requirement::Nothing;
     if !is_probe && !caller.lacks_tls() {
         origins.check(request.headers(), request.uri(), tls)?;
     }
@@ -67,58 +69,62 @@ async fn admit(context: &Context, origins: &Origins, request: &mut Request) -> R
         return Ok(());
     }
     match needs {
-        Needs::Nothing => Ok(()),
-        Needs::Tls if caller.lacks_tls() => Err(https_required("server")),
-        Needs::Tls => Ok(()),
-        Needs::Token => caller.token().map(|_| ()),
-        Needs::Permission(permission, of) => {
+        Requirement::Nothing => Ok(()),
+        Requirement::Tls if caller.lacks_tls() => Err(https_required("server")),
+        Requirement::Tls => Ok(()),
+        Requirement::Token => caller.token().map(|_| ()),
+        Requirement::Permission(permission, of) => {
             let own = caller.own_projects(permission);
-            let project = match own.is_empty() {
-                true => None,
-                false => project(context, request, (&caller, permission), of, &own).await?,
+            let project = if own.is_empty() {
+                None
+            } else {
+                project(context, request, (&caller, permission), of, &own).await?
             };
             // The handler knows the names in a body.
-            if of == Of::Body && caller.may_some(permission, project.as_ref()) {
+            if of == ProjectSource::Body && caller.may_some(permission, project.as_ref()) {
                 return Ok(());
             }
             let has_patterns =
                 !caller.may(permission, project.as_ref()) && !caller.granted.is_empty();
-            let name = match has_patterns {
-                true => name(context, request, permission.kind, of).await?,
-                false => None,
+            let name = if has_patterns {
+                name(context, request, permission.kind, of).await?
+            } else {
+                None
             };
             caller.needs_on(permission, project.as_ref(), name.as_deref())
         }
     }
 }
 
-/// The project that a request concerns, of a caller who may only do it in `own`; none if it
-/// concerns the whole cluster.
+/// The project of a request whose caller has the permission only in `own`; none if it concerns the
+/// whole cluster.
 async fn project(
     context: &Context,
     request: &mut Request,
     (caller, permission): (&Caller, Permission),
-    of: Of,
+    of: ProjectSource,
     own: &[ProjectName],
 ) -> Result<Option<ProjectName>, Problem> {
     match of {
-        Of::Cluster => Ok(None),
-        Of::Body => Ok(own.first().cloned()),
-        Of::Named => only_project(Some(&segment(request).await?)),
-        Of::Project | Of::List => {
+        ProjectSource::Cluster => Ok(None),
+        ProjectSource::Body => Ok(own.first().cloned()),
+        ProjectSource::Named => only_project(Some(&segment(request).await?)),
+        ProjectSource::Project | ProjectSource::List => {
             let pairs = pairs_of(request.uri())?;
             let mut named = pairs.iter().filter(|(key, _)| key == "project");
             // A second one is refused by the handler.
             match named.next() {
                 Some((_, text)) => only_project(Some(text)),
-                None if of == Of::List => {
+                None if of == ProjectSource::List => {
                     let has_job = pairs.iter().any(|(key, _)| key == "job");
                     limit_list(request, (caller, permission), own, has_job).map(Some)
                 }
                 None => Ok(Some(ProjectName::default())),
             }
         }
-        Of::Allocation | Of::Deployment => Ok(Some(job(context, request, of).await?.project)),
+        ProjectSource::Allocation | ProjectSource::Deployment => {
+            Ok(Some(job(context, request, of).await?.project))
+        }
     }
 }
 
@@ -130,7 +136,7 @@ fn limit_list(
     own: &[ProjectName],
     has_job: bool,
 ) -> Result<ProjectName, Problem> {
-    let home = caller.home(own);
+    let home = caller.default_project(own);
     // Not those in which it may only see some names.
     let whole: BTreeSet<_> =
         own.iter().filter(|one| caller.may(permission, Some(one))).cloned().collect();
@@ -138,7 +144,7 @@ fn limit_list(
     let first = match (whole.first().cloned(), home) {
         (_, Some(home)) if is_single => home.clone(),
         (Some(first), _) => {
-            request.extensions_mut().insert(Listed::Only(whole));
+            request.extensions_mut().insert(ProjectScope::Only(whole));
             first
         }
         (None, home) => home.cloned().ok_or_else(|| project_missing(own))?,
@@ -147,7 +153,7 @@ fn limit_list(
     Ok(first)
 }
 
-/// Lists that have nothing but one job with the parameter `job`.
+/// Lists that the parameter `job` restricts to one job.
 const LISTS_OF_A_JOB: [&str; 5] =
     ["/v1/allocations", "/v1/deployments", "/v1/events", "/v1/runs", "/v1/schedules"];
 
@@ -156,11 +162,11 @@ async fn name(
     context: &Context,
     request: &mut Request,
     kind: Kind,
-    of: Of,
+    of: ProjectSource,
 ) -> Result<Option<String>, Problem> {
     let route = request.extensions().get::<MatchedPath>().cloned();
     let route = route.as_ref().map(MatchedPath::as_str).unwrap_or_default();
-    let name = if matches!(of, Of::Allocation | Of::Deployment) {
+    let name = if matches!(of, ProjectSource::Allocation | ProjectSource::Deployment) {
         Some(job(context, request, of).await?.name.to_string())
     } else if route.starts_with("/v1/runs/{id}") {
         segment(request).await?.rsplit_once('.').map(|(job, _)| job.to_owned())
@@ -169,7 +175,7 @@ async fn name(
         None
     } else if route.contains('{') {
         Some(segment(request).await?)
-    } else if of == Of::List && LISTS_OF_A_JOB.contains(&route) {
+    } else if of == ProjectSource::List && LISTS_OF_A_JOB.contains(&route) {
         let mut jobs = pairs_of(request.uri())?.into_iter().filter(|(key, _)| key == "job");
         let job = jobs.next().filter(|_| jobs.next().is_none()).map(|(_, job)| job);
         match route {
@@ -185,7 +191,11 @@ async fn name(
 }
 
 /// The job of the allocation or deployment in the path.
-async fn job(context: &Context, request: &mut Request, of: Of) -> Result<JobId, Problem> {
+async fn job(
+    context: &Context,
+    request: &mut Request,
+    of: ProjectSource,
+) -> Result<JobId, Problem> {
     let id = segment(request).await?;
     let known = owner(&context.consensus.views().borrow().state, of, &id);
     let known = match known {
@@ -193,7 +203,7 @@ async fn job(context: &Context, request: &mut Request, of: Of) -> Result<JobId, 
         None => owner(&context.newest().await?.state, of, &id),
         known => known,
     };
-    let kind = if of == Of::Allocation { "allocation" } else { "deployment" };
+    let kind = if of == ProjectSource::Allocation { "allocation" } else { "deployment" };
     known.ok_or_else(|| Problem::not_found(kind, id))
 }
 
@@ -203,9 +213,9 @@ async fn segment(request: &mut Request) -> Result<String, Problem> {
     found.map(|Path(text)| text).map_err(|error| Problem::bad_request(error.body_text()))
 }
 
-fn owner(state: &ClusterState, of: Of, id: &str) -> Option<JobId> {
+fn owner(state: &ClusterState, of: ProjectSource, id: &str) -> Option<JobId> {
     let job = match of {
-        Of::Allocation => &state.alloc(id.parse().ok()?)?.job,
+        ProjectSource::Allocation => &state.alloc(id.parse().ok()?)?.job,
         _ => &state.deployment(id.parse().ok()?)?.job,
     };
     Some(job.clone())

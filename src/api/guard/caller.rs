@@ -1,4 +1,4 @@
-//! The caller of a request: what it may do, and the refusal of what it may not.
+//! The caller of a request: its permissions, and the errors for those that it lacks.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -10,63 +10,63 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 
 use crate::api::error::Problem;
-use crate::model::access::{ApiToken, EVERYBODY, Kind, Permission, Role, Verb};
+use crate::model::access::{ANONYMOUS_TOKEN, ApiToken, Kind, Permission, Role, Verb};
 use crate::model::name::ProjectName;
-use crate::model::role::Rule;
+use crate::model::role::RoleRule;
 use crate::state::State;
 use crate::state::projects::Memberships;
-use crate::state::roles::Granted;
+use crate::state::roles::GrantedRole;
 use crate::view::time::Time;
 
 /// The address of a request that has not come over a connection.
-pub(super) const NOWHERE: SocketAddr =
+pub(super) const UNSPECIFIED_ADDR: SocketAddr =
     SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 
 const PRIVILEGED: Permission = Permission::new(Verb::Privileged, Kind::Job);
 
-/// Who sends a request.
+/// The sender of a request.
 #[derive(Debug, Clone)]
 pub(crate) struct Caller {
     /// The other end of the connection.
     pub(crate) from: SocketAddr,
-    pub(super) identity: Identity,
+    pub(super) identity: CallerIdentity,
     /// The projects of which its token is a member.
     pub(crate) roles: Option<Memberships>,
     /// The roles that are bound to it.
-    pub(crate) granted: Vec<Granted>,
-    /// The refusal, if it or its address sends too much.
+    pub(crate) granted: Vec<GrantedRole>,
+    /// The refusal, if the caller or its address exceeds a rate limit.
     pub(crate) limited: Option<Problem>,
     name: String,
 }
 
 #[derive(Debug, Clone)]
-pub(super) enum Identity {
-    /// This server does not check tokens: everybody may do everything.
+pub(super) enum CallerIdentity {
+    /// This server does not check tokens: all requests are allowed.
     Unchecked,
-    /// The holder of a token, or everybody without one if the token `everybody` exists.
+    /// The holder of a token, or a caller without one if the token `everybody` exists.
     Token(Arc<ApiToken>),
     /// A caller of Marathon's API without a token, as if it had one with the role for such callers.
     Anonymous(Arc<ApiToken>),
     /// The request has no token that is valid.
-    Unknown(Unknown),
+    Unknown(AuthFailure),
 }
 
-/// Why a caller is not known.
+/// Why a caller is not authenticated.
 #[derive(Debug, Clone)]
-pub(super) enum Unknown {
+pub(super) enum AuthFailure {
     ClearText,
     NoToken,
     WrongToken,
     Expired(Arc<ApiToken>),
-    /// Nothing vouches for its JWT, certificate, or token of a job.
+    /// Its JWT, client certificate or job token was refused.
     Refused(Problem),
 }
 
 impl Caller {
     /// With the roles that it has in a state.
-    pub(super) fn new(from: SocketAddr, identity: Identity, state: &State) -> Self {
-        let mut caller = Self::bare(from, identity);
-        if let Identity::Token(token) = &caller.identity {
+    pub(super) fn new(from: SocketAddr, identity: CallerIdentity, state: &State) -> Self {
+        let mut caller = Self::without_roles(from, identity);
+        if let CallerIdentity::Token(token) = &caller.identity {
             let memberships = state.projects().memberships(&token.name);
             caller.roles = memberships.filter(|_| token.holder.is_none()).cloned();
             caller.granted = state.roles().of(token);
@@ -74,16 +74,23 @@ impl Caller {
         caller
     }
 
-    fn bare(from: SocketAddr, identity: Identity) -> Self {
+    fn without_roles(from: SocketAddr, identity: CallerIdentity) -> Self {
         let name = match &identity {
-            Identity::Unknown(Unknown::WrongToken | Unknown::Refused(_)) => "unknown token".into(),
-            Identity::Token(token) | Identity::Unknown(Unknown::Expired(token)) => token.who(),
-            Identity::Unchecked | Identity::Anonymous(_) | Identity::Unknown(_) => EVERYBODY.into(),
+            CallerIdentity::Unknown(AuthFailure::WrongToken | AuthFailure::Refused(_)) => {
+                "unknown token".into()
+            }
+            CallerIdentity::Token(token) | CallerIdentity::Unknown(AuthFailure::Expired(token)) => {
+                token.audit_name()
+            }
+            CallerIdentity::Unchecked
+            | CallerIdentity::Anonymous(_)
+            | CallerIdentity::Unknown(_) => ANONYMOUS_TOKEN.into(),
         };
         Self { from, identity, roles: None, granted: Vec::new(), limited: None, name }
     }
 
-    /// The name of its token, or its subject; `everybody` without one. Two words are no token's name.
+    /// The name of its token, or its subject; `everybody` without one. `unknown token` has two
+    /// words, so it is no token's name.
     pub(crate) fn name(&self) -> &str {
         &self.name
     }
@@ -91,23 +98,26 @@ impl Caller {
     /// Its token; none if this server does not check tokens.
     ///
     /// # Errors
-    /// The refusal of a caller that is not known.
+    /// The caller is not authenticated.
     pub(crate) fn token(&self) -> Result<Option<&Arc<ApiToken>>, Problem> {
         match &self.identity {
-            Identity::Unchecked => Ok(None),
-            Identity::Token(token) | Identity::Anonymous(token) => Ok(Some(token)),
-            Identity::Unknown(unknown) => Err(unknown.problem()),
+            CallerIdentity::Unchecked => Ok(None),
+            CallerIdentity::Token(token) | CallerIdentity::Anonymous(token) => Ok(Some(token)),
+            CallerIdentity::Unknown(unknown) => Err(unknown.problem()),
         }
     }
 
-    /// Whether it has sent no token where one is asked for.
+    /// Whether it has sent no token although one is required.
     pub(crate) fn is_anonymous(&self) -> bool {
-        matches!(self.identity, Identity::Anonymous(_) | Identity::Unknown(Unknown::NoToken))
+        matches!(
+            self.identity,
+            CallerIdentity::Anonymous(_) | CallerIdentity::Unknown(AuthFailure::NoToken)
+        )
     }
 
     /// Whether it uses clear text at a server that requires TLS.
     pub(crate) fn lacks_tls(&self) -> bool {
-        matches!(self.identity, Identity::Unknown(Unknown::ClearText))
+        matches!(self.identity, CallerIdentity::Unknown(AuthFailure::ClearText))
     }
 
     /// Whether it may do something in a project, or in the whole cluster, whatever the name.
@@ -117,7 +127,7 @@ impl Caller {
 
     /// Whether it may do everything.
     pub(crate) fn may_all(&self) -> bool {
-        Permission::every().all(|permission| self.may(permission, None))
+        Permission::all().all(|permission| self.may(permission, None))
     }
 
     /// Whether it may do something with one name.
@@ -128,8 +138,8 @@ impl Caller {
         name: Option<&str>,
     ) -> bool {
         match &self.identity {
-            Identity::Unchecked => true,
-            Identity::Token(token) | Identity::Anonymous(token) => {
+            CallerIdentity::Unchecked => true,
+            CallerIdentity::Token(token) | CallerIdentity::Anonymous(token) => {
                 let role = self.roles.as_ref().zip(project).and_then(|(all, one)| all.get(one));
                 token.allows(permission, project)
                     || role
@@ -138,11 +148,11 @@ impl Caller {
                     || (permission.is_part_of_privileged()
                         && self.may_on(PRIVILEGED, project, name))
             }
-            Identity::Unknown(_) => false,
+            CallerIdentity::Unknown(_) => false,
         }
     }
 
-    /// The same for at least some names.
+    /// Whether it has the permission for at least some names.
     pub(crate) fn may_some(&self, permission: Permission, project: Option<&ProjectName>) -> bool {
         self.may(permission, project)
             || self.granted.iter().any(|one| one.allows_some(permission, project))
@@ -161,29 +171,30 @@ impl Caller {
         let own = token.role.filter(|_| counts(&token.project));
         let member = self.roles.as_ref().and_then(|all| all.get(project).copied());
         let bound = self.granted.iter().map(|one| &one.binding).filter(|one| counts(&one.project));
-        let built_in = own.into_iter().chain(member).map(|role| role.word());
+        let built_in = own.into_iter().chain(member).map(|role| role.as_str());
         built_in.chain(bound.map(|binding| binding.role.as_str())).collect()
     }
 
     /// The only projects in which it has a permission; none if it has it everywhere. Without it, the
     /// project of its token, for the refusal.
     pub(crate) fn own_projects(&self, permission: Permission) -> Vec<ProjectName> {
-        let Identity::Token(token) = &self.identity else { return Vec::new() };
+        let CallerIdentity::Token(token) = &self.identity else { return Vec::new() };
         if self.may(permission, None) {
             return Vec::new();
         }
         let all = token.project.iter().chain(self.projects());
         let own: BTreeSet<_> = all.filter(|one| self.may_some(permission, Some(one))).collect();
-        match own.is_empty() {
-            true => token.project.iter().cloned().collect(),
-            false => own.into_iter().cloned().collect(),
+        if own.is_empty() {
+            token.project.iter().cloned().collect()
+        } else {
+            own.into_iter().cloned().collect()
         }
     }
 
-    /// Which of `own` a request without a project means: that of its token, or the only one of which
-    /// it is a member, or the only one at all. Bindings come last, since the administrator of any
-    /// project can add one.
-    pub(crate) fn home<'a>(&self, own: &'a [ProjectName]) -> Option<&'a ProjectName> {
+    /// The default project among `own` for a request that names none: that of its token, or the
+    /// only one of which it is a member, or the only one at all. Bindings come last, since the
+    /// administrator of any project can add one.
+    pub(crate) fn default_project<'a>(&self, own: &'a [ProjectName]) -> Option<&'a ProjectName> {
         let is_member =
             |one: &&ProjectName| self.roles.as_ref().is_some_and(|all| all.contains_key(*one));
         let mut members = own.iter().filter(is_member);
@@ -194,48 +205,49 @@ impl Caller {
 
     /// Whether its token was created for this project.
     pub(super) fn is_token_of(&self, project: &ProjectName) -> bool {
-        matches!(&self.identity, Identity::Token(token) if token.project.as_ref() == Some(project))
+        matches!(&self.identity, CallerIdentity::Token(token) if token.project.as_ref() == Some(project))
     }
 
-    /// Refuses who would give `whom` a role in a project with more than they have themselves.
+    /// Refuses a caller that would give `whom` a role in a project with more permissions than its
+    /// own.
     pub(crate) fn needs_role(
         &self,
         role: Role,
         project: &ProjectName,
         whom: &str,
     ) -> Result<(), Problem> {
-        let given = Permission::every().filter(|one| one.is_in_project() && role.allows(*one));
+        let given = Permission::all().filter(|one| one.is_in_project() && role.allows(*one));
         let what = format!("{whom} would be {role} of project {project}");
-        self.needs_rules(&given.map(Rule::from).collect::<Vec<_>>(), Some(project), &what)
+        self.needs_rules(&given.map(RoleRule::from).collect::<Vec<_>>(), Some(project), &what)
     }
 
-    /// Refuses who lacks something of a role that is bound; `what` is how they would get at it.
-    pub(crate) fn needs_granted(&self, granted: &Granted, what: &str) -> Result<(), Problem> {
+    /// Refuses a caller that lacks a permission of a bound role; `what` is how it would gain that.
+    pub(crate) fn needs_granted(&self, granted: &GrantedRole, what: &str) -> Result<(), Problem> {
         let what = format!("{what} the role {}", granted.binding.role);
         self.needs_rules(&granted.rules(), granted.binding.project.as_ref(), &what)
     }
 
-    /// Refuses who would pass on more than they have themselves; `what` is how.
+    /// Refuses a caller that would grant more permissions than it has; `what` is how.
     pub(crate) fn needs_rules(
         &self,
-        rules: &[Rule],
+        rules: &[RoleRule],
         project: Option<&ProjectName>,
         what: &str,
     ) -> Result<(), Problem> {
-        let each = |rule: &Rule| self.needs_on(rule.permission, project, rule.names.as_deref());
+        let each = |rule: &RoleRule| self.needs_on(rule.permission, project, rule.names.as_deref());
         rules.iter().try_for_each(each).map_err(|problem| {
             let detail = format!("{what}, and {}", problem.detail);
             Problem { detail, ..problem }
         })
     }
 
-    /// Refuses who may not do everything; `what` is why that is needed.
+    /// Refuses a caller without full permissions; `what` is why they are needed.
     pub(crate) fn needs_all(&self, what: &str) -> Result<(), Problem> {
-        let all: Vec<_> = Permission::every().map(Rule::from).collect();
+        let all: Vec<_> = Permission::all().map(RoleRule::from).collect();
         self.needs_rules(&all, None, &format!("{what} all permissions"))
     }
 
-    /// Refuses what it may not do for all names.
+    /// Refuses the caller unless it has the permission for all names.
     pub(crate) fn needs(
         &self,
         permission: Permission,
@@ -244,7 +256,8 @@ impl Caller {
         self.needs_on(permission, project, None)
     }
 
-    /// Refuses what it may not do. The refusal names what is missing, and how to get it.
+    /// Refuses the caller unless it has the permission. The error names what is missing, and how to
+    /// get it.
     pub(crate) fn needs_on(
         &self,
         permission: Permission,
@@ -255,7 +268,7 @@ impl Caller {
         if self.may_on(permission, project, name) {
             return Ok(());
         }
-        if token.name.as_str() == EVERYBODY {
+        if token.name.as_str() == ANONYMOUS_TOKEN {
             return Err(unauthenticated(format!(
                 "API token missing: requests without one lack {permission}; set ORCH_TOKEN, or in \
                  HTTP the header Authorization: Bearer TOKEN"
@@ -280,7 +293,7 @@ impl Caller {
             Some(_) => format!("give it with: orch role bind ROLE {}{flag}", self.name),
             None => format!("create one with: orch token create NAME{flag} --allow {permission}"),
         };
-        let who = described(token);
+        let who = describe_token(token);
         let mut detail = format!("{who} lacks {permission}{place}; an administrator can {remedy}");
         // That is the project of requests that name none.
         let is_unnamed = elsewhere.is_some_and(|project| *project == ProjectName::default());
@@ -292,12 +305,12 @@ impl Caller {
 }
 
 /// For example `token ci (role developer, project shop)`, or `user:sso/ann`.
-pub(crate) fn described(token: &ApiToken) -> String {
+pub(crate) fn describe_token(token: &ApiToken) -> String {
     let role = token.role.map(|role| format!("role {role}"));
     let project = token.project.as_ref().map(|project| format!("project {project}"));
     let details: Vec<_> = role.into_iter().chain(project).collect();
     match details.is_empty() {
-        _ if token.holder.is_some() => token.who(),
+        _ if token.holder.is_some() => token.audit_name(),
         true => format!("token {}", token.name),
         false => format!("token {} ({})", token.name, details.join(", ")),
     }
@@ -307,7 +320,7 @@ pub(crate) fn unauthenticated(detail: impl Into<String>) -> Problem {
     Problem::new(StatusCode::UNAUTHORIZED, "unauthenticated", detail)
 }
 
-impl Unknown {
+impl AuthFailure {
     fn problem(&self) -> Problem {
         match self {
             Self::ClearText => https_required("server"),
@@ -319,7 +332,7 @@ impl Unknown {
                  administrator can create another with: orch token create NAME",
             ),
             Self::Expired(token) => {
-                let (name, end) = (token.who(), Time(token.expires_at.unwrap_or_default()));
+                let (name, end) = (token.audit_name(), Time(token.expires_at.unwrap_or_default()));
                 unauthenticated(match token.holder {
                     Some(_) => {
                         format!("login of {name} expired at {end}; log in again: orch login")
@@ -348,7 +361,8 @@ impl<S: Send + Sync> FromRequestParts<S> for Caller {
     type Rejection = Infallible;
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
         // Each request has passed `identify`.
-        let nobody = || Self::bare(NOWHERE, Identity::Unknown(Unknown::NoToken));
+        let nobody =
+            || Self::without_roles(UNSPECIFIED_ADDR, CallerIdentity::Unknown(AuthFailure::NoToken));
         Ok(parts.extensions.get::<Self>().cloned().unwrap_or_else(nobody))
     }
 }
@@ -364,7 +378,7 @@ mod tests {
             allow: allow.split_whitespace().map(|one| one.parse().unwrap()).collect(),
             ..ApiToken::named("ci".parse().unwrap())
         };
-        Caller::bare(NOWHERE, Identity::Token(Arc::new(token)))
+        Caller::without_roles(UNSPECIFIED_ADDR, CallerIdentity::Token(Arc::new(token)))
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Finds out who sends a request, and whether they send too much.
+//! Authenticates the sender of a request, and applies rate limits.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -11,31 +11,31 @@ use axum::response::Response;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use zeroize::Zeroizing;
 
-use super::caller::{Caller, Identity, NOWHERE, Unknown};
-use super::rates::COUNTED;
-use super::vouched;
+use super::caller::{AuthFailure, Caller, CallerIdentity, UNSPECIFIED_ADDR};
+use super::federated;
+use super::rate_limit::COUNTED;
 use crate::api::context::Context;
 use crate::api::error::Problem;
-use crate::api::lines::Line;
-use crate::api::serve::Arrival;
+use crate::api::revocation::TrackedConnection;
+use crate::api::serve::ApiConnectionInfo;
+use crate::auth::client_certs::Chain;
 use crate::auth::jwt::Jwt;
-use crate::auth::people::Chain;
-use crate::auth::sealed::JOB_TOKEN;
+use crate::auth::sealed::JOB_TOKEN_PREFIX;
 use crate::auth::secret::digest;
-use crate::auth::session::{Brought, HEADER};
+use crate::auth::session::{HEADER, SessionCredentials};
 use crate::consensus::Consistency;
-use crate::model::access::{ApiToken, EVERYBODY, Role};
+use crate::model::access::{ANONYMOUS_TOKEN, ApiToken, Role};
 use crate::state::State as ClusterState;
 
-/// How long a token that this server does not know is looked up in the newest state.
-const NEWEST_WAIT: Duration = Duration::from_secs(1);
-/// Delay of the answer to a failed login beyond the limit.
-const SLOWED: Duration = Duration::from_secs(1);
+/// Timeout for looking up an unknown token in the newest state.
+const TOKEN_LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
+/// Delay of the response to a failed login beyond the limit.
+const FAILED_LOGIN_DELAY: Duration = Duration::from_secs(1);
 
-/// What a request shows of its caller.
-enum Shown {
-    /// Nothing that has to be checked.
-    Known(Identity),
+/// The credential that a request presents.
+enum PresentedCredential {
+    /// An identity that needs no check.
+    Known(CallerIdentity),
     /// A token of any kind; empty if its header has none.
     Secret(Zeroizing<Vec<u8>>),
     /// A client certificate, or nothing.
@@ -48,45 +48,49 @@ pub(crate) async fn identify(
     request: Request,
     next: Next,
 ) -> Response {
-    let tls = request.extensions().get::<Arrival>().is_some_and(|arrival| arrival.tls);
+    let tls = request.extensions().get::<ApiConnectionInfo>().is_some_and(|arrival| arrival.tls);
     let secret = match request.headers().get(header::AUTHORIZATION) {
         Some(header) => Some(bearer(header.as_bytes()).unwrap_or_default().to_vec()),
-        None => of_session(request.headers()),
+        None => session_secret(request.headers()),
     };
-    let shown = match (&context.security, secret) {
-        (Some(_), Some(secret)) if tls => Shown::Secret(secret.into()),
-        (Some(_), None) if tls => Shown::Certificate(
-            request.extensions().get::<Arc<Line>>().and_then(|line| line.chain()),
+    let credential = match (&context.security, secret) {
+        (Some(_), Some(secret)) if tls => PresentedCredential::Secret(secret.into()),
+        (Some(_), None) if tls => PresentedCredential::Certificate(
+            request.extensions().get::<Arc<TrackedConnection>>().and_then(|line| line.chain()),
         ),
         (Some(security), _) if !security.accept_insecure => {
-            Shown::Known(Identity::Unknown(Unknown::ClearText))
+            PresentedCredential::Known(CallerIdentity::Unknown(AuthFailure::ClearText))
         }
-        _ => Shown::Known(Identity::Unchecked),
+        _ => PresentedCredential::Known(CallerIdentity::Unchecked),
     };
-    with_caller(&context, shown, request, next).await
+    with_caller(&context, credential, request, next).await
 }
 
-/// The same at Marathon's port, whose clients may have no TLS, and have their token where they had
-/// a password. Without one, a caller has the role `anonymous`.
-pub(crate) async fn identify_old_client(
+/// Like [`identify`], for Marathon's port: its clients may lack TLS, and send their token in place
+/// of a password. A caller without one has the role `anonymous`.
+pub(crate) async fn identify_marathon_client(
     State((context, anonymous)): State<(Context, Option<Role>)>,
     request: Request,
     next: Next,
 ) -> Response {
     let header =
         request.headers().get(header::AUTHORIZATION).filter(|_| context.security.is_some());
-    let shown = match (header, anonymous) {
-        (Some(header), _) => Shown::Secret(old_secret(header.as_bytes()).unwrap_or_default()),
-        (None, Some(role)) => Shown::Known(everybody_as(role)),
-        (None, None) if context.security.is_none() => Shown::Known(Identity::Unchecked),
-        (None, None) => Shown::Known(Identity::Unknown(Unknown::NoToken)),
+    let credential = match (header, anonymous) {
+        (Some(header), _) => {
+            PresentedCredential::Secret(marathon_secret(header.as_bytes()).unwrap_or_default())
+        }
+        (None, Some(role)) => PresentedCredential::Known(everybody_as(role)),
+        (None, None) if context.security.is_none() => {
+            PresentedCredential::Known(CallerIdentity::Unchecked)
+        }
+        (None, None) => PresentedCredential::Known(CallerIdentity::Unknown(AuthFailure::NoToken)),
     };
-    with_caller(&context, shown, request, next).await
+    with_caller(&context, credential, request, next).await
 }
 
 /// The secret as bearer, as `token=SECRET` of DC/OS, or as the password of basic authentication; as
 /// its user, if there is no password.
-fn old_secret(header: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
+fn marathon_secret(header: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     if let Some(secret) = bearer(header).or_else(|| header.strip_prefix(b"token=")) {
         return Some(secret.to_vec().into());
     }
@@ -97,131 +101,161 @@ fn old_secret(header: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     Some(secret.to_vec().into())
 }
 
-fn everybody_as(role: Role) -> Identity {
-    let Ok(name) = EVERYBODY.parse() else { return Identity::Unknown(Unknown::NoToken) };
-    Identity::Anonymous(Arc::new(ApiToken { role: Some(role), ..ApiToken::named(name) }))
+fn everybody_as(role: Role) -> CallerIdentity {
+    let Ok(name) = ANONYMOUS_TOKEN.parse() else {
+        return CallerIdentity::Unknown(AuthFailure::NoToken);
+    };
+    CallerIdentity::Anonymous(Arc::new(ApiToken { role: Some(role), ..ApiToken::named(name) }))
 }
 
 async fn with_caller(
     context: &Context,
-    shown: Shown,
+    credential: PresentedCredential,
     mut request: Request,
     next: Next,
 ) -> Response {
-    let from = request.extensions().get::<Arrival>().map_or(NOWHERE, |arrival| arrival.from);
-    let (caller, is_counted) = caller(context, from, shown).await;
-    if let (Identity::Token(token), Some(line)) =
-        (&caller.identity, request.extensions().get::<Arc<Line>>())
+    let from = request
+        .extensions()
+        .get::<ApiConnectionInfo>()
+        .map_or(UNSPECIFIED_ADDR, |arrival| arrival.from);
+    let (caller, is_counted) = caller(context, from, credential).await;
+    if let (CallerIdentity::Token(token), Some(line)) =
+        (&caller.identity, request.extensions().get::<Arc<TrackedConnection>>())
     {
-        line.uses(token, &caller);
+        line.record_token(token, &caller);
     }
     let counted = is_counted.then(|| caller.name().to_owned());
     request.extensions_mut().insert(caller);
     COUNTED.scope(counted, next.run(request)).await
 }
 
-/// The caller, and whether it has limits of its own.
-async fn caller(context: &Context, from: SocketAddr, shown: Shown) -> (Caller, bool) {
+/// The caller, and whether per-caller limits apply to it.
+async fn caller(
+    context: &Context,
+    from: SocketAddr,
+    credential: PresentedCredential,
+) -> (Caller, bool) {
     let mut state = context.consensus.views().borrow().state.clone();
-    let stored = match &shown {
-        Shown::Secret(secret) => state.access().token_of(&digest(secret)).cloned(),
-        Shown::Known(_) | Shown::Certificate(_) => None,
+    let stored = match &credential {
+        PresentedCredential::Secret(secret) => state.access().token_of(&digest(secret)).cloned(),
+        PresentedCredential::Known(_) | PresentedCredential::Certificate(_) => None,
     };
     // Root on a server's host gets in however many others try.
-    if let Some(own) = stored.as_ref().filter(|token| token.is_of_a_server()) {
-        return (Caller::new(from, valid(context, own.clone()), &state), false);
+    if let Some(own) = stored.as_ref().filter(|token| token.is_server_admin_token()) {
+        return (Caller::new(from, check_expiry(context, own.clone()), &state), false);
     }
     let now = context.clock.uptime();
-    let mut limited = context.rates.of_address(from.ip(), now).err();
-    let identity = match (shown, stored) {
-        (_, Some(token)) => valid(context, token),
-        (Shown::Known(identity), _) => identity,
-        _ if limited.is_some() => Identity::Unknown(Unknown::NoToken),
-        (Shown::Certificate(chain), _) => by_certificate(context, &state, chain.as_ref()),
-        (Shown::Secret(secret), _) => by_secret(context, &mut state, &secret).await,
+    let mut limited = context.rates.check_address(from.ip(), now).err();
+    let identity = match (credential, stored) {
+        (_, Some(token)) => check_expiry(context, token),
+        (PresentedCredential::Known(identity), _) => identity,
+        _ if limited.is_some() => CallerIdentity::Unknown(AuthFailure::NoToken),
+        (PresentedCredential::Certificate(chain), _) => {
+            by_certificate(context, &state, chain.as_ref())
+        }
+        (PresentedCredential::Secret(secret), _) => by_secret(context, &mut state, &secret).await,
     };
     let mut caller = Caller::new(from, identity, &state);
-    let is_counted = matches!(caller.identity, Identity::Token(_)) && caller.name() != EVERYBODY;
+    let is_counted =
+        matches!(caller.identity, CallerIdentity::Token(_)) && caller.name() != ANONYMOUS_TOKEN;
     let has_failed = match &caller.identity {
-        Identity::Unknown(Unknown::Refused(problem)) => problem.status.is_client_error(),
-        other => matches!(other, Identity::Unknown(Unknown::WrongToken)),
+        CallerIdentity::Unknown(AuthFailure::Refused(problem)) => problem.status.is_client_error(),
+        other => matches!(other, CallerIdentity::Unknown(AuthFailure::WrongToken)),
     };
     if limited.is_none() && is_counted {
-        limited = context.rates.of_caller(caller.name(), now).err();
+        limited = context.rates.check_caller(caller.name(), now).err();
     } else if has_failed {
-        limited = slowed(context, from).await.err();
+        limited = throttle_failed_login(context, from).await.err();
     }
     caller.limited = limited;
     (caller, is_counted)
 }
 
-/// Counts a failed login. Beyond the limit, its answer comes late; valid ones from the same address
-/// are not concerned.
-pub(crate) async fn slowed(context: &Context, from: SocketAddr) -> Result<(), Problem> {
-    let counted = context.rates.failure(from.ip(), context.clock.uptime());
+/// Counts a failed login, and delays the response beyond the limit. Valid logins from the same
+/// address are not affected.
+pub(crate) async fn throttle_failed_login(
+    context: &Context,
+    from: SocketAddr,
+) -> Result<(), Problem> {
+    let counted = context.rates.count_failed_login(from.ip(), context.clock.uptime());
     if counted.is_err() {
-        tokio::time::sleep(SLOWED).await;
+        tokio::time::sleep(FAILED_LOGIN_DELAY).await;
     }
     counted
 }
 
 /// The secret of a browser's token.
-fn of_session(headers: &HeaderMap) -> Option<Vec<u8>> {
+fn session_secret(headers: &HeaderMap) -> Option<Vec<u8>> {
     let text = |name| headers.get(name)?.to_str().ok();
     // HTTP/2 may bring each cookie in a header of its own.
     let cookies = headers.get_all(header::COOKIE).iter().filter_map(|one| one.to_str().ok());
-    Brought {
+    SessionCredentials {
         cookies: &cookies.collect::<Vec<_>>().join(";"),
-        shown: text(HEADER),
+        header: text(HEADER),
         protocols: text(header::SEC_WEBSOCKET_PROTOCOL.as_str()),
     }
     .secret()
 }
 
-fn by_certificate(context: &Context, state: &ClusterState, chain: Option<&Chain>) -> Identity {
-    let found = chain.map_or(Ok(None), |chain| vouched::certificate(context, state, chain));
-    let everybody = || state.access().everybody().map(|token| valid(context, token.clone()));
+fn by_certificate(
+    context: &Context,
+    state: &ClusterState,
+    chain: Option<&Chain>,
+) -> CallerIdentity {
+    let found = chain.map_or(Ok(None), |chain| federated::certificate(context, state, chain));
+    let everybody =
+        || state.access().anonymous_token().map(|token| check_expiry(context, token.clone()));
     match found {
-        Ok(Some(token)) => Identity::Token(token),
+        Ok(Some(token)) => CallerIdentity::Token(token),
         Ok(None) => match everybody() {
-            Some(Identity::Token(token)) => Identity::Token(token),
-            _ => Identity::Unknown(Unknown::NoToken),
+            Some(CallerIdentity::Token(token)) => CallerIdentity::Token(token),
+            _ => CallerIdentity::Unknown(AuthFailure::NoToken),
         },
-        Err(problem) => Identity::Unknown(Unknown::Refused(problem)),
+        Err(problem) => CallerIdentity::Unknown(AuthFailure::Refused(problem)),
     }
 }
 
-/// The holder of a secret that is no token in `state`. That may be behind: another server may have
-/// created the token, or its issuer, just now. It is replaced by the newest one then.
-async fn by_secret(context: &Context, state: &mut Arc<ClusterState>, secret: &[u8]) -> Identity {
+/// The holder of a secret that matches no token in `state`. The state may be stale: another server
+/// may just have created the token or its issuer. `state` is then replaced by the newest one.
+async fn by_secret(
+    context: &Context,
+    state: &mut Arc<ClusterState>,
+    secret: &[u8],
+) -> CallerIdentity {
     let identity = in_state(context, state, secret).await;
-    if matches!(identity, Identity::Token(_)) || secret.is_empty() {
+    if matches!(identity, CallerIdentity::Token(_)) || secret.is_empty() {
         return identity;
     }
     let newest = context.consensus.read(Consistency::Linearizable);
-    let Ok(Ok(view)) = tokio::time::timeout(NEWEST_WAIT, newest).await else { return identity };
+    let Ok(Ok(view)) = tokio::time::timeout(TOKEN_LOOKUP_TIMEOUT, newest).await else {
+        return identity;
+    };
     *state = view.state;
     in_state(context, state, secret).await
 }
 
-async fn in_state(context: &Context, state: &ClusterState, secret: &[u8]) -> Identity {
-    let vouched = if secret.starts_with(JOB_TOKEN.as_bytes()) {
-        vouched::job(context, state, secret)
+async fn in_state(context: &Context, state: &ClusterState, secret: &[u8]) -> CallerIdentity {
+    let federated_token = if secret.starts_with(JOB_TOKEN_PREFIX.as_bytes()) {
+        federated::job(context, state, secret)
     } else if let Some(jwt) = std::str::from_utf8(secret).ok().and_then(Jwt::parse) {
-        vouched::program(context, state, &jwt).await
+        federated::program(context, state, &jwt).await
     } else {
         let stored = state.access().token_of(&digest(secret)).cloned();
-        return stored
-            .map_or(Identity::Unknown(Unknown::WrongToken), |token| valid(context, token));
+        return stored.map_or(CallerIdentity::Unknown(AuthFailure::WrongToken), |token| {
+            check_expiry(context, token)
+        });
     };
-    vouched.map_or_else(|problem| Identity::Unknown(Unknown::Refused(problem)), Identity::Token)
+    federated_token.map_or_else(
+        |problem| CallerIdentity::Unknown(AuthFailure::Refused(problem)),
+        CallerIdentity::Token,
+    )
 }
 
-fn valid(context: &Context, token: Arc<ApiToken>) -> Identity {
+fn check_expiry(context: &Context, token: Arc<ApiToken>) -> CallerIdentity {
     if token.expires_at.is_some() && token.has_expired(context.consensus.state_time()) {
-        return Identity::Unknown(Unknown::Expired(token));
+        return CallerIdentity::Unknown(AuthFailure::Expired(token));
     }
-    Identity::Token(token)
+    CallerIdentity::Token(token)
 }
 
 /// The secret in `Bearer SECRET`.

@@ -1,9 +1,9 @@
-//! Refuses requests from web pages of other origins. A page in a user's browser can send requests to
-//! any server that the user can reach, and a host name that its owner points at this server (DNS
+//! Refuses requests from web pages of other origins. A page in a user's browser can send requests
+//! to any server that the user can reach, and a host name that its owner points at this server (DNS
 //! rebinding) makes it a page of the same origin.
 //!
-//! So a host name only counts if nobody else can own it: those in the server's certificate, or
-//! without certificates, those that this host has. IP addresses always count.
+//! So only host names that no third party can own are trusted: those in the server's certificate,
+//! or without certificates, those of this host. IP addresses are always trusted.
 
 use std::net::IpAddr;
 
@@ -24,7 +24,7 @@ pub(crate) struct Origins {
 }
 
 impl Origins {
-    /// Those of a server.
+    /// The origins of a server.
     pub(crate) fn new(context: &Context) -> Self {
         let names = match &context.security {
             Some(security) => security.names.clone(),
@@ -40,13 +40,13 @@ impl Origins {
         Self::of(names, context.on_loopback)
     }
 
-    /// The same for a port whose clients know it under another host's name.
+    /// The same origins, for a port whose clients use another host's name.
     pub(crate) fn under_any_name(self) -> Self {
         Self { on_loopback: false, ..self }
     }
 
     fn of(mut names: Vec<String>, on_loopback: bool) -> Self {
-        names.iter_mut().for_each(|name| *name = plain(name));
+        names.iter_mut().for_each(|name| *name = normalize_host(name));
         Self { names, on_loopback }
     }
 
@@ -76,10 +76,10 @@ impl Origins {
         ))
     }
 
-    /// Whether nobody else can have a page under this host.
+    /// Whether no third party can serve a page under this host.
     fn is_own(&self, host: &str, tls: bool) -> bool {
         let Ok(authority) = host.parse::<Authority>() else { return false };
-        let host = plain(authority.host());
+        let host = normalize_host(authority.host());
         if host == "localhost" || host.parse::<IpAddr>().is_ok() {
             return true;
         }
@@ -90,8 +90,8 @@ impl Origins {
         (!tls && !host.contains('.')) || self.names.iter().any(|name| covers(name, &host))
     }
 
-    /// Refuses a host name that can be somebody else's. Programs may use any name, but not without TLS
-    /// on loopback, where a user's browser is the only way in.
+    /// Refuses a host name that a third party could own. Programs may use any name, but not without
+    /// TLS on loopback, where a user's browser is the only way in.
     fn refuse(&self, host: &str, headers: &HeaderMap, tls: bool) -> Result<(), Problem> {
         let remedy = match (tls, self.on_loopback) {
             (true, _) if !is_from_browser(headers) => return Ok(()),
@@ -115,7 +115,7 @@ impl Origins {
 }
 
 /// A host in lower case, without the brackets of an IPv6 address.
-fn plain(host: &str) -> String {
+fn normalize_host(host: &str) -> String {
     host.trim_matches(['[', ']']).to_ascii_lowercase()
 }
 

@@ -10,20 +10,20 @@ use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::api::blocks::{STALLED, or_cut_off};
-use crate::series::promql::{Answer, number};
-use crate::series::{Budget, BudgetError, Labels};
+use crate::api::streamed_body::{STALL_TIMEOUT, abort_unless_complete};
+use crate::series::promql::{QueryResult, format_number};
+use crate::series::{BudgetError, Labels, QueryBudget};
 
 /// Bytes of one block of a response.
 const BLOCK_BYTES: usize = 64 << 10;
 
 /// A response whose memory is reserved until it is sent.
-pub(super) struct Encoded {
+pub(super) struct EncodedResponse {
     blocks: Vec<Vec<u8>>,
-    budget: Budget,
+    budget: QueryBudget,
 }
 
-impl Write for Encoded {
+impl Write for EncodedResponse {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if let Some(block) = self.blocks.last_mut().filter(|block| block.len() < BLOCK_BYTES) {
             let count = bytes.len().min(BLOCK_BYTES - block.len());
@@ -40,11 +40,11 @@ impl Write for Encoded {
     }
 }
 
-impl Encoded {
+impl EncodedResponse {
     /// A successful response, whose field `data` is written by `data`. Everything else that the budget
     /// has reserved counts as freed afterwards.
     pub(super) fn success(
-        budget: &Budget,
+        budget: &QueryBudget,
         warnings: &[String],
         data: impl FnOnce(&mut Self) -> io::Result<()>,
     ) -> Result<Self, BudgetError> {
@@ -90,8 +90,8 @@ impl Encoded {
     /// The time in seconds, and the number as a string.
     fn sample(&mut self, &(at, value): &(i64, f64)) -> io::Result<()> {
         match at % 1000 {
-            0 => self.json(&(at / 1000, number(value))),
-            _ => self.json(&(at as f64 / 1000.0, number(value))),
+            0 => self.json(&(at / 1000, format_number(value))),
+            _ => self.json(&(at as f64 / 1000.0, format_number(value))),
         }
     }
 
@@ -102,26 +102,26 @@ impl Encoded {
         write!(self, r#","{key}":"#)
     }
 
-    pub(super) fn answer(&mut self, answer: &Answer) -> io::Result<()> {
+    pub(super) fn answer(&mut self, answer: &QueryResult) -> io::Result<()> {
         let kind = match answer {
-            Answer::Scalar(_) => "scalar",
-            Answer::Text(_) => "string",
-            Answer::Vector(_) => "vector",
-            Answer::Matrix(_) => "matrix",
+            QueryResult::Scalar(_) => "scalar",
+            QueryResult::Text(_) => "string",
+            QueryResult::Vector(_) => "vector",
+            QueryResult::Matrix(_) => "matrix",
         };
         write!(self, r#"{{"resultType":"{kind}","result":"#)?;
         match answer {
-            Answer::Scalar(values) => match values.first() {
+            QueryResult::Scalar(values) => match values.first() {
                 Some(sample) => self.sample(sample),
                 None => self.json(&()),
             },
-            Answer::Text(text) => self.json(&(0, text)),
-            Answer::Vector(lines) => self.list(lines, |out, (labels, at, value)| {
+            QueryResult::Text(text) => self.json(&(0, text)),
+            QueryResult::Vector(lines) => self.list(lines, |out, (labels, at, value)| {
                 out.series(labels, "value")?;
                 out.sample(&(*at, *value))?;
                 out.write_all(b"}")
             }),
-            Answer::Matrix(lines) => self.list(lines, |out, (labels, values)| {
+            QueryResult::Matrix(lines) => self.list(lines, |out, (labels, values)| {
                 out.series(labels, "values")?;
                 out.list(values, Self::sample)?;
                 out.write_all(b"}")
@@ -131,7 +131,7 @@ impl Encoded {
     }
 }
 
-impl IntoResponse for Encoded {
+impl IntoResponse for EncodedResponse {
     fn into_response(self) -> Response {
         let Self { mut blocks, budget } = self;
         let headers = [
@@ -145,14 +145,14 @@ impl IntoResponse for Encoded {
         // A task of its own, so that a client that stops reading does not keep the memory.
         tokio::spawn(async move {
             for block in blocks {
-                if sender.send_timeout(Bytes::from(block), STALLED).await.is_err() {
+                if sender.send_timeout(Bytes::from(block), STALL_TIMEOUT).await.is_err() {
                     return;
                 }
                 budget.release(BLOCK_BYTES);
             }
             let _ = whole.send(());
         });
-        (headers, or_cut_off(body, ended)).into_response()
+        (headers, abort_unless_complete(body, ended)).into_response()
     }
 }
 
@@ -162,17 +162,17 @@ mod tests {
 
     use super::*;
 
-    fn encode(budget: &Budget) -> Result<Encoded, BudgetError> {
+    fn encode(budget: &QueryBudget) -> Result<EncodedResponse, BudgetError> {
         let values = (0..20_000).map(|at| (at * 500, 0.5)).collect();
-        let answer = Answer::Matrix(vec![(Labels::new("up", [("a", "\"")]), values)]);
-        Encoded::success(budget, &["gap".to_owned()], |out| out.answer(&answer))
+        let answer = QueryResult::Matrix(vec![(Labels::new("up", [("a", "\"")]), values)]);
+        EncodedResponse::success(budget, &["gap".to_owned()], |out| out.answer(&answer))
     }
 
     #[tokio::test]
     async fn an_answer_is_encoded_within_its_budget() {
-        let tight = encode(&Budget::fixed(2 * BLOCK_BYTES, usize::MAX));
+        let tight = encode(&QueryBudget::fixed(2 * BLOCK_BYTES, usize::MAX));
         assert_eq!(tight.err(), Some(BudgetError::Memory));
-        let budget = Budget::default();
+        let budget = QueryBudget::default();
         let body = encode(&budget).unwrap().into_response().into_body();
         assert!(budget.used() > 2 * BLOCK_BYTES);
         let body = axum::body::to_bytes(body, usize::MAX).await.unwrap();
@@ -187,8 +187,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_client_that_does_not_read_is_cut_off() {
-        let body = encode(&Budget::default()).unwrap().into_response().into_body();
-        tokio::time::sleep(2 * STALLED).await;
+        let body = encode(&QueryBudget::default()).unwrap().into_response().into_body();
+        tokio::time::sleep(2 * STALL_TIMEOUT).await;
         assert!(axum::body::to_bytes(body, usize::MAX).await.is_err());
     }
 }

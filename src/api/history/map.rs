@@ -1,4 +1,4 @@
-//! `GET /v1/map`: what there was at a moment.
+//! `GET /v1/map`: nodes, replicas and connections at a point in time.
 
 use std::collections::BTreeMap;
 
@@ -6,11 +6,12 @@ use axum::Json;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 
-use super::ask::{Reader, millis, report};
+use super::reader::{MetricsReader, millis, report};
 use crate::api::context::Context;
 use crate::api::error::Problem;
 use crate::api::extract::Params;
-use crate::api::guard::{Caller, Listed};
+use crate::api::guard::{Caller, ProjectScope};
+use crate::api::permissions::{Route, route};
 use crate::api::view::map::{MapConnection, MapNode, MapReplica, MapReply};
 use crate::api::view::problem::ProblemDetails;
 use crate::api::view::query::ReadMap;
@@ -22,6 +23,8 @@ use crate::series::names::{
 };
 use crate::series::{GRID_MS, Labels};
 
+pub(crate) const ROUTES: &[Route] = &[route!(read_map, Read, Job, List)];
+
 /// Nodes, replicas and who talked to whom, at any moment of the last 48 hours. Without the permission
 /// read:node, the list of nodes is empty.
 #[utoipa::path(
@@ -32,10 +35,10 @@ pub(crate) async fn read_map(
     State(context): State<Context>,
     caller: Caller,
     Params(query): Params<ReadMap>,
-    listed: Listed,
+    listed: ProjectScope,
 ) -> Result<Response, Problem> {
     let now = context.clock.now();
-    let moment = past(query.at.as_deref(), now, "at")?.unwrap_or(now);
+    let moment = parse_past_time(query.at.as_deref(), now, "at")?.unwrap_or(now);
     let sees_nodes = caller.may(Permission::new(Verb::Read, Kind::Node), None);
     report(&context, "the map", |reader| async move {
         Ok(Json(map(reader, listed, millis(moment), sees_nodes).await?).into_response())
@@ -44,18 +47,17 @@ pub(crate) async fn read_map(
 }
 
 async fn map(
-    mut reader: Reader,
-    listed: Listed,
+    mut reader: MetricsReader,
+    listed: ProjectScope,
     when: i64,
     sees_nodes: bool,
 ) -> Result<MapReply, Problem> {
     // Each state is a series of its own: the number is the time at which it was last seen.
-    let nodes = match sees_nodes {
-        true => {
-            let seen = format!("timestamp({NODE})");
-            latest(reader.at(&seen, when).await?, INSTANCE)
-        }
-        false => Vec::new(),
+    let nodes = if sees_nodes {
+        let seen = format!("timestamp({NODE})");
+        latest(reader.at(&seen, when).await?, INSTANCE)
+    } else {
+        Vec::new()
     };
     reader.projects = listed;
     let seen = format!("timestamp({ALLOCATION})");
@@ -80,7 +82,7 @@ async fn map(
 /// The latest connections between jobs.
 pub(crate) async fn connections_now(
     context: &Context,
-    listed: Listed,
+    listed: ProjectScope,
 ) -> Result<Vec<MapConnection>, Problem> {
     let when = millis(context.clock.now());
     report(context, "the map", |mut reader| async move {
@@ -90,7 +92,7 @@ pub(crate) async fn connections_now(
     .await
 }
 
-async fn connections(reader: &mut Reader, when: i64) -> Result<Vec<MapConnection>, Problem> {
+async fn connections(reader: &mut MetricsReader, when: i64) -> Result<Vec<MapConnection>, Problem> {
     let mut connections: BTreeMap<(String, String, String), (u64, u64)> = BTreeMap::new();
     for name in [CONNECTIONS, UNANSWERED] {
         let sum = format!("sum by ({PROJECT}, {JOB}, to) ({name})");
@@ -111,19 +113,17 @@ async fn connections(reader: &mut Reader, when: i64) -> Result<Vec<MapConnection
     Ok(connections.into_iter().map(row).collect())
 }
 
-/// A moment that has been.
-pub(crate) fn past(
+/// Parses a time in the past.
+pub(crate) fn parse_past_time(
     text: Option<&str>,
     now: Timestamp,
     name: &str,
 ) -> Result<Option<Timestamp>, Problem> {
     let Some(text) = text else { return Ok(None) };
     let wrong = |why: String| Problem::bad_request(format!("?{name}={text}: {why}"));
-    let Time(at) = Time::or_clock(text, now).map_err(|error| wrong(error.to_string()))?;
-    match at > now {
-        true => Err(wrong("it is in the future".to_owned())),
-        false => Ok(Some(at)),
-    }
+    let Time(at) =
+        Time::parse_or_time_of_day(text, now).map_err(|error| wrong(error.to_string()))?;
+    if at > now { Err(wrong("it is in the future".to_owned())) } else { Ok(Some(at)) }
 }
 
 fn replica(labels: &Labels) -> MapReplica {
@@ -144,8 +144,8 @@ pub(super) fn has_ended(labels: &Labels) -> bool {
     ["stopped", "complete", "failed", "lost"].contains(&labels.get("state"))
 }
 
-/// Of each thing the state that was seen last. What had not been seen for longer than the others did
-/// not exist any more.
+/// The last recorded state of each object. Objects with an older last sample than the others no
+/// longer existed.
 pub(super) fn latest(seen: Vec<(Labels, f64)>, of: &str) -> Vec<Labels> {
     let newest = seen.iter().map(|(_, at)| *at).fold(f64::MIN, f64::max);
     let grid = GRID_MS as f64 / 1000.0;

@@ -1,6 +1,6 @@
-//! What was measured and what there was, for programs that speak PromQL and for those that don't.
+//! Past measurements and cluster states, through PromQL and as JSON.
 
-pub(super) mod ask;
+pub(super) mod reader;
 mod encode;
 pub(super) mod map;
 pub(super) mod prometheus;

@@ -1,4 +1,4 @@
-//! Prometheus' HTTP API over what orch has measured, so that Grafana and others read it as theirs.
+//! Prometheus' HTTP API over orch's metrics, for Grafana and other Prometheus clients.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -11,45 +11,61 @@ use axum::response::{IntoResponse, Response};
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 
-use super::ask::{Reader, Unanswered, history, millis, within};
-use super::encode::Encoded;
+use super::encode::EncodedResponse;
+use super::reader::{MetricsQueryError, MetricsReader, history, millis, run_in_queue};
 use crate::api::context::Context;
 use crate::api::error::Problem;
 use crate::api::extract::{WholeBody, pairs_of};
-use crate::api::guard::{Caller, Listed};
+use crate::api::guard::{Caller, ProjectScope};
+use crate::api::permissions::{Route, route};
 use crate::api::view::query::{PromQuery, PromRange, PromSeries};
 use crate::api::view::time::Time;
-use crate::api::work::{READ_TIMEOUT, panicked};
+use crate::api::work_queues::{READ_TIMEOUT, panicked};
 use crate::limits::API_SMALL_BODY_BYTES;
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::time::Millis;
-use crate::series::promql::{Query, QueryError, Steps};
-use crate::series::{Budget, Found, Matcher, Selection, names};
+use crate::series::promql::{Query, QueryError, QuerySteps};
+use crate::series::{Matcher, QueryBudget, SeriesSelection, SeriesSet, names};
+
+pub(crate) const ROUTES: &[Route] = &[
+    route!(query, Read, Metrics, Body),
+    route!(query_form, Read, Metrics, Body),
+    route!(query_range, Read, Metrics, Body),
+    route!(query_range_form, Read, Metrics, Body),
+    route!(series, Read, Metrics, Body),
+    route!(series_form, Read, Metrics, Body),
+    route!(label_list, Read, Metrics, Body),
+    route!(label_list_form, Read, Metrics, Body),
+    route!(label_values, Read, Metrics, Body),
+    route!(metadata, Read, Metrics, Body),
+    route!(build_info, Read, Metrics, Body),
+];
 
 const HOUR_MS: i64 = 60 * 60 * 1000;
 
 /// The parameters of a request, from its URL and from a form, and the projects that its caller may see.
-pub(crate) struct Asked(Vec<(String, String)>, Listed);
+pub(crate) struct PromParams(Vec<(String, String)>, ProjectScope);
 
-impl FromRequest<Context> for Asked {
+impl FromRequest<Context> for PromParams {
     type Rejection = Problem;
     async fn from_request(request: Request, context: &Context) -> Result<Self, Problem> {
         let mut pairs = pairs_of(request.uri())?;
         let read = Permission::new(Verb::Read, Kind::Metrics);
         let projects = match request.extensions().get::<Caller>() {
-            Some(caller) if caller.may(read, None) => Listed::All,
+            Some(caller) if caller.may(read, None) => ProjectScope::All,
             caller => {
                 let own = caller.into_iter().flat_map(|caller| {
                     caller.own_projects(read).into_iter().filter(|one| caller.may(read, Some(one)))
                 });
-                Listed::Only(own.collect())
+                ProjectScope::Only(own.collect())
             }
         };
         if request.method() == Method::POST {
             let WholeBody(body) = WholeBody::from_request(request, context).await?;
-            pairs.extend(match body.len() <= API_SMALL_BODY_BYTES {
-                true => form(&body),
-                false => context.work.parse(body.len(), move || form(&body)).await?,
+            pairs.extend(if body.len() <= API_SMALL_BODY_BYTES {
+                form(&body)
+            } else {
+                context.work.parse(body.len(), move || form(&body)).await?
             });
         }
         Ok(Self(pairs, projects))
@@ -64,17 +80,17 @@ fn form(body: &[u8]) -> Vec<(String, String)> {
     fields.map(|(name, value)| (text(name), text(value))).collect()
 }
 
-type Refusal = (StatusCode, &'static str, String);
+type PromError = (StatusCode, &'static str, String);
 
-fn bad(text: impl Into<String>) -> Refusal {
+fn bad_request(text: impl Into<String>) -> PromError {
     (StatusCode::BAD_REQUEST, "bad_data", text.into())
 }
 
-fn refusal(error: impl Into<Unanswered>) -> Refusal {
+fn refusal(error: impl Into<MetricsQueryError>) -> PromError {
     let error = error.into();
     let text = error.to_string();
     match error {
-        Unanswered::Query(QueryError::Invalid(_)) => bad(text),
+        MetricsQueryError::Query(QueryError::Invalid(_)) => bad_request(text),
         _ if error.is_busy() => (StatusCode::SERVICE_UNAVAILABLE, "unavailable", text),
         _ => (StatusCode::UNPROCESSABLE_ENTITY, "execution", text),
     }
@@ -87,21 +103,21 @@ fn success(data: &Value) -> Response {
 /// Runs a request in the queue of queries, within its timeout.
 async fn respond<F>(
     context: &Context,
-    asked: Asked,
-    work: impl FnOnce(Reader, Asked, i64) -> F,
+    params: PromParams,
+    work: impl FnOnce(MetricsReader, PromParams, i64) -> F,
 ) -> Response
 where
-    F: Future<Output = Result<Encoded, Refusal>> + Send + 'static,
+    F: Future<Output = Result<EncodedResponse, PromError>> + Send + 'static,
 {
     let now = millis(context.clock.now());
     let outcome = async {
-        let timeout = asked.timeout()?;
-        let history = history(context).map_err(|problem| bad(problem.detail))?;
-        let work = |mut reader: Reader| {
-            reader.projects = asked.1.clone();
-            work(reader, asked, now)
+        let timeout = params.timeout()?;
+        let history = history(context).map_err(|problem| bad_request(problem.detail))?;
+        let work = |mut reader: MetricsReader| {
+            reader.projects = params.1.clone();
+            work(reader, params, now)
         };
-        let Some(done) = within(history, (&context.work.queries, timeout), work).await else {
+        let Some(done) = run_in_queue(history, (&context.work.queries, timeout), work).await else {
             let text = format!(
                 "query timed out after {timeout:?}; ask for fewer series, a shorter time or a larger step"
             );
@@ -120,59 +136,65 @@ where
     }
 }
 
-impl Asked {
+impl PromParams {
     fn get(&self, name: &str) -> Option<&str> {
         self.0.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
     }
 
-    fn needed(&self, name: &str) -> Result<&str, Refusal> {
-        self.get(name).ok_or_else(|| bad(format!("the parameter {name} is missing")))
+    fn required(&self, name: &str) -> Result<&str, PromError> {
+        self.get(name).ok_or_else(|| bad_request(format!("the parameter {name} is missing")))
     }
 
     /// A time in milliseconds.
-    fn time(&self, name: &str) -> Result<Option<i64>, Refusal> {
+    fn time(&self, name: &str) -> Result<Option<i64>, PromError> {
         let Some(text) = self.get(name) else { return Ok(None) };
         let seconds = text.parse::<f64>().ok().filter(|seconds| seconds.abs() < 1e11);
         let millis = seconds.map(|seconds| (seconds * 1000.0).round() as i64);
         let millis = millis.or_else(|| Some(self::millis(text.parse::<Time>().ok()?.0)));
-        let wrong = || bad(format!("{name}={text:?} is not a valid time; use seconds or RFC 3339"));
+        let wrong =
+            || bad_request(format!("{name}={text:?} is not a valid time; use seconds or RFC 3339"));
         Ok(Some(millis.ok_or_else(wrong)?))
     }
 
     /// A duration in milliseconds.
-    fn duration(&self, name: &str) -> Result<i64, Refusal> {
-        let text = self.needed(name)?;
+    fn duration(&self, name: &str) -> Result<i64, PromError> {
+        let text = self.required(name)?;
         let seconds = text.parse::<f64>().ok().filter(|seconds| (0.0..1e9).contains(seconds));
         let millis = seconds.map(|seconds| (seconds * 1000.0).round() as i64);
         let spelled = || text.parse::<Millis>().ok().and_then(|by| i64::try_from(by.0).ok());
-        let wrong = || bad(format!("{name}={text:?} is not a valid duration; use seconds, or 5m"));
+        let wrong =
+            || bad_request(format!("{name}={text:?} is not a valid duration; use seconds, or 5m"));
         millis.or_else(spelled).ok_or_else(wrong)
     }
 
     /// The parameter `timeout`, which can only shorten that of the server; 0 leaves it.
-    fn timeout(&self) -> Result<Duration, Refusal> {
+    fn timeout(&self) -> Result<Duration, PromError> {
         let given = self.get("timeout").filter(|text| !text.is_empty());
         let millis = given.map(|_| self.duration("timeout")).transpose()?.filter(|by| *by > 0);
         Ok(millis
             .map_or(READ_TIMEOUT, |by| Duration::from_millis(by.unsigned_abs()).min(READ_TIMEOUT)))
     }
 
-    /// What series are asked for; all of the time if no selector is given.
-    fn selections(&self, now: i64, budget: &Budget) -> Result<Vec<Selection>, Refusal> {
+    /// The requested series; all in the time range if there is no selector.
+    fn selections(
+        &self,
+        now: i64,
+        budget: &QueryBudget,
+    ) -> Result<Vec<SeriesSelection>, PromError> {
         let to = self.time("end")?.unwrap_or(now);
         let from = self.time("start")?.unwrap_or(to - HOUR_MS);
         let texts: Vec<_> = self.0.iter().filter(|(key, _)| key == "match[]").collect();
-        let of = |matchers| Selection { matchers, from, to, labels_only: true };
+        let of = |matchers| SeriesSelection { matchers, from, to, labels_only: true };
         if texts.is_empty() {
             return Ok(vec![of(Vec::<Matcher>::new())]);
         }
         let mut selections = Vec::new();
         for (_, text) in texts {
-            let needs =
-                Query::parse_within(text, budget).and_then(|query| query.needs(Steps::once(to)));
+            let needs = Query::parse_within(text, budget)
+                .and_then(|query| query.selections(QuerySteps::once(to)));
             let needs = needs.map_err(|error| match error {
                 QueryError::Budget(_) => refusal(error),
-                _ => bad(format!("match[]={text:?}: {error}")),
+                _ => bad_request(format!("match[]={text:?}: {error}")),
             })?;
             selections.extend(needs.into_values().map(|selection| of(selection.matchers)));
         }
@@ -181,46 +203,56 @@ impl Asked {
 }
 
 async fn evaluate(
-    mut reader: Reader,
-    asked: &Asked,
-    steps: (Steps, Option<i64>),
-) -> Result<Encoded, Refusal> {
-    let answer = reader.ask(asked.needed("query")?, steps).await.map_err(refusal)?;
-    Encoded::success(reader.budget(), &reader.gaps, |out| out.answer(&answer)).map_err(refusal)
+    mut reader: MetricsReader,
+    params: &PromParams,
+    steps: (QuerySteps, Option<i64>),
+) -> Result<EncodedResponse, PromError> {
+    let answer = reader.evaluate(params.required("query")?, steps).await.map_err(refusal)?;
+    EncodedResponse::success(reader.budget(), &reader.gaps, |out| out.answer(&answer))
+        .map_err(refusal)
 }
 
-async fn instant(reader: Reader, asked: Asked, now: i64) -> Result<Encoded, Refusal> {
-    let at = asked.time("time")?.unwrap_or(now);
-    evaluate(reader, &asked, (Steps::once(at), Some(at))).await
+async fn instant(
+    reader: MetricsReader,
+    params: PromParams,
+    now: i64,
+) -> Result<EncodedResponse, PromError> {
+    let at = params.time("time")?.unwrap_or(now);
+    evaluate(reader, &params, (QuerySteps::once(at), Some(at))).await
 }
 
-async fn range(reader: Reader, asked: Asked, _: i64) -> Result<Encoded, Refusal> {
+async fn range(
+    reader: MetricsReader,
+    params: PromParams,
+    _: i64,
+) -> Result<EncodedResponse, PromError> {
     let time = |name: &'static str| {
-        asked.time(name)?.ok_or_else(|| bad(format!("the parameter {name} is missing")))
+        params.time(name)?.ok_or_else(|| bad_request(format!("the parameter {name} is missing")))
     };
-    let steps = Steps::new(time("start")?, time("end")?, asked.duration("step")?);
-    evaluate(reader, &asked, (steps.map_err(refusal)?, None)).await
+    let steps = QuerySteps::new(time("start")?, time("end")?, params.duration("step")?);
+    evaluate(reader, &params, (steps.map_err(refusal)?, None)).await
 }
 
-/// Lists something of the series that were asked for.
-async fn listed(
+/// Responds with a list that is built from the selected series.
+async fn respond_with_list(
     context: &Context,
-    asked: Asked,
-    list: impl FnOnce(&Found, &mut Encoded) -> io::Result<()> + Send + 'static,
+    params: PromParams,
+    list: impl FnOnce(&SeriesSet, &mut EncodedResponse) -> io::Result<()> + Send + 'static,
 ) -> Response {
-    respond(context, asked, |mut reader, asked, now| async move {
-        let selections = asked.selections(now, reader.budget())?;
+    respond(context, params, |mut reader, params, now| async move {
+        let selections = params.selections(now, reader.budget())?;
         let found = reader.labels(selections).await.map_err(refusal)?;
-        Encoded::success(reader.budget(), &reader.gaps, |out| list(&found, out)).map_err(refusal)
+        EncodedResponse::success(reader.budget(), &reader.gaps, |out| list(&found, out))
+            .map_err(refusal)
     })
     .await
 }
 
-fn all_series(found: &Found, out: &mut Encoded) -> io::Result<()> {
-    out.list(found.labels(), Encoded::labels)
+fn all_series(found: &SeriesSet, out: &mut EncodedResponse) -> io::Result<()> {
+    out.list(found.labels(), EncodedResponse::labels)
 }
 
-fn label_names(found: &Found, out: &mut Encoded) -> io::Result<()> {
+fn label_names(found: &SeriesSet, out: &mut EncodedResponse) -> io::Result<()> {
     let mut names = BTreeSet::new();
     // Unlike `collect`, this keeps no list of all of them with their repetitions.
     names.extend(found.labels().flat_map(|labels| labels.with_name().map(|(name, _)| name)));
@@ -232,7 +264,7 @@ fn label_names(found: &Found, out: &mut Encoded) -> io::Result<()> {
     get, path = "/prometheus/api/v1/query", tag = "measurements", params(PromQuery),
     responses((status = 200, description = "As Prometheus answers")),
 )]
-pub(crate) async fn query(State(context): State<Context>, asked: Asked) -> Response {
+pub(crate) async fn query(State(context): State<Context>, asked: PromParams) -> Response {
     respond(&context, asked, instant).await
 }
 
@@ -241,7 +273,7 @@ pub(crate) async fn query(State(context): State<Context>, asked: Asked) -> Respo
     post, path = "/prometheus/api/v1/query", tag = "measurements", params(PromQuery),
     responses((status = 200, description = "As Prometheus answers")),
 )]
-pub(crate) async fn query_form(State(context): State<Context>, asked: Asked) -> Response {
+pub(crate) async fn query_form(State(context): State<Context>, asked: PromParams) -> Response {
     respond(&context, asked, instant).await
 }
 
@@ -250,7 +282,7 @@ pub(crate) async fn query_form(State(context): State<Context>, asked: Asked) -> 
     get, path = "/prometheus/api/v1/query_range", tag = "measurements", params(PromRange),
     responses((status = 200, description = "As Prometheus answers")),
 )]
-pub(crate) async fn query_range(State(context): State<Context>, asked: Asked) -> Response {
+pub(crate) async fn query_range(State(context): State<Context>, asked: PromParams) -> Response {
     respond(&context, asked, range).await
 }
 
@@ -259,7 +291,10 @@ pub(crate) async fn query_range(State(context): State<Context>, asked: Asked) ->
     post, path = "/prometheus/api/v1/query_range", tag = "measurements", params(PromRange),
     responses((status = 200, description = "As Prometheus answers")),
 )]
-pub(crate) async fn query_range_form(State(context): State<Context>, asked: Asked) -> Response {
+pub(crate) async fn query_range_form(
+    State(context): State<Context>,
+    asked: PromParams,
+) -> Response {
     respond(&context, asked, range).await
 }
 
@@ -268,8 +303,8 @@ pub(crate) async fn query_range_form(State(context): State<Context>, asked: Aske
     get, path = "/prometheus/api/v1/series", tag = "measurements", params(PromSeries),
     responses((status = 200, description = "As Prometheus answers")),
 )]
-pub(crate) async fn series(State(context): State<Context>, asked: Asked) -> Response {
-    listed(&context, asked, all_series).await
+pub(crate) async fn series(State(context): State<Context>, asked: PromParams) -> Response {
+    respond_with_list(&context, asked, all_series).await
 }
 
 /// The same with the parameters in a form.
@@ -277,8 +312,8 @@ pub(crate) async fn series(State(context): State<Context>, asked: Asked) -> Resp
     post, path = "/prometheus/api/v1/series", tag = "measurements", params(PromSeries),
     responses((status = 200, description = "As Prometheus answers")),
 )]
-pub(crate) async fn series_form(State(context): State<Context>, asked: Asked) -> Response {
-    listed(&context, asked, all_series).await
+pub(crate) async fn series_form(State(context): State<Context>, asked: PromParams) -> Response {
+    respond_with_list(&context, asked, all_series).await
 }
 
 /// The names of labels.
@@ -286,8 +321,8 @@ pub(crate) async fn series_form(State(context): State<Context>, asked: Asked) ->
     get, path = "/prometheus/api/v1/labels", tag = "measurements", params(PromSeries),
     responses((status = 200, description = "As Prometheus answers")),
 )]
-pub(crate) async fn label_list(State(context): State<Context>, asked: Asked) -> Response {
-    listed(&context, asked, label_names).await
+pub(crate) async fn label_list(State(context): State<Context>, asked: PromParams) -> Response {
+    respond_with_list(&context, asked, label_names).await
 }
 
 /// The same with the parameters in a form.
@@ -295,8 +330,8 @@ pub(crate) async fn label_list(State(context): State<Context>, asked: Asked) -> 
     post, path = "/prometheus/api/v1/labels", tag = "measurements", params(PromSeries),
     responses((status = 200, description = "As Prometheus answers")),
 )]
-pub(crate) async fn label_list_form(State(context): State<Context>, asked: Asked) -> Response {
-    listed(&context, asked, label_names).await
+pub(crate) async fn label_list_form(State(context): State<Context>, asked: PromParams) -> Response {
+    respond_with_list(&context, asked, label_names).await
 }
 
 /// The values of a label.
@@ -308,13 +343,13 @@ pub(crate) async fn label_list_form(State(context): State<Context>, asked: Asked
 pub(crate) async fn label_values(
     State(context): State<Context>,
     Path(name): Path<String>,
-    asked: Asked,
+    params: PromParams,
 ) -> Response {
-    let values = move |found: &Found, out: &mut Encoded| {
+    let values = move |found: &SeriesSet, out: &mut EncodedResponse| {
         let values = found.labels().map(|labels| labels.get(&name));
         out.json(&values.filter(|value| !value.is_empty()).collect::<BTreeSet<_>>())
     };
-    listed(&context, asked, values).await
+    respond_with_list(&context, params, values).await
 }
 
 /// What the names of series mean.
@@ -322,8 +357,8 @@ pub(crate) async fn label_values(
     get, path = "/prometheus/api/v1/metadata", tag = "measurements",
     responses((status = 200, description = "As Prometheus answers")),
 )]
-pub(crate) async fn metadata(asked: Asked) -> Response {
-    let wanted = asked.get("metric").filter(|name| !name.is_empty());
+pub(crate) async fn metadata(params: PromParams) -> Response {
+    let wanted = params.get("metric").filter(|name| !name.is_empty());
     let all =
         names::MEASURED.iter().filter(|(name, _)| wanted.is_none_or(|wanted| wanted == *name));
     let entry = |(name, help): &(&str, &str)| {

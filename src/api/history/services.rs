@@ -1,16 +1,17 @@
-//! `GET /v1/services`: the traffic that proxies pass on, by service.
+//! `GET /v1/services`: the traffic through proxies, by service.
 
 use std::collections::BTreeMap;
 
 use axum::Json;
 use axum::extract::State;
 
-use super::ask::{Reader, millis, report};
-use super::map::past;
+use super::map::parse_past_time;
+use super::reader::{MetricsReader, millis, report};
 use crate::api::context::Context;
 use crate::api::error::Problem;
 use crate::api::extract::Params;
-use crate::api::guard::Listed;
+use crate::api::guard::ProjectScope;
+use crate::api::permissions::{Route, route};
 use crate::api::view::problem::ProblemDetails;
 use crate::api::view::query::ReadServices;
 use crate::api::view::usage::{ServiceUse, ServicesReply};
@@ -21,6 +22,8 @@ use crate::series::names::{
     PROXY_SECONDS_BUCKET,
 };
 
+pub(crate) const ROUTES: &[Route] = &[route!(read_services, Read, Job, List)];
+
 /// Requests and connections of services through all proxies, averaged over the last minute; the busiest
 /// first.
 #[utoipa::path(
@@ -30,10 +33,10 @@ use crate::series::names::{
 pub(crate) async fn read_services(
     State(context): State<Context>,
     Params(query): Params<ReadServices>,
-    listed: Listed,
+    listed: ProjectScope,
 ) -> Result<Json<ServicesReply>, Problem> {
     let now = context.clock.now();
-    let moment = past(query.at.as_deref(), now, "at")?;
+    let moment = parse_past_time(query.at.as_deref(), now, "at")?;
     let when = millis(moment.unwrap_or(now));
     report(&context, "the list of services", |reader| services(reader, listed, when, moment))
         .await
@@ -41,8 +44,8 @@ pub(crate) async fn read_services(
 }
 
 async fn services(
-    mut reader: Reader,
-    listed: Listed,
+    mut reader: MetricsReader,
+    listed: ProjectScope,
     when: i64,
     moment: Option<Timestamp>,
 ) -> Result<ServicesReply, Problem> {

@@ -1,12 +1,12 @@
-//! The usage of a past moment, and how it has changed.
+//! Resource usage at a past time, and its history.
 
 use std::collections::BTreeMap;
 
-use super::ask::{self, Unanswered, millis, report};
-use super::map::{has_ended, latest, past};
+use super::map::{has_ended, latest, parse_past_time};
+use super::reader::{self, MetricsQueryError, millis, report};
 use crate::api::context::Context;
 use crate::api::error::Problem;
-use crate::api::guard::Listed;
+use crate::api::guard::ProjectScope;
 use crate::api::view::Resources;
 use crate::api::view::node::NodeUsage;
 use crate::api::view::query::UsageQuery;
@@ -15,57 +15,56 @@ use crate::limits::USAGE_ROWS_MAX;
 use crate::model::name::JobName;
 use crate::model::time::Timestamp;
 use crate::series::names::{ALLOCATION, INSTANCE, JOB, NAME, NODE, PROJECT, REPLICA};
-use crate::series::promql::{Answer, Steps};
+use crate::series::promql::{QueryResult, QuerySteps};
 use crate::series::{GRID_MS, Labels};
 
-/// Stretches of time in a history.
-const STRETCHES: i64 = 40;
-/// CPU time that nobody used.
+/// Number of intervals in a history.
+const HISTORY_POINTS: i64 = 40;
+/// Matches idle CPU time.
 const IDLE: &str = "mode=~\"idle|iowait\"";
 
-type Numbers = BTreeMap<String, f64>;
+type ValuesByKey = BTreeMap<String, f64>;
 
-/// What is asked for.
-struct Wanted {
-    projects: Listed,
+struct UsageFilter {
+    projects: ProjectScope,
     job: Option<JobName>,
 }
 
-impl Wanted {
+impl UsageFilter {
     fn matchers(&self) -> String {
         let job = self.job.iter().map(|job| format!("{JOB}=\"{job}\""));
         format!("{{{}}}", job.collect::<String>())
     }
 }
 
-struct Reader {
-    questions: ask::Reader,
+struct UsageReader {
+    metrics: reader::MetricsReader,
     at: i64,
 }
 
-impl Reader {
-    async fn read(&mut self, text: &str) -> Result<Vec<(Labels, f64)>, Unanswered> {
-        self.questions.at(text, self.at).await
+impl UsageReader {
+    async fn read(&mut self, text: &str) -> Result<Vec<(Labels, f64)>, MetricsQueryError> {
+        self.metrics.at(text, self.at).await
     }
 
-    /// Numbers by what they are of.
-    async fn numbers(
+    /// The values of a query, by the key that `of` derives from the labels.
+    async fn values_by_key(
         &mut self,
         text: &str,
         of: fn(&Labels) -> String,
-    ) -> Result<Numbers, Unanswered> {
+    ) -> Result<ValuesByKey, MetricsQueryError> {
         Ok(self.read(text).await?.into_iter().map(|(labels, value)| (of(&labels), value)).collect())
     }
 
-    /// The numbers of each stretch of time since then.
+    /// The values of each interval since `since`.
     async fn changes(
         &mut self,
         text: &str,
         (since, every): (i64, i64),
         of: fn(&Labels) -> String,
-    ) -> Result<BTreeMap<String, Vec<Option<f64>>>, Unanswered> {
-        let steps = Steps::new(since + every, self.at, every)?;
-        let Answer::Matrix(lines) = self.questions.ask(text, (steps, None)).await? else {
+    ) -> Result<BTreeMap<String, Vec<Option<f64>>>, MetricsQueryError> {
+        let steps = QuerySteps::new(since + every, self.at, every)?;
+        let QueryResult::Matrix(lines) = self.metrics.evaluate(text, (steps, None)).await? else {
             return Ok(BTreeMap::new());
         };
         let length = usize::try_from((self.at - since) / every).unwrap_or_default();
@@ -92,66 +91,65 @@ fn node(labels: &Labels) -> String {
     labels.get(INSTANCE).to_owned()
 }
 
-/// The usage of a past moment, or up to now since another.
+/// The usage at a past time, or from a past time until now.
 pub(crate) async fn read(
     context: &Context,
     query: &UsageQuery,
-    (projects, job): (Listed, Option<JobName>),
+    (projects, job): (ProjectScope, Option<JobName>),
     sees_nodes: bool,
 ) -> Result<UsageReply, Problem> {
     let now = context.clock.now();
-    let moment = past(query.at.as_deref(), now, "at")?.unwrap_or(now);
-    let since = past(query.since.as_deref(), moment, "since")?;
-    let wanted = Wanted { projects, job };
+    let moment = parse_past_time(query.at.as_deref(), now, "at")?.unwrap_or(now);
+    let since = parse_past_time(query.since.as_deref(), moment, "since")?;
+    let filter = UsageFilter { projects, job };
     report(context, "the usage report", |questions| {
-        usage(Reader { questions, at: millis(moment) }, wanted, (since, moment), sees_nodes)
+        usage(
+            UsageReader { metrics: questions, at: millis(moment) },
+            filter,
+            (since, moment),
+            sees_nodes,
+        )
     })
     .await
 }
 
 async fn usage(
-    mut reader: Reader,
-    wanted: Wanted,
+    mut reader: UsageReader,
+    filter: UsageFilter,
     (since, moment): (Option<Timestamp>, Timestamp),
     sees_nodes: bool,
 ) -> Result<UsageReply, Problem> {
     // Whole points of the grid, so that each stretch has as many.
     let since = since.map(|since| {
         let length = reader.at - millis(since);
-        let every = (length / STRETCHES / GRID_MS + 1).max(4) * GRID_MS;
+        let every = (length / HISTORY_POINTS / GRID_MS + 1).max(4) * GRID_MS;
         (reader.at - length / every * every, every)
     });
-    reader.questions.projects = wanted.projects.clone();
-    let mut allocations = allocations(&mut reader, &wanted, since).await?;
+    reader.metrics.projects = filter.projects.clone();
+    let mut allocations = allocations(&mut reader, &filter, since).await?;
     // Nodes belong to no project.
-    reader.questions.projects = Listed::All;
+    reader.metrics.projects = ProjectScope::All;
     allocations
         .sort_by(|left, right| right.cpu.total_cmp(&left.cpu).then(right.memory.cmp(&left.memory)));
     let more = allocations.len().saturating_sub(USAGE_ROWS_MAX) as u64;
     allocations.truncate(USAGE_ROWS_MAX);
     let nodes = if sees_nodes { nodes(&mut reader, since).await? } else { Vec::new() };
-    Ok(UsageReply {
-        nodes,
-        allocations,
-        more,
-        at: Some(moment.into()),
-        gaps: reader.questions.gaps,
-    })
+    Ok(UsageReply { nodes, allocations, more, at: Some(moment.into()), gaps: reader.metrics.gaps })
 }
 
 async fn allocations(
-    reader: &mut Reader,
-    wanted: &Wanted,
+    reader: &mut UsageReader,
+    filter: &UsageFilter,
     since: Option<(i64, i64)>,
-) -> Result<Vec<AllocationUse>, Unanswered> {
-    let m = wanted.matchers();
+) -> Result<Vec<AllocationUse>, MetricsQueryError> {
+    let m = filter.matchers();
     let by = format!("by ({NAME}, {INSTANCE})");
     let cpu = format!("sum {by} (rate(container_cpu_usage_seconds_total{m}[1m]))");
-    let cpu = reader.numbers(&cpu, replica).await?;
+    let cpu = reader.values_by_key(&cpu, replica).await?;
     let memory = format!("sum {by} (container_memory_working_set_bytes{m})");
-    let memory = reader.numbers(&memory, replica).await?;
+    let memory = reader.values_by_key(&memory, replica).await?;
     let limit = format!("sum {by} (container_spec_memory_limit_bytes{m})");
-    let limit = reader.numbers(&limit, replica).await?;
+    let limit = reader.values_by_key(&limit, replica).await?;
     let mut histories = BTreeMap::new();
     if let Some((from, every)) = since {
         let stretch = every / 1000;
@@ -183,7 +181,7 @@ async fn allocations(
     };
     let row = |labels: &Labels| {
         let key = replica(labels);
-        let number = |of: &Numbers| of.get(&key).copied().unwrap_or_default();
+        let number = |of: &ValuesByKey| of.get(&key).copied().unwrap_or_default();
         AllocationUse {
             project: labels.get(PROJECT).to_owned(),
             job: labels.get(JOB).to_owned(),
@@ -215,7 +213,10 @@ fn newest(seen: Vec<(Labels, f64)>) -> Vec<Labels> {
     last.into_values().map(|(_, labels)| labels).collect()
 }
 
-async fn nodes(reader: &mut Reader, since: Option<(i64, i64)>) -> Result<Vec<NodeUse>, Unanswered> {
+async fn nodes(
+    reader: &mut UsageReader,
+    since: Option<(i64, i64)>,
+) -> Result<Vec<NodeUse>, MetricsQueryError> {
     let cpu = |range: i64| {
         format!(
             "(1 - sum by ({INSTANCE}) (rate(node_cpu_seconds_total{{{IDLE}}}[{range}s]))) \
@@ -229,13 +230,13 @@ async fn nodes(reader: &mut Reader, since: Option<(i64, i64)>) -> Result<Vec<Nod
     );
     let size = format!("max by ({INSTANCE}) (node_filesystem_size_bytes{{mountpoint=\"/\"}})");
     let running = format!("count by ({INSTANCE}) (container_start_time_seconds)");
-    let used = reader.numbers(&cpu(60), node).await?;
-    let cores = reader.numbers("machine_cpu_cores", node).await?;
-    let memory_used = reader.numbers(memory, node).await?;
-    let memory_all = reader.numbers("node_memory_MemTotal_bytes", node).await?;
+    let used = reader.values_by_key(&cpu(60), node).await?;
+    let cores = reader.values_by_key("machine_cpu_cores", node).await?;
+    let memory_used = reader.values_by_key(memory, node).await?;
+    let memory_all = reader.values_by_key("node_memory_MemTotal_bytes", node).await?;
     let (disk_used, disk_all) =
-        (reader.numbers(&disk, node).await?, reader.numbers(&size, node).await?);
-    let running = reader.numbers(&running, node).await?;
+        (reader.values_by_key(&disk, node).await?, reader.values_by_key(&size, node).await?);
+    let running = reader.values_by_key(&running, node).await?;
     let mut histories = BTreeMap::new();
     if let Some((from, every)) = since {
         let cpu = reader.changes(&cpu(every / 1000), (from, every), node).await?;
@@ -245,7 +246,7 @@ async fn nodes(reader: &mut Reader, since: Option<(i64, i64)>) -> Result<Vec<Nod
     let seen = latest(reader.read(&format!("timestamp({NODE})")).await?, INSTANCE);
     let row = |labels: &Labels| {
         let name = node(labels);
-        let number = |of: &Numbers| of.get(&name).copied().unwrap_or_default();
+        let number = |of: &ValuesByKey| of.get(&name).copied().unwrap_or_default();
         let usage = used.contains_key(&name).then(|| NodeUsage {
             cpu_used: number(&used).max(0.0),
             memory_used: number(&memory_used) as u64,

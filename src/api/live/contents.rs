@@ -1,4 +1,4 @@
-//! What is in each view, computed from the state and from what was measured last.
+//! The contents of each view, computed from the state and the latest measurements.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use super::runs::{one_run, runs};
 use crate::api::context::Context;
 use crate::api::error::Problem;
 use crate::api::from_state::{allocation, deployment, endpoint, job, node, project};
-use crate::api::guard::{Caller, Listed};
+use crate::api::guard::{Caller, ProjectScope};
 use crate::api::{history, servers, zk};
 use crate::consensus::View;
 use crate::model::access::{Kind, Permission, Verb};
@@ -20,7 +20,7 @@ use crate::model::allocation::{AllocStatus, Allocation, Desired};
 use crate::model::name::{AllocId, JobId, NodeName, ProjectName};
 use crate::model::run::RunId;
 use crate::model::time::Timestamp;
-use crate::server::Usage;
+use crate::server::AgentUsage;
 use crate::state::State;
 use crate::view::live::{
     ImportLine, ImportsView, JobLine, JobView, JobsView, LiveQuery, MapDot, MapHost, MapView,
@@ -32,20 +32,21 @@ use crate::view::next_step::next_steps;
 use crate::view::node::NodeRow;
 use crate::view::server::ServerRow;
 
-/// What is measured is rounded, so that a viewer only hears of real changes.
+/// Measurements are rounded, so that viewers only receive significant changes.
 const MEMORY_STEP: u64 = 1 << 20;
 
-/// A view, and what its viewers may see of it. All who share a key see the same.
+/// A view, and what its viewers may see of it. Viewers with the same key receive the same data.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Key {
-    what: What,
-    projects: Listed,
+pub(super) struct ViewKey {
+    kind: ViewKind,
+    projects: ProjectScope,
     pub(super) sees_nodes: bool,
     sees_servers: bool,
+    pub(super) sees_znodes: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-enum What {
+enum ViewKind {
     Overview,
     Jobs,
     Job(JobId),
@@ -59,11 +60,11 @@ enum What {
     Project(ProjectName),
 }
 
-impl Key {
+impl ViewKey {
     pub(super) fn new(
         caller: &Caller,
         query: &LiveQuery,
-        projects: Listed,
+        projects: ProjectScope,
     ) -> Result<Self, Problem> {
         let read = |kind| Permission::new(Verb::Read, kind);
         let name = || {
@@ -72,72 +73,78 @@ impl Key {
         };
         let wrong = |error: &dyn std::fmt::Display| Problem::invalid(format!("?name=: {error}"));
         let what = match query.view {
-            ViewName::Overview => What::Overview,
-            ViewName::Jobs => What::Jobs,
+            ViewName::Overview => ViewKind::Overview,
+            ViewName::Jobs => ViewKind::Jobs,
             ViewName::Job => {
                 let name = name()?.parse().map_err(|error| wrong(&error))?;
-                What::Job(JobId { project: projects.single()?, name })
+                ViewKind::Job(JobId { project: projects.single()?, name })
             }
-            ViewName::Nodes => What::Nodes,
-            ViewName::Node => What::Node(name()?.parse().map_err(|error| wrong(&error))?),
-            ViewName::Map => What::Map,
-            ViewName::Imports => What::Imports,
-            ViewName::Projects => What::Projects,
-            ViewName::Project => What::Project(projects.single()?),
-            ViewName::Runs => What::Runs,
+            ViewName::Nodes => ViewKind::Nodes,
+            ViewName::Node => ViewKind::Node(name()?.parse().map_err(|error| wrong(&error))?),
+            ViewName::Map => ViewKind::Map,
+            ViewName::Imports => ViewKind::Imports,
+            ViewName::Projects => ViewKind::Projects,
+            ViewName::Project => ViewKind::Project(projects.single()?),
+            ViewName::Runs => ViewKind::Runs,
             ViewName::Run => {
                 let mut id: RunId = name()?.parse().map_err(|error| wrong(&error))?;
                 id.job.project = projects.single()?;
-                What::Run(id)
+                ViewKind::Run(id)
             }
         };
         match what {
-            What::Nodes | What::Node(_) => caller.needs(read(Kind::Node), None)?,
-            What::Projects | What::Project(_) => match &projects {
-                Listed::All => caller.needs(read(Kind::Project), None)?,
-                Listed::Only(all) => {
+            ViewKind::Nodes | ViewKind::Node(_) => caller.needs(read(Kind::Node), None)?,
+            ViewKind::Projects | ViewKind::Project(_) => match &projects {
+                ProjectScope::All => caller.needs(read(Kind::Project), None)?,
+                ProjectScope::Only(all) => {
                     all.iter().try_for_each(|one| caller.needs(read(Kind::Project), Some(one)))?;
                 }
             },
-            What::Imports => caller.needs(read(Kind::Znode), None)?,
+            ViewKind::Imports => caller.needs(read(Kind::Znode), None)?,
             _ => {}
         }
         let sees = |kind| caller.may(read(kind), None);
-        Ok(Self { what, projects, sees_nodes: sees(Kind::Node), sees_servers: sees(Kind::Server) })
+        Ok(Self {
+            kind: what,
+            projects,
+            sees_nodes: sees(Kind::Node),
+            sees_servers: sees(Kind::Server),
+            sees_znodes: sees(Kind::Znode),
+        })
     }
 
-    /// How often what is measured is read again.
-    pub(super) fn every(&self) -> Duration {
-        Duration::from_secs(match self.what {
-            What::Imports => 1,
-            What::Map => 15,
+    /// How often measurements are read again.
+    pub(super) fn refresh_interval(&self) -> Duration {
+        Duration::from_secs(match self.kind {
+            ViewKind::Imports => 1,
+            ViewKind::Map => 15,
             _ => 5,
         })
     }
 
     pub(super) fn shows(&self, id: &JobId) -> bool {
-        self.projects.has(&id.project)
+        self.projects.includes(&id.project)
     }
 }
 
-/// What is not in the state.
+/// The inputs of a view that are not in the state.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Sources {
-    pub(super) usage: Usage,
+pub(super) struct ViewInputs {
+    pub(super) usage: AgentUsage,
     pub(super) servers: Vec<ServerRow>,
     connections: Vec<MapConnection>,
 }
 
-impl Sources {
+impl ViewInputs {
     /// Reads what a view needs.
-    pub(super) async fn read(&mut self, context: &Context, key: &Key) {
-        if !matches!(key.what, What::Imports | What::Runs | What::Run(_)) {
+    pub(super) async fn read(&mut self, context: &Context, key: &ViewKey) {
+        if !matches!(key.kind, ViewKind::Imports | ViewKind::Runs | ViewKind::Run(_)) {
             self.usage = context.agents.usage(None).await.unwrap_or_default();
         }
-        if key.what == What::Overview && key.sees_servers {
+        if key.kind == ViewKind::Overview && key.sees_servers {
             self.servers = servers::rows(context).await;
         }
-        if key.what == What::Map {
+        if key.kind == ViewKind::Map {
             // Without history, the map has no lines.
             let lines = history::map::connections_now(context, key.projects.clone()).await;
             self.connections = lines.unwrap_or_default();
@@ -153,7 +160,7 @@ impl Sources {
 
     pub(super) fn used_by(&self, node: &NodeName) -> Option<Used> {
         let stats = self.usage.nodes.get(node)?.stats.as_ref()?;
-        let used = node::measured(stats);
+        let used = node::measured_usage(stats);
         Some(rounded(used.cpu_used, used.memory_used))
     }
 }
@@ -172,39 +179,39 @@ pub(super) fn contents(
     context: &Context,
     view: &View,
     now: Timestamp,
-    key: &Key,
-    sources: &Sources,
+    key: &ViewKey,
+    sources: &ViewInputs,
 ) -> Value {
     let state = &*view.state;
-    match &key.what {
-        What::Overview => json(overview(context, state, now, key, sources)),
-        What::Jobs => json(jobs(state, now, key, sources)),
-        What::Job(id) => match one_job(view, now, id, sources) {
+    match &key.kind {
+        ViewKind::Overview => json(overview(context, state, now, key, sources)),
+        ViewKind::Jobs => json(jobs(state, now, key, sources)),
+        ViewKind::Job(id) => match one_job(view, now, id, sources) {
             Some(view) => json(view),
             None => missing("job", id),
         },
-        What::Nodes => json(nodes(state, now, sources)),
-        What::Node(name) => match one_node(state, now, name, sources) {
+        ViewKind::Nodes => json(nodes(state, now, sources)),
+        ViewKind::Node(name) => match one_node(state, now, name, sources) {
             Some(view) => json(view),
             None => missing("node", name),
         },
-        What::Map => json(map(state, key, sources)),
-        What::Projects => json(projects(state, key, sources)),
-        What::Project(name) => match project::status(state, now, name) {
+        ViewKind::Map => json(map(state, key, sources)),
+        ViewKind::Projects => json(projects(state, key, sources)),
+        ViewKind::Project(name) => match project::status(state, now, name) {
             Some(status) => {
                 let used = by_project(state, sources).remove(name.as_str()).unwrap_or_default();
                 json(ProjectView { status, used })
             }
             None => missing("project", name),
         },
-        What::Runs => json(runs(state, now, key)),
-        What::Run(id) => match one_run(state, now, id) {
+        ViewKind::Runs => json(runs(state, now, key)),
+        ViewKind::Run(id) => match one_run(state, now, id) {
             Some(view) => json(view),
             None => missing("run", id),
         },
-        What::Imports => {
+        ViewKind::Imports => {
             let imports = state.zk_imports().map(|(name, import)| {
-                let row = zk::import_row(context, name, import, view);
+                let row = zk::imports::import_row(context, name, import, view);
                 (name.to_owned(), ImportLine { next_step: next(&row), row })
             });
             json(ImportsView { imports: imports.collect() })
@@ -217,7 +224,7 @@ fn missing(kind: &str, name: &dyn std::fmt::Display) -> Value {
     json!({ "problem": { "code": problem.code, "detail": problem.detail } })
 }
 
-fn jobs(state: &State, now: Timestamp, key: &Key, sources: &Sources) -> JobsView {
+fn jobs(state: &State, now: Timestamp, key: &ViewKey, sources: &ViewInputs) -> JobsView {
     let mut used: BTreeMap<&JobId, Used> = BTreeMap::new();
     for (id, one) in sources.used() {
         if let Some(alloc) = state.alloc(AllocId(id)) {
@@ -238,7 +245,7 @@ fn jobs(state: &State, now: Timestamp, key: &Key, sources: &Sources) -> JobsView
 }
 
 /// What the replicas of each project use.
-fn by_project(state: &State, sources: &Sources) -> BTreeMap<String, Used> {
+fn by_project(state: &State, sources: &ViewInputs) -> BTreeMap<String, Used> {
     let mut used: BTreeMap<String, Used> = BTreeMap::new();
     for (id, one) in sources.used() {
         if let Some(alloc) = state.alloc(AllocId(id)) {
@@ -249,9 +256,9 @@ fn by_project(state: &State, sources: &Sources) -> BTreeMap<String, Used> {
     used
 }
 
-fn projects(state: &State, key: &Key, sources: &Sources) -> ProjectsView {
+fn projects(state: &State, key: &ViewKey, sources: &ViewInputs) -> ProjectsView {
     let capacity = state.capacity();
-    let shown = state.projects().all().filter(|one| key.projects.has(&one.name));
+    let shown = state.projects().all().filter(|one| key.projects.includes(&one.name));
     let projects: BTreeMap<_, _> =
         shown.map(|one| (one.name.to_string(), project::row(state, one, capacity))).collect();
     let mut used = by_project(state, sources);
@@ -259,7 +266,7 @@ fn projects(state: &State, key: &Key, sources: &Sources) -> ProjectsView {
     ProjectsView { projects, used, capacity: key.sees_nodes.then(|| capacity.into()) }
 }
 
-fn one_job(view: &View, now: Timestamp, id: &JobId, sources: &Sources) -> Option<JobView> {
+fn one_job(view: &View, now: Timestamp, id: &JobId, sources: &ViewInputs) -> Option<JobView> {
     let known = view.state.job(id)?;
     let mut status = job::status(&view.state, now, id, known);
     let next_steps = next_steps(&status, &id.to_string());
@@ -281,17 +288,22 @@ fn one_job(view: &View, now: Timestamp, id: &JobId, sources: &Sources) -> Option
     })
 }
 
-fn nodes(state: &State, now: Timestamp, sources: &Sources) -> NodesView {
+fn nodes(state: &State, now: Timestamp, sources: &ViewInputs) -> NodesView {
     let lines = state.nodes().map(|known| {
-        let row = node::heard(state, known, &sources.usage, now);
-        // Heartbeats are no news.
+        let row = node::row_with_heartbeat(state, known, &sources.usage, now);
+        // A heartbeat alone does not change the view.
         let row = NodeRow { last_heard: None, ..row };
         (row.name.clone(), NodeLine { used: sources.used_by(&known.name), row })
     });
     NodesView { nodes: lines.collect() }
 }
 
-fn one_node(state: &State, now: Timestamp, name: &NodeName, sources: &Sources) -> Option<NodeView> {
+fn one_node(
+    state: &State,
+    now: Timestamp,
+    name: &NodeName,
+    sources: &ViewInputs,
+) -> Option<NodeView> {
     let known = state.node(name)?;
     let mut status = node::status(state, known, &sources.usage, now);
     let used = sources.used();
@@ -303,7 +315,7 @@ fn one_node(state: &State, now: Timestamp, name: &NodeName, sources: &Sources) -
     Some(NodeView { replicas: replicas.collect(), used: on_node.collect(), status })
 }
 
-fn map(state: &State, key: &Key, sources: &Sources) -> MapView {
+fn map(state: &State, key: &ViewKey, sources: &ViewInputs) -> MapView {
     let used = sources.used();
     let nodes = state.nodes().filter(|_| key.sees_nodes).map(|known| {
         let row = node::row(state, known);
@@ -329,7 +341,7 @@ fn map(state: &State, key: &Key, sources: &Sources) -> MapView {
             index: alloc.index,
             node: alloc.node.to_string(),
             version: alloc.version,
-            state: allocation::word(alloc).to_owned(),
+            state: allocation::state_name(alloc).to_owned(),
             ready: alloc.available(),
             used: used.get(&alloc.id.0).copied(),
         };

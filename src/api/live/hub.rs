@@ -1,6 +1,6 @@
-//! The views that somebody looks at: each is computed when something has changed, by one task.
+//! The views that have subscribers: one task per view recomputes it on each change.
 //!
-//! There is no queue for a viewer. One who has missed a change gets the whole view again.
+//! There is no queue for a viewer. A viewer that has missed a change gets the whole view again.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -12,24 +12,25 @@ use serde_json::Value;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::contents::{Key, Sources, contents};
-use super::difference::{difference, without_nulls};
+use super::contents::{ViewInputs, ViewKey, contents};
+use super::merge_patch::{difference, without_nulls};
 use crate::api::context::{Context, blocking};
 
 /// The shortest time between two changes of a view.
-const PAUSE: Duration = Duration::from_millis(250);
-/// A view rests for so many times as long as it was computed: a large one changes less often.
-const REST: u32 = 20;
+const MIN_UPDATE_INTERVAL: Duration = Duration::from_millis(250);
+/// The delay after computing a view, as a multiple of the time that took: large views update less
+/// often.
+const DELAY_FACTOR: u32 = 20;
 
-type Sender = watch::Sender<Arc<Step>>;
+type Sender = watch::Sender<Arc<ViewRevision>>;
 
 /// All views that have viewers.
 #[derive(Debug, Default)]
-pub(crate) struct Hub(Mutex<BTreeMap<Key, Weak<Sender>>>);
+pub(crate) struct LiveHub(Mutex<BTreeMap<ViewKey, Weak<Sender>>>);
 
-/// A state of a view.
+/// A revision of a view.
 #[derive(Debug, Default)]
-pub(super) struct Step {
+pub(super) struct ViewRevision {
     /// From 1; 0 before the view is computed.
     pub(super) number: u64,
     value: Value,
@@ -42,44 +43,49 @@ fn text(kind: &str, value: &Value) -> Utf8Bytes {
     format!("{{\"{kind}\":{value}}}").into()
 }
 
-impl Step {
-    /// The next state; none if nothing has changed.
+impl ViewRevision {
+    /// The next revision; none if nothing has changed.
     fn next(&self, value: Value) -> Option<Self> {
         let change = match self.number {
-            // Nobody has seen anything yet.
+            // The first value: no viewer has an earlier one to patch.
             0 => Utf8Bytes::default(),
             _ => text("change", &difference(&self.value, &value)?),
         };
         Some(Self { number: self.number + 1, value, change, whole: OnceLock::new() })
     }
 
-    /// What a viewer is sent who has seen state `seen`.
+    /// The message for a viewer that has revision `seen`.
     pub(super) fn message(&self, seen: u64) -> Utf8Bytes {
-        match self.number == seen + 1 && seen > 0 {
-            true => self.change.clone(),
-            false => self.whole.get_or_init(|| text("whole", &self.value)).clone(),
+        if self.number == seen + 1 && seen > 0 {
+            self.change.clone()
+        } else {
+            self.whole.get_or_init(|| text("whole", &self.value)).clone()
         }
     }
 }
 
-impl Hub {
-    /// The states of a view from now on.
-    pub(super) fn look(&self, context: &Context, key: Key) -> watch::Receiver<Arc<Step>> {
+impl LiveHub {
+    /// Subscribes to the revisions of a view.
+    pub(super) fn subscribe(
+        &self,
+        context: &Context,
+        key: ViewKey,
+    ) -> watch::Receiver<Arc<ViewRevision>> {
         let mut views = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(steps) = views.get(&key).and_then(Weak::upgrade) {
-            return steps.subscribe();
+        if let Some(revisions) = views.get(&key).and_then(Weak::upgrade) {
+            return revisions.subscribe();
         }
-        let (steps, viewer) = watch::channel(Arc::default());
-        let steps = Arc::new(steps);
-        views.insert(key.clone(), Arc::downgrade(&steps));
-        tokio::spawn(keep(context.clone(), key, steps));
+        let (revisions, viewer) = watch::channel(Arc::default());
+        let revisions = Arc::new(revisions);
+        views.insert(key.clone(), Arc::downgrade(&revisions));
+        tokio::spawn(run_view(context.clone(), key, revisions));
         viewer
     }
 
-    /// Forgets a view that has no viewers any more.
-    fn forget(&self, key: &Key, steps: &Sender) -> bool {
+    /// Removes a view that has no viewers any more.
+    fn remove_if_unused(&self, key: &ViewKey, revisions: &Sender) -> bool {
         let mut views = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let unseen = steps.receiver_count() == 0;
+        let unseen = revisions.receiver_count() == 0;
         if unseen && let Entry::Occupied(view) = views.entry(key.clone()) {
             view.remove();
         }
@@ -87,20 +93,20 @@ impl Hub {
     }
 }
 
-/// Computes a view whenever something has changed, until nobody looks at it.
-async fn keep(context: Context, key: Key, steps: Arc<Sender>) {
-    let mut news = context.consensus.news();
-    let mut sources = Sources::default();
+/// Recomputes a view on each change, until it has no viewers.
+async fn run_view(context: Context, key: ViewKey, revisions: Arc<Sender>) {
+    let mut event_views = context.consensus.event_views();
+    let mut sources = ViewInputs::default();
     let mut measured = Instant::now();
     loop {
         let begin = Instant::now();
         if begin >= measured {
             sources.read(&context, &key).await;
-            measured = begin + key.every();
+            measured = begin + key.refresh_interval();
         }
-        news.mark_unchanged();
+        event_views.mark_unchanged();
         let view = context.consensus.views().borrow().clone();
-        let (now, last) = (context.clock.now(), steps.borrow().clone());
+        let (now, last) = (context.clock.now(), revisions.borrow().clone());
         let (wanted, known) = (key.clone(), sources.clone());
         let shared = context.clone();
         let next = blocking(&context, move || {
@@ -109,19 +115,19 @@ async fn keep(context: Context, key: Key, steps: Arc<Sender>) {
             last.next(value)
         });
         if let Ok(Some(next)) = next.await {
-            steps.send_replace(Arc::new(next));
+            revisions.send_replace(Arc::new(next));
         }
-        let pause = PAUSE.max(begin.elapsed() * REST);
+        let pause = MIN_UPDATE_INTERVAL.max(begin.elapsed() * DELAY_FACTOR);
         let next = async {
             sleep(pause).await;
             tokio::select! {
-                _ = news.changed() => {}
+                _ = event_views.changed() => {}
                 () = sleep_until(measured) => {}
             }
         };
         tokio::select! {
             () = context.stop.cancelled() => return,
-            () = steps.closed() => if context.live.forget(&key, &steps) { return },
+            () = revisions.closed() => if context.live.remove_if_unused(&key, &revisions) { return },
             () = next => {}
         }
     }
@@ -136,7 +142,7 @@ mod tests {
 
     #[test]
     fn who_has_missed_a_change_gets_the_whole() {
-        let first = Step::default().next(json!({"a": 1, "b": 1})).unwrap();
+        let first = ViewRevision::default().next(json!({"a": 1, "b": 1})).unwrap();
         assert_eq!(first.message(0).as_str(), r#"{"whole":{"a":1,"b":1}}"#);
         assert!(first.next(json!({"a": 1, "b": 1})).is_none());
         let typed: Vec<LiveMessage> = [&first, &first.next(json!({"a": 3})).unwrap()]

@@ -1,14 +1,13 @@
-//! `GET /v1/live`: views of the console that keep themselves up to date.
+//! `GET /v1/live`: console views that are updated over a WebSocket.
 //!
-//! A view is computed once for all who may see the same, and each gets the same bytes. Start at `hub`.
-//! `contents` has what is in each view, `difference` what has changed in one.
+//! A view is computed once for all viewers with the same permissions, and each gets the same bytes.
+//! Start at `hub`. `contents` computes each view, `merge_patch` its changes.
 
 mod contents;
-mod difference;
+mod merge_patch;
 mod hub;
 mod overview;
-mod route;
+pub(super) mod route;
 mod runs;
 
-pub(super) use self::hub::Hub;
-pub(super) use self::route::*;
+pub(super) use self::hub::LiveHub;

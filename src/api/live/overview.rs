@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::contents::{Key, Sources, rounded};
+use super::contents::{ViewInputs, ViewKey, rounded};
 use super::runs::gates;
 use crate::api::context::Context;
 use crate::api::from_state::{deployment, job, node};
@@ -21,27 +21,28 @@ use crate::view::next_step::{NextStep, next_steps};
 use crate::view::node::NodeRow;
 use crate::view::server::{ServerRow, TimeWarning};
 
-/// Jobs whose state is explained: with more, the cause is elsewhere. Internal.
+/// Maximum number of jobs whose state is explained: with more, the cause is elsewhere. Internal.
 const EXPLAINED_MAX: usize = 50;
-/// A deployment that was reverted is news for this long.
-const NEWS: Millis = Millis(24 * 3600 * 1000);
+/// How long a reverted deployment is shown.
+const REVERT_NOTICE_PERIOD: Millis = Millis(24 * 3600 * 1000);
 
 /// What needs attention, by key: the list is in the order of the keys.
-type List = BTreeMap<String, Attention>;
+type AttentionList = BTreeMap<String, Attention>;
 
 pub(super) fn overview(
     context: &Context,
     state: &State,
     now: Timestamp,
-    key: &Key,
-    sources: &Sources,
+    key: &ViewKey,
+    sources: &ViewInputs,
 ) -> Overview {
-    let mut attention = List::new();
+    let mut attention = AttentionList::new();
     let jobs = jobs(state, now, key, &mut attention);
     runs(state, now, key, &mut attention);
-    let (nodes, capacity) = match key.sees_nodes {
-        true => nodes(state, now, sources, &mut attention),
-        false => Default::default(),
+    let (nodes, capacity) = if key.sees_nodes {
+        nodes(state, now, sources, &mut attention)
+    } else {
+        Default::default()
     };
     for server in sources.servers.iter().filter(|server| !server.reachable) {
         let sentence = format!("server {} does not respond", server.name);
@@ -53,17 +54,21 @@ pub(super) fn overview(
         let step = (next_step.command.as_str(), next_step.why.as_str());
         note(&mut attention, "server", &subject, "failing", sentence, step);
     }
+    for one in key.sees_znodes.then(|| zk::warnings::warnings(state, now)).into_iter().flatten() {
+        let step = (one.next_step.command.as_str(), one.next_step.why.as_str());
+        note(&mut attention, "zookeeper", &one.subject, "failing", one.sentence, step);
+    }
     let active =
         state.deployments().filter(|known| key.shows(&known.job) && is_active(known.status));
     let deployments = active.take(API_PAGE_ROWS_MAX).map(|known| {
         let row = deployment::row(state, now, known);
         (row.id.clone(), row)
     });
-    let imports = state.zk_imports().filter(|(_, import)| zk::is_under_way(import)).count();
+    let imports = state.zk_imports().filter(|(_, import)| zk::imports::is_active(import)).count();
     Overview {
         server: context.consensus.me().name.to_string(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
-        led: context.consensus.hears_leader(),
+        led: context.consensus.is_leader_reachable(),
         attention,
         jobs,
         nodes,
@@ -82,25 +87,31 @@ fn is_active(status: DeploymentStatus) -> bool {
     matches!(status, DeploymentStatus::Running | DeploymentStatus::Paused)
 }
 
-/// A server without its place in the log and its clock, which always change.
+/// A server without its log position and clock, which change constantly.
 fn without_position(row: &ServerRow) -> ServerRow {
     ServerRow { last_log_index: None, applied_index: None, clock_ahead_ms: None, ..row.clone() }
 }
 
 /// The number of jobs in each state.
-fn jobs(state: &State, now: Timestamp, key: &Key, attention: &mut List) -> BTreeMap<String, u32> {
+fn jobs(
+    state: &State,
+    now: Timestamp,
+    key: &ViewKey,
+    attention: &mut AttentionList,
+) -> BTreeMap<String, u32> {
     let mut counts: BTreeMap<String, u32> = BTreeMap::new();
     let mut explained = 0;
     for (id, known) in state.jobs().filter(|(id, _)| key.shows(id)) {
         let row = job::row(state, id, known);
         *counts.entry(row.state.clone()).or_default() += 1;
         let newest = state.deployments_of(known).next_back();
-        let is_news = newest.is_some_and(|newest| {
+        let is_recent = newest.is_some_and(|newest| {
             let has_failed = newest.status == DeploymentStatus::Failed || newest.reverts.is_some();
-            is_active(newest.status) || has_failed && now.since(newest.changed_at) < NEWS
+            is_active(newest.status)
+                || has_failed && now.since(newest.changed_at) < REVERT_NOTICE_PERIOD
         });
         let ails = row.failing > 0 || ["failed", "degraded", "pending"].contains(&&*row.state);
-        if !(ails || is_news) || explained == EXPLAINED_MAX {
+        if !(ails || is_recent) || explained == EXPLAINED_MAX {
             continue;
         }
         explained += 1;
@@ -122,15 +133,16 @@ fn jobs(state: &State, now: Timestamp, key: &Key, attention: &mut List) -> BTree
 }
 
 /// Steps that wait for approval.
-fn runs(state: &State, now: Timestamp, key: &Key, attention: &mut List) {
+fn runs(state: &State, now: Timestamp, key: &ViewKey, attention: &mut AttentionList) {
     for gate in gates(state, now, key).take(EXPLAINED_MAX) {
         let (waits, command) = match gate.step.message.split_once("; orch ") {
             Some((waits, command)) => (waits, format!("orch {command}")),
             None => (gate.step.message.as_str(), "orch runs".to_owned()),
         };
-        let name = match gate.project == ProjectName::default().as_str() {
-            true => gate.id.clone(),
-            false => format!("{}/{}", gate.project, gate.id),
+        let name = if gate.project == ProjectName::default().as_str() {
+            gate.id.clone()
+        } else {
+            format!("{}/{}", gate.project, gate.id)
         };
         let one = Attention {
             kind: "run".to_owned(),
@@ -146,7 +158,7 @@ fn runs(state: &State, now: Timestamp, key: &Key, attention: &mut List) {
     }
 }
 
-/// How urgent the state of a job is; none if there is nothing to say.
+/// How urgent the state of a job is; none if it needs no attention.
 fn urgency(status: &JobStatus) -> Option<&'static str> {
     let newest = status.deployments.first();
     match status.row.state.as_str() {
@@ -169,18 +181,18 @@ fn rank(urgency: &str) -> u8 {
     }
 }
 
-/// The number of nodes in each state, and what they have.
+/// The number of nodes in each state, and their capacity.
 fn nodes(
     state: &State,
     now: Timestamp,
-    sources: &Sources,
-    attention: &mut List,
+    sources: &ViewInputs,
+    attention: &mut AttentionList,
 ) -> (BTreeMap<String, u32>, Option<Capacity>) {
     let mut counts: BTreeMap<String, u32> = BTreeMap::new();
     let (mut total, mut reserved) = (Resources::default(), Resources::default());
     let mut used = Used::default();
     for known in state.nodes() {
-        let row = node::heard(state, known, &sources.usage, now);
+        let row = node::row_with_heartbeat(state, known, &sources.usage, now);
         *counts.entry(row.state.clone()).or_default() += 1;
         if known.state == NodeState::Ready {
             add(&mut total, &row.resources);
@@ -210,7 +222,7 @@ fn add(sum: &mut Resources, more: &Resources) {
 }
 
 fn note(
-    attention: &mut List,
+    attention: &mut AttentionList,
     kind: &str,
     name: &str,
     urgency: &str,

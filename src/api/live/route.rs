@@ -11,19 +11,22 @@ use futures::{SinkExt as _, StreamExt as _};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::contents::Key;
-use super::hub::Step;
+use super::contents::ViewKey;
+use super::hub::ViewRevision;
 use crate::api::context::{Context, StreamSlot};
 use crate::api::error::Problem;
 use crate::api::extract::Params;
-use crate::api::guard::{Caller, Listed};
-use crate::api::socket::{Upgrade, bounded, wanted};
+use crate::api::guard::{Caller, ProjectScope};
+use crate::api::permissions::{Route, route};
+use crate::api::socket::{Upgrade, bounded, require_upgrade};
 use crate::view::live::{LiveMessage, LiveQuery};
 use crate::view::problem::ProblemDetails;
 
-/// Interval of pings, which show a browser that its server is there.
-const PING: Duration = Duration::from_secs(15);
-/// A viewer who reads nothing for this long is disconnected.
+pub(crate) const ROUTES: &[Route] = &[route!(live, Read, Job, List)];
+
+/// Interval of pings, by which a browser detects a lost server.
+const PING_INTERVAL: Duration = Duration::from_secs(15);
+/// A viewer that reads nothing for this long is disconnected.
 const SEND_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A view of the console, over a WebSocket: first the whole, then what has changed. Views of nodes and imports need
@@ -36,31 +39,29 @@ pub(crate) async fn live(
     State(context): State<Context>,
     caller: Caller,
     Params(query): Params<LiveQuery>,
-    listed: Listed,
+    listed: ProjectScope,
     upgrade: Upgrade,
 ) -> Result<Response, Problem> {
-    let key = Key::new(&caller, &query, listed)?;
-    let upgrade = wanted(upgrade)?;
+    let key = ViewKey::new(&caller, &query, listed)?;
+    let upgrade = require_upgrade(upgrade)?;
     let slot = context.stream_slot()?;
-    let steps = context.live.look(&context, key);
+    let revisions = context.live.subscribe(&context, key);
     let stop = context.stop.clone();
-    Ok(bounded(upgrade).on_upgrade(move |socket| serve(socket, steps, stop, slot)))
+    Ok(bounded(upgrade).on_upgrade(move |socket| serve(socket, revisions, stop, slot)))
 }
 
 async fn serve(
     socket: WebSocket,
-    mut steps: watch::Receiver<Arc<Step>>,
+    mut revisions: watch::Receiver<Arc<ViewRevision>>,
     stop: CancellationToken,
     _slot: StreamSlot,
 ) {
     let (mut sink, mut stream) = socket.split();
     let mut seen = 0;
     loop {
-        let step = steps.borrow_and_update().clone();
-        let message = match step.number == seen {
-            true => None,
-            false => Some(Message::Text(step.message(seen))),
-        };
+        let step = revisions.borrow_and_update().clone();
+        let message =
+            if step.number == seen { None } else { Some(Message::Text(step.message(seen))) };
         seen = step.number;
         // Not held while waiting: a view can be large.
         drop(step);
@@ -75,9 +76,9 @@ async fn serve(
                 let _ = tokio::time::timeout(SEND_TIMEOUT, sink.close()).await;
                 return;
             }
-            () = gone(&mut stream) => return,
-            changed = steps.changed() => if changed.is_err() { return },
-            () = tokio::time::sleep(PING) => {
+            () = wait_for_close(&mut stream) => return,
+            changed = revisions.changed() => if changed.is_err() { return },
+            () = tokio::time::sleep(PING_INTERVAL) => {
                 if sink.send(Message::Ping(Default::default())).await.is_err() {
                     return;
                 }
@@ -86,8 +87,8 @@ async fn serve(
     }
 }
 
-/// Waits until the viewer is gone; what they say has no meaning.
-async fn gone(stream: &mut SplitStream<WebSocket>) {
+/// Waits until the viewer disconnects; its messages are ignored.
+async fn wait_for_close(stream: &mut SplitStream<WebSocket>) {
     while let Some(Ok(message)) = stream.next().await {
         if matches!(message, Message::Close(_)) {
             return;

@@ -3,19 +3,19 @@
 use std::collections::BTreeMap;
 use std::mem::take;
 
-use super::contents::Key;
+use super::contents::ViewKey;
 use crate::api::from_state::run;
 use crate::limits::API_PAGE_ROWS_MAX;
 use crate::model::run::{RunId, StepStatus};
 use crate::model::time::Timestamp;
-use crate::model::workflow::{Action, Awaits};
+use crate::model::workflow::{GateCondition, StepAction};
 use crate::state::State;
 use crate::state::runs::Run;
 use crate::view::live::{GateLine, RunView, RunsView};
 use crate::view::run::StepRow;
 
 /// Runs, gates and schedules.
-pub(super) fn runs(state: &State, now: Timestamp, key: &Key) -> RunsView {
+pub(super) fn runs(state: &State, now: Timestamp, key: &ViewKey) -> RunsView {
     let mut all: Vec<&Run> =
         state.runs().all().map(|run| &**run).filter(|run| shows(key, run)).collect();
     let total = u32::try_from(all.len()).unwrap_or(u32::MAX);
@@ -42,7 +42,7 @@ pub(super) fn runs(state: &State, now: Timestamp, key: &Key) -> RunsView {
     }
 }
 
-fn shows(key: &Key, run: &Run) -> bool {
+fn shows(key: &ViewKey, run: &Run) -> bool {
     key.shows(&run.id.job)
 }
 
@@ -54,7 +54,7 @@ fn name(id: &RunId) -> String {
 pub(super) fn gates<'a>(
     state: &'a State,
     now: Timestamp,
-    key: &'a Key,
+    key: &'a ViewKey,
 ) -> impl Iterator<Item = GateLine> + 'a {
     let waiting = state.runs().active().filter(|run| shows(key, run) && awaits_approval(run));
     waiting.flat_map(move |known| {
@@ -71,7 +71,7 @@ pub(super) fn gates<'a>(
 
 fn awaits_approval(run: &Run) -> bool {
     run.workflow.steps.iter().zip(&run.steps).any(|(step, known)| {
-        matches!(&step.action, Action::Gate(gate) if matches!(gate.awaits, Awaits::Approve { .. }))
+        matches!(&step.action, StepAction::Gate(gate) if matches!(gate.awaits, GateCondition::Approve { .. }))
             && known.cells.iter().any(|(_, cell)| cell.status == StepStatus::Waiting)
     })
 }

@@ -5,24 +5,23 @@ use std::future::poll_fn;
 use std::task::Poll;
 use std::time::Duration;
 
-use super::remains::{Gone, Remains};
+use super::fallback::{LogFallback, LogsUnavailable};
 use crate::api::view::allocation::LogLine;
 use crate::model::allocation::Allocation;
 use crate::model::name::AllocId;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::{LogCursor, LogLine as Line};
-use crate::server::{Session, SessionError};
+use crate::server::{SessionChannels, SessionError};
 
 /// A followed replica that prints nothing for this long no longer delays the others.
-const PATIENCE: Duration = Duration::from_millis(100);
-/// Maximum number of lines per batch.
-const LINES_AT_ONCE: usize = 512;
+const QUIET_TIMEOUT: Duration = Duration::from_millis(100);
+const LINES_PER_BATCH: usize = 512;
 
 /// The connection that a replica's lines come from.
 #[derive(Debug)]
-enum From {
+enum SourceState {
     /// The session is open.
-    Open(Session),
+    Open(SessionChannels),
     /// It was lost and will be opened again.
     Lost,
     /// The session is being opened.
@@ -33,12 +32,12 @@ enum From {
 
 /// The output of one replica.
 #[derive(Debug)]
-pub(super) struct Source {
+pub(super) struct ReplicaLogSource {
     index: u32,
     id: AllocId,
-    /// The cell of a step's matrix, which tasks don't know of.
+    /// The cell of a step's matrix, which is unknown to tasks.
     cell: Option<String>,
-    from: From,
+    state: SourceState,
     /// Whether it was ever open.
     opened: bool,
     /// The last line of each task's streams: where to resume.
@@ -49,72 +48,85 @@ pub(super) struct Source {
     quiet: bool,
     /// Its node is lost, and the note about it has been sent.
     waits: bool,
-    /// What is known if the agent no longer has its output.
-    remains: Option<Remains>,
+    /// The fallback if the agent no longer has its output.
+    fallback: Option<LogFallback>,
 }
 
-impl Source {
-    fn of(index: u32, id: AllocId, from: From) -> Self {
+impl ReplicaLogSource {
+    fn of(index: u32, id: AllocId, from: SourceState) -> Self {
         let (seen, lines) = (BTreeMap::new(), VecDeque::new());
-        let opened = matches!(from, From::Open(_));
+        let opened = matches!(from, SourceState::Open(_));
         let (quiet, waits) = (false, false);
-        Self { index, id, cell: None, from, opened, seen, lines, quiet, waits, remains: None }
+        Self {
+            index,
+            id,
+            cell: None,
+            state: from,
+            opened,
+            seen,
+            lines,
+            quiet,
+            waits,
+            fallback: None,
+        }
     }
 
-    pub(super) fn new(alloc: &Allocation, session: Session, remains: Remains) -> Self {
-        let source = Self::of(alloc.index, alloc.id, From::Open(session));
+    pub(super) fn new(alloc: &Allocation, session: SessionChannels, fallback: LogFallback) -> Self {
+        let source = Self::of(alloc.index, alloc.id, SourceState::Open(session));
         let attempt = alloc.grant.attempt.as_ref().filter(|attempt| attempt.is_cell);
-        Self { remains: Some(remains), cell: attempt.map(|attempt| attempt.label()), ..source }
+        Self { fallback: Some(fallback), cell: attempt.map(|attempt| attempt.label()), ..source }
     }
 
-    /// One of an allocation that the state does not have any more.
-    pub(super) fn forgotten(index: u32, id: AllocId, session: Session) -> Self {
-        Self::of(index, id, From::Open(session))
+    /// The source of an allocation that has expired from the state.
+    pub(super) fn expired(index: u32, id: AllocId, session: SessionChannels) -> Self {
+        Self::of(index, id, SourceState::Open(session))
     }
 
     /// Only returns the error.
     pub(super) fn failed(index: u32, id: AllocId, error: String) -> Self {
-        let mut source = Self::of(index, id, From::Ended);
-        source.say(LogLine { error: Some(error), ..LogLine::default() });
+        let mut source = Self::of(index, id, SourceState::Ended);
+        source.append(LogLine { error: Some(error), ..LogLine::default() });
         source
     }
 
-    /// One whose output can't be read any more: only returns what is left of it.
-    pub(super) fn gone(alloc: &Allocation, remains: Remains, why: &Gone) -> Self {
-        let mut source = Self::of(alloc.index, alloc.id, From::Ended);
-        source.remains = Some(remains);
-        source.bury(why);
+    /// A source whose output can't be read any more: only returns the fallback.
+    pub(super) fn gone(alloc: &Allocation, fallback: LogFallback, why: &LogsUnavailable) -> Self {
+        let mut source = Self::of(alloc.index, alloc.id, SourceState::Ended);
+        source.fallback = Some(fallback);
+        source.end_with_fallback(why);
         source
     }
 
-    /// One that could not be opened: only returns the error.
+    /// A source that could not be opened: only returns the error.
     pub(super) fn broken(alloc: &Allocation, error: String) -> Self {
         Self::failed(alloc.index, alloc.id, error)
     }
 
-    /// One that could not be opened yet; returns a note about it.
+    /// A source that could not be opened yet; returns a note about it.
     pub(super) fn lost(alloc: &Allocation, error: &SessionError) -> Self {
-        let mut source = Self::of(alloc.index, alloc.id, From::Lost);
+        let mut source = Self::of(alloc.index, alloc.id, SourceState::Lost);
         source.note(format!("{error}; retrying"));
         source
     }
 
-    /// Appends a line to those it has.
-    fn say(&mut self, line: LogLine) {
+    /// Appends a line to its buffer.
+    fn append(&mut self, line: LogLine) {
         let at = self.lines.back().map_or(0, |(at, _)| *at);
         self.lines.push_back((at, LogLine { index: self.index, id: self.id.to_string(), ..line }));
     }
 
     fn note(&mut self, note: String) {
-        self.say(LogLine { note: Some(note), ..LogLine::default() });
+        self.append(LogLine { note: Some(note), ..LogLine::default() });
     }
 
     /// Whether earlier lines than those of other replicas may still arrive.
-    fn keeps_waiting(&self, follow: bool) -> bool {
-        self.lines.is_empty() && matches!(self.from, From::Open(_)) && !(follow && self.quiet)
+    fn blocks_merge(&self, follow: bool) -> bool {
+        self.lines.is_empty()
+            && matches!(self.state, SourceState::Open(_))
+            && !(follow && self.quiet)
     }
 
-    fn take(&mut self, frame: Option<Frame>, follow: bool) {
+    fn handle_frame(&mut self, frame: Option<Frame>, follow: bool) {
         self.quiet = false;
         let broke = match frame {
             Some(Frame::Logs(logs)) => {
@@ -124,12 +136,12 @@ impl Source {
                 return;
             }
             Some(Frame::Exit(_)) => {
-                self.from = From::Ended;
+                self.state = SourceState::Ended;
                 return;
             }
             Some(Frame::Error(error)) if error.code == "unreachable" => error.message,
-            Some(Frame::Error(error)) if error.code == "not_found" && self.remains.is_some() => {
-                return self.bury(&Gone::ForGood(error.message));
+            Some(Frame::Error(error)) if error.code == "not_found" && self.fallback.is_some() => {
+                return self.end_with_fallback(&LogsUnavailable::Permanent(error.message));
             }
             None => "the agent closed the log stream without giving a reason".to_owned(),
             Some(Frame::Error(error)) => return self.fail(error.message),
@@ -139,16 +151,16 @@ impl Source {
         };
         if follow {
             self.note(format!("{broke}; reconnecting"));
-            self.from = From::Lost;
+            self.state = SourceState::Lost;
         } else {
             self.fail(broke);
         }
     }
 
-    /// Returns what is left of its output, and why there is no more.
-    fn bury(&mut self, why: &Gone) {
-        let Some(remains) = self.remains.take() else { return };
-        let (lines, error) = remains.told(why);
+    /// Ends the output with the fallback lines, and the reason why there are no more.
+    fn end_with_fallback(&mut self, why: &LogsUnavailable) {
+        let Some(fallback) = self.fallback.take() else { return };
+        let (lines, error) = fallback.render(why);
         let (index, id) = (self.index, self.id.to_string());
         let own = |(at, line)| (at, LogLine { index, id: id.clone(), ..line });
         self.lines.extend(lines.into_iter().map(own));
@@ -156,8 +168,8 @@ impl Source {
     }
 
     fn fail(&mut self, error: String) {
-        self.say(LogLine { error: Some(error), ..LogLine::default() });
-        self.from = From::Ended;
+        self.append(LogLine { error: Some(error), ..LogLine::default() });
+        self.state = SourceState::Ended;
     }
 
     fn push(&mut self, line: Line) {
@@ -195,17 +207,17 @@ fn nanos(at: u64) -> String {
 
 /// The merged output of several replicas.
 #[derive(Debug)]
-pub(super) struct Merge {
-    sources: Vec<Source>,
+pub(super) struct LogMerger {
+    sources: Vec<ReplicaLogSource>,
 }
 
-impl Merge {
-    pub(super) fn new(sources: Vec<Source>) -> Self {
+impl LogMerger {
+    pub(super) fn new(sources: Vec<ReplicaLogSource>) -> Self {
         Self { sources }
     }
 
     /// Replicas that are being read, or will be soon.
-    pub(super) fn being_read(&self) -> usize {
+    pub(super) fn active_count(&self) -> usize {
         self.sources.iter().filter(|source| !source.waits).count()
     }
 
@@ -214,23 +226,23 @@ impl Merge {
         self.sources.is_empty()
     }
 
-    fn find(&mut self, id: AllocId) -> Option<&mut Source> {
+    fn find(&mut self, id: AllocId) -> Option<&mut ReplicaLogSource> {
         self.sources.iter_mut().find(|source| source.id == id)
     }
 
     /// Sets the session of a replica: a new one, or one that was lost.
-    pub(super) fn put(&mut self, alloc: &Allocation, session: Session) {
+    pub(super) fn put(&mut self, alloc: &Allocation, session: SessionChannels) {
         self.put_session(alloc.id, alloc.index, session);
     }
 
-    fn put_session(&mut self, id: AllocId, index: u32, session: Session) {
+    fn put_session(&mut self, id: AllocId, index: u32, session: SessionChannels) {
         match self.find(id) {
             Some(source) => {
-                source.from = From::Open(session);
+                source.state = SourceState::Open(session);
                 source.opened = true;
                 (source.quiet, source.waits) = (false, false);
             }
-            None => self.sources.push(Source::of(index, id, From::Open(session))),
+            None => self.sources.push(ReplicaLogSource::of(index, id, SourceState::Open(session))),
         }
     }
 
@@ -238,15 +250,15 @@ impl Merge {
     pub(super) fn put_lost(&mut self, alloc: &Allocation, error: &SessionError) {
         match self.find(alloc.id) {
             // Already reported.
-            Some(source) => source.from = From::Lost,
-            None => self.sources.push(Source::lost(alloc, error)),
+            Some(source) => source.state = SourceState::Lost,
+            None => self.sources.push(ReplicaLogSource::lost(alloc, error)),
         }
     }
 
     /// Stops reading a replica until its node reconnects; returns a note why, once.
     pub(super) fn wait_for(&mut self, id: AllocId, why: String) {
         let Some(source) = self.find(id) else { return };
-        source.from = From::Lost;
+        source.state = SourceState::Lost;
         if !std::mem::replace(&mut source.waits, true) {
             source.note(why);
         }
@@ -258,9 +270,9 @@ impl Merge {
     }
 
     /// Ends the output of a replica, with a note why.
-    pub(super) fn give_up(&mut self, alloc: &Allocation, why: String) {
+    pub(super) fn abandon(&mut self, alloc: &Allocation, why: String) {
         if self.find(alloc.id).is_none() {
-            self.sources.push(Source::of(alloc.index, alloc.id, From::Ended));
+            self.sources.push(ReplicaLogSource::of(alloc.index, alloc.id, SourceState::Ended));
         }
         self.end(alloc.id, why);
     }
@@ -269,16 +281,17 @@ impl Merge {
     pub(super) fn end(&mut self, id: AllocId, why: String) {
         if let Some(source) = self.find(id) {
             source.note(why);
-            source.from = From::Ended;
+            source.state = SourceState::Ended;
         }
     }
 
     /// Replicas whose session was lost, each with where to resume; none if it was never open. They
     /// count as being opened from now on.
     pub(super) fn take_lost(&mut self) -> Vec<(AllocId, Option<Vec<LogCursor>>)> {
-        let lost = self.sources.iter_mut().filter(|source| matches!(source.from, From::Lost));
+        let lost =
+            self.sources.iter_mut().filter(|source| matches!(source.state, SourceState::Lost));
         lost.map(|source| {
-            source.from = From::Opening;
+            source.state = SourceState::Opening;
             let seen = || source.seen.values().cloned().collect();
             (source.id, source.opened.then(seen))
         })
@@ -290,18 +303,19 @@ impl Merge {
     /// lost.
     pub(super) async fn next(&mut self, follow: bool) -> Option<Vec<LogLine>> {
         loop {
-            self.sources
-                .retain(|source| !matches!(source.from, From::Ended) || !source.lines.is_empty());
+            self.sources.retain(|source| {
+                !matches!(source.state, SourceState::Ended) || !source.lines.is_empty()
+            });
             if self.sources.is_empty() {
                 return None;
             }
             let something = self.sources.iter().any(|source| !source.lines.is_empty());
-            let all = !self.sources.iter().any(|source| source.keeps_waiting(follow));
+            let all = !self.sources.iter().any(|source| source.blocks_merge(follow));
             if something && all {
                 return Some(self.sorted());
             }
             if follow && something {
-                if tokio::time::timeout(PATIENCE, self.read(follow)).await.is_err() {
+                if tokio::time::timeout(QUIET_TIMEOUT, self.read(follow)).await.is_err() {
                     for source in self.sources.iter_mut().filter(|s| s.lines.is_empty()) {
                         source.quiet = true;
                     }
@@ -317,9 +331,9 @@ impl Merge {
         poll_fn(|task| {
             let mut ready = false;
             for source in self.sources.iter_mut().filter(|source| source.lines.is_empty()) {
-                let From::Open(session) = &mut source.from else { continue };
+                let SourceState::Open(session) = &mut source.state else { continue };
                 if let Poll::Ready(frame) = session.from.poll_recv(task) {
-                    source.take(frame.and_then(|frame| frame.frame), follow);
+                    source.handle_frame(frame.and_then(|frame| frame.frame), follow);
                     ready = true;
                 }
             }
@@ -331,7 +345,7 @@ impl Merge {
     /// Lines in order, until a replica that may still have an earlier one has none left.
     fn sorted(&mut self) -> Vec<LogLine> {
         let mut sorted = Vec::new();
-        while sorted.len() < LINES_AT_ONCE {
+        while sorted.len() < LINES_PER_BATCH {
             let earliest = self
                 .sources
                 .iter_mut()
@@ -339,7 +353,7 @@ impl Merge {
                 .min_by_key(|source| source.lines.front().map(|(at, _)| *at));
             let Some(source) = earliest else { break };
             sorted.extend(source.lines.pop_front().map(|(_, line)| line));
-            if source.lines.is_empty() && matches!(source.from, From::Open(_)) {
+            if source.lines.is_empty() && matches!(source.state, SourceState::Open(_)) {
                 break;
             }
         }
@@ -356,10 +370,17 @@ mod tests {
 
     type Feed = mpsc::Sender<SessionFrame>;
 
-    fn source(index: u32) -> (Feed, Source) {
+    fn source(index: u32) -> (Feed, ReplicaLogSource) {
         let (feed, from) = mpsc::channel(16);
         let (to, _) = mpsc::channel(1);
-        (feed, Source::of(index, AllocId(u64::from(index)), From::Open(Session { to, from })))
+        (
+            feed,
+            ReplicaLogSource::of(
+                index,
+                AllocId(u64::from(index)),
+                SourceState::Open(SessionChannels { to, from }),
+            ),
+        )
     }
 
     async fn print(feed: &Feed, times: &[u64]) {
@@ -375,7 +396,7 @@ mod tests {
         feed.send(SessionFrame { frame: Some(Frame::Exit(Exit { code: 0 })) }).await.unwrap();
     }
 
-    async fn all(mut merge: Merge, follow: bool) -> Vec<(u32, String)> {
+    async fn all(mut merge: LogMerger, follow: bool) -> Vec<(u32, String)> {
         let mut lines = Vec::new();
         while let Some(more) = merge.next(follow).await {
             lines
@@ -393,7 +414,7 @@ mod tests {
             end(first).await;
             print(&second, &[2, 3, 6]).await;
             end(second).await;
-            let lines = all(Merge::new(vec![one, two]), follow).await;
+            let lines = all(LogMerger::new(vec![one, two]), follow).await;
             let texts: Vec<&str> = lines.iter().map(|(_, text)| text.as_str()).collect();
             assert_eq!(texts, ["1", "2", "3", "4", "5", "6"]);
         }
@@ -402,7 +423,7 @@ mod tests {
     #[tokio::test]
     async fn a_quiet_replica_holds_up_no_other_when_followed() {
         let ((loud, one), (quiet, two)) = (source(0), source(1));
-        let mut merge = Merge::new(vec![one, two]);
+        let mut merge = LogMerger::new(vec![one, two]);
         for at in 1..100 {
             print(&loud, &[at]).await;
             let lines = merge.next(true).await.unwrap();
@@ -416,7 +437,7 @@ mod tests {
     #[tokio::test]
     async fn a_followed_replica_resumes_where_it_was_after_a_lost_session() {
         let ((first, one), (second, two)) = (source(0), source(1));
-        let mut merge = Merge::new(vec![one, two]);
+        let mut merge = LogMerger::new(vec![one, two]);
         print(&first, &[7]).await;
         assert_eq!(merge.next(true).await.unwrap()[0].line, "7");
         drop(first);
@@ -431,7 +452,7 @@ mod tests {
         assert_eq!(lost, [(AllocId(0), Some(vec![cursor]))]);
         assert_eq!(merge.take_lost(), []);
         let (first, again) = source(0);
-        let From::Open(session) = again.from else { panic!("it is not open") };
+        let SourceState::Open(session) = again.state else { panic!("it is not open") };
         merge.put_session(AllocId(0), 0, session);
         print(&first, &[9]).await;
         assert_eq!(merge.next(true).await.unwrap()[0].line, "9");
@@ -447,7 +468,7 @@ mod tests {
         print(&first, &[7]).await;
         drop(first);
         end(second).await;
-        let lines = all(Merge::new(vec![one, two]), false).await;
+        let lines = all(LogMerger::new(vec![one, two]), false).await;
         assert_eq!(lines[0], (0, "7".to_owned()));
         assert!(lines[1].1.contains("without giving a reason"), "{lines:?}");
     }

@@ -1,8 +1,9 @@
-//! The output of tasks. Start at `routes`; `choice` says whose output it is, `merge` orders it by time,
-//! `past` finds what the state has forgotten, `remains` says what is known if it can't be read.
+//! The output of tasks. Start at `routes`; `selector` selects the allocations, `merge` orders their
+//! lines by time, `expired` finds allocations that are no longer in the state, `fallback` has what
+//! is known of output that can't be read.
 
-mod choice;
+mod selector;
 mod merge;
-mod past;
-mod remains;
+mod expired;
+mod fallback;
 pub(super) mod routes;

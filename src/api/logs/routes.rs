@@ -13,14 +13,15 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use tokio::sync::{mpsc, oneshot};
 
-use super::choice::Choice;
-use super::merge::{Merge, Source};
-use super::past::Forgotten;
-use super::remains::{Gone, Remains, Wanted as Kept, deleted};
-use crate::api::blocks::or_cut_off;
+use super::expired::ExpiredAllocation;
+use super::fallback::{FallbackFilter as Kept, LogFallback, LogsUnavailable, describe_deleted};
+use super::merge::{LogMerger, ReplicaLogSource};
+use super::selector::LogSelector;
 use crate::api::context::{Context, StreamSlot, project};
 use crate::api::error::Problem;
-use crate::api::extract::{Params, Segment};
+use crate::api::extract::{Params, PathParam};
+use crate::api::permissions::{Route, route};
+use crate::api::streamed_body::abort_unless_complete;
 use crate::api::view::allocation::LogLine;
 use crate::api::view::problem::ProblemDetails;
 use crate::api::view::query::{AllocationLogs, JobLogs};
@@ -36,17 +37,20 @@ use crate::model::pattern::Pattern;
 use crate::model::time::{Millis, Timestamp};
 use crate::rpc::v1::session_request::Kind;
 use crate::rpc::v1::{LogCursor, LogField, LogsRequest, SessionRequest};
-use crate::server::{Session, SessionError};
+use crate::server::{SessionChannels, SessionError};
 use crate::state::State as ClusterState;
 
+pub(crate) const ROUTES: &[Route] =
+    &[route!(allocation_logs, Logs, Job, Allocation), route!(job_logs, Logs, Job, Project)];
+
 /// How often a followed job is checked for new replicas.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Chunks of lines buffered for a slow client; when they are full, its agents wait.
-const CHUNKS: usize = 4;
+const BUFFERED_CHUNKS: usize = 4;
 
 /// Which lines are requested.
 #[derive(Debug, Clone)]
-struct Wanted {
+struct LogOptions {
     follow: bool,
     tail: Option<u32>,
     since: u64,
@@ -60,7 +64,7 @@ struct Wanted {
 }
 
 /// The query of both log routes.
-struct Asked {
+struct RawLogQuery {
     follow: bool,
     tail: Option<u32>,
     since: Option<String>,
@@ -78,17 +82,17 @@ fn time(text: Option<String>, name: &str) -> Result<Option<Timestamp>, Problem> 
     Ok(time.map(|time| time.0))
 }
 
-impl Wanted {
-    /// Like [`Wanted::new`]; a regular expression is compiled on a thread of its own.
-    async fn parse(context: &Context, asked: Asked) -> Result<Self, Problem> {
-        match asked.grep.as_ref().map(String::len) {
-            Some(bytes) => context.work.parse(bytes, move || Self::new(asked)).await?,
-            None => Self::new(asked),
+impl LogOptions {
+    /// Like [`LogOptions::new`]; a regular expression is compiled on a thread of its own.
+    async fn parse(context: &Context, raw: RawLogQuery) -> Result<Self, Problem> {
+        match raw.grep.as_ref().map(String::len) {
+            Some(bytes) => context.work.parse(bytes, move || Self::new(raw)).await?,
+            None => Self::new(raw),
         }
     }
 
-    fn new(asked: Asked) -> Result<Self, Problem> {
-        let Asked { follow, tail, since, until, task, grep, ignore_case, fields } = asked;
+    fn new(raw: RawLogQuery) -> Result<Self, Problem> {
+        let RawLogQuery { follow, tail, since, until, task, grep, ignore_case, fields } = raw;
         if tail.is_some_and(|tail| tail > LOG_TAIL_LINES_MAX) {
             return Err(Problem::bad_request(format!(
                 "?tail= must be at most {LOG_TAIL_LINES_MAX}; leave it out for all lines"
@@ -113,9 +117,9 @@ impl Wanted {
     }
 
     /// What the servers know of an allocation's output without its agent.
-    fn remains(&self, alloc: &Allocation) -> Remains {
+    fn fallback(&self, alloc: &Allocation) -> LogFallback {
         let (task, grep) = (self.task.as_ref(), self.pattern.as_ref());
-        Remains::of(alloc, &Kept { task, since: Timestamp(self.since), tail: self.tail, grep })
+        LogFallback::of(alloc, &Kept { task, since: Timestamp(self.since), tail: self.tail, grep })
     }
 
     /// The output of an allocation after its session was opened, or could not be.
@@ -123,35 +127,35 @@ impl Wanted {
         &self,
         state: &ClusterState,
         alloc: &Allocation,
-        opened: Result<Session, SessionError>,
-    ) -> Result<Source, SessionError> {
-        let remains = self.remains(alloc);
+        opened: Result<SessionChannels, SessionError>,
+    ) -> Result<ReplicaLogSource, SessionError> {
+        let remains = self.fallback(alloc);
         match opened {
-            Ok(session) => Ok(Source::new(alloc, session, remains)),
-            Err(error) => match Gone::of(state, alloc, &error) {
+            Ok(session) => Ok(ReplicaLogSource::new(alloc, session, remains)),
+            Err(error) => match LogsUnavailable::of(state, alloc, &error) {
                 // The node may reconnect while the client follows.
-                Some(Gone::ForNow(_)) if self.follow => Err(error),
-                Some(why) => Ok(Source::gone(alloc, remains, &why)),
+                Some(LogsUnavailable::Temporary(_)) if self.follow => Err(error),
+                Some(why) => Ok(ReplicaLogSource::gone(alloc, remains, &why)),
                 None => Err(error),
             },
         }
     }
 
     fn check_task(&self, id: &JobId, spec: &JobSpec) -> Result<(), Problem> {
-        let Some(wanted) = &self.task else { return Ok(()) };
+        let Some(options) = &self.task else { return Ok(()) };
         let steps = spec.workflow.iter().flat_map(|workflow| workflow.tasks());
         let tasks = spec.tasks.iter().chain(steps.flat_map(|step| &step.tasks));
         let names: Vec<&str> = tasks.map(|task| task.name.as_str()).collect();
-        if names.contains(&wanted.as_str()) {
+        if names.contains(&options.as_str()) {
             return Ok(());
         }
         let names = names.join(", ");
-        let detail = format!("job {id} has no task {wanted}; it has {names}");
+        let detail = format!("job {id} has no task {options}; it has {names}");
         Err(Problem::new(StatusCode::NOT_FOUND, "not_found", detail))
     }
 
-    /// The request for what a node keeps of an allocation that the state does not have any more.
-    fn of_forgotten(&self) -> SessionRequest {
+    /// The request for the logs of an allocation that has expired from the state.
+    fn request_for_expired(&self) -> SessionRequest {
         let request = self.logs(Vec::new());
         let kind = Some(Kind::Logs(LogsRequest { forgotten: true, follow: false, ..request }));
         let task = self.task.as_ref().map(ToString::to_string).unwrap_or_default();
@@ -187,8 +191,8 @@ impl Wanted {
 fn conditions(text: &str) -> Result<Vec<LogField>, Problem> {
     let parts: Vec<&str> = text.split(',').filter(|part| !part.is_empty()).collect();
     if parts.len() > LOG_CONDITIONS_MAX {
-        let most = LOG_CONDITIONS_MAX;
-        return Err(Problem::bad_request(format!("?where= has more than {most} conditions")));
+        let max = LOG_CONDITIONS_MAX;
+        return Err(Problem::bad_request(format!("?where= has more than {max} conditions")));
     }
     let condition = |part: &&str| match part.split_once('=') {
         Some((name, value)) if !name.is_empty() => {
@@ -209,32 +213,35 @@ fn conditions(text: &str) -> Result<Vec<LogField>, Problem> {
 )]
 pub(crate) async fn allocation_logs(
     State(context): State<Context>,
-    Segment(id): Segment<AllocId>,
+    PathParam(id): PathParam<AllocId>,
     Params(query): Params<AllocationLogs>,
 ) -> Result<Response, Problem> {
     let AllocationLogs { follow, tail, since, until, task, grep, ignore_case, r#where: fields } =
         query;
-    let asked = Asked { follow, tail, since, until, task, grep, ignore_case, fields };
-    let wanted = Wanted::parse(&context, asked).await?;
+    let raw = RawLogQuery { follow, tail, since, until, task, grep, ignore_case, fields };
+    let options = LogOptions::parse(&context, raw).await?;
     let slot = context.stream_slot()?;
     let view = context.newest().await?;
     let Some(alloc) = view.state.alloc(id) else {
-        if let Some(forgotten) = Forgotten::by_id(&context, id).await? {
-            let source = forgotten.source(&context, wanted.of_forgotten()).await;
-            return Ok(stream(Feed::new(context, wanted, Merge::new(vec![source]), None), slot));
+        if let Some(forgotten) = ExpiredAllocation::by_id(&context, id).await? {
+            let source = forgotten.source(&context, options.request_for_expired()).await;
+            return Ok(stream(
+                LogFeed::new(context, options, LogMerger::new(vec![source]), None),
+                slot,
+            ));
         }
-        return Err(match deleted(&view.state, id) {
+        return Err(match describe_deleted(&view.state, id) {
             Some(why) => Problem::new(StatusCode::NOT_FOUND, "not_found", why),
             None => Problem::not_found("allocation", id),
         });
     };
     if let Some(spec) = view.state.spec_of(alloc) {
-        wanted.check_task(&alloc.job, spec)?;
+        options.check_task(&alloc.job, spec)?;
     }
-    let request = wanted.request(alloc, Vec::new());
+    let request = options.request(alloc, Vec::new());
     let opened = context.agents.open_session(request).await;
-    let source = wanted.source(&view.state, alloc, opened)?;
-    Ok(stream(Feed::new(context, wanted, Merge::new(vec![source]), None), slot))
+    let source = options.source(&view.state, alloc, opened)?;
+    Ok(stream(LogFeed::new(context, options, LogMerger::new(vec![source]), None), slot))
 }
 
 /// The logs of a job's replicas, merged by timestamp.
@@ -245,36 +252,37 @@ pub(crate) async fn allocation_logs(
 )]
 pub(crate) async fn job_logs(
     State(context): State<Context>,
-    Segment(name): Segment<JobName>,
+    PathParam(name): PathParam<JobName>,
     Params(query): Params<JobLogs>,
 ) -> Result<Response, Problem> {
     let JobLogs { follow, tail, since, until, task, grep, ignore_case, r#where: fields, .. } =
         query;
-    let choice = Choice { index: query.index, version: query.version, all: query.all, since: None };
+    let selector =
+        LogSelector { index: query.index, version: query.version, all: query.all, since: None };
     let ended_since = time(query.ended_since, "ended_since")?;
     let id = JobId { project: project(query.project.as_deref())?, name };
-    let asked = Asked { follow, tail, since, until, task, grep, ignore_case, fields };
-    let wanted = Wanted::parse(&context, asked).await?;
-    let since = Some(Timestamp(wanted.since)).filter(|since| since.0 > 0 && !follow);
-    let choice = choice.since(since);
+    let raw = RawLogQuery { follow, tail, since, until, task, grep, ignore_case, fields };
+    let options = LogOptions::parse(&context, raw).await?;
+    let since = Some(Timestamp(options.since)).filter(|since| since.0 > 0 && !follow);
+    let selector = selector.since(since);
     let slot = context.stream_slot()?;
     let view = context.newest().await?;
     let job = view.state.job(&id);
     // What has ended longer ago: nodes keep its output when the state has forgotten it.
     let mut forgotten = Vec::new();
-    if since.is_some() || choice.all || (job.is_none() && !follow) {
-        let until = match wanted.until {
+    if since.is_some() || selector.all || (job.is_none() && !follow) {
+        let until = match options.until {
             0 => context.clock.now(),
             until => Timestamp(until),
         };
-        let time = (Timestamp(wanted.since), until);
-        forgotten = Forgotten::of_job(&context, &id, time, &choice).await?;
+        let time = (Timestamp(options.since), until);
+        forgotten = ExpiredAllocation::of_job(&context, &id, time, &selector).await?;
         forgotten.retain(|one| view.state.alloc(one.id).is_none());
     }
     // The newest, if there are too many.
     let surplus = forgotten.len().saturating_sub(API_LOG_SOURCES_MAX / 2);
     let left_out = forgotten.drain(..surplus).next_back();
-    let request = wanted.of_forgotten();
+    let request = options.request_for_expired();
     let past = forgotten.iter().map(|one| one.source(&context, request.clone()));
     let mut past = join_all(past).await;
     if let Some(newest) = left_out {
@@ -282,18 +290,18 @@ pub(crate) async fn job_logs(
             "the output of {surplus} earlier allocations is left out; set a later --since, or an \
              earlier --until"
         );
-        past.push(Source::failed(newest.index, newest.id, why));
+        past.push(ReplicaLogSource::failed(newest.index, newest.id, why));
     }
     let Some(job) = job else {
         if past.is_empty() {
             return Err(Problem::not_found("job", &id));
         }
-        return Ok(stream(Feed::new(context, wanted, Merge::new(past), None), slot));
+        return Ok(stream(LogFeed::new(context, options, LogMerger::new(past), None), slot));
     };
-    let choice = choice.of_run(&view.state, &id, job);
-    choice.check(&id, job)?;
-    wanted.check_task(&id, choice.version.map_or(job.spec(), |version| job.spec_of(version)))?;
-    let allocs = match choice.allocations(&view.state, &id, job) {
+    let selector = selector.of_run(&view.state, &id, job);
+    selector.check(&id, job)?;
+    options.check_task(&id, selector.version.map_or(job.spec(), |version| job.spec_of(version)))?;
+    let allocs = match selector.allocations(&view.state, &id, job) {
         Err(_) if follow || !past.is_empty() => Vec::new(),
         allocs => allocs?,
     };
@@ -304,23 +312,25 @@ pub(crate) async fn job_logs(
             allocs.len()
         )));
     }
-    let requests = allocs.iter().map(|alloc| wanted.request(alloc, Vec::new()));
+    let requests = allocs.iter().map(|alloc| options.request(alloc, Vec::new()));
     let opened = join_all(requests.map(|request| context.agents.open_session(request))).await;
     let opened = allocs.iter().zip(opened);
     let opened: Vec<_> =
-        opened.map(|(alloc, opened)| (alloc, wanted.source(&view.state, alloc, opened))).collect();
+        opened.map(|(alloc, opened)| (alloc, options.source(&view.state, alloc, opened))).collect();
     let failed = past.is_empty() && opened.iter().all(|(_, source)| source.is_err());
     let mut sources = past;
     for (alloc, source) in opened {
         match source {
             Ok(source) => sources.push(source),
             Err(error) if failed && !follow => return Err(error.into()),
-            Err(error) if !follow => sources.push(Source::broken(alloc, error.to_string())),
-            Err(error) => sources.push(Source::lost(alloc, &error)),
+            Err(error) if !follow => {
+                sources.push(ReplicaLogSource::broken(alloc, error.to_string()))
+            }
+            Err(error) => sources.push(ReplicaLogSource::lost(alloc, &error)),
         }
     }
-    let more = follow.then(|| More::new(&view.state, id.clone(), choice.clone()));
-    let mut feed = Feed::new(context, wanted, Merge::new(sources), more);
+    let followed = follow.then(|| FollowedJob::new(&view.state, id.clone(), selector.clone()));
+    let mut feed = LogFeed::new(context, options, LogMerger::new(sources), followed);
     if let Some(since) = ended_since {
         // A client that resumes has not seen the last lines of replicas replaced in between. Agents
         // keep them for a while.
@@ -328,28 +338,29 @@ pub(crate) async fn job_logs(
         let ended = view.state.allocs_of(&id).filter(|alloc| alloc.ended());
         let ended = ended.filter(|alloc| alloc.changed_at >= since.max(kept));
         let unread = ended.filter(|alloc| allocs.iter().all(|other| other.id != alloc.id));
-        let unread = unread.filter(|alloc| choice.admits(job, alloc));
+        let unread = unread.filter(|alloc| selector.matches(job, alloc));
         feed.waiting.extend(unread.map(|alloc| (alloc.clone(), since)));
     }
     Ok(stream(feed, slot))
 }
 
-/// The replicas of a followed job.
-struct More {
+/// Tracks the replicas of a followed job.
+struct FollowedJob {
     id: JobId,
-    choice: Choice,
-    /// Those that are being read, or need not be. Without those on lost nodes: they may come back.
+    selector: LogSelector,
+    /// Allocations that are being read, or need not be. Excludes those on lost nodes: they may come
+    /// back.
     known: BTreeSet<AllocId>,
     /// The newest allocation seen so far.
     newest: AllocId,
 }
 
-impl More {
+impl FollowedJob {
     /// Allocations that have already ended are not new to a client that follows.
-    fn new(state: &ClusterState, id: JobId, choice: Choice) -> Self {
+    fn new(state: &ClusterState, id: JobId, selector: LogSelector) -> Self {
         let newest = state.allocs_of(&id).map(|alloc| alloc.id).max().unwrap_or(AllocId(0));
         let known = Self::readable(state, &id);
-        Self { id, choice, known, newest }
+        Self { id, selector, known, newest }
     }
 
     fn readable(state: &ClusterState, id: &JobId) -> BTreeSet<AllocId> {
@@ -359,11 +370,11 @@ impl More {
 
     /// Allocations that are new since the last check, even if they have already ended, and since
     /// when their lines are new.
-    fn news(&mut self, state: &ClusterState) -> Vec<(Arc<Allocation>, Timestamp)> {
+    fn new_allocations(&mut self, state: &ClusterState) -> Vec<(Arc<Allocation>, Timestamp)> {
         let there = Self::readable(state, &self.id);
         let come = there.difference(&self.known).filter_map(|id| state.alloc(*id).cloned());
         let job = state.job(&self.id);
-        let come = come.filter(|alloc| job.is_some_and(|job| self.choice.admits(job, alloc)));
+        let come = come.filter(|alloc| job.is_some_and(|job| self.selector.matches(job, alloc)));
         let come = come.map(|alloc| {
             let is_back = alloc.id <= self.newest;
             let since = if is_back { alloc.changed_at } else { Timestamp(0) };
@@ -377,24 +388,24 @@ impl More {
     }
 }
 
-type Opening = BoxFuture<'static, (Arc<Allocation>, Result<Session, SessionError>)>;
+type OpenFuture = BoxFuture<'static, (Arc<Allocation>, Result<SessionChannels, SessionError>)>;
 
 /// The stream of lines to one client.
-struct Feed {
+struct LogFeed {
     context: Context,
-    wanted: Wanted,
-    merge: Merge,
-    more: Option<More>,
+    options: LogOptions,
+    merge: LogMerger,
+    followed: Option<FollowedJob>,
     /// Sessions being opened, again or for the first time, without blocking the others.
-    opening: FuturesUnordered<Opening>,
+    opening: FuturesUnordered<OpenFuture>,
     /// Allocations waiting for a free session, and since when they are read.
     waiting: VecDeque<(Arc<Allocation>, Timestamp)>,
     /// When the client connected.
-    began: u64,
+    connected_at: u64,
 }
 
-fn stream(mut feed: Feed, slot: StreamSlot) -> Response {
-    let (chunks, body) = mpsc::channel(CHUNKS);
+fn stream(mut feed: LogFeed, slot: StreamSlot) -> Response {
+    let (chunks, body) = mpsc::channel(BUFFERED_CHUNKS);
     let (whole, ended) = oneshot::channel();
     tokio::spawn(async move {
         let stop = feed.context.stop.clone();
@@ -409,7 +420,7 @@ fn stream(mut feed: Feed, slot: StreamSlot) -> Response {
         }
         drop(slot);
     });
-    let body = or_cut_off(body, ended);
+    let body = abort_unless_complete(body, ended);
     let headers = [
         (header::CONTENT_TYPE, HeaderValue::from_static("application/x-ndjson")),
         (header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")),
@@ -428,28 +439,33 @@ fn encode(lines: &[LogLine]) -> Bytes {
     bytes.into()
 }
 
-impl Feed {
-    fn new(context: Context, wanted: Wanted, merge: Merge, more: Option<More>) -> Self {
+impl LogFeed {
+    fn new(
+        context: Context,
+        options: LogOptions,
+        merge: LogMerger,
+        followed: Option<FollowedJob>,
+    ) -> Self {
         let began = context.clock.now().0;
         let (opening, waiting) = (FuturesUnordered::new(), VecDeque::new());
-        Self { context, wanted, merge, more, opening, waiting, began }
+        Self { context, options, merge, followed, opening, waiting, connected_at: began }
     }
 
     async fn run(&mut self, chunks: &mpsc::Sender<Bytes>) {
-        let mut look = tokio::time::interval(LOOK_AGAIN);
-        look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut poll_timer = tokio::time::interval(POLL_INTERVAL);
+        poll_timer.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             let lines = tokio::select! {
-                lines = self.merge.next(self.wanted.follow), if !self.merge.is_empty() => lines,
+                lines = self.merge.next(self.options.follow), if !self.merge.is_empty() => lines,
                 Some((alloc, opened)) = self.opening.next() => {
-                    self.opened(&alloc, opened);
+                    self.handle_opened(&alloc, opened);
                     continue;
                 }
-                _ = look.tick(), if self.wanted.follow => {
-                    if self.is_over() {
+                _ = poll_timer.tick(), if self.options.follow => {
+                    if self.is_finished() {
                         return;
                     }
-                    self.look_again();
+                    self.poll_replicas();
                     continue;
                 }
                 // All lines were sent, and no more will come.
@@ -467,31 +483,32 @@ impl Feed {
         self.context.consensus.views().borrow().state.clone()
     }
 
-    fn is_over(&self) -> bool {
+    fn is_finished(&self) -> bool {
         if !self.merge.is_empty() || !self.opening.is_empty() || !self.waiting.is_empty() {
             return false;
         }
-        let Some(more) = &self.more else { return true };
+        let Some(followed) = &self.followed else { return true };
         let state = self.state();
-        let expects = state.job(&more.id).is_some_and(|job| more.choice.expects_more(job));
-        let known = |id: &AllocId| more.known.contains(id);
-        !expects && More::readable(&state, &more.id).iter().all(known)
+        let expects =
+            state.job(&followed.id).is_some_and(|job| followed.selector.expects_more(job));
+        let known = |id: &AllocId| followed.known.contains(id);
+        !expects && FollowedJob::readable(&state, &followed.id).iter().all(known)
     }
 
     /// Opens sessions for new replicas and for lost connections.
-    fn look_again(&mut self) {
+    fn poll_replicas(&mut self) {
         let state = self.state();
-        if let Some(more) = &mut self.more {
-            let news = more.news(&state).into_iter();
+        if let Some(followed) = &mut self.followed {
+            let added = followed.new_allocations(&state).into_iter();
             // Allocations that were already read before the loss are continued below.
-            self.waiting.extend(news.filter(|(alloc, _)| !self.merge.has(alloc.id)));
+            self.waiting.extend(added.filter(|(alloc, _)| !self.merge.has(alloc.id)));
         }
-        while self.merge.being_read() + self.opening.len() < API_LOG_SOURCES_MAX {
+        while self.merge.active_count() + self.opening.len() < API_LOG_SOURCES_MAX {
             let Some((alloc, since)) = self.waiting.pop_front() else { break };
             // All lines of a new replica are new to the client.
-            let since = self.wanted.since.max(since.0);
-            let wanted = Wanted { tail: None, since, ..self.wanted.clone() };
-            let request = wanted.request(&alloc, Vec::new());
+            let since = self.options.since.max(since.0);
+            let options = LogOptions { tail: None, since, ..self.options.clone() };
+            let request = options.request(&alloc, Vec::new());
             self.open(alloc, request);
         }
         for (id, seen) in self.merge.take_lost() {
@@ -503,21 +520,24 @@ impl Feed {
             let away = state.node(&alloc.node).is_none_or(|node| node.state != NodeState::Ready);
             if alloc.status == AllocStatus::Lost || (away && alloc.ended()) {
                 let why = format!("node {} is lost; its logs are unavailable", alloc.node);
-                match active {
-                    true => self.merge.wait_for(id, format!("{why} until it reconnects")),
-                    false => self.merge.end(id, why),
+                if active {
+                    self.merge.wait_for(id, format!("{why} until it reconnects"))
+                } else {
+                    self.merge.end(id, why)
                 }
                 continue;
             }
             let request = match seen {
                 // A stream without any lines can only resume from a timestamp.
-                Some(after) if self.wanted.tail.is_some() => {
-                    let since = self.wanted.since.max(self.began);
-                    Wanted { tail: None, since, ..self.wanted.clone() }.request(&alloc, after)
+                Some(after) if self.options.tail.is_some() => {
+                    let since = self.options.since.max(self.connected_at);
+                    LogOptions { tail: None, since, ..self.options.clone() }.request(&alloc, after)
                 }
-                Some(after) => Wanted { tail: None, ..self.wanted.clone() }.request(&alloc, after),
+                Some(after) => {
+                    LogOptions { tail: None, ..self.options.clone() }.request(&alloc, after)
+                }
                 // No session was opened yet.
-                None => self.wanted.request(&alloc, Vec::new()),
+                None => self.options.request(&alloc, Vec::new()),
             };
             self.open(alloc, request);
         }
@@ -534,11 +554,11 @@ impl Feed {
         );
     }
 
-    fn opened(&mut self, alloc: &Allocation, opened: Result<Session, SessionError>) {
+    fn handle_opened(&mut self, alloc: &Allocation, opened: Result<SessionChannels, SessionError>) {
         match opened {
             Ok(session) => self.merge.put(alloc, session),
             Err(error @ (SessionError::NotFound(_) | SessionError::Invalid(_))) => {
-                self.merge.give_up(alloc, error.to_string());
+                self.merge.abandon(alloc, error.to_string());
             }
             Err(error) => self.merge.put_lost(alloc, &error),
         }

@@ -1,40 +1,41 @@
-//! [`Call`], one request: its parameters and body, and how it reads and changes the state.
+//! [`MarathonCall`], one request: its parameters and body, and how it reads and changes the state.
 
+use std::cmp::Reverse;
 use std::ops::Deref;
 use std::sync::Arc;
 
 use axum::body::Bytes;
 use axum::extract::Request;
 use axum::http::{HeaderMap, header};
-use orch_marathon::api::Invalid;
+use orch_marathon::api::InvalidDefinition;
 use percent_encoding::percent_decode_str;
 use serde_json::{Map, Value};
 
-use super::catalog::{Catalog, to};
-use super::door::Door;
-use super::draft::{Draft, Drafted};
+use super::catalog::{AppCatalog, job_permission};
+use super::draft::{DeploymentDraft, FinishedDraft};
+use super::listener::MarathonListener;
 use super::plans;
-use super::reply::{Deployed, Failure};
+use super::reply::{MarathonError, StartedDeployment};
 use crate::api::context::{Context, blocking};
 use crate::api::extract::{body_within, pairs_of};
 use crate::api::guard::Caller;
+use crate::api::policies;
 use crate::api::projects::change::check_exists;
-use crate::api::rules;
 use crate::limits::{API_SMALL_BODY_BYTES, MARATHON_BODY_BYTES_MAX};
 use crate::model::access::Verb;
 use crate::state::JobChange;
 use crate::state::marathon::{MarathonChange, OUTDATED};
 
-/// How often a change is drafted again because others came first. Internal.
+/// How often a change is drafted again after a conflict with a concurrent one. Internal.
 const DRAFTS_MAX: usize = 64;
 
 /// A request; clones refer to the same one.
 #[derive(Debug, Clone)]
-pub(super) struct Call(Arc<Parts>);
+pub(super) struct MarathonCall(Arc<CallParts>);
 
 #[derive(Debug)]
-pub(super) struct Parts {
-    pub(super) door: Arc<Door>,
+pub(super) struct CallParts {
+    pub(super) listener: Arc<MarathonListener>,
     pub(super) caller: Caller,
     pub(super) path: String,
     pub(super) headers: HeaderMap,
@@ -42,48 +43,59 @@ pub(super) struct Parts {
     body: Bytes,
 }
 
-impl Deref for Call {
-    type Target = Parts;
-    fn deref(&self) -> &Parts {
+impl Deref for MarathonCall {
+    type Target = CallParts;
+    fn deref(&self) -> &CallParts {
         &self.0
     }
 }
 
-/// A value as the object that it has to be.
-pub(super) fn object(value: Value, path: &str) -> Result<Map<String, Value>, Invalid> {
+/// Requires a value to be an object.
+pub(super) fn object(value: Value, path: &str) -> Result<Map<String, Value>, InvalidDefinition> {
     match value {
         Value::Object(map) => Ok(map),
-        _ => Err(Invalid::json(path, "error.expected.jsobject")),
+        _ => Err(InvalidDefinition::json(path, "error.expected.jsobject")),
     }
 }
 
 /// A field that is a string, if it is there.
-pub(super) fn text<'m>(map: &'m Map<String, Value>, key: &str) -> Result<Option<&'m str>, Invalid> {
+pub(super) fn text<'m>(
+    map: &'m Map<String, Value>,
+    key: &str,
+) -> Result<Option<&'m str>, InvalidDefinition> {
     match map.get(key) {
         None | Some(Value::Null) => Ok(None),
         Some(Value::String(text)) => Ok(Some(text)),
-        Some(_) => Err(Invalid::json(&format!("/{key}"), "error.expected.jsstring")),
+        Some(_) => Err(InvalidDefinition::json(&format!("/{key}"), "error.expected.jsstring")),
     }
 }
 
-impl Call {
+impl MarathonCall {
     pub(super) async fn new(
-        door: Arc<Door>,
+        listener: Arc<MarathonListener>,
         caller: Caller,
         request: Request,
-    ) -> Result<Self, Failure> {
+    ) -> Result<Self, MarathonError> {
         let (parts, body) = request.into_parts();
         let path = percent_decode_str(parts.uri.path()).decode_utf8_lossy().into_owned();
         let query = pairs_of(&parts.uri)?;
-        let body = match parts.method.is_safe() {
-            true => Bytes::new(),
-            false => body_within(body, MARATHON_BODY_BYTES_MAX).await?,
+        let body = if parts.method.is_safe() {
+            Bytes::new()
+        } else {
+            body_within(body, MARATHON_BODY_BYTES_MAX).await?
         };
-        Ok(Self(Arc::new(Parts { door, caller, path, headers: parts.headers, query, body })))
+        Ok(Self(Arc::new(CallParts {
+            listener,
+            caller,
+            path,
+            headers: parts.headers,
+            query,
+            body,
+        })))
     }
 
     pub(super) fn context(&self) -> &Context {
-        &self.door.context
+        &self.listener.context
     }
 
     /// All values of a parameter. Unknown parameters are ignored, as Marathon did.
@@ -109,83 +121,111 @@ impl Call {
         self.flag("dryRun")
     }
 
-    /// Whether the client asks for text, and not for JSON.
+    /// The weight that `Accept` gives a media type by name, in thousandths; among equal weights,
+    /// the first wins.
+    fn preference(&self, media_type: &str) -> Option<(u32, Reverse<usize>)> {
+        let lists = self.headers.get_all(header::ACCEPT).iter().filter_map(|one| one.to_str().ok());
+        lists.flat_map(|list| list.split(',')).enumerate().find_map(|(position, range)| {
+            let mut parts = range.split(';').map(str::trim);
+            parts.next().filter(|name| name.eq_ignore_ascii_case(media_type))?;
+            let weight = parts.find_map(|part| part.strip_prefix("q=")?.parse::<f32>().ok());
+            let weight = (weight.unwrap_or(1.0) * 1000.0) as u32;
+            (weight > 0).then_some((weight, Reverse(position)))
+        })
+    }
+
+    /// Whether the client asks for text, and gives JSON less weight.
     pub(super) fn wants_text(&self) -> bool {
-        let accept = self.headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok());
-        accept.is_some_and(|accept| accept.contains("text/plain") && !accept.contains("json"))
+        let weight = |media_type| self.preference(media_type).map(|(weight, _)| weight);
+        weight("text/plain") > weight("application/json")
     }
 
-    pub(super) fn json(&self) -> Result<Value, Failure> {
+    /// Whether the client asks for JSON before text.
+    pub(super) fn wants_json(&self) -> bool {
+        self.preference("application/json") > self.preference("text/plain")
+    }
+
+    pub(super) fn json(&self) -> Result<Value, MarathonError> {
         let body = self.body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&self.body);
-        serde_json::from_slice(body).map_err(Failure::syntax)
+        serde_json::from_slice(body).map_err(MarathonError::syntax)
     }
 
-    pub(super) fn object(&self) -> Result<Map<String, Value>, Failure> {
+    pub(super) fn object(&self) -> Result<Map<String, Value>, MarathonError> {
         Ok(object(self.json()?, "/")?)
     }
 
     /// Parses the body on a thread of its own.
     pub(super) async fn parse<T: Send + 'static>(
         &self,
-        parse: impl FnOnce(&Call) -> Result<T, Failure> + Send + 'static,
-    ) -> Result<T, Failure> {
+        parse: impl FnOnce(&MarathonCall) -> Result<T, MarathonError> + Send + 'static,
+    ) -> Result<T, MarathonError> {
         let call = self.clone();
         self.context().work.parse(self.body.len(), move || parse(&call)).await?
     }
 
-    /// Looks at the newest state, on a thread of its own: a list of all tasks takes a while.
+    /// Reads the newest state on a thread of its own: listing all tasks is slow.
     pub(super) async fn read<T: Send + 'static>(
         &self,
-        look: impl FnOnce(&Call, &Catalog<'_>) -> Result<T, Failure> + Send + 'static,
-    ) -> Result<T, Failure> {
+        read_fn: impl FnOnce(&MarathonCall, &AppCatalog<'_>) -> Result<T, MarathonError>
+        + Send
+        + 'static,
+    ) -> Result<T, MarathonError> {
         let (view, call) = (self.context().newest().await?, self.clone());
         let now = self.context().consensus.state_time();
-        let look = move || look(&call, &Catalog::new(&view.state, &call.caller, now));
+        let read_fn = move || read_fn(&call, &AppCatalog::new(&view.state, &call.caller, now));
         match self.body.len() {
-            0 => blocking(self.context(), look).await?,
-            bytes => self.context().work.parse(bytes, look).await?,
+            0 => blocking(self.context(), read_fn).await?,
+            bytes => self.context().work.parse(bytes, read_fn).await?,
         }
     }
 
     /// What `edit` would change.
     pub(super) async fn draft<T: Send + 'static>(
         &self,
-        edit: impl FnOnce(&Call, &mut Draft<'_>) -> Result<T, Failure> + Send + 'static,
-    ) -> Result<(T, Drafted), Failure> {
+        edit: impl FnOnce(&MarathonCall, &mut DeploymentDraft<'_>) -> Result<T, MarathonError>
+        + Send
+        + 'static,
+    ) -> Result<(T, FinishedDraft), MarathonError> {
         // Before a body is parsed that may be large.
-        let control = to(Verb::Control);
+        let control = job_permission(Verb::Control);
         self.caller.needs(control, self.caller.own_projects(control).first()).or_else(|_| {
-            let write = to(Verb::Write);
+            let write = job_permission(Verb::Write);
             self.caller.needs(write, self.caller.own_projects(write).first())
         })?;
         self.read(move |call, catalog| {
-            let mut draft = Draft::new(call, catalog);
+            let mut draft = DeploymentDraft::new(call, catalog);
             let outcome = edit(call, &mut draft)?;
             Ok((outcome, draft.finish()?))
         })
         .await
     }
 
-    /// Carries out what `edit` drafts, as one deployment.
+    /// Commits what `edit` drafts, as one deployment.
     pub(super) async fn write<T: Send + 'static>(
         &self,
-        edit: impl Fn(&Call, &mut Draft<'_>) -> Result<T, Failure> + Clone + Send + 'static,
-    ) -> Result<(T, Deployed), Failure> {
+        edit: impl Fn(&MarathonCall, &mut DeploymentDraft<'_>) -> Result<T, MarathonError>
+        + Clone
+        + Send
+        + 'static,
+    ) -> Result<(T, StartedDeployment), MarathonError> {
         let context = self.context();
         // Small changes wait for a large body only if it is valid and another change has outdated its
         // first draft, and then for one at most.
-        let (_large_turn, mut first) = match self.body.len() > API_SMALL_BODY_BYTES {
-            true => {
-                (Some(self.door.large_turn.lock().await), Some(self.draft(edit.clone()).await?))
-            }
-            false => (None, None),
+        let (_large_turn, mut first) = if self.body.len() > API_SMALL_BODY_BYTES {
+            (
+                Some(self.listener.large_draft_lock.lock().await),
+                Some(self.draft(edit.clone()).await?),
+            )
+        } else {
+            (None, None)
         };
         for _ in 0..DRAFTS_MAX {
-            let turn = self.door.turn.lock().await;
-            let (outcome, Drafted { deploy, version, told, scans }) = match first.take() {
-                Some(drafted) => drafted,
-                None => self.draft(edit.clone()).await?,
-            };
+            let turn = self.listener.draft_lock.lock().await;
+            let (outcome, FinishedDraft { deploy, version, warnings, needs_scan: scans }) =
+                match first.take() {
+                    Some(drafted) => drafted,
+                    None => self.draft(edit.clone()).await?,
+                };
             if deploy.writes.iter().any(|write| write.if_version == 0) {
                 check_exists(context, &self.caller, &deploy.plan.project).await?;
             }
@@ -196,20 +236,22 @@ impl Call {
             for target in
                 targets.iter().filter(|target| scans && target.change == JobChange::Updated)
             {
-                rules::scan(context, &target.spec).await?;
+                policies::scan(context, &target.spec).await?;
             }
             let id = plans::id(context.consensus.cluster_id(), deploy.plan.number);
             match context.propose(None, MarathonChange::Deploy(deploy).into()).await {
-                Ok(_) => return Ok((outcome, Deployed { id, version, told, targets })),
+                Ok(_) => {
+                    return Ok((outcome, StartedDeployment { id, version, warnings, targets }));
+                }
                 Err(problem) if problem.detail == OUTDATED => {}
                 Err(problem) => return Err(problem.into()),
             }
         }
-        Err(Failure::conflict(OUTDATED))
+        Err(MarathonError::conflict(OUTDATED))
     }
 
-    /// Proposes a change that is no deployment.
-    pub(super) async fn change(&self, change: MarathonChange) -> Result<(), Failure> {
+    /// Proposes a change that is not a deployment.
+    pub(super) async fn change(&self, change: MarathonChange) -> Result<(), MarathonError> {
         self.context().propose(None, change.into()).await?;
         Ok(())
     }

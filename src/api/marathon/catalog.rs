@@ -1,53 +1,53 @@
-//! Which job is which app or pod, and which of them a caller sees.
+//! Maps jobs to apps and pods, and filters them by what a caller may see.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use orch_marathon::api::task::Task;
-use orch_marathon::api::{Form, id, is_app};
+use orch_marathon::api::task::MarathonTaskView;
+use orch_marathon::api::{AppDocument, id, is_app};
 
 use super::plans;
-use super::reply::{Failure, title};
+use super::reply::{MarathonError, title};
 use crate::api::guard::Caller;
 use crate::model::access::{self, Permission, Verb};
 use crate::model::allocation::Allocation;
 use crate::model::deployment::DeploymentStatus;
 use crate::model::job::JobKind;
-use crate::model::marathon::{Declaration, Former, Kind};
+use crate::model::marathon::{Declaration, DefinitionKind, FormerVersion};
 use crate::model::name::{JobId, ProjectName};
 use crate::model::time::Timestamp;
 use crate::state::{Job, JobVersion, State};
 use crate::view::time::Time;
 
 /// A permission for jobs.
-pub(super) const fn to(verb: Verb) -> Permission {
+pub(super) const fn job_permission(verb: Verb) -> Permission {
     Permission::new(verb, access::Kind::Job)
 }
 
 /// The apps and pods of a state.
-pub(super) struct Catalog<'s> {
+pub(super) struct AppCatalog<'s> {
     pub(super) state: &'s State,
     pub(super) caller: &'s Caller,
     pub(super) now: Timestamp,
     /// Their jobs by id, also those that the caller does not see.
     pub(super) jobs: BTreeMap<String, JobId>,
-    /// The other way round.
+    /// The inverse of `jobs`.
     ids: BTreeMap<&'s JobId, String>,
 }
 
 /// An app or pod with its job.
 #[derive(Clone, Copy)]
-pub(super) struct Entry<'c> {
-    catalog: &'c Catalog<'c>,
+pub(super) struct AppEntry<'c> {
+    catalog: &'c AppCatalog<'c>,
     pub(super) id: &'c str,
     pub(super) job_id: &'c JobId,
     pub(super) job: &'c Job,
 }
 
-impl<'s> Catalog<'s> {
-    /// Services and system jobs. Of those with the same id in their label, the one that had it first
-    /// is the app, so that nobody takes over another's; the others are `/PROJECT/JOB`, unless an app
-    /// has that id.
+impl<'s> AppCatalog<'s> {
+    /// Indexes services and system jobs. Among jobs with the same id in their label, the first to
+    /// have it is the app, so that no job can take over another's id; the others are
+    /// `/PROJECT/JOB`, unless an app has that id.
     pub(super) fn new(state: &'s State, caller: &'s Caller, now: Timestamp) -> Self {
         let runs_on =
             |job: &Job| matches!(job.spec().kind, JobKind::Service { .. } | JobKind::System);
@@ -72,7 +72,7 @@ impl<'s> Catalog<'s> {
     }
 
     pub(super) fn sees(&self, project: &ProjectName) -> bool {
-        self.caller.may(to(Verb::Read), Some(project))
+        self.caller.may(job_permission(Verb::Read), Some(project))
     }
 
     /// The id of a job.
@@ -80,61 +80,68 @@ impl<'s> Catalog<'s> {
         self.ids.get(job).map(String::as_str)
     }
 
-    fn entry<'c>(&'c self, (id, job_id): (&'c String, &'c JobId)) -> Option<Entry<'c>> {
-        Some(Entry { catalog: self, id, job_id, job: self.state.job(job_id)? })
+    fn entry<'c>(&'c self, (id, job_id): (&'c String, &'c JobId)) -> Option<AppEntry<'c>> {
+        Some(AppEntry { catalog: self, id, job_id, job: self.state.job(job_id)? })
     }
 
-    /// What has this id, whether the caller sees it or not.
-    pub(super) fn any(&self, id: &str) -> Option<Entry<'_>> {
+    /// The app or pod with this id, whether the caller sees it or not.
+    pub(super) fn any(&self, id: &str) -> Option<AppEntry<'_>> {
         self.entry(self.jobs.get_key_value(id)?)
     }
 
     /// An app or pod that the caller sees.
-    pub(super) fn get(&self, id: &str, kind: Kind) -> Result<Entry<'_>, Failure> {
+    pub(super) fn get(
+        &self,
+        id: &str,
+        kind: DefinitionKind,
+    ) -> Result<AppEntry<'_>, MarathonError> {
         let found = self.any(id).filter(|one| one.kind() == kind && self.sees(&one.job_id.project));
-        found.ok_or_else(|| Failure::unknown(title(kind), id, None))
+        found.ok_or_else(|| MarathonError::unknown(title(kind), id, None))
     }
 
-    /// Those in a group at any depth, whether the caller sees them or not.
+    /// The apps and pods in a group at any depth, whether the caller sees them or not.
     pub(super) fn below<'c>(
         &'c self,
         group: &str,
-    ) -> impl Iterator<Item = Entry<'c>> + use<'c, 's> {
+    ) -> impl Iterator<Item = AppEntry<'c>> + use<'c, 's> {
         let prefix = format!("{}/", group.trim_end_matches('/'));
         let near =
             self.jobs.range(prefix.clone()..).take_while(move |(id, _)| id.starts_with(&prefix));
         near.filter_map(|known| self.entry(known))
     }
 
-    /// Those of them that the caller sees.
+    /// Like [`Self::below`], but only those that the caller sees.
     pub(super) fn within<'c>(
         &'c self,
         group: &str,
-    ) -> impl Iterator<Item = Entry<'c>> + use<'c, 's> {
+    ) -> impl Iterator<Item = AppEntry<'c>> + use<'c, 's> {
         self.below(group).filter(|one| self.sees(&one.job_id.project))
     }
 
     /// All apps or all pods that the caller sees.
-    pub(super) fn all(&self, kind: Kind) -> impl Iterator<Item = Entry<'_>> {
+    pub(super) fn all(&self, kind: DefinitionKind) -> impl Iterator<Item = AppEntry<'_>> {
         self.within(id::ROOT).filter(move |one| one.kind() == kind)
     }
 
-    /// The ID of the deployment that holds a job.
+    /// The ID of the deployment that locks a job.
     pub(super) fn lock(&self, job: &JobId) -> Option<String> {
         let cluster = self.state.cluster_id();
         if let Some(plan) = self.state.marathon().holder(job) {
             return Some(plans::id(cluster, plan));
         }
         let latest = self.state.latest_deployment(self.state.job(job)?)?;
-        latest.active().then(|| plans::id_of_own(cluster, latest.id))
+        latest.active().then(|| plans::native_id(cluster, latest.id))
     }
 }
 
-/// What a job is: what it was declared as, otherwise a pod only if it came from one.
-pub(super) fn kind_of(job: &Job, id: &str) -> Kind {
+/// Whether a job is an app or a pod: as declared, otherwise a pod only if it came from one.
+pub(super) fn kind_of(job: &Job, id: &str) -> DefinitionKind {
     let declared = job.versions.iter().rev().find_map(|known| known.marathon.as_ref());
     let is_pod = || job.spec().tasks.len() > 1 && is_app(job.spec(), id);
-    declared.map_or_else(|| if is_pod() { Kind::Pod } else { Kind::App }, |known| known.kind)
+    declared.map_or_else(
+        || if is_pod() { DefinitionKind::Pod } else { DefinitionKind::App },
+        |known| known.kind,
+    )
 }
 
 /// Marathon's name of a version.
@@ -144,22 +151,32 @@ pub(super) fn name_of(version: &JobVersion) -> Timestamp {
 
 /// An allocation of a job as a task.
 pub(super) fn task<'t>(
-    state: &'t State,
+    (state, now): (&'t State, Timestamp),
     (app, job): (&'t str, &'t Job),
     alloc: &'t Allocation,
     service_ports: &'t [u16],
-) -> Task<'t> {
+) -> MarathonTaskView<'t> {
     let known = job.version(alloc.version).unwrap_or(job.current());
     let node = state.node(&alloc.node).map(|node| &**node);
-    Task { app, alloc, spec: &known.spec, version: name_of(known), node, service_ports }
+    MarathonTaskView {
+        app,
+        alloc,
+        spec: &known.spec,
+        version: name_of(known),
+        node,
+        service_ports,
+        now,
+        restarts: u32::MAX,
+    }
 }
 
-impl<'c> Entry<'c> {
-    pub(super) fn kind(&self) -> Kind {
+impl<'c> AppEntry<'c> {
+    pub(super) fn kind(&self) -> DefinitionKind {
         kind_of(self.job, self.id)
     }
 
-    /// Whether it came from Marathon or through its API, and is not a job that only appears here.
+    /// Whether it came from Marathon or through its API, unlike a native job that is only listed
+    /// here.
     pub(super) fn is_app(&self) -> bool {
         is_app(self.job.spec(), self.id)
     }
@@ -167,16 +184,16 @@ impl<'c> Entry<'c> {
     /// Its number of instances; 0 while it is stopped.
     pub(super) fn instances(&self) -> u32 {
         match self.job.spec().kind {
-            JobKind::System => self.live().filter(|alloc| alloc.wanted()).count() as u32,
+            JobKind::System => self.live().filter(|alloc| alloc.is_active()).count() as u32,
             _ => self.job.replicas(),
         }
     }
 
     /// Whether its last deployment was ended before it had replaced all tasks.
-    pub(super) fn is_half_way(&self) -> bool {
+    pub(super) fn is_partly_deployed(&self) -> bool {
         let latest = self.catalog.state.latest_deployment(self.job);
         latest.is_some_and(|latest| latest.status == DeploymentStatus::Failed)
-            && self.live().any(|alloc| alloc.wanted() && !self.job.runs_current(alloc.version))
+            && self.live().any(|alloc| alloc.is_active() && !self.job.runs_current(alloc.version))
     }
 
     pub(super) fn version(&self) -> Timestamp {
@@ -184,11 +201,11 @@ impl<'c> Entry<'c> {
     }
 
     /// The version with this name.
-    pub(super) fn at(&self, name: &str) -> Result<Former, Failure> {
+    pub(super) fn at(&self, name: &str) -> Result<FormerVersion, MarathonError> {
         let at = name.parse::<Time>().ok().map(|time| time.0);
         let found = self.job.versions.iter().rev().find(|known| Some(name_of(known)) == at);
         let found =
-            found.ok_or_else(|| Failure::unknown(title(self.kind()), self.id, Some(name)))?;
+            found.ok_or_else(|| MarathonError::unknown(title(self.kind()), self.id, Some(name)))?;
         Ok(self.former(found))
     }
 
@@ -199,28 +216,28 @@ impl<'c> Entry<'c> {
         names
     }
 
-    fn former(&self, known: &JobVersion) -> Former {
+    fn former(&self, known: &JobVersion) -> FormerVersion {
         let derived = || {
             let id_of = |job: &JobId| self.catalog.id_of(job).map(str::to_owned);
             let instances = instances_of(known.spec.kind);
-            let form = Form::of_job(self.id, self.kind(), &known.spec, instances, &id_of);
+            let form = AppDocument::of_job(self.id, self.kind(), &known.spec, instances, &id_of);
             Arc::new(Declaration {
                 kind: self.kind(),
-                json: form.stored(),
+                json: form.to_stored(),
                 version: known.at,
                 configured_at: self.job.version(known.runs_as).map_or(known.at, name_of),
                 unmet: Vec::new(),
                 plan: None,
             })
         };
-        Former {
+        FormerVersion {
             spec: known.spec.clone(),
             declaration: known.marathon.clone().unwrap_or_else(derived),
         }
     }
 
     /// Its current version. A stopped service is one without replicas.
-    pub(super) fn current(&self) -> Former {
+    pub(super) fn current(&self) -> FormerVersion {
         let mut former = self.former(self.job.current());
         if self.job.stopped && former.spec.kind != JobKind::System {
             Arc::make_mut(&mut former.spec).kind = JobKind::Service { replicas: 0 };
@@ -228,8 +245,8 @@ impl<'c> Entry<'c> {
         former
     }
 
-    pub(super) fn form(&self) -> Form {
-        Form::declared(self.id, &self.current().declaration, self.instances())
+    pub(super) fn form(&self) -> AppDocument {
+        AppDocument::from_declaration(self.id, &self.current().declaration, self.instances())
     }
 
     pub(super) fn live(&self) -> impl Iterator<Item = &'c Arc<Allocation>> + use<'c> {
@@ -237,28 +254,32 @@ impl<'c> Entry<'c> {
     }
 
     /// An allocation of it as a task.
-    pub(super) fn task<'t>(&self, alloc: &'t Allocation, service_ports: &'t [u16]) -> Task<'t>
+    pub(super) fn task<'t>(
+        &self,
+        alloc: &'t Allocation,
+        service_ports: &'t [u16],
+    ) -> MarathonTaskView<'t>
     where
         'c: 't,
     {
-        task(self.catalog.state, (self.id, self.job), alloc, service_ports)
+        task((self.catalog.state, self.catalog.now), (self.id, self.job), alloc, service_ports)
     }
 
-    /// Those that have not ended.
-    pub(super) fn tasks<'t>(&self, service_ports: &'t [u16]) -> Vec<Task<'t>>
+    /// Its tasks that have not ended.
+    pub(super) fn tasks<'t>(&self, service_ports: &'t [u16]) -> Vec<MarathonTaskView<'t>>
     where
         'c: 't,
     {
         self.live().map(|alloc| self.task(alloc, service_ports)).collect()
     }
 
-    /// Refuses a caller who may not do this to it.
-    pub(super) fn needs(&self, verb: Verb) -> Result<(), Failure> {
-        Ok(self.catalog.caller.needs(to(verb), Some(&self.job_id.project))?)
+    /// Refuses a caller without this permission on it.
+    pub(super) fn needs(&self, verb: Verb) -> Result<(), MarathonError> {
+        Ok(self.catalog.caller.needs(job_permission(verb), Some(&self.job_id.project))?)
     }
 }
 
-/// The number of instances that a job's type says.
+/// The number of instances that a job's type implies.
 pub(super) fn instances_of(kind: JobKind) -> u32 {
     if let JobKind::Service { replicas } = kind { replicas } else { 0 }
 }

@@ -7,97 +7,106 @@ use axum::response::IntoResponse;
 use orch_marathon::api::id;
 use serde_json::{Value, json};
 
-use super::call::Call;
-use super::catalog::{Catalog, to};
-use super::draft::{Draft, Edit};
-use super::reply::{Answer, Deployed, Failure, json};
-use super::{plans, show};
+use super::call::MarathonCall;
+use super::catalog::{AppCatalog, job_permission};
+use super::draft::{AppEdit, DeploymentDraft};
+use super::reply::{MarathonError, MarathonResult, StartedDeployment, json};
+use super::{plans, render};
 use crate::model::access::Verb;
 use crate::model::deployment::DeploymentId;
-use crate::model::marathon::{Action, Kind, Plan};
+use crate::model::marathon::{DefinitionKind, DeploymentPlan, PlanAction};
 use crate::state::Command;
-use crate::state::marathon::{MarathonChange, Record};
+use crate::state::marathon::{MarathonChange, PlanRecord};
 use crate::view::time::Time;
 
 /// A deployment that has not ended.
-pub(super) struct Running {
+pub(super) struct ActiveDeployment {
     id: String,
-    plan: Arc<Plan>,
+    plan: Arc<DeploymentPlan>,
     /// The index of its current step.
     step: usize,
     /// None for one that was started in orch.
-    record: Option<Arc<Record>>,
+    record: Option<Arc<PlanRecord>>,
 }
 
 /// Whether the caller sees all that a plan changes.
-pub(super) fn is_seen(
-    plan: &Plan,
+pub(super) fn is_visible(
+    plan: &DeploymentPlan,
     sees: impl Fn(&crate::model::name::ProjectName) -> bool,
 ) -> bool {
     plan.actions().all(|action| sees(&action.job.project))
         && (!plan.steps.is_empty() || sees(&plan.project))
 }
 
-/// Those that the caller sees.
-pub(super) fn running(catalog: &Catalog<'_>) -> Vec<Running> {
+/// The active deployments that the caller sees.
+pub(super) fn running(catalog: &AppCatalog<'_>) -> Vec<ActiveDeployment> {
     let (state, cluster) = (catalog.state, catalog.state.cluster_id());
     let of_plans = state.marathon().running().map(|(record, step)| {
         let (id, plan) = (plans::id(cluster, record.plan.number), record.plan.clone());
-        Running { id, plan, step, record: Some(record.clone()) }
+        ActiveDeployment { id, plan, step, record: Some(record.clone()) }
     });
     let others =
         catalog.within(id::ROOT).filter(|one| state.marathon().holder(one.job_id).is_none());
     let own = others.filter_map(|one| {
         let latest = state.latest_deployment(one.job).filter(|latest| latest.active())?;
-        let plan = Arc::new(plans::of_own(one.id, one.job, latest));
-        Some(Running { id: plans::id_of_own(cluster, latest.id), plan, step: 0, record: None })
+        let plan = Arc::new(plans::from_native(one.id, one.job, latest));
+        Some(ActiveDeployment {
+            id: plans::native_id(cluster, latest.id),
+            plan,
+            step: 0,
+            record: None,
+        })
     });
-    of_plans.filter(|one| is_seen(&one.plan, |project| catalog.sees(project))).chain(own).collect()
+    of_plans
+        .filter(|one| is_visible(&one.plan, |project| catalog.sees(project)))
+        .chain(own)
+        .collect()
 }
 
-fn shown(catalog: &Catalog<'_>, one: &Running) -> Value {
+fn to_json(catalog: &AppCatalog<'_>, one: &ActiveDeployment) -> Value {
     let plan = &one.plan;
     let affected = |kind| {
         let ids = plan.actions().filter(|action| action.kind == kind).map(|action| &action.id);
         ids.collect::<std::collections::BTreeSet<_>>()
     };
-    let current = |action: &Action| {
+    let current = |action: &PlanAction| {
         let mut shown = plans::action(action);
-        let results = catalog.any(&action.id).map(|app| show::readiness(catalog, &app));
+        let results = catalog.any(&action.id).map(|app| render::readiness(catalog, &app));
         shown["readinessCheckResults"] = json!(results.unwrap_or_default());
         shown
     };
     json!({
         "id": one.id, "version": Time(plan.version),
-        "affectedApps": affected(Kind::App), "affectedPods": affected(Kind::Pod),
+        "affectedApps": affected(DefinitionKind::App), "affectedPods": affected(DefinitionKind::Pod),
         "steps": plans::all_steps(plan),
         "currentActions": plan.steps.get(one.step).into_iter().flatten().map(current).collect::<Vec<_>>(),
         "currentStep": one.step + 1, "totalSteps": plan.steps.len(),
     })
 }
 
-pub(super) async fn list(call: Call) -> Answer {
+pub(super) async fn list(call: MarathonCall) -> MarathonResult {
     call.read(|_, catalog| {
-        Ok(json(&running(catalog).iter().map(|one| shown(catalog, one)).collect::<Vec<_>>()))
+        Ok(json(&running(catalog).iter().map(|one| to_json(catalog, one)).collect::<Vec<_>>()))
     })
     .await
 }
 
 /// A deployment that the caller may end.
-fn find(catalog: &Catalog<'_>, id: &str) -> Result<Running, Failure> {
+fn find(catalog: &AppCatalog<'_>, id: &str) -> Result<ActiveDeployment, MarathonError> {
     let found = running(catalog).into_iter().find(|one| one.id == id);
-    let found =
-        found.ok_or_else(|| Failure::not_found(format!("DeploymentPlan {id} does not exist")))?;
+    let found = found
+        .ok_or_else(|| MarathonError::not_found(format!("DeploymentPlan {id} does not exist")))?;
     for action in found.plan.actions() {
-        catalog.caller.needs(to(Verb::Control), Some(&action.job.project))?;
+        catalog.caller.needs(job_permission(Verb::Control), Some(&action.job.project))?;
     }
     Ok(found)
 }
 
 /// Rolls a deployment back; with `force`, ends it where it is.
-pub(super) async fn cancel(call: Call, id: String) -> Answer {
+pub(super) async fn cancel(call: MarathonCall, id: String) -> MarathonResult {
     let wanted = id.clone();
-    let Running { plan, record, .. } = call.read(move |_, catalog| find(catalog, &wanted)).await?;
+    let ActiveDeployment { plan, record, .. } =
+        call.read(move |_, catalog| find(catalog, &wanted)).await?;
     let force = call.flag("force");
     match (record, force) {
         (Some(_), true) => call.change(MarathonChange::Cancel { plan: plan.number }).await?,
@@ -119,19 +128,19 @@ pub(super) async fn cancel(call: Call, id: String) -> Answer {
         let app = plan.actions().next().and_then(|action| catalog.any(&action.id));
         let version = app.map_or(plan.version, |app| app.version());
         let id = app.and_then(|app| catalog.lock(app.job_id)).unwrap_or(id);
-        Ok(Deployed { id, version, told: Vec::new(), targets: Vec::new() }.result())
+        Ok(StartedDeployment { id, version, warnings: Vec::new(), targets: Vec::new() }.result())
     })
     .await
 }
 
-fn revert(draft: &mut Draft<'_>, id: &str) -> Result<(), Failure> {
+fn revert(draft: &mut DeploymentDraft<'_>, id: &str) -> Result<(), MarathonError> {
     let Some(record) = find(draft.catalog, id)?.record else { return Ok(()) };
     (draft.force, draft.reverts) = (true, Some(record.plan.number));
     draft.group = Some(record.plan.group.clone());
     for (id, before) in &record.before {
         match before {
-            Some(former) => draft.edit(id, Edit::Back(former.clone()))?,
-            None if draft.catalog.any(id).is_some() => draft.edit(id, Edit::Remove)?,
+            Some(former) => draft.edit(id, AppEdit::Rollback(former.clone()))?,
+            None if draft.catalog.any(id).is_some() => draft.edit(id, AppEdit::Remove)?,
             None => {}
         }
     }

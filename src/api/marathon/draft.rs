@@ -1,97 +1,110 @@
-//! [`Draft`]: what a request wants of apps, pods and groups, turned into one command. It checks
-//! permissions and locks, chooses names and service ports, and leaves out what would change nothing.
+//! [`DeploymentDraft`]: turns a request's changes of apps, pods and groups into one command. It
+//! checks permissions and locks, chooses names and service ports, and leaves out what would change
+//! nothing.
+//!
+//! The server that receives the request drafts it, with the next number of a plan. If another
+//! request came first, the command is refused and drafted again: apply does not translate, and so
+//! gives the same result in every release.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use orch_marathon::api::{Form, Invalid, Surroundings, Translated, id, merge, service_ports};
+use orch_marathon::api::{
+    AppDocument, InvalidDefinition, TranslatedJob, TranslationContext, backfill, id, merge,
+    service_ports,
+};
 use serde_json::Value;
 
-use super::call::Call;
-use super::catalog::{Catalog, Entry, instances_of, to};
-use super::reply::Failure;
+use super::call::MarathonCall;
+use super::catalog::{AppCatalog, AppEntry, instances_of, job_permission};
+use super::reply::MarathonError;
 use super::{plans, tasks};
-use crate::api::admission::{check_identity, check_jobs, check_return};
+use crate::api::admission::{check_identity, check_jobs, check_rollback};
 use crate::limits::{MARATHON_EDITS_MAX, REPLICAS_MAX, SERVICE_PORTS};
 use crate::model::access::Verb;
-use crate::model::expose::Place;
+use crate::model::expose::RouteKey;
 use crate::model::job::{JobKind, JobSpec};
-use crate::model::marathon::{Declaration, Former, Group, Plan};
-use crate::model::name::{JobId, ProjectName};
+use crate::model::marathon::{Declaration, DeploymentPlan, FormerVersion, Group, LABEL_ID};
+use crate::model::name::{GroupName, JobId, ProjectName};
 use crate::model::time::{Millis, Timestamp};
 use crate::state::JobChange;
-use crate::state::marathon::{Declare, Deploy, Target, Write};
+use crate::state::format::THIRD;
+use crate::state::marathon::{JobWrite, MarathonDeploy, TargetVersion, VersionDeclaration};
 use crate::view::time::Time;
 
+/// How the warning about a port that is not exposed begins.
+const NOT_EXPOSED_PREFIX: &str = "labels (lost): orch's proxies don't serve port";
 const SAME_ID: &str = "Groups and Applications may not have the same identifier.";
 
-/// What a request wants of an app or pod.
+/// A requested change of an app or pod.
 #[derive(Debug)]
-pub(super) enum Edit {
-    /// Creates it, also if a job that is no app has its id.
-    Create(Form),
+pub(super) enum AppEdit {
+    /// Creates it, also if a job that is not an app has its id.
+    Create(AppDocument),
     /// Creates or changes it.
-    Put(Form),
-    /// Ends these replicas, and wants so many fewer.
+    Put(AppDocument),
+    /// Stops these replicas, and scales down by their number.
     Shrink(Vec<u32>),
     Restart,
-    /// Makes it what it was.
-    Back(Former),
+    /// Rolls it back to this version.
+    Rollback(FormerVersion),
     Remove,
 }
 
-/// A change that is being put together.
-pub(super) struct Draft<'c> {
-    pub(super) catalog: &'c Catalog<'c>,
-    call: &'c Call,
-    edits: BTreeMap<String, Edit>,
+/// A change under construction.
+pub(super) struct DeploymentDraft<'c> {
+    pub(super) catalog: &'c AppCatalog<'c>,
+    call: &'c MarathonCall,
+    edits: BTreeMap<String, AppEdit>,
     /// The own fields of groups; none: it is removed.
     groups: BTreeMap<String, Option<String>>,
-    /// Deployments that hold what it changes are superseded.
+    /// Supersede deployments that lock what it changes.
     pub(super) force: bool,
     /// The group that it concerns; without, that of its only app.
     pub(super) group: Option<String>,
     /// The plan that it rolls back.
     pub(super) reverts: Option<u64>,
     /// Warnings for the client.
-    pub(super) told: Vec<String>,
+    pub(super) warnings: Vec<String>,
 }
 
-/// A finished draft.
 #[derive(Debug)]
-pub(super) struct Drafted {
-    pub(super) deploy: Deploy,
-    /// The version to name: the app's own, if its only app stays as it is.
+pub(super) struct FinishedDraft {
+    pub(super) deploy: MarathonDeploy,
+    /// The version to report: the app's own, if its only app is unchanged.
     pub(super) version: Timestamp,
-    pub(super) told: Vec<String>,
-    /// A scanner has to be asked first.
-    pub(super) scans: bool,
+    pub(super) warnings: Vec<String>,
+    /// An image scan is required first.
+    pub(super) needs_scan: bool,
 }
 
-impl<'c> Draft<'c> {
-    pub(super) fn new(call: &'c Call, catalog: &'c Catalog<'c>) -> Self {
-        let (edits, groups, told) = Default::default();
+impl<'c> DeploymentDraft<'c> {
+    pub(super) fn new(call: &'c MarathonCall, catalog: &'c AppCatalog<'c>) -> Self {
+        let (edits, groups, warnings) = Default::default();
         let force = call.flag("force") || call.is_dry_run();
-        Self { catalog, call, edits, groups, force, group: None, reverts: None, told }
+        Self { catalog, call, edits, groups, force, group: None, reverts: None, warnings }
     }
 
-    pub(super) fn edit(&mut self, id: &str, edit: Edit) -> Result<(), Failure> {
+    pub(super) fn edit(&mut self, id: &str, edit: AppEdit) -> Result<(), MarathonError> {
         self.check_size()?;
-        if let Edit::Create(form) | Edit::Put(form) = &edit {
+        if let AppEdit::Create(form) | AppEdit::Put(form) = &edit {
             form.check_types()?;
         }
         match self.edits.insert(id.to_owned(), edit) {
-            Some(_) => Err(Invalid::object("/id", format!("{id} is in the request twice")).into()),
+            Some(_) => {
+                Err(InvalidDefinition::object("/id", format!("{id} is in the request twice"))
+                    .into())
+            }
             None => Ok(()),
         }
     }
 
-    /// Refuses a request that has named too much.
-    pub(super) fn check_size(&self) -> Result<(), Invalid> {
+    /// Refuses a request with too many edits.
+    pub(super) fn check_size(&self) -> Result<(), InvalidDefinition> {
         let why =
             || format!("a request changes at most {MARATHON_EDITS_MAX} apps, pods and groups");
-        let has_room = self.edits.len() + self.groups.len() < MARATHON_EDITS_MAX;
-        has_room.then_some(()).ok_or_else(|| Invalid::object("/", why()))
+        let is_within_limit = self.edits.len() + self.groups.len() < MARATHON_EDITS_MAX;
+        is_within_limit.then_some(()).ok_or_else(|| InvalidDefinition::object("/", why()))
     }
 
     pub(super) fn has(&self, id: &str) -> bool {
@@ -112,35 +125,35 @@ impl<'c> Draft<'c> {
     /// The project of what it creates: the caller's own, or the default one.
     fn project(&self) -> ProjectName {
         let caller = &self.catalog.caller;
-        let own = caller.own_projects(to(Verb::Write));
+        let own = caller.own_projects(job_permission(Verb::Write));
         let first = own.first().filter(|_| !own.contains(&ProjectName::default()));
-        caller.home(&own).or(first).cloned().unwrap_or_default()
+        caller.default_project(&own).or(first).cloned().unwrap_or_default()
     }
 
-    pub(super) fn finish(mut self) -> Result<Drafted, Failure> {
+    pub(super) fn finish(mut self) -> Result<FinishedDraft, MarathonError> {
         let (catalog, project) = (self.catalog, self.project());
         let (last, last_version) = catalog.state.marathon().last();
         let known = self.edits.keys().filter_map(|id| catalog.any(id)).map(|one| one.version());
         let version = catalog.now.max(known.fold(last_version, Timestamp::max) + Millis(1));
         let jobs = self.names(&project)?;
-        let mut work = Work::new(&self, jobs, (last + 1, version));
+        let mut work = WriteBuilder::new(&self, jobs, (last + 1, version));
         for (id, edit) in &self.edits {
             work.edit(id, edit)?;
         }
-        let Work { mut writes, declares, told, jobs, .. } = work;
-        self.told.extend(told);
+        let WriteBuilder { mut writes, declares, warnings, jobs, .. } = work;
+        self.warnings.extend(warnings);
         let locks: BTreeSet<String> =
             writes.iter().filter_map(|one| catalog.lock(&one.job)).collect();
         if !self.force && !locks.is_empty() {
-            return Err(Failure::locked(locks));
+            return Err(MarathonError::locked(locks));
         }
         let groups = self.group_rows(&writes, &jobs, &project, version)?;
         if self.edits.is_empty() && groups.is_empty() {
-            catalog.caller.needs(to(Verb::Write), Some(&project))?;
+            catalog.caller.needs(job_permission(Verb::Write), Some(&project))?;
         }
         let only =
             self.edits.keys().next().filter(|_| self.edits.len() == 1 && self.group.is_none());
-        let plan = Plan {
+        let plan = DeploymentPlan {
             number: last + 1,
             version,
             project,
@@ -157,8 +170,8 @@ impl<'c> Draft<'c> {
         let stays = only.filter(|_| writes.is_empty()).and_then(|id| catalog.any(id));
         let mut targets = writes.iter().filter_map(|write| write.after.as_ref());
         let scans = targets.any(|target| !catalog.state.scans_for(&target.spec).is_empty());
-        Ok(Drafted {
-            deploy: Deploy {
+        Ok(FinishedDraft {
+            deploy: MarathonDeploy {
                 plan: Arc::new(plan),
                 writes,
                 declares,
@@ -166,32 +179,32 @@ impl<'c> Draft<'c> {
                 reverts: self.reverts,
             },
             version: stays.map_or(version, |one| one.version()),
-            told: self.told,
-            scans,
+            warnings: self.warnings,
+            needs_scan: scans,
         })
     }
 
     /// What an edit changes; none if it creates something.
-    fn subject(&self, id: &str, edit: &Edit) -> Option<Entry<'c>> {
+    fn subject(&self, id: &str, edit: &AppEdit) -> Option<AppEntry<'c>> {
         let is_app = match edit {
-            Edit::Create(_) => true,
-            Edit::Back(former) => orch_marathon::api::is_app(&former.spec, id),
+            AppEdit::Create(_) => true,
+            AppEdit::Rollback(former) => orch_marathon::api::is_app(&former.spec, id),
             _ => false,
         };
         self.catalog.any(id).filter(|one| !is_app || one.is_app())
     }
 
     /// The jobs of all apps and pods after the change, by id.
-    fn names(&self, project: &ProjectName) -> Result<BTreeMap<String, JobId>, Failure> {
+    fn names(&self, project: &ProjectName) -> Result<BTreeMap<String, JobId>, MarathonError> {
         let (mut jobs, mut given) = (self.catalog.jobs.clone(), BTreeSet::new());
         for (id, edit) in &self.edits {
             let names: Vec<JobId> = match (edit, self.subject(id, edit)) {
-                (Edit::Remove, _) => {
+                (AppEdit::Remove, _) => {
                     jobs.remove(id);
                     continue;
                 }
                 (_, Some(_)) => continue,
-                (Edit::Back(former), None) => vec![former.spec.id()],
+                (AppEdit::Rollback(former), None) => vec![former.spec.id()],
                 _ => {
                     id::check(id)?;
                     id::job_names(id).map(|name| JobId { project: project.clone(), name }).collect()
@@ -208,7 +221,7 @@ impl<'c> Draft<'c> {
             };
             let Some(job) = names.iter().find(is_free) else {
                 let taken = names.first().map(ToString::to_string).unwrap_or_default();
-                return Err(Invalid::object(
+                return Err(InvalidDefinition::object(
                     "/id",
                     format!("its job would be {taken}, which exists"),
                 )
@@ -224,11 +237,11 @@ impl<'c> Draft<'c> {
     /// member, since a group stays when it is empty.
     fn group_rows(
         &self,
-        writes: &[Write],
+        writes: &[JobWrite],
         jobs: &BTreeMap<String, JobId>,
         project: &ProjectName,
         version: Timestamp,
-    ) -> Result<Vec<(String, Option<Group>)>, Failure> {
+    ) -> Result<Vec<(String, Option<Group>)>, MarathonError> {
         let (table, caller) = (self.catalog.state.marathon(), self.catalog.caller);
         let new = writes.iter().filter(|write| write.before.is_none());
         let new: BTreeSet<&str> = new.map(|write| write.id.as_str()).collect();
@@ -244,7 +257,7 @@ impl<'c> Draft<'c> {
         for (id, json) in &self.groups {
             let root = (id == id::ROOT).then(ProjectName::default);
             let owner = table.group(id).map(|known| &known.project).or(root.as_ref());
-            caller.needs(to(Verb::Write), Some(owner.unwrap_or(project)))?;
+            caller.needs(job_permission(Verb::Write), Some(owner.unwrap_or(project)))?;
             // Its dependencies are those of all its apps.
             for member in self.catalog.below(id).filter(|_| json.is_some() && root.is_none()) {
                 member.needs(Verb::Write)?;
@@ -256,8 +269,8 @@ impl<'c> Draft<'c> {
         let groups = self.groups.iter().map(|(id, json)| (id.as_str(), json.is_none()));
         for (member, is_gone) in members.chain(groups) {
             for (depth, id) in id::ancestors(member).enumerate() {
-                let is_news = table.group(id).is_none() || (is_gone && depth == 0);
-                if is_news && !rows.contains_key(id) {
+                let is_new = table.group(id).is_none() || (is_gone && depth == 0);
+                if is_new && !rows.contains_key(id) {
                     let mut group = row(id, self.fields(id).or(Some("{}")));
                     if let Some(root) = group.as_mut().filter(|_| id == id::ROOT) {
                         root.project = ProjectName::default();
@@ -269,7 +282,7 @@ impl<'c> Draft<'c> {
         for app in &new {
             let has_members = self.catalog.below(app).any(|one| is_app(one.id));
             if has_members || id::ancestors(app).any(is_app) {
-                return Err(Invalid::object("/id", SAME_ID).into());
+                return Err(InvalidDefinition::object("/id", SAME_ID).into());
             }
             // An empty group makes way.
             let empty = table.groups().filter(|(id, _)| id::is_within(id, app));
@@ -278,81 +291,85 @@ impl<'c> Draft<'c> {
             }
         }
         if rows.iter().any(|(id, group)| group.is_some() && is_app(id)) {
-            return Err(Invalid::object("/id", SAME_ID).into());
+            return Err(InvalidDefinition::object("/id", SAME_ID).into());
         }
         Ok(rows.into_iter().collect())
     }
 }
 
 /// Turns the edits of a draft into writes.
-struct Work<'d, 'c> {
-    draft: &'d Draft<'c>,
+struct WriteBuilder<'d, 'c> {
+    draft: &'d DeploymentDraft<'c>,
     jobs: BTreeMap<String, JobId>,
     /// The number and version of the plan.
     plan: (u64, Timestamp),
     /// The service ports of all apps, once one is needed.
     ports: Option<BTreeSet<u16>>,
-    /// The places on proxies that earlier writes take.
-    places: BTreeMap<Place, JobId>,
-    writes: Vec<Write>,
-    declares: Vec<Declare>,
-    told: Vec<String>,
+    /// The proxy routes that earlier writes take.
+    places: BTreeMap<RouteKey, (JobId, Option<GroupName>)>,
+    writes: Vec<JobWrite>,
+    declares: Vec<VersionDeclaration>,
+    warnings: Vec<String>,
 }
 
-impl<'d, 'c> Work<'d, 'c> {
-    fn new(draft: &'d Draft<'c>, jobs: BTreeMap<String, JobId>, plan: (u64, Timestamp)) -> Self {
-        let (ports, places, writes, declares, told) = Default::default();
-        Self { draft, jobs, plan, ports, places, writes, declares, told }
+impl<'d, 'c> WriteBuilder<'d, 'c> {
+    fn new(
+        draft: &'d DeploymentDraft<'c>,
+        jobs: BTreeMap<String, JobId>,
+        plan: (u64, Timestamp),
+    ) -> Self {
+        let (ports, places, writes, declares, warnings) = Default::default();
+        Self { draft, jobs, plan, ports, places, writes, declares, warnings }
     }
 
     /// An error in one of several definitions names it.
-    fn invalid(&self, id: &str, invalid: Invalid) -> Failure {
+    fn invalid(&self, id: &str, invalid: InvalidDefinition) -> MarathonError {
         if self.draft.edits.len() > 1 { invalid.of(id).into() } else { invalid.into() }
     }
 
-    fn edit(&mut self, id: &str, edit: &Edit) -> Result<(), Failure> {
+    fn edit(&mut self, id: &str, edit: &AppEdit) -> Result<(), MarathonError> {
         let (catalog, entry) = (self.draft.catalog, self.draft.subject(id, edit));
         let job = entry.map(|one| one.job_id).or(self.jobs.get(id)).cloned();
-        let job = job.ok_or_else(|| Failure::unknown("App", id, None))?;
-        let may = |verb| catalog.caller.needs(to(verb), Some(&job.project));
+        let job = job.ok_or_else(|| MarathonError::unknown("App", id, None))?;
+        let may = |verb| catalog.caller.needs(job_permission(verb), Some(&job.project));
         may(Verb::Control).or_else(|_| may(Verb::Write))?;
         let before = entry.map(|one| one.current());
         let after = match (edit, entry.zip(before.as_ref())) {
-            (Edit::Remove, _) => may(Verb::Write).map(|()| None)?,
-            (Edit::Create(form) | Edit::Put(form), known) => {
-                let again = known.filter(|(entry, _)| entry.is_half_way());
+            (AppEdit::Remove, _) => may(Verb::Write).map(|()| None)?,
+            (AppEdit::Create(form) | AppEdit::Put(form), known) => {
+                let again = known.filter(|(entry, _)| entry.is_partly_deployed());
                 match (self.put(form, &job, known)?, again) {
                     (Some(target), _) => Some(target),
                     (None, Some((_, before))) => {
                         self.declares.retain(|declare| declare.job != job);
-                        Some(Target { change: JobChange::Updated, ..self.restart(before) })
+                        Some(TargetVersion { change: JobChange::Updated, ..self.restart(before) })
                     }
                     (None, None) => return Ok(()),
                 }
             }
-            (Edit::Back(former), known) => {
-                let Some(target) = self.back(id, former, known) else { return Ok(()) };
+            (AppEdit::Rollback(former), known) => {
+                let Some(target) = self.roll_back(id, former, known) else { return Ok(()) };
                 Some(target)
             }
-            (Edit::Shrink(leave), Some(known @ (entry, _))) => {
+            (AppEdit::Shrink(leave), Some(known @ (entry, _))) => {
                 let form = entry
                     .form()
                     .with_instances(entry.instances().saturating_sub(leave.len() as u32));
                 let Some(target) = self.put(&form, &job, Some(known))? else { return Ok(()) };
-                Some(Target {
+                Some(TargetVersion {
                     leave: if entry.is_app() { leave.clone() } else { Vec::new() },
                     ..target
                 })
             }
-            (Edit::Restart, Some((_, before))) => Some(self.restart(before)),
-            (Edit::Shrink(_) | Edit::Restart, None) => {
-                return Err(Failure::unknown("App", id, None));
+            (AppEdit::Restart, Some((_, before))) => Some(self.restart(before)),
+            (AppEdit::Shrink(_) | AppEdit::Restart, None) => {
+                return Err(MarathonError::unknown("App", id, None));
             }
         };
         if let Some(target) = &after {
             if target.change == JobChange::RolledBack && before.is_some() {
                 check_identity(catalog.caller, catalog.state, &job)?;
-                check_return(catalog.caller, catalog.state, &target.spec)?;
+                check_rollback(catalog.caller, catalog.state, &target.spec)?;
             } else if target.change == JobChange::Updated || before.is_none() {
                 check_jobs(
                     catalog.caller,
@@ -361,19 +378,19 @@ impl<'d, 'c> Work<'d, 'c> {
                     std::slice::from_ref(&target.spec),
                 )?;
             }
-            self.tell(id, &target.declaration.unmet);
+            self.add_warnings(id, &target.declaration.unmet);
         }
         if let Some(hidden) = catalog.any(id).filter(|_| entry.is_none()) {
-            self.told
+            self.warnings
                 .push(format!("{id}: job {} had this id, and is no longer listed", hidden.job_id));
         }
         let if_version = catalog.state.job(&job).map_or(0, |job| job.current().version);
-        self.writes.push(Write { id: id.to_owned(), job, if_version, before, after });
+        self.writes.push(JobWrite { id: id.to_owned(), job, if_version, before, after });
         Ok(())
     }
 
-    fn tell(&mut self, id: &str, unmet: &[String]) {
-        self.told.extend(unmet.iter().map(|sentence| format!("{id}: {sentence}")));
+    fn add_warnings(&mut self, id: &str, unmet: &[String]) {
+        self.warnings.extend(unmet.iter().map(|sentence| format!("{id}: {sentence}")));
     }
 
     /// The declaration of a new version that is otherwise like `known`.
@@ -383,28 +400,28 @@ impl<'d, 'c> Work<'d, 'c> {
         Declaration { version, configured_at, plan: Some(plan), ..known.clone() }
     }
 
-    fn restart(&self, before: &Former) -> Target {
+    fn restart(&self, before: &FormerVersion) -> TargetVersion {
         let mut spec = (*before.spec).clone();
-        for told in spec
+        for app_version in spec
             .tasks
             .iter_mut()
             .filter_map(|task| task.environment.get_mut("MARATHON_APP_VERSION"))
         {
-            *told = Time(self.plan.1).to_string();
+            *app_version = Time(self.plan.1).to_string();
         }
         let change = JobChange::Restarted;
         let declaration = Arc::new(self.next(&before.declaration, change));
-        Target { spec: Arc::new(spec), declaration, change, leave: Vec::new() }
+        TargetVersion { spec: Arc::new(spec), declaration, change, leave: Vec::new() }
     }
 
-    fn back(
+    fn roll_back(
         &self,
         id: &str,
-        former: &Former,
-        known: Option<(Entry<'_>, &Former)>,
-    ) -> Option<Target> {
-        let form = |of: &Former| Form::declared(id, &of.declaration, 0);
-        let mut target = Target {
+        former: &FormerVersion,
+        known: Option<(AppEntry<'_>, &FormerVersion)>,
+    ) -> Option<TargetVersion> {
+        let form = |of: &FormerVersion| AppDocument::from_declaration(id, &of.declaration, 0);
+        let mut target = TargetVersion {
             spec: former.spec.clone(),
             declaration: Arc::new(self.next(&former.declaration, JobChange::RolledBack)),
             change: JobChange::RolledBack,
@@ -425,11 +442,11 @@ impl<'d, 'c> Work<'d, 'c> {
 
     fn translate(
         &self,
-        form: &Form,
+        form: &AppDocument,
         job: &JobId,
         version: Timestamp,
         check: bool,
-    ) -> Result<Translated, Failure> {
+    ) -> Result<TranslatedJob, MarathonError> {
         let mut needs = BTreeSet::new();
         for group in id::ancestors(form.id()) {
             let fields =
@@ -443,21 +460,25 @@ impl<'d, 'c> Work<'d, 'c> {
                     .map(|one| id::absolute(one, group)),
             );
         }
-        let around = Surroundings { job, version, needs: &needs, jobs: &self.jobs };
+        let around = TranslationContext { job, version, needs: &needs, jobs: &self.jobs };
         let translated = if check { form.accept(around) } else { form.translate(around) };
-        translated.map_err(|invalid| self.invalid(form.id(), invalid))
+        let mut translated = translated.map_err(|invalid| self.invalid(form.id(), invalid))?;
+        if self.draft.catalog.state.format() < THIRD {
+            translated.spec.translate_for_format_2();
+        }
+        Ok(translated)
     }
 
     /// Chooses from the end of the range: orch's proxies choose from its beginning.
-    fn choose_ports(&mut self, form: &mut Form) -> Result<(), Failure> {
+    fn choose_ports(&mut self, form: &mut AppDocument) -> Result<(), MarathonError> {
         if !form.service_ports().contains(&0) {
             return Ok(());
         }
         let (catalog, edits) = (self.draft.catalog, &self.draft.edits);
         let taken = self.ports.get_or_insert_with(|| {
             let named = edits.values().flat_map(|edit| match edit {
-                Edit::Create(form) | Edit::Put(form) => form.service_ports(),
-                Edit::Back(former) => service_ports(&former.spec),
+                AppEdit::Create(form) | AppEdit::Put(form) => form.service_ports(),
+                AppEdit::Rollback(former) => service_ports(&former.spec),
                 _ => Vec::new(),
             });
             catalog
@@ -467,7 +488,7 @@ impl<'d, 'c> Work<'d, 'c> {
                 .collect()
         });
         let is_free = |port: &u16| {
-            !taken.contains(port) && catalog.state.has_place(&Place::Port(*port)).is_none()
+            !taken.contains(port) && catalog.state.route_owner(&RouteKey::Port(*port)).is_none()
         };
         let chosen = form.choose_ports(SERVICE_PORTS.rev().filter(is_free));
         taken.extend(form.service_ports());
@@ -477,16 +498,17 @@ impl<'d, 'c> Work<'d, 'c> {
     /// The new version of a definition; none if it needs none.
     fn put(
         &mut self,
-        form: &Form,
+        form: &AppDocument,
         job: &JobId,
-        known: Option<(Entry<'_>, &Former)>,
-    ) -> Result<Option<Target>, Failure> {
+        known: Option<(AppEntry<'_>, &FormerVersion)>,
+    ) -> Result<Option<TargetVersion>, MarathonError> {
         let (mut form, (plan, version)) = (form.clone(), self.plan);
         let Some((entry, before)) = known else {
             self.choose_ports(&mut form)?;
-            let Translated { mut spec, mut unmet } = self.translate(&form, job, version, true)?;
-            self.give_way(&mut spec, &mut unmet);
-            let (kind, json) = (form.kind(), form.stored());
+            let TranslatedJob { mut spec, mut unmet } =
+                self.translate(&form, job, version, true)?;
+            self.resolve_route_conflicts(&mut spec, &mut unmet);
+            let (kind, json) = (form.kind(), form.to_stored());
             let declaration = Declaration {
                 kind,
                 json,
@@ -496,7 +518,7 @@ impl<'d, 'c> Work<'d, 'c> {
                 plan: Some(plan),
             };
             let (spec, declaration) = (Arc::new(spec), Arc::new(declaration));
-            return Ok(Some(Target {
+            return Ok(Some(TargetVersion {
                 spec,
                 declaration,
                 change: JobChange::Updated,
@@ -505,9 +527,12 @@ impl<'d, 'c> Work<'d, 'c> {
         };
         let (id, had) = (entry.id, entry.instances());
         if entry.kind() != form.kind() {
-            return Err(Failure::conflict(format!("{id} is the id of a {}", entry.kind().word())));
+            return Err(MarathonError::conflict(format!(
+                "{id} is the id of a {}",
+                entry.kind().as_str()
+            )));
         }
-        let old = Form::declared(id, &before.declaration, had);
+        let old = AppDocument::from_declaration(id, &before.declaration, had);
         let instances = form.instances().filter(|count| *count <= REPLICAS_MAX);
         let is_same = old.is_configured_like(&form);
         if is_same && instances == Some(had) {
@@ -516,7 +541,7 @@ impl<'d, 'c> Work<'d, 'c> {
         }
         if before.spec.kind == JobKind::System && instances != Some(had) {
             let why = format!("job {job} runs one replica on each node, and can't be scaled");
-            return Err(self.invalid(id, Invalid::object("/instances", why)));
+            return Err(self.invalid(id, InvalidDefinition::object("/instances", why)));
         }
         let change =
             if is_same && instances.is_some() { JobChange::Scaled } else { JobChange::Updated };
@@ -542,58 +567,82 @@ impl<'d, 'c> Work<'d, 'c> {
                 // The policies of a job that is no app don't follow its number of replicas.
                 let old = old.with_instances(instances.filter(|_| !entry.is_app()).unwrap_or(had));
                 let old = self.translate(&old, job, before.declaration.configured_at, false)?;
-                let is_news = |one: &String| {
+                let is_new = |one: &String| {
                     entry.is_app()
                         || !old.unmet.contains(one)
                         || before.declaration.unmet.contains(one)
                 };
-                declaration.unmet = new.unmet.into_iter().filter(is_news).collect();
-                merge(&before.spec, &old.spec, &new.spec, &form)
-                    .map_err(|why| self.invalid(id, why))?
+                declaration.unmet = new.unmet.into_iter().filter(is_new).collect();
+                let base = if entry.is_app() {
+                    backfill(&before.spec, &old.spec, &form)
+                } else {
+                    (*before.spec).clone()
+                };
+                merge(&base, &old.spec, &new.spec, &form).map_err(|why| self.invalid(id, why))?
             }
         };
         let mut spec = spec;
-        self.give_way(&mut spec, &mut declaration.unmet);
-        declaration.json = form.stored();
+        self.resolve_route_conflicts(&mut spec, &mut declaration.unmet);
+        declaration.json = form.to_stored();
         let leave = tasks::surplus(&entry, &form, instances_of(spec.kind));
-        Ok(Some(Target { spec: Arc::new(spec), declaration: Arc::new(declaration), change, leave }))
+        Ok(Some(TargetVersion {
+            spec: Arc::new(spec),
+            declaration: Arc::new(declaration),
+            change,
+            leave,
+        }))
     }
 
-    /// Keeps the words of a definition that says nothing new, so that they are read again.
-    fn restate(&mut self, entry: &Entry<'_>, known: &Declaration, form: &Form) {
-        self.tell(entry.id, &known.unmet);
-        let is_known = Form::declared(entry.id, known, 0) == form.clone().with_instances(0);
+    /// Stores the text of a definition that changes nothing, so that clients read back what they
+    /// sent.
+    fn restate(&mut self, entry: &AppEntry<'_>, known: &Declaration, form: &AppDocument) {
+        self.add_warnings(entry.id, &known.unmet);
+        let is_known =
+            AppDocument::from_declaration(entry.id, known, 0) == form.clone().with_instances(0);
         if !is_known && entry.needs(Verb::Write).is_ok() {
-            self.declares.push(Declare {
+            self.declares.push(VersionDeclaration {
                 job: entry.job_id.clone(),
                 if_version: entry.job.current().version,
-                declaration: Arc::new(Declaration { json: form.stored(), ..known.clone() }),
+                declaration: Arc::new(Declaration { json: form.to_stored(), ..known.clone() }),
             });
         }
     }
 
-    /// Leaves a port off orch's proxies if another job has its place there. marathon-lb allows that:
-    /// in its blue-green deployments, two apps have the same labels.
-    fn give_way(&mut self, spec: &mut JobSpec, unmet: &mut Vec<String>) {
+    /// Puts a port on standby if another job has its route on orch's proxies: marathon-lb refuses
+    /// no app for its labels. A port that can't be on standby is not exposed.
+    fn resolve_route_conflicts(&mut self, spec: &mut JobSpec, unmet: &mut Vec<String>) {
         let (job, catalog) = (spec.id(), self.draft.catalog);
         let stays =
             |other: &&JobId| catalog.id_of(other).is_none_or(|id| self.jobs.contains_key(id));
+        unmet.retain(|sentence| !sentence.starts_with(NOT_EXPOSED_PREFIX));
         spec.expose.retain(|port, exposed| {
-            let rival = exposed.places().find_map(|place| {
-                let other = self.places.get(&place).or(catalog.state.has_place(&place).filter(stays));
-                other.filter(|other| **other != job).map(|other| (other.clone(), place))
+            let rival = exposed.route_keys().find_map(|place| {
+                let earlier = self.places.get(&place).filter(|(other, share)| {
+                    other.project != job.project || share.is_none() || *share != exposed.share
+                });
+                let stored = catalog.state.jobs_ahead(&job, exposed, &place).find(stays).cloned();
+                Some((earlier.map(|(other, _)| other.clone()).or(stored)?, place))
             });
-            let Some((other, place)) = rival else { return true };
-            let sentence = format!(
-                "labels (lost): orch's proxies don't serve port {port}, since job {other} has {place}; \
-                 change this app again when that one is gone"
-            );
-            if !unmet.contains(&sentence) {
-                unmet.push(sentence);
+            let Some((other, place)) = rival else {
+                exposed.standby = None;
+                return true;
+            };
+            // A host name stays with its project.
+            if catalog.state.format() < THIRD || other.project != job.project {
+                unmet.push(format!(
+                    "{NOT_EXPOSED_PREFIX} {port}, since job {other} had {place}; change this app again when \
+                     that is free"
+                ));
+                return false;
             }
-            false
+            exposed.standby.get_or_insert(self.plan.0);
+            let id = spec.labels.get(LABEL_ID).cloned().unwrap_or_else(|| job.to_string());
+            self.warnings.push(format!("{id}: port {port} waits for {place}, which job {other} has"));
+            true
         });
-        let places = spec.expose.values().flat_map(|exposed| exposed.places());
-        self.places.extend(places.map(|place| (place, job.clone())));
+        for exposed in spec.expose.values().filter(|exposed| exposed.standby.is_none()) {
+            self.places
+                .extend(exposed.route_keys().map(|at| (at, (job.clone(), exposed.share.clone()))));
+        }
     }
 }

@@ -1,8 +1,8 @@
 //! `/v2/events`: the state's events in Marathon's names and order.
 //!
-//! A stream has no queue: it reads the state's events at the pace of its client, so that one that
-//! never reads holds nobody up. One that falls behind the oldest event is closed; Marathon's
-//! clients then connect again, and read all apps.
+//! A stream has no queue: it reads the state's events at the pace of its client, so that a stalled
+//! client blocks no other. One that falls behind the oldest event is closed; Marathon's clients
+//! then reconnect, and read all apps.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::convert::Infallible;
@@ -10,60 +10,69 @@ use std::sync::Arc;
 
 use axum::response::IntoResponse;
 use axum::response::sse::{self, KeepAlive, Sse};
-use orch_marathon::api::task::{KILLING, Task, checks, words};
+use orch_marathon::api::task::{KILLING, MarathonTaskView, check_count, state_names};
 use orch_marathon::api::{id, service_ports};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
-use super::call::Call;
-use super::catalog::{Catalog, instances_of, kind_of, task, to};
-use super::deployments::is_seen;
+use super::call::MarathonCall;
+use super::catalog::{AppCatalog, instances_of, job_permission, kind_of, task};
+use super::deployments::is_visible;
 use super::plans;
-use super::reply::Answer;
-use super::show::Out;
+use super::render::JsonWriter;
+use super::reply::MarathonResult;
 use crate::api::context::StreamSlot;
-use crate::api::sse::KEEP_ALIVE;
+use crate::api::sse::KEEP_ALIVE_INTERVAL;
 use crate::consensus::View;
 use crate::model::access::Verb;
-use crate::model::allocation::{AllocStatus, Health};
-use crate::model::marathon::{self, Action, Former, Kind, Plan};
+use crate::model::allocation::{AllocStatus, Health, KILLED_BY_CHECK};
+use crate::model::marathon::{self, DefinitionKind, DeploymentPlan, FormerVersion, PlanAction};
 use crate::model::name::{AllocId, JobId, ProjectName};
 use crate::model::time::Timestamp;
-use crate::state::marathon::Record;
+use crate::state::marathon::PlanRecord;
 use crate::state::{
     AllocChange, DeploymentChange, Event, EventRecord, Job, JobChange, PlanEvent, State,
 };
 use crate::view::time::Time;
 
-pub(super) async fn stream(call: Call) -> Answer {
+pub(super) async fn stream(call: MarathonCall) -> MarathonResult {
     let _slot = call.context().stream_slot()?;
-    // What this client has changed before is not news.
+    // The stream starts after this client's earlier changes.
     let state = call.context().newest().await?.state;
-    let mut reader = Reader {
-        views: call.context().consensus.news(),
+    let mut reader = MarathonEventReader {
+        views: call.context().consensus.event_views(),
         before: state.clone(),
         state,
         records: VecDeque::new(),
         ready: VecDeque::new(),
         ids: BTreeMap::new(),
         ended: BTreeSet::new(),
-        alive: BTreeMap::new(),
+        tasks: BTreeMap::new(),
         at: call.context().consensus.state_time(),
         call,
         _slot,
     };
     reader.find_ids();
     let from = reader.call.caller.from.ip().to_canonical();
-    reader.say("event_stream_attached", || json!({ "remoteAddress": from }));
+    reader.emit("event_stream_attached", || json!({ "remoteAddress": from }));
     let events = futures::stream::unfold(reader, |mut reader| async {
         Some((Ok::<_, Infallible>(reader.next().await?), reader))
     });
-    Ok(Sse::new(events).keep_alive(KeepAlive::new().interval(KEEP_ALIVE)).into_response())
+    Ok(Sse::new(events).keep_alive(KeepAlive::new().interval(KEEP_ALIVE_INTERVAL)).into_response())
+}
+
+/// What a client has been sent of a task that has not ended.
+#[derive(Debug, Clone, Copy, Default)]
+struct SentTaskState {
+    restarts: u32,
+    alive: Option<bool>,
+    failures: u32,
+    is_killed: bool,
 }
 
 /// The position of one client.
-struct Reader {
-    call: Call,
+struct MarathonEventReader {
+    call: MarathonCall,
     views: watch::Receiver<View>,
     /// The state that has `records`, and the one before: a job may be gone by the time that its last
     /// events are read.
@@ -73,16 +82,15 @@ struct Reader {
     ready: VecDeque<sse::Event>,
     /// The ids of the jobs that the client sees, until they are gone.
     ids: BTreeMap<JobId, String>,
-    /// Those of them whose end it was told.
+    /// The jobs in `ids` whose termination was sent.
     ended: BTreeSet<JobId>,
-    /// What the client was last told of the health of tasks.
-    alive: BTreeMap<AllocId, bool>,
-    /// The time of the event that is being told.
+    tasks: BTreeMap<AllocId, SentTaskState>,
+    /// The time of the event that is being translated.
     at: Timestamp,
     _slot: StreamSlot,
 }
 
-impl Reader {
+impl MarathonEventReader {
     /// The next event; none at the end of the stream.
     async fn next(&mut self) -> Option<sse::Event> {
         loop {
@@ -91,7 +99,7 @@ impl Reader {
             }
             if let Some(record) = self.records.pop_front() {
                 self.at = record.at;
-                self.tell(&record.event)?;
+                self.handle_event(&record.event)?;
                 tokio::task::consume_budget().await;
                 continue;
             }
@@ -110,17 +118,17 @@ impl Reader {
 
     fn find_ids(&mut self) {
         self.ids.retain(|job, _| self.state.job(job).or(self.before.job(job)).is_some());
-        let catalog = Catalog::new(&self.state, &self.call.caller, self.at);
+        let catalog = AppCatalog::new(&self.state, &self.call.caller, self.at);
         self.ids
             .extend(catalog.within(id::ROOT).map(|one| (one.job_id.clone(), one.id.to_owned())));
     }
 
     fn sees(&self, project: &ProjectName) -> bool {
-        self.call.caller.may(to(Verb::Read), Some(project))
+        self.call.caller.may(job_permission(Verb::Read), Some(project))
     }
 
     /// Sends an event, if the client wants its type.
-    fn say(&mut self, kind: &str, fields: impl FnOnce() -> Value) {
+    fn emit(&mut self, kind: &str, fields: impl FnOnce() -> Value) {
         let wanted = || self.call.all("event_type");
         if wanted().next().is_none() || wanted().any(|one| one == kind) {
             let mut fields = fields();
@@ -134,22 +142,23 @@ impl Reader {
         Some((self.ids.get(job)?.clone(), self.state.job(job).or(self.before.job(job))?.clone()))
     }
 
-    /// None if the stream ends: after a restore, what the client knows is outdated.
-    fn tell(&mut self, event: &Event) -> Option<()> {
+    /// Translates an event. None if the stream ends: after a restore, the client's state is
+    /// outdated.
+    fn handle_event(&mut self, event: &Event) -> Option<()> {
         match event {
             Event::Restored => return None,
             Event::PlanChanged { plan, change, step, message } => {
                 let record =
                     self.state.marathon().record(*plan).or(self.before.marathon().record(*plan));
                 if let Some(record) =
-                    record.filter(|one| is_seen(&one.plan, |of| self.sees(of))).cloned()
+                    record.filter(|one| is_visible(&one.plan, |of| self.sees(of))).cloned()
                 {
                     let id = plans::id(self.state.cluster_id(), *plan);
-                    self.of_plan(&id, &record, *change, *step, message);
+                    self.emit_plan_event(&id, &record, *change, *step, message);
                 }
             }
-            Event::DeploymentChanged { .. } => drop(self.of_own_deployment(event)),
-            Event::AllocChanged { .. } => drop(self.of_alloc(event)),
+            Event::DeploymentChanged { .. } => drop(self.emit_native_deployment(event)),
+            Event::AllocChanged { .. } => drop(self.emit_alloc_events(event)),
             Event::JobChanged { job, change: JobChange::Purged, .. } => {
                 self.terminated(job);
                 self.ended.remove(job);
@@ -162,30 +171,32 @@ impl Reader {
 
     fn terminated(&mut self, job: &JobId) {
         if let Some(id) = self.ids.get(job).cloned().filter(|_| self.ended.insert(job.clone())) {
-            self.say("app_terminated_event", || json!({ "appId": id }));
+            self.emit("app_terminated_event", || json!({ "appId": id }));
         }
     }
 
-    /// What an action has made of its app or pod; none if it has removed it.
-    fn target(&self, plan: &Plan, action: &Action) -> Option<Value> {
-        let job = self.state.job(&action.job).filter(|_| action.verb != marathon::Verb::Stop)?;
+    /// The app or pod after an action; none if the action removed it.
+    fn target(&self, plan: &DeploymentPlan, action: &PlanAction) -> Option<Value> {
+        let job =
+            self.state.job(&action.job).filter(|_| action.verb != marathon::ActionKind::Stop)?;
         let known =
             job.versions.iter().rev().find(|known| super::catalog::name_of(known) == plan.version);
         let known = known.unwrap_or(job.current());
         let declaration = match &known.marathon {
             Some(declared) => declared.clone(),
             None => {
-                Catalog::new(&self.state, &self.call.caller, self.at)
+                AppCatalog::new(&self.state, &self.call.caller, self.at)
                     .any(&action.id)?
                     .current()
                     .declaration
             }
         };
-        Some(definition(&action.id, &Former { spec: known.spec.clone(), declaration }))
+        Some(definition(&action.id, &FormerVersion { spec: known.spec.clone(), declaration }))
     }
 
-    /// Unless it is light, a plan has the root group before and after it: here with what it changes.
-    fn plan(&self, id: &str, record: &Record) -> Value {
+    /// A plan as JSON. Unless it is light, it includes the root group before and after, reduced to
+    /// what it changes.
+    fn plan(&self, id: &str, record: &PlanRecord) -> Value {
         let plan = &record.plan;
         let mut shown =
             json!({ "id": id, "version": Time(plan.version), "steps": plans::all_steps(plan) });
@@ -205,22 +216,30 @@ impl Reader {
         shown
     }
 
-    fn of_plan(&mut self, id: &str, record: &Record, change: PlanEvent, step: usize, why: &str) {
+    fn emit_plan_event(
+        &mut self,
+        id: &str,
+        record: &PlanRecord,
+        change: PlanEvent,
+        step: usize,
+        why: &str,
+    ) {
         let plan = &record.plan;
         let kinds: &[&str] = match change {
-            PlanEvent::Started => return self.of_request(record),
+            PlanEvent::Started => return self.emit_request_events(record),
             PlanEvent::StepStarted => &["deployment_info"],
             PlanEvent::StepDone => &["deployment_step_success"],
             PlanEvent::Successful => &["deployment_success"],
             PlanEvent::Failed => &["deployment_step_failure", "deployment_failed"],
         };
         let done = plan.steps.get(step).filter(|_| change == PlanEvent::StepDone);
-        for gone in done.into_iter().flatten().filter(|one| one.verb == marathon::Verb::Stop) {
+        for gone in done.into_iter().flatten().filter(|one| one.verb == marathon::ActionKind::Stop)
+        {
             self.terminated(&gone.job);
         }
         let shown = self.plan(id, record);
         for kind in kinds {
-            self.say(kind, || match *kind {
+            self.emit(kind, || match *kind {
                 "deployment_success" => json!({ "id": id, "plan": shown }),
                 "deployment_failed" => json!({ "id": id, "plan": shown, "reason": why }),
                 _ => {
@@ -231,8 +250,8 @@ impl Reader {
         }
     }
 
-    /// What was accepted, before its deployment begins.
-    fn of_request(&mut self, record: &Record) {
+    /// Sends the events for an accepted request, before its deployment begins.
+    fn emit_request_events(&mut self, record: &PlanRecord) {
         let (plan, mut checks) = (&record.plan, Vec::new());
         let (client, uri, version) = (&plan.client, &plan.uri, Time(plan.version));
         for action in changes(plan) {
@@ -243,17 +262,17 @@ impl Reader {
                 .and_then(|(_, former)| former.as_ref());
             let (before, after) =
                 (before.map(|former| definition(&action.id, former)), self.target(plan, action));
-            if action.kind == Kind::Pod {
+            if action.kind == DefinitionKind::Pod {
                 let kind = match (&before, action.verb) {
-                    (_, marathon::Verb::Stop) => "pod_deleted_event",
+                    (_, marathon::ActionKind::Stop) => "pod_deleted_event",
                     (None, _) if !record.before.is_empty() => "pod_created_event",
                     _ => "pod_updated_event",
                 };
-                self.say(kind, || json!({ "clientIp": client, "uri": uri }));
+                self.emit(kind, || json!({ "clientIp": client, "uri": uri }));
                 continue;
             }
             let app = after.as_ref().or(before.as_ref());
-            self.say(
+            self.emit(
                 "api_post_event",
                 || json!({ "clientIp": client, "uri": uri, "appDefinition": app }),
             );
@@ -273,14 +292,14 @@ impl Reader {
                 .map(|check| ("add_health_check_event", check));
             checks.extend(gone.chain(new).map(|(kind, check)| (kind, &action.id, check.clone())));
         }
-        self.say("group_change_success", || json!({ "groupId": plan.group, "version": version }));
+        self.emit("group_change_success", || json!({ "groupId": plan.group, "version": version }));
         for (kind, app, check) in checks {
-            self.say(kind, || json!({ "appId": app, "version": version, "healthCheck": check }));
+            self.emit(kind, || json!({ "appId": app, "version": version, "healthCheck": check }));
         }
     }
 
     /// A deployment that was started in orch is a plan with one step.
-    fn of_own_deployment(&mut self, event: &Event) -> Option<()> {
+    fn emit_native_deployment(&mut self, event: &Event) -> Option<()> {
         let Event::DeploymentChanged { deployment, job, version, change, message } = event else {
             return None;
         };
@@ -289,70 +308,89 @@ impl Reader {
             return None;
         }
         let known = self.state.deployment(*deployment).or(self.before.deployment(*deployment))?;
-        let plan = Arc::new(plans::of_own(&app, &job, known));
-        let record = Record { plan, before: Vec::new(), groups: Vec::new() };
+        let plan = Arc::new(plans::from_native(&app, &job, known));
+        let record = PlanRecord { plan, before: Vec::new(), groups: Vec::new() };
         let changes: &[PlanEvent] = match change {
             DeploymentChange::Started => &[PlanEvent::Started, PlanEvent::StepStarted],
             DeploymentChange::Successful => &[PlanEvent::StepDone, PlanEvent::Successful],
             DeploymentChange::Failed | DeploymentChange::Superseded => &[PlanEvent::Failed],
             _ => &[],
         };
-        let id = plans::id_of_own(self.state.cluster_id(), *deployment);
-        changes.iter().for_each(|change| self.of_plan(&id, &record, *change, 0, message));
+        let id = plans::native_id(self.state.cluster_id(), *deployment);
+        changes.iter().for_each(|change| self.emit_plan_event(&id, &record, *change, 0, message));
         Some(())
     }
 
-    fn of_alloc(&mut self, event: &Event) -> Option<()> {
+    fn emit_alloc_events(&mut self, event: &Event) -> Option<()> {
         let Event::AllocChanged { alloc, job, change, status, health, message, .. } = event else {
             return None;
         };
-        let told =
-            if status.ended() { self.alive.remove(alloc) } else { self.alive.get(alloc).copied() };
+        let sent = self.tasks.remove(alloc).unwrap_or_else(|| SentTaskState {
+            restarts: self.before.alloc(*alloc).map_or(0, |known| known.restarts()),
+            ..SentTaskState::default()
+        });
         let (app, job) = self.job(job)?;
         let state =
             if self.state.alloc(*alloc).is_some() { &self.state } else { &self.before }.clone();
         let ports = service_ports(job.spec());
-        let task = task(&state, (&app, &job), state.alloc(*alloc)?, &ports);
-        // A task that is restarted on its node keeps its ID.
-        let has_run = task.alloc.began_at.is_some_and(|at| at < self.at);
-        let (failed, now) = (words(AllocStatus::Failed), words(*status));
-        let states = match (change, status) {
-            (AllocChange::Placed, _) => vec![now],
-            (AllocChange::Stopping, _) => vec![KILLING],
-            (AllocChange::Status, AllocStatus::Starting) if has_run => vec![failed, now],
-            (AllocChange::Status, AllocStatus::Starting) => Vec::new(),
-            (AllocChange::Status, _) => vec![now],
-            (AllocChange::Restarted, AllocStatus::Running) => vec![failed, now],
-            _ => Vec::new(),
+        let latest = task((&state, self.at), (&app, &job), state.alloc(*alloc)?, &ports);
+        let (mut task, mut sent) = (MarathonTaskView { restarts: sent.restarts, ..latest }, sent);
+        let is_app = kind_of(&job, task.app) == DefinitionKind::App && check_count(task.spec) > 0;
+        if is_app && !sent.is_killed && message.contains(KILLED_BY_CHECK) {
+            self.health(&task, &job, false, &mut sent);
+            let more =
+                json!({ "reason": message, "host": task.host(), "slaveId": task.alloc.node });
+            self.emit("unhealthy_instance_kill_event", || with_task_fields(&task, more));
+            sent.is_killed = true;
+        }
+        // The state may be ahead of the event, so that a restart counts from its own event on.
+        let may_restart = match change {
+            AllocChange::Restarted => true,
+            AllocChange::Status => {
+                *status != AllocStatus::Running || task.alloc.began_at < Some(self.at)
+            }
+            _ => false,
         };
-        let is_new_run = !states.is_empty() && states != [KILLING];
-        for (state, condition) in states {
+        let is_restarted = may_restart && task.alloc.restarts() > sent.restarts;
+        let exit =
+            if sent.is_killed { state_names(AllocStatus::Stopped) } else { task.exit_state() };
+        if is_restarted {
+            self.status(&task, exit.0, exit.1, message);
+            sent = SentTaskState { restarts: task.alloc.restarts(), ..SentTaskState::default() };
+            task = latest;
+        }
+        let now = match (change, status) {
+            (AllocChange::Stopping, _) => Some(KILLING),
+            (AllocChange::Status, AllocStatus::Failed) => Some(exit),
+            (AllocChange::Status, AllocStatus::Starting) if !is_restarted => None,
+            (AllocChange::Placed | AllocChange::Status, _) => Some(state_names(*status)),
+            _ => is_restarted.then(|| state_names(*status)),
+        };
+        if let Some((state, condition)) = now {
             self.status(&task, state, condition, message);
         }
-        let is_checked = task.spec.tasks.iter().any(|task| task.healthcheck.is_some());
-        let alive =
-            (is_checked && *health != Health::Unknown).then_some(*health == Health::Healthy);
-        if is_new_run && alive.is_none() {
-            self.alive.remove(alloc);
+        if status.ended() || *change == AllocChange::Removed {
+            return None;
         }
-        let alive =
-            alive.filter(|alive| !status.ended() && (is_new_run || told != Some(*alive)))?;
-        self.alive.insert(*alloc, alive);
-        self.health(&task, &job, alive);
+        let is_checked = task.spec.tasks.iter().any(|task| task.healthcheck.is_some());
+        if is_checked && *health != Health::Unknown {
+            self.health(&task, &job, *health == Health::Healthy, &mut sent);
+        }
+        self.tasks.insert(*alloc, sent);
         Some(())
     }
 
-    fn status(&mut self, task: &Task<'_>, state: &str, condition: &str, message: &str) {
+    fn status(&mut self, task: &MarathonTaskView<'_>, state: &str, condition: &str, message: &str) {
         let (version, node) = (Time(task.version), &task.alloc.node);
         for (id, ports) in task.containers() {
-            self.say("status_update_event", || {
+            self.emit("status_update_event", || {
                 json!({
                     "slaveId": node, "taskId": id, "taskStatus": state, "message": message, "appId": task.app,
                     "host": task.host(), "ipAddresses": task.addresses(), "ports": ports, "version": version,
                 })
             });
         }
-        self.say("instance_changed_event", || {
+        self.emit("instance_changed_event", || {
             json!({
                 "instanceId": task.instance(), "condition": condition, "runSpecId": task.app,
                 "agentId": node, "host": task.host(), "runSpecVersion": version,
@@ -360,48 +398,56 @@ impl Reader {
         });
     }
 
-    /// A task is unhealthy when its check has failed as often as it may, and is restarted then.
-    fn health(&mut self, task: &Task<'_>, job: &Job, alive: bool) {
-        let (instance, id, version) = (task.instance(), task.id(), Time(task.version));
-        let about =
-            json!({ "appId": task.app, "instanceId": instance, "taskId": id, "version": version });
-        let with = |more: Value| {
-            let mut fields = about.clone();
-            more.as_object()
-                .into_iter()
-                .flatten()
-                .for_each(|(key, value)| fields[key] = value.clone());
-            fields
-        };
-        let is_app = kind_of(job, task.app) == Kind::App && checks(task.spec) > 0;
-        if is_app && !alive {
+    /// Sends changes of a task's health: a failed check, and a new result.
+    fn health(
+        &mut self,
+        task: &MarathonTaskView<'_>,
+        job: &Job,
+        alive: bool,
+        sent: &mut SentTaskState,
+    ) {
+        let is_app = kind_of(job, task.app) == DefinitionKind::App && check_count(task.spec) > 0;
+        let failures = if alive { 0 } else { task.failures().unwrap_or(1).max(sent.failures) };
+        if is_app && failures > sent.failures {
             let declared =
                 job.version(task.alloc.version).and_then(|known| known.marathon.as_ref());
             let declared =
                 declared.and_then(|known| serde_json::from_str::<Value>(&known.json).ok());
             let check = declared.map_or(json!({}), |app| app["healthChecks"][0].clone());
-            self.say("failed_health_check_event", || with(json!({ "healthCheck": check })));
+            self.emit("failed_health_check_event", || {
+                with_task_fields(task, json!({ "healthCheck": check }))
+            });
+        }
+        sent.failures = failures;
+        if sent.alive.replace(alive) == Some(alive) {
+            return;
         }
         if is_app {
-            self.say("health_status_changed_event", || with(json!({ "alive": alive })));
+            self.emit("health_status_changed_event", || {
+                with_task_fields(task, json!({ "alive": alive }))
+            });
         }
-        self.say("instance_health_changed_event", || {
+        let (instance, version) = (task.instance(), Time(task.version));
+        self.emit("instance_health_changed_event", || {
             json!({ "instanceId": instance, "runSpecId": task.app, "runSpecVersion": version, "healthy": alive })
         });
-        if is_app && !alive {
-            let more = json!({ "reason": task.cause().unwrap_or_default(), "host": task.host(), "slaveId": task.alloc.node });
-            self.say("unhealthy_instance_kill_event", || with(more));
-        }
     }
 }
 
-/// One action for each app or pod of a plan.
-fn changes(plan: &Plan) -> impl Iterator<Item = &Action> {
-    plan.actions().filter(|action| action.verb != marathon::Verb::Start)
+/// Adds the fields that identify a task.
+fn with_task_fields(task: &MarathonTaskView<'_>, mut fields: Value) -> Value {
+    (fields["appId"], fields["version"]) = (json!(task.app), json!(Time(task.version)));
+    (fields["instanceId"], fields["taskId"]) = (json!(task.instance()), json!(task.id()));
+    fields
 }
 
-fn definition(id: &str, former: &Former) -> Value {
-    let mut out = Out::default();
+/// One action for each app or pod of a plan.
+fn changes(plan: &DeploymentPlan) -> impl Iterator<Item = &PlanAction> {
+    plan.actions().filter(|action| action.verb != marathon::ActionKind::Start)
+}
+
+fn definition(id: &str, former: &FormerVersion) -> Value {
+    let mut out = JsonWriter::default();
     out.definition(id, &former.declaration, instances_of(former.spec.kind));
     serde_json::from_slice(&out.0).unwrap_or_default()
 }

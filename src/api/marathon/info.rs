@@ -1,39 +1,39 @@
-//! `/v2/info`, `/v2/leader`, `/metrics`, and the way to the console.
+//! `/v2/info`, `/v2/leader`, `/metrics`, and the link to the console.
 
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use orch_marathon::api::id;
 use serde_json::{Map, Value, json};
 
-use super::call::Call;
+use super::call::MarathonCall;
 use super::deployments;
-use super::reply::{Answer, Failure, json};
+use super::reply::{MarathonError, MarathonResult, json};
 use crate::api::error::Problem;
 use crate::limits::SERVICE_PORTS;
 use crate::model::access::{self, Permission, Verb};
-use crate::model::marathon::{Kind, uuid};
+use crate::model::marathon::{DefinitionKind, uuid};
 
 /// The release of Marathon whose API this is. Clients choose their requests by it.
 const RELEASE: &str = "1.11.0";
 
-fn console_url(call: &Call) -> String {
+fn console_url(call: &MarathonCall) -> String {
     let scheme = if call.context().security.is_some() { "https" } else { "http" };
     format!("{scheme}://{}/", call.context().consensus.me().api_addr)
 }
 
-pub(super) fn console(call: &Call) -> Response {
+pub(super) fn console(call: &MarathonCall) -> Response {
     (StatusCode::FOUND, [(header::LOCATION, console_url(call))]).into_response()
 }
 
-pub(super) fn info(call: &Call) -> Response {
-    let (consensus, config) = (&call.context().consensus, call.door.config);
-    let (leader, port) = (call.door.leader(), config.addr.port());
-    let host = call.door.address.rsplit_once(':').map(|(host, _)| host);
+pub(super) fn info(call: &MarathonCall) -> Response {
+    let (consensus, config) = (&call.context().consensus, call.listener.config);
+    let (leader, port) = (call.listener.leader(), config.addr.port());
+    let host = call.listener.address.rsplit_once(':').map(|(host, _)| host);
     json(&json!({
         "name": "marathon",
         "version": RELEASE,
         "buildref": concat!("orch ", env!("CARGO_PKG_VERSION")),
-        "elected": leader.as_ref() == Some(&call.door.address),
+        "elected": leader.as_ref() == Some(&call.listener.address),
         "leader": leader,
         "frameworkId": format!("{}-0000", uuid(consensus.cluster_id(), 0)),
         "marathon_config": {
@@ -46,18 +46,19 @@ pub(super) fn info(call: &Call) -> Response {
     }))
 }
 
-pub(super) fn leader(call: &Call) -> Answer {
-    let leader = call.door.leader().ok_or_else(|| Failure::not_found("There is no leader"))?;
+pub(super) fn leader(call: &MarathonCall) -> MarathonResult {
+    let leader =
+        call.listener.leader().ok_or_else(|| MarathonError::not_found("There is no leader"))?;
     Ok(json(&json!({ "leader": leader })))
 }
 
-pub(super) async fn abdicate(call: Call) -> Answer {
+pub(super) async fn abdicate(call: MarathonCall) -> MarathonResult {
     call.caller.needs(Permission::new(Verb::Write, access::Kind::Server), None)?;
     for (parameter, command) in [("backup", "save"), ("restore", "restore")] {
         if call.one(parameter).is_some() {
             let message =
                 format!("?{parameter}= is not supported; use: orch snapshot {command} FILE");
-            return Err(Failure::bad_request(message));
+            return Err(MarathonError::bad_request(message));
         }
     }
     let consensus = &call.context().consensus;
@@ -69,17 +70,17 @@ pub(super) async fn abdicate(call: Call) -> Answer {
 }
 
 /// Marathon's gauges that have a meaning here: as its JSON, or in the text format.
-pub(super) async fn metrics(call: Call, as_text: bool) -> Answer {
+pub(super) async fn metrics(call: MarathonCall, as_text: bool) -> MarathonResult {
     call.caller.needs(Permission::new(Verb::Read, access::Kind::Metrics), None)?;
     call.read(move |_, catalog| {
         let tasks = || catalog.within(id::ROOT).flat_map(|one| one.tasks(&[]));
         let groups = catalog.state.marathon().groups().filter(|(id, _)| *id != id::ROOT);
         let gauges = [
-            ("apps.active", catalog.all(Kind::App).count()),
-            ("pods.active", catalog.all(Kind::Pod).count()),
+            ("apps.active", catalog.all(DefinitionKind::App).count()),
+            ("pods.active", catalog.all(DefinitionKind::Pod).count()),
             ("groups.active", groups.count()),
             ("deployments.active", deployments::running(catalog).len()),
-            ("instances.running", tasks().filter(|task| task.runs()).count()),
+            ("instances.running", tasks().filter(|task| task.is_running()).count()),
             ("instances.staged", tasks().filter(|task| task.is_staged()).count()),
         ];
         let gauges = gauges.into_iter().map(|(name, value)| (format!("marathon.{name}.gauge"), value));

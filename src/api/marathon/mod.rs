@@ -1,14 +1,14 @@
 //! Marathon's REST API, on a port of its own, for orch's jobs. Never forwards to a Marathon.
 //!
-//! Start at `route` for what there is. `catalog` says which job is which app; `draft` turns a
-//! request into one command, which `call` proposes; `show` and `events` write what clients read.
-//! The conversions themselves are in the package `marathon`.
+//! Start at `route` for all routes. `catalog` maps jobs to apps; `draft` turns a request into one
+//! command, which `call` proposes; `render` and `events` write what clients read. The conversions
+//! themselves are in the package `marathon`.
 
 mod apps;
 mod call;
 mod catalog;
 mod deployments;
-mod door;
+mod listener;
 mod draft;
 mod events;
 mod groups;
@@ -18,9 +18,9 @@ mod pods;
 mod queue;
 mod reply;
 mod route;
-mod show;
+mod render;
 pub(super) mod status;
 mod tasks;
 mod tree;
 
-pub use self::door::serve_marathon;
+pub use self::listener::serve_marathon;

@@ -4,42 +4,50 @@ use std::collections::BTreeSet;
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
-use orch_marathon::api::task::Task;
-use orch_marathon::api::{Form, Invalid, id};
+use orch_marathon::api::task::MarathonTaskView;
+use orch_marathon::api::{AppDocument, InvalidDefinition, id};
 use serde_json::Value;
 
 use super::apps::own_id;
-use super::call::Call;
-use super::catalog::{Catalog, Entry, instances_of};
-use super::draft::{Draft, Edit};
-use super::reply::{Answer, Failure, created, json, written};
-use super::show::{Embed, Out};
+use super::call::MarathonCall;
+use super::catalog::{AppCatalog, AppEntry, instances_of};
+use super::draft::{AppEdit, DeploymentDraft};
+use super::render::{Embed, JsonWriter};
+use super::reply::{MarathonError, MarathonResult, created, json, raw_json};
 use super::tasks;
 use crate::model::access::Verb;
-use crate::model::marathon::Kind::Pod;
+use crate::model::marathon::DefinitionKind::Pod;
 use crate::view::time::Time;
 
 /// One pod or all: their definitions, or their status.
-pub(super) async fn read(call: Call, id: Option<String>, with_status: bool) -> Answer {
+pub(super) async fn read(
+    call: MarathonCall,
+    id: Option<String>,
+    with_status: bool,
+) -> MarathonResult {
     call.read(move |_, catalog| {
-        let write = |out: &mut Out, pod: Entry<'_>| match with_status {
-            true => status(out, catalog, &pod),
-            false => out.entry(catalog, &pod, Embed::default()),
+        let write = |out: &mut JsonWriter, pod: AppEntry<'_>| {
+            if with_status {
+                status(out, catalog, &pod)
+            } else {
+                out.entry(catalog, &pod, Embed::default())
+            }
         };
-        let mut out = Out::default();
+        let mut out = JsonWriter::default();
         match id {
             Some(id) => write(&mut out, catalog.get(&id, Pod)?),
             None => out.list(catalog.all(Pod), write),
         }
-        Ok(written(out.0))
+        Ok(raw_json(out.0))
     })
     .await
 }
 
-fn status(out: &mut Out, catalog: &Catalog<'_>, pod: &Entry<'_>) {
+fn status(out: &mut JsonWriter, catalog: &AppCatalog<'_>, pod: &AppEntry<'_>) {
     let tasks = pod.tasks(&[]);
-    let is_stable =
-        |task: &&Task<'_>| task.alloc.available() && pod.job.runs_current(task.alloc.version);
+    let is_stable = |task: &&MarathonTaskView<'_>| {
+        task.alloc.available() && pod.job.runs_current(task.alloc.version)
+    };
     let stable = tasks.iter().filter(is_stable).count() >= pod.instances() as usize;
     let changes = tasks.iter().map(|task| task.alloc.changed_at.max(task.alloc.ready_since));
     let since = Time(changes.fold(pod.version(), Ord::max));
@@ -47,7 +55,7 @@ fn status(out: &mut Out, catalog: &Catalog<'_>, pod: &Entry<'_>) {
     out.entry(catalog, pod, Embed::default());
     out.field("id", &pod.id);
     out.field("status", &if stable { "STABLE" } else { "DEGRADED" });
-    out.field("instances", &tasks.iter().map(Task::of_pod).collect::<Vec<_>>());
+    out.field("instances", &tasks.iter().map(MarathonTaskView::of_pod).collect::<Vec<_>>());
     out.raw(",\"terminationHistory\":[]");
     for key in ["statusSince", "lastUpdated", "lastChanged"] {
         out.field(key, &since);
@@ -56,74 +64,81 @@ fn status(out: &mut Out, catalog: &Catalog<'_>, pod: &Entry<'_>) {
 }
 
 /// `POST` without an id, or `PUT` with one.
-pub(super) async fn put(call: Call, named: Option<String>) -> Answer {
+pub(super) async fn put(call: MarathonCall, named: Option<String>) -> MarathonResult {
     let is_post = named.is_none();
-    let put = move |call: &Call, draft: &mut Draft<'_>| {
+    let put = move |call: &MarathonCall, draft: &mut DeploymentDraft<'_>| {
         let sent = call.object()?;
         let id = own_id(&sent, id::ROOT)?;
-        let known = draft.catalog.any(&id).filter(Entry::is_app);
+        let known = draft.catalog.any(&id).filter(AppEntry::is_app);
         match &named {
             Some(named) if *named != id => {
-                return Err(Failure::bad_request(format!(
+                return Err(MarathonError::bad_request(format!(
                     "'{named}' does not match definition's id ('{id}')"
                 )));
             }
             None if known.is_some() => {
-                return Err(Failure::conflict(format!("A pod with id [{id}] already exists.")));
+                return Err(MarathonError::conflict(format!(
+                    "A pod with id [{id}] already exists."
+                )));
             }
             _ => {}
         }
-        let form = Form::sent(&id, Pod, sent, None, false);
+        let form = AppDocument::from_request(&id, Pod, sent, None, false);
         let stays = known.map(|known| (known.current().declaration, known.instances()));
-        draft.edit(&id, if known.is_some() { Edit::Put(form) } else { Edit::Create(form) })?;
+        draft
+            .edit(&id, if known.is_some() { AppEdit::Put(form) } else { AppEdit::Create(form) })?;
         Ok((id, stays))
     };
     let ((id, stays), deployed) = call.write(put).await?;
     let changed =
         deployed.targets.first().map(|to| (to.declaration.clone(), instances_of(to.spec.kind)));
-    let mut out = Out::default();
+    let mut out = JsonWriter::default();
     if let Some((declaration, instances)) = changed.or(stays) {
         out.definition(&id, &declaration, instances);
     }
-    let response = deployed.mark(written(out.0));
+    let response = deployed.add_headers(raw_json(out.0));
     Ok(if is_post { created(&format!("/v2/pods{id}"), response) } else { response })
 }
 
-pub(super) async fn delete(call: Call, id: String) -> Answer {
-    let delete = move |_: &Call, draft: &mut Draft<'_>| {
+pub(super) async fn delete(call: MarathonCall, id: String) -> MarathonResult {
+    let delete = move |_: &MarathonCall, draft: &mut DeploymentDraft<'_>| {
         draft.catalog.get(&id, Pod)?;
-        draft.edit(&id, Edit::Remove)
+        draft.edit(&id, AppEdit::Remove)
     };
-    Ok(call.write(delete).await?.1.mark(StatusCode::ACCEPTED.into_response()))
+    Ok(call.write(delete).await?.1.add_headers(StatusCode::ACCEPTED.into_response()))
 }
 
 /// The names of its versions, or one of them.
-pub(super) async fn versions(call: Call, id: String, version: Option<String>) -> Answer {
+pub(super) async fn versions(
+    call: MarathonCall,
+    id: String,
+    version: Option<String>,
+) -> MarathonResult {
     call.read(move |_, catalog| {
         let pod = catalog.get(&id, Pod)?;
         let Some(version) = version else { return Ok(json(&pod.versions())) };
-        let (former, mut out) = (pod.at(&version)?, Out::default());
+        let (former, mut out) = (pod.at(&version)?, JsonWriter::default());
         out.definition(&id, &former.declaration, instances_of(former.spec.kind));
-        Ok(written(out.0))
+        Ok(raw_json(out.0))
     })
     .await
 }
 
 /// Kills the instance in the path, or those in the body.
-pub(super) async fn kill(call: Call, id: String, one: Option<String>) -> Answer {
+pub(super) async fn kill(call: MarathonCall, id: String, one: Option<String>) -> MarathonResult {
     let found = call.read(move |call, catalog| {
         let pod = catalog.get(&id, Pod)?;
         pod.needs(Verb::Control)?;
         let named: BTreeSet<String> = match &one {
             Some(one) => [one.clone()].into(),
             None => serde_json::from_value(call.json()?)
-                .map_err(|_| Invalid::json("/", "error.expected.jsarray"))?,
+                .map_err(|_| InvalidDefinition::json("/", "error.expected.jsarray"))?,
         };
         let mut tasks = pod.tasks(&[]);
         tasks.retain(|task| named.contains(&task.instance()));
-        let mut shown: Vec<Value> = tasks.iter().map(Task::of_killed).collect();
+        let mut shown: Vec<Value> = tasks.iter().map(MarathonTaskView::of_killed).collect();
         let body = match one {
-            Some(one) => shown.pop().ok_or_else(|| Failure::unknown("Task", &one, None))?,
+            Some(one) => shown.pop().ok_or_else(|| MarathonError::unknown("Task", &one, None))?,
             None => Value::Array(shown),
         };
         Ok((

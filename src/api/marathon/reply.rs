@@ -2,16 +2,16 @@
 
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use orch_marathon::api::Invalid;
+use orch_marathon::api::InvalidDefinition;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::api::audit::Reason;
+use crate::api::audit::FailureReason;
 use crate::api::error::Problem;
 use crate::limits::MARATHON_UNMET_MAX;
-use crate::model::marathon::Kind;
+use crate::model::marathon::DefinitionKind;
 use crate::model::time::Timestamp;
-use crate::state::marathon::Target;
+use crate::state::marathon::TargetVersion;
 use crate::view::time::Time;
 
 const DEPLOYMENT: HeaderName = HeaderName::from_static("marathon-deployment-id");
@@ -21,18 +21,18 @@ const LOCKED: &str = "App is locked by one or more deployments. Override with th
 const WARNING_CHARS: usize = 300;
 
 /// A response, or an error.
-pub(super) type Answer = Result<Response, Failure>;
+pub(super) type MarathonResult = Result<Response, MarathonError>;
 
 /// An error response.
 #[derive(Debug)]
-pub(super) struct Failure {
+pub(super) struct MarathonError {
     status: StatusCode,
     /// orch's code, for the audit log.
     code: &'static str,
     body: Value,
 }
 
-impl Failure {
+impl MarathonError {
     fn new(status: StatusCode, code: &'static str, message: impl Into<String>) -> Self {
         Self { status, code, body: json!({ "message": message.into() }) }
     }
@@ -65,7 +65,7 @@ impl Failure {
         Self { body, ..Self::bad_request("") }
     }
 
-    /// These deployments hold what a request would change.
+    /// These deployments lock what a request would change.
     pub(super) fn locked(deployments: impl IntoIterator<Item = String>) -> Self {
         let ids: Vec<Value> = deployments.into_iter().map(|id| json!({ "id": id })).collect();
         Self { body: json!({ "message": LOCKED, "deployments": ids }), ..Self::conflict("") }
@@ -73,28 +73,29 @@ impl Failure {
 }
 
 /// How Marathon's messages begin for this kind.
-pub(super) fn title(kind: Kind) -> &'static str {
+pub(super) fn title(kind: DefinitionKind) -> &'static str {
     match kind {
-        Kind::App => "App",
-        Kind::Pod => "Pod",
+        DefinitionKind::App => "App",
+        DefinitionKind::Pod => "Pod",
     }
 }
 
-impl From<Invalid> for Failure {
-    fn from(invalid: Invalid) -> Self {
-        let status = match invalid.is_json {
-            true => StatusCode::BAD_REQUEST,
-            false => StatusCode::UNPROCESSABLE_ENTITY,
+impl From<InvalidDefinition> for MarathonError {
+    fn from(invalid: InvalidDefinition) -> Self {
+        let status = if invalid.is_json {
+            StatusCode::BAD_REQUEST
+        } else {
+            StatusCode::UNPROCESSABLE_ENTITY
         };
         Self { status, code: "invalid", body: invalid.body() }
     }
 }
 
-impl From<Problem> for Failure {
+impl From<Problem> for MarathonError {
     fn from(problem: Problem) -> Self {
         match problem.code {
             // Clients take a 409 for a lock, and try again until it is gone.
-            "invalid" | "refused" => Invalid::object("/", problem.detail).into(),
+            "invalid" | "refused" => InvalidDefinition::object("/", problem.detail).into(),
             "outcome_unknown" => {
                 let message =
                     "the request may or may not have been applied; check before you retry";
@@ -105,11 +106,11 @@ impl From<Problem> for Failure {
     }
 }
 
-impl IntoResponse for Failure {
+impl IntoResponse for MarathonError {
     fn into_response(self) -> Response {
         let mut response = with_status(self.status, json(&self.body));
         let detail = self.body["message"].as_str().unwrap_or_default().to_owned();
-        response.extensions_mut().insert(Reason { code: self.code, detail });
+        response.extensions_mut().insert(FailureReason { code: self.code, detail });
         if self.status == StatusCode::UNAUTHORIZED {
             // Some clients send their password only when they are asked for it.
             let scheme = HeaderValue::from_static("Basic realm=\"orch\"");
@@ -120,13 +121,13 @@ impl IntoResponse for Failure {
 }
 
 /// A response with JSON that is already written.
-pub(super) fn written(body: Vec<u8>) -> Response {
+pub(super) fn raw_json(body: Vec<u8>) -> Response {
     ([(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))], body).into_response()
 }
 
 pub(super) fn json(body: &impl Serialize) -> Response {
     // Bodies contain only strings and numbers, which always encode.
-    written(serde_json::to_vec(body).unwrap_or_default())
+    raw_json(serde_json::to_vec(body).unwrap_or_default())
 }
 
 pub(super) fn with_status(status: StatusCode, mut response: Response) -> Response {
@@ -134,17 +135,17 @@ pub(super) fn with_status(status: StatusCode, mut response: Response) -> Respons
     response
 }
 
-/// `201`, with the place of what was created.
+/// `201`, with the location of what was created.
 pub(super) fn created(path: &str, mut response: Response) -> Response {
     response.headers_mut().extend(path.parse().ok().map(|path| (header::LOCATION, path)));
     with_status(StatusCode::CREATED, response)
 }
 
 /// Adds a header `Warning` for each sentence.
-pub(super) fn warned(told: &[String], mut response: Response) -> Response {
-    let more = told.len().saturating_sub(MARATHON_UNMET_MAX);
+pub(super) fn with_warnings(warnings: &[String], mut response: Response) -> Response {
+    let more = warnings.len().saturating_sub(MARATHON_UNMET_MAX);
     let more = (more > 0).then(|| format!("{more} more; orch status names their jobs"));
-    for sentence in told.iter().take(MARATHON_UNMET_MAX).chain(&more) {
+    for sentence in warnings.iter().take(MARATHON_UNMET_MAX).chain(&more) {
         let plain = |c: char| match c {
             '"' | '\\' => '\'',
             ' '..='~' => c,
@@ -160,24 +161,24 @@ pub(super) fn warned(told: &[String], mut response: Response) -> Response {
 
 /// A deployment that a request has started.
 #[derive(Debug)]
-pub(super) struct Deployed {
+pub(super) struct StartedDeployment {
     pub(super) id: String,
     pub(super) version: Timestamp,
-    /// What is not done as it was asked for.
-    pub(super) told: Vec<String>,
+    /// What was not done as requested.
+    pub(super) warnings: Vec<String>,
     /// The new versions that it has made.
-    pub(super) targets: Vec<Target>,
+    pub(super) targets: Vec<TargetVersion>,
 }
 
-impl Deployed {
-    /// The usual answer to a change.
+impl StartedDeployment {
+    /// The usual response to a change.
     pub(super) fn result(&self) -> Response {
-        self.mark(json(&json!({ "version": Time(self.version), "deploymentId": self.id })))
+        self.add_headers(json(&json!({ "version": Time(self.version), "deploymentId": self.id })))
     }
 
-    /// Another answer, with the same headers.
-    pub(super) fn mark(&self, mut response: Response) -> Response {
+    /// Adds the same headers to another response.
+    pub(super) fn add_headers(&self, mut response: Response) -> Response {
         response.headers_mut().extend(self.id.parse().ok().map(|id| (DEPLOYMENT, id)));
-        warned(&self.told, response)
+        with_warnings(&self.warnings, response)
     }
 }

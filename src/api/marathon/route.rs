@@ -1,17 +1,17 @@
-//! All routes of Marathon's API. Ids have slashes, and what follows one says what is meant, so that
-//! paths are read from their end.
+//! All routes of Marathon's API. Ids contain slashes, and the suffix after an id selects the
+//! operation, so paths are parsed from their end.
 
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
 use axum::http::header;
-use axum::response::IntoResponse;
+use axum::response::{IntoResponse, Response};
 use orch_marathon::api::id;
 use serde_json::json;
 
-use super::call::Call;
-use super::door::Door;
-use super::reply::{Answer, Failure, json};
+use super::call::MarathonCall;
+use super::listener::MarathonListener;
+use super::reply::{MarathonError, MarathonResult, json};
 use super::{apps, deployments, events, groups, info, pods, queue, tasks};
 use crate::api::guard::Caller;
 
@@ -20,29 +20,31 @@ pub(super) fn is_console(path: &str) -> bool {
     path == "/" || id::is_within(path, "/ui")
 }
 
-pub(super) async fn answer(
-    State(door): State<Arc<Door>>,
+pub(super) async fn dispatch(
+    State(listener): State<Arc<MarathonListener>>,
     caller: Caller,
     request: Request,
-) -> Answer {
+) -> MarathonResult {
     let method = request.method().clone();
     let method = if method == "HEAD" { "GET" } else { method.as_str() };
-    let call = Call::new(door, caller, request).await?;
+    let call = MarathonCall::new(listener, caller, request).await?;
     let path = call.path.clone();
     let segments: Vec<&str> = path.split('/').filter(|segment| !segment.is_empty()).collect();
     if call.is_dry_run() && method != "GET" && !segments.starts_with(&["v2", "groups"]) {
-        return Err(Failure::bad_request("dryRun is for /v2/groups only; nothing was changed"));
+        return Err(MarathonError::bad_request(
+            "dryRun is for /v2/groups only; nothing was changed",
+        ));
     }
     match (method, segments.as_slice()) {
         ("GET", [] | ["ui", ..]) => Ok(info::console(&call)),
-        ("GET", ["ping"]) => Ok(([(header::CACHE_CONTROL, "no-store")], "pong").into_response()),
+        ("GET", ["ping"]) => Ok(ping(&call)),
         ("GET", ["metrics"]) => info::metrics(call, false).await,
         ("GET", ["metrics", "prometheus"]) => info::metrics(call, true).await,
-        (_, ["v2", "apps", rest @ ..]) => of_apps(call, method, rest).await,
-        (_, ["v2", "groups", rest @ ..]) => of_groups(call, method, rest).await,
+        (_, ["v2", "apps", rest @ ..]) => route_apps(call, method, rest).await,
+        (_, ["v2", "groups", rest @ ..]) => route_groups(call, method, rest).await,
         (_, ["v2", "pods" | "pods::status", ..]) => {
             let rest = segments[1..].join("/");
-            of_pods(call, method, &rest["pods".len()..]).await
+            route_pods(call, method, &rest["pods".len()..]).await
         }
         ("GET", ["v2", "tasks"]) => tasks::list(call).await,
         ("POST", ["v2", "tasks", "delete"]) => tasks::kill_named(call).await,
@@ -55,21 +57,26 @@ pub(super) async fn answer(
         ("GET", ["v2", "leader"]) => info::leader(&call),
         ("DELETE", ["v2", "leader"]) => info::abdicate(call).await,
         ("GET", ["v2", "plugins"]) => Ok(json(&json!({ "plugins": [] }))),
-        (_, ["v2", "eventSubscriptions"]) => Err(Failure::not_found(
+        (_, ["v2", "eventSubscriptions"]) => Err(MarathonError::not_found(
             "event subscriptions were removed in Marathon 1.5; read /v2/events instead",
         )),
         (_, ["v2", "tasks" | "deployments" | "queue" | "events" | "info" | "leader"]) => {
-            Err(Failure::method_not_allowed())
+            Err(MarathonError::method_not_allowed())
         }
-        _ => Err(Failure::not_found(format!("URI not found: {path}"))),
+        _ => Err(MarathonError::not_found(format!("URI not found: {path}"))),
     }
+}
+
+fn ping(call: &MarathonCall) -> Response {
+    let body = if call.wants_json() { json(&"pong") } else { "pong".into_response() };
+    ([(header::CACHE_CONTROL, "no-store")], body).into_response()
 }
 
 fn joined(segments: &[&str]) -> String {
     id::absolute(&segments.join("/"), id::ROOT)
 }
 
-async fn of_apps(call: Call, method: &str, path: &[&str]) -> Answer {
+async fn route_apps(call: MarathonCall, method: &str, path: &[&str]) -> MarathonResult {
     let owned = |text: &&str| Some((*text).to_owned());
     match (method, path) {
         ("GET", []) => apps::list(call).await,
@@ -90,11 +97,11 @@ async fn of_apps(call: Call, method: &str, path: &[&str]) -> Answer {
         ("GET", id) => apps::read(call, joined(id)).await,
         ("PUT" | "PATCH", id) => apps::update(call, joined(id), method == "PUT").await,
         ("DELETE", id @ [_, ..]) => apps::delete(call, joined(id)).await,
-        _ => Err(Failure::method_not_allowed()),
+        _ => Err(MarathonError::method_not_allowed()),
     }
 }
 
-async fn of_groups(call: Call, method: &str, path: &[&str]) -> Answer {
+async fn route_groups(call: MarathonCall, method: &str, path: &[&str]) -> MarathonResult {
     match (method, path) {
         ("GET", [id @ .., "versions"]) => groups::versions(call, joined(id)).await,
         ("GET", [id @ .., "versions", version]) => {
@@ -109,11 +116,11 @@ async fn of_groups(call: Call, method: &str, path: &[&str]) -> Answer {
         ("PUT", id) => groups::update(call, joined(id)).await,
         ("PATCH", id) => groups::patch(call, joined(id)).await,
         ("DELETE", id) => groups::delete(call, joined(id)).await,
-        _ => Err(Failure::method_not_allowed()),
+        _ => Err(MarathonError::method_not_allowed()),
     }
 }
 
-async fn of_pods(call: Call, method: &str, path: &str) -> Answer {
+async fn route_pods(call: MarathonCall, method: &str, path: &str) -> MarathonResult {
     let (id, rest) = path.split_once("::").unwrap_or((path, ""));
     let id = Some(id::absolute(id, id::ROOT)).filter(|id| id != id::ROOT);
     let (what, one) =
@@ -126,7 +133,9 @@ async fn of_pods(call: Call, method: &str, path: &str) -> Answer {
         ("DELETE", Some(id), "", _) => pods::delete(call, id).await,
         ("GET", Some(id), "versions", version) => pods::versions(call, id, version).await,
         ("DELETE", Some(id), "instances", one) => pods::kill(call, id, one).await,
-        (_, _, "" | "status" | "versions" | "instances", _) => Err(Failure::method_not_allowed()),
-        _ => Err(Failure::not_found(format!("URI not found: {}", call.path))),
+        (_, _, "" | "status" | "versions" | "instances", _) => {
+            Err(MarathonError::method_not_allowed())
+        }
+        _ => Err(MarathonError::not_found(format!("URI not found: {}", call.path))),
     }
 }

@@ -1,5 +1,5 @@
-//! The routes of orch's own API that concern Marathon's: what an operator should know of it, and
-//! the definitions of migrated jobs.
+//! The routes of orch's own API that concern Marathon's: its status for operators, and the
+//! definitions of migrated jobs.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -7,26 +7,33 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use orch_marathon::api::{Form, Surroundings, id};
+use orch_marathon::api::{AppDocument, TranslationContext, id};
 
-use super::catalog::{Catalog, to};
+use super::catalog::{AppCatalog, job_permission};
 use crate::api::context::{Context, project};
 use crate::api::error::Problem;
-use crate::api::extract::{NoIdempotencyKey, NoParams, Params, Segment, SizedJsonBody};
+use crate::api::extract::{NoIdempotencyKey, NoParams, Params, PathParam, SizedJsonBody};
 use crate::api::guard::Caller;
+use crate::api::permissions::{Route, route};
 use crate::limits::API_PAGE_ROWS_MAX;
 use crate::model::access::{self, Permission, Verb};
-use crate::model::marathon::{Declaration, Kind};
+use crate::model::marathon::{Declaration, DefinitionKind};
 use crate::model::name::{JobId, JobName, ProjectName};
 use crate::model::time::Millis;
-use crate::state::marathon::{Declare, MarathonChange};
+use crate::state::marathon::{MarathonChange, VersionDeclaration};
 use crate::view::marathon::{AnonymousCaller, DeclareRequest, MarathonStatus};
 use crate::view::problem::ProblemDetails;
 use crate::view::query::{ConsistencyChoice, ProjectWrite};
 use crate::view::time::Time;
 
-/// A caller without a token is news for this long.
-const NEWS: Millis = Millis::from_secs(24 * 60 * 60);
+pub(crate) const ROUTES: &[Route] = &[
+    // It has only what its caller may read.
+    route!(read_marathon, Token),
+    route!(declare_job, Write, Job, Project),
+];
+
+/// How long a caller without a token is reported.
+const ANONYMOUS_NOTICE_PERIOD: Millis = Millis::from_secs(24 * 60 * 60);
 
 /// Callers of Marathon's API without a token, and jobs with fields that are not honoured.
 #[utoipa::path(
@@ -40,9 +47,11 @@ pub(crate) async fn read_marathon(
 ) -> Result<Json<MarathonStatus>, Problem> {
     let state = context.view(ConsistencyChoice::Stale).await?.state;
     let now = context.consensus.state_time();
-    let is_told = caller.may(Permission::new(Verb::Read, access::Kind::Server), None);
-    let calls =
-        state.marathon().anonymous().filter(|(_, call)| is_told && now.since(call.at) < NEWS);
+    let may_see_callers = caller.may(Permission::new(Verb::Read, access::Kind::Server), None);
+    let calls = state
+        .marathon()
+        .anonymous()
+        .filter(|(_, call)| may_see_callers && now.since(call.at) < ANONYMOUS_NOTICE_PERIOD);
     let mut anonymous: Vec<_> = calls
         .map(|(from, call)| AnonymousCaller {
             from: from.clone(),
@@ -54,10 +63,10 @@ pub(crate) async fn read_marathon(
     anonymous.sort_by_key(|one| std::cmp::Reverse(one.at));
     let unmet = state.jobs().filter(|(id, job)| {
         let has_some = job.current().marathon.as_ref().is_some_and(|known| !known.unmet.is_empty());
-        has_some && job.active() && caller.may(to(Verb::Read), Some(&id.project))
+        has_some && job.active() && caller.may(job_permission(Verb::Read), Some(&id.project))
     });
     let unmet =
-        unmet.take(API_PAGE_ROWS_MAX).map(|(id, _)| id.from_within(&ProjectName::default()));
+        unmet.take(API_PAGE_ROWS_MAX).map(|(id, _)| id.relative_to(&ProjectName::default()));
     Ok(Json(MarathonStatus { anonymous, unmet: unmet.collect() }))
 }
 
@@ -72,7 +81,7 @@ pub(crate) async fn read_marathon(
 pub(crate) async fn declare_job(
     State(context): State<Context>,
     caller: Caller,
-    Segment(name): Segment<JobName>,
+    PathParam(name): PathParam<JobName>,
     Params(query): Params<ProjectWrite>,
     NoIdempotencyKey: NoIdempotencyKey,
     SizedJsonBody(ask, bytes): SizedJsonBody<DeclareRequest>,
@@ -81,7 +90,7 @@ pub(crate) async fn declare_job(
     let (view, now) = (context.newest().await?, context.consensus.state_time());
     let declared = context
         .work
-        .parse(bytes, move || declare(&Catalog::new(&view.state, &caller, now), job, ask));
+        .parse(bytes, move || declare(&AppCatalog::new(&view.state, &caller, now), job, ask));
     if let Some(declare) = declared.await?? {
         context.propose(None, MarathonChange::Declare(declare).into()).await?;
     }
@@ -89,10 +98,10 @@ pub(crate) async fn declare_job(
 }
 
 fn declare(
-    catalog: &Catalog<'_>,
+    catalog: &AppCatalog<'_>,
     job: JobId,
     ask: DeclareRequest,
-) -> Result<Option<Declare>, Problem> {
+) -> Result<Option<VersionDeclaration>, Problem> {
     catalog.state.job(&job).ok_or_else(|| Problem::not_found("job", &job))?;
     let own = ask
         .definition
@@ -112,22 +121,27 @@ fn declare(
     let named =
         ask.definition.get("version").and_then(|version| version.as_str()?.parse::<Time>().ok());
     let version = named.map_or(app.version(), |named| named.0.min(app.version()));
-    let kind = if ask.definition.contains_key("containers") { Kind::Pod } else { Kind::App };
-    let form = Form::sent(app.id, kind, ask.definition, None, false);
-    let around = Surroundings { job: &job, version, needs: &BTreeSet::new(), jobs: &catalog.jobs };
+    let kind = if ask.definition.contains_key("containers") {
+        DefinitionKind::Pod
+    } else {
+        DefinitionKind::App
+    };
+    let form = AppDocument::from_request(app.id, kind, ask.definition, None, false);
+    let around =
+        TranslationContext { job: &job, version, needs: &BTreeSet::new(), jobs: &catalog.jobs };
     let unmet = form
         .translate(around)
         .map_err(|why| Problem::invalid(format!("definition: {}", why.body())))?
         .unmet;
     let declaration = Declaration {
         kind,
-        json: form.stored(),
+        json: form.to_stored(),
         version,
         configured_at: version,
         unmet,
         plan: None,
     };
-    Ok(Some(Declare {
+    Ok(Some(VersionDeclaration {
         if_version: app.job.current().version,
         job,
         declaration: Arc::new(declaration),

@@ -1,58 +1,59 @@
-//! [`Tree`], a group with all that is in it: now, or in an earlier version.
+//! [`GroupTree`], a group with all its members: now, or in an earlier version.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use orch_marathon::api::{id, is_app};
 use serde_json::{Map, Value, json};
 
-use super::call::Call;
-use super::catalog::{Catalog, instances_of};
-use super::reply::Failure;
-use super::show::{Embed, Out};
-use crate::model::marathon::{Former, Group, Kind};
+use super::call::MarathonCall;
+use super::catalog::{AppCatalog, instances_of};
+use super::render::{Embed, JsonWriter};
+use super::reply::MarathonError;
+use crate::model::marathon::{DefinitionKind, FormerVersion, Group};
 use crate::model::time::Timestamp;
-use crate::state::marathon::Record;
+use crate::state::marathon::PlanRecord;
 use crate::view::time::Time;
 
 /// What a caller sees of a group.
-pub(super) struct Tree<'c> {
-    catalog: &'c Catalog<'c>,
+pub(super) struct GroupTree<'c> {
+    catalog: &'c AppCatalog<'c>,
     root: String,
     /// Apps and pods, by id.
-    pub(super) members: BTreeMap<String, Former>,
-    /// The groups that are stored. Those of migrated apps and of other jobs exist by their members.
+    pub(super) members: BTreeMap<String, FormerVersion>,
+    /// The groups that are stored. Those of migrated apps and of other jobs are implied by their
+    /// members.
     pub(super) groups: BTreeMap<String, Group>,
     is_current: bool,
 }
 
 /// What is written of a group.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Parts {
+pub(super) struct GroupEmbed {
     apps: Option<Embed>,
     pods: bool,
     groups: bool,
 }
 
-impl Parts {
+impl GroupEmbed {
     /// Those that `embed` names; without it, all.
-    pub(super) fn asked(call: &Call) -> Self {
+    pub(super) fn from_request(call: &MarathonCall) -> Self {
         let has = |part: &str| {
             call.one("embed").is_none() || call.all("embed").any(|one| one.contains(part))
         };
-        let apps = has("group.apps").then(|| Embed::default().and_asked(call));
+        let apps = has("group.apps").then(|| Embed::default().with_requested(call));
         Self { apps, pods: has("group.pods"), groups: has("group.groups") }
     }
 }
 
 /// The ids that are directly in each group.
 #[derive(Default)]
-struct Children<'t> {
-    members: BTreeMap<&'t str, Vec<(&'t String, &'t Former)>>,
+struct GroupChildren<'t> {
+    members: BTreeMap<&'t str, Vec<(&'t String, &'t FormerVersion)>>,
     groups: BTreeMap<&'t str, BTreeSet<&'t str>>,
 }
 
-impl<'c> Tree<'c> {
-    pub(super) fn now(catalog: &'c Catalog<'c>, root: &str) -> Self {
+impl<'c> GroupTree<'c> {
+    pub(super) fn now(catalog: &'c AppCatalog<'c>, root: &str) -> Self {
         let members = catalog.within(root).map(|one| (one.id.to_owned(), one.current())).collect();
         let groups = catalog.state.marathon().groups();
         let groups =
@@ -61,15 +62,19 @@ impl<'c> Tree<'c> {
         Self { catalog, root: root.to_owned(), members, groups, is_current: true }
     }
 
-    /// As it was in a version: the plans since then are undone. Jobs that are no apps stay as they
-    /// are.
-    pub(super) fn at(catalog: &'c Catalog<'c>, root: &str, name: &str) -> Result<Self, Failure> {
-        let unknown = || Failure::unknown("Group", root, Some(name));
+    /// The tree in an earlier version: the plans since then are undone. Jobs that are not apps stay
+    /// as they are.
+    pub(super) fn at(
+        catalog: &'c AppCatalog<'c>,
+        root: &str,
+        name: &str,
+    ) -> Result<Self, MarathonError> {
+        let unknown = || MarathonError::unknown("Group", root, Some(name));
         let Time(version) = name.parse().map_err(|_| unknown())?;
         let mut tree = Self::now(catalog, root);
         let is_listed = tree.versions().contains(&Time(version));
         let mut number = catalog.state.marathon().last().0;
-        let later = |record: &&std::sync::Arc<Record>| record.plan.version > version;
+        let later = |record: &&std::sync::Arc<PlanRecord>| record.plan.version > version;
         for record in catalog.state.marathon().records().rev().take_while(later) {
             if record.plan.number != number {
                 return Err(unknown());
@@ -83,7 +88,7 @@ impl<'c> Tree<'c> {
         (is_whole && (is_listed || tree.version() == version)).then_some(tree).ok_or_else(unknown)
     }
 
-    fn undo(&mut self, record: &Record) {
+    fn undo(&mut self, record: &PlanRecord) {
         for (id, before) in record.before.iter().filter(|(id, _)| id::is_within(id, &self.root)) {
             match before {
                 Some(former) if !is_app(&former.spec, id) => {}
@@ -109,7 +114,7 @@ impl<'c> Tree<'c> {
 
     /// Its versions that are kept, the newest first.
     pub(super) fn versions(&self) -> Vec<Time> {
-        let concerns = |record: &&std::sync::Arc<Record>| {
+        let concerns = |record: &&std::sync::Arc<PlanRecord>| {
             let members = record.before.iter().map(|(id, _)| id);
             let mut all = members.chain(record.groups.iter().map(|(id, _)| id));
             all.any(|id| id::is_within(id, &self.root))
@@ -120,9 +125,8 @@ impl<'c> Tree<'c> {
         all.into_iter().rev().map(Time).collect()
     }
 
-    /// As JSON.
-    pub(super) fn written(&self, parts: Parts) -> Vec<u8> {
-        let mut children = Children::default();
+    pub(super) fn to_json(&self, parts: GroupEmbed) -> Vec<u8> {
+        let mut children = GroupChildren::default();
         for member in &self.members {
             children
                 .members
@@ -137,13 +141,19 @@ impl<'c> Tree<'c> {
                 children.groups.entry(parent).or_default().insert(child);
             }
         }
-        let mut out = Out::default();
+        let mut out = JsonWriter::default();
         self.write(&mut out, &self.root, &children, parts);
         out.0
     }
 
     /// Returns the group's version.
-    fn write(&self, out: &mut Out, id: &str, children: &Children<'_>, parts: Parts) -> Timestamp {
+    fn write(
+        &self,
+        out: &mut JsonWriter,
+        id: &str,
+        children: &GroupChildren<'_>,
+        parts: GroupEmbed,
+    ) -> Timestamp {
         let own = self.groups.get(id);
         let mut fields: Map<String, Value> =
             own.and_then(|own| serde_json::from_str(&own.json).ok()).unwrap_or_default();
@@ -153,10 +163,12 @@ impl<'c> Tree<'c> {
         out.0.pop();
         let members = children.members.get(id).map_or(&[][..], Vec::as_slice);
         let of = |kind| members.iter().filter(move |(_, one)| one.declaration.kind == kind);
-        for (kind, embed) in [(Kind::App, parts.apps), (Kind::Pod, parts.pods.then(Embed::default))]
-        {
+        for (kind, embed) in [
+            (DefinitionKind::App, parts.apps),
+            (DefinitionKind::Pod, parts.pods.then(Embed::default)),
+        ] {
             let Some(embed) = embed else { continue };
-            out.raw(&format!(",\"{}s\":", kind.word()));
+            out.raw(&format!(",\"{}s\":", kind.as_str()));
             out.list(of(kind), |out, (id, one)| {
                 match self.catalog.any(id).filter(|_| self.is_current) {
                     Some(entry) => out.entry(self.catalog, &entry, embed),

@@ -10,13 +10,14 @@ use axum::http::StatusCode;
 
 use crate::api::context::Context;
 use crate::api::error::Problem;
-use crate::api::extract::{IdempotencyKey, NoParams, Params, Segment, SizedJsonBody};
+use crate::api::extract::{IdempotencyKey, NoParams, Params, PathParam, SizedJsonBody};
 use crate::api::from_state::project;
 use crate::api::guard::Caller;
+use crate::api::permissions::{Route, route};
 use crate::limits::PLACEMENT_RULES_MAX;
 use crate::model::access::{Kind, Permission, Role, Verb};
 use crate::model::name::ProjectName;
-use crate::model::project::Edit;
+use crate::model::project::SettingsPatch;
 use crate::model::quota::{Measure, QuotaEdit};
 use crate::state::Command;
 use crate::state::format::SECOND;
@@ -25,13 +26,22 @@ use crate::view::problem::ProblemDetails;
 use crate::view::project::{Amount, DeleteProject, PauseProject, ProjectRequest, ProjectRow};
 use crate::view::query::WriteHeaders;
 
-pub(super) fn parsed<T: FromStr<Err: Display>>(field: &str, text: &str) -> Result<T, Problem> {
+pub(crate) const ROUTES: &[Route] = &[
+    route!(create_project, Write, Project, Cluster),
+    route!(set_project, Write, Project, Cluster),
+    route!(start_project, Write, Project, Cluster),
+    route!(pause_project, Write, Project, Cluster),
+    route!(complete_project, Write, Project, Cluster),
+    route!(delete_project, Write, Project, Cluster),
+];
+
+pub(super) fn parse_field<T: FromStr<Err: Display>>(field: &str, text: &str) -> Result<T, Problem> {
     text.parse().map_err(|error| Problem::invalid(format!("{field}: {error}")))
 }
 
 fn amounts(field: &str, given: &BTreeMap<String, Option<Amount>>) -> Result<QuotaEdit, Problem> {
     let one = |(name, amount): (&String, &Option<Amount>)| {
-        let measure: Measure = parsed(field, name)?;
+        let measure: Measure = parse_field(field, name)?;
         let amount = amount.as_ref().map(|amount| match amount {
             Amount::Number(number) => measure.read(&number.to_string()),
             Amount::Text(text) => measure.read(text),
@@ -43,20 +53,25 @@ fn amounts(field: &str, given: &BTreeMap<String, Option<Amount>>) -> Result<Quot
     given.iter().map(one).collect()
 }
 
-/// The change that a request describes. Nobody gives a member more than they have themselves.
-fn edit(caller: &Caller, name: &ProjectName, ask: ProjectRequest) -> Result<Box<Edit>, Problem> {
+/// The change that a request describes. A caller can't give a member more permissions than it has.
+fn edit(
+    caller: &Caller,
+    name: &ProjectName,
+    ask: ProjectRequest,
+) -> Result<Box<SettingsPatch>, Problem> {
     let mut members = BTreeMap::new();
     for (token, role) in &ask.members {
         let field = format!("members.{token}");
-        let role: Option<Role> = role.as_deref().map(|role| parsed(&field, role)).transpose()?;
+        let role: Option<Role> =
+            role.as_deref().map(|role| parse_field(&field, role)).transpose()?;
         role.map_or(Ok(()), |role| caller.needs_role(role, name, &format!("member {token}")))?;
-        members.insert(parsed(&field, token)?, role);
+        members.insert(parse_field(&field, token)?, role);
     }
     // Each may compile a regular expression. One too many is enough for the state to refuse them.
     let nodes = ask.nodes.map(|rules| {
-        rules.iter().take(PLACEMENT_RULES_MAX + 1).map(|rule| parsed("nodes", rule)).collect()
+        rules.iter().take(PLACEMENT_RULES_MAX + 1).map(|rule| parse_field("nodes", rule)).collect()
     });
-    Ok(Box::new(Edit {
+    Ok(Box::new(SettingsPatch {
         description: ask.description,
         labels: ask.labels,
         members,
@@ -119,7 +134,7 @@ pub(crate) async fn create_project(
     IdempotencyKey(key): IdempotencyKey,
     SizedJsonBody(ask, bytes): SizedJsonBody<ProjectRequest>,
 ) -> Result<(StatusCode, Json<ProjectRow>), Problem> {
-    let name = parsed("name", ask.name.as_deref().unwrap_or_default())?;
+    let name = parse_field("name", ask.name.as_deref().unwrap_or_default())?;
     let (inactive, by) = (ask.inactive, caller.name().to_owned());
     let project = ProjectName::clone(&name);
     let edit = context.work.parse(bytes, move || edit(&caller, &project, ask)).await??;
@@ -136,7 +151,7 @@ pub(crate) async fn create_project(
 pub(crate) async fn set_project(
     State(context): State<Context>,
     caller: Caller,
-    Segment(name): Segment<ProjectName>,
+    PathParam(name): PathParam<ProjectName>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
     SizedJsonBody(ask, bytes): SizedJsonBody<ProjectRequest>,
@@ -157,7 +172,7 @@ pub(crate) async fn set_project(
 )]
 pub(crate) async fn start_project(
     State(context): State<Context>,
-    Segment(name): Segment<ProjectName>,
+    PathParam(name): PathParam<ProjectName>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<Json<ProjectRow>, Problem> {
@@ -172,7 +187,7 @@ pub(crate) async fn start_project(
 )]
 pub(crate) async fn pause_project(
     State(context): State<Context>,
-    Segment(name): Segment<ProjectName>,
+    PathParam(name): PathParam<ProjectName>,
     Params(PauseProject { stop }): Params<PauseProject>,
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<Json<ProjectRow>, Problem> {
@@ -187,7 +202,7 @@ pub(crate) async fn pause_project(
 )]
 pub(crate) async fn complete_project(
     State(context): State<Context>,
-    Segment(name): Segment<ProjectName>,
+    PathParam(name): PathParam<ProjectName>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<Json<ProjectRow>, Problem> {
@@ -202,7 +217,7 @@ pub(crate) async fn complete_project(
 )]
 pub(crate) async fn delete_project(
     State(context): State<Context>,
-    Segment(project): Segment<ProjectName>,
+    PathParam(project): PathParam<ProjectName>,
     Params(DeleteProject { cascade }): Params<DeleteProject>,
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<StatusCode, Problem> {

@@ -3,28 +3,32 @@
 use axum::Json;
 use axum::extract::State;
 
-use super::change::parsed;
+use super::change::parse_field;
 use crate::api::context::{Context, Indexed, blocking};
 use crate::api::error::Problem;
-use crate::api::extract::{IdempotencyKey, JsonBody, NoParams, Params, Segment};
+use crate::api::extract::{IdempotencyKey, JsonBody, NoParams, Params, PathParam};
 use crate::api::from_state::ownership;
 use crate::api::guard::Caller;
 use crate::api::page;
+use crate::api::permissions::{Route, route};
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::name::{JobId, ProjectName};
 use crate::model::ownership::{ClusterName, NameKind};
 use crate::state::Command;
-use crate::state::ownership::{NameAction, Sharing};
+use crate::state::ownership::{NameAction, SharedWith};
 use crate::state::projects::ProjectChange;
 use crate::view::Page;
 use crate::view::problem::ProblemDetails;
 use crate::view::project::{ALL_PROJECTS, ExceptionRow, NameRequest, NameRow};
 use crate::view::query::{List, WriteHeaders};
 
+pub(crate) const ROUTES: &[Route] =
+    &[route!(change_name, Write, Project, Cluster), route!(list_exceptions, Read, Project, Body)];
+
 fn action(ask: &NameRequest) -> Result<NameAction, Problem> {
     let with = ask.with.as_deref().map(|with| match with {
-        ALL_PROJECTS => Ok(Sharing::All),
-        project => parsed("with", project).map(Sharing::Project),
+        ALL_PROJECTS => Ok(SharedWith::All),
+        project => parse_field("with", project).map(SharedWith::Project),
     });
     match (ask.action.as_str(), with.transpose()?) {
         ("claim", None) => Ok(NameAction::Claim),
@@ -49,12 +53,12 @@ fn action(ask: &NameRequest) -> Result<NameAction, Problem> {
 )]
 pub(crate) async fn change_name(
     State(context): State<Context>,
-    Segment(project): Segment<ProjectName>,
+    PathParam(project): PathParam<ProjectName>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
     JsonBody(ask): JsonBody<NameRequest>,
 ) -> Result<Json<NameRow>, Problem> {
-    let (action, kind) = (action(&ask)?, parsed("kind", &ask.kind)?);
+    let (action, kind) = (action(&ask)?, parse_field("kind", &ask.kind)?);
     let given = ClusterName::parse(kind, &ask.name);
     let given = given.map_err(|why| Problem::invalid(format!("name: {why}")))?;
     // A network can be named by its key in the project's job files.
@@ -81,7 +85,8 @@ pub(crate) async fn list_exceptions(
     caller: Caller,
     Params(query): Params<List>,
 ) -> Result<Indexed<Page<ExceptionRow>>, Problem> {
-    let ask: page::Ask<(JobId, usize)> = page::ask(query.limit, query.cursor.as_deref())?;
+    let ask: page::PageRequest<(JobId, usize)> =
+        page::parse_request(query.limit, query.cursor.as_deref())?;
     let view = context.view(query.consistency).await?;
     blocking(&context, move || {
         let (state, read) = (&*view.state, Permission::new(Verb::Read, Kind::Project));

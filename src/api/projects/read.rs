@@ -4,16 +4,20 @@ use axum::extract::State;
 
 use crate::api::context::{Context, Indexed, blocking};
 use crate::api::error::Problem;
-use crate::api::extract::{Params, Segment};
+use crate::api::extract::{Params, PathParam};
 use crate::api::from_state::project;
 use crate::api::guard::Caller;
 use crate::api::page;
+use crate::api::permissions::{Route, route};
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::name::ProjectName;
 use crate::view::Page;
 use crate::view::problem::ProblemDetails;
 use crate::view::project::{ProjectRow, ProjectStatus};
 use crate::view::query::{List, Read};
+
+pub(crate) const ROUTES: &[Route] =
+    &[route!(list_projects, Read, Project, Body), route!(read_project, Read, Project, Named)];
 
 /// The projects that the caller may see, by name.
 #[utoipa::path(
@@ -25,7 +29,8 @@ pub(crate) async fn list_projects(
     caller: Caller,
     Params(query): Params<List>,
 ) -> Result<Indexed<Page<ProjectRow>>, Problem> {
-    let ask: page::Ask<ProjectName> = page::ask(query.limit, query.cursor.as_deref())?;
+    let ask: page::PageRequest<ProjectName> =
+        page::parse_request(query.limit, query.cursor.as_deref())?;
     let view = context.view(query.consistency).await?;
     blocking(&context, move || {
         let (state, capacity) = (&*view.state, view.state.capacity());
@@ -48,7 +53,7 @@ pub(crate) async fn list_projects(
 )]
 pub(crate) async fn read_project(
     State(context): State<Context>,
-    Segment(name): Segment<ProjectName>,
+    PathParam(name): PathParam<ProjectName>,
     Params(query): Params<Read>,
 ) -> Result<Indexed<ProjectStatus>, Problem> {
     let view = context.view(query.consistency).await?;

@@ -1,4 +1,4 @@
-//! What a project's jobs have reserved and used over time, from what was measured.
+//! What a project's jobs have reserved and used over time, from the metrics store.
 
 use std::collections::BTreeMap;
 
@@ -9,9 +9,10 @@ use axum::response::{IntoResponse, Response};
 
 use crate::api::context::Context;
 use crate::api::error::Problem;
-use crate::api::extract::{Params, Segment};
-use crate::api::history::ask::{history, millis, report};
-use crate::api::history::map::past;
+use crate::api::extract::{Params, PathParam};
+use crate::api::history::map::parse_past_time;
+use crate::api::history::reader::{history, millis, report};
+use crate::api::permissions::{Route, route};
 use crate::model::name::ProjectName;
 use crate::model::time::Millis;
 use crate::model::variable::{Layer, VariablePath};
@@ -21,22 +22,25 @@ use crate::state::State as ClusterState;
 use crate::view::problem::ProblemDetails;
 use crate::view::project::{Hours, Prices, ProjectUsage, ProjectUsageQuery};
 
+pub(crate) const ROUTES: &[Route] = &[route!(read_project_usage, Read, Project, Named)];
+
 const MONTH: Millis = Millis::from_secs(30 * 24 * 3600);
 const GIB: f64 = (1_u64 << 30) as f64;
 /// The hours that one measurement stands for.
-const POINT: f64 = GRID_MS as f64 / 3_600_000.0;
+const HOURS_PER_SAMPLE: f64 = GRID_MS as f64 / 3_600_000.0;
 
-/// A function over time, its metric, the factor that makes hours of it, and where those go.
-type Part = (&'static str, &'static str, f64, fn(&mut Hours) -> &mut f64);
+/// A range function, its metric, the factor that converts the result to hours, and the field for
+/// it.
+type UsageComponent = (&'static str, &'static str, f64, fn(&mut Hours) -> &mut f64);
 
-const PARTS: [Part; 5] = [
-    ("sum_over_time", RESERVED_CPU, POINT, |of| &mut of.core_hours),
+const COMPONENTS: [UsageComponent; 5] = [
+    ("sum_over_time", RESERVED_CPU, HOURS_PER_SAMPLE, |of| &mut of.core_hours),
     ("increase", "container_cpu_usage_seconds_total", 1.0 / 3600.0, |of| &mut of.core_hours_used),
-    ("sum_over_time", RESERVED_MEMORY, POINT / GIB, |of| &mut of.memory_gib_hours),
-    ("sum_over_time", "container_memory_working_set_bytes", POINT / GIB, |of| {
+    ("sum_over_time", RESERVED_MEMORY, HOURS_PER_SAMPLE / GIB, |of| &mut of.memory_gib_hours),
+    ("sum_over_time", "container_memory_working_set_bytes", HOURS_PER_SAMPLE / GIB, |of| {
         &mut of.memory_gib_hours_used
     }),
-    ("sum_over_time", RESERVED_GPUS, POINT, |of| &mut of.gpu_hours),
+    ("sum_over_time", RESERVED_GPUS, HOURS_PER_SAMPLE, |of| &mut of.gpu_hours),
 ];
 
 /// Reads the value of `orch/prices`.
@@ -47,9 +51,10 @@ pub(crate) fn read_prices(value: &[u8]) -> Result<Prices, String> {
              \"currency\": \"EUR\"}}"
         )
     })?;
-    match prices.cpu.min(prices.memory).min(prices.gpu) < 0.0 {
-        true => Err("variable orch/prices: a price can't be negative".to_owned()),
-        false => Ok(prices),
+    if prices.cpu.min(prices.memory).min(prices.gpu) < 0.0 {
+        Err("variable orch/prices: a price can't be negative".to_owned())
+    } else {
+        Ok(prices)
     }
 }
 
@@ -65,18 +70,18 @@ fn prices(state: &ClusterState) -> Option<Prices> {
 )]
 pub(crate) async fn read_project_usage(
     State(context): State<Context>,
-    Segment(name): Segment<ProjectName>,
+    PathParam(name): PathParam<ProjectName>,
     Params(query): Params<ProjectUsageQuery>,
 ) -> Result<Response, Problem> {
     let now = context.clock.now();
-    let until = past(query.until.as_deref(), now, "until")?.unwrap_or(now);
-    let since = past(query.since.as_deref(), until, "since")?.unwrap_or(until - MONTH);
+    let until = parse_past_time(query.until.as_deref(), now, "until")?.unwrap_or(now);
+    let since = parse_past_time(query.since.as_deref(), until, "since")?.unwrap_or(until - MONTH);
     let state = context.newest().await?.state;
     let (history, only) = (history(&context)?, format!("{{{PROJECT}=\"{name}\"}}"));
     let length = until.since(since).0.max(1);
     let measured = report(&context, "the usage report", |mut reader| async move {
         let (mut jobs, mut total) = (BTreeMap::new(), Hours::default());
-        for (function, metric, factor, field) in PARTS {
+        for (function, metric, factor, field) in COMPONENTS {
             let text = format!("sum by ({JOB}) ({function}({metric}{only}[{length}ms]))");
             for (labels, value) in reader.at(&text, millis(until)).await? {
                 *field(jobs.entry(labels.get(JOB).to_owned()).or_default()) = value * factor;
@@ -90,7 +95,7 @@ pub(crate) async fn read_project_usage(
     if jobs.is_empty() && state.projects().get(&name).is_none() {
         return Err(Problem::not_found("project", name));
     }
-    if !history.is_on() {
+    if !history.is_enabled() {
         gaps.push("this server keeps no measurements".to_owned());
     }
     let prices = prices(&state);
@@ -101,8 +106,9 @@ pub(crate) async fn read_project_usage(
     }
     let (project, since, until) = (name.to_string(), since.into(), until.into());
     let usage = ProjectUsage { project, since, until, jobs, total, prices, gaps };
-    Ok(match query.csv {
-        true => ([(header::CONTENT_TYPE, "text/csv; charset=utf-8")], usage.csv()).into_response(),
-        false => Json(usage).into_response(),
+    Ok(if query.csv {
+        ([(header::CONTENT_TYPE, "text/csv; charset=utf-8")], usage.csv()).into_response()
+    } else {
+        Json(usage).into_response()
     })
 }

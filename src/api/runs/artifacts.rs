@@ -1,5 +1,5 @@
-//! `/v1/runs/{id}/artifacts`: lists and downloads the files that steps have kept. Any server
-//! answers, and reads from another one what it does not have.
+//! `/v1/runs/{id}/artifacts`: lists and downloads the artifacts of steps. Any server responds, and
+//! fetches those that it lacks from another one.
 
 use std::sync::Arc;
 
@@ -13,8 +13,9 @@ use futures::future::join_all;
 use super::read::in_project;
 use crate::api::context::{Context, Indexed};
 use crate::api::error::Problem;
-use crate::api::extract::{Params, Segment};
+use crate::api::extract::{Params, PathParam};
 use crate::api::page;
+use crate::api::permissions::{Route, route};
 use crate::api::view::Page;
 use crate::api::view::artifact::{
     ArtifactFile, ArtifactSet, CHECKSUM_HEADER, DownloadArtifacts, ListArtifacts,
@@ -24,10 +25,13 @@ use crate::limits::ARTIFACTS_LISTED_MAX;
 use crate::model::access::Digest;
 use crate::model::name::AllocId;
 use crate::model::run::{RunId, StepStatus};
-use crate::model::workflow::{Action, Step};
+use crate::model::workflow::{Step, StepAction};
 use crate::rpc::v1;
 use crate::server::{ArtifactError, ArtifactReader, Download};
 use crate::state::runs::{Cell, Run};
+
+pub(crate) const ROUTES: &[Route] =
+    &[route!(list_artifacts, Logs, Job, Project), route!(download_artifacts, Logs, Job, Project)];
 
 /// Cells whose files are listed at the same time.
 const CONCURRENT_LISTS: usize = 8;
@@ -36,7 +40,7 @@ const CELLS_PER_PAGE: usize = 200;
 
 /// The last attempt at a cell, which has ended.
 #[derive(Debug)]
-struct Source {
+struct ArtifactSource {
     /// The step's index and the cell: the cursor.
     key: (usize, u32),
     step: String,
@@ -47,7 +51,7 @@ struct Source {
     is_stored: bool,
 }
 
-impl Source {
+impl ArtifactSource {
     fn new(key: (usize, u32), step: &Step, cell: &Cell) -> Option<Self> {
         let alloc = *cell.allocs.first().filter(|_| cell.status != StepStatus::Running)?;
         let number = (!step.matrix.is_empty()).then_some(key.1);
@@ -60,7 +64,7 @@ impl Source {
         })
     }
 
-    /// None if the attempt has just not stored any.
+    /// None if the attempt simply stored no artifacts.
     fn problem(&self, run: &RunId, error: ArtifactError) -> Option<Problem> {
         let (step, label) = (&self.step, label(&self.step, self.cell));
         let subject = format!("the artifacts of step {label} of {run}");
@@ -106,7 +110,7 @@ fn not_found(detail: String) -> Problem {
 }
 
 fn keeps_artifacts(step: &Step) -> bool {
-    matches!(&step.action, Action::Task(task) if !task.artifacts.is_empty())
+    matches!(&step.action, StepAction::Task(task) if !task.artifacts.is_empty())
 }
 
 /// The index of a step with `artifacts`.
@@ -140,11 +144,12 @@ fn reader(context: &Context, id: &RunId) -> Result<ArtifactReader, Problem> {
 )]
 pub(crate) async fn list_artifacts(
     State(context): State<Context>,
-    Segment(id): Segment<RunId>,
+    PathParam(id): PathParam<RunId>,
     Params(query): Params<ListArtifacts>,
 ) -> Result<Indexed<Page<ArtifactSet>>, Problem> {
     let id = in_project(id, query.project.as_deref())?;
-    let ask: page::Ask<(usize, u32)> = page::ask(query.limit, query.cursor.as_deref())?;
+    let ask: page::PageRequest<(usize, u32)> =
+        page::parse_request(query.limit, query.cursor.as_deref())?;
     let view = context.view(query.consistency).await?;
     let run = find_run(&view.state, &id)?;
     let only = query.step.as_deref().map(|name| find_step(&run, name)).transpose()?;
@@ -171,7 +176,12 @@ pub(crate) async fn list_artifacts(
 }
 
 /// Up to `max` attempts that may have artifacts, in the order of the job file.
-fn sources(run: &Run, only: Option<usize>, after: Option<(usize, u32)>, max: usize) -> Vec<Source> {
+fn sources(
+    run: &Run,
+    only: Option<usize>,
+    after: Option<(usize, u32)>,
+    max: usize,
+) -> Vec<ArtifactSource> {
     let steps = run.workflow.steps.iter().zip(&run.steps).enumerate();
     let steps =
         steps.filter(|(i, (step, _))| keeps_artifacts(step) && only.is_none_or(|only| only == *i));
@@ -179,7 +189,7 @@ fn sources(run: &Run, only: Option<usize>, after: Option<(usize, u32)>, max: usi
         state.cells.iter().map(move |(number, cell)| ((i, *number), step, cell))
     });
     let cells = cells.filter(|(key, ..)| Some(*key) > after);
-    cells.filter_map(|(key, step, cell)| Source::new(key, step, cell)).take(max).collect()
+    cells.filter_map(|(key, step, cell)| ArtifactSource::new(key, step, cell)).take(max).collect()
 }
 
 /// Downloads the artifacts of a step or cell as a tar archive, with its checksum in the header
@@ -191,7 +201,7 @@ fn sources(run: &Run, only: Option<usize>, after: Option<(usize, u32)>, max: usi
 )]
 pub(crate) async fn download_artifacts(
     State(context): State<Context>,
-    Segment(id): Segment<RunId>,
+    PathParam(id): PathParam<RunId>,
     Params(query): Params<DownloadArtifacts>,
 ) -> Result<Response, Problem> {
     let id = in_project(id, query.project.as_deref())?;
@@ -208,7 +218,8 @@ pub(crate) async fn download_artifacts(
     };
     let number = query.cell.unwrap_or_default();
     let cell = run.steps[index].cells.get(&number);
-    let source = cell.and_then(|cell| Source::new((index, number), step, cell)).ok_or_else(none)?;
+    let source =
+        cell.and_then(|cell| ArtifactSource::new((index, number), step, cell)).ok_or_else(none)?;
     let slot = context.stream_slot()?;
     let is_archive = query.path.is_none();
     let download = reader(&context, &id)?.read(source.alloc, query.path.clone()).await;

@@ -11,10 +11,11 @@ use super::read::in_project;
 use crate::api::context::{Context, Indexed, project};
 use crate::api::error::Problem;
 use crate::api::extract::{
-    IdempotencyKey, JsonBody, OptionalJsonBody, Params, Segment, SizedJsonBody,
+    IdempotencyKey, JsonBody, OptionalJsonBody, Params, PathParam, SizedJsonBody,
 };
 use crate::api::from_state::run;
 use crate::api::guard::Caller;
+use crate::api::permissions::{Route, route};
 use crate::api::view::problem::ProblemDetails;
 use crate::api::view::query::{ProjectWrite, WriteHeaders};
 use crate::api::view::run::{
@@ -24,10 +25,17 @@ use crate::model::access::{self, Permission, Role};
 use crate::model::expression::Value;
 use crate::model::name::{JobId, JobName};
 use crate::model::run::RunId;
-use crate::model::workflow::{Action, Awaits};
+use crate::model::workflow::{GateCondition, StepAction};
 use crate::state::format::THIRD;
-use crate::state::runs::{RunChange, Selection, Verb};
+use crate::state::runs::{RunChange, RunSelection, RunVerb};
 use crate::state::{Command, Reply};
+
+pub(crate) const ROUTES: &[Route] = &[
+    route!(start_run, Control, Job, Body),
+    route!(control_runs, Control, Job, Body),
+    route!(answer_run, Control, Job, Project),
+    route!(retry_run, Control, Job, Project),
+];
 
 /// Reads values from JSON.
 pub(super) fn values(json: BTreeMap<String, Any>) -> Result<BTreeMap<String, Value>, Problem> {
@@ -57,7 +65,7 @@ pub(super) async fn start(
     Ok(Some(Indexed(view.applied_index, row)))
 }
 
-/// What starting and steering runs needs, for the workflow in the body.
+/// The permission to start and control runs, for the workflow in the body.
 const CONTROL: Permission = Permission::new(access::Verb::Control, access::Kind::Job);
 
 /// Starts a run of a workflow. Its inputs are checked first.
@@ -102,10 +110,12 @@ pub(crate) async fn control_runs(
             return Err(Problem::invalid("now: applies to cancel only; remove it"));
         }
         // Format 2 has no cleanup.
-        "cancel" if ask.now && context.newest().await?.state.format() >= THIRD => Verb::CancelNow,
-        "pause" => Verb::Pause,
-        "resume" => Verb::Resume,
-        "cancel" => Verb::Cancel,
+        "cancel" if ask.now && context.newest().await?.state.format() >= THIRD => {
+            RunVerb::CancelNow
+        }
+        "pause" => RunVerb::Pause,
+        "resume" => RunVerb::Resume,
+        "cancel" => RunVerb::Cancel,
         other => {
             let detail = format!("action: unknown value {other:?}; use pause, resume or cancel");
             return Err(Problem::invalid(detail));
@@ -118,7 +128,7 @@ pub(crate) async fn control_runs(
     }
     let project = project(query.project.as_deref())?;
     caller.needs_on(CONTROL, Some(&project), job.as_ref().map(JobName::as_str))?;
-    let of = Selection { project, job, run: ask.run };
+    let of = RunSelection { project, job, run: ask.run };
     let change = RunChange::Control { of, verb, by: caller.name().to_owned() };
     match context.propose(key, Command::ChangeRuns(Box::new(change))).await?.reply {
         Reply::Runs { changed } => Ok(Json(RunsChanged { changed })),
@@ -126,7 +136,7 @@ pub(crate) async fn control_runs(
     }
 }
 
-async fn shown(context: &Context, id: &RunId) -> Result<Indexed<RunStatus>, Problem> {
+async fn read_status(context: &Context, id: &RunId) -> Result<Indexed<RunStatus>, Problem> {
     let view = context.newest().await?;
     let known = view.state.runs().get(id).ok_or_else(|| Problem::not_found("run", id))?;
     Ok(Indexed(view.applied_index, run::status(&view.state, context.clock.now(), known)))
@@ -142,7 +152,7 @@ async fn shown(context: &Context, id: &RunId) -> Result<Indexed<RunStatus>, Prob
 pub(crate) async fn answer_run(
     State(context): State<Context>,
     caller: Caller,
-    Segment(id): Segment<RunId>,
+    PathParam(id): PathParam<RunId>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
     SizedJsonBody(ask, bytes): SizedJsonBody<AnswerRequest>,
@@ -151,15 +161,15 @@ pub(crate) async fn answer_run(
     let view = context.newest().await?;
     let known = view.state.runs().get(&run);
     let step = known.and_then(|known| known.workflow.step(&ask.step)).map(|(_, step)| &step.action);
-    if let Some(Action::Gate(gate)) = step
-        && let Awaits::Approve { from, .. } = &gate.awaits
+    if let Some(StepAction::Gate(gate)) = step
+        && let GateCondition::Approve { from, .. } = &gate.awaits
         && let Some(token) = caller.token()?
     {
         let roles = caller.roles_in(&run.job.project);
         let is_named = |name: &str| token.holder.is_none() && name == token.name.as_str();
         let may = |name: &str| is_named(name) || roles.contains(&name);
         if !from.is_empty()
-            && !roles.contains(&Role::Admin.word())
+            && !roles.contains(&Role::Admin.as_str())
             && !from.iter().any(|name| may(name.as_str()))
         {
             let from: Vec<_> = from.iter().map(|name| name.as_str()).collect();
@@ -180,7 +190,7 @@ pub(crate) async fn answer_run(
         by: caller.name().to_owned(),
     };
     context.propose(key, Command::ChangeRuns(Box::new(change))).await?;
-    shown(&context, &run).await
+    read_status(&context, &run).await
 }
 
 /// Runs steps again, with all that need them: those that have failed, or from one on. What else has
@@ -194,7 +204,7 @@ pub(crate) async fn answer_run(
 pub(crate) async fn retry_run(
     State(context): State<Context>,
     caller: Caller,
-    Segment(id): Segment<RunId>,
+    PathParam(id): PathParam<RunId>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
     OptionalJsonBody(ask): OptionalJsonBody<RetryRequest>,
@@ -203,5 +213,5 @@ pub(crate) async fn retry_run(
     let by = caller.name().to_owned();
     let change = RunChange::Retry { run: run.clone(), from: ask.from, by };
     context.propose(key, Command::ChangeRuns(Box::new(change))).await?;
-    shown(&context, &run).await
+    read_status(&context, &run).await
 }

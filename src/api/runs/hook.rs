@@ -1,4 +1,4 @@
-//! Webhooks: programs outside start runs with a secret that is good for one workflow.
+//! Webhooks: external programs start runs with a secret that is valid for one workflow.
 
 use std::collections::BTreeMap;
 
@@ -11,19 +11,27 @@ use axum::response::{IntoResponse as _, Response};
 use super::change::start;
 use crate::api::context::{Context, project};
 use crate::api::error::Problem;
-use crate::api::extract::{IdempotencyKey, Params, Segment, body_within};
+use crate::api::extract::{IdempotencyKey, Params, PathParam, body_within};
 use crate::api::guard::bearer;
+use crate::api::permissions::{Route, route};
 use crate::api::view::problem::ProblemDetails;
 use crate::api::view::query::{ProjectWrite, WriteHeaders};
 use crate::api::view::run::{HookCreated, RunRow, RunSkipped};
 use crate::auth::secret::{api_secret, digest};
 use crate::limits::{CHECK_WORK_MS, WEBHOOK_BODY_BYTES_MAX};
-use crate::model::expression::{Metered, Value, text};
+use crate::model::expression::{MeteredScope, Value, text};
 use crate::model::name::{JobId, JobName, ProjectName};
-use crate::model::work::{MILLISECOND, Meter};
+use crate::model::work::{MILLISECOND, WorkMeter};
 use crate::model::workflow::Trigger;
 use crate::state::Command;
-use crate::state::runs::{Hook, RunChange, SKIPPED};
+use crate::state::runs::{HookSecret, RunChange, SKIPPED};
+
+pub(crate) const ROUTES: &[Route] = &[
+    route!(create_hook, Write, Job, Project),
+    route!(remove_hook, Write, Job, Project),
+    // It checks a secret of its own.
+    route!(call_hook, Tls),
+];
 
 /// Creates the secret with which programs start runs of a workflow. An earlier one ends.
 #[utoipa::path(
@@ -33,7 +41,7 @@ use crate::state::runs::{Hook, RunChange, SKIPPED};
 )]
 pub(crate) async fn create_hook(
     State(context): State<Context>,
-    Segment(name): Segment<JobName>,
+    PathParam(name): PathParam<JobName>,
     Params(query): Params<ProjectWrite>,
 ) -> Result<(StatusCode, Json<HookCreated>), Problem> {
     let job = JobId { project: project(query.project.as_deref())?, name };
@@ -43,12 +51,13 @@ pub(crate) async fn create_hook(
         Some(security) => security.signer.seal_hook(secret.as_bytes()).map_err(random)?,
         None => Vec::new(),
     };
-    let hook = Hook { digest: digest(secret.as_bytes()), sealed, at: Default::default() };
+    let hook = HookSecret { digest: digest(secret.as_bytes()), sealed, at: Default::default() };
     let change = RunChange::Hook { job: job.clone(), hook: Some(hook) };
     context.propose(None, Command::ChangeRuns(Box::new(change))).await?;
-    let of_project = match job.project == ProjectName::default() {
-        true => String::new(),
-        false => format!("?project={}", job.project),
+    let of_project = if job.project == ProjectName::default() {
+        String::new()
+    } else {
+        format!("?project={}", job.project)
     };
     let path = format!("/v1/hooks/{}{of_project}", job.name);
     Ok((StatusCode::CREATED, Json(HookCreated { path, secret })))
@@ -62,7 +71,7 @@ pub(crate) async fn create_hook(
 )]
 pub(crate) async fn remove_hook(
     State(context): State<Context>,
-    Segment(name): Segment<JobName>,
+    PathParam(name): PathParam<JobName>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<StatusCode, Problem> {
@@ -72,9 +81,14 @@ pub(crate) async fn remove_hook(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Whether a request proves that it knows the secret: by naming it, or by signing the body with it, as
-/// GitHub does.
-fn knows(context: &Context, hook: &Hook, headers: &HeaderMap, body: &[u8]) -> bool {
+/// Whether a request has the secret: either directly, or as a signature of the body, as GitHub
+/// sends it.
+fn is_authenticated(
+    context: &Context,
+    hook: &HookSecret,
+    headers: &HeaderMap,
+    body: &[u8],
+) -> bool {
     let named = headers.get(header::AUTHORIZATION).and_then(|value| bearer(value.as_bytes()));
     let named = named.or_else(|| headers.get("x-gitlab-token").map(|value| value.as_bytes()));
     if let Some(secret) = named {
@@ -85,7 +99,7 @@ fn knows(context: &Context, hook: &Hook, headers: &HeaderMap, body: &[u8]) -> bo
     let signature = signature.and_then(|text| text.strip_prefix("sha256="));
     match (signature, &context.security) {
         (Some(signature), Some(security)) => {
-            security.signer.has_signed(&hook.sealed, body, signature)
+            security.signer.verify_hook_signature(&hook.sealed, body, signature)
         }
         _ => false,
     }
@@ -102,7 +116,7 @@ fn knows(context: &Context, hook: &Hook, headers: &HeaderMap, body: &[u8]) -> bo
 )]
 pub(crate) async fn call_hook(
     State(context): State<Context>,
-    Segment(name): Segment<JobName>,
+    PathParam(name): PathParam<JobName>,
     Params(query): Params<ProjectWrite>,
     IdempotencyKey(key): IdempotencyKey,
     headers: HeaderMap,
@@ -112,9 +126,9 @@ pub(crate) async fn call_hook(
     let body = body_within(body, WEBHOOK_BODY_BYTES_MAX).await?;
     let id = JobId { project: project(query.project.as_deref())?, name };
     let view = context.newest().await?;
-    let hook = view.state.runs().of_job(&id).and_then(|of_job| of_job.hook.clone());
-    // The same answer for all, so that nobody learns which workflows there are.
-    if !hook.is_some_and(|hook| knows(&context, &hook, &headers, &body)) {
+    let hook = view.state.runs().workflow_state(&id).and_then(|of_job| of_job.hook.clone());
+    // One answer for both cases, so that it does not reveal which workflows exist.
+    if !hook.is_some_and(|hook| is_authenticated(&context, &hook, &headers, &body)) {
         let detail = "unknown workflow or secret; orch runs hook JOB makes a new one";
         return Err(Problem::new(StatusCode::UNAUTHORIZED, "unauthenticated", detail));
     }
@@ -127,9 +141,9 @@ pub(crate) async fn call_hook(
     };
     let inputs = context.work.parse(body.len(), move || inputs(&trigger, &body)).await??;
     // The body may be large, and is not needed any more.
-    let told = BTreeMap::from([("kind".to_owned(), "webhook".into())]);
+    let trigger_values = BTreeMap::from([("kind".to_owned(), "webhook".into())]);
     let skipped = || RunSkipped { state: "skipped".to_owned(), message: SKIPPED.to_owned() };
-    Ok(match start(&context, key, id, inputs, told, "webhook".to_owned()).await? {
+    Ok(match start(&context, key, id, inputs, trigger_values, "webhook".to_owned()).await? {
         Some(row) => (StatusCode::CREATED, row).into_response(),
         None => Json(skipped()).into_response(),
     })
@@ -137,16 +151,17 @@ pub(crate) async fn call_hook(
 
 /// The inputs that a trigger makes of a body.
 fn inputs(trigger: &Trigger, body: &[u8]) -> Result<BTreeMap<String, Value>, Problem> {
-    let body: Value = match body.is_empty() {
-        true => Value::Null,
-        false => serde_json::from_slice(body).map_err(|error| {
-            Problem::bad_request(format!("the body is not valid JSON: {error}"))
-        })?,
+    let body: Value = if body.is_empty() {
+        Value::Null
+    } else {
+        serde_json::from_slice(body)
+            .map_err(|error| Problem::bad_request(format!("the body is not valid JSON: {error}")))?
     };
-    let told = BTreeMap::from([("kind".to_owned(), "webhook".into()), ("body".to_owned(), body)]);
-    let scope = BTreeMap::from([("trigger".to_owned(), Value::Map(told))]);
-    let meter = Meter::new(CHECK_WORK_MS * MILLISECOND);
-    let scope = Metered(&scope, &meter);
+    let trigger_values =
+        BTreeMap::from([("kind".to_owned(), "webhook".into()), ("body".to_owned(), body)]);
+    let scope = BTreeMap::from([("trigger".to_owned(), Value::Map(trigger_values))]);
+    let meter = WorkMeter::new(CHECK_WORK_MS * MILLISECOND);
+    let scope = MeteredScope(&scope, &meter);
     let value = |(name, value): (&String, &Value)| match text::fill_value(value, &scope) {
         Ok(value) => Ok((name.clone(), value)),
         Err(error) => Err(Problem::invalid(format!("input {name} {error}"))),

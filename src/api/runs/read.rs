@@ -4,10 +4,11 @@ use axum::extract::State;
 
 use crate::api::context::{Context, Indexed, blocking, project};
 use crate::api::error::Problem;
-use crate::api::extract::{Params, Segment};
+use crate::api::extract::{Params, PathParam};
 use crate::api::from_state::run;
-use crate::api::guard::Listed;
+use crate::api::guard::ProjectScope;
 use crate::api::page;
+use crate::api::permissions::{Route, route};
 use crate::api::view::Page;
 use crate::api::view::problem::ProblemDetails;
 use crate::api::view::query::{ListRuns, ProjectRead};
@@ -16,21 +17,28 @@ use crate::model::name::{JobId, JobName};
 use crate::model::run::RunId;
 use crate::state::runs::Run;
 
+pub(crate) const ROUTES: &[Route] = &[
+    route!(list_runs, Read, Job, List),
+    route!(read_run, Read, Job, Project),
+    route!(read_ledger, Read, Job, Project),
+    route!(list_schedules, Read, Job, List),
+];
+
 /// Which runs or schedules are listed.
-struct Filter {
-    projects: Listed,
+struct RunFilter {
+    projects: ProjectScope,
     job: Option<JobName>,
 }
 
-impl Filter {
-    fn new(query: &ListRuns, listed: Listed) -> Result<Self, Problem> {
+impl RunFilter {
+    fn new(query: &ListRuns, listed: ProjectScope) -> Result<Self, Problem> {
         let job = query.job.as_deref().map(str::parse::<JobName>).transpose();
         let job = job.map_err(|error| Problem::invalid(format!("?job=: {error}")))?;
         Ok(Self { projects: listed.of_job(job.as_ref())?, job })
     }
 
-    fn wants(&self, id: &JobId) -> bool {
-        self.projects.has(&id.project) && self.job.as_ref().is_none_or(|job| id.name == *job)
+    fn matches(&self, id: &JobId) -> bool {
+        self.projects.includes(&id.project) && self.job.as_ref().is_none_or(|job| id.name == *job)
     }
 }
 
@@ -42,11 +50,12 @@ impl Filter {
 pub(crate) async fn list_runs(
     State(context): State<Context>,
     Params(query): Params<ListRuns>,
-    listed: Listed,
+    listed: ProjectScope,
 ) -> Result<Indexed<Page<RunRow>>, Problem> {
     // The time of the last one, and its ID.
-    let ask: page::Ask<(u64, RunId)> = page::ask(query.limit, query.cursor.as_deref())?;
-    let filter = Filter::new(&query, listed)?;
+    let ask: page::PageRequest<(u64, RunId)> =
+        page::parse_request(query.limit, query.cursor.as_deref())?;
+    let filter = RunFilter::new(&query, listed)?;
     let view = context.view(query.consistency).await?;
     let now = context.clock.now();
     blocking(&context, move || {
@@ -56,7 +65,7 @@ pub(crate) async fn list_runs(
             state.job(&id).ok_or_else(|| Problem::not_found("job", &id))?;
         }
         let key = |run: &Run| (run.created_at.0, run.id.clone());
-        let all = state.runs().all().filter(|run| filter.wants(&run.id.job));
+        let all = state.runs().all().filter(|run| filter.matches(&run.id.job));
         let all = all.filter(|run| !query.active || run.active());
         let mut found: Vec<_> =
             all.filter(|run| ask.after.as_ref().is_none_or(|after| key(run) < *after)).collect();
@@ -75,7 +84,7 @@ pub(crate) async fn list_runs(
 )]
 pub(crate) async fn read_run(
     State(context): State<Context>,
-    Segment(id): Segment<RunId>,
+    PathParam(id): PathParam<RunId>,
     Params(query): Params<ProjectRead>,
 ) -> Result<Indexed<RunStatus>, Problem> {
     let id = in_project(id, query.project.as_deref())?;
@@ -97,7 +106,7 @@ pub(crate) async fn read_run(
 )]
 pub(crate) async fn read_ledger(
     State(context): State<Context>,
-    Segment(id): Segment<RunId>,
+    PathParam(id): PathParam<RunId>,
     Params(query): Params<ProjectRead>,
 ) -> Result<Indexed<Ledger>, Problem> {
     let id = in_project(id, query.project.as_deref())?;
@@ -118,14 +127,15 @@ pub(crate) async fn read_ledger(
 pub(crate) async fn list_schedules(
     State(context): State<Context>,
     Params(query): Params<ListRuns>,
-    listed: Listed,
+    listed: ProjectScope,
 ) -> Result<Indexed<Page<ScheduleRow>>, Problem> {
-    let ask: page::Ask<(JobId, u16)> = page::ask(query.limit, query.cursor.as_deref())?;
-    let filter = Filter::new(&query, listed)?;
+    let ask: page::PageRequest<(JobId, u16)> =
+        page::parse_request(query.limit, query.cursor.as_deref())?;
+    let filter = RunFilter::new(&query, listed)?;
     let view = context.view(query.consistency).await?;
     let now = context.clock.now();
     blocking(&context, move || {
-        let jobs = view.state.jobs().filter(|(id, _)| filter.wants(id));
+        let jobs = view.state.jobs().filter(|(id, _)| filter.matches(id));
         let rows = jobs.flat_map(|(id, job)| {
             let rows = run::schedules(&view.state, now, id, job).into_iter().zip(0_u16..);
             rows.map(|(row, index)| ((id.clone(), index), row)).collect::<Vec<_>>()

@@ -1,4 +1,4 @@
-//! Revisions of a variable, the way back to one, and where a value comes from.
+//! Revisions of a variable, rollback to one, and where a value comes from.
 
 use std::collections::BTreeSet;
 
@@ -8,17 +8,24 @@ use axum::extract::State;
 use super::{change, layer};
 use crate::api::context::{Context, Indexed, blocking};
 use crate::api::error::Problem;
-use crate::api::extract::{IdempotencyKey, Params, Segment};
+use crate::api::extract::{IdempotencyKey, Params, PathParam};
 use crate::api::guard::Caller;
-use crate::model::configuration::{Paths, concerns};
+use crate::api::permissions::{Route, route};
+use crate::model::configuration::{PathSet, effect_on};
 use crate::model::expression::Value;
 use crate::model::variable::{Layer, Variable, VariablePath};
-use crate::model::work::Meter;
-use crate::state::variables::{VariableChange, VariableEdit, Variables};
+use crate::model::work::WorkMeter;
+use crate::state::variables::{VariableChange, VariableEdit, VariableTable};
 use crate::view::Page;
 use crate::view::problem::ProblemDetails;
 use crate::view::query::{ReadVariable, RollbackVariable, WriteHeaders};
 use crate::view::variable::{Explanation, Revision, Source};
+
+pub(crate) const ROUTES: &[Route] = &[
+    route!(read_history, Read, Variable, Project),
+    route!(roll_back, Write, Variable, Project),
+    route!(explain, Read, Variable, Project),
+];
 
 fn revision(one: &Variable) -> Revision {
     Revision {
@@ -39,7 +46,7 @@ fn revision(one: &Variable) -> Revision {
 )]
 pub(crate) async fn read_history(
     State(context): State<Context>,
-    Segment(path): Segment<VariablePath>,
+    PathParam(path): PathParam<VariablePath>,
     Params(query): Params<ReadVariable>,
 ) -> Result<Indexed<Page<Revision>>, Problem> {
     let key = (layer(query.project.as_deref(), query.job.as_deref(), query.cluster)?, path);
@@ -59,7 +66,7 @@ pub(crate) async fn read_history(
 pub(crate) async fn roll_back(
     State(context): State<Context>,
     caller: Caller,
-    Segment(path): Segment<VariablePath>,
+    PathParam(path): PathParam<VariablePath>,
     Params(query): Params<RollbackVariable>,
     IdempotencyKey(once): IdempotencyKey,
 ) -> Result<Json<Revision>, Problem> {
@@ -80,7 +87,7 @@ pub(crate) async fn roll_back(
 )]
 pub(crate) async fn explain(
     State(context): State<Context>,
-    Segment(path): Segment<VariablePath>,
+    PathParam(path): PathParam<VariablePath>,
     Params(query): Params<ReadVariable>,
 ) -> Result<Indexed<Explanation>, Problem> {
     let layer = layer(query.project.as_deref(), query.job.as_deref(), query.cluster)?;
@@ -90,7 +97,7 @@ pub(crate) async fn explain(
     Ok(Indexed(view.applied_index, found.ok_or_else(|| Problem::not_found("variable", &path))?))
 }
 
-/// The values in `value` that are no maps, by their path below `at`.
+/// The values in `value` that are not maps, by their path below `at`.
 fn leaves<'v>(at: Vec<&'v str>, value: &'v Value, found: &mut Vec<(Vec<&'v str>, &'v Value)>) {
     match value {
         Value::Map(map) if !map.is_empty() => {
@@ -101,17 +108,21 @@ fn leaves<'v>(at: Vec<&'v str>, value: &'v Value, found: &mut Vec<(Vec<&'v str>,
 }
 
 /// Whether one of the paths is `path`, is below it, or contains it.
-fn meets(paths: &BTreeSet<Vec<&str>>, path: &[&str]) -> bool {
+fn overlaps(paths: &BTreeSet<Vec<&str>>, path: &[&str]) -> bool {
     (1..path.len()).any(|length| paths.contains(&path[..length]))
         || paths.range(path.to_vec()..).next().is_some_and(|next| next.starts_with(path))
 }
 
-fn explanation(variables: &Variables, layer: &Layer, key: &VariablePath) -> Option<Explanation> {
-    let chain = if key.is_own() { Vec::new() } else { layer.chain() };
+fn explanation(
+    variables: &VariableTable,
+    layer: &Layer,
+    key: &VariablePath,
+) -> Option<Explanation> {
+    let chain = if key.is_reserved() { Vec::new() } else { layer.chain() };
     let rows = chain.iter().flat_map(|one| variables.around(one, key).map(move |row| (one, row)));
     let said: Vec<_> = rows
         .filter_map(|(one, (path, variable))| {
-            Some((one, path, variable, concerns(path, &variable.content(), key)?))
+            Some((one, path, variable, effect_on(path, &variable.content(), key)?))
         })
         .collect();
     let locks_above = |one: &Layer| -> BTreeSet<Vec<&str>> {
@@ -127,7 +138,7 @@ fn explanation(variables: &Variables, layer: &Layer, key: &VariablePath) -> Opti
         let mut found = Vec::new();
         leaves(at.parts().collect(), value, &mut found);
         totals.push(found.len());
-        let is_locked = |leaf: &[&str]| meets(&locks[one.chain().len() - 1], leaf);
+        let is_locked = |leaf: &[&str]| overlaps(&locks[one.chain().len() - 1], leaf);
         parts.push(
             found.into_iter().map(|(leaf, _)| leaf).filter(|leaf| !is_locked(leaf)).collect(),
         );
@@ -135,7 +146,7 @@ fn explanation(variables: &Variables, layer: &Layer, key: &VariablePath) -> Opti
     // How much of that no later one changes.
     let (mut later, mut stays) = (BTreeSet::new(), vec![0; parts.len()]);
     for (i, own) in parts.iter().enumerate().rev() {
-        stays[i] = own.iter().filter(|leaf| !meets(&later, leaf)).count();
+        stays[i] = own.iter().filter(|leaf| !overlaps(&later, leaf)).count();
         later.extend(own.iter().cloned());
     }
     let json = |value: &Value| serde_json::to_value(value).unwrap_or_default();
@@ -147,7 +158,7 @@ fn explanation(variables: &Variables, layer: &Layer, key: &VariablePath) -> Opti
             _ => "partly used",
         };
         Source {
-            layer: one.word().to_owned(),
+            layer: one.as_str().to_owned(),
             name: match one {
                 Layer::Cluster => String::new(),
                 Layer::Project(project) => project.to_string(),
@@ -162,7 +173,7 @@ fn explanation(variables: &Variables, layer: &Layer, key: &VariablePath) -> Opti
     });
     let sources: Vec<Source> = sources.collect();
     let last = sources.iter().rfind(|source| source.effect.ends_with("used"))?;
-    let tree = variables.tree(layer, &Paths::from_iter([key.clone()]), &Meter::unlimited());
+    let tree = variables.tree(layer, &PathSet::from_iter([key.clone()]), &WorkMeter::unlimited());
     let value = tree.get(key).map(json).unwrap_or_default();
     Some(Explanation { path: key.to_string(), value, layer: last.layer.clone(), sources })
 }

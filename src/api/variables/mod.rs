@@ -10,15 +10,15 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use self::reservation::Reservation;
-use self::schema::Checks;
+use self::reservation::ReservationGuard;
+use self::schema::SchemaChecks;
 use super::context::{Context, blocking, project};
 use super::error::Problem;
 use super::guard::Caller;
 use super::projects::change::check_exists;
 use super::projects::usage::read_prices;
 use crate::api::admission::check_readers;
-use crate::consensus::Committed;
+use crate::consensus::CommittedReply;
 use crate::limits::VARIABLE_RETRY_MS;
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::name::JobId;
@@ -45,7 +45,7 @@ async fn change(
     caller: &Caller,
     key: Option<String>,
     change: VariableChange,
-) -> Result<Committed, Problem> {
+) -> Result<CommittedReply, Problem> {
     match change.key.0.project() {
         Some(project) => check_exists(context, caller, project).await?,
         // Locks would mean nothing if all who write variables could change them.
@@ -62,15 +62,15 @@ async fn change(
         let state = context.consensus.views().borrow().state.clone();
         (state.needs_check(&change), state.layers().is_reserved(layer, None, state.stamp().at))
     };
-    let (mut checks, mut reservation) = (Checks::default(), None);
+    let (mut checks, mut reservation) = (SchemaChecks::default(), None);
     let deadline = Instant::now() + Duration::from_millis(VARIABLE_RETRY_MS);
     while Instant::now() < deadline {
         if contended {
             // An earlier one would be ahead of the new one in the queue.
             drop(reservation.take());
-            reservation = Reservation::wait(context, layer).await?;
+            reservation = ReservationGuard::wait(context, layer).await?;
         }
-        let id = reservation.as_ref().map(Reservation::id);
+        let id = reservation.as_ref().map(ReservationGuard::id);
         let mut change = VariableChange { reservation: id, ..change.clone() };
         if needs_check {
             let state = context.newest().await?.state;

@@ -1,21 +1,22 @@
-//! Checks only the part of a layer's values in which it differs from values that match a schema.
+//! Incremental schema validation: checks only the part of a layer's values that differs from values
+//! that are known to match.
 //!
-//! Most keywords judge each key of a map by itself. Where a schema has only those above the changed
-//! paths, the other keys can be left out, so that thousands of inherited variables are not checked
-//! again for each project.
+//! Most keywords validate each key of a map independently. Where a schema has only those above the
+//! changed paths, the other keys can be left out, so that thousands of inherited variables are not
+//! checked again for each project.
 
 use std::collections::BTreeMap;
 
 use boon::{ErrorKind, InstanceToken, ValidationError};
 use serde_json::Value;
 
-use super::schema::{Schema, causes, values};
-use crate::model::configuration::Paths;
+use super::schema::{JsonSchema, causes, values};
+use crate::model::configuration::PathSet;
 use crate::model::variable::{Layer, VariablePath};
-use crate::state::variables::Variables;
+use crate::state::variables::VariableTable;
 
-/// Keywords that judge no key of a map by another one, apart from `required`.
-const BY_KEY: [&str; 19] = [
+/// Keywords that validate each key of a map independently, apart from `required`.
+const PER_KEY_KEYWORDS: [&str; 19] = [
     "type",
     "properties",
     "patternProperties",
@@ -38,33 +39,33 @@ const BY_KEY: [&str; 19] = [
 ];
 
 /// Checks parts of the layers of one state.
-pub(super) struct Partial<'v> {
-    variables: &'v Variables,
-    /// Whether keys exist, by the lowest layer that has a say.
-    found: BTreeMap<(Layer, Vec<String>), bool>,
+pub(super) struct PartialValidator<'v> {
+    variables: &'v VariableTable,
+    /// Whether keys exist, by the lowest layer that affects them.
+    exists_cache: BTreeMap<(Layer, Vec<String>), bool>,
 }
 
-impl<'v> Partial<'v> {
-    pub(super) fn new(variables: &'v Variables) -> Self {
-        Self { variables, found: BTreeMap::new() }
+impl<'v> PartialValidator<'v> {
+    pub(super) fn new(variables: &'v VariableTable) -> Self {
+        Self { variables, exists_cache: BTreeMap::new() }
     }
 
-    /// Whether a layer matches a schema, if it did without what is at the `changed` paths. False
+    /// Whether a layer matches a schema, given that it did apart from the `changed` paths. False
     /// also if that is not certain.
     pub(super) fn matches<'p>(
         &mut self,
-        schema: &Schema,
+        schema: &JsonSchema,
         layer: &Layer,
         changed: impl Iterator<Item = &'p VariablePath>,
     ) -> bool {
-        let needed = changed.map(|path| needed(&schema.source, path));
-        let Some(paths) = needed.collect::<Option<Paths>>() else { return false };
+        let needed = changed.map(|path| path_to_validate(&schema.source, path));
+        let Some(paths) = needed.collect::<Option<PathSet>>() else { return false };
         let values = values(self.variables, layer, &paths);
         let Some(error) = schema.mismatch(&values) else { return true };
         causes(&error).all(|cause| self.is_only_left_out(layer, cause))
     }
 
-    /// Whether a mistake is only that required keys were left out of the check.
+    /// Whether an error is only about required keys that were left out of the check.
     fn is_only_left_out(&mut self, layer: &Layer, mistake: &ValidationError<'_, '_>) -> bool {
         let ErrorKind::Required { want } = &mistake.kind else { return false };
         let place = mistake.instance_location.tokens.iter().map(|token| match token {
@@ -81,23 +82,23 @@ impl<'v> Partial<'v> {
         let Some(path) = VariablePath::longest_of(&parts) else { return false };
         let has_say = |one: &Layer| variables.around(one, &path).next().is_some();
         let Some(lowest) = layer.chain().into_iter().rfind(has_say) else { return false };
-        *self.found.entry((lowest, keys)).or_insert_with_key(|(lowest, keys)| {
-            let values = values(variables, lowest, &Paths::from_iter([path]));
+        *self.exists_cache.entry((lowest, keys)).or_insert_with_key(|(lowest, keys)| {
+            let values = values(variables, lowest, &PathSet::from_iter([path]));
             keys.iter().try_fold(&values, |map, key| map.get(key)).is_some()
         })
     }
 }
 
-/// The path, or the first one above it whose keys the schema judges together; none for the top.
-fn needed(root: &Value, path: &VariablePath) -> Option<VariablePath> {
+/// The path, or the first one above it whose keys the schema validates together; none for the root.
+fn path_to_validate(root: &Value, path: &VariablePath) -> Option<VariablePath> {
     let parts: Vec<&str> = path.parts().collect();
     let mut here = vec![root];
     for (depth, part) in parts.iter().enumerate() {
         let mut below = Vec::new();
-        // References have an end: `weigh` has checked that.
+        // The references were checked for cycles before.
         while let Some(schema) = here.pop() {
             let Some(keywords) = schema.as_object() else { continue };
-            if keywords.keys().any(|keyword| !BY_KEY.contains(&keyword.as_str())) {
+            if keywords.keys().any(|keyword| !PER_KEY_KEYWORDS.contains(&keyword.as_str())) {
                 return VariablePath::longest_of(&parts[..depth]);
             }
             let target = schema["$ref"].as_str().and_then(|to| root.pointer(to.strip_prefix('#')?));

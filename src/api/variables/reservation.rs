@@ -1,4 +1,5 @@
-//! A place in the queue of writes whose checks others have outdated; see `state::variables`.
+//! A slot in the queue of writes whose checks were invalidated by concurrent writes; see
+//! `state::variables`.
 
 use std::time::Duration;
 
@@ -13,17 +14,17 @@ use crate::state::Command;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A reservation of a layer. It is released when this is dropped, unless its write has done that.
-pub(super) struct Reservation {
+pub(super) struct ReservationGuard {
     consensus: Consensus,
     id: u64,
 }
 
-impl Reservation {
+impl ReservationGuard {
     /// Reserves a layer, and waits for the writes that are ahead. None if the cluster's format has no
     /// reservations, or there are too many.
     pub(super) async fn wait(context: &Context, layer: &Layer) -> Result<Option<Self>, Problem> {
         let consensus = context.consensus.clone();
-        let own = Self { id: consensus.ground().clock.random(), consensus };
+        let own = Self { id: consensus.env().clock.random(), consensus };
         let reserve = Command::ReserveLayer { id: own.id, layer: layer.clone() };
         let index = match own.consensus.propose(reserve.into()).await {
             Ok(committed) => committed.index,
@@ -56,7 +57,7 @@ impl Reservation {
     }
 }
 
-impl Drop for Reservation {
+impl Drop for ReservationGuard {
     fn drop(&mut self) {
         let (consensus, id) = (self.consensus.clone(), self.id);
         let release = async move {

@@ -6,28 +6,28 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use boon::{Compiler, SchemaIndex, Schemas, SchemeUrlLoader, ValidationError};
 use serde_json::Value;
 
-use super::partial::Partial;
+use super::partial::PartialValidator;
 use crate::api::error::Problem;
 use crate::limits::{SCHEMA_DEPTH_MAX, SCHEMA_VALUES_MAX};
-use crate::model::configuration::Paths;
+use crate::model::configuration::PathSet;
 use crate::model::variable::{Layer, VariableKey, VariablePath};
-use crate::model::work::Meter;
+use crate::model::work::WorkMeter;
 use crate::state::State;
-use crate::state::variables::{VariableChange, Variables};
+use crate::state::variables::{VariableChange, VariableTable};
 
-/// Mistakes that one refusal names.
-const NAMED: usize = 5;
+/// Number of errors that one refusal lists.
+const LISTED_ERRORS: usize = 5;
 
-/// The checks of one change. When it is checked again, only layers that others have changed are.
+/// The checks of one change. A repeated check covers only the layers that have changed since.
 #[derive(Debug, Default)]
-pub(super) struct Checks {
+pub(super) struct SchemaChecks {
     /// The layers that match, each with a hash of its variables and those above it.
     valid: BTreeMap<Layer, u64>,
     /// The number of layers of which all values were checked.
     in_full: usize,
 }
 
-impl Checks {
+impl SchemaChecks {
     /// The change, marked as checked against the variables of `state`.
     pub(super) fn check(
         &mut self,
@@ -43,14 +43,14 @@ impl Checks {
                 self.check_layers(&after, key).map_err(refused)?;
             }
         }
-        let checked = Some(state.layers().fingerprint(layer, &Meter::unlimited()));
+        let checked = Some(state.layers().fingerprint(layer, &WorkMeter::unlimited()));
         Ok(VariableChange { checked, ..change })
     }
 
-    /// Checks what a layer has, and then each below it.
-    fn check_layers(&mut self, variables: &Variables, key: &VariableKey) -> Result<(), String> {
+    /// Checks the values of a layer, and then those of each layer below it.
+    fn check_layers(&mut self, variables: &VariableTable, key: &VariableKey) -> Result<(), String> {
         let (mut compiled, mut hashes) = (BTreeMap::new(), BTreeMap::new());
-        let (mut partial, (changed, path)) = (Partial::new(variables), key);
+        let (mut partial, (changed, path)) = (PartialValidator::new(variables), key);
         let top = VariablePath::longest_of(&Vec::from_iter(path.parts().next()));
         for layer in variables.layers_from(changed) {
             let mut hasher = DefaultHasher::new();
@@ -80,7 +80,7 @@ impl Checks {
                 }
                 let all = all.get_or_insert_with(|| {
                     self.in_full += 1;
-                    values(variables, &layer, &Paths::all())
+                    values(variables, &layer, &PathSet::all())
                 });
                 if let Some(error) = schema.mismatch(all) {
                     let whose = if owner == layer {
@@ -90,7 +90,7 @@ impl Checks {
                     };
                     return Err(format!(
                         "the values of {layer} would not match {whose}: {}",
-                        mistakes(&error)
+                        format_errors(&error)
                     ));
                 }
             }
@@ -101,8 +101,8 @@ impl Checks {
     }
 }
 
-/// Changes with every variable of a layer.
-fn hash(variables: &Variables, layer: &Layer) -> u64 {
+/// A hash of all variables of a layer.
+fn hash(variables: &VariableTable, layer: &Layer) -> u64 {
     let mut hasher = DefaultHasher::new();
     for (path, variable) in variables.of_layer(layer) {
         (path, &variable.value, variable.json, variable.locked).hash(&mut hasher);
@@ -111,45 +111,50 @@ fn hash(variables: &Variables, layer: &Layer) -> u64 {
 }
 
 /// What a layer has at some paths, as JSON.
-pub(super) fn values(variables: &Variables, layer: &Layer, paths: &Paths) -> Value {
-    let tree = variables.tree(layer, paths, &Meter::unlimited());
-    serde_json::to_value(tree.whole()).unwrap_or_default()
+pub(super) fn values(variables: &VariableTable, layer: &Layer, paths: &PathSet) -> Value {
+    let tree = variables.tree(layer, paths, &WorkMeter::unlimited());
+    serde_json::to_value(tree.to_value()).unwrap_or_default()
 }
 
 /// A JSON Schema.
-pub(super) struct Schema {
+pub(super) struct JsonSchema {
     pub(super) source: Value,
     compiled: Schemas,
     index: SchemaIndex,
 }
 
-impl Schema {
+impl JsonSchema {
     /// Why values don't match it; none if they do.
     pub(super) fn mismatch<'s, 'v>(&'s self, values: &'v Value) -> Option<ValidationError<'s, 'v>> {
         self.compiled.validate(values, self.index).err()
     }
 }
 
-fn compile(text: &[u8]) -> Result<Schema, String> {
+fn compile(text: &[u8]) -> Result<JsonSchema, String> {
     const NAME: &str = "orch:schema";
     let schema: Value = serde_json::from_slice(text).map_err(|error| error.to_string())?;
-    weigh(&schema, &schema, 0, &mut { SCHEMA_VALUES_MAX })?;
+    check_complexity(&schema, &schema, 0, &mut { SCHEMA_VALUES_MAX })?;
     let (mut schemas, mut compiler) = (Schemas::new(), Compiler::new());
     // Without any scheme: it reads no file of this host.
     compiler.use_loader(Box::new(SchemeUrlLoader::new()));
     let said = |error| match &error {
-        boon::CompileError::ValidationError { src, .. } => mistakes(src),
+        boon::CompileError::ValidationError { src, .. } => format_errors(src),
         other => other.to_string(),
     };
     compiler.add_resource(NAME, schema.clone()).map_err(said)?;
     let index = compiler.compile(NAME, &mut schemas).map_err(said)?;
-    Ok(Schema { source: schema, compiled: schemas, index })
+    Ok(JsonSchema { source: schema, compiled: schemas, index })
 }
 
-/// Refuses a schema that refers to others or to itself, or whose references multiply its size: checking
-/// values against it could take for ever.
-fn weigh(root: &Value, part: &Value, depth: usize, room: &mut usize) -> Result<(), String> {
-    *room = room.checked_sub(1).filter(|_| depth < SCHEMA_DEPTH_MAX).ok_or_else(|| {
+/// Refuses a schema that refers to others or to itself, or whose references multiply its size:
+/// validation against it could take forever.
+fn check_complexity(
+    root: &Value,
+    part: &Value,
+    depth: usize,
+    budget: &mut usize,
+) -> Result<(), String> {
+    *budget = budget.checked_sub(1).filter(|_| depth < SCHEMA_DEPTH_MAX).ok_or_else(|| {
         format!("with its references, it has no end or more than {SCHEMA_VALUES_MAX} values")
     })?;
     let inner: Vec<&Value> = match part {
@@ -170,7 +175,7 @@ fn weigh(root: &Value, part: &Value, depth: usize, room: &mut usize) -> Result<(
     inner
         .into_iter()
         .chain(target.transpose()?)
-        .try_for_each(|one| weigh(root, one, depth + 1, room))
+        .try_for_each(|one| check_complexity(root, one, depth + 1, budget))
 }
 
 /// The innermost causes of an error.
@@ -183,7 +188,7 @@ pub(super) fn causes<'e, 's, 'v>(
 }
 
 /// `db/port: want integer, but got string`, for the innermost causes.
-fn mistakes(error: &ValidationError<'_, '_>) -> String {
+fn format_errors(error: &ValidationError<'_, '_>) -> String {
     let mut said = Vec::new();
     for one in causes(error) {
         let place = one.instance_location.to_string();
@@ -198,7 +203,7 @@ fn mistakes(error: &ValidationError<'_, '_>) -> String {
     }
     said.sort();
     said.dedup();
-    said.truncate(NAMED);
+    said.truncate(LISTED_ERRORS);
     said.join("; ")
 }
 
@@ -241,7 +246,7 @@ mod tests {
             json!({ "type": "object" }),
             json!({ "required": ["app"], "properties": { "app": { "$ref": "#/$defs/app" } }, "$defs": { "app": app } }),
         ] {
-            let mut checks = Checks::default();
+            let mut checks = SchemaChecks::default();
             checks.check(&state, put("", "orch/schema", &schema)).unwrap();
             assert_eq!((checks.valid.len(), checks.in_full), (31, 1), "{schema}");
             checks.check(&state, put("", "orch/schema", &schema)).unwrap();
@@ -282,10 +287,10 @@ mod tests {
             for layer in ["shop", "shop/web"] {
                 let own = put(layer, path, value);
                 let state = state_of(cluster.iter().chain([&own]).cloned());
-                let all = values(state.layers(), &own.key.0, &Paths::all());
+                let all = values(state.layers(), &own.key.0, &PathSet::all());
                 let matches =
                     compile(schema.to_string().as_bytes()).unwrap().mismatch(&all).is_none();
-                let found = Checks::default().check(&state, put("", "orch/schema", schema));
+                let found = SchemaChecks::default().check(&state, put("", "orch/schema", schema));
                 assert_eq!(found.is_ok(), matches, "{schema} with {path} = {value} in {layer}");
                 refused += usize::from(!matches);
             }

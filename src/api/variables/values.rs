@@ -8,9 +8,10 @@ use axum::response::{IntoResponse, Response};
 use super::{change, layer};
 use crate::api::context::{Context, INDEX_HEADER, Indexed};
 use crate::api::error::Problem;
-use crate::api::extract::{IdempotencyKey, Params, Segment, WholeBody};
-use crate::api::guard::{Caller, Listed};
+use crate::api::extract::{IdempotencyKey, Params, PathParam, WholeBody};
+use crate::api::guard::{Caller, ProjectScope};
 use crate::api::page;
+use crate::api::permissions::{Route, route};
 use crate::limits::VARIABLE_VALUE_BYTES_MAX;
 use crate::model::name::ProjectName;
 use crate::model::variable::{Layer, VariablePath};
@@ -21,6 +22,13 @@ use crate::view::problem::ProblemDetails;
 use crate::view::query::{ListVariables, ReadVariable, WriteHeaders, WriteVariable};
 use crate::view::variable::{VariableRow, VariableWritten};
 
+pub(crate) const ROUTES: &[Route] = &[
+    route!(list_variables, Read, Variable, List),
+    route!(read_variable, Read, Variable, Project),
+    route!(write_variable, Write, Variable, Project),
+    route!(delete_variable, Write, Variable, Project),
+];
+
 /// Variables without their values, by project and path.
 #[utoipa::path(
     get, path = "/v1/variables", tag = "variables", params(ListVariables),
@@ -29,10 +37,10 @@ use crate::view::variable::{VariableRow, VariableWritten};
 pub(crate) async fn list_variables(
     State(context): State<Context>,
     Params(query): Params<ListVariables>,
-    listed: Listed,
+    listed: ProjectScope,
 ) -> Result<Indexed<Page<VariableRow>>, Problem> {
-    let ask: page::Ask<(ProjectName, VariablePath)> =
-        page::ask(query.limit, query.cursor.as_deref())?;
+    let ask: page::PageRequest<(ProjectName, VariablePath)> =
+        page::parse_request(query.limit, query.cursor.as_deref())?;
     let listed = listed.of_job(query.job.as_ref())?;
     let one = query.cluster || query.job.is_some();
     let one = one
@@ -45,7 +53,7 @@ pub(crate) async fn list_variables(
         .variables()
         .filter(|((layer, _), _)| match (&one, layer) {
             (Some(one), _) => one == layer,
-            (None, Layer::Project(owner)) => listed.has(owner),
+            (None, Layer::Project(owner)) => listed.includes(owner),
             (None, _) => false,
         })
         .filter(|((_, path), _)| path.as_str().starts_with(&prefix))
@@ -79,7 +87,7 @@ pub(crate) async fn list_variables(
 )]
 pub(crate) async fn read_variable(
     State(context): State<Context>,
-    Segment(path): Segment<VariablePath>,
+    PathParam(path): PathParam<VariablePath>,
     Params(query): Params<ReadVariable>,
 ) -> Result<Response, Problem> {
     let layer = layer(query.project.as_deref(), query.job.as_deref(), query.cluster)?;
@@ -115,7 +123,7 @@ fn etag(index: u64) -> HeaderMap {
 )]
 pub(crate) async fn write_variable(
     State(context): State<Context>,
-    Segment(path): Segment<VariablePath>,
+    PathParam(path): PathParam<VariablePath>,
     caller: Caller,
     Params(query): Params<WriteVariable>,
     IdempotencyKey(key): IdempotencyKey,
@@ -129,7 +137,7 @@ pub(crate) async fn write_variable(
             "variable {path} has {got} bytes; the limit is {VARIABLE_VALUE_BYTES_MAX}"
         )));
     }
-    let expected = expected(query.if_index, &headers)?;
+    let expected = parse_precondition(query.if_index, &headers)?;
     let edit = VariableEdit::Put { value: value.to_vec(), json: query.json, lock: query.lock };
     let put = VariableChange::new((layer, path), edit, expected.index);
     match expected.check(change(&context, &caller, key, put).await)?.reply {
@@ -148,14 +156,14 @@ pub(crate) async fn write_variable(
 )]
 pub(crate) async fn delete_variable(
     State(context): State<Context>,
-    Segment(path): Segment<VariablePath>,
+    PathParam(path): PathParam<VariablePath>,
     caller: Caller,
     Params(query): Params<WriteVariable>,
     IdempotencyKey(key): IdempotencyKey,
     headers: HeaderMap,
 ) -> Result<StatusCode, Problem> {
     let layer = layer(query.project.as_deref(), query.job.as_deref(), query.cluster)?;
-    let expected = expected(query.if_index, &headers)?;
+    let expected = parse_precondition(query.if_index, &headers)?;
     let (edit, if_index) = (VariableEdit::Delete, expected.index);
     let delete = VariableChange::new((layer, path), edit, if_index);
     expected.check(change(&context, &caller, key, delete).await)?;
@@ -163,12 +171,12 @@ pub(crate) async fn delete_variable(
 }
 
 /// The required index of the variable.
-struct Expected {
+struct IndexPrecondition {
     index: Option<u64>,
     by_header: bool,
 }
 
-impl Expected {
+impl IndexPrecondition {
     /// A failed condition from a header is 412 instead of 409.
     fn check<T>(&self, outcome: Result<T, Problem>) -> Result<T, Problem> {
         outcome.map_err(|problem| match problem.code {
@@ -180,7 +188,10 @@ impl Expected {
     }
 }
 
-fn expected(if_index: Option<u64>, headers: &HeaderMap) -> Result<Expected, Problem> {
+fn parse_precondition(
+    if_index: Option<u64>,
+    headers: &HeaderMap,
+) -> Result<IndexPrecondition, Problem> {
     let text = |name| {
         headers.get(name).map(|value: &HeaderValue| value.to_str().unwrap_or_default().trim())
     };
@@ -204,5 +215,5 @@ fn expected(if_index: Option<u64>, headers: &HeaderMap) -> Result<Expected, Prob
             "?if_index= can't be combined with If-Match or If-None-Match",
         ));
     }
-    Ok(Expected { index: if_index.or(by_header), by_header: by_header.is_some() })
+    Ok(IndexPrecondition { index: if_index.or(by_header), by_header: by_header.is_some() })
 }

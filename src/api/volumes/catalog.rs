@@ -13,20 +13,20 @@ use crate::model::ownership::{ClusterName, NameKind};
 use crate::model::project::ISOLATED_VOLUME;
 use crate::rpc::v1::EngineVolume;
 use crate::state::State;
-use crate::view::volume::{VolumeRow, is_called, isolated_parts};
+use crate::view::volume::{VolumeRow, isolated_parts, matches_name};
 
-/// What jobs say of a named volume.
+/// How jobs declare a named volume.
 #[derive(Debug, Default)]
-struct Declaration {
+struct VolumeDeclaration {
     jobs: BTreeSet<JobId>,
     has_driver: bool,
 }
 
 /// The named volumes of the kept versions of all jobs, by their name in the engine.
 #[derive(Debug)]
-pub(super) struct Catalog {
+pub(super) struct VolumeCatalog {
     pub(super) state: Arc<State>,
-    declared: BTreeMap<String, Declaration>,
+    declared: BTreeMap<String, VolumeDeclaration>,
 }
 
 /// The names in the engine of a job's named volumes, each with whether it has a driver or options.
@@ -39,24 +39,25 @@ fn volumes_of<'s>(
     mounts.filter_map(move |(task, mount)| {
         let VolumeSource::Named(name) = &mount.source else { return None };
         let how = task.options.mounts.get(&mount.target).cloned().unwrap_or_default();
-        let name = match is_isolated && !how.external {
-            true => format!("{ISOLATED_VOLUME}{}.{name}", spec.project),
-            false => name.clone(),
+        let name = if is_isolated && !how.external {
+            format!("{ISOLATED_VOLUME}{}.{name}", spec.project)
+        } else {
+            name.clone()
         };
         Some((name, how.driver.is_some_and(|one| one != "local") || !how.driver_opts.is_empty()))
     })
 }
 
-/// Whether a caller could give any name to a project.
+/// Whether a caller could assign any name to a project.
 pub(super) fn may_claim(caller: &Caller) -> bool {
     caller.may(Permission::new(Verb::Write, Kind::Project), None)
 }
 
-impl Catalog {
+impl VolumeCatalog {
     pub(super) async fn read(context: &Context) -> Result<Self, Problem> {
         let state = context.newest().await?.state;
         blocking(context, move || {
-            let mut declared = BTreeMap::<_, Declaration>::new();
+            let mut declared = BTreeMap::<_, VolumeDeclaration>::new();
             for (id, job) in state.jobs() {
                 for (name, has_driver) in
                     job.versions.iter().flat_map(|one| volumes_of(&state, &one.spec))
@@ -81,17 +82,18 @@ impl Catalog {
 
     /// Whether a job of the project has the name, or the project has claimed it.
     pub(super) fn is_known_to(&self, name: &str, project: &ProjectName) -> bool {
-        match self.state.ownership().is_active() && isolated_parts(name).is_none() {
-            true => self.owner(name).as_ref() == Some(project),
-            false => self.jobs(name).any(|job| job.project == *project),
+        if self.state.ownership().is_active() && isolated_parts(name).is_none() {
+            self.owner(name).as_ref() == Some(project)
+        } else {
+            self.jobs(name).any(|job| job.project == *project)
         }
     }
 
-    /// The name in the engine of what a project's files call `typed`.
+    /// The engine's name for the volume that a project's files call `typed`.
     pub(super) fn resolve(&self, typed: &str, project: &ProjectName) -> String {
         let mut names = std::iter::once(typed).chain(self.declared.keys().map(String::as_str));
         let found = names.find(|name| {
-            is_called(name, project.as_str(), typed) && self.is_known_to(name, project)
+            matches_name(name, project.as_str(), typed) && self.is_known_to(name, project)
         });
         found.unwrap_or(typed).to_owned()
     }

@@ -7,12 +7,13 @@ use axum::extract::State;
 use futures::StreamExt as _;
 use tokio::sync::Semaphore;
 
-use super::catalog::Catalog;
+use super::catalog::VolumeCatalog;
 use crate::api::agents::check_release;
 use crate::api::context::{Context, blocking};
 use crate::api::error::Problem;
 use crate::api::extract::Params;
-use crate::api::guard::{Caller, Listed};
+use crate::api::guard::{Caller, ProjectScope};
+use crate::api::permissions::{Route, route};
 use crate::api::{files, page};
 use crate::limits::NODE_VOLUMES_MAX;
 use crate::model::name::{NodeName, ProjectName};
@@ -20,17 +21,19 @@ use crate::model::node::{Node, NodeState};
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
 use crate::rpc::v1::{EngineVolume, SessionRequest, VolumeRequest};
-use crate::server::Session;
+use crate::server::SessionChannels;
 use crate::state::State as ClusterState;
 use crate::view::problem::ProblemDetails;
-use crate::view::volume::{ListVolumes, UnansweredNode, VolumePage, is_called};
+use crate::view::volume::{ListVolumes, UnansweredNode, VolumePage, matches_name};
+
+pub(crate) const ROUTES: &[Route] = &[route!(list_volumes, Read, Job, List)];
 
 const NODES_PER_PAGE: usize = 256;
-/// Nodes that one request asks at a time.
+/// Nodes that one request queries at a time.
 const NODES_IN_FLIGHT: usize = 64;
-/// The same for all requests, so that lists leave sessions for logs and commands.
+/// Limits the queries of all requests, so that lists leave sessions for logs and commands.
 static IN_FLIGHT: Semaphore = Semaphore::const_new(256);
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(super) fn node_named<'s>(state: &'s ClusterState, name: &str) -> Result<&'s Node, Problem> {
     let node = name.parse().ok().and_then(|name| state.node(&name));
@@ -47,7 +50,7 @@ pub(super) async fn open(
     context: &Context,
     node: &Node,
     request: VolumeRequest,
-) -> Result<(Session, Frame), Problem> {
+) -> Result<(SessionChannels, Frame), Problem> {
     let name = &node.name;
     if node.state == NodeState::Lost || !has_engine(node) {
         let why = if has_engine(node) { "is lost" } else { "has no Docker engine" };
@@ -62,7 +65,7 @@ pub(super) async fn open(
 }
 
 pub(super) fn unexpected() -> Problem {
-    Problem::of_agent("failed", "unexpected response from the agent".to_owned())
+    Problem::from_agent("failed", "unexpected response from the agent".to_owned())
 }
 
 /// The volume of a node with this name; all if it is empty.
@@ -74,9 +77,9 @@ pub(super) async fn on_node(
 ) -> Result<Vec<EngineVolume>, Problem> {
     let _permit = IN_FLIGHT.acquire().await;
     let request = VolumeRequest { name: name.to_owned(), sizes, ..VolumeRequest::default() };
-    let answer = tokio::time::timeout(ANSWER_TIMEOUT, open(context, node, request)).await;
+    let answer = tokio::time::timeout(RESPONSE_TIMEOUT, open(context, node, request)).await;
     let timed_out =
-        |_| Problem::of_agent("unreachable", format!("timed out waiting for node {}", node.name));
+        |_| Problem::from_agent("unreachable", format!("timed out waiting for node {}", node.name));
     match answer.map_err(timed_out)?? {
         (_, Frame::Volumes(list)) => Ok(list.volumes),
         _ => Err(unexpected()),
@@ -91,15 +94,15 @@ pub(super) async fn on_node(
 pub(crate) async fn list_volumes(
     State(context): State<Context>,
     caller: Caller,
-    listed: Listed,
+    listed: ProjectScope,
     Params(query): Params<ListVolumes>,
 ) -> Result<Json<VolumePage>, Problem> {
-    let after = page::ask::<NodeName>(None, query.cursor.as_deref())?.after;
-    let catalog = Catalog::read(&context).await?;
+    let after = page::parse_request::<NodeName>(None, query.cursor.as_deref())?.after;
+    let catalog = VolumeCatalog::read(&context).await?;
     let only = query.node.as_ref().map(|name| node_named(&catalog.state, name)).transpose()?;
     let wanted = move |name: &str, project: &ProjectName| {
-        listed.has(project)
-            && query.name.as_ref().is_none_or(|typed| is_called(name, project.as_str(), typed))
+        listed.includes(project)
+            && query.name.as_ref().is_none_or(|typed| matches_name(name, project.as_str(), typed))
     };
     let with_data = catalog.nodes_with(&wanted);
     let nodes = catalog.state.nodes().filter(|node| Some(&node.name) > after.as_ref());

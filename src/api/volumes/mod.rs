@@ -1,5 +1,5 @@
-//! `/v1/volumes`: the volumes in the engines of nodes. The state has no table of them, so each request
-//! asks agents. Start at `catalog` for whose a volume is.
+//! `/v1/volumes`: the volumes in the engines of nodes. The state has no table of them, so each
+//! request queries agents. Start at `catalog` for the ownership of volumes.
 
 mod catalog;
 pub(super) mod list;

@@ -6,12 +6,13 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 
-use super::catalog::{Catalog, may_claim};
+use super::catalog::{VolumeCatalog, may_claim};
 use super::list::{node_named, on_node, open, unexpected};
 use crate::api::context::{self, Context};
 use crate::api::error::Problem;
-use crate::api::extract::{Params, Segment};
+use crate::api::extract::{Params, PathParam};
 use crate::api::guard::Caller;
+use crate::api::permissions::{Route, route};
 use crate::api::{audit, files};
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::name::ProjectName;
@@ -23,9 +24,15 @@ use crate::rpc::v1::{EngineVolume, VolumeAction, VolumeRequest};
 use crate::view::problem::ProblemDetails;
 use crate::view::volume::{RemoveVolume, RestoreVolume, SaveVolume, VolumeRestored};
 
+pub(crate) const ROUTES: &[Route] = &[
+    route!(remove_volume, Write, Job, Project),
+    route!(save_volume, Exec, Job, Project),
+    route!(restore_volume, Exec, Job, Project),
+];
+
 /// The volume that a request names.
 struct VolumeTarget {
-    catalog: Catalog,
+    catalog: VolumeCatalog,
     project: ProjectName,
     node: Node,
     /// Only its name if it does not exist.
@@ -44,7 +51,7 @@ impl VolumeTarget {
     ) -> Result<Self, Problem> {
         ClusterName::parse(NameKind::Volume, &name).map_err(Problem::invalid)?;
         let project = context::project(project.as_deref())?;
-        let catalog = Catalog::read(context).await?;
+        let catalog = VolumeCatalog::read(context).await?;
         let node = node_named(&catalog.state, &node)?.clone();
         let is_own =
             |one: &EngineVolume| catalog.project_of(one, caller).as_ref() == Some(&project);
@@ -135,7 +142,7 @@ impl VolumeTarget {
 pub(crate) async fn remove_volume(
     State(context): State<Context>,
     caller: Caller,
-    Segment(name): Segment<String>,
+    PathParam(name): PathParam<String>,
     Params(query): Params<RemoveVolume>,
 ) -> Result<StatusCode, Problem> {
     let named = (name, query.project, query.node);
@@ -156,7 +163,7 @@ pub(crate) async fn remove_volume(
 pub(crate) async fn save_volume(
     State(context): State<Context>,
     caller: Caller,
-    Segment(name): Segment<String>,
+    PathParam(name): PathParam<String>,
     Params(query): Params<SaveVolume>,
 ) -> Result<Response, Problem> {
     let slot = context.stream_slot()?;
@@ -182,7 +189,7 @@ pub(crate) async fn save_volume(
 pub(crate) async fn restore_volume(
     State(context): State<Context>,
     caller: Caller,
-    Segment(name): Segment<String>,
+    PathParam(name): PathParam<String>,
     Params(query): Params<RestoreVolume>,
     body: Body,
 ) -> Result<Json<VolumeRestored>, Problem> {

@@ -8,25 +8,37 @@ use axum::extract::{Path, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 
-use super::rows::send_on;
+use super::rows::propose_chunks;
 use super::view::{self, number};
-use crate::api::blocks::in_blocks;
 use crate::api::context::{Context, INDEX_HEADER, Indexed, blocking};
 use crate::api::error::Problem;
 use crate::api::extract::{
-    IdempotencyKey, JsonBody, NoIdempotencyKey, NoParams, Params, Segment, media_type, unsupported,
+    IdempotencyKey, JsonBody, NoIdempotencyKey, NoParams, Params, PathParam, media_type,
+    unsupported_media_type,
 };
 use crate::api::page;
+use crate::api::permissions::{Route, route};
+use crate::api::streamed_body::from_writer;
 use crate::consensus::View;
 use crate::jute::file::{AclRow, SessionRow};
-use crate::migrate::zookeeper::pipe::Pipe;
+use crate::migrate::zookeeper::uploader::ChunkUploader;
+use crate::model::time::Millis;
 use crate::state::Command;
-use crate::state::znodes::{Tree, ZkExisting, ZkImport, ZkImportPhase, ZkImportStep};
+use crate::state::znodes::{CONFIG, ZkExisting, ZkImport, ZkImportPhase, ZkImportStep, ZnodeTree};
 use crate::view::Page;
 use crate::view::problem::ProblemDetails;
 use crate::view::query::{List, Read, WriteHeaders, ZkRowsQuery, ZkTransactionsQuery};
 use crate::view::zk::{ZkImportRow, ZkMerged, ZkStep};
-use crate::zookeeper::snapshot_file::{SnapshotWriter, Tail};
+use crate::zookeeper::snapshot_file::{SnapshotTrailer, SnapshotWriter};
+
+pub(crate) const ROUTES: &[Route] = &[
+    route!(list_zk_imports, Read, Znode, Cluster),
+    route!(read_zk_import, Read, Znode, Cluster),
+    route!(step_zk_import, Write, Znode, Cluster),
+    route!(add_zk_rows, Write, Znode, Cluster),
+    route!(add_zk_transactions, Write, Znode, Cluster),
+    route!(read_zk_import_snapshot, Read, Snapshot, Cluster),
+];
 
 const BYTES: &str = "application/octet-stream";
 
@@ -39,7 +51,7 @@ pub(crate) async fn list_zk_imports(
     State(context): State<Context>,
     Params(query): Params<List>,
 ) -> Result<Indexed<Page<ZkImportRow>>, Problem> {
-    let ask: page::Ask<String> = page::ask(query.limit, query.cursor.as_deref())?;
+    let ask: page::PageRequest<String> = page::parse_request(query.limit, query.cursor.as_deref())?;
     let view = context.view(query.consistency).await?;
     let rows = view
         .state
@@ -57,7 +69,7 @@ pub(crate) async fn list_zk_imports(
 )]
 pub(crate) async fn read_zk_import(
     State(context): State<Context>,
-    Segment(name): Segment<String>,
+    PathParam(name): PathParam<String>,
     Params(query): Params<Read>,
 ) -> Result<Indexed<ZkImportRow>, Problem> {
     let view = context.view(query.consistency).await?;
@@ -76,7 +88,7 @@ pub(crate) fn import_row(
 }
 
 /// Whether an import has not ended.
-pub(crate) fn is_under_way(import: &ZkImport) -> bool {
+pub(crate) fn is_active(import: &ZkImport) -> bool {
     use ZkImportPhase::{Aborted, Finished, RolledBack};
     !matches!(import.status.phase, Finished | RolledBack | Aborted)
 }
@@ -90,7 +102,7 @@ pub(crate) fn is_under_way(import: &ZkImport) -> bool {
 )]
 pub(crate) async fn step_zk_import(
     State(context): State<Context>,
-    Segment(name): Segment<String>,
+    PathParam(name): PathParam<String>,
     Params(NoParams {}): Params<NoParams>,
     IdempotencyKey(key): IdempotencyKey,
     JsonBody(step): JsonBody<ZkStep>,
@@ -98,16 +110,16 @@ pub(crate) async fn step_zk_import(
     let step = step_of(step)?;
     let merged = match &step {
         ZkImportStep::Merge { at, only, existing, .. } => {
-            merged(&context, &name, at.clone(), only.clone(), *existing).await?
+            count_merged(&context, &name, at.clone(), only.clone(), *existing).await?
         }
         _ => None,
     };
-    let Json(row) = take_step(&context, key, &name, step).await?;
+    let Json(row) = apply_step(&context, key, &name, step).await?;
     Ok(Json(ZkImportRow { merged, ..row }))
 }
 
-/// Counts what a merge will bring, since it deletes the copy.
-async fn merged(
+/// Counts the znodes of a merge in advance, since the merge deletes the copy.
+async fn count_merged(
     context: &Context,
     name: &str,
     at: String,
@@ -120,7 +132,7 @@ async fn merged(
     let Some(import) = import.filter(|import| import.tree.node_count() > 0) else {
         return Ok(None);
     };
-    let count = move || import.merged(view.state.zk(), &at, &only, existing);
+    let count = move || import.merge_size(view.state.zk(), &at, &only, existing);
     let (nodes, bytes) = blocking(context, count).await?;
     Ok(Some(ZkMerged { nodes, bytes }))
 }
@@ -134,11 +146,14 @@ fn step_of(step: ZkStep) -> Result<ZkImportStep, Problem> {
         }
         ZkStep::Exact { generation } => ZkImportStep::Exact { generation },
         ZkStep::Compare => ZkImportStep::Compare,
-        ZkStep::CutOver { at, attempt } => {
-            ZkImportStep::CutOver { at: number("at", &at)?, attempt }
+        ZkStep::CutOver { at, attempt, grace_ms } => {
+            ZkImportStep::CutOver { at: number("at", &at)?, attempt, grace: grace_ms.map(Millis) }
         }
         ZkStep::CallOff => ZkImportStep::CallOff,
         ZkStep::PortsOpen { ports, from } => ZkImportStep::PortsOpen { ports, from },
+        ZkStep::SourceSettings { settings, observed } => {
+            ZkImportStep::SourceSettings { settings, observed }
+        }
         ZkStep::Merge { generation, at, only, existing } => {
             let existing = match existing.as_str() {
                 "refuse" => ZkExisting::Refuse,
@@ -161,7 +176,7 @@ fn step_of(step: ZkStep) -> Result<ZkImportStep, Problem> {
     })
 }
 
-async fn take_step(
+async fn apply_step(
     context: &Context,
     key: Option<String>,
     name: &str,
@@ -208,10 +223,10 @@ pub(crate) async fn add_zk_rows(
 ) -> Result<Json<ZkImportRow>, Problem> {
     let media_type = media_type(&headers);
     if media_type.as_deref() != Some(BYTES) {
-        return Err(unsupported(media_type.as_deref(), BYTES));
+        return Err(unsupported_media_type(media_type.as_deref(), BYTES));
     }
-    let pipe = Pipe::new(context.consensus.clone(), &name, query.generation, query.from);
-    send_on(body, pipe).await?;
+    let pipe = ChunkUploader::new(context.consensus.clone(), &name, query.generation, query.from);
+    propose_chunks(body, pipe).await?;
     row(&context, &name, Some(query.generation)).await
 }
 
@@ -233,12 +248,12 @@ pub(crate) async fn add_zk_transactions(
 ) -> Result<Json<ZkImportRow>, Problem> {
     let media_type = media_type(&headers);
     if media_type.as_deref() != Some(BYTES) {
-        return Err(unsupported(media_type.as_deref(), BYTES));
+        return Err(unsupported_media_type(media_type.as_deref(), BYTES));
     }
     let after = number("?after=", &query.after)?;
     let generation = query.generation;
-    let bytes = super::rows::whole(body).await?;
-    take_step(&context, key, &name, ZkImportStep::Transactions { generation, after, bytes }).await
+    let bytes = super::rows::read_body(body).await?;
+    apply_step(&context, key, &name, ZkImportStep::Transactions { generation, after, bytes }).await
 }
 
 /// Exports the znodes of an import as a ZooKeeper snapshot file. After a rollback it contains all
@@ -250,7 +265,7 @@ pub(crate) async fn add_zk_transactions(
 )]
 pub(crate) async fn read_zk_import_snapshot(
     State(context): State<Context>,
-    Segment(name): Segment<String>,
+    PathParam(name): PathParam<String>,
     Params(query): Params<Read>,
 ) -> Result<Response, Problem> {
     let view = context.view(query.consistency).await?;
@@ -269,7 +284,7 @@ pub(crate) async fn read_zk_import_snapshot(
     let slot = (context.stream_slot()?, context.work.download().await?);
     let index = view.applied_index;
     drop(view);
-    let body = in_blocks(move |out| {
+    let body = from_writer(move |out| {
         let _slot = slot;
         write_snapshot(&import.tree, out)
     });
@@ -280,16 +295,21 @@ pub(crate) async fn read_zk_import_snapshot(
     Ok((headers, body).into_response())
 }
 
-fn write_snapshot(tree: &Tree, out: &mut dyn Write) -> io::Result<()> {
+fn write_snapshot(tree: &ZnodeTree, out: &mut dyn Write) -> io::Result<()> {
     let sessions: Vec<SessionRow> =
         tree.sessions().map(|(id, session)| SessionRow { id, timeout: session.timeout }).collect();
     let acls: Vec<AclRow> = tree.snapshot_acls().collect();
     let mut writer = SnapshotWriter::new(out, sessions.iter(), acls.iter())?;
     for (path, node) in tree.walk("/") {
-        writer.node(&tree.snapshot_row(path, node))?;
+        let mut row = tree.snapshot_row(path, node);
+        // Release 0.2.0 replaced the ensemble's list after a cutover, and its leader would serve that.
+        if path == CONFIG && tree.lists_members() {
+            row.data = Some(&[]);
+        }
+        writer.node(&row)?;
     }
     // No digest: ZooKeeper 3.9 with digests disabled would misread it and fail to start. Without
     // one, all versions read the file as an older format.
-    writer.finish(Tail::default())?;
+    writer.finish(SnapshotTrailer::default())?;
     Ok(())
 }

@@ -3,14 +3,16 @@
 //! These routes have operator rights and no session: ACLs are not enforced, and ephemeral znodes
 //! can't be created.
 
-mod imports;
-mod nodes;
+mod gauges;
+pub(super) mod imports;
+pub(super) mod nodes;
 mod rows;
-mod tree;
+pub(super) mod sessions;
+pub(super) mod settings;
+pub(super) mod tree;
 mod view;
-mod watch;
+pub(super) mod warnings;
+pub(super) mod watch;
 
-pub(super) use self::imports::*;
-pub(super) use self::nodes::*;
-pub(super) use self::tree::*;
-pub(super) use self::watch::*;
+pub(super) use self::gauges::export_gauges;
+pub use self::settings::zk_settings;

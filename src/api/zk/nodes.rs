@@ -7,11 +7,12 @@ use axum::extract::State;
 use axum::http::{HeaderMap, HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 
-use super::view::{self, checked, existing, hex};
+use super::view::{self, hex, readable_path, writable_path};
 use crate::api::context::{Context, INDEX_HEADER, Indexed};
 use crate::api::error::Problem;
-use crate::api::extract::{IdempotencyKey, Params, WholeBody, no_key};
+use crate::api::extract::{IdempotencyKey, Params, WholeBody, idempotency_key_refusal};
 use crate::api::page;
+use crate::api::permissions::{Route, route};
 use crate::jute::op::{ErrorCode, Op};
 use crate::jute::reply::{CreateReply, StatReply};
 use crate::jute::request::{CreateRequest, SetDataRequest, VersionRequest};
@@ -23,6 +24,13 @@ use crate::view::Page;
 use crate::view::problem::ProblemDetails;
 use crate::view::query::{ListZkChildren, ReadZkNode, RemoveZkNode, WriteHeaders, WriteZkNode};
 use crate::view::zk::{ZkChild, ZkNode, ZkRemoved, ZkWritten};
+
+pub(crate) const ROUTES: &[Route] = &[
+    route!(read_zk_node, Read, Znode, Cluster),
+    route!(list_zk_children, Read, Znode, Cluster),
+    route!(write_zk_node, Write, Znode, Cluster),
+    route!(remove_zk_node, Write, Znode, Cluster),
+];
 
 const BYTES: &str = "application/octet-stream";
 
@@ -37,7 +45,7 @@ pub(crate) async fn read_zk_node(
     Params(query): Params<ReadZkNode>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let path = existing(query.path)?;
+    let path = readable_path(query.path)?;
     let view = context.view(query.consistency).await?;
     let tree = view.state.zk();
     let node = tree.get(&path).ok_or_else(|| Problem::not_found("znode", &path))?;
@@ -65,8 +73,8 @@ pub(crate) async fn list_zk_children(
     State(context): State<Context>,
     Params(query): Params<ListZkChildren>,
 ) -> Result<Indexed<Page<ZkChild>>, Problem> {
-    let path = existing(query.path)?;
-    let ask: page::Ask<String> = page::ask(query.limit, query.cursor.as_deref())?;
+    let path = readable_path(query.path)?;
+    let ask: page::PageRequest<String> = page::parse_request(query.limit, query.cursor.as_deref())?;
     let view = context.view(query.consistency).await?;
     let tree = view.state.zk();
     if tree.get(&path).is_none() {
@@ -91,7 +99,7 @@ pub(crate) async fn write_zk_node(
     IdempotencyKey(key): IdempotencyKey,
     WholeBody(data): WholeBody,
 ) -> Result<Json<ZkWritten>, Problem> {
-    let path = checked(query.path)?;
+    let path = writable_path(query.path)?;
     if query.create && query.version.is_some() {
         return Err(Problem::bad_request("?create= and ?version= can't be combined"));
     }
@@ -99,8 +107,8 @@ pub(crate) async fn write_zk_node(
         let acl = vec![Acl::open()];
         let create = CreateRequest { path: &path, data: Some(&data), acl, flags: 0 }.to_bytes();
         let key = key.as_ref().map(|key| format!("{key} create"));
-        let replies = ask(&context, key, vec![(Op::Create2, create)]).await?;
-        let reply = replies.first().ok_or_else(unfitting)?;
+        let replies = execute_ops(&context, key, vec![(Op::Create2, create)]).await?;
+        let reply = replies.first().ok_or_else(unexpected_reply)?;
         match refusal(reply) {
             Ok(()) => {
                 let CreateReply { stat, .. } = record(reply)?;
@@ -114,8 +122,8 @@ pub(crate) async fn write_zk_node(
     }
     let version = query.version.unwrap_or(-1);
     let set = SetDataRequest { path: &path, data: Some(&data), version }.to_bytes();
-    let replies = ask(&context, key, vec![(Op::SetData, set)]).await?;
-    let reply = replies.first().ok_or_else(unfitting)?;
+    let replies = execute_ops(&context, key, vec![(Op::SetData, set)]).await?;
+    let reply = replies.first().ok_or_else(unexpected_reply)?;
     refusal(reply).map_err(|code| refused(code, &path))?;
     let StatReply { stat } = record(reply)?;
     let zxid = hex(reply.zxid);
@@ -133,17 +141,17 @@ pub(crate) async fn remove_zk_node(
     Params(query): Params<RemoveZkNode>,
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<Json<ZkRemoved>, Problem> {
-    let top = existing(Some(query.path))?;
+    let top = readable_path(Some(query.path))?;
     let version = query.version.unwrap_or(-1);
     if !query.recursive {
         let request = VersionRequest { path: &top, version }.to_bytes();
-        let replies = ask(&context, key, vec![(Op::Delete, request)]).await?;
-        let reply = replies.first().ok_or_else(unfitting)?;
+        let replies = execute_ops(&context, key, vec![(Op::Delete, request)]).await?;
+        let reply = replies.first().ok_or_else(unexpected_reply)?;
         refusal(reply).map_err(|code| refused(code, &top))?;
         return Ok(Json(ZkRemoved { nodes: 1 }));
     }
     if key.is_some() {
-        return Err(no_key());
+        return Err(idempotency_key_refusal());
     }
     let mut nodes = 0;
     loop {
@@ -168,12 +176,14 @@ pub(crate) async fn remove_zk_node(
             return Ok(Json(ZkRemoved { nodes }));
         }
         paths.reverse();
-        for lot in paths.chunks(ZK_REMOVED_TOGETHER_MAX) {
-            let ops = lot.iter().map(|path| {
+        for path_batch in paths.chunks(ZK_REMOVED_TOGETHER_MAX) {
+            let ops = path_batch.iter().map(|path| {
                 let version = if **path == *top { version } else { -1 };
                 (Op::Delete, VersionRequest { path, version }.to_bytes())
             });
-            for (reply, path) in ask(&context, None, ops.collect()).await?.iter().zip(lot) {
+            for (reply, path) in
+                execute_ops(&context, None, ops.collect()).await?.iter().zip(path_batch)
+            {
                 match refusal(reply) {
                     Ok(()) => nodes += 1,
                     // Another client has deleted it or created a child: the next round looks again.
@@ -189,7 +199,7 @@ pub(crate) async fn remove_zk_node(
 }
 
 /// Carries out operations in order, each independently.
-async fn ask(
+async fn execute_ops(
     context: &Context,
     key: Option<String>,
     ops: Vec<(Op, Vec<u8>)>,
@@ -203,11 +213,11 @@ async fn ask(
     let batch = ZkBatch { callers, requests, enforce_quota: false };
     match context.propose(key, Command::Zk(Box::new(batch))).await?.reply {
         Reply::Zk(replies) if replies.len() == count => Ok(replies),
-        _ => Err(unfitting()),
+        _ => Err(unexpected_reply()),
     }
 }
 
-fn unfitting() -> Problem {
+fn unexpected_reply() -> Problem {
     Problem::internal("unexpected reply from the state machine (bug)")
 }
 
@@ -219,7 +229,7 @@ fn refusal(reply: &ZkReply) -> Result<(), ErrorCode> {
 }
 
 fn record<'a, T: Field<'a>>(reply: &'a ZkReply) -> Result<T, Problem> {
-    T::from_bytes(&reply.body).map_err(|_| unfitting())
+    T::from_bytes(&reply.body).map_err(|_| unexpected_reply())
 }
 
 fn refused(code: ErrorCode, path: &str) -> Problem {

@@ -6,19 +6,19 @@ use axum::body::Body;
 use futures::StreamExt;
 
 use crate::api::error::Problem;
-use crate::limits::{API_BODY_WAIT_MS, ZK_CHUNK_BYTES_MAX};
-use crate::migrate::zookeeper::chunks::Lot;
-use crate::migrate::zookeeper::pipe::Pipe;
+use crate::limits::{API_BODY_TIMEOUT_MS, ZK_CHUNK_BYTES_MAX};
+use crate::migrate::zookeeper::chunks::RowChunk;
+use crate::migrate::zookeeper::uploader::ChunkUploader;
 
-const PATIENCE: Duration = Duration::from_millis(API_BODY_WAIT_MS);
+const BODY_TIMEOUT: Duration = Duration::from_millis(API_BODY_TIMEOUT_MS);
 
 /// Proposes the chunks of a body as they arrive, and waits until all are durable.
-pub(super) async fn send_on(body: Body, mut pipe: Pipe) -> Result<(), Problem> {
+pub(super) async fn propose_chunks(body: Body, mut pipe: ChunkUploader) -> Result<(), Problem> {
     let mut stream = body.into_data_stream();
     // Received, but not yet a whole chunk.
     let mut held: Vec<u8> = Vec::new();
     loop {
-        let bytes = match tokio::time::timeout(PATIENCE, stream.next()).await {
+        let bytes = match tokio::time::timeout(BODY_TIMEOUT, stream.next()).await {
             Ok(Some(bytes)) => bytes,
             Ok(None) => break,
             Err(_) => return Err(Problem::bad_request("timed out waiting for rows")),
@@ -34,23 +34,24 @@ pub(super) async fn send_on(body: Body, mut pipe: Pipe) -> Result<(), Problem> {
                     "a chunk of rows has {length} bytes; the limit is {ZK_CHUNK_BYTES_MAX}"
                 )));
             }
-            let Some(lot) = held.get(used + 4..used + 4 + length) else { break };
-            pipe.send(Lot::from(lot)).await?;
+            let Some(row_chunk) = held.get(used + 4..used + 4 + length) else { break };
+            pipe.send(RowChunk::from(row_chunk)).await?;
             used += 4 + length;
         }
         held.drain(..used);
     }
     pipe.finish().await?;
-    match held.is_empty() {
-        true => Ok(()),
-        false => Err(Problem::bad_request("the upload ends in the middle of a chunk")),
+    if held.is_empty() {
+        Ok(())
+    } else {
+        Err(Problem::bad_request("the upload ends in the middle of a chunk"))
     }
 }
 
 /// The whole body, with the data of one step.
-pub(super) async fn whole(body: Body) -> Result<Vec<u8>, Problem> {
+pub(super) async fn read_body(body: Body) -> Result<Vec<u8>, Problem> {
     let read = axum::body::to_bytes(body, ZK_CHUNK_BYTES_MAX);
-    match tokio::time::timeout(PATIENCE, read).await {
+    match tokio::time::timeout(BODY_TIMEOUT, read).await {
         Ok(Ok(bytes)) => Ok(bytes.to_vec()),
         Ok(Err(_)) => Err(Problem::too_large(format!(
             "the request body is incomplete or exceeds {ZK_CHUNK_BYTES_MAX} bytes"

@@ -4,16 +4,23 @@ use axum::extract::State;
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 
-use super::view::{self, existing};
-use crate::api::blocks::in_blocks;
+use super::view::{self, readable_path};
 use crate::api::context::{Context, INDEX_HEADER, Indexed, blocking};
 use crate::api::error::Problem;
 use crate::api::extract::Params;
+use crate::api::permissions::{Route, route};
+use crate::api::streamed_body::from_writer;
 use crate::limits::{ZK_TREE_ROWS, ZK_TREE_ROWS_MAX};
-use crate::state::znodes::Tree;
+use crate::state::znodes::ZnodeTree;
 use crate::view::problem::ProblemDetails;
 use crate::view::query::{DumpZk, Read, ReadZkTree};
 use crate::view::zk::{ZkNode, ZkSummary, ZkTree, ZkTreeRow};
+
+pub(crate) const ROUTES: &[Route] = &[
+    route!(read_zk_summary, Read, Znode, Cluster),
+    route!(read_zk_tree, Read, Znode, Cluster),
+    route!(dump_zk, Read, Znode, Cluster),
+];
 
 /// A summary of the whole tree: number of znodes, size, digest.
 #[utoipa::path(
@@ -37,7 +44,7 @@ pub(crate) async fn read_zk_tree(
     State(context): State<Context>,
     Params(query): Params<ReadZkTree>,
 ) -> Result<Indexed<ZkTree>, Problem> {
-    let top = existing(query.path)?;
+    let top = readable_path(query.path)?;
     let limit = query.limit.unwrap_or(ZK_TREE_ROWS);
     if !(1..=ZK_TREE_ROWS_MAX).contains(&limit) {
         return Err(Problem::bad_request(format!(
@@ -55,7 +62,7 @@ pub(crate) async fn read_zk_tree(
 }
 
 /// Counts in one walk: each znode is added to all open rows above it.
-fn upper_part(tree: &Tree, top: &str, depth: u32, limit: usize) -> ZkTree {
+fn upper_part(tree: &ZnodeTree, top: &str, depth: u32, limit: usize) -> ZkTree {
     let mut rows: Vec<ZkTreeRow> = Vec::new();
     // The rows above the current znode, by depth.
     let mut open: Vec<usize> = Vec::new();
@@ -105,14 +112,14 @@ pub(crate) async fn dump_zk(
     State(context): State<Context>,
     Params(query): Params<DumpZk>,
 ) -> Result<Response, Problem> {
-    let top = existing(query.path)?;
+    let top = readable_path(query.path)?;
     let view = context.view(query.consistency).await?;
     if view.state.zk().get(&top).is_none() {
         return Err(Problem::not_found("znode", &top));
     }
     let slot = (context.stream_slot()?, context.work.download().await?);
     let index = view.applied_index;
-    let body = in_blocks(move |out| {
+    let body = from_writer(move |out| {
         let _slot = slot;
         let tree = view.state.zk();
         for (path, node) in tree.walk(&top) {

@@ -5,14 +5,21 @@ use base64::engine::general_purpose::STANDARD;
 
 use crate::api::error::Problem;
 use crate::jute::Acl;
-use crate::jute::op::{Owner, PERM_ADMIN, PERM_CREATE, PERM_DELETE, PERM_READ, PERM_WRITE};
+use crate::jute::op::{
+    EphemeralOwner, PERM_ADMIN, PERM_CREATE, PERM_DELETE, PERM_READ, PERM_WRITE,
+};
 use crate::jute::path::{self, PathError};
 use crate::jute::txn::begins_epoch;
-use crate::limits::ZK_SERVERS_MAX;
+use crate::limits::{ZK_EXAMPLES_MAX, ZK_SERVERS_MAX};
 use crate::model::time::Timestamp;
-use crate::state::znodes::{Tree, ZkImport, ZkImportPhase, Znode};
+use crate::state::znodes::{
+    CONFIG, Session, TreeOrigin, ZkImport, ZkImportPhase, Znode, ZnodeTree,
+};
+use crate::view::migration::has_no_contact;
 use crate::view::time::Time;
-use crate::view::zk::{ZkAcl, ZkImportRow, ZkMember, ZkNode, ZkPortSeen, ZkStat, ZkSummary};
+use crate::view::zk::{
+    ZkAcl, ZkClients, ZkImportRow, ZkMember, ZkNode, ZkPortSeen, ZkSession, ZkStat, ZkSummary,
+};
 use crate::zookeeper::observer::{EnsembleServer, read_config};
 
 /// A zxid or session ID as text.
@@ -31,14 +38,14 @@ pub(super) fn number(what: &str, text: &str) -> Result<i64, Problem> {
 }
 
 /// A path that a znode can have [default: /].
-pub(super) fn existing(text: Option<String>) -> Result<String, Problem> {
+pub(super) fn readable_path(text: Option<String>) -> Result<String, Problem> {
     let text = text.unwrap_or_else(|| "/".to_owned());
     path::check_existing(&text).map_err(|why| invalid(&text, why))?;
     Ok(text)
 }
 
 /// A path that clients can write to.
-pub(super) fn checked(text: String) -> Result<String, Problem> {
+pub(super) fn writable_path(text: String) -> Result<String, Problem> {
     path::check(&text).map_err(|why| invalid(&text, why))?;
     Ok(text)
 }
@@ -53,10 +60,10 @@ fn time(millis: i64) -> Time {
 
 pub(super) fn kind(node: &Znode) -> &'static str {
     match node.owner() {
-        Owner::Persistent => "persistent",
-        Owner::Session(_) => "ephemeral",
-        Owner::Container => "container",
-        Owner::Ttl(_) => "ttl",
+        EphemeralOwner::Persistent => "persistent",
+        EphemeralOwner::Session(_) => "ephemeral",
+        EphemeralOwner::Container => "container",
+        EphemeralOwner::Ttl(_) => "ttl",
     }
 }
 
@@ -73,11 +80,11 @@ pub(super) fn stat(node: &Znode) -> ZkStat {
         cversion: stat.cversion,
         aversion: stat.aversion,
         session: match node.owner() {
-            Owner::Session(session) => Some(hex(session)),
+            EphemeralOwner::Session(session) => Some(hex(session)),
             _ => None,
         },
         ttl_ms: match node.owner() {
-            Owner::Ttl(millis) => Some(millis),
+            EphemeralOwner::Ttl(millis) => Some(millis),
             _ => None,
         },
         bytes: node.data_len() as u64,
@@ -101,7 +108,7 @@ fn acl(entry: &Acl) -> ZkAcl {
     }
 }
 
-pub(super) fn node(tree: &Tree, path: &str, node: &Znode) -> ZkNode {
+pub(super) fn node(tree: &ZnodeTree, path: &str, node: &Znode) -> ZkNode {
     ZkNode {
         path: path.to_owned(),
         data: node.data().map(|data| STANDARD.encode(data)),
@@ -110,7 +117,7 @@ pub(super) fn node(tree: &Tree, path: &str, node: &Znode) -> ZkNode {
     }
 }
 
-pub(super) fn summary(tree: &Tree) -> ZkSummary {
+pub(super) fn summary(tree: &ZnodeTree) -> ZkSummary {
     ZkSummary {
         zxid: hex(tree.zxid()),
         digest: digest(tree.digest()),
@@ -119,9 +126,46 @@ pub(super) fn summary(tree: &Tree) -> ZkSummary {
         acls: tree.acl_count() as u64,
         sessions: tree.session_count() as u64,
         ephemerals: tree.ephemeral_count() as u64,
-        mortals: tree.mortals().count() as u64,
+        waiting_sessions: tree.waiting_sessions().count() as u64,
+        mortals: tree.expirable().count() as u64,
         position: tree.change_count(),
     }
+}
+
+/// A session; `now` is cluster time.
+pub(super) fn session(tree: &ZnodeTree, id: i64, session: &Session, now: Timestamp) -> ZkSession {
+    let origin = tree.origin().filter(|_| session.is_waiting());
+    let row = ZkSession {
+        id: hex(id),
+        state: if session.is_waiting() { "waiting" } else { "active" }.to_owned(),
+        timeout_ms: session.timeout,
+        time_left_ms: origin.map(|origin| (origin.at + tree.lifetime_of(session)).since(now).0),
+        ephemerals: tree.ephemerals_of(id).count() as u64,
+        ephemeral_paths: tree.ephemeral_examples(id),
+    };
+    if tree.revoked().get(id).is_none() {
+        return row;
+    }
+    let parents = tree.revoked().parents_of(id).take(ZK_EXAMPLES_MAX);
+    let ephemeral_paths = parents.map(|parent| path::truncate(parent).into_owned()).collect();
+    ZkSession { state: "revoked".to_owned(), ephemeral_paths, ..row }
+}
+
+fn clients(tree: &ZnodeTree, origin: &TreeOrigin, now: Timestamp) -> ZkClients {
+    let TreeOrigin { sessions, reconnected, expired, .. } = *origin;
+    let waiting = tree.waiting_sessions().count() as u64;
+    let first = tree.waiting_sessions().take(ZK_EXAMPLES_MAX);
+    let gone = origin.expired_examples.iter().map(|one| ZkSession {
+        id: hex(one.id),
+        state: "expired".to_owned(),
+        timeout_ms: one.timeout,
+        time_left_ms: None,
+        ephemerals: one.ephemerals,
+        ephemeral_paths: one.paths.clone(),
+    });
+    let missing = first.map(|(id, one)| session(tree, id, one, now)).chain(gone).collect();
+    let ended = sessions.saturating_sub(reconnected + waiting + expired);
+    ZkClients { sessions, reconnected, waiting, expired, ended, missing }
 }
 
 fn digest(digest: u64) -> String {
@@ -144,13 +188,19 @@ fn phase(phase: ZkImportPhase) -> &'static str {
 
 /// An import; `live` is the tree that clients see, which is the copy after the cutover. `now` is
 /// cluster time.
-pub(super) fn import(name: &str, import: &ZkImport, live: &Tree, now: Timestamp) -> ZkImportRow {
+pub(super) fn import(
+    name: &str,
+    import: &ZkImport,
+    live: &ZnodeTree,
+    now: Timestamp,
+) -> ZkImportRow {
     let status = &import.status;
     let tree = match status.phase {
         ZkImportPhase::CutOver | ZkImportPhase::Finished => live,
         _ => &import.tree,
     };
-    ZkImportRow {
+    let origin = live.origin().filter(|origin| status.cut_over_at == Some(origin.at));
+    let mut row = ZkImportRow {
         name: name.to_owned(),
         source: status.source.clone(),
         live: status.live,
@@ -187,9 +237,10 @@ pub(super) fn import(name: &str, import: &ZkImport, live: &Tree, now: Timestamp)
         compare_since: status.compare_since.map(hex),
         source_zxid: hex(status.source_zxid),
         lag_transactions: lag(status.source_zxid, tree.zxid()),
-        lag_ms: match status.source_zxid > tree.zxid() {
-            true => status.heard_at.since(status.zxid_at).0,
-            false => 0,
+        lag_ms: if status.source_zxid > tree.zxid() {
+            status.heard_at.since(status.zxid_at).0
+        } else {
+            0
         },
         heard: status.heard,
         shortest_timeout_ms: tree.sessions().map(|(_, session)| session.timeout).min(),
@@ -198,18 +249,23 @@ pub(super) fn import(name: &str, import: &ZkImport, live: &Tree, now: Timestamp)
         heard_ms_ago: status.live.then(|| now.since(status.heard_at).0),
         cut_over_at: status.cut_over_at.map(Into::into),
         cut_over_zxid: status.cut_over_zxid.map(hex),
+        clients: origin.map(|origin| clients(live, origin, now)),
         merged: None,
+    };
+    if has_no_contact(&row) {
+        row.lag_transactions = None;
     }
+    row
 }
 
-fn port_seen(seen: &crate::state::znodes::ZkPortSeen) -> ZkPortSeen {
+fn port_seen(seen: &crate::state::znodes::ZkOpenPort) -> ZkPortSeen {
     let (address, from) = (seen.address.clone(), seen.from.clone());
     ZkPortSeen { address, from, at: seen.at.into() }
 }
 
 /// The members of the source ensemble, from its own `/zookeeper/config`.
-fn members(copy: &Tree) -> Vec<ZkMember> {
-    let config = copy.get("/zookeeper/config").and_then(|node| node.data()).unwrap_or_default();
+fn members(copy: &ZnodeTree) -> Vec<ZkMember> {
+    let config = copy.get(CONFIG).and_then(|node| node.data()).unwrap_or_default();
     let servers = read_config(&String::from_utf8_lossy(config)).into_iter().take(ZK_SERVERS_MAX);
     let member = |EnsembleServer { id, quorum, client, .. }| ZkMember { id, quorum, client };
     servers.map(member).collect()

@@ -11,18 +11,21 @@ use axum::response::{Response, sse};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::view::{existing, hex};
+use super::view::{hex, readable_path};
 use crate::api::context::{Context, StreamSlot};
 use crate::api::error::Problem;
 use crate::api::extract::Params;
+use crate::api::permissions::{Route, route};
 use crate::api::sse::{Resumable, event, stream};
 use crate::consensus::View;
 use crate::jute::path;
 use crate::limits::{EVENT_QUEUE_MAX, ZK_CHANGES_KEPT};
-use crate::state::znodes::{Tree, ZnodeChangeKind};
+use crate::state::znodes::{ZnodeChangeKind, ZnodeTree};
 use crate::view::problem::ProblemDetails;
 use crate::view::query::WatchZk;
 use crate::view::zk::ZkChange;
+
+pub(crate) const ROUTES: &[Route] = &[route!(watch_zk, Read, Znode, Cluster)];
 
 /// Changes of a znode, with `?recursive=true` also of all znodes below it, as server-sent events.
 /// `?since=` (or the header Last-Event-ID) resumes after a position; if it is no longer kept, the
@@ -36,7 +39,7 @@ pub(crate) async fn watch_zk(
     Params(query): Params<WatchZk>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let path = existing(query.path)?;
+    let path = readable_path(query.path)?;
     let resumed = match headers.get("last-event-id") {
         None => query.since,
         Some(id) => {
@@ -52,19 +55,19 @@ pub(crate) async fn watch_zk(
     if tree.changes_since(seen).is_none() {
         return Err(gone(tree, seen));
     }
-    let reader = Reader {
+    let reader = ZnodeChangeReader {
         views: context.consensus.views(),
         seen,
         path,
         recursive: query.recursive,
         stop: context.stop.clone(),
-        found: VecDeque::new(),
+        pending: VecDeque::new(),
         _slot: slot,
     };
     Ok(stream(reader))
 }
 
-fn gone(tree: &Tree, seen: u64) -> Problem {
+fn gone(tree: &ZnodeTree, seen: u64) -> Problem {
     let now = tree.change_count();
     let why = if seen > now {
         format!("position {seen} does not exist yet; the last one is {now}")
@@ -79,21 +82,21 @@ fn gone(tree: &Tree, seen: u64) -> Problem {
 }
 
 /// The position of one reader of changes.
-struct Reader {
+struct ZnodeChangeReader {
     views: watch::Receiver<View>,
     /// The number of changes it has processed.
     seen: u64,
     path: String,
     recursive: bool,
     stop: CancellationToken,
-    found: VecDeque<ZkChange>,
+    pending: VecDeque<ZkChange>,
     _slot: StreamSlot,
 }
 
-impl Reader {
+impl ZnodeChangeReader {
     async fn next(&mut self) -> Result<ZkChange, Problem> {
         loop {
-            if let Some(change) = self.found.pop_front() {
+            if let Some(change) = self.pending.pop_front() {
                 return Ok(change);
             }
             let seen = self.seen;
@@ -111,14 +114,15 @@ impl Reader {
             let changes = tree.changes_since(seen).ok_or_else(|| gone(tree, seen))?;
             for change in changes.take(EVENT_QUEUE_MAX) {
                 self.seen += 1;
-                let wanted = match self.recursive {
-                    true => path::is_within(&change.path, &self.path),
-                    false => *change.path == *self.path,
+                let wanted = if self.recursive {
+                    path::is_within(&change.path, &self.path)
+                } else {
+                    *change.path == *self.path
                 };
                 if wanted {
-                    self.found.push_back(ZkChange {
+                    self.pending.push_back(ZkChange {
                         position: self.seen,
-                        change: word(change.kind).to_owned(),
+                        change: change_name(change.kind).to_owned(),
                         path: change.path.to_string(),
                         zxid: hex(change.zxid),
                     });
@@ -128,7 +132,7 @@ impl Reader {
     }
 }
 
-fn word(kind: ZnodeChangeKind) -> &'static str {
+fn change_name(kind: ZnodeChangeKind) -> &'static str {
     match kind {
         ZnodeChangeKind::Created => "created",
         ZnodeChangeKind::Deleted => "deleted",
@@ -136,7 +140,7 @@ fn word(kind: ZnodeChangeKind) -> &'static str {
     }
 }
 
-impl Resumable for Reader {
+impl Resumable for ZnodeChangeReader {
     async fn next_event(&mut self) -> Result<sse::Event, Problem> {
         let change = self.next().await?;
         Ok(event("change", change.position, &change))

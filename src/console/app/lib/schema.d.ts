@@ -198,7 +198,7 @@ export interface components {
         Amount: number | string;
         /** @description A caller without a token. */
         AnonymousCaller: {
-            /** @description When it came; further requests are recorded every ten minutes. */
+            /** @description The time of its last recorded request; one is recorded every ten minutes. */
             at: components["schemas"]["Time"];
             /** @description Its IP address. */
             from: string;
@@ -209,11 +209,11 @@ export interface components {
         };
         /** @description Answers a gate of a run. */
         AnswerRequest: {
-            /** @description What the gate asks for beside. */
+            /** @description The values that the gate requires. */
             answers?: Record<string, never>;
             /** @description The step. */
             step: string;
-            /** @description Whether the run may go on. */
+            /** @description Whether the run may continue. */
             yes: boolean;
         };
         /** @description A file that a step has kept. */
@@ -246,14 +246,14 @@ export interface components {
         };
         /** @description Something that needs attention. */
         Attention: {
-            /** @description `job`, `run`, `node` or `server`. */
+            /** @description `job`, `run`, `node`, `server` or `zookeeper`. */
             kind: string;
             /** @description Its name. */
             name: string;
             next_step?: components["schemas"]["NextStep"] | null;
             /** @description Its project, if it is a job or a run. */
             project?: string | null;
-            /** @description What is the matter, and why. */
+            /** @description The problem and its cause. */
             sentence: string;
             /** @description `failing`, `waiting` (for a decision) or `notice`. */
             urgency: string;
@@ -368,9 +368,9 @@ export interface components {
         };
         /** @description Whether the caller may do something. */
         CanReply: {
-            /** @description The answer. */
+            /** @description Whether the action is allowed. */
             allowed: boolean;
-            /** @description The permission that it takes, for example `exec:job`. */
+            /** @description The required permission, for example `exec:job`. */
             permission: string;
             /** @description Why, in a sentence. */
             reason: string;
@@ -379,7 +379,7 @@ export interface components {
         Capacity: {
             /** @description What jobs have reserved. */
             reserved: components["schemas"]["Resources"];
-            /** @description Everything. */
+            /** @description Total resources. */
             total: components["schemas"]["Resources"];
             /** @description What is used, by the hosts as a whole. */
             used: components["schemas"]["Used"];
@@ -406,7 +406,7 @@ export interface components {
             message: string;
             /** @description Its node. */
             node?: string | null;
-            /** @description What later steps read. */
+            /** @description Its outputs, for later steps. */
             outputs?: Record<string, never>;
             /** @description Its state, as that of a step. */
             state: string;
@@ -416,9 +416,9 @@ export interface components {
             again_at?: components["schemas"]["Time"] | null;
             /** @description Its host names; the first one names it. */
             hosts: string[];
-            /** @description `given` by an operator, or got by `acme`. */
+            /** @description `given` by an operator, or issued through `acme`. */
             origin: string;
-            /** @description Why the authority has not signed. */
+            /** @description Why the certificate authority has not issued it. */
             problem?: string | null;
             valid_until?: components["schemas"]["Time"] | null;
         };
@@ -474,7 +474,18 @@ export interface components {
              */
             run?: number | null;
         };
-        /** @description What a migrated job was in Marathon. */
+        /** @description The last error of a controller: background work of a server, such as the renewal of certificates. */
+        ControllerErrorRow: {
+            /** @description When it happened, by the server's clock. */
+            at: components["schemas"]["Time"];
+            /** @description The controller's name. */
+            controller: string;
+            /** @description What went wrong. */
+            message: string;
+            /** @description The server's name. */
+            server: string;
+        };
+        /** @description The Marathon definition of a migrated job. */
         DeclareRequest: {
             /** @description The app or pod, as Marathon's API has it. */
             definition: Record<string, never>;
@@ -588,9 +599,9 @@ export interface components {
         };
         /** @description Asks whether a login by the device flow is confirmed. */
         DevicePoll: {
-            /** @description As at its beginning. */
+            /** @description The issuer, as in the request that began the login. */
             issuer: string;
-            /** @description Of its beginning. */
+            /** @description The ticket that was returned when the login began. */
             ticket: string;
         };
         /** @description Begins a login by the device flow (RFC 8628). */
@@ -776,18 +787,18 @@ export interface components {
         };
         /** @description The value of a key, and where it comes from. */
         Explanation: {
-            /** @description The lowest layer that has a part in it: `cluster`, `project` or `job`. */
+            /** @description The lowest layer that contributes to it: `cluster`, `project` or `job`. */
             layer: string;
             /** @description The key. */
             path: string;
-            /** @description The variables that say something of it, the cluster's first. */
+            /** @description The variables that define it, the cluster's first. */
             sources: components["schemas"]["Source"][];
             /** @description Its value; `null` if a layer has removed it. */
             value: Record<string, never>;
         };
-        /** @description A port that proxies pass on. */
+        /** @description A port that is exposed through proxies. */
         ExposedPort: {
-            /** @description Where it is found: a host name with a path, or `port 10000`. */
+            /** @description Where it is exposed: a host name with a path, or `port 10000`. */
             places: string[];
             /** @description The port's name. */
             port: string;
@@ -895,7 +906,7 @@ export interface components {
             job: string;
             /** @description Why not; empty if it is. */
             message: string;
-            /** @description Whether it is as far now. */
+            /** @description Whether the dependency is met. */
             met: boolean;
             /** @description That job's name. */
             needs: string;
@@ -904,8 +915,8 @@ export interface components {
             /** @description The owning project. */
             project: string;
             /**
-             * @description How far that one has to be before this one starts: `started`, `healthy` or `completed`; `with`
-             *     if this one runs on its nodes.
+             * @description The state that the needed job must reach before this one starts: `started`, `healthy` or
+             *     `completed`; `with` if this one runs on its nodes.
              */
             until: string;
         };
@@ -990,12 +1001,12 @@ export interface components {
              */
             client_ca: string | null;
             /**
-             * @description orch's ID there, with which people log in.
+             * @description orch's client ID at the issuer, for logins.
              * @default null
              */
             client_id: string | null;
             /**
-             * @description orch's secret there; never returned.
+             * @description orch's client secret at the issuer; never returned.
              * @default null
              */
             client_secret: string | null;
@@ -1005,7 +1016,7 @@ export interface components {
              */
             groups_claim: string | null;
             /**
-             * @description What separates groups in one text [default: a text is one group].
+             * @description The separator of groups in a string claim [default: the string is one group].
              * @default null
              */
             groups_separator: string | null;
@@ -1163,7 +1174,7 @@ export interface components {
             exposed?: components["schemas"]["ExposedPort"][];
             /** @description The last failure of each failing replica; at most 50. */
             failures: components["schemas"]["Failure"][];
-            /** @description What the image names of its current version stand for. */
+            /** @description The images that the image names of its current version resolved to. */
             images?: components["schemas"]["PinnedImage"][];
             /** @description Whether it is deleted once its allocations have ended. */
             purged: boolean;
@@ -1197,7 +1208,7 @@ export interface components {
             /** @description Whether it is the current version. */
             current: boolean;
             deployment?: components["schemas"]["VersionDeployment"] | null;
-            /** @description What its image names stand for. */
+            /** @description The images that its image names resolved to. */
             images?: components["schemas"]["PinnedImage"][];
             /**
              * Format: int64
@@ -1214,7 +1225,7 @@ export interface components {
         };
         /** @description A job. */
         JobView: {
-            /** @description Where it is reached. */
+            /** @description The addresses of its ready replicas. */
             endpoints: components["schemas"]["Endpoint"][];
             /** @description What to do next. */
             next_steps: components["schemas"]["NextStep"][];
@@ -1238,9 +1249,9 @@ export interface components {
         };
         /** @description A new join token. */
         JoinTokenCreated: {
-            /** @description When it ends. */
+            /** @description When it expires. */
             expires_at: components["schemas"]["Time"];
-            /** @description The role of those who join with it. */
+            /** @description The role of the hosts that join with it. */
             role: string;
             /** @description gRPC addresses of the servers, for `--join`. */
             servers: string[];
@@ -1256,7 +1267,7 @@ export interface components {
         JoinTokenRequest: {
             /** @description `server`, `agent` or `proxy`. */
             role: string;
-            /** @description End all earlier join tokens of this role. */
+            /** @description Revoke all earlier join tokens of this role. */
             rotate?: boolean;
             /** @description How long it is valid; absent: 24 hours. */
             ttl?: string | null;
@@ -1334,11 +1345,11 @@ export interface components {
         LoginAnswer: {
             /** @description The query with which the browser came back, without `?`. */
             answer: string;
-            /** @description As at its beginning. */
+            /** @description The issuer, as in the request that began the login. */
             issuer: string;
-            /** @description As at its beginning. */
+            /** @description The redirect URL, as in the request that began the login. */
             redirect_uri: string;
-            /** @description Of its beginning. */
+            /** @description The ticket that was returned when the login began. */
             ticket: string;
         };
         /** @description A login that has begun. */
@@ -1348,7 +1359,7 @@ export interface components {
             /** @description The issuer's page, for a browser. */
             url: string;
         };
-        /** @description Where people can log in. */
+        /** @description The issuers that users can log in with. */
         LoginChoices: {
             /** @description Whether this server has `/v1/login/device`. */
             device_flow?: boolean;
@@ -1364,36 +1375,36 @@ export interface components {
         LoginRequest: {
             /** @description The issuer. */
             issuer: string;
-            /** @description Where it sends the browser back. */
+            /** @description The URL to which the issuer redirects the browser. */
             redirect_uri: string;
         };
         /** @description A page, or with `search` a section that was found. */
         ManualRow: {
-            /** @description What `orch help` is given. */
+            /** @description The page's name, as `orch help` takes it. */
             page: string;
             /** @description The section's heading. */
             section?: string | null;
-            /** @description What it answers. */
+            /** @description The page's one-sentence summary. */
             summary: string;
             /** @description The page's title. */
             title: string;
         };
-        /** @description Connections that the replicas of a job have made to one place. */
+        /** @description The connections from the replicas of a job to one destination. */
         MapConnection: {
-            /** @description That job. */
+            /** @description The connecting job. */
             job: string;
             /**
              * Format: int64
-             * @description Open ones.
+             * @description Number of established connections.
              */
             open: number;
-            /** @description The project of the job that has made them. */
+            /** @description The project of the connecting job. */
             project: string;
-            /** @description Where they lead: `PROJECT/JOB`, or an address outside of the cluster. */
+            /** @description The destination: `PROJECT/JOB`, or an address outside of the cluster. */
             to: string;
             /**
              * Format: int64
-             * @description Those that nobody has answered yet.
+             * @description Number of connection attempts that the destination has not answered yet.
              */
             unanswered: number;
         };
@@ -1463,20 +1474,20 @@ export interface components {
              */
             version: number;
         };
-        /** @description What there was at a moment. */
+        /** @description The nodes, replicas and connections at one point in time. */
         MapReply: {
-            /** @description The last point in time at which it was noted, every 15 seconds. */
+            /** @description The time of the sample; one is taken every 15 seconds. */
             at: components["schemas"]["Time"];
             /** @description Open connections between jobs. */
             connections: components["schemas"]["MapConnection"][];
-            /** @description Why something is missing. */
+            /** @description Why data is missing. */
             gaps?: string[];
             /** @description By name. */
             nodes: components["schemas"]["MapNode"][];
             /** @description By project, job and number. */
             replicas: components["schemas"]["MapReplica"][];
         };
-        /** @description What runs where, and who talks to whom. */
+        /** @description The nodes, their replicas, and the connections between jobs. */
         MapView: {
             /** @description Open connections between jobs. */
             connections: components["schemas"]["MapConnection"][];
@@ -1491,7 +1502,7 @@ export interface components {
                 [key: string]: components["schemas"]["MapHost"];
             };
         };
-        /** @description What an operator should know of the use of Marathon's API. */
+        /** @description Warnings about the use of Marathon's API. */
         MarathonStatus: {
             /** @description Callers without a token in the last day, the latest first; needs `read:server`. */
             anonymous: components["schemas"]["AnonymousCaller"][];
@@ -1540,7 +1551,7 @@ export interface components {
             /** @description The other projects that may use it; `*` for all. Empty for a project that is not the owner. */
             shared_with: string[];
         };
-        /** @description A command that helps. */
+        /** @description A suggested command. */
         NextStep: {
             /** @description As typed in a shell. */
             command: string;
@@ -1645,7 +1656,7 @@ export interface components {
             replicas: {
                 [key: string]: components["schemas"]["AllocationRow"];
             };
-            /** @description Its status; what is placed there is in `replicas`. */
+            /** @description Its status; its allocations are in `replicas`. */
             status: components["schemas"]["NodeStatus"];
             /** @description What they use, by allocation. */
             used: {
@@ -1679,14 +1690,14 @@ export interface components {
             };
             /**
              * Format: int32
-             * @description Number of imports from ZooKeeper that are under way.
+             * @description Number of imports from ZooKeeper in progress.
              */
             imports: number;
             /** @description Number of jobs in each state. */
             jobs: {
                 [key: string]: number;
             };
-            /** @description Whether it hears a leader: without one, nothing can be changed. */
+            /** @description Whether the server is in contact with a leader; without one, nothing can be changed. */
             led: boolean;
             /** @description Number of nodes in each state. Empty without the permission read:node. */
             nodes: {
@@ -1805,11 +1816,27 @@ export interface components {
                 again_at?: components["schemas"]["Time"] | null;
                 /** @description Its host names; the first one names it. */
                 hosts: string[];
-                /** @description `given` by an operator, or got by `acme`. */
+                /** @description `given` by an operator, or issued through `acme`. */
                 origin: string;
-                /** @description Why the authority has not signed. */
+                /** @description Why the certificate authority has not issued it. */
                 problem?: string | null;
                 valid_until?: components["schemas"]["Time"] | null;
+            }[];
+            /** @description The `?cursor=` of the next page; absent on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description One page of a list. */
+        Page_ControllerErrorRow: {
+            /** @description The rows, in the list's order. */
+            items: {
+                /** @description When it happened, by the server's clock. */
+                at: components["schemas"]["Time"];
+                /** @description The controller's name. */
+                controller: string;
+                /** @description What went wrong. */
+                message: string;
+                /** @description The server's name. */
+                server: string;
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
             next_cursor?: string | null;
@@ -1975,7 +2002,7 @@ export interface components {
                 /** @description Whether it is the current version. */
                 current: boolean;
                 deployment?: components["schemas"]["VersionDeployment"] | null;
-                /** @description What its image names stand for. */
+                /** @description The images that its image names resolved to. */
                 images?: components["schemas"]["PinnedImage"][];
                 /**
                  * Format: int64
@@ -2062,7 +2089,7 @@ export interface components {
                 created_at: components["schemas"]["Time"];
                 /** @description The token that created it; empty if a job, a variable or a token named it first. */
                 created_by: string;
-                /** @description What a task reserves that names none of it: cores and bytes. */
+                /** @description The default reservations of tasks, in cores and bytes. */
                 defaults: {
                     [key: string]: number;
                 };
@@ -2115,7 +2142,7 @@ export interface components {
                 waiting: number;
                 /**
                  * Format: int32
-                 * @description Its part of what is borrowed, in relation to those of others.
+                 * @description Its weight when projects share capacity beyond their guarantees.
                  */
                 weight: number;
             }[];
@@ -2144,7 +2171,7 @@ export interface components {
                 requests: number;
                 /**
                  * Format: int32
-                 * @description Ports of services that it passes on.
+                 * @description Number of service ports that it proxies.
                  */
                 services: number;
                 /** @description When it was started. */
@@ -2210,7 +2237,7 @@ export interface components {
                 job: string;
                 /** @description Why it is in its state, or what it waits for; may be empty. */
                 message: string;
-                /** @description Whether no step starts. */
+                /** @description Whether it is paused, so that no step starts. */
                 paused: boolean;
                 /** @description The owning project. */
                 project: string;
@@ -2229,7 +2256,7 @@ export interface components {
                 steps: number;
                 /**
                  * Format: int32
-                 * @description Those that have ended.
+                 * @description The number of steps that have ended.
                  */
                 steps_ended: number;
                 /**
@@ -2254,7 +2281,7 @@ export interface components {
                 job: string;
                 last?: components["schemas"]["RunRow"] | null;
                 next?: components["schemas"]["Time"] | null;
-                /** @description Whether it starts nothing at the moment. */
+                /** @description Whether it is paused, so that it starts no runs. */
                 paused: boolean;
                 /** @description The owning project. */
                 project: string;
@@ -2268,7 +2295,7 @@ export interface components {
         Page_SecretRow: {
             /** @description The rows, in the list's order. */
             items: {
-                /** @description Of the newest version: the jobs that take the secret. */
+                /** @description Of the newest version: the jobs that use the secret. */
                 jobs?: string[];
                 /** @description The key of the keyring that has sealed it. */
                 key: string;
@@ -2351,7 +2378,7 @@ export interface components {
                 created_at: components["schemas"]["Time"];
                 /** @description The token that created it. */
                 created_by: string;
-                /** @description Whether it has ended. */
+                /** @description Whether it has expired. */
                 expired: boolean;
                 expires_at?: components["schemas"]["Time"] | null;
                 /** @description The projects of which its name is a member, with its role there. */
@@ -2433,6 +2460,7 @@ export interface components {
                  * @description The size of its paths and data in bytes.
                  */
                 bytes: number;
+                clients?: components["schemas"]["ZkClients"] | null;
                 /** @description The zxid at which a comparison was requested, until it is done. */
                 compare_since?: string | null;
                 /** @description The zxid at which the copy was last compared with a fresh one. */
@@ -2556,7 +2584,56 @@ export interface components {
             /** @description The `?cursor=` of the next page; absent on the last page. */
             next_cursor?: string | null;
         };
-        /** @description What an image name stands for in a version. */
+        /** @description One page of a list. */
+        Page_ZkSession: {
+            /** @description The rows, in the list's order. */
+            items: {
+                /**
+                 * @description The first ten of their paths, shortened. Of a revoked session, the znodes below which it blocks
+                 *     new ephemeral ones.
+                 */
+                ephemeral_paths: string[];
+                /**
+                 * Format: int64
+                 * @description The number of its ephemeral znodes.
+                 */
+                ephemerals: number;
+                /** @description Its ID, for example `0x1f`. */
+                id: string;
+                /**
+                 * @description `active`; `waiting`: imported, and its client has not reconnected yet; `revoked`: ended by a
+                 *     restore, which its client may not know yet; `expired`; `ended`.
+                 */
+                state: string;
+                /**
+                 * Format: int64
+                 * @description The minimum time left for a waiting session to reconnect; a new leader restarts it.
+                 */
+                time_left_ms?: number | null;
+                /**
+                 * Format: int32
+                 * @description Its timeout in milliseconds.
+                 */
+                timeout_ms: number;
+            }[];
+            /** @description The `?cursor=` of the next page; absent on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description One page of a list. */
+        Page_ZkWarning: {
+            /** @description The rows, in the list's order. */
+            items: {
+                /** @description The remedy. */
+                next_step: components["schemas"]["NextStep"];
+                /** @description What is wrong. */
+                sentence: string;
+                /** @description `migration NAME` or `revoked sessions`. */
+                subject: string;
+            }[];
+            /** @description The `?cursor=` of the next page; absent on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description The image that an image name resolved to in a version. */
         PinnedImage: {
             /** @description Whether its `HEALTHCHECK` is run. */
             checked: boolean;
@@ -2632,7 +2709,7 @@ export interface components {
             /** @description The scanner that has to allow each image. */
             scanner?: Record<string, never> | null;
         };
-        /** @description What policies would refuse of the jobs that are there. */
+        /** @description The existing jobs that policies would refuse. */
         PolicyTest: {
             /**
              * Format: int64
@@ -2641,7 +2718,7 @@ export interface components {
             jobs: number;
             /**
              * Format: int64
-             * @description The number of further ones.
+             * @description The number of further refusals that are not listed.
              */
             more: number;
             /** @description By job, newest version first. */
@@ -2652,7 +2729,7 @@ export interface components {
              */
             versions: number;
         };
-        /** @description The prices of an hour. */
+        /** @description Prices per hour. */
         Prices: {
             /**
              * Format: double
@@ -2727,7 +2804,7 @@ export interface components {
         /** @description Settings of a project. What is absent stays as it is; in maps, `null` removes a key. */
         ProjectRequest: {
             /**
-             * @description What a task reserves that names none of it: `cpu`, `memory`, `disk`.
+             * @description The default reservations of tasks: `cpu`, `memory`, `disk`.
              * @default {}
              */
             defaults: {
@@ -2744,14 +2821,14 @@ export interface components {
              */
             exclusive: boolean | null;
             /**
-             * @description What it gets whatever others run: `cpu`, `memory`, `disk`, `gpu`.
+             * @description Its guaranteed resources: `cpu`, `memory`, `disk`, `gpu`.
              * @default {}
              */
             guaranteed: {
                 [key: string]: components["schemas"]["Amount"];
             };
             /**
-             * @description To create it: whether it waits for its start.
+             * @description To create it: whether it stays inactive until it is started.
              * @default false
              */
             inactive: boolean;
@@ -2768,7 +2845,7 @@ export interface components {
                 [key: string]: string | null;
             };
             /**
-             * @description What it never exceeds: those, and `replicas`, `jobs`, `volumes`.
+             * @description Its maximums: `cpu`, `memory`, `disk`, `gpu`, `replicas`, `jobs`, `volumes`.
              * @default {}
              */
             max: {
@@ -2799,7 +2876,7 @@ export interface components {
             nodes: string[] | null;
             /**
              * Format: int32
-             * @description Its part of what is borrowed.
+             * @description Its weight when projects share capacity beyond their guarantees.
              * @default null
              */
             weight: number | null;
@@ -2810,7 +2887,7 @@ export interface components {
             created_at: components["schemas"]["Time"];
             /** @description The token that created it; empty if a job, a variable or a token named it first. */
             created_by: string;
-            /** @description What a task reserves that names none of it: cores and bytes. */
+            /** @description The default reservations of tasks, in cores and bytes. */
             defaults: {
                 [key: string]: number;
             };
@@ -2863,11 +2940,11 @@ export interface components {
             waiting: number;
             /**
              * Format: int32
-             * @description Its part of what is borrowed, in relation to those of others.
+             * @description Its weight when projects share capacity beyond their guarantees.
              */
             weight: number;
         };
-        /** @description A project, with its jobs that wait. */
+        /** @description A project, with its jobs that have unplaced replicas. */
         ProjectStatus: components["schemas"]["ProjectRow"] & {
             /** @description What its jobs keep from before projects were separated. */
             exceptions?: components["schemas"]["ExceptionRow"][];
@@ -2878,16 +2955,16 @@ export interface components {
             more_names?: number;
             /** @description The names that are shared by it or with it, then the first of the others that it owns. */
             names?: components["schemas"]["NameRow"][];
-            /** @description The policies that its jobs have to keep. */
+            /** @description The policies that apply to its jobs. */
             policies: string[];
             /** @description Jobs with replicas that are not placed, by priority and age. */
             waiting_jobs: components["schemas"]["WaitingJob"][];
         };
         /** @description What a project has reserved and used. */
         ProjectUsage: {
-            /** @description Why something is missing. */
+            /** @description Why data is missing. */
             gaps: string[];
-            /** @description By job, also of those that are gone. */
+            /** @description By job, including deleted jobs. */
             jobs: {
                 [key: string]: components["schemas"]["Hours"];
             };
@@ -2903,19 +2980,19 @@ export interface components {
         };
         /** @description A project. */
         ProjectView: {
-            /** @description Its state, its quota, and who waits. */
+            /** @description Its state, its quota, and its jobs with unplaced replicas. */
             status: components["schemas"]["ProjectStatus"];
             /** @description What its replicas use. */
             used: components["schemas"]["Used"];
         };
-        /** @description Projects side by side. */
+        /** @description All projects. */
         ProjectsView: {
             capacity?: components["schemas"]["Resources"] | null;
             /** @description By name. */
             projects: {
                 [key: string]: components["schemas"]["ProjectRow"];
             };
-            /** @description What the replicas of each use. */
+            /** @description The resource usage of each project's replicas. */
             used: {
                 [key: string]: components["schemas"]["Used"];
             };
@@ -2932,7 +3009,7 @@ export interface components {
             /** @description What it is for: `http`, `https`, or a service as `PROJECT/JOB:PORT`. */
             what: string;
         };
-        /** @description A proxy, as it says of itself every few seconds. */
+        /** @description The status of a proxy, which it reports every few seconds. */
         ProxyRow: {
             /** @description Its host, or the address on which it listens. */
             address: string;
@@ -2952,7 +3029,7 @@ export interface components {
             requests: number;
             /**
              * Format: int32
-             * @description Ports of services that it passes on.
+             * @description Number of service ports that it proxies.
              */
             services: number;
             /** @description When it was started. */
@@ -2964,27 +3041,27 @@ export interface components {
         QuotaRow: {
             /**
              * Format: double
-             * @description The part of that which no guarantee covers; only of what nodes have.
+             * @description The reserved amount beyond the guarantee; only for resources of nodes.
              */
             borrowed?: number | null;
             /**
              * Format: double
-             * @description What it is guaranteed.
+             * @description The guaranteed amount.
              */
             guaranteed?: number | null;
             /**
              * Format: double
-             * @description The same with the nodes that are there now.
+             * @description The guaranteed amount, given the capacity of the current nodes.
              */
             guaranteed_now?: number | null;
             /**
              * Format: double
-             * @description What it never exceeds.
+             * @description The maximum.
              */
             max?: number | null;
             /**
              * Format: double
-             * @description What it has now.
+             * @description The amount that is reserved now.
              */
             reserved: number;
         };
@@ -3026,7 +3103,7 @@ export interface components {
         };
         /** @description The result of replacing the key. */
         Rekeyed: {
-            /** @description The key that seals now. */
+            /** @description The new key. */
             key: string;
             /** @description The secrets that no key opens. */
             lost: string[];
@@ -3073,6 +3150,21 @@ export interface components {
             index: number;
             /** @description The secrets that no key of this cluster opens. */
             lost_secrets?: string[];
+            /**
+             * Format: int64
+             * @description The number of ZooKeeper sessions that it has ended; absent if the znodes are unchanged.
+             */
+            zk_sessions_ended?: number | null;
+            /**
+             * Format: int64
+             * @description The number of sessions that continue, because the znodes are unchanged.
+             */
+            zk_sessions_kept?: number | null;
+            /**
+             * Format: int64
+             * @description How many of the ended ones block new ephemeral znodes beside their own, until their clients know.
+             */
+            zk_sessions_revoked?: number | null;
         };
         /** @description Runs steps again. */
         RetryRequest: {
@@ -3141,7 +3233,7 @@ export interface components {
             job: string;
             /** @description Why it is in its state, or what it waits for; may be empty. */
             message: string;
-            /** @description Whether no step starts. */
+            /** @description Whether it is paused, so that no step starts. */
             paused: boolean;
             /** @description The owning project. */
             project: string;
@@ -3160,7 +3252,7 @@ export interface components {
             steps: number;
             /**
              * Format: int32
-             * @description Those that have ended.
+             * @description The number of steps that have ended.
              */
             steps_ended: number;
             /**
@@ -3209,7 +3301,7 @@ export interface components {
         RunsChanged: {
             /**
              * Format: int32
-             * @description So many.
+             * @description The number of changed runs.
              */
             changed: number;
         };
@@ -3219,7 +3311,7 @@ export interface components {
             gates: {
                 [key: string]: components["schemas"]["GateLine"];
             };
-            /** @description By project and ID. If there are more than 1000: those that go on, then the newest. */
+            /** @description By project and ID. If there are more than 1000: those that have not ended, then the newest. */
             runs: {
                 [key: string]: components["schemas"]["RunRow"];
             };
@@ -3247,7 +3339,7 @@ export interface components {
             job: string;
             last?: components["schemas"]["RunRow"] | null;
             next?: components["schemas"]["Time"] | null;
-            /** @description Whether it starts nothing at the moment. */
+            /** @description Whether it is paused, so that it starts no runs. */
             paused: boolean;
             /** @description The owning project. */
             project: string;
@@ -3256,7 +3348,7 @@ export interface components {
         };
         /** @description A version of a secret. */
         SecretRow: {
-            /** @description Of the newest version: the jobs that take the secret. */
+            /** @description Of the newest version: the jobs that use the secret. */
             jobs?: string[];
             /** @description The key of the keyring that has sealed it. */
             key: string;
@@ -3337,12 +3429,12 @@ export interface components {
         ServiceUse: {
             /**
              * Format: int64
-             * @description Those that are under way.
+             * @description Requests and TCP connections in flight.
              */
             active: number;
             /**
              * Format: double
-             * @description Those that were answered with a status from 500 on, a second.
+             * @description Responses with a status of 500 or above, per second.
              */
             errors: number;
             /** @description Its job. */
@@ -3358,12 +3450,12 @@ export interface components {
             project: string;
             /**
              * Format: double
-             * @description Requests and TCP connections a second.
+             * @description Requests and TCP connections per second.
              */
             requests: number;
             /**
              * Format: double
-             * @description Those that were sent to another replica too, a second.
+             * @description Retries on another replica, per second.
              */
             retries: number;
             /**
@@ -3372,10 +3464,10 @@ export interface components {
              */
             slowest?: number | null;
         };
-        /** @description The traffic that proxies pass on. */
+        /** @description The traffic through proxies. */
         ServicesReply: {
             at?: components["schemas"]["Time"] | null;
-            /** @description Why something is missing. */
+            /** @description Why data is missing. */
             gaps?: string[];
             /** @description Ports of services, the busiest first. */
             services: components["schemas"]["ServiceUse"][];
@@ -3398,7 +3490,7 @@ export interface components {
              */
             moved_ms: number;
         };
-        /** @description A variable that says something of a key. */
+        /** @description A variable that defines a key. */
         Source: {
             /** @description `used`, `partly used`, `overridden` by a lower layer, or `ignored` because of a lock. */
             effect: string;
@@ -3415,7 +3507,7 @@ export interface components {
              * @description Its revision.
              */
             revision: number;
-            /** @description What it says. */
+            /** @description Its value for the key. */
             value: Record<string, never>;
         };
         /** @description Restarts a server with the program that it has received. */
@@ -3432,7 +3524,7 @@ export interface components {
         };
         /** @description A step of a run. */
         StepRow: {
-            /** @description What an answer has to have beside yes, with the types. */
+            /** @description The values that an approval or signal must provide, with their types. */
             answers?: {
                 [key: string]: string;
             };
@@ -3443,12 +3535,12 @@ export interface components {
             cells: number;
             /**
              * Format: int32
-             * @description Those that have ended.
+             * @description The number of cells that have ended.
              */
             cells_ended: number;
             /**
              * Format: int32
-             * @description Those that have failed.
+             * @description The number of cells that have failed.
              */
             cells_failed: number;
             ended_at?: components["schemas"]["Time"] | null;
@@ -3545,7 +3637,7 @@ export interface components {
             /** @description Clocks that differ from it, and an authority that is not valid by the clock. */
             warnings: components["schemas"]["TimeWarning"][];
         };
-        /** @description Something that a wrong clock has caused. */
+        /** @description A problem caused by a wrong clock. */
         TimeWarning: {
             /** @description The remedy. */
             next_step: components["schemas"]["NextStep"];
@@ -3578,7 +3670,7 @@ export interface components {
             project?: string | null;
             /** @description `viewer`, `operator`, `developer` or `admin`. */
             role?: string | null;
-            /** @description How long it is valid, for example `90d`; absent: without end. */
+            /** @description How long it is valid, for example `90d`; absent: it never expires. */
             ttl?: string | null;
         };
         /** @description An API token in a list, without its secret. */
@@ -3591,7 +3683,7 @@ export interface components {
             created_at: components["schemas"]["Time"];
             /** @description The token that created it. */
             created_by: string;
-            /** @description Whether it has ended. */
+            /** @description Whether it has expired. */
             expired: boolean;
             expires_at?: components["schemas"]["Time"] | null;
             /** @description The projects of which its name is a member, with its role there. */
@@ -3645,19 +3737,16 @@ export interface components {
              */
             replicas: number;
         };
-        /**
-         * @description How a usage has changed: one number for each stretch of time, the oldest first; absent where nothing
-         *     was measured.
-         */
+        /** @description Usage over time: one value per interval, oldest first; absent where nothing was measured. */
         UsageHistory: {
             /** @description Cores, on average. */
             cpu: (number | null)[];
             /**
              * Format: int64
-             * @description Seconds of each stretch.
+             * @description The length of an interval in seconds.
              */
             every: number;
-            /** @description Bytes of memory at most. */
+            /** @description Peak memory in bytes. */
             memory: (number | null)[];
         };
         /** @description Resource usage, as last measured by agents. */
@@ -3665,7 +3754,7 @@ export interface components {
             /** @description Allocations, highest CPU usage first. */
             allocations: components["schemas"]["AllocationUse"][];
             at?: components["schemas"]["Time"] | null;
-            /** @description Why something of a past usage is missing. */
+            /** @description Why data of a past usage is missing. */
             gaps?: string[];
             /**
              * Format: int64
@@ -3675,7 +3764,7 @@ export interface components {
             /** @description All nodes, by name. */
             nodes: components["schemas"]["NodeUse"][];
         };
-        /** @description What is used, as measured last. */
+        /** @description The last measured resource usage. */
         Used: {
             /**
              * Format: double
@@ -3806,7 +3895,7 @@ export interface components {
             /** @description When its version was submitted. */
             since: components["schemas"]["Time"];
         };
-        /** @description Who is asking, and what they may do. */
+        /** @description The caller's identity and permissions. */
         Whoami: {
             /** @description The bindings that apply, for example `deployer to group:sso/ops in project shop`. */
             bindings?: string[];
@@ -3864,6 +3953,79 @@ export interface components {
             /** @description Its stat. */
             stat: components["schemas"]["ZkStat"];
         };
+        /** @description The status of the sessions that came with a cutover or an import. */
+        ZkClients: {
+            /**
+             * Format: int64
+             * @description How many were ended before they reconnected, by an operator or a restore.
+             */
+            ended: number;
+            /**
+             * Format: int64
+             * @description How many have expired without reconnecting.
+             */
+            expired: number;
+            /** @description The first ten that wait, and the first ten that have expired. */
+            missing: components["schemas"]["ZkSession"][];
+            /**
+             * Format: int64
+             * @description How many have reconnected to orch.
+             */
+            reconnected: number;
+            /**
+             * Format: int64
+             * @description Their number.
+             */
+            sessions: number;
+            /**
+             * Format: int64
+             * @description How many can still reconnect.
+             */
+            waiting: number;
+        };
+        /** @description The properties of a tree that the servers' settings must support. */
+        ZkContents: {
+            /** @description The schemes in ACLs; at most 1,000. */
+            acl_schemes: string[];
+            /** @description The lengths of the hashes in ACLs of the scheme `digest`. */
+            hash_lengths: number[];
+            /** @description The path of the largest znode, shortened. */
+            largest_path: string;
+            /**
+             * Format: int64
+             * @description Bytes of a request that writes its data again.
+             */
+            largest_request: number;
+            /** @description Whether `/zookeeper/config` has addresses for clients. */
+            lists_client_addresses: boolean;
+            /**
+             * Format: int32
+             * @description Their longest timeout.
+             */
+            longest_timeout_ms?: number | null;
+            /**
+             * Format: int64
+             * @description The number of paths with a quota.
+             */
+            quotas: number;
+            /** @description The users in ACLs of the scheme `sasl`; at most 1,000. */
+            sasl_users: string[];
+            /**
+             * Format: int64
+             * @description The number of sessions.
+             */
+            sessions: number;
+            /**
+             * Format: int32
+             * @description Their shortest timeout.
+             */
+            shortest_timeout_ms?: number | null;
+            /**
+             * Format: int64
+             * @description The number of znodes with a TTL.
+             */
+            ttl_nodes: number;
+        };
         /** @description An import of znodes, or a live migration. */
         ZkImportRow: {
             /**
@@ -3876,6 +4038,7 @@ export interface components {
              * @description The size of its paths and data in bytes.
              */
             bytes: number;
+            clients?: components["schemas"]["ZkClients"] | null;
             /** @description The zxid at which a comparison was requested, until it is done. */
             compare_since?: string | null;
             /** @description The zxid at which the copy was last compared with a fresh one. */
@@ -4049,6 +4212,167 @@ export interface components {
              */
             nodes: number;
         };
+        /** @description A server with its ZooKeeper endpoint. */
+        ZkServer: {
+            /** @description Whether it has an endpoint, with or without TLS. */
+            has_endpoint: boolean;
+            /** @description Its name. */
+            name: string;
+            /** @description Whether it responded. */
+            reachable: boolean;
+            settings?: components["schemas"]["ZkSettings"] | null;
+        };
+        /** @description The servers with their ZooKeeper endpoints. */
+        ZkServers: {
+            /**
+             * Format: int32
+             * @description The cluster's log format.
+             */
+            format: number;
+            /** @description By name. */
+            servers: components["schemas"]["ZkServer"][];
+        };
+        /** @description A session of a ZooKeeper client. */
+        ZkSession: {
+            /**
+             * @description The first ten of their paths, shortened. Of a revoked session, the znodes below which it blocks
+             *     new ephemeral ones.
+             */
+            ephemeral_paths: string[];
+            /**
+             * Format: int64
+             * @description The number of its ephemeral znodes.
+             */
+            ephemerals: number;
+            /** @description Its ID, for example `0x1f`. */
+            id: string;
+            /**
+             * @description `active`; `waiting`: imported, and its client has not reconnected yet; `revoked`: ended by a
+             *     restore, which its client may not know yet; `expired`; `ended`.
+             */
+            state: string;
+            /**
+             * Format: int64
+             * @description The minimum time left for a waiting session to reconnect; a new leader restarts it.
+             */
+            time_left_ms?: number | null;
+            /**
+             * Format: int32
+             * @description Its timeout in milliseconds.
+             */
+            timeout_ms: number;
+        };
+        /** @description The settings of an endpoint, without secrets; each is the flag `--zk-…` of that name. */
+        ZkSettings: {
+            /**
+             * @description The hash of passwords in ACLs.
+             * @default SHA1
+             */
+            digest_algorithm: string;
+            /**
+             * @description Whether hard limits of quotas are enforced.
+             * @default false
+             */
+            enforce_quota: boolean;
+            /**
+             * @description Whether znodes with a TTL can be created.
+             * @default true
+             */
+            extended_types: boolean;
+            /**
+             * @description The four-letter words that it answers, or `*`.
+             * @default [
+             *       "srvr"
+             *     ]
+             */
+            four_letter_words: string[];
+            /**
+             * Format: int64
+             * @description Connections from one address; 0: unlimited.
+             * @default 60
+             */
+            max_connections: number;
+            /**
+             * Format: int64
+             * @description Bytes of one request.
+             * @default 1048575
+             */
+            max_request: number;
+            /**
+             * Format: int32
+             * @description The longest session timeout.
+             * @default 40000
+             */
+            max_session_timeout_ms: number;
+            /**
+             * Format: int32
+             * @description The shortest session timeout.
+             * @default 4000
+             */
+            min_session_timeout_ms: number;
+            /**
+             * @description Whether it has a port without TLS.
+             * @default true
+             */
+            plain: boolean;
+            /**
+             * @description Whether clients can read without a leader.
+             * @default false
+             */
+            read_only: boolean;
+            /**
+             * @description Whether the super user may change the server list.
+             * @default false
+             */
+            reconfig: boolean;
+            /**
+             * @description Clients need one of these schemes; empty: none.
+             * @default []
+             */
+            require_auth: string[];
+            /**
+             * @description Those of them that no ACL restricts.
+             * @default []
+             */
+            sasl_super: string[];
+            /**
+             * @description The users that can log in by SASL; null: no SASL.
+             * @default null
+             */
+            sasl_users: string[] | null;
+            /**
+             * @description Whether ACLs are ignored.
+             * @default false
+             */
+            skip_acl: boolean;
+            /**
+             * @description Whether there is a super user.
+             * @default false
+             */
+            super_digest: boolean;
+            /**
+             * @description Whether it has a port with TLS.
+             * @default false
+             */
+            tls: boolean;
+            /**
+             * @description Whether clients need a certificate there.
+             * @default false
+             */
+            tls_client_ca: boolean;
+        };
+        /** @description The settings and contents of a migration's source ensemble. */
+        ZkSource: {
+            contents?: components["schemas"]["ZkContents"] | null;
+            /** @description The settings that its servers showed at the start. */
+            observed: {
+                [key: string]: string;
+            };
+            /** @description The settings that were recorded from its `zoo.cfg`. */
+            settings: {
+                [key: string]: string;
+            };
+        };
         /** @description The stat of a znode. Zxids and session IDs are hexadecimal, for example `0x1f`. */
         ZkStat: {
             /**
@@ -4147,6 +4471,11 @@ export interface components {
              * @description Only if no cutover was cancelled since the import had this `attempt`.
              */
             attempt?: number | null;
+            /**
+             * Format: int64
+             * @description Extra time for sessions to reconnect, in milliseconds [default: 60000].
+             */
+            grace_ms?: number | null;
             /** @enum {string} */
             step: "cut_over";
         } | {
@@ -4159,6 +4488,15 @@ export interface components {
             ports: string[];
             /** @enum {string} */
             step: "ports_open";
+        } | {
+            /** @description Whether they were read from its servers; otherwise they are from its `zoo.cfg`. */
+            observed?: boolean;
+            /** @description Values by key. */
+            settings: {
+                [key: string]: string;
+            };
+            /** @enum {string} */
+            step: "source_settings";
         } | {
             /**
              * @description The target path; missing parents are created. At `/` the root keeps its own data and
@@ -4237,6 +4575,11 @@ export interface components {
              * @description Number of sessions.
              */
             sessions: number;
+            /**
+             * Format: int64
+             * @description How many of them were imported, and wait for their clients to reconnect.
+             */
+            waiting_sessions?: number;
             /** @description The newest zxid. */
             zxid: string;
         };
@@ -4278,6 +4621,15 @@ export interface components {
             nodes: number;
             /** @description Its path. */
             path: string;
+        };
+        /** @description A warning about ZooKeeper's clients that needs an operator. */
+        ZkWarning: {
+            /** @description The remedy. */
+            next_step: components["schemas"]["NextStep"];
+            /** @description What is wrong. */
+            sentence: string;
+            /** @description `migration NAME` or `revoked sessions`. */
+            subject: string;
         };
         /** @description The result of writing a znode. */
         ZkWritten: {

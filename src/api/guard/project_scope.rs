@@ -1,4 +1,4 @@
-//! The projects that a list has.
+//! The projects that a list covers.
 
 use std::collections::BTreeSet;
 
@@ -15,23 +15,24 @@ use crate::model::name::ProjectName;
 /// For a caller with several, `access` also sets the parameter to one of them, so that a handler that
 /// only reads the parameter shows too little, and never too much.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Listed {
+pub(crate) enum ProjectScope {
     #[default]
     All,
     Only(BTreeSet<ProjectName>),
 }
 
-impl Listed {
-    pub(crate) fn has(&self, project: &ProjectName) -> bool {
+impl ProjectScope {
+    pub(crate) fn includes(&self, project: &ProjectName) -> bool {
         match self {
             Self::All => true,
             Self::Only(projects) => projects.contains(project),
         }
     }
 
-    /// Whether it has what belongs to this project; what belongs to none is only in a list of all.
-    pub(crate) fn has_owner(&self, project: Option<&ProjectName>) -> bool {
-        project.map_or(*self == Self::All, |project| self.has(project))
+    /// Whether it includes objects of this project; objects without a project are only in a list of
+    /// all projects.
+    pub(crate) fn includes_owner(&self, project: Option<&ProjectName>) -> bool {
+        project.map_or(*self == Self::All, |project| self.includes(project))
     }
 
     /// The only project, or the default one, of a request for something whose name is only unique
@@ -46,7 +47,7 @@ impl Listed {
         }
     }
 
-    /// The same as a list, if the request names a job.
+    /// The same scope, narrowed to a single project if the request names a job.
     pub(crate) fn of_job<T>(self, job: Option<&T>) -> Result<Self, Problem> {
         Ok(if job.is_some() { Self::Only([self.single()?].into()) } else { self })
     }
@@ -60,7 +61,7 @@ pub(super) fn project_missing<'a>(own: impl IntoIterator<Item = &'a ProjectName>
     ))
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for Listed {
+impl<S: Send + Sync> FromRequestParts<S> for ProjectScope {
     type Rejection = Problem;
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
         if let Some(several) = parts.extensions.remove::<Self>() {

@@ -21,37 +21,37 @@ tokio::task_local! {
     pub(super) static COUNTED: Option<String>;
 }
 
-/// The counts of a server. Clones share them.
+/// The rate limiter of a server. Clones share its counters.
 #[derive(Debug, Clone, Default)]
-pub struct Rates {
+pub struct ApiRateLimiter {
     limits: Arc<RwLock<RateLimits>>,
-    counts: Arc<Mutex<Counts>>,
+    counts: Arc<Mutex<RateCounters>>,
 }
 
 #[derive(Debug, Default)]
-struct Counts {
-    /// When each would have its whole allowance again (GCRA).
-    rested_at: BTreeMap<Key, Duration>,
-    tidied_at: Duration,
-    open: BTreeMap<Key, usize>,
+struct RateCounters {
+    /// When each key has its full allowance again (GCRA).
+    refilled_at: BTreeMap<RateKey, Duration>,
+    pruned_at: Duration,
+    open: BTreeMap<RateKey, usize>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-enum Key {
+enum RateKey {
     Caller(String),
     Address(IpAddr),
     Failures(IpAddr),
     DeviceLogins(IpAddr),
     DevicePolls(IpAddr),
-    /// All for which the table has no place, by the length of their period.
-    Others(Duration),
+    /// Shared by all keys with this period once the table is full.
+    Overflow(Duration),
 }
 
-/// An open connection or stream, until it is dropped.
+/// Counts an open connection or stream until it is dropped.
 #[derive(Debug)]
-pub(crate) struct Held(Option<(Rates, Key)>);
+pub(crate) struct RatePermit(Option<(ApiRateLimiter, RateKey)>);
 
-/// A host has many addresses of IPv6, in one network.
+/// The address that is counted: for IPv6 its network, since a host has many addresses in it.
 fn host(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
@@ -59,34 +59,36 @@ fn host(address: IpAddr) -> IpAddr {
     }
 }
 
-impl Counts {
-    /// Allows `most` in a period, also at once; otherwise returns how long to wait.
+impl RateCounters {
+    /// Allows `max` requests per period, also in a burst; otherwise returns how long to wait.
     fn take(
         &mut self,
-        key: Key,
-        most: u32,
+        key: RateKey,
+        max: u32,
         period: Duration,
         now: Duration,
     ) -> Result<(), Duration> {
-        if now >= self.tidied_at + MINUTE {
-            self.rested_at.retain(|_, at| *at > now);
-            self.tidied_at = now;
+        if now >= self.pruned_at + MINUTE {
+            self.refilled_at.retain(|_, at| *at > now);
+            self.pruned_at = now;
         }
-        let is_full = self.rested_at.len() >= API_RATES_COUNTED_MAX;
-        let key =
-            if is_full && !self.rested_at.contains_key(&key) { Key::Others(period) } else { key };
-        let rested_at = self.rested_at.entry(key).or_default();
-        let then = (*rested_at).max(now) + period / most;
+        let is_full = self.refilled_at.len() >= API_RATES_COUNTED_MAX;
+        let key = if is_full && !self.refilled_at.contains_key(&key) {
+            RateKey::Overflow(period)
+        } else {
+            key
+        };
+        let refilled_at = self.refilled_at.entry(key).or_default();
+        let then = (*refilled_at).max(now) + period / max;
         if then > now + period {
             return Err(then - now - period);
         }
-        *rested_at = then;
+        *refilled_at = then;
         Ok(())
     }
 }
 
-impl Rates {
-    /// Nothing is counted yet.
+impl ApiRateLimiter {
     pub fn new(limits: RateLimits) -> Self {
         Self { limits: Arc::new(limits.into()), counts: Arc::default() }
     }
@@ -100,96 +102,102 @@ impl Rates {
         *self.limits.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn counts(&self) -> MutexGuard<'_, Counts> {
+    fn counts(&self) -> MutexGuard<'_, RateCounters> {
         self.counts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn take(&self, key: Key, most: u32, period: Duration, now: Duration) -> Result<(), Duration> {
-        if most == 0 { Ok(()) } else { self.counts().take(key, most, period, now) }
+    fn take(
+        &self,
+        key: RateKey,
+        max: u32,
+        period: Duration,
+        now: Duration,
+    ) -> Result<(), Duration> {
+        if max == 0 { Ok(()) } else { self.counts().take(key, max, period, now) }
     }
 
     /// Counts a request of a caller.
-    pub(super) fn of_caller(&self, who: &str, now: Duration) -> Result<(), Problem> {
-        let most = self.limits().caller;
-        self.take(Key::Caller(who.to_owned()), most, SECOND, now).map_err(|wait| {
-            let what = format!("{who} sends more than {most} requests a second");
-            Problem::limited(&what, wait, "--rate-limit")
+    pub(super) fn check_caller(&self, who: &str, now: Duration) -> Result<(), Problem> {
+        let max = self.limits().caller;
+        self.take(RateKey::Caller(who.to_owned()), max, SECOND, now).map_err(|wait| {
+            let what = format!("{who} sends more than {max} requests a second");
+            Problem::rate_limited(&what, wait, "--rate-limit")
         })
     }
 
     /// Counts a request from an address.
-    pub(super) fn of_address(&self, from: IpAddr, now: Duration) -> Result<(), Problem> {
-        let (most, from) = (self.limits().address, host(from));
-        self.take(Key::Address(from), most, SECOND, now).map_err(|wait| {
-            let what = format!("{from} sends more than {most} requests a second");
-            Problem::limited(&what, wait, "--address-rate-limit")
+    pub(super) fn check_address(&self, from: IpAddr, now: Duration) -> Result<(), Problem> {
+        let (max, from) = (self.limits().address, host(from));
+        self.take(RateKey::Address(from), max, SECOND, now).map_err(|wait| {
+            let what = format!("{from} sends more than {max} requests a second");
+            Problem::rate_limited(&what, wait, "--address-rate-limit")
         })
     }
 
     /// Counts a failed login from an address.
-    pub(crate) fn failure(&self, from: IpAddr, now: Duration) -> Result<(), Problem> {
-        let (most, from) = (self.limits().failed_logins, host(from));
-        self.take(Key::Failures(from), most, MINUTE, now).map_err(|wait| {
-            let what = format!("{from} has failed to log in more than {most} times a minute");
-            Problem::limited(&what, wait, "--failed-login-limit")
+    pub(crate) fn count_failed_login(&self, from: IpAddr, now: Duration) -> Result<(), Problem> {
+        let (max, from) = (self.limits().failed_logins, host(from));
+        self.take(RateKey::Failures(from), max, MINUTE, now).map_err(|wait| {
+            let what = format!("{from} has failed to log in more than {max} times a minute");
+            Problem::rate_limited(&what, wait, "--failed-login-limit")
         })
     }
 
     /// Counts a login by the device flow that an address begins.
     pub(crate) fn device_login(&self, from: IpAddr, now: Duration) -> Result<(), Problem> {
-        self.of_devices(Key::DeviceLogins, DEVICE_LOGINS_MAX, "begins", from, now)
+        self.check_device_flow(RateKey::DeviceLogins, DEVICE_LOGINS_MAX, "begins", from, now)
     }
 
-    /// Counts a poll for one.
+    /// Counts a poll of a device flow login.
     pub(crate) fn device_poll(&self, from: IpAddr, now: Duration) -> Result<(), Problem> {
-        self.of_devices(Key::DevicePolls, DEVICE_POLLS_MAX, "polls for", from, now)
+        self.check_device_flow(RateKey::DevicePolls, DEVICE_POLLS_MAX, "polls for", from, now)
     }
 
-    fn of_devices(
+    fn check_device_flow(
         &self,
-        key: fn(IpAddr) -> Key,
-        most: u32,
+        key: fn(IpAddr) -> RateKey,
+        max: u32,
         does: &str,
         from: IpAddr,
         now: Duration,
     ) -> Result<(), Problem> {
-        let (most, from) = (if self.limits().address == 0 { 0 } else { most }, host(from));
-        self.take(key(from), most, MINUTE, now).map_err(|wait| {
-            let what = format!("{from} {does} a device login more than {most} times a minute");
-            Problem::limited(&what, wait, "--address-rate-limit")
+        let (max, from) = (if self.limits().address == 0 { 0 } else { max }, host(from));
+        self.take(key(from), max, MINUTE, now).map_err(|wait| {
+            let what = format!("{from} {does} a device login more than {max} times a minute");
+            Problem::rate_limited(&what, wait, "--address-rate-limit")
         })
     }
 
-    fn hold(&self, key: Key, most: usize) -> Option<Held> {
+    fn acquire(&self, key: RateKey, max: usize) -> Option<RatePermit> {
         let mut counts = self.counts();
         let open = counts.open.entry(key.clone()).or_default();
-        (*open < most).then(|| {
+        (*open < max).then(|| {
             *open += 1;
-            Held(Some((self.clone(), key)))
+            RatePermit(Some((self.clone(), key)))
         })
     }
 
     /// Counts a connection; none if its address has too many.
-    pub(crate) fn connection(&self, from: IpAddr) -> Option<Held> {
+    pub(crate) fn connection(&self, from: IpAddr) -> Option<RatePermit> {
         match self.limits().address {
-            0 => Some(Held(None)),
-            _ => self.hold(Key::Address(host(from)), API_ADDRESS_CONNECTIONS_MAX),
+            0 => Some(RatePermit(None)),
+            _ => self.acquire(RateKey::Address(host(from)), API_ADDRESS_CONNECTIONS_MAX),
         }
     }
 
     /// Counts a stream of the current request's caller.
-    pub(crate) fn stream(&self) -> Result<Held, Problem> {
+    pub(crate) fn stream(&self) -> Result<RatePermit, Problem> {
         let who =
             COUNTED.try_with(Clone::clone).ok().flatten().filter(|_| self.limits().caller > 0);
-        let Some(who) = who else { return Ok(Held(None)) };
-        self.hold(Key::Caller(who.clone()), API_CALLER_STREAMS_MAX).ok_or_else(|| {
+        let Some(who) = who else { return Ok(RatePermit(None)) };
+        self.acquire(RateKey::Caller(who.clone()), API_CALLER_STREAMS_MAX).ok_or_else(|| {
             let what = format!("{who} has {API_CALLER_STREAMS_MAX} open streams");
-            Problem::limited(&what, SECOND, "--rate-limit")
+            Problem::rate_limited(&what, SECOND, "--rate-limit")
         })
     }
 }
 
-impl Drop for Held {
+impl Drop for RatePermit {
     fn drop(&mut self) {
         let Some((rates, key)) = &self.0 else { return };
         let open = &mut rates.counts().open;
@@ -204,22 +212,22 @@ impl Drop for Held {
 mod tests {
     use super::*;
 
-    fn rates() -> Rates {
-        Rates::new(RateLimits { caller: 4, address: 2, failed_logins: 3 })
+    fn rates() -> ApiRateLimiter {
+        ApiRateLimiter::new(RateLimits { caller: 4, address: 2, failed_logins: 3 })
     }
 
     #[test]
     fn an_allowance_comes_back_with_time() {
         let (rates, ms) = (rates(), Duration::from_millis);
-        let passed = |who, now| (0..9).filter(|_| rates.of_caller(who, ms(now)).is_ok()).count();
+        let passed = |who, now| (0..9).filter(|_| rates.check_caller(who, ms(now)).is_ok()).count();
         assert_eq!(
             [passed("a", 0), passed("b", 0), passed("a", 500), passed("a", 9000)],
             [4, 4, 2, 4]
         );
         let from = IpAddr::from([192, 0, 2, 1]);
-        let refused = (0..4).find_map(|_| rates.failure(from, ms(0)).err()).unwrap();
+        let refused = (0..4).find_map(|_| rates.count_failed_login(from, ms(0)).err()).unwrap();
         assert_eq!((refused.status.as_u16(), refused.retry_after), (429, Some(20)));
-        assert!(rates.of_address(from, ms(0)).is_ok());
+        assert!(rates.check_address(from, ms(0)).is_ok());
     }
 
     #[test]
@@ -234,12 +242,12 @@ mod tests {
     #[test]
     fn addresses_of_one_network_count_as_one_and_the_table_is_bounded() {
         let (rates, now) = (rates(), Duration::ZERO);
-        let ask = |text: &str| rates.of_address(text.parse().unwrap(), now).is_ok();
+        let ask = |text: &str| rates.check_address(text.parse().unwrap(), now).is_ok();
         assert_eq!(["2001:db8::1", "2001:db8::2", "2001:db8::3"].map(ask), [true, true, false]);
         for number in 0..2 * API_RATES_COUNTED_MAX as u32 {
-            let _ = rates.of_address(IpAddr::from(number.to_be_bytes()), now);
+            let _ = rates.check_address(IpAddr::from(number.to_be_bytes()), now);
         }
-        assert_eq!(rates.counts().rested_at.len(), API_RATES_COUNTED_MAX + 1);
+        assert_eq!(rates.counts().refilled_at.len(), API_RATES_COUNTED_MAX + 1);
     }
 
     #[test]

@@ -17,7 +17,7 @@ pub(crate) async fn measure(
     next: Next,
 ) -> Response {
     let route = request.extensions().get::<MatchedPath>().cloned();
-    let method = word(request.method());
+    let method = method_label(request.method());
     let begin = Instant::now();
     let response = next.run(request).await;
     let route = route.as_ref().map_or("unknown", MatchedPath::as_str);
@@ -35,7 +35,7 @@ pub(crate) async fn measure(
 }
 
 /// Limits the values of the metric's label; clients can send any method name.
-fn word(method: &Method) -> &'static str {
+fn method_label(method: &Method) -> &'static str {
     match *method {
         Method::GET => "GET",
         Method::HEAD => "HEAD",

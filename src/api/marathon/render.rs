@@ -3,21 +3,20 @@
 
 use std::io::Write;
 
-use orch_marathon::api::task::{Task, checks};
-use orch_marathon::api::{Form, service_ports};
+use orch_marathon::api::task::{MarathonTaskView, check_count};
+use orch_marathon::api::{AppDocument, service_ports};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::call::Call;
-use super::catalog::{Catalog, Entry};
-use crate::model::marathon::{Declaration, Kind};
+use super::call::MarathonCall;
+use super::catalog::{AppCatalog, AppEntry};
+use crate::model::marathon::{Declaration, DefinitionKind};
 use crate::view::time::Time;
 
-/// JSON that is being written.
 #[derive(Debug, Default)]
-pub(super) struct Out(pub(super) Vec<u8>);
+pub(super) struct JsonWriter(pub(super) Vec<u8>);
 
-impl Out {
+impl JsonWriter {
     pub(super) fn raw(&mut self, text: &str) {
         self.0.extend_from_slice(text.as_bytes());
     }
@@ -46,7 +45,7 @@ impl Out {
         self.raw("]");
     }
 
-    pub(super) fn task(&mut self, task: &Task<'_>) {
+    pub(super) fn task(&mut self, task: &MarathonTaskView<'_>) {
         task.write(&mut self.0);
     }
 
@@ -61,13 +60,15 @@ impl Out {
     /// An app or pod without its closing brace.
     pub(super) fn open(&mut self, id: &str, declared: &Declaration, instances: u32) {
         let text = match declared.kind {
-            Kind::App => declared.json.clone(),
-            Kind::Pod => Form::declared(id, declared, instances).json().to_string().into(),
+            DefinitionKind::App => declared.json.clone(),
+            DefinitionKind::Pod => {
+                AppDocument::from_declaration(id, declared, instances).json().to_string().into()
+            }
         };
         self.raw(text.strip_suffix('}').unwrap_or(&text));
         let (version, configured_at) = (Time(declared.version), Time(declared.configured_at));
         let _ = write!(self.0, ",\"version\":\"{version}\"");
-        if declared.kind == Kind::App {
+        if declared.kind == DefinitionKind::App {
             let _ = write!(
                 self.0,
                 r#","instances":{instances},"versionInfo":{{"lastScalingAt":"{version}","lastConfigChangeAt":"{configured_at}"}}"#
@@ -82,16 +83,16 @@ impl Out {
     }
 
     /// The current version of an app or pod; an app with what is embedded.
-    pub(super) fn entry(&mut self, catalog: &Catalog<'_>, entry: &Entry<'_>, embed: Embed) {
+    pub(super) fn entry(&mut self, catalog: &AppCatalog<'_>, entry: &AppEntry<'_>, embed: Embed) {
         let declared = entry.current().declaration;
         self.open(entry.id, &declared, entry.instances());
-        if declared.kind == Kind::App {
+        if declared.kind == DefinitionKind::App {
             self.status(catalog, entry, embed);
         }
         self.raw("}");
     }
 
-    fn status(&mut self, catalog: &Catalog<'_>, entry: &Entry<'_>, embed: Embed) {
+    fn status(&mut self, catalog: &AppCatalog<'_>, entry: &AppEntry<'_>, embed: Embed) {
         let ports = service_ports(entry.job.spec());
         let tasks = entry.tasks(&ports);
         if embed.counts {
@@ -149,15 +150,15 @@ impl Embed {
         Self { tasks: true, failure: true, ..Self::of_list() }
     }
 
-    /// About the length of an app with that.
-    pub(super) fn bytes_of(self, app: &Entry<'_>) -> usize {
+    /// The approximate length of an app with these embedded fields.
+    pub(super) fn estimate_bytes(self, app: &AppEntry<'_>) -> usize {
         let declared = app.job.current().marathon.as_ref().map_or(1024, |known| known.json.len());
         // Those that are there, which may be far fewer than are wanted.
         declared + 512 + if self.tasks { app.live().count() * 1024 } else { 0 }
     }
 
-    /// With what the parameter `embed` asks for.
-    pub(super) fn and_asked(mut self, call: &Call) -> Self {
+    /// Adds what the parameter `embed` requests.
+    pub(super) fn with_requested(mut self, call: &MarathonCall) -> Self {
         for asked in call.all("embed").flat_map(|list| list.split(',')) {
             match asked.rsplit('.').next().unwrap_or_default() {
                 "counts" => self.counts = true,
@@ -175,12 +176,12 @@ impl Embed {
 }
 
 /// The numbers of staged, running, healthy and unhealthy tasks.
-fn counts<'a, 't: 'a>(tasks: impl Iterator<Item = &'a Task<'t>>) -> [usize; 4] {
+fn counts<'a, 't: 'a>(tasks: impl Iterator<Item = &'a MarathonTaskView<'t>>) -> [usize; 4] {
     tasks.fold([0; 4], |[staged, running, healthy, unhealthy], task| {
-        let alive = task.alive().filter(|_| task.runs() && checks(task.spec) > 0);
+        let alive = task.alive().filter(|_| task.is_running() && check_count(task.spec) > 0);
         [
             staged + usize::from(task.is_staged()),
-            running + usize::from(task.runs()),
+            running + usize::from(task.is_running()),
             healthy + usize::from(alive == Some(true)),
             unhealthy + usize::from(alive == Some(false)),
         ]
@@ -188,13 +189,13 @@ fn counts<'a, 't: 'a>(tasks: impl Iterator<Item = &'a Task<'t>>) -> [usize; 4] {
 }
 
 /// The results of an app's readiness checks, which Marathon had during deployments only.
-pub(super) fn readiness(catalog: &Catalog<'_>, entry: &Entry<'_>) -> Vec<Value> {
+pub(super) fn readiness(catalog: &AppCatalog<'_>, entry: &AppEntry<'_>) -> Vec<Value> {
     if catalog.lock(entry.job_id).is_none() {
         return Vec::new();
     }
     let form = entry.form();
     let name = form.json()["readinessChecks"][0]["name"].as_str().unwrap_or("readinessCheck");
-    let result = |task: &Task<'_>| {
+    let result = |task: &MarathonTaskView<'_>| {
         let check = task.alloc.tasks.values().find_map(|known| known.readiness.as_ref())?;
         Some(json!({ "name": name, "taskId": task.id(), "ready": check.passing }))
     };
@@ -206,9 +207,9 @@ pub(super) fn readiness(catalog: &Catalog<'_>, entry: &Entry<'_>) -> Vec<Value> 
         .collect()
 }
 
-fn stats(catalog: &Catalog<'_>, entry: &Entry<'_>, tasks: &[Task<'_>]) -> Value {
-    type Set<'s> = (&'s str, &'s dyn Fn(&Task<'_>) -> bool);
-    let is_current = |task: &Task<'_>| entry.job.runs_current(task.alloc.version);
+fn stats(catalog: &AppCatalog<'_>, entry: &AppEntry<'_>, tasks: &[MarathonTaskView<'_>]) -> Value {
+    type Set<'s> = (&'s str, &'s dyn Fn(&MarathonTaskView<'_>) -> bool);
+    let is_current = |task: &MarathonTaskView<'_>| entry.job.runs_current(task.alloc.version);
     let sets: [Set<'_>; 4] = [
         ("startedAfterLastScaling", &|task| task.version >= entry.version()),
         ("withLatestConfig", &is_current),

@@ -1,5 +1,8 @@
 //! Callers without a stored token: with the JWT or client certificate of an issuer, or the token of a
 //! job. Each gets a token that exists only while its connection does.
+//!
+//! These come too often for the log. A login, in contrast, is a stored token, so that it can be
+//! listed and revoked.
 
 use std::sync::Arc;
 
@@ -9,36 +12,36 @@ use super::caller::unauthenticated;
 use crate::api::context::Context;
 use crate::api::error::Problem;
 use crate::auth::claims::quoted;
+use crate::auth::client_certs::{self, Chain};
 use crate::auth::jwt::Jwt;
-use crate::auth::people::{self, Chain};
 use crate::model::access::ApiToken;
-use crate::model::issuer::{Holder, Issuer, Provider};
+use crate::model::issuer::{Issuer, OidcProvider, TokenHolder};
 use crate::model::time::Timestamp;
 use crate::state::State;
 
-/// A token for one who has only the roles that are bound to them.
-fn token(holder: Holder, since: Timestamp, end: Timestamp) -> Result<Arc<ApiToken>, Problem> {
+/// A token for a holder that has only the roles that are bound to it.
+fn token(holder: TokenHolder, since: Timestamp, end: Timestamp) -> Result<Arc<ApiToken>, Problem> {
     let name = "vouched".parse().map_err(|_| Problem::internal("no name for a token (bug)"))?;
     let (holder, expires_at) = (Some(holder), Some(end));
     Ok(Arc::new(ApiToken { holder, created_at: since, expires_at, ..ApiToken::named(name) }))
 }
 
-/// Whether what has vouched for such a token still does.
-pub(crate) fn still_vouches(state: &State, holder: &Holder, token: &ApiToken) -> bool {
+/// Whether such a token is still trusted: its issuer is unchanged, or its allocation has not ended.
+pub(crate) fn is_still_trusted(state: &State, holder: &TokenHolder, token: &ApiToken) -> bool {
     match holder {
-        Holder::User(user) => {
+        TokenHolder::User(user) => {
             let issuer = state.roles().issuer(&user.issuer);
             issuer.is_some_and(|issuer| issuer.changed_at == token.created_at)
         }
-        Holder::Job(_, alloc) => state.alloc(*alloc).is_some_and(|alloc| !alloc.ended()),
+        TokenHolder::Job(_, alloc) => state.alloc(*alloc).is_some_and(|alloc| !alloc.ended()),
     }
 }
 
-/// The replica that has got a token.
+/// Authenticates a replica by its job token.
 pub(super) fn job(context: &Context, state: &State, text: &[u8]) -> Result<Arc<ApiToken>, Problem> {
     let now = context.consensus.state_time();
     let keys = state.secrets().token_keys(now);
-    let pass = context.vault.keyring().job_pass(state.cluster_id(), text, keys);
+    let pass = context.vault.keyring().verify_job_token(state.cluster_id(), text, keys);
     let again = "read $ORCH_TOKEN_FILE again for each request";
     let pass = pass.ok_or_else(|| unauthenticated(format!("token of a job not valid; {again}")))?;
     let left = pass.expires_at.since(context.consensus.log_time());
@@ -47,13 +50,13 @@ pub(super) fn job(context: &Context, state: &State, text: &[u8]) -> Result<Arc<A
     }
     let alloc = state.alloc(pass.alloc).filter(|alloc| !alloc.ended());
     let ended = || unauthenticated(format!("token of a job not valid: {} has ended", pass.alloc));
-    token(Holder::Job(alloc.ok_or_else(ended)?.job.clone(), pass.alloc), now, now + left)
+    token(TokenHolder::Job(alloc.ok_or_else(ended)?.job.clone(), pass.alloc), now, now + left)
 }
 
-/// Checks that an issuer has signed a JWT for this audience; returns when the JWT ends.
-pub(crate) async fn checked(
+/// Checks that an issuer has signed a JWT for this audience; returns when the JWT expires.
+pub(crate) async fn verify_jwt(
     context: &Context,
-    (issuer, provider): (&Issuer, &Provider),
+    (issuer, provider): (&Issuer, &OidcProvider),
     audience: &str,
     jwt: &Jwt<'_>,
 ) -> Result<Timestamp, Problem> {
@@ -66,7 +69,7 @@ pub(crate) async fn checked(
         )));
     }
     let signed = context.issuers.has_signed(provider, jwt).await;
-    if !signed.map_err(|why| issuer_away(issuer, &why))? {
+    if !signed.map_err(|why| issuer_unreachable(issuer, &why))? {
         return Err(unauthenticated(format!(
             "JWT not valid: no key of issuer {name} has signed it"
         )));
@@ -78,13 +81,13 @@ fn refused(issuer: &Issuer, why: &str) -> Problem {
     unauthenticated(format!("JWT of issuer {} {why}", issuer.name))
 }
 
-/// An issuer can't be asked.
-pub(crate) fn issuer_away(issuer: &Issuer, why: &str) -> Problem {
+/// The error for an unreachable issuer.
+pub(crate) fn issuer_unreachable(issuer: &Issuer, why: &str) -> Problem {
     let detail = format!("issuer {} can't be asked: {why}", issuer.name);
     Problem::new(StatusCode::BAD_GATEWAY, "issuer_failed", detail)
 }
 
-/// The program that sends a JWT.
+/// Authenticates a program by its JWT.
 pub(super) async fn program(
     context: &Context,
     state: &State,
@@ -99,9 +102,9 @@ pub(super) async fn program(
         };
         let user =
             || jwt.claims().user(&issuer.name, provider).map_err(|why| refused(issuer, &why));
-        let end = checked(context, (issuer, provider), audience, jwt).await;
+        let end = verify_jwt(context, (issuer, provider), audience, jwt).await;
         match end.and_then(|end| Ok((user()?, end))) {
-            Ok((user, end)) => return token(Holder::User(user), issuer.changed_at, end),
+            Ok((user, end)) => return token(TokenHolder::User(user), issuer.changed_at, end),
             Err(problem) => refusal = Some(problem),
         }
     }
@@ -120,9 +123,9 @@ pub(super) fn certificate(
     state: &State,
     chain: &Chain,
 ) -> Result<Option<Arc<ApiToken>>, Problem> {
-    let found = people::user(chain, state.roles().issuers(), context.clock.now());
+    let found = client_certs::user(chain, state.roles().issuers(), context.clock.now());
     let found = found.map_err(|why| unauthenticated(format!("the client certificate {why}")))?;
     let Some((user, end)) = found else { return Ok(None) };
     let since = state.roles().issuer(&user.issuer).map(|issuer| issuer.changed_at);
-    token(Holder::User(user), since.unwrap_or_default(), end).map(Some)
+    token(TokenHolder::User(user), since.unwrap_or_default(), end).map(Some)
 }

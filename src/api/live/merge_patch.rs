@@ -1,8 +1,10 @@
 //! What has changed in a JSON value, as a merge patch (RFC 7396).
+//!
+//! A view is a JSON object with a key for each row, so that a patch has only the changed rows.
 
 use serde_json::{Map, Value};
 
-/// A merge patch can't set a field to null, so that a view has none.
+/// Removes null fields: a merge patch can't set a field to null.
 pub(super) fn without_nulls(value: &mut Value) {
     match value {
         Value::Object(fields) => {

@@ -12,12 +12,12 @@ use crate::model::allocation::Allocation;
 use crate::model::job::JobKind;
 use crate::model::name::{AllocId, JobId};
 use crate::model::time::Timestamp;
-use crate::model::workflow::Action;
+use crate::model::workflow::StepAction;
 use crate::state::{Job, State};
 
 /// Which allocations of a job are read.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Choice {
+pub(super) struct LogSelector {
     /// Only this replica.
     pub(super) index: Option<u32>,
     /// Only those that run this version, ended ones too.
@@ -28,7 +28,7 @@ pub(super) struct Choice {
     pub(super) since: Option<Timestamp>,
 }
 
-impl Choice {
+impl LogSelector {
     /// Checks that the job has the requested version, or had it.
     ///
     /// # Errors
@@ -64,7 +64,7 @@ impl Choice {
     }
 
     /// Whether it is of the requested replica and version.
-    pub(super) fn admits(&self, job: &Job, alloc: &Allocation) -> bool {
+    pub(super) fn matches(&self, job: &Job, alloc: &Allocation) -> bool {
         self.index.is_none_or(|index| alloc.index == index)
             && self.version.is_none_or(|version| runs_version(job, alloc, version))
     }
@@ -81,9 +81,10 @@ impl Choice {
         job: &Job,
     ) -> Result<Vec<Arc<Allocation>>, Problem> {
         let everything = self.all || self.version.is_some();
-        let newest: BTreeSet<AllocId> = match everything {
-            true => BTreeSet::new(),
-            false => newest(state, id).into_values().map(|alloc| alloc.id).collect(),
+        let newest: BTreeSet<AllocId> = if everything {
+            BTreeSet::new()
+        } else {
+            newest(state, id).into_values().map(|alloc| alloc.id).collect()
         };
         let allocs: Vec<_> = state
             .allocs_of(id)
@@ -91,22 +92,22 @@ impl Choice {
                 let is_wanted = self.since.is_some_and(|since| alloc.changed_at >= since);
                 everything || is_wanted || !alloc.ended() || newest.contains(&alloc.id)
             })
-            .filter(|alloc| self.admits(job, alloc))
+            .filter(|alloc| self.matches(job, alloc))
             .cloned()
             .collect();
         if allocs.is_empty() {
-            let why = self.why_none(id, job);
+            let why = self.empty_reason(id, job);
             return Err(Problem::new(StatusCode::NOT_FOUND, "not_found", why));
         }
         Ok(allocs)
     }
 
-    fn why_none(&self, id: &JobId, job: &Job) -> String {
+    fn empty_reason(&self, id: &JobId, job: &Job) -> String {
         let what = self.index.map_or_else(|| id.to_string(), |index| format!("{id}.{index}"));
         let mut steps = job.spec().workflow.iter().flat_map(|workflow| &workflow.steps);
         let child = steps.find_map(|step| match &step.action {
-            Action::Job(starts) => Some(starts.id(id)),
-            Action::Task(_) | Action::Gate(_) => None,
+            StepAction::Job(starts) => Some(starts.id(id)),
+            StepAction::Task(_) | StepAction::Gate(_) => None,
         });
         match (self.version, child) {
             (None, Some(child)) => format!(

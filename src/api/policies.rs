@@ -11,42 +11,50 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::context::{Context, Indexed, only_project};
 use super::error::Problem;
-use super::extract::{IdempotencyKey, Params, Segment};
+use super::extract::{IdempotencyKey, Params, PathParam};
 use super::guard::Caller;
-use super::guard::Listed;
-use super::submit::JobFile;
-use super::work;
-use crate::ground::work::{Cancellation, Cancelled};
+use super::guard::ProjectScope;
+use super::permissions::{Route, route};
+use super::submit::JobFileBody;
+use super::work_queues;
+use crate::env::work::{Cancellation, Cancelled};
 use crate::limits::{API_PAGE_ROWS_MAX, SCAN_MS_MAX};
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::job::JobSpec;
 use crate::model::name::PolicyName;
-use crate::model::rules::Policy;
-use crate::state::rules::RuleChange;
+use crate::model::policy::Policy;
+use crate::state::policies::PolicyChange;
 use crate::state::{Command, State as ClusterState};
 use crate::view::Page;
+use crate::view::policy::{PolicyQuery, PolicyRefusal, PolicyRow, PolicyTest};
 use crate::view::problem::ProblemDetails;
 use crate::view::query::{ProjectRead, WriteHeaders};
-use crate::view::rules::{PolicyQuery, PolicyRefusal, PolicyRow, PolicyTest};
 
-/// How long a submission waits for verdicts: the longest timeout, and a change of the leader.
-const SCAN_WAIT: Duration = Duration::from_millis(SCAN_MS_MAX + 5000);
+pub(crate) const ROUTES: &[Route] = &[
+    route!(list_policies, Read, Policy, List),
+    route!(put_policies, Write, Policy, Cluster),
+    route!(remove_policy, Write, Policy, Cluster),
+    route!(test_policies, Read, Policy, Body),
+];
 
-/// Has the leader ask scanners about the new images of a job, and waits for their verdicts.
+/// How long a submission waits for verdicts: the longest scan timeout plus a leader change.
+const SCAN_TIMEOUT: Duration = Duration::from_millis(SCAN_MS_MAX + 5000);
+
+/// Requests scans of a job's new images from the leader, and waits for the verdicts.
 pub(super) async fn scan(context: &Context, spec: &Arc<JobSpec>) -> Result<(), Problem> {
     let scans = context.consensus.views().borrow().state.scans_for(spec);
     if scans.is_empty() {
         return Ok(());
     }
-    let ask = Command::ChangeRules(Box::new(RuleChange::Ask(scans.clone())));
+    let ask = Command::ChangeRules(Box::new(PolicyChange::Ask(scans.clone())));
     let index = context.consensus.propose(ask.into()).await?.index;
     let mut views = context.consensus.views();
     let judged = views.wait_for(|view| {
         view.applied_index >= index
-            && !scans.iter().any(|one| view.state.rules().asked().contains(one))
+            && !scans.iter().any(|one| view.state.rules().pending_scans().contains(one))
     });
     // Without a verdict, the submission is refused, and says for which one it waits.
-    let _ = tokio::time::timeout(SCAN_WAIT, judged).await;
+    let _ = tokio::time::timeout(SCAN_TIMEOUT, judged).await;
     Ok(())
 }
 
@@ -58,11 +66,12 @@ pub(super) async fn scan(context: &Context, spec: &Arc<JobSpec>) -> Result<(), P
 pub(super) async fn list_policies(
     State(context): State<Context>,
     Params(query): Params<ProjectRead>,
-    listed: Listed,
+    listed: ProjectScope,
 ) -> Result<Indexed<Page<PolicyRow>>, Problem> {
     let view = context.view(query.consistency).await?;
     let rules = view.state.rules();
-    let is_listed = |policy: &&Arc<Policy>| policy.project.as_ref().is_none_or(|of| listed.has(of));
+    let is_listed =
+        |policy: &&Arc<Policy>| policy.project.as_ref().is_none_or(|of| listed.includes(of));
     let items = rules.all().filter(is_listed).map(|policy| PolicyRow::from(&**policy)).collect();
     Ok(Indexed(view.applied_index, Page { items, next_cursor: None }))
 }
@@ -77,11 +86,11 @@ pub(super) async fn put_policies(
     State(context): State<Context>,
     Params(query): Params<PolicyQuery>,
     IdempotencyKey(key): IdempotencyKey,
-    file: JobFile,
+    file: JobFileBody,
 ) -> Result<Json<Page<PolicyRow>>, Problem> {
     let policies = file.policies(&context, only_project(query.project.as_deref())?).await?;
     let items = policies.iter().map(PolicyRow::from).collect();
-    let put = RuleChange::Put(policies.into_iter().map(Arc::new).collect());
+    let put = PolicyChange::Put(policies.into_iter().map(Arc::new).collect());
     context.propose(key, Command::ChangeRules(Box::new(put))).await?;
     Ok(Json(Page { items, next_cursor: None }))
 }
@@ -94,11 +103,11 @@ pub(super) async fn put_policies(
 )]
 pub(super) async fn remove_policy(
     State(context): State<Context>,
-    Segment(name): Segment<PolicyName>,
+    PathParam(name): PathParam<PolicyName>,
     Params(query): Params<PolicyQuery>,
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<StatusCode, Problem> {
-    let remove = RuleChange::Remove((only_project(query.project.as_deref())?, name));
+    let remove = PolicyChange::Remove((only_project(query.project.as_deref())?, name));
     context.propose(key, Command::ChangeRules(Box::new(remove))).await?;
     Ok(StatusCode::NO_CONTENT)
 }
@@ -114,12 +123,12 @@ pub(super) async fn test_policies(
     State(context): State<Context>,
     caller: Caller,
     Params(query): Params<PolicyQuery>,
-    file: JobFile,
+    file: JobFileBody,
 ) -> Result<Json<PolicyTest>, Problem> {
     let policies = file.policies(&context, only_project(query.project.as_deref())?).await?;
     let state = context.newest().await?.state;
     let timeout = ("the policy test", "test fewer policies, or those of one project");
-    work::read(&context.work.dry_runs, timeout, move |cancellation| {
+    work_queues::read(&context.work.dry_runs, timeout, move |cancellation| {
         Ok(Json(test(&state, &caller, &policies, cancellation)?))
     })
     .await
@@ -152,7 +161,7 @@ fn test(
         test.jobs += 1;
         test.versions += job.versions.len() as u64;
         let mut found: Vec<PolicyRefusal> = Vec::new();
-        let room = API_PAGE_ROWS_MAX.saturating_sub(test.refusals.len());
+        let rows_left = API_PAGE_ROWS_MAX.saturating_sub(test.refusals.len());
         // By the digest of a message, since those that are only counted can be millions.
         let mut places: BTreeMap<u128, usize> = BTreeMap::new();
         for (known, policy) in job
@@ -166,7 +175,7 @@ fn test(
                 let next = places.len();
                 let place = *places.entry(xxh3_128(message.as_bytes())).or_insert(next);
                 match found.get_mut(place) {
-                    None if place >= room => {}
+                    None if place >= rows_left => {}
                     Some(same) => same.versions.push(known.version),
                     None => found.push(PolicyRefusal {
                         project: id.project.to_string(),

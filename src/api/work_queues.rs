@@ -5,21 +5,21 @@ use std::io;
 use std::time::Duration;
 
 use super::error::Problem;
-use crate::ground::Offload;
-use crate::ground::work::{Cancellation, Cancelled, Permit, WorkQueue};
+use crate::env::Offload;
+use crate::env::work::{Cancellation, Cancelled, Permit, WorkQueue};
 use crate::limits::{
     API_DOWNLOADS_MAX, API_DRY_RUNS_MAX, API_LARGE_BODY_BYTES, API_LISTS_MAX, API_PARSES_MAX,
-    API_QUEUE_WAIT_MS, API_READ_TIMEOUT_MS, API_SMALL_BODY_BYTES, API_SMALL_PARSES_MAX,
+    API_QUEUE_TIMEOUT_MS, API_READ_TIMEOUT_MS, API_SMALL_BODY_BYTES, API_SMALL_PARSES_MAX,
     AUDIT_SEARCHES_MAX, QUERIES_MAX, REPORTS_AT_ONCE_MAX,
 };
 
-/// Timeout of an expensive read, including the wait for its turn.
+/// Timeout of an expensive read, including the time in the queue.
 pub(super) const READ_TIMEOUT: Duration = Duration::from_millis(API_READ_TIMEOUT_MS);
-const QUEUE_TIMEOUT: Duration = Duration::from_millis(API_QUEUE_WAIT_MS);
+const QUEUE_TIMEOUT: Duration = Duration::from_millis(API_QUEUE_TIMEOUT_MS);
 
 /// The work queues of one server.
 #[derive(Debug)]
-pub(super) struct Work {
+pub(super) struct WorkQueues {
     /// For small, medium and large bodies.
     bodies: [WorkQueue; 3],
     lists: WorkQueue,
@@ -27,13 +27,13 @@ pub(super) struct Work {
     /// Plans, policy tests and searches for moves.
     pub(super) dry_runs: WorkQueue,
     pub(super) audit_searches: WorkQueue,
-    /// Queries in PromQL that clients have written.
+    /// PromQL queries of clients.
     pub(super) queries: WorkQueue,
-    /// What orch itself reads of the measurements.
+    /// orch's own queries of the metrics store.
     pub(super) reports: WorkQueue,
 }
 
-impl Work {
+impl WorkQueues {
     pub(super) fn new(offload: Offload) -> Self {
         let queue = |max| WorkQueue::new(offload, max);
         Self {
@@ -55,7 +55,7 @@ impl Work {
     ) -> Result<T, Problem> {
         let size =
             usize::from(bytes > API_SMALL_BODY_BYTES) + usize::from(bytes > API_LARGE_BODY_BYTES);
-        let permit = enter(&self.bodies[size], "request bodies of this size").await?;
+        let permit = acquire(&self.bodies[size], "request bodies of this size").await?;
         permit.run(|_| work()).await.map_err(panicked)
     }
 
@@ -64,16 +64,16 @@ impl Work {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Problem> {
-        enter(&self.lists, "reads").await?.run(|_| work()).await.map_err(panicked)
+        acquire(&self.lists, "reads").await?.run(|_| work()).await.map_err(panicked)
     }
 
-    /// The turn of a response that keeps a thread while it is sent.
+    /// A permit for a response that occupies a thread while it is sent.
     pub(super) async fn download(&self) -> Result<Permit, Problem> {
-        enter(&self.downloads, "downloads").await
+        acquire(&self.downloads, "downloads").await
     }
 }
 
-async fn enter(queue: &WorkQueue, others: &str) -> Result<Permit, Problem> {
+async fn acquire(queue: &WorkQueue, others: &str) -> Result<Permit, Problem> {
     tokio::time::timeout(QUEUE_TIMEOUT, queue.enter()).await.map_err(|_| {
         let seconds = QUEUE_TIMEOUT.as_secs();
         let detail = format!(
@@ -118,7 +118,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_body_waits_only_for_those_of_its_size_and_not_forever() {
-        let work = Work::new(Offload::Inline);
+        let work = WorkQueues::new(Offload::Inline);
         let mut held = Vec::new();
         for _ in 0..API_PARSES_MAX {
             held.push(work.bodies[2].enter().await);

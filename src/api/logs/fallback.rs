@@ -9,9 +9,9 @@ use crate::model::time::Timestamp;
 use crate::server::SessionError;
 use crate::state::{AllocChange, Event, EventRecord, State};
 
-/// Which of the kept lines are wanted.
+/// Selects among the lines that the state has.
 #[derive(Debug)]
-pub(super) struct Wanted<'w> {
+pub(super) struct FallbackFilter<'w> {
     pub(super) task: Option<&'w TaskName>,
     pub(super) since: Timestamp,
     pub(super) tail: Option<u32>,
@@ -21,25 +21,26 @@ pub(super) struct Wanted<'w> {
 /// What is known of an allocation without its logs: its name, how it ended, and the last lines of
 /// its output, which agents report with a failure.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Remains {
+pub(super) struct LogFallback {
     subject: String,
     end: String,
     lines: Vec<(u64, LogLine)>,
 }
 
-impl Remains {
-    pub(super) fn of(alloc: &Allocation, wanted: &Wanted<'_>) -> Self {
-        let tasks = alloc.tasks.iter().filter(|(name, _)| wanted.task.is_none_or(|t| t == *name));
+impl LogFallback {
+    pub(super) fn of(alloc: &Allocation, filter: &FallbackFilter<'_>) -> Self {
+        let tasks = alloc.tasks.iter().filter(|(name, _)| filter.task.is_none_or(|t| t == *name));
         let mut lines = Vec::new();
         for (name, task) in tasks {
             let at = task.finished_at.unwrap_or(alloc.changed_at);
-            if at < wanted.since {
+            if at < filter.since {
                 continue;
             }
-            let matches = |line: &&str| wanted.grep.is_none_or(|grep| grep.is_in(line.as_bytes()));
+            let matches =
+                |line: &&str| filter.grep.is_none_or(|grep| grep.is_match(line.as_bytes()));
             let kept: Vec<&str> = task.output_tail.lines().filter(matches).collect();
-            let most = wanted.tail.map_or(usize::MAX, |tail| tail as usize);
-            let last = &kept[kept.len().saturating_sub(most)..];
+            let max = filter.tail.map_or(usize::MAX, |tail| tail as usize);
+            let last = &kept[kept.len().saturating_sub(max)..];
             lines.extend(last.iter().map(|line| {
                 let line = (*line).to_owned();
                 let line = LogLine { task: name.to_string(), line, ..LogLine::default() };
@@ -50,22 +51,27 @@ impl Remains {
         let subject = format!("{}.{} ({id}, version {version})", alloc.job, alloc.index);
         let end = match alloc.message.as_str() {
             "" => String::new(),
-            message => format!("; last known state: {}: {message}", alloc.status.word()),
+            message => format!("; last known state: {}: {message}", alloc.status.as_str()),
         };
         Self { subject, end, lines }
     }
 
-    /// The last lines with the time of the task's end, and the sentence that says why there are no
+    /// The last lines, stamped with the time of the task's end, and the reason why there are no
     /// others.
-    pub(super) fn told(&self, gone: &Gone) -> (Vec<(u64, LogLine)>, String) {
+    pub(super) fn render(&self, gone: &LogsUnavailable) -> (Vec<(u64, LogLine)>, String) {
         let (subject, end) = (&self.subject, &self.end);
-        let left = match self.lines.is_empty() {
-            true => end.as_str(),
-            false => "; only its last lines are left, which the servers keep",
+        let left = if self.lines.is_empty() {
+            end.as_str()
+        } else {
+            "; only its last lines are left, which the servers keep"
         };
         let text = match gone {
-            Gone::ForGood(why) => format!("the output of {subject} is gone: {why}{left}"),
-            Gone::ForNow(why) => format!("the output of {subject} can't be read now: {why}{left}"),
+            LogsUnavailable::Permanent(why) => {
+                format!("the output of {subject} is gone: {why}{left}")
+            }
+            LogsUnavailable::Temporary(why) => {
+                format!("the output of {subject} can't be read now: {why}{left}")
+            }
         };
         (self.lines.clone(), text)
     }
@@ -73,14 +79,14 @@ impl Remains {
 
 /// Why output can't be read.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Gone {
+pub(super) enum LogsUnavailable {
     /// It no longer exists.
-    ForGood(String),
+    Permanent(String),
     /// Its node can't be reached.
-    ForNow(String),
+    Temporary(String),
 }
 
-impl Gone {
+impl LogsUnavailable {
     /// Why the logs of an ended allocation can't be read; none if it has not ended.
     pub(super) fn of(state: &State, alloc: &Allocation, error: &SessionError) -> Option<Self> {
         if !alloc.ended() {
@@ -88,20 +94,20 @@ impl Gone {
         }
         let node = &alloc.node;
         Some(match (state.node(node).map(|node| node.state), error) {
-            (None, _) => Self::ForGood(format!("node {node} was removed from the cluster")),
-            (_, SessionError::NotFound(why)) => Self::ForGood(why.clone()),
-            (Some(NodeState::Lost | NodeState::Left), _) => Self::ForNow(format!(
+            (None, _) => Self::Permanent(format!("node {node} was removed from the cluster")),
+            (_, SessionError::NotFound(why)) => Self::Permanent(why.clone()),
+            (Some(NodeState::Lost | NodeState::Left), _) => Self::Temporary(format!(
                 "node {node} is disconnected; try again when `orch node ls` shows it as ready"
             )),
-            _ => Self::ForNow(error.to_string()),
+            _ => Self::Temporary(error.to_string()),
         })
     }
 }
 
-/// What the events still say of an allocation that was deleted; none if it never existed.
-pub(super) fn deleted(state: &State, id: AllocId) -> Option<String> {
+/// Describes a deleted allocation from its events; none if it never existed.
+pub(super) fn describe_deleted(state: &State, id: AllocId) -> Option<String> {
     let events = state.events_after(0).or_else(|gone| state.events_after(gone.oldest));
-    let mut told = String::new();
+    let mut description = String::new();
     for record in events.unwrap_or_default().iter().rev() {
         let EventRecord { at, event, .. } = &**record;
         let Event::AllocChanged { alloc, job, index, node, change, status, message, .. } = event
@@ -116,19 +122,23 @@ pub(super) fn deleted(state: &State, id: AllocId) -> Option<String> {
                 Some(_) => String::new(),
                 None => ", since that node was removed".to_owned(),
             };
-            told = format!(
+            description = format!(
                 "allocation {id} ({job}.{index} on {node}) was deleted at {}{with}; its output is \
                  gone",
                 at.time_of_day()
             );
-        } else if !told.is_empty() && !message.is_empty() {
-            return Some(format!("{told}; last known state: {}: {message}", status.word()));
+        } else if !description.is_empty() && !message.is_empty() {
+            return Some(format!(
+                "{description}; last known state: {}: {message}",
+                status.as_str()
+            ));
         }
     }
     // IDs are given in order.
     let existed = state.allocs().last().is_some_and(|last| id <= last.id);
-    match told.is_empty() {
-        false => Some(told),
-        true => existed.then(|| format!("allocation {id} was deleted; its output is gone")),
+    if description.is_empty() {
+        existed.then(|| format!("allocation {id} was deleted; its output is gone"))
+    } else {
+        Some(description)
     }
 }

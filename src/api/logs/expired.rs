@@ -1,21 +1,22 @@
-//! Finds replicas whose allocations the state has forgotten: the measurements say where they ran.
+//! Finds allocations that have expired from the state: the metrics store has the nodes on which
+//! they ran.
 
 use std::collections::BTreeMap;
 
-use super::choice::Choice;
-use super::merge::Source;
+use super::merge::ReplicaLogSource;
+use super::selector::LogSelector;
 use crate::api::context::Context;
 use crate::api::error::Problem;
-use crate::api::history::ask::report;
+use crate::api::history::reader::report;
 use crate::model::name::{AllocId, JobId};
 use crate::model::time::Timestamp;
 use crate::rpc::v1::SessionRequest;
 use crate::series::names::{ALLOCATION, INSTANCE, JOB, NAME, PROJECT, REPLICA};
-use crate::series::{Labels, Matcher, Selection};
+use crate::series::{Labels, Matcher, SeriesSelection};
 
 /// An allocation that was deleted. Its node may still have its output.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Forgotten {
+pub(super) struct ExpiredAllocation {
     pub(super) id: AllocId,
     pub(super) index: u32,
     pub(super) node: String,
@@ -24,7 +25,7 @@ pub(super) struct Forgotten {
     pub(super) replica: String,
 }
 
-impl Forgotten {
+impl ExpiredAllocation {
     fn of(labels: &Labels) -> Option<Self> {
         Some(Self {
             id: labels.get("allocation").parse().ok()?,
@@ -35,12 +36,12 @@ impl Forgotten {
         })
     }
 
-    /// Those of a job in some time, oldest first.
+    /// The expired allocations of a job in a time range, oldest first.
     pub(super) async fn of_job(
         context: &Context,
         job: &JobId,
         (since, until): (Timestamp, Timestamp),
-        choice: &Choice,
+        choice: &LogSelector,
     ) -> Result<Vec<Self>, Problem> {
         let job = [(PROJECT, job.project.as_str()), (JOB, job.name.as_str())];
         let job = job.map(|(label, value)| Matcher::is(label, value)).to_vec();
@@ -52,21 +53,25 @@ impl Forgotten {
         Ok(found)
     }
 
-    /// One by its ID.
+    /// Finds an expired allocation by its ID.
     pub(super) async fn by_id(context: &Context, id: AllocId) -> Result<Option<Self>, Problem> {
         let matcher = Matcher::is("allocation", &id.to_string());
         Ok(find(context, vec![matcher], (Timestamp(0), context.clock.now())).await?.pop())
     }
 
     /// Its output, from the node that has it.
-    pub(super) async fn source(&self, context: &Context, request: SessionRequest) -> Source {
+    pub(super) async fn source(
+        &self,
+        context: &Context,
+        request: SessionRequest,
+    ) -> ReplicaLogSource {
         let request = SessionRequest { node: self.node.clone(), alloc: self.id.0, ..request };
         match context.agents.open_session(request).await {
-            Ok(session) => Source::forgotten(self.index, self.id, session),
+            Ok(session) => ReplicaLogSource::expired(self.index, self.id, session),
             Err(error) => {
                 let why =
                     format!("the output of {} ({}) can't be read: {error}", self.replica, self.id);
-                Source::failed(self.index, self.id, why)
+                ReplicaLogSource::failed(self.index, self.id, why)
             }
         }
     }
@@ -76,18 +81,18 @@ async fn find(
     context: &Context,
     mut matchers: Vec<Matcher>,
     (since, until): (Timestamp, Timestamp),
-) -> Result<Vec<Forgotten>, Problem> {
+) -> Result<Vec<ExpiredAllocation>, Problem> {
     if context.history.is_none() {
         return Ok(Vec::new());
     }
     matchers.push(Matcher::named(ALLOCATION));
     let millis = |at: Timestamp| i64::try_from(at.0).unwrap_or(i64::MAX);
     let (from, to) = (millis(since), millis(until));
-    let selection = Selection { matchers, from, to, labels_only: true };
+    let selection = SeriesSelection { matchers, from, to, labels_only: true };
     report(context, "the search for ended replicas", |mut reader| async move {
         let found = reader.labels(vec![selection]).await?;
         // Each of its states is a series.
-        let found = found.labels().filter_map(Forgotten::of).map(|one| (one.id, one));
+        let found = found.labels().filter_map(ExpiredAllocation::of).map(|one| (one.id, one));
         Ok(found.collect::<BTreeMap<_, _>>().into_values().collect())
     })
     .await

@@ -1,4 +1,4 @@
-//! The listener of Marathon's API, and what every request passes: who sends it, and from which page.
+//! The listener of Marathon's API, and its middleware: authentication and origin check.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -12,15 +12,15 @@ use axum::routing::any;
 use tokio_util::task::AbortOnDropHandle;
 use tower_http::catch_panic::CatchPanicLayer;
 
-use super::reply::Failure;
+use super::reply::MarathonError;
 use super::route;
 use crate::api::audit;
 use crate::api::context::Context;
 use crate::api::error::Problem;
 use crate::api::guard::{self, Caller, Origins, https_required};
-use crate::api::serve::{Arrival, listen};
+use crate::api::serve::{ApiConnectionInfo, listen};
 use crate::limits::MARATHON_ID_BYTES_MAX;
-use crate::model::marathon::{Anonymous, Config};
+use crate::model::marathon::{AnonymousRequest, Config};
 use crate::model::time::{Millis, Timestamp};
 use crate::net::Listener;
 use crate::state::Command;
@@ -29,63 +29,67 @@ use crate::state::marathon::MarathonChange;
 
 const LEADER: HeaderName = HeaderName::from_static("x-marathon-leader");
 /// Requests without a token from one address are recorded this often.
-const NOTED_EVERY: Millis = Millis::from_secs(600);
-/// And those from all addresses at most this often, since anybody can send them.
-const NOTES_APART: Millis = Millis(250);
+const RECORD_INTERVAL: Millis = Millis::from_secs(600);
+/// Minimum time between such records across all addresses, since any client can cause them.
+const MIN_RECORD_GAP: Millis = Millis(250);
 /// Delay after the address of this server could not be recorded.
-const ANNOUNCE_AGAIN: Millis = Millis::from_secs(1);
+const ANNOUNCE_RETRY_DELAY: Millis = Millis::from_secs(1);
 
-/// What all requests share.
+/// State shared by all requests.
 #[derive(Debug)]
-pub(super) struct Door {
+pub(super) struct MarathonListener {
     pub(super) context: Context,
     pub(super) config: Config,
-    /// Where others reach it.
+    /// Its advertised address.
     pub(super) address: String,
-    /// Changes are drafted one at a time, since each is refused if another came in between.
-    pub(super) turn: tokio::sync::Mutex<()>,
-    /// Changes with a body that is not small take this turn first.
-    pub(super) large_turn: tokio::sync::Mutex<()>,
+    /// Changes are drafted one at a time, since a concurrent change invalidates a draft.
+    pub(super) draft_lock: tokio::sync::Mutex<()>,
+    /// Changes with a large body take this lock first.
+    pub(super) large_draft_lock: tokio::sync::Mutex<()>,
     origins: Origins,
-    noted_at: Mutex<Timestamp>,
+    recorded_at: Mutex<Timestamp>,
 }
 
 /// Serves Marathon's API until `context.stop`.
 pub async fn serve_marathon(listener: Listener, context: Context, config: Config) {
     let api = context.consensus.me().api_addr;
     let host = api.rsplit_once(':').map_or(api.as_str(), |(host, _)| host);
-    let address = match config.addr.ip().is_unspecified() {
-        true => format!("{host}:{}", config.addr.port()),
-        false => config.addr.to_string(),
+    let address = if config.addr.ip().is_unspecified() {
+        format!("{host}:{}", config.addr.port())
+    } else {
+        config.addr.to_string()
     };
-    let door = Arc::new(Door {
+    let shared = Arc::new(MarathonListener {
         context: context.clone(),
         config,
         address,
-        turn: tokio::sync::Mutex::default(),
-        large_turn: tokio::sync::Mutex::default(),
+        draft_lock: tokio::sync::Mutex::default(),
+        large_draft_lock: tokio::sync::Mutex::default(),
         origins: Origins::new(&context).under_any_name(),
-        noted_at: Mutex::default(),
+        recorded_at: Mutex::default(),
     });
-    let _announcing = AbortOnDropHandle::new(tokio::spawn(announce(door.clone())));
+    let _announcing = AbortOnDropHandle::new(tokio::spawn(announce(shared.clone())));
     let router = Router::new()
-        .route("/v2/{*path}", any(route::answer))
-        .fallback(route::answer)
+        .route("/v2/{*path}", any(route::dispatch))
+        .fallback(route::dispatch)
         .layer(CatchPanicLayer::custom(guard::after_panic))
-        .layer(from_fn_with_state(door.clone(), admit))
+        .layer(from_fn_with_state(shared.clone(), admit))
         .layer(from_fn_with_state(context.clone(), audit::record))
-        .layer(from_fn_with_state((context.clone(), config.anonymous), guard::identify_old_client))
+        .layer(from_fn_with_state(
+            (context.clone(), config.anonymous),
+            guard::identify_marathon_client,
+        ))
         .layer(from_fn_with_state(context.clone(), guard::measure))
-        .with_state(door);
+        .with_state(shared);
     listen(listener, context, router).await;
 }
 
-/// Records this server's address, which others name while it leads.
-async fn announce(door: Arc<Door>) {
-    let (consensus, address) = (&door.context.consensus, &door.address);
+/// Records this server's address, which other servers report while it leads.
+async fn announce(shared: Arc<MarathonListener>) {
+    let (consensus, address) = (&shared.context.consensus, &shared.address);
     let server = consensus.me().name;
     loop {
-        if let Ok(view) = door.context.newest().await
+        if let Ok(view) = shared.context.newest().await
             && view.state.format() >= SECOND
         {
             let serve = MarathonChange::Serve { server: server.clone(), address: address.clone() };
@@ -94,21 +98,21 @@ async fn announce(door: Arc<Door>) {
                 return;
             }
         }
-        tokio::time::sleep(ANNOUNCE_AGAIN.as_duration()).await;
+        tokio::time::sleep(ANNOUNCE_RETRY_DELAY.as_duration()).await;
     }
 }
 
 async fn admit(
-    State(door): State<Arc<Door>>,
+    State(shared): State<Arc<MarathonListener>>,
     caller: Caller,
     request: Request,
     next: Next,
 ) -> Response {
     // Load balancers ask whether it is there.
     if request.uri().path() != "/ping" {
-        let checked = door.check(&caller, &request);
-        if let Some(note) = door.note(&caller, &request) {
-            let context = door.context.clone();
+        let checked = shared.check(&caller, &request);
+        if let Some(note) = shared.anonymous_record(&caller, &request) {
+            let context = shared.context.clone();
             // The answer does not wait for the cluster, which may have no leader.
             tokio::spawn(
                 async move { context.consensus.propose(Command::from(note).into()).await },
@@ -116,21 +120,22 @@ async fn admit(
         }
         if let Err(problem) = checked {
             let retry = problem.retry_after.map(|seconds| (RETRY_AFTER, seconds.into()));
-            let mut response = Failure::from(problem).into_response();
+            let mut response = MarathonError::from(problem).into_response();
             response.headers_mut().extend(retry);
             return response;
         }
     }
-    audit::allowed();
-    let scheme = if door.config.tls { "https" } else { "http" };
-    let leader = door.leader().and_then(|leader| format!("{scheme}://{leader}").parse().ok());
+    audit::mark_allowed();
+    let scheme = if shared.config.tls { "https" } else { "http" };
+    let leader = shared.leader().and_then(|leader| format!("{scheme}://{leader}").parse().ok());
     let mut response = next.run(request).await;
     response.headers_mut().extend(leader.map(|leader| (LEADER, leader)));
     response
 }
 
-impl Door {
-    /// Where the leader offers this API; if it does not, this server, since any of them answers.
+impl MarathonListener {
+    /// The leader's address for this API; this server's if the leader does not offer it, since any
+    /// server can respond.
     pub(super) fn leader(&self) -> Option<String> {
         let consensus = &self.context.consensus;
         let leader = consensus.leadership().borrow().leader.clone()?;
@@ -139,7 +144,8 @@ impl Door {
     }
 
     fn check(&self, caller: &Caller, request: &Request) -> Result<(), Problem> {
-        let tls = request.extensions().get::<Arrival>().is_some_and(|arrival| arrival.tls);
+        let tls =
+            request.extensions().get::<ApiConnectionInfo>().is_some_and(|arrival| arrival.tls);
         caller.limited.clone().map_or(Ok(()), Err)?;
         if self.config.tls && !tls {
             return Err(https_required("port"));
@@ -149,34 +155,40 @@ impl Door {
         if route::is_console(request.uri().path()) {
             return Ok(());
         }
-        caller.token().map(drop).map_err(|problem| match caller.is_anonymous() {
-            true => Problem {
-                detail: "API token missing; send one as the password of basic authentication, or \
+        caller.token().map(drop).map_err(|problem| {
+            if caller.is_anonymous() {
+                Problem {
+                    detail:
+                        "API token missing; send one as the password of basic authentication, or \
                          start the servers with --marathon-anonymous ROLE"
-                    .to_owned(),
-                ..problem
-            },
-            false => problem,
+                            .to_owned(),
+                    ..problem
+                }
+            } else {
+                problem
+            }
         })
     }
 
-    /// What to record of a request without a token, unless that is known.
-    fn note(&self, caller: &Caller, request: &Request) -> Option<MarathonChange> {
+    /// The record of a request without a token, unless a recent one exists.
+    fn anonymous_record(&self, caller: &Caller, request: &Request) -> Option<MarathonChange> {
         if !caller.is_anonymous() || route::is_console(request.uri().path()) {
             return None;
         }
         let (from, role) = (caller.from.ip().to_canonical().to_string(), self.config.anonymous);
         let at = self.context.consensus.state_time();
         let is_known = self.context.consensus.views().borrow().state.marathon().anonymous().any(
-            |(known, call)| *known == from && call.role == role && at.since(call.at) < NOTED_EVERY,
+            |(known, call)| {
+                *known == from && call.role == role && at.since(call.at) < RECORD_INTERVAL
+            },
         );
-        let mut last = self.noted_at.lock().unwrap_or_else(PoisonError::into_inner);
-        if is_known || at.since(*last) < NOTES_APART {
+        let mut last = self.recorded_at.lock().unwrap_or_else(PoisonError::into_inner);
+        if is_known || at.since(*last) < MIN_RECORD_GAP {
             return None;
         }
         *last = at;
         let request = format!("{} {}", request.method(), request.uri().path());
         let request = request.chars().take(MARATHON_ID_BYTES_MAX).collect();
-        Some(MarathonChange::Anonymous { from, call: Anonymous { at, request, role } })
+        Some(MarathonChange::Anonymous { from, call: AnonymousRequest { at, request, role } })
     }
 }
