@@ -1,4 +1,4 @@
-//! A Chromium without a window, driven over its DevTools protocol.
+//! A headless Chromium, driven over its DevTools protocol.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -12,14 +12,14 @@ use tokio::process::{Child, Command};
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::{MaybeTlsStream, WebSocketStream, connect_async};
 
-use super::cluster::POLL;
+use super::cluster::POLL_INTERVAL;
 use super::error::BenchError;
 
 const PROGRAMS: [&str; 3] = ["chromium", "chromium-browser", "google-chrome"];
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Steps of one movement, at about the rate of a mouse.
 const STEPS: i32 = 120;
-const STEP: Duration = Duration::from_millis(16);
+const STEP_INTERVAL: Duration = Duration::from_millis(16);
 
 /// A browser with one page; ends when dropped.
 pub(super) struct Browser {
@@ -95,16 +95,16 @@ impl Browser {
         Ok(numbers)
     }
 
-    /// The number that a script has in the end.
+    /// Polls a script until it returns a number.
     pub(super) async fn wait_for(&mut self, script: &str) -> Result<f64, BenchError> {
         let begin = Instant::now();
-        while begin.elapsed() < PATIENCE {
+        while begin.elapsed() < WAIT_TIMEOUT {
             if let Some(number) = self.value(script).await?.as_f64() {
                 return Ok(number);
             }
-            tokio::time::sleep(POLL * 5).await;
+            tokio::time::sleep(POLL_INTERVAL * 5).await;
         }
-        Err(BenchError::Slow("the browser".to_owned(), PATIENCE.as_secs()))
+        Err(BenchError::Timeout("the browser".to_owned(), WAIT_TIMEOUT.as_secs()))
     }
 
     /// The milliseconds between frames while the mouse moves the map.
@@ -120,7 +120,7 @@ impl Browser {
         for step in 0..STEPS {
             let x = 700 + 3 * (STEPS / 2 - (step - STEPS / 2).abs());
             self.call("Input.dispatchMouseEvent", mouse("mouseMoved", x, 1)).await?;
-            tokio::time::sleep(STEP).await;
+            tokio::time::sleep(STEP_INTERVAL).await;
         }
         self.call("Input.dispatchMouseEvent", mouse("mouseReleased", 700, 0)).await?;
         self.numbers("records = false; times.slice(1).map((now, at) => now - times[at])").await
@@ -130,8 +130,8 @@ impl Browser {
 /// The address of the page, once the browser has written where it listens.
 async fn page(profile: &Path) -> Result<String, BenchError> {
     let begin = Instant::now();
-    while begin.elapsed() < PATIENCE {
-        tokio::time::sleep(POLL).await;
+    while begin.elapsed() < WAIT_TIMEOUT {
+        tokio::time::sleep(POLL_INTERVAL).await;
         let Ok(text) = std::fs::read_to_string(profile.join("DevToolsActivePort")) else {
             continue;
         };
@@ -147,5 +147,5 @@ async fn page(profile: &Path) -> Result<String, BenchError> {
             return Ok(address.to_owned());
         }
     }
-    Err(BenchError::Slow("Chromium to start".to_owned(), PATIENCE.as_secs()))
+    Err(BenchError::Timeout("Chromium to start".to_owned(), WAIT_TIMEOUT.as_secs()))
 }

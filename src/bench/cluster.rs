@@ -14,18 +14,16 @@ use crate::view::deployment::DeploymentRow;
 use crate::view::job::{JobRow, SubmitReply};
 use crate::view::node::NodeRow;
 
-/// Time between two polls.
-pub(super) const POLL: Duration = Duration::from_millis(10);
-/// Maximum waiting time.
-pub(super) const WAIT: Duration = Duration::from_secs(300);
-const REQUEST: Duration = Duration::from_secs(30);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(10);
+pub(super) const WAIT_TIMEOUT: Duration = Duration::from_secs(300);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How to reach the API of the cluster under test.
 #[derive(Debug, Clone)]
 pub struct Api {
     /// Address of a server, for example `http://127.0.0.1:7400`.
     pub addr: String,
-    /// A client that accepts the server.
+    /// An HTTP client that trusts the server's certificate.
     pub http: Client,
     /// `Authorization` of requests to it.
     pub bearer: Option<HeaderValue>,
@@ -33,17 +31,17 @@ pub struct Api {
 
 /// An API client for one server.
 #[derive(Debug, Clone)]
-pub(super) struct Cluster {
+pub(super) struct ClusterClient {
     api: Api,
     http: Client,
 }
 
-impl Cluster {
+impl ClusterClient {
     /// Uses the server of `api`.
     pub(super) fn new(api: &Api) -> Result<Self, BenchError> {
         let http = Client::builder()
             .tls_certs_only([])
-            .timeout(REQUEST)
+            .timeout(REQUEST_TIMEOUT)
             .build()
             .map_err(BenchError::api)?;
         Ok(Self { api: api.clone(), http })
@@ -59,14 +57,14 @@ impl Cluster {
     }
 
     fn request(&self, method: Method, url: String) -> RequestBuilder {
-        let request = self.api.http.request(method, url).timeout(REQUEST);
+        let request = self.api.http.request(method, url).timeout(REQUEST_TIMEOUT);
         match &self.api.bearer {
             Some(bearer) => request.header(AUTHORIZATION, bearer.clone()),
             None => request,
         }
     }
 
-    async fn checked(&self, request: RequestBuilder) -> Result<Response, BenchError> {
+    async fn send_checked(&self, request: RequestBuilder) -> Result<Response, BenchError> {
         let response = request.send().await.map_err(BenchError::api)?;
         let status = response.status();
         if status.is_success() {
@@ -77,7 +75,7 @@ impl Cluster {
     }
 
     async fn read<T: DeserializeOwned>(&self, path: &str) -> Result<T, BenchError> {
-        let response = self.checked(self.request(Method::GET, self.url(path))).await?;
+        let response = self.send_checked(self.request(Method::GET, self.url(path))).await?;
         response.json().await.map_err(BenchError::api)
     }
 
@@ -90,13 +88,13 @@ impl Cluster {
     /// Submits a job file. Returns the job's new version.
     pub(super) async fn submit(&self, file: &Value) -> Result<u64, BenchError> {
         let response =
-            self.checked(self.request(Method::POST, self.url("jobs")).json(file)).await?;
+            self.send_checked(self.request(Method::POST, self.url("jobs")).json(file)).await?;
         let reply: SubmitReply = response.json().await.map_err(BenchError::api)?;
         Ok(reply.jobs.first().map_or(0, |job| job.version))
     }
 
     /// Returns a job's placed replicas, at most 1000.
-    pub(super) async fn copies(&self, job: &str) -> Result<Vec<AllocationRow>, BenchError> {
+    pub(super) async fn replicas(&self, job: &str) -> Result<Vec<AllocationRow>, BenchError> {
         let path = format!("allocations?job={job}&limit=1000&consistency=stale");
         let mut page: Page<AllocationRow> = self.read(&path).await?;
         page.items.retain(|row| row.id.is_some());
@@ -119,13 +117,13 @@ impl Cluster {
     /// Starts draining a node.
     pub(super) async fn drain(&self, node: &str) -> Result<(), BenchError> {
         let url = self.url(&format!("nodes/{node}/drain"));
-        self.checked(self.request(Method::POST, url).json(&json!({}))).await.map(drop)
+        self.send_checked(self.request(Method::POST, url).json(&json!({}))).await.map(drop)
     }
 
     /// Makes a node eligible again.
     pub(super) async fn make_eligible(&self, node: &str) -> Result<(), BenchError> {
         let url = self.url(&format!("nodes/{node}/eligibility"));
-        self.checked(self.request(Method::POST, url).json(&json!({ "eligible": true })))
+        self.send_checked(self.request(Method::POST, url).json(&json!({ "eligible": true })))
             .await
             .map(drop)
     }
@@ -147,10 +145,13 @@ impl Cluster {
             if response.status() == StatusCode::NOT_FOUND {
                 return Ok(());
             }
-            if begin.elapsed() > WAIT {
-                return Err(BenchError::Slow(format!("job {job} to be purged"), WAIT.as_secs()));
+            if begin.elapsed() > WAIT_TIMEOUT {
+                return Err(BenchError::Timeout(
+                    format!("job {job} to be purged"),
+                    WAIT_TIMEOUT.as_secs(),
+                ));
             }
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }

@@ -10,10 +10,10 @@ use tokio::process::Child;
 use tokio::task::JoinSet;
 use tokio_tungstenite::connect_async;
 
-use super::apart::{Server, until};
 use super::browser::Browser;
 use super::error::BenchError;
-use super::figures::{Row, distribution, figure};
+use super::figures::{FigureRow, distribution, figure};
+use super::subprocess::{ServerProcess, wait_until};
 
 /// Options of the benchmark.
 #[derive(Debug, Clone)]
@@ -26,31 +26,30 @@ pub struct Options {
     pub viewers: usize,
 }
 
-/// Replicas of a job.
-const OF_JOB: u32 = 100;
-/// How long viewers look: measurements change every 15 seconds.
-const LOOK: Duration = Duration::from_secs(45);
-/// Of the processor's time, as the kernel counts it.
+const REPLICAS_PER_JOB: u32 = 100;
+/// How long viewers stay connected: measurements change every 15 seconds.
+const VIEW_DURATION: Duration = Duration::from_secs(45);
+/// The kernel's unit of CPU time.
 const TICKS_PER_SECOND: f64 = 100.0;
 
 /// Runs the benchmark. Takes about two minutes.
 ///
 /// # Errors
 /// See [`BenchError`].
-pub async fn run(options: &Options) -> Result<Vec<Row>, BenchError> {
+pub async fn run(options: &Options) -> Result<Vec<FigureRow>, BenchError> {
     let dir = tempfile::Builder::new().prefix("bench-console-").tempdir_in(&options.dir);
     let dir = dir.map_err(BenchError::api)?;
-    let mut server = Server::start(dir.path(), "s1", &[]).await?;
+    let mut server = ServerProcess::start(dir.path(), "s1", &[]).await?;
     let rows = measure(options, &server).await;
     let _ = server.process.kill().await;
     rows
 }
 
-async fn measure(options: &Options, server: &Server) -> Result<Vec<Row>, BenchError> {
+async fn measure(options: &Options, server: &ServerProcess) -> Result<Vec<FigureRow>, BenchError> {
     let (url, cluster) = (format!("http://{}", server.api), &server.cluster);
     server.add_nodes(&options.dir, options.replicas).await?;
-    for number in 0..options.replicas.div_ceil(OF_JOB) {
-        let replicas = OF_JOB.min(options.replicas - number * OF_JOB);
+    for number in 0..options.replicas.div_ceil(REPLICAS_PER_JOB) {
+        let replicas = REPLICAS_PER_JOB.min(options.replicas - number * REPLICAS_PER_JOB);
         let resources = json!({ "cpu": 0.05, "memory": "64Mi" });
         let name = format!("job-{number}");
         let file = json!({
@@ -58,7 +57,7 @@ async fn measure(options: &Options, server: &Server) -> Result<Vec<Row>, BenchEr
         });
         cluster.submit(&file).await?;
     }
-    until("all replicas to run", async || {
+    wait_until("all replicas to run", async || {
         let jobs = cluster.jobs().await.unwrap_or_default();
         jobs.iter().map(|job| job.healthy).sum::<u32>() == options.replicas
     })
@@ -70,8 +69,9 @@ async fn measure(options: &Options, server: &Server) -> Result<Vec<Row>, BenchEr
     Ok(rows)
 }
 
-/// What a user feels. Without a graphics card, as in many virtual desktops.
-async fn in_browser(url: &str) -> Result<Vec<Row>, BenchError> {
+/// Measures load and reaction times in a browser. Without a graphics card, as in many virtual
+/// desktops.
+async fn in_browser(url: &str) -> Result<Vec<FigureRow>, BenchError> {
     let mut browser = Browser::open().await?;
     let mut paints = Vec::new();
     // The first time, the browser itself still starts.
@@ -115,10 +115,10 @@ fn cpu(process: u32) -> f64 {
     ticks.sum::<f64>() / TICKS_PER_SECOND
 }
 
-async fn viewers(count: usize, api: &str, server: &Child) -> Result<Vec<Row>, BenchError> {
+async fn viewers(count: usize, api: &str, server: &Child) -> Result<Vec<FigureRow>, BenchError> {
     let process = server.id().ok_or_else(|| BenchError::api("the server has ended"))?;
     let (begin, before) = (Instant::now(), cpu(process));
-    tokio::time::sleep(LOOK).await;
+    tokio::time::sleep(VIEW_DURATION).await;
     let alone = (cpu(process) - before) / begin.elapsed().as_secs_f64();
 
     let mut viewers = JoinSet::new();
@@ -128,14 +128,16 @@ async fn viewers(count: usize, api: &str, server: &Child) -> Result<Vec<Row>, Be
         viewers.spawn(async move {
             // The whole map, then its changes.
             let mut bytes = stream.next().await.map(|_| 0).unwrap_or_default();
-            while let Ok(Some(Ok(message))) = tokio::time::timeout(LOOK, stream.next()).await {
+            while let Ok(Some(Ok(message))) =
+                tokio::time::timeout(VIEW_DURATION, stream.next()).await
+            {
                 bytes += message.len();
             }
             bytes
         });
     }
     let (begin, before) = (Instant::now(), cpu(process));
-    tokio::time::sleep(LOOK).await;
+    tokio::time::sleep(VIEW_DURATION).await;
     let together = (cpu(process) - before) / begin.elapsed().as_secs_f64();
     viewers.abort_all();
     Ok(vec![

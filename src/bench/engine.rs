@@ -10,8 +10,8 @@ use tokio::process::Command;
 use super::error::BenchError;
 
 /// Timeout of a `docker` command.
-const COMMAND: Duration = Duration::from_secs(120);
-const REQUEST: Duration = Duration::from_secs(30);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(120);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const SOCKET: &str = "/var/run/docker.sock";
 
 /// Runs a `docker` command. Returns its output without surrounding spaces.
@@ -21,9 +21,9 @@ pub(super) async fn docker(args: &[&str]) -> Result<String, BenchError> {
         message,
     };
     let output = Command::new("docker").args(args).stdin(Stdio::null()).kill_on_drop(true).output();
-    let output = tokio::time::timeout(COMMAND, output)
+    let output = tokio::time::timeout(COMMAND_TIMEOUT, output)
         .await
-        .map_err(|_| failed(format!("no answer within {} s", COMMAND.as_secs())))?
+        .map_err(|_| failed(format!("no answer within {} s", COMMAND_TIMEOUT.as_secs())))?
         .map_err(|error| failed(error.to_string()))?;
     if !output.status.success() {
         return Err(failed(String::from_utf8_lossy(&output.stderr).trim().to_owned()));
@@ -33,11 +33,11 @@ pub(super) async fn docker(args: &[&str]) -> Result<String, BenchError> {
 
 /// A client for the engine's API.
 #[derive(Debug, Clone)]
-pub(super) struct Socket {
+pub(super) struct EngineClient {
     http: reqwest::Client,
 }
 
-impl Socket {
+impl EngineClient {
     /// Uses the engine in `DOCKER_HOST`, or the local one. Does not connect yet.
     pub(super) fn new() -> Result<Self, BenchError> {
         let host = std::env::var("DOCKER_HOST").unwrap_or_default();
@@ -47,7 +47,7 @@ impl Socket {
         })?;
         let http = reqwest::Client::builder()
             .tls_certs_only([])
-            .timeout(REQUEST)
+            .timeout(REQUEST_TIMEOUT)
             .unix_socket(path)
             .build()
             .map_err(BenchError::api)?;

@@ -18,11 +18,11 @@ pub enum BenchError {
     Api(String),
     /// A condition was not met in time.
     #[error("timed out after {1} s waiting for {0}")]
-    Slow(String, u64),
+    Timeout(String, u64),
     /// A requirement of the benchmark is missing.
     #[error("{0}")]
     Missing(String),
-    /// By the user.
+    /// The user interrupted the benchmark.
     #[error("interrupted; everything that the benchmark had started was removed")]
     Interrupted,
 }
@@ -50,7 +50,7 @@ pub enum ServerError {
     Setup(String),
     /// A condition was not met in time.
     #[error("{0} within {1} s")]
-    Slow(&'static str, u64),
+    Timeout(&'static str, u64),
 }
 
 pub(super) fn setup(error: impl std::fmt::Display) -> ServerError {

@@ -4,7 +4,7 @@ use serde::Serialize;
 
 /// A measured value, or the distribution of several.
 #[derive(Debug, Clone, Serialize)]
-pub struct Row {
+pub struct FigureRow {
     /// What was measured.
     pub what: &'static str,
     /// Unit: `s`, `ms`, `1/s`, `cores`, `MiB`, `B` or empty.
@@ -20,18 +20,22 @@ pub struct Row {
 }
 
 /// A row with a single value.
-pub(super) fn figure(what: &'static str, unit: &'static str, value: f64) -> Row {
-    Row { what, unit, value, p99: None, max: None }
+pub(super) fn figure(what: &'static str, unit: &'static str, value: f64) -> FigureRow {
+    FigureRow { what, unit, value, p99: None, max: None }
 }
 
 /// A row with a distribution; zeros if `values` is empty.
-pub(super) fn distribution(what: &'static str, unit: &'static str, mut values: Vec<f64>) -> Row {
+pub(super) fn distribution(
+    what: &'static str,
+    unit: &'static str,
+    mut values: Vec<f64>,
+) -> FigureRow {
     values.sort_by(f64::total_cmp);
     let at = |part: f64| {
         let place = ((values.len() as f64 * part) as usize).min(values.len().saturating_sub(1));
         values.get(place).copied().unwrap_or_default()
     };
-    Row { what, unit, value: at(0.5), p99: Some(at(0.99)), max: Some(at(1.0)) }
+    FigureRow { what, unit, value: at(0.5), p99: Some(at(0.99)), max: Some(at(1.0)) }
 }
 
 /// Resident memory of this process in MiB.

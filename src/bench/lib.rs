@@ -5,7 +5,8 @@
 use crate as bench;
 use orch_auth as auth;
 use orch_consensus as consensus;
-use orch_ground::{self as ground, clock, net, observe};
+use orch_env::{self as env, clock, net, observe};
+use orch_jobfile as jobfile;
 use orch_jute as jute;
 use orch_model as model;
 use orch_network as network;
@@ -16,13 +17,13 @@ use orch_state as state;
 use orch_view as view;
 use orch_zookeeper as zookeeper;
 
-mod apart;
+mod subprocess;
 mod browser;
 mod cluster;
 pub mod console;
 mod engine;
 pub mod error;
-pub mod facts;
+pub mod machine_info;
 pub mod figures;
 pub mod limits;
 pub mod marathon;

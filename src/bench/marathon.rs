@@ -8,10 +8,10 @@ use bytes::Bytes;
 use reqwest::RequestBuilder;
 use serde_json::{Value, json};
 
-use super::apart::{Server, free_address, until};
 use super::error::BenchError;
-use super::figures::{Row, distribution, figure};
+use super::figures::{FigureRow, distribution, figure};
 use super::millis;
+use super::subprocess::{ServerProcess, free_address, wait_until};
 
 /// Options of the benchmark.
 #[derive(Debug, Clone)]
@@ -26,22 +26,21 @@ pub struct Options {
     pub runs: u32,
 }
 
-/// Apps in one request.
-const AT_ONCE: usize = 100;
+const APPS_PER_REQUEST: usize = 100;
 
 /// Runs the benchmark.
 ///
 /// # Errors
 /// See [`BenchError`].
-pub async fn run(options: &Options) -> Result<Vec<Row>, BenchError> {
+pub async fn run(options: &Options) -> Result<Vec<FigureRow>, BenchError> {
     let dir = tempfile::Builder::new().prefix("bench-marathon-").tempdir_in(&options.dir);
     let dir = dir.map_err(BenchError::api)?;
-    let (mut servers, mut urls) = (Vec::<Server>::new(), Vec::new());
+    let (mut servers, mut urls) = (Vec::<ServerProcess>::new(), Vec::new());
     for name in ["s1", "s2", "s3"] {
         let address = free_address()?;
         let mut more = vec!["--marathon-addr", &address];
         more.extend(servers.iter().take(1).flat_map(|first| ["--join", &first.rpc]));
-        servers.push(Server::start(dir.path(), name, &more).await?);
+        servers.push(ServerProcess::start(dir.path(), name, &more).await?);
         urls.push(format!("http://{address}"));
     }
     let rows = measure(options, &servers[0], &urls[0], &urls[1]).await;
@@ -63,25 +62,26 @@ fn app(number: u32, instances: u32) -> Value {
 async fn body(request: RequestBuilder) -> Result<Bytes, BenchError> {
     let response = request.send().await.map_err(BenchError::api)?;
     let (status, body) = (response.status(), response.bytes().await.map_err(BenchError::api)?);
-    match status.is_success() {
-        true => Ok(body),
-        false => Err(BenchError::Api(format!("{status}: {}", String::from_utf8_lossy(&body)))),
+    if status.is_success() {
+        Ok(body)
+    } else {
+        Err(BenchError::Api(format!("{status}: {}", String::from_utf8_lossy(&body))))
     }
 }
 
 async fn measure(
     options: &Options,
-    first: &Server,
+    first: &ServerProcess,
     leader: &str,
     follower: &str,
-) -> Result<Vec<Row>, BenchError> {
+) -> Result<Vec<FigureRow>, BenchError> {
     let (http, tasks) = (first.cluster.http(), options.apps * options.instances);
     first.add_nodes(&options.dir, tasks).await?;
     let apps: Vec<Value> = (0..options.apps).map(|i| app(i, options.instances)).collect();
-    for some in apps.chunks(AT_ONCE) {
+    for some in apps.chunks(APPS_PER_REQUEST) {
         body(http.put(format!("{leader}/v2/apps")).json(some)).await?;
     }
-    until("all deployments to end", async || {
+    wait_until("all deployments to end", async || {
         body(http.get(format!("{leader}/v2/deployments"))).await.is_ok_and(|list| list == "[]")
     })
     .await?;

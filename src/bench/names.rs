@@ -1,6 +1,6 @@
 //! `orch bench names`: one server with many services, and agents that follow it over real gRPC on
-//! loopback. Measures how soon a change is in the DNS answers of all agents and in the routes of their
-//! proxies, and how many questions a core answers.
+//! loopback. Measures how soon a change is in the DNS answers of all agents and in the routes of
+//! their proxies, and how many queries a core answers.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -15,23 +15,23 @@ use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
 
 use super::error::{ServerError, setup};
-use super::figures::{Row, distribution, figure};
+use super::figures::{FigureRow, distribution, figure};
 use crate::consensus::{self, Consensus, Tuning};
-use crate::ground::Ground;
+use crate::env::Env;
 use crate::model::agent::{DOMAIN, LegacyDomain};
 use crate::model::allocation::{AllocReport, AllocStatus, Allocation, Health};
-use crate::model::expose::{Exposed, Mode};
+use crate::model::expose::{ExposeSpec, Mode};
 use crate::model::job::{JobKind, JobSpec, PortSpec, Protocol, TaskRuntime, TaskSpec};
 use crate::model::name::JobId;
 use crate::model::node::NodeSpec;
 use crate::model::proxy::Config;
 use crate::model::resources::{ResourceRequest, Resources};
 use crate::model::time::Millis;
-use crate::network::dns::{Asked, Outcome, answer};
-use crate::network::proxy::{Certificates, Proxy, Unsigned};
-use crate::network::{Services, Source, follow};
+use crate::network::dns::{QueryContext, QueryOutcome, answer};
+use crate::network::proxy::{Certificates, Proxy, UntrustedIssuer};
+use crate::network::{ServiceSource, Services, follow};
 use crate::observe::metrics::Metrics;
-use crate::planner::{Inputs, Scope, plan};
+use crate::planner::{PlanInputs, PlanScope, plan};
 use crate::server;
 use crate::state::{Command, Request, State};
 
@@ -52,39 +52,39 @@ pub struct Options {
 
 /// Nodes that the replicas are spread over.
 const NODES: u32 = 100;
-/// Between two looks at an agent's answer.
-const LOOK_EVERY: Duration = Duration::from_micros(500);
+/// Interval at which an agent's answer is polled.
+const POLL_INTERVAL: Duration = Duration::from_micros(500);
 /// Timeout for each step.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// How long questions are asked.
-const QUESTIONS: Duration = Duration::from_secs(1);
-const TCP: Asked = Asked { tcp: true, near: true, random: 1 };
+const STEP_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long DNS queries are sent.
+const QUERY_DURATION: Duration = Duration::from_secs(1);
+const TCP: QueryContext = QueryContext { tcp: true, is_local: true, random: 1 };
 
 /// Runs the benchmark.
 ///
 /// # Errors
 /// See [`ServerError`].
-pub async fn run(options: &Options) -> Result<Vec<Row>, ServerError> {
+pub async fn run(options: &Options) -> Result<Vec<FigureRow>, ServerError> {
     let dir = options.dir.join("bench-names");
     if dir.exists() {
         std::fs::remove_dir_all(&dir)?;
     }
-    let bench = Bench::start(&dir).await?;
+    let bench = NamesBench::start(&dir).await?;
     let rows = bench.measure(options, &dir).await;
     bench.stop().await;
     std::fs::remove_dir_all(&dir)?;
     rows
 }
 
-struct Bench {
+struct NamesBench {
     consensus: Consensus,
-    ground: Ground,
+    env: Env,
     addr: String,
     stop: CancellationToken,
-    door: JoinHandle<()>,
+    rpc_task: JoinHandle<()>,
 }
 
-impl Bench {
+impl NamesBench {
     async fn start(dir: &Path) -> Result<Self, ServerError> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let addr = listener.local_addr()?.to_string();
@@ -96,11 +96,11 @@ impl Bench {
             join: Vec::new(),
             tuning: Tuning::default(),
         };
-        let (ground, metrics) = (Ground::machine(), Metrics::new().map_err(setup)?);
-        let (consensus, services) = Consensus::open(config, ground.clone(), metrics).await?;
+        let (env, metrics) = (Env::machine(), Metrics::new().map_err(setup)?);
+        let (consensus, services) = Consensus::open(config, env.clone(), metrics).await?;
         let stop = CancellationToken::new();
-        let endpoints = server::Endpoints::service(consensus.clone(), stop.clone());
-        let door = tokio::spawn(async move {
+        let endpoints = server::EndpointService::service(consensus.clone(), stop.clone());
+        let rpc_task = tokio::spawn(async move {
             let server = Server::builder()
                 .add_service(services.raft)
                 .add_service(services.cluster)
@@ -111,7 +111,7 @@ impl Bench {
         });
         consensus.start().await?;
         consensus.leadership().wait_for(|now| now.ready).await.map_err(setup)?;
-        Ok(Self { consensus, ground, addr, stop, door })
+        Ok(Self { consensus, env, addr, stop, rpc_task })
     }
 
     fn state(&self) -> Arc<State> {
@@ -128,18 +128,18 @@ impl Bench {
         Ok(())
     }
 
-    /// Has all replicas run and take traffic.
+    /// Makes all replicas running and ready.
     async fn fill(&self, options: &Options) -> Result<(), ServerError> {
         let nodes = (0..NODES).map(node).collect::<Result<_, _>>()?;
         self.propose(nodes).await?;
         let jobs = (0..options.services).map(|i| service(i, options.replicas));
         self.propose(jobs.collect::<Result<_, _>>()?).await?;
         let state = self.state();
-        let now = self.ground.clock.now();
-        let last_heard = state.nodes().map(|node| (node.name.clone(), now)).collect();
+        let now = self.env.clock.now();
+        let last_heartbeat = state.nodes().map(|node| (node.name.clone(), now)).collect();
         let node_timeout = Millis::from_secs(10);
-        let inputs = Inputs { now, last_heard, node_timeout, successors: None };
-        let scope = Scope { all: true, ..Scope::default() };
+        let inputs = PlanInputs { now, last_heartbeat, node_timeout, replacements: None };
+        let scope = PlanScope { all: true, ..PlanScope::default() };
         self.propose(plan(&state, &inputs, &scope).commands).await?;
         let state = self.state();
         let reports = state.nodes().map(|node| {
@@ -149,19 +149,19 @@ impl Bench {
         self.propose(reports.collect()).await
     }
 
-    async fn measure(&self, options: &Options, dir: &Path) -> Result<Vec<Row>, ServerError> {
+    async fn measure(&self, options: &Options, dir: &Path) -> Result<Vec<FigureRow>, ServerError> {
         self.fill(options).await?;
         let begin = Instant::now();
         let (_servers, servers) = watch::channel(vec![self.addr.clone()]);
         let agents: Vec<Services> = (0..options.agents).map(|_| Services::default()).collect();
         let mut following = JoinSet::new();
         for (number, services) in agents.iter().enumerate() {
-            let (net, clock) = (self.ground.members.clone(), self.ground.clock.clone());
+            let (net, clock) = (self.env.members.clone(), self.env.clock.clone());
             let file = dir.join(format!("agent-{number}"));
-            let source = Source { net, clock, servers: servers.clone(), file };
+            let source = ServiceSource { net, clock, servers: servers.clone(), file };
             following.spawn(follow(source, services.clone(), self.stop.clone()));
         }
-        let proxies = agents.iter().map(|services| proxy(services, dir, &self.ground));
+        let proxies = agents.iter().map(|services| proxy(services, dir, &self.env));
         let proxies: Vec<Proxy> = proxies.collect::<Result<_, _>>()?;
         let last = name(options.services.saturating_sub(1));
         wait("not all agents knew the services", &agents, |services| {
@@ -181,7 +181,7 @@ impl Bench {
                 passed.push(routes);
             }
         }
-        let per_second = questions(&agents[0], options.services);
+        let per_second = query_rate(&agents[0], options.services);
         // They save their copies at the end.
         self.stop.cancel();
         while following.join_next().await.is_some() {}
@@ -232,14 +232,14 @@ impl Bench {
     async fn stop(self) {
         self.stop.cancel();
         self.consensus.stop_at_once().await;
-        self.door.abort();
+        self.rpc_task.abort();
     }
 }
 
 /// A proxy without ports.
-fn proxy(services: &Services, dir: &Path, ground: &Ground) -> Result<Proxy, ServerError> {
+fn proxy(services: &Services, dir: &Path, env: &Env) -> Result<Proxy, ServerError> {
     let certificates =
-        Certificates::new(Arc::new(Unsigned(ground.clock.clone())), None).map_err(setup)?;
+        Certificates::new(Arc::new(UntrustedIssuer(env.clock.clone())), None).map_err(setup)?;
     let config = Config {
         name: "bench".parse().map_err(setup)?,
         data_dir: dir.to_owned(),
@@ -260,12 +260,12 @@ async fn wait<T>(
     let all = async {
         for one in all {
             while !is_met(one) {
-                tokio::time::sleep(LOOK_EVERY).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         }
     };
-    let slow = |_| ServerError::Slow(what, PATIENCE.as_secs());
-    tokio::time::timeout(PATIENCE, all).await.map_err(slow)
+    let slow = |_| ServerError::Timeout(what, STEP_TIMEOUT.as_secs());
+    tokio::time::timeout(STEP_TIMEOUT, all).await.map_err(slow)
 }
 
 fn name(number: u32) -> String {
@@ -304,7 +304,7 @@ fn service(number: u32, replicas: u32) -> Result<Command, ServerError> {
     let kind = JobKind::Service { replicas };
     let mut spec = JobSpec::new(name(number).parse().map_err(setup)?, kind, vec![task]);
     let hosts = vec![format!("{}.example", name(number)).parse().map_err(setup)?];
-    let exposed = Exposed { hosts, ..Exposed::new(Mode::Http) };
+    let exposed = ExposeSpec { hosts, ..ExposeSpec::new(Mode::Http) };
     spec.expose.insert("http".parse().map_err(setup)?, exposed);
     Ok(Command::SubmitJob { spec: Arc::new(spec), if_version: None })
 }
@@ -321,8 +321,8 @@ fn report(alloc: &Allocation, ready: bool) -> AllocReport {
     }
 }
 
-/// The question for a service's ports.
-fn question(job: &str) -> Vec<u8> {
+/// The DNS query for a service's ports.
+fn dns_query(job: &str) -> Vec<u8> {
     let mut bytes = vec![0, 1, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
     for label in ["_http", "_tcp", job, "default", DOMAIN] {
         // Labels are short.
@@ -336,20 +336,20 @@ fn question(job: &str) -> Vec<u8> {
 
 /// The number of ports in the answer.
 fn ports(services: &Services, job: &str) -> u32 {
-    match answer(services, &LegacyDomain::default(), TCP, &question(job)) {
-        Outcome::Answer(answer) => {
+    match answer(services, &LegacyDomain::default(), TCP, &dns_query(job)) {
+        QueryOutcome::Answer(answer) => {
             answer.get(6..8).map_or(0, |count| u32::from(count[0]) << 8 | u32::from(count[1]))
         }
-        Outcome::Forward | Outcome::Drop => 0,
+        QueryOutcome::Forward | QueryOutcome::Drop => 0,
     }
 }
 
-/// Answers in a second.
-fn questions(services: &Services, jobs: u32) -> f64 {
-    let questions: Vec<_> = (0..jobs).map(|job| question(&name(job))).collect();
+/// Measures the DNS queries answered per second.
+fn query_rate(services: &Services, jobs: u32) -> f64 {
+    let questions: Vec<_> = (0..jobs).map(|job| dns_query(&name(job))).collect();
     let (begin, mut count) = (Instant::now(), 0_u64);
     for question in questions.iter().cycle() {
-        if begin.elapsed() >= QUESTIONS {
+        if begin.elapsed() >= QUERY_DURATION {
             break;
         }
         std::hint::black_box(answer(services, &LegacyDomain::default(), TCP, question));

@@ -15,8 +15,8 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::{Channel, Endpoint};
 
 use super::error::{ServerError, setup};
-use super::figures::{Row, distribution, figure, resident_mib};
-use super::servers::{Member, Servers};
+use super::figures::{FigureRow, distribution, figure, resident_mib};
+use super::servers::{LocalServer, LocalServers};
 use crate::consensus::{self, Consensus};
 use crate::model::allocation::{AllocReport, AllocStatus, Assignment, Health};
 use crate::model::job::{JobKind, JobSpec, Placement, TaskRuntime, TaskSpec};
@@ -51,13 +51,13 @@ pub struct Options {
 /// Agents per connection; a server accepts at most 200 streams on one.
 const AGENTS_PER_CONNECTION: usize = 100;
 /// Delay before an agent connects again.
-const AGAIN: Duration = Duration::from_millis(500);
+const RECONNECT_DELAY: Duration = Duration::from_millis(500);
 /// Agents that connect at the same time.
-const ATTACHING: usize = 64;
+const PARALLEL_CONNECTS: usize = 64;
 /// Timeout for connecting all agents, and for replacing all lost replicas.
-const PATIENCE: Duration = Duration::from_secs(180);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(180);
 /// Name of the threads that run agents.
-pub(super) const AGENTS: &str = "bench-agents";
+pub(super) const AGENT_THREAD_NAME: &str = "bench-agents";
 const JOB: &str = "bench-nodes";
 
 /// Runs the benchmark. Takes the idle time, slightly more than the node timeout, and the time to
@@ -65,9 +65,9 @@ const JOB: &str = "bench-nodes";
 ///
 /// # Errors
 /// See [`ServerError`].
-pub fn run(options: &Options) -> Result<Vec<Row>, ServerError> {
+pub fn run(options: &Options) -> Result<Vec<FigureRow>, ServerError> {
     let runtime = |name: &str| Builder::new_multi_thread().thread_name(name).enable_all().build();
-    let (server, agents) = (runtime("bench-server")?, runtime(AGENTS)?);
+    let (server, agents) = (runtime("bench-server")?, runtime(AGENT_THREAD_NAME)?);
     let dir = options.dir.join("bench-nodes");
     if dir.exists() {
         std::fs::remove_dir_all(&dir)?;
@@ -83,48 +83,48 @@ async fn measure(
     options: &Options,
     dir: &std::path::Path,
     agents: &Runtime,
-) -> Result<Vec<Row>, ServerError> {
+) -> Result<Vec<FigureRow>, ServerError> {
     let config = server::Config {
         node_timeout: options.node_timeout,
         heartbeat: options.heartbeat,
         ..server::Config::default()
     };
-    let bench = Servers::start(dir, 1, config).await?;
-    let Member { consensus, handle, addr, .. } = bench.leader();
-    let mut witness = Witness::new(consensus);
+    let bench = LocalServers::start(dir, 1, config).await?;
+    let LocalServer { consensus, handle, addr, .. } = bench.leader();
+    let mut observer = EventObserver::new(consensus);
     let memory = resident_mib();
     let begin = Instant::now();
-    let silence = Silence::default();
-    let fleet = agents.spawn(attach_all(options.clone(), addr.clone(), silence.clone()));
+    let silence = HeartbeatControl::default();
+    let fleet = agents.spawn(connect_all(options.clone(), addr.clone(), silence.clone()));
     let connected = async {
         while !fleet.is_finished() || handle.connected() < options.nodes {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    let slow = ServerError::Slow("not all agents connected", PATIENCE.as_secs());
-    tokio::time::timeout(PATIENCE, connected).await.map_err(|_| slow)?;
+    let slow = ServerError::Timeout("not all agents connected", WAIT_TIMEOUT.as_secs());
+    tokio::time::timeout(WAIT_TIMEOUT, connected).await.map_err(|_| slow)?;
     let attached = begin.elapsed();
     let agents_of = fleet.await.map_err(setup)??;
     place(consensus, options.silent).await?;
-    witness
+    observer
         .follow_until("not all replicas started", |seen| seen.running >= 2 * options.silent)
         .await?;
 
-    let (calm, cpu, heard) = (Instant::now(), server_cpu(), silence.heartbeats());
-    let fell_silent = witness.watch_for(options.calm).await;
+    let (calm, cpu, heartbeats_before) = (Instant::now(), server_cpu(), silence.heartbeats());
+    let fell_silent = observer.watch_for(options.calm).await;
     let seconds = calm.elapsed().as_secs_f64();
     let cores = (server_cpu() - cpu) / seconds;
-    let per_second = (silence.heartbeats() - heard) as f64 / seconds;
+    let per_second = (silence.heartbeats() - heartbeats_before) as f64 / seconds;
     fell_silent?;
 
     let silenced: Vec<NodeName> = agents_of.iter().take(options.silent).cloned().collect();
     // Nodes marked lost before this point were false alarms.
-    let before = std::mem::take(&mut witness.seen.lost).len();
-    silence.begin();
+    let before = std::mem::take(&mut observer.seen.lost).len();
+    silence.stop_heartbeats();
     let cpu = server_cpu();
     let begin = Instant::now();
     let wanted = options.silent;
-    witness
+    observer
         .follow_until("not all silent nodes were marked lost and replaced", |seen| {
             silenced.iter().filter(|node| seen.lost.contains_key(*node)).count() == wanted
                 && seen.missing.is_empty()
@@ -132,7 +132,7 @@ async fn measure(
         .await?;
     let cores_losing = (server_cpu() - cpu) / begin.elapsed().as_secs_f64();
     let last = silence.last_heartbeats();
-    let seen = witness.seen;
+    let seen = observer.seen;
     let noticed = silenced.iter().filter_map(|node| {
         let since = last.get(node)?;
         Some(seen.lost.get(node)?.saturating_duration_since(*since).as_secs_f64())
@@ -181,7 +181,7 @@ async fn place(consensus: &Consensus, silent: usize) -> Result<(), ServerError> 
 
 /// Events of the state, with the time they were seen.
 #[derive(Default)]
-struct Seen {
+struct ObservedEvents {
     lost: BTreeMap<NodeName, Instant>,
     /// Lost replicas that are not replaced yet.
     missing: BTreeMap<u32, Instant>,
@@ -189,20 +189,20 @@ struct Seen {
     running: usize,
 }
 
-struct Witness {
+struct EventObserver {
     views: watch::Receiver<consensus::View>,
     cursor: u64,
-    seen: Seen,
+    seen: ObservedEvents,
 }
 
-impl Witness {
+impl EventObserver {
     fn new(consensus: &Consensus) -> Self {
         let views = consensus.views();
         let cursor = views.borrow().state.last_event();
-        Self { views, cursor, seen: Seen::default() }
+        Self { views, cursor, seen: ObservedEvents::default() }
     }
 
-    fn look(&mut self) -> Result<(), ServerError> {
+    fn poll(&mut self) -> Result<(), ServerError> {
         let now = Instant::now();
         let state = self.views.borrow_and_update().state.clone();
         for record in state.events_after(self.cursor).map_err(setup)? {
@@ -234,39 +234,39 @@ impl Witness {
     async fn follow_until(
         &mut self,
         what: &'static str,
-        done: impl Fn(&Seen) -> bool,
+        done: impl Fn(&ObservedEvents) -> bool,
     ) -> Result<(), ServerError> {
         let follow = async {
             loop {
-                self.look()?;
+                self.poll()?;
                 if done(&self.seen) {
                     return Ok(());
                 }
                 self.views.changed().await.map_err(setup)?;
             }
         };
-        match tokio::time::timeout(PATIENCE, follow).await {
+        match tokio::time::timeout(WAIT_TIMEOUT, follow).await {
             Ok(done) => done,
-            Err(_) => Err(ServerError::Slow(what, PATIENCE.as_secs())),
+            Err(_) => Err(ServerError::Timeout(what, WAIT_TIMEOUT.as_secs())),
         }
     }
 
     async fn watch_for(&mut self, time: Duration) -> Result<(), ServerError> {
         tokio::time::sleep(time).await;
-        self.look()
+        self.poll()
     }
 }
 
 /// Shared by all agents: the signal to stop sending heartbeats, and the time of the last one.
 #[derive(Clone, Default)]
-pub(super) struct Silence {
+pub(super) struct HeartbeatControl {
     begun: CancellationToken,
     beats: Arc<std::sync::atomic::AtomicU64>,
     last: Arc<std::sync::Mutex<BTreeMap<NodeName, Instant>>>,
 }
 
-impl Silence {
-    fn begin(&self) {
+impl HeartbeatControl {
+    fn stop_heartbeats(&self) {
         self.begun.cancel();
     }
 
@@ -280,10 +280,10 @@ impl Silence {
 }
 
 /// Connects all agents, beginning with those that will be lost. Returns their names.
-pub(super) async fn attach_all(
+pub(super) async fn connect_all(
     options: Options,
     addr: String,
-    silence: Silence,
+    silence: HeartbeatControl,
 ) -> Result<Vec<NodeName>, ServerError> {
     let mut channels = Vec::new();
     for _ in 0..options.nodes.div_ceil(AGENTS_PER_CONNECTION) {
@@ -295,7 +295,7 @@ pub(super) async fn attach_all(
             let channel = channels[number / AGENTS_PER_CONNECTION].clone();
             let (options, silence) = (options.clone(), silence.clone());
             async move {
-                let agent = Agent::attach(number, &options, channel.clone()).await?;
+                let agent = SimulatedAgent::connect(number, &options, channel.clone()).await?;
                 let name = agent.name.clone();
                 let silence = (number < options.silent).then_some(silence.clone()).ok_or(silence);
                 // Spreads the heartbeats evenly, as in a real cluster.
@@ -303,10 +303,10 @@ pub(super) async fn attach_all(
                 let first = options.heartbeat.as_duration().mul_f64(share);
                 tokio::spawn(async move {
                     let mut agent = agent;
-                    while agent.live(options.heartbeat.as_duration(), first, &silence).await {
+                    while agent.run(options.heartbeat.as_duration(), first, &silence).await {
                         // Reconnects after a delay, like a real agent.
-                        tokio::time::sleep(AGAIN).await;
-                        match Agent::attach(number, &options, channel.clone()).await {
+                        tokio::time::sleep(RECONNECT_DELAY).await;
+                        match SimulatedAgent::connect(number, &options, channel.clone()).await {
                             Ok(again) => agent = again,
                             Err(_) => return,
                         }
@@ -315,23 +315,23 @@ pub(super) async fn attach_all(
                 Ok(name)
             }
         })
-        .buffered(ATTACHING)
+        .buffered(PARALLEL_CONNECTS)
         .try_collect()
         .await
 }
 
 /// A simulated agent that reports all replicas as running.
-struct Agent {
+struct SimulatedAgent {
     name: NodeName,
     to: mpsc::Sender<v1::FromAgent>,
     from: tonic::Streaming<v1::ToAgent>,
     sequence: u64,
-    /// What it runs.
+    /// The IDs of its allocations.
     allocs: BTreeSet<u64>,
 }
 
-impl Agent {
-    async fn attach(
+impl SimulatedAgent {
+    async fn connect(
         number: usize,
         options: &Options,
         channel: Channel,
@@ -361,11 +361,11 @@ impl Agent {
 
     /// Sends heartbeats until the stream ends. Returns whether to reconnect. With `Ok`, it stops
     /// sending when the signal comes, but keeps the stream open, like a host that hangs.
-    async fn live(
+    async fn run(
         &mut self,
         every: Duration,
         first: Duration,
-        silence: &Result<Silence, Silence>,
+        silence: &Result<HeartbeatControl, HeartbeatControl>,
     ) -> bool {
         let mut tick = tokio::time::interval_at(tokio::time::Instant::now() + first, every);
         let (shared, falls) = match silence {
@@ -388,7 +388,7 @@ impl Agent {
                         sequence: self.sequence,
                         stats: Some(self.stats()),
                     };
-                    if !self.say(from_agent::Message::Heartbeat(heartbeat)).await {
+                    if !self.send(from_agent::Message::Heartbeat(heartbeat)).await {
                         return true;
                     }
                     last = Instant::now();
@@ -396,14 +396,14 @@ impl Agent {
                 }
                 message = self.from.message() => {
                     let Ok(Some(message)) = message else { return true };
-                    let told = match message.message {
+                    let assigned = match message.message {
                         Some(to_agent::Message::Sync(sync)) => sync.run,
                         Some(to_agent::Message::Orders(orders)) => orders.run,
                         _ => continue,
                     };
-                    if !told.is_empty() {
+                    if !assigned.is_empty() {
                         last = Instant::now();
-                        if !self.report(told.iter().map(|order| order.as_ref())).await {
+                        if !self.report(assigned.iter().map(|order| order.as_ref())).await {
                             return true;
                         }
                     }
@@ -415,7 +415,7 @@ impl Agent {
         false
     }
 
-    /// Something that changes, as real usage does.
+    /// Statistics that vary, as real usage does.
     fn stats(&self) -> v1::NodeStats {
         let of = |alloc: &u64| {
             let busy = (alloc.wrapping_mul(31) + self.sequence) % 20;
@@ -432,7 +432,7 @@ impl Agent {
         v1::NodeStats { cpu_used, memory_used, allocs, ..v1::NodeStats::default() }
     }
 
-    async fn say(&self, message: from_agent::Message) -> bool {
+    async fn send(&self, message: from_agent::Message) -> bool {
         self.to.send(v1::FromAgent { message: Some(message) }).await.is_ok()
     }
 
@@ -455,7 +455,7 @@ impl Agent {
         }
         self.sequence += 1;
         let reports = v1::Reports { sequence: self.sequence, reports };
-        self.say(from_agent::Message::Reports(reports)).await
+        self.send(from_agent::Message::Reports(reports)).await
     }
 }
 
@@ -464,7 +464,7 @@ pub(super) fn server_cpu() -> f64 {
     let Ok(tasks) = std::fs::read_dir("/proc/self/task") else { return 0.0 };
     let nanoseconds = tasks.flatten().filter_map(|task| {
         let read = |file: &str| std::fs::read_to_string(task.path().join(file)).ok();
-        if read("comm")?.starts_with(AGENTS) {
+        if read("comm")?.starts_with(AGENT_THREAD_NAME) {
             return None;
         }
         read("schedstat")?.split(' ').next()?.parse::<u64>().ok()

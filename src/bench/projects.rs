@@ -3,14 +3,14 @@
 
 use std::sync::Arc;
 
-use super::schedule::{Bench, Measured, Row, everything, service};
+use super::schedule::{PassSamples, PlannerPassRow, ScheduleBench, everything, service};
 use crate::clock::SharedClock;
 use crate::model::job::JobSpec;
 use crate::model::name::{JobId, NameError, ProjectName};
 use crate::model::node::NodeState;
-use crate::model::project::Edit;
+use crate::model::project::SettingsPatch;
 use crate::model::quota::Measure;
-use crate::planner::Scope;
+use crate::planner::PlanScope;
 use crate::state::Command;
 use crate::state::format::FORMAT;
 use crate::state::projects::ProjectChange;
@@ -34,29 +34,29 @@ const CPU_MILLI: u64 = 500;
 ///
 /// # Errors
 /// Never: all generated names are valid.
-pub fn run(options: Options, clock: &SharedClock) -> Result<Vec<Row>, NameError> {
+pub fn run(options: Options, clock: &SharedClock) -> Result<Vec<PlannerPassRow>, NameError> {
     let Options { projects, replicas, runs } = options;
     // Two nodes are free.
-    let mut bench = Bench::with_nodes(replicas.div_ceil(PER_NODE) + 2, clock.clone())?;
+    let mut bench = ScheduleBench::with_nodes(replicas.div_ceil(PER_NODE) + 2, clock.clone())?;
     bench.apply(Command::RaiseFormat { format: FORMAT });
     for i in 0..projects {
         let own = replicas / projects + u32::from(i < replicas % projects);
         add_project(&mut bench, &format!("team-{i}"), own / 2, own)?;
     }
-    let mut fill = Measured::new("fill the empty fleet in turns");
+    let mut fill = PassSamples::new("fill the empty fleet in turns");
     bench.measure(&mut fill, &everything());
     bench.settle();
-    let mut rest = Measured::new("look at everything");
-    let mut one = Measured::new("scale one job by 1");
-    let mut lost = Measured::new("look at everything after a node is lost");
-    let mut back = Measured::new("take back one borrowed replica in a full fleet");
+    let mut rest = PassSamples::new("look at everything");
+    let mut one = PassSamples::new("scale one job by 1");
+    let mut lost = PassSamples::new("look at everything after a node is lost");
+    let mut back = PassSamples::new("take back one borrowed replica in a full fleet");
     for _ in 0..runs.max(1) {
         let mut bench = bench.clone();
         bench.measure(&mut rest, &everything());
         let job: JobId = "team-0/web".parse()?;
         let now = bench.state.job(&job).map_or(0, |job| job.replicas());
         bench.apply(Command::ScaleJob { job: job.clone(), replicas: now + 1 });
-        bench.measure(&mut one, &Scope { jobs: [job].into(), ..Scope::default() });
+        bench.measure(&mut one, &PlanScope { jobs: [job].into(), ..PlanScope::default() });
         let nodes =
             bench.state.nodes().max_by_key(|node| bench.state.allocs_on(&node.name).count());
         if let Some(node) = nodes.cloned() {
@@ -67,22 +67,25 @@ pub fn run(options: Options, clock: &SharedClock) -> Result<Vec<Row>, NameError>
         add_project(&mut bench, "borrower", 0, 3 * PER_NODE)?;
         bench.settle();
         let job = add_project(&mut bench, "owner", 1, 1)?;
-        bench.measure(&mut back, &Scope { jobs: [job].into(), ..Scope::default() });
+        bench.measure(&mut back, &PlanScope { jobs: [job].into(), ..PlanScope::default() });
     }
-    Ok([rest, one, lost, back, fill].into_iter().map(Row::from).collect())
+    Ok([rest, one, lost, back, fill].into_iter().map(PlannerPassRow::from).collect())
 }
 
 /// Creates a project with a service, of whose replicas some are guaranteed.
 fn add_project(
-    bench: &mut Bench,
+    bench: &mut ScheduleBench,
     name: &str,
     guaranteed: u32,
     replicas: u32,
 ) -> Result<JobId, NameError> {
     let project: ProjectName = name.parse()?;
     let cores = |replicas: u32| [(Measure::Cpu, Some(u64::from(replicas) * CPU_MILLI))].into();
-    let edit =
-        Edit { guaranteed: cores(guaranteed), max: cores(2 * replicas + 1), ..Edit::default() };
+    let edit = SettingsPatch {
+        guaranteed: cores(guaranteed),
+        max: cores(2 * replicas + 1),
+        ..SettingsPatch::default()
+    };
     let change = ProjectChange::Create { edit: Box::new(edit), inactive: false, by: String::new() };
     bench.apply(Command::ChangeProject { project: project.clone(), change });
     let spec = Arc::new(JobSpec { project, ..service("web", replicas)? });

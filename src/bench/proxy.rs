@@ -1,5 +1,5 @@
-//! `orch bench proxy`: orch's proxy and HAProxy in turn, each before the same four replicas of nginx, under
-//! the load of wrk and h2load.
+//! `orch bench proxy`: orch's proxy and HAProxy in turn, each in front of the same four replicas of
+//! nginx, under the load of wrk and h2load.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -14,13 +14,13 @@ use tokio::net::TcpStream;
 
 use super::Spread;
 use super::error::BenchError;
-use crate::auth::authority::{Authority, MemberKey, pem, to_pem};
-use crate::ground::Ground;
-use crate::model::expose::{Exposed, Mode, PathPrefix};
+use crate::auth::authority::{CertificateAuthority, MemberKey, pem, to_pem};
+use crate::env::Env;
+use crate::model::expose::{ExposeSpec, Mode, PathPrefix};
 use crate::model::name::PortName;
 use crate::model::proxy::Config;
 use crate::network::Services;
-use crate::network::proxy::{Certificates, Proxy, Unsigned};
+use crate::network::proxy::{Certificates, Proxy, UntrustedIssuer};
 use crate::rpc;
 use crate::rpc::v1;
 
@@ -37,7 +37,7 @@ pub struct Options {
 
 /// The result of a measurement.
 #[derive(Debug, Clone, Serialize)]
-pub struct Row {
+pub struct ProxyBenchRow {
     /// The protocol.
     pub what: &'static str,
     /// Requests per second through HAProxy.
@@ -54,34 +54,34 @@ pub struct Row {
 
 const REPLICAS: usize = 4;
 const HOST: &str = "bench.example";
-/// Bytes of the page that is asked for.
+/// Size of the requested page in bytes.
 const PAGE: usize = 256;
 /// Requests at a time on each HTTP/2 connection.
 const STREAMS: u16 = 10;
 /// Time for a program to open its ports.
-const PATIENCE: Duration = Duration::from_secs(10);
-const PROGRAMS: &str = "it needs nginx, haproxy, wrk and h2load; on Debian: apt-get install \
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
+const INSTALL_HINT: &str = "it needs nginx, haproxy, wrk and h2load; on Debian: apt-get install \
                         nginx-light haproxy wrk nghttp2-client";
 
 fn failed(error: impl std::fmt::Display) -> BenchError {
     BenchError::Missing(error.to_string())
 }
 
-/// Programs that end with the benchmark.
+/// Child processes, which are killed when the benchmark ends.
 #[derive(Default)]
-struct Programs(Vec<Child>);
+struct ChildProcesses(Vec<Child>);
 
-impl Programs {
+impl ChildProcesses {
     fn start(&mut self, command: &mut Command) -> Result<(), BenchError> {
         let command = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         self.0.push(command.spawn().map_err(|error| {
-            failed(format!("can't start {:?}: {error}; {PROGRAMS}", command.get_program()))
+            failed(format!("can't start {:?}: {error}; {INSTALL_HINT}", command.get_program()))
         })?);
         Ok(())
     }
 }
 
-impl Drop for Programs {
+impl Drop for ChildProcesses {
     fn drop(&mut self) {
         for child in &mut self.0 {
             let _ = child.kill();
@@ -94,12 +94,12 @@ impl Drop for Programs {
 ///
 /// # Errors
 /// A program is missing or fails.
-pub async fn run(options: &Options) -> Result<Vec<Row>, BenchError> {
+pub async fn run(options: &Options) -> Result<Vec<ProxyBenchRow>, BenchError> {
     let directory = tempfile::tempdir().map_err(failed)?;
     let ports = free_ports(REPLICAS + 4)?;
     let (replicas, others) = ports.split_at(REPLICAS);
     let [haproxy, haproxy_tls, orch, orch_tls] = *others else { return Err(failed("no ports")) };
-    let mut programs = Programs::default();
+    let mut programs = ChildProcesses::default();
     for port in replicas {
         programs.start(&mut nginx(directory.path(), *port)?)?;
     }
@@ -130,7 +130,7 @@ pub async fn run(options: &Options) -> Result<Vec<Row>, BenchError> {
             }
         }
         let [haproxy, orch] = measured.map(|(rates, times)| (Spread::of(rates), Spread::of(times)));
-        rows.push(Row {
+        rows.push(ProxyBenchRow {
             what,
             ratio: orch.0.median / haproxy.0.median,
             haproxy: haproxy.0,
@@ -144,7 +144,7 @@ pub async fn run(options: &Options) -> Result<Vec<Row>, BenchError> {
     Ok(rows)
 }
 
-/// Ports that nobody has at the moment.
+/// Ports that are not in use at the moment.
 fn free_ports(count: usize) -> Result<Vec<u16>, BenchError> {
     let listeners: Result<Vec<_>, _> =
         (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect();
@@ -158,8 +158,9 @@ async fn wait_for(port: u16) -> Result<(), BenchError> {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    let late = |_| BenchError::Slow(format!("port {port}; {PROGRAMS}"), PATIENCE.as_secs());
-    tokio::time::timeout(PATIENCE, open).await.map_err(late)
+    let late =
+        |_| BenchError::Timeout(format!("port {port}; {INSTALL_HINT}"), STARTUP_TIMEOUT.as_secs());
+    tokio::time::timeout(STARTUP_TIMEOUT, open).await.map_err(late)
 }
 
 /// A replica: one process that serves a small page from its cache.
@@ -185,9 +186,9 @@ fn nginx(directory: &Path, port: u16) -> Result<Command, BenchError> {
 
 /// HAProxy with a thread per core, as marathon-lb and most others run it.
 fn haproxy_of(directory: &Path, replicas: &[u16], ports: [u16; 2]) -> Result<Command, BenchError> {
-    let now = Ground::machine().clock.now();
+    let now = Env::machine().clock.now();
     let key = MemberKey::generate().map_err(failed)?;
-    let authority = Authority::found(now).map_err(failed)?;
+    let authority = CertificateAuthority::generate(now).map_err(failed)?;
     let certificate = authority.sign_for_host(&key.public(), HOST, now).map_err(failed)?;
     let file = directory.join("haproxy.pem");
     let text = to_pem(&certificate) + &pem("PRIVATE KEY", key.private().secret_der());
@@ -212,7 +213,7 @@ fn haproxy_of(directory: &Path, replicas: &[u16], ports: [u16; 2]) -> Result<Com
 
 /// orch's proxy, in this process.
 fn proxy(directory: &Path, replicas: &[u16], ports: [u16; 2]) -> Result<Proxy, BenchError> {
-    let exposed = Exposed { paths: vec![PathPrefix::default()], ..Exposed::new(Mode::Http) };
+    let exposed = ExposeSpec { paths: vec![PathPrefix::default()], ..ExposeSpec::new(Mode::Http) };
     let name: PortName = "http".parse().map_err(failed)?;
     let exposed = rpc::pack(&BTreeMap::from([(name, exposed)])).map_err(failed)?;
     let replica = |(index, port): (usize, &u16)| v1::ServiceReplica {
@@ -231,9 +232,9 @@ fn proxy(directory: &Path, replicas: &[u16], ports: [u16; 2]) -> Result<Proxy, B
         ..v1::Service::default()
     };
     let services = Services::default();
-    services.take(v1::Services { all: true, services: vec![service], ..v1::Services::default() });
-    let clock = Ground::machine().clock;
-    let certificates = Certificates::new(Arc::new(Unsigned(clock)), None).map_err(failed)?;
+    services.apply(v1::Services { all: true, services: vec![service], ..v1::Services::default() });
+    let clock = Env::machine().clock;
+    let certificates = Certificates::new(Arc::new(UntrustedIssuer(clock)), None).map_err(failed)?;
     let [http_port, https_port] = ports;
     let config = Config {
         name: "bench".parse().map_err(failed)?,
@@ -251,7 +252,7 @@ fn output(command: &mut Command) -> Result<String, BenchError> {
     let program = command.get_program().to_string_lossy().into_owned();
     let done = command.stdin(Stdio::null()).output();
     let done =
-        done.map_err(|error| failed(format!("can't start {program}: {error}; {PROGRAMS}")))?;
+        done.map_err(|error| failed(format!("can't start {program}: {error}; {INSTALL_HINT}")))?;
     let said = String::from_utf8_lossy(&done.stdout).into_owned();
     if !done.status.success() {
         let errors = String::from_utf8_lossy(&done.stderr);
@@ -260,10 +261,10 @@ fn output(command: &mut Command) -> Result<String, BenchError> {
     Ok(said)
 }
 
-/// Requests per second, and the milliseconds of 99 % of them.
-type Measured = Result<(f64, f64), BenchError>;
+/// Requests per second, and the 99th percentile of their latency in milliseconds.
+type LoadResult = Result<(f64, f64), BenchError>;
 
-fn wrk(options: &Options, url: &str, _: &Path) -> Measured {
+fn wrk(options: &Options, url: &str, _: &Path) -> LoadResult {
     let seconds = options.run.as_secs().max(1);
     let mut command = Command::new("wrk");
     command.args(["-t1", "--latency", &format!("-c{}", options.connections)]);
@@ -290,7 +291,7 @@ fn read_wrk(said: &str) -> Option<(f64, f64)> {
     Some((rate, millis))
 }
 
-fn h2load(options: &Options, url: &str, directory: &Path) -> Measured {
+fn h2load(options: &Options, url: &str, directory: &Path) -> LoadResult {
     let log: PathBuf = directory.join("h2load.log");
     let _ = fs::remove_file(&log);
     let seconds = options.run.as_secs().max(1);

@@ -16,7 +16,7 @@ use crate::model::name::{JobId, NameError};
 use crate::model::node::NodeSpec;
 use crate::model::resources::{ResourceRequest, Resources};
 use crate::model::time::{Millis, Timestamp};
-use crate::planner::{Inputs, Scope, plan};
+use crate::planner::{PlanInputs, PlanScope, plan};
 use crate::state::{Command, Reply, Stamp, State};
 
 /// Options of the benchmark.
@@ -32,7 +32,7 @@ pub struct Options {
 
 /// The result of a measurement.
 #[derive(Debug, Clone, Serialize)]
-pub struct Row {
+pub struct PlannerPassRow {
     /// What was measured.
     pub what: &'static str,
     /// Placements made in one pass.
@@ -51,20 +51,20 @@ const REPLICAS: u32 = 50;
 ///
 /// # Errors
 /// Never: all generated names are valid.
-pub fn run(options: Options, clock: &SharedClock) -> Result<Vec<Row>, NameError> {
-    let mut fill = Measured::new("fill an empty fleet");
-    let mut one = Measured::new("scale one job in a full fleet by 1");
-    let mut lost = Measured::new("replace the replicas of a lost node");
-    let mut single = Measured::new("fill an empty fleet with one job");
+pub fn run(options: Options, clock: &SharedClock) -> Result<Vec<PlannerPassRow>, NameError> {
+    let mut fill = PassSamples::new("fill an empty fleet");
+    let mut one = PassSamples::new("scale one job in a full fleet by 1");
+    let mut lost = PassSamples::new("replace the replicas of a lost node");
+    let mut single = PassSamples::new("fill an empty fleet with one job");
     for _ in 0..options.runs.max(1) {
         let all = options.allocations.min(REPLICAS_MAX);
-        Bench::new(options, all, clock.clone())?.measure(&mut single, &everything());
-        let mut bench = Bench::new(options, REPLICAS, clock.clone())?;
+        ScheduleBench::new(options, all, clock.clone())?.measure(&mut single, &everything());
+        let mut bench = ScheduleBench::new(options, REPLICAS, clock.clone())?;
         bench.measure(&mut fill, &everything());
         bench.report_running();
         let job: JobId = "job-0".parse()?;
         bench.apply(Command::ScaleJob { job: job.clone(), replicas: REPLICAS + 1 });
-        bench.measure(&mut one, &Scope { jobs: [job].into(), ..Scope::default() });
+        bench.measure(&mut one, &PlanScope { jobs: [job].into(), ..PlanScope::default() });
         let node = bench.state.nodes().next().cloned();
         if let Some(node) = node {
             bench.apply(Command::SetNodeState {
@@ -76,14 +76,14 @@ pub fn run(options: Options, clock: &SharedClock) -> Result<Vec<Row>, NameError>
             bench.measure(&mut lost, &everything());
         }
     }
-    Ok([fill, one, lost, single].into_iter().map(Row::from).collect())
+    Ok([fill, one, lost, single].into_iter().map(PlannerPassRow::from).collect())
 }
 
-pub(super) fn everything() -> Scope {
-    Scope { all: true, ..Scope::default() }
+pub(super) fn everything() -> PlanScope {
+    PlanScope { all: true, ..PlanScope::default() }
 }
 
-pub(super) struct Measured {
+pub(super) struct PassSamples {
     what: &'static str,
     placements: u64,
     preempted: u64,
@@ -91,14 +91,14 @@ pub(super) struct Measured {
     apply: Vec<f64>,
 }
 
-impl Measured {
+impl PassSamples {
     pub(super) fn new(what: &'static str) -> Self {
         Self { what, placements: 0, preempted: 0, decide: Vec::new(), apply: Vec::new() }
     }
 }
 
-impl From<Measured> for Row {
-    fn from(measured: Measured) -> Self {
+impl From<PassSamples> for PlannerPassRow {
+    fn from(measured: PassSamples) -> Self {
         Self {
             what: measured.what,
             placements: measured.placements,
@@ -111,12 +111,12 @@ impl From<Measured> for Row {
 
 /// A cluster whose time only passes when nothing else is left to do.
 #[derive(Clone)]
-pub(super) struct Bench {
+pub(super) struct ScheduleBench {
     pub(super) state: State,
     now: Timestamp,
 }
 
-impl Bench {
+impl ScheduleBench {
     /// Creates jobs with this many replicas.
     fn new(options: Options, replicas: u32, clock: SharedClock) -> Result<Self, NameError> {
         let mut bench = Self::with_nodes(options.nodes, clock)?;
@@ -155,14 +155,14 @@ impl Bench {
     pub(super) fn apply(&mut self, command: Command) -> Option<Reply> {
         let index = self.state.stamp().index + 1;
         let stamp = Stamp { index, at: self.now };
-        self.state.apply_wholly(stamp, &command.into()).reply.ok()
+        self.state.apply_to_completion(stamp, &command.into()).reply.ok()
     }
 
-    pub(super) fn measure(&mut self, into: &mut Measured, scope: &Scope) {
+    pub(super) fn measure(&mut self, into: &mut PassSamples, scope: &PlanScope) {
         let now = self.now;
-        let last_heard = self.state.nodes().map(|node| (node.name.clone(), now)).collect();
+        let last_heartbeat = self.state.nodes().map(|node| (node.name.clone(), now)).collect();
         let node_timeout = Millis::from_secs(10);
-        let inputs = Inputs { now, last_heard, node_timeout, successors: None };
+        let inputs = PlanInputs { now, last_heartbeat, node_timeout, replacements: None };
         let begin = Instant::now();
         let plan = plan(&self.state, &inputs, scope);
         into.decide.push(begin.elapsed().as_secs_f64() * 1000.0);
@@ -183,7 +183,7 @@ impl Bench {
     /// Places and starts what fits, and completes the deployments.
     pub(super) fn settle(&mut self) {
         for _ in 0..2 {
-            self.measure(&mut Measured::new(""), &everything());
+            self.measure(&mut PassSamples::new(""), &everything());
             self.report_running();
             self.now = self.now + Millis::from_secs(2);
         }
@@ -229,7 +229,7 @@ pub(super) fn service(name: &str, replicas: u32) -> Result<JobSpec, NameError> {
     };
     Ok(JobSpec {
         placement: crate::model::job::Placement {
-            spread: vec![crate::model::constraint::Subject::Attribute("zone".to_owned())],
+            spread: vec![crate::model::constraint::NodeProperty::Attribute("zone".to_owned())],
             ..Default::default()
         },
         ..JobSpec::new(name.parse()?, JobKind::Service { replicas }, vec![task])

@@ -10,25 +10,25 @@ use tonic::transport::server::TcpIncoming;
 
 use super::error::{ServerError, setup};
 use crate::consensus::{self, Consensus, Tuning};
-use crate::ground::Ground;
+use crate::env::Env;
 use crate::observe::metrics::Metrics;
 use crate::server;
 
-/// One of them.
-pub(super) struct Member {
+/// A server in this process.
+pub(super) struct LocalServer {
     pub(super) consensus: Consensus,
     pub(super) handle: server::ServerHandle,
     pub(super) addr: String,
-    door: JoinHandle<()>,
+    rpc_task: JoinHandle<()>,
 }
 
-/// All of them; the first one leads.
-pub(super) struct Servers {
-    pub(super) members: Vec<Member>,
+/// The servers in this process; the first one is the leader.
+pub(super) struct LocalServers {
+    pub(super) members: Vec<LocalServer>,
     stop: CancellationToken,
 }
 
-impl Servers {
+impl LocalServers {
     pub(super) async fn start(
         dir: &Path,
         count: usize,
@@ -52,7 +52,7 @@ impl Servers {
         number: usize,
         config: server::Config,
         join: Vec<String>,
-    ) -> Result<Member, ServerError> {
+    ) -> Result<LocalServer, ServerError> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let addr = listener.local_addr()?.to_string();
         let name = format!("s{number}");
@@ -64,12 +64,12 @@ impl Servers {
             join,
             tuning: Tuning::default(),
         };
-        let (ground, metrics) = (Ground::machine(), Metrics::new().map_err(setup)?);
-        let clock = ground.clock.clone();
-        let (consensus, services) = Consensus::open(own, ground, metrics.clone()).await?;
+        let (env, metrics) = (Env::machine(), Metrics::new().map_err(setup)?);
+        let clock = env.clock.clone();
+        let (consensus, services) = Consensus::open(own, env, metrics.clone()).await?;
         let (handle, agents) =
             server::start(consensus.clone(), config, clock, metrics, self.stop.clone());
-        let door = tokio::spawn(async move {
+        let rpc_task = tokio::spawn(async move {
             let server = Server::builder()
                 .add_service(services.raft)
                 .add_service(services.cluster)
@@ -79,10 +79,10 @@ impl Servers {
             let _ = server.serve_with_incoming(incoming).await;
         });
         consensus.start().await?;
-        Ok(Member { consensus, handle, addr, door })
+        Ok(LocalServer { consensus, handle, addr, rpc_task })
     }
 
-    pub(super) fn leader(&self) -> &Member {
+    pub(super) fn leader(&self) -> &LocalServer {
         &self.members[0]
     }
 
@@ -90,7 +90,7 @@ impl Servers {
         self.stop.cancel();
         for member in self.members.into_iter().rev() {
             member.consensus.stop_at_once().await;
-            member.door.abort();
+            member.rpc_task.abort();
         }
     }
 }

@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde_json::json;
 use tokio::task::JoinSet;
 
-use super::cluster::{Api, Cluster, POLL, WAIT};
+use super::cluster::{Api, ClusterClient, POLL_INTERVAL, WAIT_TIMEOUT};
 use super::engine::docker;
 use super::error::BenchError;
 use super::{Spread, millis};
@@ -29,7 +29,7 @@ pub struct Options {
 
 /// The result of a measurement.
 #[derive(Debug, Clone, Serialize)]
-pub struct Row {
+pub struct StartRow {
     /// What was measured.
     pub what: String,
     /// Time with `docker run` in milliseconds.
@@ -46,8 +46,8 @@ const JOB: &str = "bench-start";
 ///
 /// # Errors
 /// See [`BenchError`].
-pub async fn run(options: &Options) -> Result<Vec<Row>, BenchError> {
-    let bench = Bench { options, cluster: Cluster::new(&options.api)? };
+pub async fn run(options: &Options) -> Result<Vec<StartRow>, BenchError> {
+    let bench = StartBench { options, cluster: ClusterClient::new(&options.api)? };
     let (mut docker_many, mut orch_many) = (Vec::new(), Vec::new());
     let (mut docker_one, mut orch_one) = (Vec::new(), Vec::new());
     for _ in 0..options.runs.max(1) {
@@ -58,7 +58,7 @@ pub async fn run(options: &Options) -> Result<Vec<Row>, BenchError> {
     }
     let row = |what: String, docker: Vec<f64>, orch: Vec<f64>| {
         let (docker_ms, orch_ms) = (Spread::of(docker), Spread::of(orch));
-        Row { what, docker_ms, orch_ms, ratio: orch_ms.median / docker_ms.median }
+        StartRow { what, docker_ms, orch_ms, ratio: orch_ms.median / docker_ms.median }
     };
     let many = format!(
         "{} containers running (docker run -d, {} at a time)",
@@ -70,12 +70,12 @@ pub async fn run(options: &Options) -> Result<Vec<Row>, BenchError> {
     ])
 }
 
-struct Bench<'o> {
+struct StartBench<'o> {
     options: &'o Options,
-    cluster: Cluster,
+    cluster: ClusterClient,
 }
 
-impl Bench<'_> {
+impl StartBench<'_> {
     async fn docker_many(&self) -> Result<f64, BenchError> {
         let begin = Instant::now();
         let mut running = JoinSet::new();
@@ -120,10 +120,10 @@ impl Bench<'_> {
         let port = docker(&["port", &id, "8080"]).await?;
         let url = format!("http://{}/", port.lines().next().unwrap_or_default());
         while self.cluster.http().get(&url).send().await.is_err() {
-            if begin.elapsed() > WAIT {
-                return Err(BenchError::Slow("docker run".to_owned(), WAIT.as_secs()));
+            if begin.elapsed() > WAIT_TIMEOUT {
+                return Err(BenchError::Timeout("docker run".to_owned(), WAIT_TIMEOUT.as_secs()));
             }
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         let elapsed = millis(begin);
         remove(&[id]).await?;
@@ -152,15 +152,15 @@ impl Bench<'_> {
     async fn wait_for(&self, count: usize, word: &str) -> Result<(), BenchError> {
         let begin = Instant::now();
         loop {
-            let rows = self.cluster.copies(JOB).await?;
+            let rows = self.cluster.replicas(JOB).await?;
             let there = rows.iter().filter(|row| row.state == word || row.health == word);
             if there.count() == count {
                 return Ok(());
             }
-            if begin.elapsed() > WAIT {
-                return Err(BenchError::Slow(format!("job {JOB}"), WAIT.as_secs()));
+            if begin.elapsed() > WAIT_TIMEOUT {
+                return Err(BenchError::Timeout(format!("job {JOB}"), WAIT_TIMEOUT.as_secs()));
             }
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }

@@ -15,7 +15,7 @@ use tonic::transport::server::TcpIncoming;
 
 use super::Spread;
 use crate::consensus::{Config, Consensus, OpenError, ProposeError, StartError, Tuning};
-use crate::ground::Ground;
+use crate::env::Env;
 use crate::model::variable::{VariablePath, VariablePathError};
 use crate::observe::metrics::Metrics;
 use crate::state::{Command, Request};
@@ -44,16 +44,16 @@ pub struct Options {
 
 /// The results of the benchmark.
 #[derive(Debug, Clone, Serialize)]
-pub struct Report {
+pub struct StoreReport {
     /// Duration of one `fdatasync` after a small write in microseconds, measured before each row.
     pub fdatasync_us: Spread,
     /// One row for each cluster size and number of requests.
-    pub rows: Vec<Row>,
+    pub rows: Vec<StoreRow>,
 }
 
 /// The result of a combination; medians of its runs.
 #[derive(Debug, Clone, Serialize)]
-pub struct Row {
+pub struct StoreRow {
     /// Cluster size.
     pub servers: usize,
     /// Number of concurrent requests.
@@ -95,7 +95,7 @@ pub enum StoreError {
 ///
 /// # Errors
 /// See [`StoreError`].
-pub async fn run(options: Options) -> Result<Report, StoreError> {
+pub async fn run(options: Options) -> Result<StoreReport, StoreError> {
     std::fs::create_dir_all(&options.dir)?;
     let mut rows = Vec::new();
     let mut syncs = Vec::new();
@@ -104,7 +104,7 @@ pub async fn run(options: Options) -> Result<Report, StoreError> {
         if dir.exists() {
             std::fs::remove_dir_all(&dir)?;
         }
-        let cluster = Cluster::start(&dir, *servers).await?;
+        let cluster = RaftCluster::start(&dir, *servers).await?;
         for outstanding in &options.outstanding {
             let sync = fdatasync(&options.dir)?;
             syncs.push(sync);
@@ -113,7 +113,7 @@ pub async fn run(options: Options) -> Result<Report, StoreError> {
         cluster.stop().await;
         std::fs::remove_dir_all(&dir)?;
     }
-    Ok(Report { fdatasync_us: Spread::of(syncs), rows })
+    Ok(StoreReport { fdatasync_us: Spread::of(syncs), rows })
 }
 
 /// Median duration in microseconds of making a small write durable.
@@ -139,7 +139,7 @@ async fn measure(
     servers: usize,
     outstanding: usize,
     fdatasync_us: f64,
-) -> Result<Row, StoreError> {
+) -> Result<StoreRow, StoreError> {
     let paths: Result<Vec<_>, _> =
         (0..PATHS).map(|i| VariablePath::try_from(format!("bench/{i}"))).collect();
     let paths = Arc::new(paths?);
@@ -165,7 +165,7 @@ async fn measure(
         p50.push(f64::from(at(50)));
         p99.push(f64::from(at(99)));
     }
-    Ok(Row {
+    Ok(StoreRow {
         servers,
         outstanding,
         per_second: Spread::of(per_second),
@@ -205,14 +205,14 @@ async fn client_loop(
 }
 
 /// Servers in this process; the first one is the leader.
-struct Cluster {
+struct RaftCluster {
     servers: Vec<Consensus>,
-    doors: Vec<JoinHandle<()>>,
+    rpc_tasks: Vec<JoinHandle<()>>,
 }
 
-impl Cluster {
+impl RaftCluster {
     async fn start(dir: &Path, count: usize) -> Result<Self, StoreError> {
-        let mut cluster = Self { servers: Vec::new(), doors: Vec::new() };
+        let mut cluster = Self { servers: Vec::new(), rpc_tasks: Vec::new() };
         let mut join = Vec::new();
         for number in 1..=count {
             let listener = TcpListener::bind("127.0.0.1:0").await?;
@@ -228,8 +228,8 @@ impl Cluster {
                 tuning: Tuning::default(),
             };
             let metrics = Metrics::new().map_err(|error| setup(&error))?;
-            let (consensus, services) = Consensus::open(config, Ground::machine(), metrics).await?;
-            cluster.doors.push(tokio::spawn(async move {
+            let (consensus, services) = Consensus::open(config, Env::machine(), metrics).await?;
+            cluster.rpc_tasks.push(tokio::spawn(async move {
                 let server =
                     Server::builder().add_service(services.raft).add_service(services.cluster);
                 let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
@@ -247,8 +247,8 @@ impl Cluster {
         for server in self.servers.iter().rev() {
             server.stop_at_once().await;
         }
-        for door in self.doors {
-            door.abort();
+        for rpc_task in self.rpc_tasks {
+            rpc_task.abort();
         }
     }
 }

@@ -3,8 +3,8 @@
 
 use std::time::Instant;
 
-use super::figures::{Row, figure, resident_mib};
-use super::migrate::nodes::Nodes;
+use super::figures::{FigureRow, figure, resident_mib};
+use super::migrate::nodes::TreeLayout;
 use crate::clock::SharedClock;
 use crate::state::znodes::ZkImportStep;
 use crate::state::{Command, Rejected, Request, Stamp, State, snapshot};
@@ -37,7 +37,7 @@ pub enum TreeError {
 ///
 /// # Errors
 /// See [`TreeError`].
-pub fn run(options: Options, clock: &SharedClock) -> Result<Vec<Row>, TreeError> {
+pub fn run(options: Options, clock: &SharedClock) -> Result<Vec<FigureRow>, TreeError> {
     let mut state = State::default();
     let mut index = 0;
     let mut apply = |state: &mut State, step: ZkImportStep| {
@@ -50,10 +50,10 @@ pub fn run(options: Options, clock: &SharedClock) -> Result<Vec<Row>, TreeError>
     apply(&mut state, ZkImportStep::Start { source, live: false, again: false })?;
     // The index of the command that started the import.
     let generation = 1;
-    let nodes = Nodes::new("/orch-bench".to_owned(), options.nodes, options.value_bytes);
+    let nodes = TreeLayout::new("/orch-bench".to_owned(), options.nodes, options.value_bytes);
     let (memory, began) = (resident_mib(), Instant::now());
     let mut chunk = 0;
-    let brought = nodes.lots::<TreeError>(1 << 32, |bytes| {
+    let brought = nodes.chunks::<TreeError>(1 << 32, |bytes| {
         // Keeps the previous state alive, as a server does while it is being read.
         let before = state.clone();
         apply(&mut state, ZkImportStep::Rows { generation, chunk, bytes })?;

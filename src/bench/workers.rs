@@ -19,25 +19,25 @@ use crate::rpc::v1::agents_client::AgentsClient;
 use crate::rpc::v1::{self, from_agent, to_agent};
 use crate::rpc::{pack, unpack};
 
-const HEARTBEAT: Duration = Duration::from_secs(2);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
 
-/// What a worker does.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Work {
+pub(super) struct WorkerConfig {
     /// How long a task takes.
     pub(super) length: Duration,
     /// Tasks that run at once.
     pub(super) slots: usize,
-    /// Tasks that a node is given at once: more than it runs means that the next one is there already.
-    pub(super) places: u64,
+    /// Tasks that can be placed on a node at once. With more than `slots`, the next task is already
+    /// queued there.
+    pub(super) capacity: u64,
 }
 
 /// When tasks arrived at workers, and when their end was reported.
 #[derive(Debug, Default, Clone)]
-pub(super) struct Times(Arc<Mutex<Vec<(Instant, bool)>>>);
+pub(super) struct TaskTimes(Arc<Mutex<Vec<(Instant, bool)>>>);
 
-impl Times {
-    fn note(&self, is_end: bool) {
+impl TaskTimes {
+    fn record(&self, is_end: bool) {
         if let Ok(mut times) = self.0.lock() {
             times.push((Instant::now(), is_end));
         }
@@ -45,7 +45,7 @@ impl Times {
 
     /// From the end of each task to the arrival of the next one, in milliseconds. Only for tasks that
     /// follow each other.
-    pub(super) fn between(&self) -> Vec<f64> {
+    pub(super) fn gaps(&self) -> Vec<f64> {
         let times = self.0.lock().map(|mut times| std::mem::take(&mut *times)).unwrap_or_default();
         let pairs = times.windows(2).filter(|pair| pair[0].1 && !pair[1].1);
         pairs.map(|pair| (pair[1].0 - pair[0].0).as_secs_f64() * 1000.0).collect()
@@ -54,17 +54,17 @@ impl Times {
 
 /// A task, as it is reported.
 #[derive(Debug, Clone, Copy)]
-struct Task {
+struct WorkerTask {
     id: AllocId,
     generation: u64,
 }
 
 /// Connects a worker, which works until its server ends.
-pub(super) async fn attach(
+pub(super) async fn connect(
     number: usize,
     addr: &str,
-    work: Work,
-    times: Times,
+    work: WorkerConfig,
+    times: TaskTimes,
 ) -> Result<(), ServerError> {
     let spec = NodeSpec {
         name: format!("worker-{number}").parse().map_err(setup)?,
@@ -73,7 +73,7 @@ pub(super) async fn attach(
         class: String::new(),
         attributes: BTreeMap::from([(NodeSpec::OPTIONS.to_owned(), "yes".to_owned())]),
         resources: Resources {
-            cpu_milli: work.places * 100,
+            cpu_milli: work.capacity * 100,
             memory: 64 << 30,
             disk: 1 << 40,
             gpu: 0,
@@ -91,25 +91,31 @@ pub(super) async fn attach(
     to.send(v1::FromAgent { message: Some(hello) }).await.map_err(setup)?;
     let mut client = AgentsClient::new(channel).max_decoding_message_size(RPC_MESSAGE_BYTES_MAX);
     let from = client.attach(ReceiverStream::new(queue)).await.map_err(setup)?.into_inner();
-    let worker =
-        Worker { to, work, times, sequence: 0, waiting: VecDeque::new(), running: VecDeque::new() };
+    let worker = SimulatedWorker {
+        to,
+        work,
+        times,
+        sequence: 0,
+        waiting: VecDeque::new(),
+        running: VecDeque::new(),
+    };
     tokio::spawn(worker.run(from));
     Ok(())
 }
 
-struct Worker {
+struct SimulatedWorker {
     to: mpsc::Sender<v1::FromAgent>,
-    work: Work,
-    times: Times,
+    work: WorkerConfig,
+    times: TaskTimes,
     sequence: u64,
-    waiting: VecDeque<Task>,
+    waiting: VecDeque<WorkerTask>,
     /// With the time at which each ends.
-    running: VecDeque<(tokio::time::Instant, Task)>,
+    running: VecDeque<(tokio::time::Instant, WorkerTask)>,
 }
 
-impl Worker {
+impl SimulatedWorker {
     async fn run(mut self, mut from: tonic::Streaming<v1::ToAgent>) {
-        let mut tick = tokio::time::interval(HEARTBEAT);
+        let mut tick = tokio::time::interval(HEARTBEAT_INTERVAL);
         loop {
             let next = self.running.front().map(|(at, _)| *at);
             let done = async {
@@ -120,15 +126,15 @@ impl Worker {
             };
             let goes_on = tokio::select! {
                 message = from.message() => match message {
-                    Ok(Some(message)) => self.take(message.message).await,
+                    Ok(Some(message)) => self.handle_message(message.message).await,
                     _ => false,
                 },
-                () = done => self.end().await,
+                () = done => self.complete_due().await,
                 _ = tick.tick() => {
                     self.sequence += 1;
                     let stats = Some(v1::NodeStats::default());
                     let heartbeat = v1::Heartbeat { sequence: self.sequence, stats };
-                    self.say(from_agent::Message::Heartbeat(heartbeat)).await
+                    self.send(from_agent::Message::Heartbeat(heartbeat)).await
                 }
             };
             if !goes_on {
@@ -137,7 +143,7 @@ impl Worker {
         }
     }
 
-    async fn take(&mut self, message: Option<to_agent::Message>) -> bool {
+    async fn handle_message(&mut self, message: Option<to_agent::Message>) -> bool {
         let orders = match message {
             Some(to_agent::Message::Sync(sync)) => sync.run,
             Some(to_agent::Message::Orders(orders)) => orders.run,
@@ -145,14 +151,14 @@ impl Worker {
         };
         for order in orders {
             let Ok(order) = unpack::<Assignment>(&order) else { return false };
-            self.times.note(false);
-            self.waiting.push_back(Task { id: order.id, generation: order.grant.generation });
+            self.times.record(false);
+            self.waiting.push_back(WorkerTask { id: order.id, generation: order.grant.generation });
         }
-        self.begin(Vec::new()).await
+        self.start_queued(Vec::new()).await
     }
 
-    /// Starts what there are slots for, and reports that with the other changes.
-    async fn begin(&mut self, mut changed: Vec<(Task, AllocStatus)>) -> bool {
+    /// Starts queued tasks in the free slots, and reports them with the other changes.
+    async fn start_queued(&mut self, mut changed: Vec<(WorkerTask, AllocStatus)>) -> bool {
         while self.running.len() < self.work.slots
             && let Some(task) = self.waiting.pop_front()
         {
@@ -162,17 +168,17 @@ impl Worker {
         self.report(&changed).await
     }
 
-    async fn end(&mut self) -> bool {
+    async fn complete_due(&mut self) -> bool {
         let now = tokio::time::Instant::now();
         let mut changed = Vec::new();
         while let Some((_, task)) = self.running.pop_front_if(|(at, _)| *at <= now) {
-            self.times.note(true);
+            self.times.record(true);
             changed.push((task, AllocStatus::Complete));
         }
-        self.begin(changed).await
+        self.start_queued(changed).await
     }
 
-    async fn report(&mut self, changed: &[(Task, AllocStatus)]) -> bool {
+    async fn report(&mut self, changed: &[(WorkerTask, AllocStatus)]) -> bool {
         if changed.is_empty() {
             return true;
         }
@@ -193,10 +199,10 @@ impl Worker {
         };
         self.sequence += 1;
         let reports = v1::Reports { sequence: self.sequence, reports };
-        self.say(from_agent::Message::Reports(reports)).await
+        self.send(from_agent::Message::Reports(reports)).await
     }
 
-    async fn say(&self, message: from_agent::Message) -> bool {
+    async fn send(&self, message: from_agent::Message) -> bool {
         self.to.send(v1::FromAgent { message: Some(message) }).await.is_ok()
     }
 }

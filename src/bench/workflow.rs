@@ -1,5 +1,5 @@
-//! `orch bench workflow`: steps of workflows on simulated workers, over real gRPC and a real log: how many
-//! a second, how long each has to wait for the one before it, and what runs cost that only wait.
+//! `orch bench workflow`: steps of workflows on simulated workers, over real gRPC and a real log.
+//! Measures steps per second, the delay between consecutive steps, and the cost of waiting runs.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -9,13 +9,13 @@ use serde::Serialize;
 use tokio::runtime::{Builder, Runtime};
 
 use super::error::{ServerError, setup};
-use super::figures::{Row, distribution, figure, resident_mib};
-use super::nodes::{AGENTS, server_cpu};
-use super::servers::Servers;
+use super::figures::{FigureRow, distribution, figure, resident_mib};
+use super::nodes::{AGENT_THREAD_NAME, server_cpu};
+use super::servers::LocalServers;
 use super::store::fdatasync;
-use super::workers::{self, Times, Work};
+use super::workers::{self, TaskTimes, WorkerConfig};
 use crate::consensus::Consensus;
-use crate::model::job_file::{self, Format};
+use crate::jobfile::{self, Format};
 use crate::model::name::JobId;
 use crate::model::run::{RunId, RunStatus};
 use crate::server;
@@ -39,20 +39,19 @@ pub struct Options {
     pub servers: Vec<usize>,
 }
 
-/// The results.
 #[derive(Debug, Clone, Serialize)]
-pub struct Report {
+pub struct WorkflowReport {
     /// Steps a second.
-    pub rates: Vec<Rate>,
-    /// What a step has to wait for.
-    pub overheads: Vec<Overhead>,
-    /// What runs cost that wait.
-    pub waiting: Vec<Row>,
+    pub rates: Vec<StepRate>,
+    /// The delay between consecutive steps.
+    pub overheads: Vec<StepOverhead>,
+    /// The cost of waiting runs.
+    pub waiting: Vec<FigureRow>,
 }
 
-/// How many steps a number of workers has done.
+/// The throughput with a number of workers.
 #[derive(Debug, Clone, Serialize)]
-pub struct Rate {
+pub struct StepRate {
     /// The number of workers. Each runs one step at a time.
     pub workers: usize,
     /// The number of steps, cells of one matrix.
@@ -61,7 +60,7 @@ pub struct Rate {
     pub ahead: f64,
     /// Steps a second, if a worker is given a step only once it has nothing to do.
     pub in_turn: f64,
-    /// What the workers could do at most.
+    /// The theoretical maximum for these workers, in steps per second.
     pub most: f64,
     /// What Windmill publishes for as many workers.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -70,7 +69,7 @@ pub struct Rate {
 
 /// From the end of a step to the start of the one that needs it.
 #[derive(Debug, Clone, Serialize)]
-pub struct Overhead {
+pub struct StepOverhead {
     /// The number of servers.
     pub servers: usize,
     /// Median in milliseconds.
@@ -96,27 +95,28 @@ const WINDMILL: [(usize, f64); 12] = [
     (90, 887.0),
     (100, 981.0),
 ];
-/// Steps that follow each other, to measure what is between them.
+/// Consecutive steps of a workflow, to measure the delay between them.
 const CHAIN: usize = 50;
 /// Runs of them, one after the other.
 const CHAINS: usize = 10;
 /// How long an idle server is observed.
-const CALM: Duration = Duration::from_secs(5);
+const IDLE_DURATION: Duration = Duration::from_secs(5);
 /// Timeout for a run.
-const PATIENCE: Duration = Duration::from_secs(300);
+const RUN_TIMEOUT: Duration = Duration::from_secs(300);
 /// Runs that are started at once.
-const STARTING: usize = 256;
+const PARALLEL_STARTS: usize = 256;
 
 /// Runs the benchmark.
 ///
 /// # Errors
 /// See [`ServerError`].
-pub fn run(options: &Options) -> Result<Report, ServerError> {
+pub fn run(options: &Options) -> Result<WorkflowReport, ServerError> {
     let runtime = |name: &str| Builder::new_multi_thread().thread_name(name).enable_all().build();
-    let (server, agents) = (runtime("bench-server")?, runtime(AGENTS)?);
+    let (server, agents) = (runtime("bench-server")?, runtime(AGENT_THREAD_NAME)?);
     let dir = options.dir.join("bench-workflow");
     let report = server.block_on(async {
-        let mut report = Report { rates: Vec::new(), overheads: Vec::new(), waiting: Vec::new() };
+        let mut report =
+            WorkflowReport { rates: Vec::new(), overheads: Vec::new(), waiting: Vec::new() };
         for workers in &options.workers {
             report.rates.push(rate(options, *workers, &dir, &agents).await?);
         }
@@ -134,28 +134,28 @@ pub fn run(options: &Options) -> Result<Report, ServerError> {
 }
 
 /// A cluster with workers.
-struct Bench {
-    servers: Servers,
-    times: Times,
+struct WorkflowBench {
+    servers: LocalServers,
+    times: TaskTimes,
 }
 
-impl Bench {
+impl WorkflowBench {
     async fn start(
         dir: &Path,
         servers: usize,
         workers: usize,
-        work: Work,
+        work: WorkerConfig,
         agents: &Runtime,
     ) -> Result<Self, ServerError> {
         if dir.exists() {
             std::fs::remove_dir_all(dir)?;
         }
-        let servers = Servers::start(dir, servers, server::Config::default()).await?;
-        let times = Times::default();
+        let servers = LocalServers::start(dir, servers, server::Config::default()).await?;
+        let times = TaskTimes::default();
         let addr = servers.leader().addr.clone();
         let attached = (0..workers).map(|number| {
             let (addr, times) = (addr.clone(), times.clone());
-            agents.spawn(async move { workers::attach(number, &addr, work, times).await })
+            agents.spawn(async move { workers::connect(number, &addr, work, times).await })
         });
         for one in attached.collect::<Vec<_>>() {
             one.await.map_err(setup)??;
@@ -172,7 +172,7 @@ impl Bench {
     }
 
     async fn submit(&self, file: &str) -> Result<(), ServerError> {
-        let jobs = job_file::read(file, Format::Yaml).map_err(|problems| {
+        let jobs = jobfile::read(file, Format::Yaml).map_err(|problems| {
             setup(problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
         })?;
         for spec in jobs {
@@ -197,12 +197,12 @@ impl Bench {
         }
     }
 
-    async fn ended(&self, run: &RunId) -> Result<(), ServerError> {
+    async fn wait_for_end(&self, run: &RunId) -> Result<(), ServerError> {
         let mut views = self.leader().views();
         let ended =
             views.wait_for(|view| view.state.runs().get(run).is_none_or(|run| run.status.ended()));
-        let ended = tokio::time::timeout(PATIENCE, ended).await;
-        let slow = ServerError::Slow("not all steps ended", PATIENCE.as_secs());
+        let ended = tokio::time::timeout(RUN_TIMEOUT, ended).await;
+        let slow = ServerError::Timeout("not all steps ended", RUN_TIMEOUT.as_secs());
         let status = {
             let view = ended.map_err(|_| slow)?.map_err(setup)?;
             view.state.runs().get(run).map(|run| (run.status, run.reason.clone()))
@@ -220,7 +220,7 @@ impl Bench {
     }
 }
 
-/// A task as the workers take it.
+/// The job-file keys of a task that the workers can run.
 const TASK: &str = "command: [work], resources: { cpu: 0.1, memory: 8Mi }";
 
 async fn rate(
@@ -228,12 +228,12 @@ async fn rate(
     workers: usize,
     dir: &Path,
     agents: &Runtime,
-) -> Result<Rate, ServerError> {
+) -> Result<StepRate, ServerError> {
     let steps = workers * options.steps;
     let mut rates = [0.0; 2];
     for (places, rate) in [2, 1].into_iter().zip(&mut rates) {
-        let work = Work { length: options.length, slots: 1, places };
-        let bench = Bench::start(dir, 1, workers, work, agents).await?;
+        let work = WorkerConfig { length: options.length, slots: 1, capacity: places };
+        let bench = WorkflowBench::start(dir, 1, workers, work, agents).await?;
         let cells: Vec<_> = (0..steps).map(|cell| cell.to_string()).collect();
         let cells = cells.join(", ");
         bench
@@ -241,12 +241,12 @@ async fn rate(
             .await?;
         let begin = Instant::now();
         let run = bench.start_run(&"many".parse().map_err(setup)?).await?;
-        bench.ended(&run).await?;
+        bench.wait_for_end(&run).await?;
         *rate = steps as f64 / begin.elapsed().as_secs_f64();
         bench.stop(dir).await?;
     }
     let published = WINDMILL.iter().find(|(number, _)| *number == workers);
-    Ok(Rate {
+    Ok(StepRate {
         workers,
         steps,
         ahead: rates[0],
@@ -265,33 +265,34 @@ fn chain() -> String {
     format!("job: chain\nsteps:\n{}", steps.collect::<String>())
 }
 
-impl Bench {
+impl WorkflowBench {
     /// The times between the steps of several runs, one after the other.
     async fn chains(&self) -> Result<Vec<f64>, ServerError> {
         let job = "chain".parse().map_err(setup)?;
         let mut all = Vec::new();
         for _ in 0..CHAINS {
             let run = self.start_run(&job).await?;
-            self.ended(&run).await?;
-            all.extend(self.times.between());
+            self.wait_for_end(&run).await?;
+            all.extend(self.times.gaps());
         }
         Ok(all)
     }
 }
 
-const AT_ONCE: Work = Work { length: Duration::ZERO, slots: 10, places: 10 };
+const INSTANT_WORKER: WorkerConfig =
+    WorkerConfig { length: Duration::ZERO, slots: 10, capacity: 10 };
 
 async fn overhead(
     options: &Options,
     servers: usize,
     dir: &Path,
     agents: &Runtime,
-) -> Result<Overhead, ServerError> {
-    let bench = Bench::start(dir, servers, 3, AT_ONCE, agents).await?;
+) -> Result<StepOverhead, ServerError> {
+    let bench = WorkflowBench::start(dir, servers, 3, INSTANT_WORKER, agents).await?;
     bench.submit(&chain()).await?;
     let row = distribution("", "ms", bench.chains().await?);
     bench.stop(dir).await?;
-    Ok(Overhead {
+    Ok(StepOverhead {
         servers,
         p50_ms: row.value,
         p99_ms: row.p99.unwrap_or_default(),
@@ -299,13 +300,17 @@ async fn overhead(
     })
 }
 
-async fn waiting(options: &Options, dir: &Path, agents: &Runtime) -> Result<Vec<Row>, ServerError> {
-    let bench = Bench::start(dir, 1, 3, AT_ONCE, agents).await?;
+async fn waiting(
+    options: &Options,
+    dir: &Path,
+    agents: &Runtime,
+) -> Result<Vec<FigureRow>, ServerError> {
+    let bench = WorkflowBench::start(dir, 1, 3, INSTANT_WORKER, agents).await?;
     bench.submit(&chain()).await?;
     bench.submit("job: wait\nsteps:\n  it: { gate: approve, timeout: 24h }").await?;
     let idle = || async {
         let (cpu, begin) = (server_cpu(), Instant::now());
-        tokio::time::sleep(CALM).await;
+        tokio::time::sleep(IDLE_DURATION).await;
         (server_cpu() - cpu) / begin.elapsed().as_secs_f64()
     };
     let chains_before = bench.chains().await?;
@@ -313,7 +318,7 @@ async fn waiting(options: &Options, dir: &Path, agents: &Runtime) -> Result<Vec<
     let job: JobId = "wait".parse().map_err(setup)?;
     let begin = Instant::now();
     let started = futures::stream::iter(0..options.waiting).map(|_| bench.start_run(&job));
-    let _: Vec<RunId> = started.buffer_unordered(STARTING).try_collect().await?;
+    let _: Vec<RunId> = started.buffer_unordered(PARALLEL_STARTS).try_collect().await?;
     let took = begin.elapsed().as_secs_f64();
     let grown = resident_mib() - memory;
     let cpu_with = idle().await;

@@ -30,7 +30,7 @@ pub struct Options {
 
 /// The result of one server and number of requests.
 #[derive(Debug, Clone, Serialize)]
-pub struct Row {
+pub struct WritesRow {
     /// The server's address.
     pub addr: String,
     /// Number of concurrent requests.
@@ -46,16 +46,16 @@ pub struct Row {
 }
 
 /// One run's writes per second, median and 99th percentile.
-type Run = [f64; 3];
+type RunResult = [f64; 3];
 
 /// Runs the benchmark. The runs alternate between the servers.
 ///
 /// # Errors
 /// A request failed.
-pub async fn run(servers: &[Api], options: &Options) -> Result<Vec<Row>, BenchError> {
-    let mut rows: Vec<Row> = Vec::new();
+pub async fn run(servers: &[Api], options: &Options) -> Result<Vec<WritesRow>, BenchError> {
+    let mut rows: Vec<WritesRow> = Vec::new();
     for outstanding in &options.outstanding {
-        let mut runs: Vec<Vec<Run>> = vec![Vec::new(); servers.len()];
+        let mut runs: Vec<Vec<RunResult>> = vec![Vec::new(); servers.len()];
         for _ in 0..options.runs {
             for (api, runs) in servers.iter().zip(&mut runs) {
                 runs.push(measure(api, options, *outstanding).await?);
@@ -66,7 +66,7 @@ pub async fn run(servers: &[Api], options: &Options) -> Result<Vec<Row>, BenchEr
             let column = |at: usize| Spread::of(runs.iter().map(|run| run[at]).collect());
             let per_second = column(0);
             let first = *first.get_or_insert(per_second.median);
-            rows.push(Row {
+            rows.push(WritesRow {
                 addr: api.addr.trim_end_matches('/').to_owned(),
                 outstanding: *outstanding,
                 per_second,
@@ -95,7 +95,11 @@ fn request(api: &Api, method: Method, number: usize) -> RequestBuilder {
     }
 }
 
-async fn measure(api: &Api, options: &Options, outstanding: usize) -> Result<Run, BenchError> {
+async fn measure(
+    api: &Api,
+    options: &Options,
+    outstanding: usize,
+) -> Result<RunResult, BenchError> {
     let value = Arc::new(vec![0x5a_u8; options.value_bytes]);
     let mut clients = JoinSet::new();
     let started = Instant::now();

@@ -1,16 +1,18 @@
 //! `orch bench`: flags of the benchmarks, which are in the package `bench`.
 
+mod tables;
+
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
 
-use super::bench_tables::{
-    FIGURES, GAPS, SERVICES, entries, figure_row, figures, gap_row, of_workflow, passes,
-    services_row, spread, zk_text,
-};
 use super::context::Context;
 use super::failure::{Exit, Failure, Outcome};
 use super::output::{Cell, note};
+use crate::bench::tables::{
+    FIGURES, GAPS, SERVICES, entries, figure_row, figures, gap_row, of_workflow, passes,
+    services_row, spread, zk_text,
+};
 use crate::limits::MATRIX_CELLS_MAX;
 use crate::model::time::Millis;
 use crate::zookeeper::client::Ensemble;
@@ -292,7 +294,7 @@ enum BenchVerb {
     /// in the ensemble is below one znode, which is deleted at the end.
     Migrate {
         /// Client ports of an ensemble whose quorum ports are reachable [default: a simulated one]
-        #[arg(value_name = "ADDR", value_parser = whole)]
+        #[arg(value_name = "ADDR", value_parser = parse_ensemble)]
         source: Option<Ensemble>,
         /// Only copy the existing data of the ensemble; write nothing to it and don't follow it
         #[arg(long, requires = "source", conflicts_with_all = ["nodes", "value_bytes", "rate", "run"])]
@@ -333,11 +335,12 @@ enum BenchVerb {
 }
 
 /// Parses an ensemble without a path.
-fn whole(text: &str) -> Result<Ensemble, String> {
+fn parse_ensemble(text: &str) -> Result<Ensemble, String> {
     let ensemble: Ensemble = text.parse().map_err(|error| format!("{error}"))?;
-    match ensemble.chroot.is_empty() {
-        true => Ok(ensemble),
-        false => Err("the whole ensemble is copied; remove the path".to_owned()),
+    if ensemble.chroot.is_empty() {
+        Ok(ensemble)
+    } else {
+        Err("the whole ensemble is copied; remove the path".to_owned())
     }
 }
 
@@ -380,7 +383,7 @@ enum PartArg {
     Rollback,
 }
 
-impl From<PartArg> for services::Part {
+impl From<PartArg> for services::ServiceScenario {
     fn from(from: PartArg) -> Self {
         match from {
             PartArg::Kill => Self::Kill,
@@ -471,8 +474,8 @@ pub(super) fn run(args: BenchArgs, context: &Context) -> Outcome {
             figures(&rows, context)?;
         }
         BenchVerb::Workflow { workers, steps, length, waiting, servers, dir } => {
-            let most = MATRIX_CELLS_MAX / usize::from(steps);
-            if workers.iter().any(|workers| usize::from(*workers) > most) {
+            let max_workers = MATRIX_CELLS_MAX / usize::from(steps);
+            if workers.iter().any(|workers| usize::from(*workers) > max_workers) {
                 return Err(Failure::usage(format!(
                     "--workers times --steps must be at most {MATRIX_CELLS_MAX}"
                 )));
@@ -557,7 +560,7 @@ pub(super) fn run(args: BenchArgs, context: &Context) -> Outcome {
             })?;
         }
         BenchVerb::Services { image, replicas, runs, only } => {
-            let only = only.into_iter().map(services::Part::from).collect();
+            let only = only.into_iter().map(services::ServiceScenario::from).collect();
             let api = context.client.for_bench()?;
             let options = services::Options { api, image, replicas, runs, only };
             let runtime = runtime()?;
@@ -580,9 +583,10 @@ pub(super) fn run(args: BenchArgs, context: &Context) -> Outcome {
             only,
             gap,
         } => {
-            let workloads = match only.is_empty() {
-                true => zk::Workload::ALL.to_vec(),
-                false => only.into_iter().map(zk::Workload::from).collect(),
+            let workloads = if only.is_empty() {
+                zk::Workload::ALL.to_vec()
+            } else {
+                only.into_iter().map(zk::Workload::from).collect()
             };
             let options = zk::Options {
                 targets: labelled(targets, label)?,
@@ -641,7 +645,7 @@ pub(super) fn run(args: BenchArgs, context: &Context) -> Outcome {
 }
 
 /// The targets with their labels; the default label is the address.
-fn labelled(targets: Vec<Ensemble>, labels: Vec<String>) -> Result<Vec<zk::Target>, Failure> {
+fn labelled(targets: Vec<Ensemble>, labels: Vec<String>) -> Result<Vec<zk::BenchTarget>, Failure> {
     if labels.len() > targets.len() {
         return Err(Failure::usage(format!(
             "--label has {} names for {} targets",
@@ -652,7 +656,7 @@ fn labelled(targets: Vec<Ensemble>, labels: Vec<String>) -> Result<Vec<zk::Targe
     let labels = labels.into_iter().map(Some).chain(std::iter::repeat(None));
     let targets = targets.into_iter().zip(labels).map(|(ensemble, label)| {
         let label = label.unwrap_or_else(|| ensemble.servers.join(","));
-        zk::Target { label, ensemble }
+        zk::BenchTarget { label, ensemble }
     });
     Ok(targets.collect())
 }

@@ -1,6 +1,13 @@
 //! Client of the REST API: tries the servers in turn and retries writes only with an
 //! `Idempotency-Key`.
 
+pub(crate) mod connection;
+pub(crate) mod context_file;
+pub(crate) mod hosts;
+pub(crate) mod lines;
+pub(crate) mod socket;
+pub(crate) mod tls;
+
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -21,14 +28,14 @@ use tokio::time::Instant;
 use tokio_util::io::ReaderStream;
 use zeroize::Zeroizing;
 
-use super::connection::{Login, Server, certificate};
-use super::failure::{Exit, Failure, root_cause};
-use super::hosts::Hosts;
-use super::job_file::problem_lines;
+use super::failure::{Exit, Failure};
 use super::output::note;
-use super::tls;
 use crate::auth;
+use crate::client::connection::{ApiServer, ClusterConnection, certificate};
+use crate::client::hosts::HostResolver;
 use crate::clock::SharedClock;
+use crate::env::root_cause;
+use crate::jobs::job_file::problem_lines;
 use crate::limits::{API_BODY_BYTES_MAX, API_PAGE_ROWS_MAX, LIST_ROWS_MAX};
 use crate::net::OsNet;
 use crate::view::Page;
@@ -38,24 +45,24 @@ use crate::view::query::STALE;
 /// How long a server may take to accept a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout of a response that is not a stream. Covers a write that waits for a new leader.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// After this time without a response, the user is shown the reason.
-const SILENCE: Duration = Duration::from_secs(3);
+const SLOW_NOTICE_DELAY: Duration = Duration::from_secs(3);
 /// How long a request is retried while the cluster has no leader.
-const PATIENCE: Duration = Duration::from_secs(15);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A request under construction.
 #[derive(Debug, Clone)]
-pub(super) struct Call {
+pub(super) struct ApiCall {
     method: Method,
     /// Path segments, not escaped.
     path: Vec<String>,
     query: Vec<(String, String)>,
     body: Body,
     /// Timeout of the response; none: no timeout.
-    limit: Option<Duration>,
+    timeout: Option<Duration>,
     accept: Option<&'static str>,
-    /// A header that only one route knows. Its value may be secret.
+    /// A header specific to one route. Its value may be secret.
     header: Option<(&'static str, Zeroizing<String>)>,
     /// `Idempotency-Key`: the request is applied at most once, however often it is sent.
     key: Option<String>,
@@ -72,14 +79,14 @@ enum Body {
     File(PathBuf),
 }
 
-impl Call {
+impl ApiCall {
     pub(super) fn new<'p>(method: Method, path: impl IntoIterator<Item = &'p str>) -> Self {
         Self {
             method,
             path: path.into_iter().map(str::to_owned).collect(),
             query: Vec::new(),
             body: Body::None,
-            limit: Some(ANSWER_TIMEOUT),
+            timeout: Some(RESPONSE_TIMEOUT),
             accept: None,
             header: None,
             key: None,
@@ -117,31 +124,30 @@ impl Call {
 
     pub(super) fn file(mut self, path: PathBuf) -> Self {
         self.body = Body::File(path);
-        self.limit = None;
+        self.timeout = None;
         self
     }
 
     pub(super) fn streaming(mut self, accept: &'static str) -> Self {
-        self.limit = None;
+        self.timeout = None;
         self.accept = Some(accept);
         self
     }
 
-    /// With a header that only this route knows.
+    /// Adds a header specific to this route.
     pub(super) fn header(mut self, name: &'static str, value: String) -> Self {
         self.header = Some((name, Zeroizing::new(value)));
         self
     }
 
-    /// Without a timeout.
-    pub(super) fn unhurried(mut self) -> Self {
-        self.limit = None;
+    pub(super) fn without_timeout(mut self) -> Self {
+        self.timeout = None;
         self
     }
 
     /// With this timeout, after which the next server is tried.
-    pub(super) fn within(mut self, limit: Duration) -> Self {
-        self.limit = Some(limit);
+    pub(super) fn with_timeout(mut self, limit: Duration) -> Self {
+        self.timeout = Some(limit);
         self
     }
 
@@ -184,12 +190,12 @@ pub(super) fn pairs(query: &impl Serialize) -> Vec<(String, String)> {
 
 /// Sends requests to the first server that responds. Clones share their state.
 #[derive(Debug, Clone)]
-pub(super) struct Client {
+pub(super) struct ApiClient {
     http: reqwest::Client,
     /// For connections that are not HTTP requests.
     tls: Arc<ClientConfig>,
-    hosts: Hosts,
-    servers: Arc<[Server]>,
+    hosts: HostResolver,
+    servers: Arc<[ApiServer]>,
     /// The server that responded last.
     current: Arc<AtomicUsize>,
     /// Whether a server has responded before: then connection errors are retried.
@@ -199,10 +205,10 @@ pub(super) struct Client {
     clock: SharedClock,
 }
 
-impl Client {
-    pub(super) fn new(login: Login, clock: SharedClock) -> Result<Self, Failure> {
+impl ApiClient {
+    pub(super) fn new(login: ClusterConnection, clock: SharedClock) -> Result<Self, Failure> {
         super::command::install_crypto();
-        let hosts = Hosts::default();
+        let hosts = HostResolver::default();
         let mut tls = auth::client::config(login.authorities.as_ref())
             .map_err(|error| Failure::failed(error.to_string()))?;
         if let Some(files) = certificate()? {
@@ -217,7 +223,7 @@ impl Client {
             builder = builder.redirect(Policy::none());
         }
         Ok(Self {
-            http: built(builder)?,
+            http: build_client(builder)?,
             tls: Arc::new(tls),
             hosts,
             servers: login.servers.into(),
@@ -234,16 +240,16 @@ impl Client {
     }
 
     /// The same client for one other server of the cluster, by the address of its API.
-    pub(super) fn of_server(&self, api_addr: &str) -> Result<Self, Failure> {
+    pub(super) fn for_server(&self, api_addr: &str) -> Result<Self, Failure> {
         let known = self.servers_in_turn().next();
         let known = known.ok_or_else(|| Failure::usage("no server address"))?;
-        let servers = [known.beside(api_addr)?].into();
+        let servers = [known.with_address(api_addr)?].into();
         let (current, reached) = (Arc::default(), Arc::default());
         Ok(Self { servers, current, reached, quiet: true, ..self.clone() })
     }
 
     /// The servers, starting with the one that responded last.
-    pub(super) fn servers_in_turn(&self) -> impl Iterator<Item = &Server> {
+    pub(super) fn servers_in_turn(&self) -> impl Iterator<Item = &ApiServer> {
         let first = self.current.load(Ordering::Relaxed);
         let count = self.servers.len();
         (0..count).filter_map(move |i| self.servers.get((first + i) % count))
@@ -267,27 +273,26 @@ impl Client {
 
     /// All servers, for benchmarks.
     pub(super) fn all_for_bench(&self) -> Vec<Api> {
-        let api = |server: &Server| {
+        let api = |server: &ApiServer| {
             let (addr, bearer) = (server.url.to_string(), server.bearer.clone());
             Api { addr, http: self.http.clone(), bearer }
         };
         self.servers.iter().map(api).collect()
     }
 
-    /// For requests to other servers than orch's: without its authorities.
-    pub(super) fn for_others(&self) -> Result<reqwest::Client, Failure> {
+    /// An HTTP client for hosts other than orch's servers, without the cluster's authorities.
+    pub(super) fn external_http(&self) -> Result<reqwest::Client, Failure> {
         let tls = auth::client::config(None).map_err(|error| Failure::failed(error.to_string()))?;
-        built(builder(&self.hosts, tls))
+        build_client(builder(&self.hosts, tls))
     }
 
     /// Sends a request and parses the JSON of the response.
-    pub(super) async fn json<T: DeserializeOwned>(&self, call: Call) -> Result<T, Failure> {
+    pub(super) async fn json<T: DeserializeOwned>(&self, call: ApiCall) -> Result<T, Failure> {
         let response = self.send(call).await?;
         let url = response.url().clone();
-        let bytes = response
-            .bytes()
-            .await
-            .map_err(|error| Failure::failed(format!("{url}: {}", root_cause(&error))).passing())?;
+        let bytes = response.bytes().await.map_err(|error| {
+            Failure::failed(format!("{url}: {}", root_cause(&error))).retryable()
+        })?;
         serde_json::from_slice(&bytes).map_err(|error| {
             Failure::failed(format!("{url}: unexpected response: {error}"))
                 .hint("an orch binary of the same version as the servers")
@@ -295,7 +300,7 @@ impl Client {
     }
 
     /// Fetches all pages of a list.
-    pub(super) async fn list<T: DeserializeOwned>(&self, call: Call) -> Result<Vec<T>, Failure> {
+    pub(super) async fn list<T: DeserializeOwned>(&self, call: ApiCall) -> Result<Vec<T>, Failure> {
         let mut rows = Vec::new();
         let mut cursor: Option<String> = None;
         loop {
@@ -313,7 +318,7 @@ impl Client {
 
     /// Sends a request until a server responds without an error. Retries for a while when the
     /// cluster has no leader.
-    pub(super) async fn send(&self, mut call: Call) -> Result<Response, Failure> {
+    pub(super) async fn send(&self, mut call: ApiCall) -> Result<Response, Failure> {
         if call.method != Method::GET && !call.unkeyed {
             let key = format!("{:016x}{:016x}", self.clock.random(), self.clock.random());
             call.key = Some(key);
@@ -323,17 +328,17 @@ impl Client {
             .with_max_delay(Duration::from_secs(1))
             .without_max_times();
         // The limit covers all attempts, including the time servers take to answer.
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + RETRY_TIMEOUT;
         let why = Mutex::new(String::new());
         let again = |failure: &Failure| {
-            why.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&failure.what);
-            failure.passing && Instant::now() < until
+            why.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&failure.message);
+            failure.retryable && Instant::now() < until
         };
         let mut answer = std::pin::pin!((|| self.try_each(&call)).retry(policy).when(again));
         tokio::select! {
             answer = &mut answer => return answer,
             // Streaming and long requests report their own progress.
-            () = tokio::time::sleep(SILENCE), if !self.quiet && call.limit == Some(ANSWER_TIMEOUT) => {}
+            () = tokio::time::sleep(SLOW_NOTICE_DELAY), if !self.quiet && call.timeout == Some(RESPONSE_TIMEOUT) => {}
         }
         let why = why.lock().unwrap_or_else(PoisonError::into_inner).clone();
         note(&match why.as_str() {
@@ -346,7 +351,7 @@ impl Client {
     /// Sends a body that can't be repeated, to the server that responded last.
     pub(super) async fn upload(
         &self,
-        call: Call,
+        call: ApiCall,
         kind: &'static str,
         body: reqwest::Body,
     ) -> Result<Response, Failure> {
@@ -355,16 +360,16 @@ impl Client {
         let url = url(&server.url, &call.path, &call.query);
         let request = self.request(call.method.clone(), url, server).header(CONTENT_TYPE, kind);
         let response = request.body(body).send().await.map_err(|error| {
-            Failure::failed(format!("{}: {}", shown(&server.url), root_cause(&error)))
+            Failure::failed(format!("{}: {}", redacted(&server.url), root_cause(&error)))
         })?;
         if response.status().is_success() {
             Ok(response)
         } else {
-            Err(refusal(response, &call, server).await)
+            Err(read_error(response, &call, server).await)
         }
     }
 
-    fn request(&self, method: Method, url: Url, server: &Server) -> reqwest::RequestBuilder {
+    fn request(&self, method: Method, url: Url, server: &ApiServer) -> reqwest::RequestBuilder {
         let request = self.http.request(method, url);
         match &server.bearer {
             Some(bearer) => request.header(AUTHORIZATION, bearer.clone()),
@@ -373,7 +378,7 @@ impl Client {
     }
 
     /// Tries each server once.
-    async fn try_each(&self, call: &Call) -> Result<Response, Failure> {
+    async fn try_each(&self, call: &ApiCall) -> Result<Response, Failure> {
         let first = self.current.load(Ordering::Relaxed);
         let mut unreachable = Vec::new();
         let mut hint = String::new();
@@ -386,31 +391,31 @@ impl Client {
                     self.current.store(at, Ordering::Relaxed);
                     return Ok(response);
                 }
-                Err(Attempt::Unreachable(why)) => {
-                    unreachable.push(format!("{}: {why}", shown(&server.url)));
+                Err(AttemptError::Unreachable(why)) => {
+                    unreachable.push(format!("{}: {why}", redacted(&server.url)));
                 }
-                Err(Attempt::Distrusted(problem)) => {
-                    unreachable.push(format!("{}: {}", shown(&server.url), problem.what));
+                Err(AttemptError::Tls(problem)) => {
+                    unreachable.push(format!("{}: {}", redacted(&server.url), problem.message));
                     hint = problem.hint;
                 }
-                Err(Attempt::Failed(failure)) if failure.passing => passing = Some(failure),
-                Err(Attempt::Failed(failure)) => return Err(failure),
+                Err(AttemptError::Failed(failure)) if failure.retryable => passing = Some(failure),
+                Err(AttemptError::Failed(failure)) => return Err(failure),
             }
         }
         if hint.is_empty() {
             "start one with orch dev, or set --addr or ORCH_ADDR".clone_into(&mut hint);
         }
         Err(passing.unwrap_or_else(|| Failure {
-            passing: self.reached.load(Ordering::Relaxed),
+            retryable: self.reached.load(Ordering::Relaxed),
             ..Failure::failed(format!("can't reach a server: {}", unreachable.join(", ")))
                 .hint(hint)
         }))
     }
 
-    async fn try_one(&self, server: &Server, call: &Call) -> Result<Response, Attempt> {
+    async fn try_one(&self, server: &ApiServer, call: &ApiCall) -> Result<Response, AttemptError> {
         let url = url(&server.url, &call.path, &call.query);
         let mut request = self.request(call.method.clone(), url, server);
-        if let Some(limit) = call.limit {
+        if let Some(limit) = call.timeout {
             request = request.timeout(limit);
         }
         if let Some(accept) = call.accept {
@@ -435,42 +440,43 @@ impl Client {
             }
         };
         if let Err(error) = self.hosts.find(&server.url).await {
-            return Err(Attempt::Unreachable(error.to_string()));
+            return Err(AttemptError::Unreachable(error.to_string()));
         }
         let answer = request.send().await;
         if let Err(error) = &answer
             && error.is_connect()
         {
             return Err(match tls::problem(error, &server.url) {
-                Some(problem) => Attempt::Distrusted(problem),
-                None => Attempt::Unreachable(root_cause(error)),
+                Some(problem) => AttemptError::Tls(problem),
+                None => AttemptError::Unreachable(root_cause(error)),
             });
         }
-        if answer.as_ref().is_err_and(speaks_something_else) {
+        if answer.as_ref().is_err_and(is_not_http) {
             let why = "not an HTTP server; use the API port (7400 by default), not 7401, which is \
                        for servers and agents";
             // An earlier attempt did not reach a server there either.
             self.reached.store(false, Ordering::Relaxed);
-            return Err(Attempt::Unreachable(why.to_owned()));
+            return Err(AttemptError::Unreachable(why.to_owned()));
         }
         self.reached.store(true, Ordering::Relaxed);
         let response = answer.map_err(|error| {
-            let what = format!("{}: {}", shown(&server.url), root_cause(&error));
+            let what = format!("{}: {}", redacted(&server.url), root_cause(&error));
             let failure = Failure::failed(what);
-            match call.unkeyed {
-                true => failure.hint("check whether the request was applied before you retry"),
-                false => failure.passing(),
+            if call.unkeyed {
+                failure.hint("check whether the request was applied before you retry")
+            } else {
+                failure.retryable()
             }
         })?;
         if response.status().is_success() {
             return Ok(response);
         }
-        Err(Attempt::Failed(refusal(response, call, server).await))
+        Err(AttemptError::Failed(read_error(response, call, server).await))
     }
 }
 
 /// Whether the response was not HTTP.
-fn speaks_something_else(error: &reqwest::Error) -> bool {
+fn is_not_http(error: &reqwest::Error) -> bool {
     let mut cause = std::error::Error::source(error);
     while let Some(deeper) = cause {
         if let Some(error) = deeper.downcast_ref::<hyper::Error>() {
@@ -485,15 +491,15 @@ fn speaks_something_else(error: &reqwest::Error) -> bool {
     false
 }
 
-enum Attempt {
+enum AttemptError {
     /// No request was sent.
     Unreachable(String),
     /// The same, since TLS with the server failed.
-    Distrusted(tls::Problem),
+    Tls(tls::HandshakeProblem),
     Failed(Failure),
 }
 
-impl From<Failure> for Attempt {
+impl From<Failure> for AttemptError {
     fn from(failure: Failure) -> Self {
         Self::Failed(failure)
     }
@@ -506,12 +512,12 @@ pub(super) fn byte_stream(
     response
         .bytes_stream()
         .map_err(|error| {
-            Failure::failed(format!("connection lost: {}", root_cause(&error))).passing()
+            Failure::failed(format!("connection lost: {}", root_cause(&error))).retryable()
         })
         .boxed()
 }
 
-fn builder(hosts: &Hosts, tls: ClientConfig) -> ClientBuilder {
+fn builder(hosts: &HostResolver, tls: ClientConfig) -> ClientBuilder {
     reqwest::Client::builder()
         .connect_timeout(CONNECT_TIMEOUT)
         .dns_resolver(hosts.clone())
@@ -521,13 +527,13 @@ fn builder(hosts: &Hosts, tls: ClientConfig) -> ClientBuilder {
         .user_agent(concat!("orch/", env!("CARGO_PKG_VERSION")))
 }
 
-fn built(builder: ClientBuilder) -> Result<reqwest::Client, Failure> {
+fn build_client(builder: ClientBuilder) -> Result<reqwest::Client, Failure> {
     let built = builder.build();
     built.map_err(|error| Failure::failed(format!("can't create an HTTP client: {error}")))
 }
 
 /// An address for messages: without user name and password.
-pub(super) fn shown(server: &Url) -> Url {
+pub(super) fn redacted(server: &Url) -> Url {
     let mut shown = server.clone();
     // Fails only for addresses without a host, which have neither.
     let _ = shown.set_username("").and_then(|()| shown.set_password(None));
@@ -547,7 +553,7 @@ pub(super) fn url(server: &Url, path: &[String], query: &[(String, String)]) -> 
 }
 
 /// The error in a response.
-async fn refusal(response: Response, call: &Call, server: &Server) -> Failure {
+async fn read_error(response: Response, call: &ApiCall, server: &ApiServer) -> Failure {
     let status = response.status();
     let url = response.url().clone();
     let is_short_wait = response.headers().get(RETRY_AFTER).is_some_and(|wait| wait == "1");
@@ -559,17 +565,17 @@ async fn refusal(response: Response, call: &Call, server: &Server) -> Failure {
             break;
         }
     }
-    let mut failure = refusal_of(status, url.as_str(), &body, server);
+    let mut failure = parse_error(status, url.as_str(), &body, server);
     if status == StatusCode::NOT_FOUND {
         failure.hint.clone_from(&call.hint);
     }
     // A write without a key might be applied twice.
     let repeatable = call.key.is_some() || call.method == Method::GET;
-    failure.passing &= repeatable || status == StatusCode::SERVICE_UNAVAILABLE;
+    failure.retryable &= repeatable || status == StatusCode::SERVICE_UNAVAILABLE;
     // It was not carried out.
     if status == StatusCode::TOO_MANY_REQUESTS && is_short_wait {
         tokio::time::sleep(Duration::from_secs(1)).await;
-        failure.passing = true;
+        failure.retryable = true;
     }
     failure
 }
@@ -585,7 +591,12 @@ const IN_FLAGS: [(&str, &str); 6] = [
 ];
 
 /// The error in a response with this status and body.
-pub(super) fn refusal_of(status: StatusCode, url: &str, body: &[u8], server: &Server) -> Failure {
+pub(super) fn parse_error(
+    status: StatusCode,
+    url: &str,
+    body: &[u8],
+    server: &ApiServer,
+) -> Failure {
     let Ok(problem) = serde_json::from_slice::<ProblemDetails>(body) else {
         return Failure::failed(format!("{url}: unexpected response: {status}"))
             .hint("--addr with the API address of an orch server");
@@ -593,7 +604,7 @@ pub(super) fn refusal_of(status: StatusCode, url: &str, body: &[u8], server: &Se
     // One line: it may quote what others wrote, for example the message of a policy.
     let what = IN_FLAGS
         .iter()
-        .fold(super::words::printable(&problem.detail), |what, (parameter, flag)| {
+        .fold(crate::output::format::printable(&problem.detail), |what, (parameter, flag)| {
             what.replace(parameter, flag)
         });
     let mut failure = Failure::new(exit_of(status, &problem), what);
@@ -604,7 +615,7 @@ pub(super) fn refusal_of(status: StatusCode, url: &str, body: &[u8], server: &Se
     if let Some(hint) = server.hint(&problem.code) {
         failure.hint = hint;
     }
-    failure.passing =
+    failure.retryable =
         matches!(status, StatusCode::SERVICE_UNAVAILABLE | StatusCode::GATEWAY_TIMEOUT);
     failure
 }

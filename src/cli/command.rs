@@ -10,14 +10,21 @@ use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use super::context::Context;
 use super::failure::{Exit, Failure, Outcome};
 use super::output::{self, Format};
-use super::{
-    audit, authority, bench, certificate, completion, contexts, cp, deploy, dev, endpoints, events,
-    exec, graph, help, history, inspect, issuer, login, logs, migrate, node, permission, plan,
-    port_forward, project, proxy, ps, rebalance, role, rollback, rules, run, runs, scale, secret,
-    server, settings, setup, since, snapshot, start, status, stop, target, token, top, var,
-    version, volume, zk,
+use super::{bench, completion, help, since, target, version};
+use crate::access::{
+    audit, authority, contexts, issuer, login, permission, policy, project, role, secret, token,
+    var,
 };
-use crate::config::{ConfigFileError, DevFlags, Parts};
+use crate::cluster::{
+    certificate, dev, node, proxy, rebalance, server, settings, setup, snapshot, start,
+};
+use crate::config::{ConfigFileError, DevFlags, ProcessRunner};
+use crate::jobs::{deploy, plan, rollback, run, runs, scale, stop};
+use crate::migration::{migrate, zk};
+use crate::observe::{
+    cp, endpoints, events, exec, graph, history, inspect, logs, port_forward, ps, status, top,
+    volume,
+};
 
 /// Runs services, batch jobs and system jobs on a cluster of Linux hosts
 #[derive(Debug, Parser)]
@@ -132,7 +139,7 @@ enum Command {
     /// Manage projects: quotas, members, nodes, usage
     Project(Box<project::ProjectArgs>),
     /// Manage policies: rules that jobs have to keep
-    Policy(rules::PolicyArgs),
+    Policy(policy::PolicyArgs),
     /// Manage API tokens and join tokens
     Token(token::TokenArgs),
     /// Log in with a browser
@@ -179,11 +186,11 @@ pub fn command() -> clap::Command {
 }
 
 /// Parses the command line and runs the command; `parts` starts servers and agents.
-pub fn main(args: &[OsString], parts: &'static dyn Parts) -> ExitCode {
-    if completion::answer(args) {
+pub fn main(args: &[OsString], parts: &'static dyn ProcessRunner) -> ExitCode {
+    if completion::try_complete(args) {
         return ExitCode::SUCCESS;
     }
-    if let Err(failure) = start::hand_over(args) {
+    if let Err(failure) = start::exec_upgraded(args) {
         return ExitCode::from(output::failure(&failure).0);
     }
     let command = command();
@@ -192,7 +199,7 @@ pub fn main(args: &[OsString], parts: &'static dyn Parts) -> ExitCode {
     let joined = since::joined(args);
     let args = joined.as_deref().unwrap_or(args);
     let parsed = settings::matches(&command, args).and_then(|matches| {
-        target::note_source(&matches);
+        target::record_source(&matches);
         Ok(Cli::from_arg_matches(&matches)?)
     });
     let cli = match parsed {
@@ -230,7 +237,7 @@ fn without_dashes(error: &mut clap::Error) {
     }
 }
 
-fn dispatch(cli: Cli, parts: &'static dyn Parts) -> Outcome {
+fn dispatch(cli: Cli, parts: &'static dyn ProcessRunner) -> Outcome {
     let Cli { globals, command } = cli;
     if globals.output == Format::Dot && !matches!(command, Command::Graph(_)) {
         let failure = Failure::usage("only orch graph can print the format dot");
@@ -250,7 +257,7 @@ fn dispatch(cli: Cli, parts: &'static dyn Parts) -> Outcome {
         Command::Context(args) => in_runtime(contexts::run(args, &globals)),
         Command::Login(args) => in_runtime(login::login(args, &globals)),
         Command::Logout => in_runtime(login::logout(&globals)),
-        other => in_runtime(ask(other, Context::new(&globals)?)),
+        other => in_runtime(run_client_command(other, Context::new(&globals)?)),
     }
 }
 
@@ -272,7 +279,7 @@ pub(super) fn install_crypto() {
 }
 
 /// Runs the commands that send requests to a server.
-async fn ask(command: Command, context: Context) -> Outcome {
+async fn run_client_command(command: Command, context: Context) -> Outcome {
     match command {
         Command::Run(args) => run::run(args, &context).await,
         Command::Plan(args) => plan::run(args, &context).await,
@@ -308,7 +315,7 @@ async fn ask(command: Command, context: Context) -> Outcome {
         Command::Snapshot(args) => snapshot::run(args, &context).await,
         Command::Var(args) => var::run(args, &context).await,
         Command::Project(args) => project::run(*args, &context).await,
-        Command::Policy(args) => rules::run(args, &context).await,
+        Command::Policy(args) => policy::run(args, &context).await,
         Command::Token(args) => token::run(args, &context).await,
         Command::Secret(args) => secret::run(args, &context).await,
         Command::Volume(args) => volume::run(args, &context).await,

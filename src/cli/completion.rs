@@ -11,19 +11,19 @@ use clap_complete::env::Shells;
 use clap_complete::{ArgValueCandidates, CompleteEnv, CompletionCandidate, Shell};
 use serde_json::Value;
 
-use super::client::Call;
+use super::client::ApiCall;
 use super::command::{Cli, Globals};
 use super::context::Context;
-use super::context_file::ContextFile;
 use super::failure::{Exit, Failure, Outcome};
 use super::output::print_bytes;
 use super::target::ProjectFlag;
+use crate::client::context_file::ContextFile;
 use crate::config::peek;
 use crate::manual::PAGES;
 
 const VARIABLE: &str = "ORCH_COMPLETE";
 /// How long the shell waits for a cluster.
-const PATIENCE: Duration = Duration::from_secs(2);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(2);
 /// For zsh, which loads a file in `fpath` at the first Tab, and expects it to complete that one too.
 const AUTOLOADED: &str = "[[ $funcstack[1] != _orch ]] || _clap_dynamic_completer_orch \"$@\"\n";
 
@@ -53,9 +53,9 @@ pub(super) fn print(args: &CompletionArgs) -> Outcome {
     Ok(Exit::DONE)
 }
 
-/// Answers a shell; false if this is no call of a shell.
-pub(super) fn answer(args: &[OsString]) -> bool {
-    let command = || with_names(Cli::command(), &Arc::new(Line::of(args)));
+/// Handles a shell's completion request; false if this invocation is not one.
+pub(super) fn try_complete(args: &[OsString]) -> bool {
+    let command = || with_names(Cli::command(), &Arc::new(CompletionLine::of(args)));
     let dir = std::env::current_dir().ok();
     // After an error the shell gets nothing, rather than a message in the middle of a line.
     CompleteEnv::with_factory(command)
@@ -66,7 +66,7 @@ pub(super) fn answer(args: &[OsString]) -> bool {
 
 /// What an argument names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Named {
+enum NameSource {
     Job,
     /// A job or one of its replicas.
     Replica,
@@ -77,8 +77,8 @@ enum Named {
     Page,
 }
 
-impl Named {
-    fn by(argument: &Arg) -> Option<Self> {
+impl NameSource {
+    fn for_argument(argument: &Arg) -> Option<Self> {
         let name = argument.get_value_names()?.first()?.as_str();
         Some(match name {
             _ if argument.get_id() == "context" => Self::Context,
@@ -94,9 +94,11 @@ impl Named {
     }
 }
 
-fn with_names(command: Command, line: &Arc<Line>) -> Command {
+fn with_names(command: Command, line: &Arc<CompletionLine>) -> Command {
     let command = command.mut_args(|argument| {
-        let (Some(named), line) = (Named::by(&argument), line.clone()) else { return argument };
+        let (Some(named), line) = (NameSource::for_argument(&argument), line.clone()) else {
+            return argument;
+        };
         argument.add(ArgValueCandidates::new(move || {
             line.names(named).into_iter().flatten().map(CompletionCandidate::new).collect()
         }))
@@ -106,12 +108,12 @@ fn with_names(command: Command, line: &Arc<Line>) -> Command {
 
 /// The cluster and project that the unfinished line is about.
 #[derive(Debug)]
-struct Line {
+struct CompletionLine {
     globals: Globals,
     project: ProjectFlag,
 }
 
-impl Line {
+impl CompletionLine {
     fn of(args: &[OsString]) -> Self {
         // Bash splits words at these.
         let mut words: Vec<String> = Vec::new();
@@ -135,43 +137,49 @@ impl Line {
         }
     }
 
-    /// None if they can't be had in time.
-    fn names(&self, named: Named) -> Option<BTreeSet<String>> {
+    /// The candidates; from the cluster, those that arrive before the timeout.
+    fn names(&self, named: NameSource) -> Option<BTreeSet<String>> {
         let lists: &[&str] = match named {
-            Named::Context => {
+            NameSource::Context => {
                 let file = ContextFile::read(&ContextFile::path()?).ok()?;
                 return Some(file.contexts.into_keys().collect());
             }
-            Named::Page => return Some(PAGES.iter().map(|page| page.name.to_owned()).collect()),
-            Named::Job => &["jobs"],
-            Named::Replica => &["jobs", "allocations"],
-            Named::Node => &["nodes"],
-            Named::Server => &["servers"],
-            Named::Project => &["projects"],
+            NameSource::Page => {
+                return Some(PAGES.iter().map(|page| page.name.to_owned()).collect());
+            }
+            NameSource::Job => &["jobs"],
+            NameSource::Replica => &["jobs", "allocations"],
+            NameSource::Node => &["nodes"],
+            NameSource::Server => &["servers"],
+            NameSource::Project => &["projects"],
         };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
         let names = runtime.block_on(async {
             let mut names = BTreeSet::new();
             // What has arrived by then is offered.
-            let _ = tokio::time::timeout(PATIENCE, self.ask(lists, &mut names)).await;
+            let _ = tokio::time::timeout(FETCH_TIMEOUT, self.fetch_names(lists, &mut names)).await;
             names
         });
         runtime.shutdown_background();
         Some(names)
     }
 
-    async fn ask(&self, lists: &[&str], names: &mut BTreeSet<String>) -> Result<(), Failure> {
+    async fn fetch_names(
+        &self,
+        lists: &[&str],
+        names: &mut BTreeSet<String>,
+    ) -> Result<(), Failure> {
         let client = Context::new(&self.globals)?.client.quietly();
         let own = self.project.name();
         for list in lists {
             let rows: Vec<Value> = match (*list, &own) {
                 ("servers", _) => {
-                    client.json::<crate::view::Page<_>>(Call::get([*list])).await?.items
+                    client.json::<crate::view::Page<_>>(ApiCall::get([*list])).await?.items
                 }
                 ("jobs" | "allocations", Some(project)) => {
-                    client.list(Call::get([*list]).parameter("project", project)).await?
+                    client.list(ApiCall::get([*list]).parameter("project", project)).await?
                 }
-                _ => client.list(Call::get([*list])).await?,
+                _ => client.list(ApiCall::get([*list])).await?,
             };
             names.extend(
                 rows.iter().filter_map(|row| name(row, own.as_deref().unwrap_or("default"))),
@@ -181,7 +189,7 @@ impl Line {
     }
 }
 
-/// A row as it is typed, where `own` is the project that needs no name.
+/// A row's name as the user types it; the project `own` is left out.
 fn name(row: &Value, own: &str) -> Option<String> {
     let Some(job) = row["job"].as_str() else { return row["name"].as_str().map(str::to_owned) };
     let project = row["project"].as_str().filter(|project| *project != own);

@@ -1,18 +1,18 @@
 //! Context of all commands: API client, output format, read consistency and clock.
 
-use super::client::Client;
+use super::client::ApiClient;
 use super::command::Globals;
-use super::connection::Login;
 use super::failure::Failure;
 use super::output::Output;
 use super::target;
+use crate::client::connection::ClusterConnection;
 use crate::clock::{Clock, SharedClock, SystemClock};
 use crate::view::query::ConsistencyChoice;
 
 /// Built from the global flags.
 #[derive(Debug, Clone)]
 pub(super) struct Context {
-    pub(super) client: Client,
+    pub(super) client: ApiClient,
     pub(super) output: Output,
     pub(super) consistency: ConsistencyChoice,
     pub(super) clock: SharedClock,
@@ -20,27 +20,25 @@ pub(super) struct Context {
 
 impl Context {
     pub(super) fn new(globals: &Globals) -> Result<Self, Failure> {
-        let login = Login::find(globals)?;
+        let login = ClusterConnection::find(globals)?;
         if let Some(project) = &login.project {
             target::set_project(project.clone());
         }
         Self::with(login, globals)
     }
 
-    /// For commands that ask no server, and so work whatever the contexts and variables say.
+    /// For commands that contact no server, and so work regardless of contexts and variables.
     pub(super) fn offline(globals: &Globals) -> Result<Self, Failure> {
-        Self::with(Login::open(globals.addr.as_deref())?, globals)
+        Self::with(ClusterConnection::open(globals.addr.as_deref())?, globals)
     }
 
     /// The same settings for another cluster.
-    pub(super) fn with(login: Login, globals: &Globals) -> Result<Self, Failure> {
+    pub(super) fn with(login: ClusterConnection, globals: &Globals) -> Result<Self, Failure> {
         let clock = SystemClock::shared();
-        let consistency = match globals.stale {
-            true => ConsistencyChoice::Stale,
-            false => ConsistencyChoice::Linearizable,
-        };
+        let consistency =
+            if globals.stale { ConsistencyChoice::Stale } else { ConsistencyChoice::Linearizable };
         Ok(Self {
-            client: Client::new(login, clock.clone())?,
+            client: ApiClient::new(login, clock.clone())?,
             output: Output::new(globals.output, SystemClock.now()),
             consistency,
             clock,

@@ -24,23 +24,23 @@ pub(super) type Outcome = Result<Exit, Failure>;
 pub(super) struct Failure {
     pub(super) exit: Exit,
     /// The error message, without the hint.
-    pub(super) what: String,
+    pub(super) message: String,
     /// Formatted lines below the message.
     pub(super) details: String,
     /// What to try, printed after `try:`; may be empty.
     pub(super) hint: String,
     /// Whether a retry may succeed.
-    pub(super) passing: bool,
+    pub(super) retryable: bool,
 }
 
 impl Failure {
     pub(super) fn new(exit: Exit, what: impl Into<String>) -> Self {
         Self {
             exit,
-            what: what.into(),
+            message: what.into(),
             details: String::new(),
             hint: String::new(),
-            passing: false,
+            retryable: false,
         }
     }
 
@@ -66,20 +66,20 @@ impl Failure {
     pub(super) fn after(mut self, done: impl IntoIterator<Item = String>) -> Self {
         let done: Vec<String> = done.into_iter().collect();
         if !done.is_empty() {
-            self.what = format!("{}; already changed: {}", self.what, done.join(", "));
+            self.message = format!("{}; already changed: {}", self.message, done.join(", "));
         }
         self
     }
 
-    pub(super) fn passing(mut self) -> Self {
-        self.passing = true;
+    pub(super) fn retryable(mut self) -> Self {
+        self.retryable = true;
         self
     }
 }
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.what)
+        f.write_str(&self.message)
     }
 }
 
@@ -99,13 +99,4 @@ impl From<std::io::Error> for Failure {
         }
         Self::failed(format!("can't write the output: {error}"))
     }
-}
-
-/// The text of the innermost source of an error.
-pub(super) fn root_cause(error: &dyn std::error::Error) -> String {
-    let mut cause = error;
-    while let Some(deeper) = cause.source() {
-        cause = deeper;
-    }
-    cause.to_string()
 }

@@ -9,12 +9,12 @@ use clap::{Args, Command};
 use serde::Serialize;
 
 use super::context::Context;
-use super::escapes::own_styles;
 use super::failure::{Exit, Failure, Outcome};
-use super::markdown;
 use super::output::Output;
 use crate::manual::{self, PAGES};
 use crate::model::problem::nearest;
+use crate::output::escapes::own_styles;
+use crate::output::markdown;
 
 /// Maximum width of a page, on wider terminals too. Internal.
 const COLUMNS_MAX: u16 = 100;
@@ -104,7 +104,7 @@ pub(super) fn overview(command: &Command) -> String {
 
 /// A page in the list of pages.
 #[derive(Debug, Serialize)]
-struct Entry {
+struct PageSummary {
     page: &'static str,
     title: &'static str,
     summary: &'static str,
@@ -112,7 +112,7 @@ struct Entry {
 
 /// A whole page.
 #[derive(Debug, Serialize)]
-struct Whole {
+struct PageContent {
     page: &'static str,
     title: &'static str,
     text: String,
@@ -120,7 +120,7 @@ struct Whole {
 
 /// A search result.
 #[derive(Debug, PartialEq, Eq, Serialize)]
-struct Found {
+struct SearchResult {
     /// The command that prints the page or help text.
     read: String,
     /// The heading of the section, or the description of the command.
@@ -134,8 +134,8 @@ pub(super) fn run(args: &HelpArgs, command: Command, context: &Context) -> Outco
         return list(output);
     }
     if let Some(page) = manual::page(topic[0]).filter(|_| topic.len() == 1) {
-        let whole = Whole { page: page.name, title: page.title(), text: page.plain() };
-        if output.for_people() {
+        let whole = PageContent { page: page.name, title: page.title(), text: page.plain() };
+        if output.is_text() {
             read(&whole.text, output)?;
         } else {
             output.value(&whole, String::new)?;
@@ -162,11 +162,11 @@ pub(super) fn run(args: &HelpArgs, command: Command, context: &Context) -> Outco
 }
 
 fn list(output: &Output) -> Outcome {
-    let entries: Vec<Entry> = PAGES
+    let entries: Vec<PageSummary> = PAGES
         .iter()
-        .map(|page| Entry { page: page.name, title: page.title(), summary: page.summary() })
+        .map(|page| PageSummary { page: page.name, title: page.title(), summary: page.summary() })
         .collect();
-    if !output.for_people() {
+    if !output.is_text() {
         output.rows(&entries, &[], "", |_| Vec::new())?;
         return Ok(Exit::DONE);
     }
@@ -191,7 +191,8 @@ fn find_command(mut command: Command, path: &[&str]) -> Option<Command> {
     Some(command)
 }
 
-/// `orch deploy help promote` as `orch help deploy promote`; none if `args` don't ask for help like that.
+/// Rewrites `orch deploy help promote` to `orch help deploy promote`; none if `args` don't have
+/// that form.
 pub(super) fn help_first(command: &Command, args: &[OsString]) -> Option<Vec<OsString>> {
     let (program, words) = args.split_first()?;
     let at = words.iter().position(|word| word == "help").filter(|at| *at > 0)?;
@@ -205,10 +206,10 @@ pub(super) fn help_first(command: &Command, args: &[OsString]) -> Option<Vec<OsS
 }
 
 /// Sections and commands that mention all of `words`.
-fn search(command: &Command, words: &[&str]) -> Vec<Found> {
+fn search(command: &Command, words: &[&str]) -> Vec<SearchResult> {
     let hits = PAGES.iter().flat_map(|page| page.find(words));
-    let mut found: Vec<Found> = hits
-        .map(|hit| Found {
+    let mut found: Vec<SearchResult> = hits
+        .map(|hit| SearchResult {
             read: format!("orch help {}", hit.page),
             about: hit.section.replace('`', ""),
         })
@@ -218,7 +219,7 @@ fn search(command: &Command, words: &[&str]) -> Vec<Found> {
     found
 }
 
-fn search_commands(command: &Command, path: &str, words: &[String], found: &mut Vec<Found>) {
+fn search_commands(command: &Command, path: &str, words: &[String], found: &mut Vec<SearchResult>) {
     for verb in command.get_subcommands() {
         let path = format!("{path} {}", verb.get_name());
         let about = verb.get_about().map(ToString::to_string).unwrap_or_default();
@@ -229,7 +230,7 @@ fn search_commands(command: &Command, path: &str, words: &[String], found: &mut 
         }
         let text = text.to_lowercase();
         if words.iter().all(|word| text.contains(word)) {
-            found.push(Found { read: format!("{path} --help"), about });
+            found.push(SearchResult { read: format!("{path} --help"), about });
         }
         search_commands(verb, &path, words, found);
     }
@@ -268,7 +269,7 @@ fn read(text: &str, output: &Output) -> Result<(), Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::command::command;
+    use crate::command::command;
 
     #[test]
     fn the_overview_has_every_verb_on_one_screen() {

@@ -1,16 +1,17 @@
-//! Command line: one file per command, all of them clients of the REST API.
+//! Command line: one file per command, all of them clients of the REST API, in a folder for each
+//! group of the help text.
 //!
-//! Never reads the state or calls consensus; `start` and `dev` start servers and agents. Start at
+//! Never reads the state or calls consensus; `cluster` starts servers and agents. Start at
 //! `command` for the list of commands, at `client` for how a request reaches a server, at `output`
 //! for what is printed: data goes to stdout, everything else to stderr.
 
-use crate as cli;
 use orch_audit as audit_log;
 use orch_auth as auth;
 use orch_backup as backup;
 use orch_config as config;
 use orch_cron as cron;
-use orch_ground::{self as ground, archive, clock, fault, net};
+use orch_env::{self as env, archive, clock, fault, net};
+use orch_jobfile as jobfile;
 use orch_jute as jute;
 use orch_manual as manual;
 use orch_marathon as marathon;
@@ -18,80 +19,21 @@ use orch_model::{self as model, limits};
 use orch_view as view;
 use orch_zookeeper as zookeeper;
 
-mod audit;
-mod authority;
+mod access;
 mod bench;
-mod bench_tables;
-mod certificate;
 mod client;
-mod compose;
+mod cluster;
 mod command;
 mod completion;
-mod connection;
 mod context;
-mod context_file;
-mod contexts;
-mod cp;
-mod deploy;
-mod dev;
-mod drain;
-mod endpoints;
-mod escapes;
-mod events;
-mod exec;
 mod failure;
-mod graph;
 mod help;
-mod history;
-mod hosts;
-mod inspect;
-mod issuer;
-mod job_file;
-mod lines;
-mod log_text;
-mod logging;
-mod login;
-mod login_device;
-mod logs;
-mod markdown;
-mod migrate;
-mod node;
+mod jobs;
+mod migration;
+mod observe;
 mod output;
-mod permission;
-mod plan;
-mod port_forward;
-mod progress;
-mod project;
-mod proxy;
-mod ps;
-mod rebalance;
-mod role;
-mod rollback;
-mod rules;
-mod run;
-mod runs;
-mod scale;
-mod secret;
-mod server;
-mod settings;
-mod setup;
 mod since;
-mod snapshot;
-mod socket;
-mod start;
-mod status;
-mod stop;
 mod target;
-mod tls;
-mod token;
-mod top;
-mod upgrade;
-mod var;
-mod verdict;
 mod version;
-mod volume;
-mod welcome;
-mod words;
-mod zk;
 
 pub use command::{Cli, command, main};

@@ -1,6 +1,10 @@
 //! Output in the chosen format, the only module that prints: tables for people, JSON and YAML with
 //! stable field names for programs.
 
+pub(crate) mod escapes;
+pub(crate) mod format;
+pub(crate) mod markdown;
+
 use std::io::{IsTerminal, Write};
 
 use clap::ValueEnum;
@@ -8,11 +12,11 @@ use comfy_table::{Cell as TableCell, Color, Table, TableStyle};
 use serde::Serialize;
 use tracing::Level;
 
-use super::escapes::{self, filtered, own_styles, styled};
+use self::escapes::{filtered, own_styles, styled};
 use super::failure::{Exit, Failure};
-use super::logging;
-use super::words::printable;
+use crate::cluster::logging;
 use crate::model::time::Timestamp;
+use crate::output::format::printable;
 
 /// The value of `--output`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
@@ -97,7 +101,7 @@ impl Output {
     }
 
     /// Whether the format is text, not JSON or YAML.
-    pub(super) fn for_people(&self) -> bool {
+    pub(super) fn is_text(&self) -> bool {
         matches!(self.format, Format::Table | Format::Wide)
     }
 
@@ -127,7 +131,7 @@ impl Output {
         nothing: &str,
         cells: impl Fn(&T) -> Vec<Cell>,
     ) -> Result<(), Failure> {
-        if !self.for_people() {
+        if !self.is_text() {
             return self.data(&rows);
         }
         if rows.is_empty() {
@@ -143,7 +147,7 @@ impl Output {
         value: &T,
         text: impl FnOnce() -> String,
     ) -> Result<(), Failure> {
-        if self.for_people() { self.text(&text()) } else { self.data(value) }
+        if self.is_text() { self.text(&text()) } else { self.data(value) }
     }
 
     fn data<T: Serialize>(&self, value: &T) -> Result<(), Failure> {
@@ -224,7 +228,7 @@ impl Output {
         print_lines(&filtered(text, self.colour))
     }
 
-    /// Writes data of others to stdout: as it is, or on a terminal as text that does not control it.
+    /// Writes untrusted data to stdout: unchanged, or on a terminal without control sequences.
     pub(super) fn content(&self, bytes: &[u8]) -> Result<(), Failure> {
         match self.is_terminal() {
             true if bytes.is_empty() => Ok(()),
@@ -292,9 +296,9 @@ pub(super) fn warn(text: &str) {
 
 /// Prints an error with its details and hint to stderr and returns the exit code.
 pub(super) fn failure(failure: &Failure) -> Exit {
-    if !failure.what.is_empty() {
+    if !failure.message.is_empty() {
         let priority = if logging::is_journal() { logging::priority(Level::ERROR) } else { "" };
-        note(&format!("{priority}error: {}", failure.what));
+        note(&format!("{priority}error: {}", failure.message));
     }
     if !failure.details.is_empty() {
         note(failure.details.trim_end());

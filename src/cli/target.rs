@@ -21,10 +21,10 @@ pub(super) struct ProjectFlag {
 static PROJECT: OnceLock<ProjectName> = OnceLock::new();
 
 /// Whether `--project` is on the command line, not only in the environment.
-static IS_ASKED: OnceLock<bool> = OnceLock::new();
+static IS_EXPLICIT: OnceLock<bool> = OnceLock::new();
 
-/// Notes where the project comes from, once for the whole process.
-pub(super) fn note_source(matches: &clap::ArgMatches) {
+/// Records where the project comes from, once for the whole process.
+pub(super) fn record_source(matches: &clap::ArgMatches) {
     let mut matches = matches;
     while let Some((_, verb)) = matches.subcommand() {
         matches = verb;
@@ -32,10 +32,10 @@ pub(super) fn note_source(matches: &clap::ArgMatches) {
     let has_flag = matches!(matches.try_contains_id("project"), Ok(true));
     let asked = has_flag && matches.value_source("project") == Some(ValueSource::CommandLine);
     // Fails only if it is set already.
-    let _ = IS_ASKED.set(asked);
+    let _ = IS_EXPLICIT.set(asked);
 }
 
-/// Sets it, once for the whole process.
+/// Sets the selected context's project, once for the whole process.
 pub(super) fn set_project(project: ProjectName) {
     // Fails only if it is set already.
     let _ = PROJECT.set(project);
@@ -48,8 +48,8 @@ impl ProjectFlag {
     }
 
     /// The project of the flag alone.
-    pub(super) fn asked(&self) -> Option<&ProjectName> {
-        self.project.as_ref().filter(|_| IS_ASKED.get() == Some(&true))
+    pub(super) fn explicit(&self) -> Option<&ProjectName> {
+        self.project.as_ref().filter(|_| IS_EXPLICIT.get() == Some(&true))
     }
 
     pub(super) fn name(&self) -> Option<String> {
@@ -114,12 +114,12 @@ impl JobRef {
 
 /// A job or replica argument: `web`, `web.2`, `shop/web.2`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct CopyRef {
+pub(super) struct ReplicaRef {
     pub(super) job: JobRef,
     pub(super) index: Option<u32>,
 }
 
-impl FromStr for CopyRef {
+impl FromStr for ReplicaRef {
     type Err = JobRefError;
     fn from_str(text: &str) -> Result<Self, JobRefError> {
         // Names have no dots: the last one separates the replica number.
@@ -144,7 +144,7 @@ mod tests {
         let flag = |name: &str| ProjectFlag { project: Some(name.parse().unwrap()) };
         let none = ProjectFlag::default();
         let id = |text: &str, flag: &ProjectFlag| {
-            text.parse::<CopyRef>().unwrap().job.id(flag).map(|id| id.to_string()).ok()
+            text.parse::<ReplicaRef>().unwrap().job.id(flag).map(|id| id.to_string()).ok()
         };
         assert_eq!(id("web", &none).as_deref(), Some("web"));
         assert_eq!(id("web.3", &flag("shop")).as_deref(), Some("shop/web"));
@@ -152,9 +152,9 @@ mod tests {
         assert_eq!(id("shop/web", &flag("shop")).as_deref(), Some("shop/web"));
         assert_eq!(id("shop/web", &flag("other")), None);
         assert_eq!(id("my_db", &none).as_deref(), Some("my-db"));
-        assert_eq!("web.3".parse::<CopyRef>().unwrap().index, Some(3));
+        assert_eq!("web.3".parse::<ReplicaRef>().unwrap().index, Some(3));
         for bad in ["", "web.", "web.x", ".1", "a/b/c", "Web", "web.1.2", "_"] {
-            assert!(bad.parse::<CopyRef>().is_err(), "{bad}");
+            assert!(bad.parse::<ReplicaRef>().is_err(), "{bad}");
         }
     }
 }

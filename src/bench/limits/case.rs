@@ -1,23 +1,23 @@
-//! A case of the benchmark: an input, and what has to become of it.
+//! A case of the benchmark: an input and its expected outcome.
 
 use serde::Serialize;
 
-use super::cluster::Cluster;
+use super::cluster::StateBuilder;
 use crate::state::Command;
 
-/// What has to become of an input.
+/// The expected outcome of an input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Outcome {
+pub enum CaseOutcome {
     /// It is applied, in as many entries as it needs.
     Applied,
-    /// It is beyond a bound.
+    /// It exceeds a limit.
     Refused,
     /// It is an import or a restore, or a protocol makes it atomic: one entry applies all of it.
     Atomic,
 }
 
-impl Outcome {
+impl CaseOutcome {
     /// The word in the table.
     pub fn as_str(self) -> &'static str {
         match self {
@@ -28,25 +28,28 @@ impl Outcome {
     }
 }
 
-/// An input, with the state in which it is the most work.
+/// An input, with the state in which it causes the most work.
 #[derive(Clone, Copy)]
 pub(super) struct Case {
     pub(super) input: &'static str,
-    pub(super) outcome: Outcome,
+    pub(super) outcome: CaseOutcome,
     /// Prepares the state, and returns requests that arrive at the same time.
-    pub(super) prepare: fn(&mut Cluster) -> Vec<Command>,
+    pub(super) prepare: fn(&mut StateBuilder) -> Vec<Command>,
 }
 
-pub(super) const fn case(input: &'static str, prepare: fn(&mut Cluster) -> Vec<Command>) -> Case {
-    Case { input, outcome: Outcome::Applied, prepare }
+pub(super) const fn case(
+    input: &'static str,
+    prepare: fn(&mut StateBuilder) -> Vec<Command>,
+) -> Case {
+    Case { input, outcome: CaseOutcome::Applied, prepare }
 }
 
 impl Case {
     pub(super) const fn refused(self) -> Self {
-        Self { outcome: Outcome::Refused, ..self }
+        Self { outcome: CaseOutcome::Refused, ..self }
     }
 
     pub(super) const fn atomic(self) -> Self {
-        Self { outcome: Outcome::Atomic, ..self }
+        Self { outcome: CaseOutcome::Atomic, ..self }
     }
 }

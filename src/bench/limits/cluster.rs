@@ -7,9 +7,9 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use super::Case;
+use crate::jobfile::{self, Format};
 use crate::model::allocation::{AllocReport, AllocStatus, Health, TaskState};
 use crate::model::job::JobSpec;
-use crate::model::job_file::{self, Format};
 use crate::model::limits::{
     BATCH_REQUESTS_MAX, PLACEMENTS_PER_COMMAND_MAX, REPORTS_PER_PROPOSAL_MAX,
 };
@@ -18,7 +18,7 @@ use crate::model::node::{Node, NodeSpec};
 use crate::model::resources::Resources;
 use crate::model::time::{Millis, Timestamp};
 use crate::model::variable::Layer;
-use crate::model::work::Meter;
+use crate::model::work::WorkMeter;
 use crate::state::format::FORMAT;
 use crate::state::projects::ProjectChange;
 use crate::state::variables::{VariableChange, VariableEdit};
@@ -28,7 +28,7 @@ use crate::state::{Command, Placement, Placements, Stamp, State};
 pub(super) const PROJECT: &str = "shop";
 
 /// A state that is being prepared.
-pub(super) struct Cluster {
+pub(super) struct StateBuilder {
     pub(super) state: State,
     divisor: usize,
     /// States that several cases begin with.
@@ -45,7 +45,7 @@ pub(super) fn job(name: &str) -> JobId {
 
 /// A job of a job file.
 pub(super) fn spec(yaml: &str) -> JobSpec {
-    job_file::read_in(yaml, Format::Yaml, &parsed(PROJECT)).expect("a valid job").remove(0)
+    jobfile::read_in(yaml, Format::Yaml, &parsed(PROJECT)).expect("a valid job").remove(0)
 }
 
 pub(super) fn submit(spec: JobSpec) -> Command {
@@ -85,12 +85,12 @@ pub(super) fn report(node: NodeName, allocs: &[AllocId], status: AllocStatus) ->
 }
 
 /// The replica or run, the number of the node, and for a workflow the step and the cell.
-type Row = (u32, usize, Option<(u16, u32)>);
+type PlacementRow = (u32, usize, Option<(u16, u32)>);
 
 /// Placements of replicas, or of runs and cells of a step, in as few commands as a planner uses.
-pub(super) fn place(name: &str, rows: impl Iterator<Item = Row>) -> Vec<Command> {
+pub(super) fn place(name: &str, rows: impl Iterator<Item = PlacementRow>) -> Vec<Command> {
     let rows: Vec<_> = rows.collect();
-    let command = |rows: &[Row]| {
+    let command = |rows: &[PlacementRow]| {
         let mut placements = Placements::default();
         for (index, node, step) in rows.iter().copied() {
             let (job, node) = (job(name), parsed(&format!("n{node}")));
@@ -111,7 +111,7 @@ pub(super) fn place(name: &str, rows: impl Iterator<Item = Row>) -> Vec<Command>
     rows.chunks(PLACEMENTS_PER_COMMAND_MAX).map(command).collect()
 }
 
-impl Cluster {
+impl StateBuilder {
     pub(super) fn new(divisor: usize) -> Self {
         Self { state: State::default(), divisor: divisor.max(1), shared: BTreeMap::new() }
     }
@@ -156,12 +156,12 @@ impl Cluster {
     pub(super) fn apply_after(&mut self, time: Millis, command: Command) {
         let last = self.state.stamp();
         let stamp = Stamp { index: last.index + 1, at: last.at.max(Timestamp(1 << 40)) + time };
-        self.state.apply_wholly(stamp, &command.into()).reply.expect("a valid command");
+        self.state.apply_to_completion(stamp, &command.into()).reply.expect("a valid command");
     }
 
     /// The write of a variable, marked as checked.
     pub(super) fn edit(&self, layer: Layer, path: &str, edit: VariableEdit) -> Command {
-        let checked = Some(self.state.layers().fingerprint(&layer, &Meter::unlimited()));
+        let checked = Some(self.state.layers().fingerprint(&layer, &WorkMeter::unlimited()));
         VariableChange { checked, ..VariableChange::new((layer, parsed(path)), edit, None) }.into()
     }
 
@@ -176,7 +176,7 @@ impl Cluster {
         self.state.live_of(&job(name)).map(|alloc| alloc.id).collect()
     }
 
-    /// Has all agents report the same on all their allocations.
+    /// Reports the same status for all allocations of all agents.
     pub(super) fn report_all(&mut self, status: AllocStatus) {
         let known = self.state.clone();
         for node in known.nodes() {

@@ -2,27 +2,27 @@
 
 use std::sync::Arc;
 
-use super::cluster::{Cluster, PROJECT, joined, named, parsed, project, spec, submit};
+use super::cluster::{PROJECT, StateBuilder, joined, named, parsed, project, spec, submit};
 use super::{Case, case};
 use crate::model::access::{Authority, MemberId, MemberRole};
-use crate::model::configuration::Source;
+use crate::model::configuration::TemplateSource;
 use crate::model::constraint::Constraint;
-use crate::model::expose::{Exposed, Mode};
+use crate::model::expose::{ExposeSpec, Mode};
 use crate::model::limits::{
     APPLIED_PATTERNS_MAX, LAYER_RESERVATIONS_MAX, POLICIES_MAX, POLICY_ITEMS_MAX, STEPS_MAX,
     VARIABLE_VALUE_BYTES_MAX,
 };
 use crate::model::ownership::{ClusterName, NameKind};
-use crate::model::project::Edit;
-use crate::model::rules::{Check, Policy, Rule};
+use crate::model::policy::{Policy, PolicyCheck, PolicyRule};
+use crate::model::project::SettingsPatch;
 use crate::model::secret::{SecretId, SecretVersion};
 use crate::model::time::Timestamp;
 use crate::model::variable::Layer;
 use crate::state::Command;
 use crate::state::access::AccessChange;
 use crate::state::ownership::NameAction;
+use crate::state::policies::PolicyChange;
 use crate::state::projects::ProjectChange;
-use crate::state::rules::RuleChange;
 use crate::state::secrets::SecretChange;
 use crate::state::variables::VariableEdit;
 
@@ -78,7 +78,7 @@ pub(super) const CASES: &[Case] = &[
     }),
     case("isolate 10,000 jobs", |cluster| {
         readers(cluster);
-        vec![project(ProjectChange::Set(Box::new(Edit { isolate: Some(true), ..Edit::default() })))]
+        vec![project(ProjectChange::Set(Box::new(SettingsPatch { isolate: Some(true), ..SettingsPatch::default() })))]
     }),
     case("separate the projects of 10,000 jobs with 3 names each", |cluster| {
         with_names(cluster);
@@ -97,7 +97,7 @@ pub(super) const CASES: &[Case] = &[
         let mut job = spec("{ job: web, image: a, replicas: 1 }");
         for port in 0..8 {
             let path = |number| parsed(&format!("/{port}/{number}/{}", "x".repeat(1000)));
-            let exposed = Exposed { paths: (0..64).map(path).collect(), ..Exposed::new(Mode::Http) };
+            let exposed = ExposeSpec { paths: (0..64).map(path).collect(), ..ExposeSpec::new(Mode::Http) };
             job.expose.insert(parsed(&format!("p{port}")), exposed);
         }
         vec![submit(job)]
@@ -112,7 +112,7 @@ pub(super) const CASES: &[Case] = &[
         let plain = (APPLIED_PATTERNS_MAX..64).map(|number| format!("node.name != x{number}"));
         let rules = (0..APPLIED_PATTERNS_MAX).map(heavy_pattern).chain(plain);
         let nodes = Some(rules.map(unchecked).collect());
-        let edit = Edit { nodes, exclusive: Some(true), ..Edit::default() };
+        let edit = SettingsPatch { nodes, exclusive: Some(true), ..SettingsPatch::default() };
         vec![project(ProjectChange::Set(Box::new(edit)))]
     }),
     case("500 steps with 64 regular expressions each", |cluster| {
@@ -132,7 +132,7 @@ fn found_authority() -> Command {
 }
 
 /// Jobs with a host name, a volume and a network each.
-fn with_names(cluster: &mut Cluster) {
+fn with_names(cluster: &mut StateBuilder) {
     cluster.begin_with("names", |cluster| {
         let job = |n: usize| {
             submit(spec(&format!(
@@ -179,12 +179,12 @@ fn reader(name: &str, number: usize) -> Command {
     }
     let mut job = FIRST.with(|first| named(first, name));
     let own = job.tasks[0].options.templates.environment.get_mut("A").expect("its template");
-    own.source = Source::Var(parsed(&format!("app/k{number}")));
+    own.source = TemplateSource::Var(parsed(&format!("app/k{number}")));
     submit(job)
 }
 
 /// 10,000 such services, and 100,000 variables of their project.
-fn readers(cluster: &mut Cluster) {
+fn readers(cluster: &mut StateBuilder) {
     cluster.begin_with("readers", |cluster| {
         cluster.put("app/all", "1");
         cluster.apply([
@@ -202,11 +202,11 @@ fn readers(cluster: &mut Cluster) {
 
 /// As many policies and rules as there can be, each with so many patterns.
 fn policies(patterns: usize) -> Command {
-    let check = Check::Images((0..patterns).map(|number| format!("p{number}/*")).collect());
-    let rules = vec![Rule { check, message: String::new() }; POLICY_ITEMS_MAX];
+    let check = PolicyCheck::Images((0..patterns).map(|number| format!("p{number}/*")).collect());
+    let rules = vec![PolicyRule { check, message: String::new() }; POLICY_ITEMS_MAX];
     let policy = |number| {
         let name = parsed(&format!("p{number}"));
         Arc::new(Policy { name, project: None, rules: rules.clone(), scanner: None })
     };
-    Command::ChangeRules(Box::new(RuleChange::Put((0..POLICIES_MAX).map(policy).collect())))
+    Command::ChangeRules(Box::new(PolicyChange::Put((0..POLICIES_MAX).map(policy).collect())))
 }

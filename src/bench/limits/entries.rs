@@ -1,8 +1,8 @@
-//! Makes log entries of commands and applies them, as servers do.
+//! Encodes commands as log entries and applies them, as servers do.
 
 use std::collections::VecDeque;
 
-use super::{Case, Outcome};
+use super::{Case, CaseOutcome};
 use crate::model::limits::{REQUEST_BYTES_MAX, REQUEST_PART_BYTES};
 use crate::state::codec::{self, BatchWriter};
 use crate::state::{Command, Rejected, RejectedCode, Reply, Stamp, State};
@@ -22,7 +22,7 @@ pub(super) fn apply(
         }
         let mut writer = BatchWriter::new(state.stamp().at);
         for request in waiting.iter().take(max) {
-            if !writer.has_room(request.len()) {
+            if !writer.has_capacity(request.len()) {
                 break;
             }
             writer.push(request);
@@ -45,7 +45,7 @@ pub(super) fn apply(
         waiting.drain(..replies.len());
         refusal = refusal.or(replies.into_iter().find_map(Result::err));
     }
-    match (refusal, case.outcome == Outcome::Refused) {
+    match (refusal, case.outcome == CaseOutcome::Refused) {
         (Some(refusal), false) => Err(format!("{}: {refusal}", case.input)),
         (None, true) => Err(format!("{}: it was not refused", case.input)),
         _ => Ok(state),

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use super::cluster::{
-    Cluster, PROJECT, job, joined, named, node, parsed, place, project, report, spec, submit,
+    PROJECT, StateBuilder, job, joined, named, node, parsed, place, project, report, spec, submit,
 };
 use super::{Case, case};
 use crate::model::allocation::{AllocStatus, StopReason};
-use crate::model::dependency::{Condition, Dependency};
+use crate::model::dependency::{Dependency, DependencyCondition};
 use crate::model::job::{JobKind, JobSpec, Promotion, UpdateStrategy};
 use crate::model::limits::{
     ADOPT_TASKS_MAX, DEPENDENCIES_MAX, JOB_VERSIONS_KEPT, REBALANCE_MOVES_MAX,
@@ -15,7 +15,7 @@ use crate::model::limits::{
 };
 use crate::model::name::AllocId;
 use crate::model::node::NodeState;
-use crate::model::project::Edit;
+use crate::model::project::SettingsPatch;
 use crate::model::quota::Measure;
 use crate::model::time::Timestamp;
 use crate::state::projects::ProjectChange;
@@ -40,7 +40,7 @@ pub(super) const CASES: &[Case] = &[
         let needing = |name: &str, numbers: std::ops::Range<usize>| {
             let one = |number| Dependency {
                 job: job(&format!("j{number}")),
-                until: Condition::Healthy,
+                until: DependencyCondition::Healthy,
                 optional: false,
                 restart: false,
             };
@@ -57,7 +57,10 @@ pub(super) const CASES: &[Case] = &[
         let numbered = |number| submit(named(&small, &format!("j{number}")));
         cluster.apply((0..cluster.size(10_000)).map(numbered));
         let max = [Measure::Jobs, Measure::Volumes].map(|measure| (measure, Some(100_000))).into();
-        cluster.apply([project(ProjectChange::Set(Box::new(Edit { max, ..Edit::default() })))]);
+        cluster.apply([project(ProjectChange::Set(Box::new(SettingsPatch {
+            max,
+            ..SettingsPatch::default()
+        })))]);
         (0..cluster.size(256)).map(|number| numbered(100_000 + number)).collect()
     }),
     case("4,096 containers on one node", |cluster| {
@@ -121,7 +124,8 @@ pub(super) const CASES: &[Case] = &[
         place("web", (0..replicas).map(|index| (index as u32, index % nodes, None)))
     }),
     case("a full command, of 100,000 replicas with a minimum", |cluster| {
-        let stops = some(cluster).into_iter().map(|id| (id, StopReason::Updated)).collect();
+        let stops =
+            max_stop_allocs(cluster).into_iter().map(|id| (id, StopReason::Updated)).collect();
         vec![Command::StopAllocs { stops }]
     }),
     case("full commands, with the last of 100,000 runs of a batch job", |cluster| {
@@ -141,14 +145,18 @@ pub(super) const CASES: &[Case] = &[
     }),
     case("a full command", |cluster| {
         let one = |alloc| AllocMove { alloc, reason: StopReason::Rebalanced, to: None };
-        let moves = some(cluster).into_iter().take(REBALANCE_MOVES_MAX as usize).map(one).collect();
+        let moves = max_stop_allocs(cluster)
+            .into_iter()
+            .take(REBALANCE_MOVES_MAX as usize)
+            .map(one)
+            .collect();
         vec![Command::MoveAllocs { moves }]
     }),
     case("a full command, of 100,000 replicas in a project with a guarantee", |cluster| {
-        let victims = some(cluster);
+        let victims = max_stop_allocs(cluster);
         for (name, cores) in [("owner", 1000), (PROJECT, 1_000_000)] {
             let guaranteed = [(Measure::Cpu, Some(cluster.size(cores) as u64))].into();
-            let edit = Box::new(Edit { guaranteed, ..Edit::default() });
+            let edit = Box::new(SettingsPatch { guaranteed, ..SettingsPatch::default() });
             let change = match name {
                 PROJECT => ProjectChange::Set(edit),
                 _ => ProjectChange::Create { edit, inactive: false, by: String::new() },
@@ -200,12 +208,12 @@ pub(super) const CASES: &[Case] = &[
 ];
 
 /// The current version of the fleet's service.
-fn web(cluster: &Cluster) -> JobSpec {
+fn web(cluster: &StateBuilder) -> JobSpec {
     (**cluster.state.job(&job("web")).expect("the fleet").spec()).clone()
 }
 
 /// As many allocations of the fleet as one command has.
-fn some(cluster: &mut Cluster) -> Vec<AllocId> {
+fn max_stop_allocs(cluster: &mut StateBuilder) -> Vec<AllocId> {
     cluster.fleet();
     cluster.live("web").into_iter().rev().take(STOPS_PER_COMMAND_MAX).collect()
 }
@@ -214,13 +222,13 @@ fn set_state(state: NodeState) -> Command {
     Command::SetNodeState { node: parsed("n0"), agent_id: 1, state, reason: String::new() }
 }
 
-fn lost_node(cluster: &mut Cluster) {
+fn lost_node(cluster: &mut StateBuilder) {
     cluster.fleet();
     cluster.begin_with("lost node", |cluster| cluster.apply([set_state(NodeState::Lost)]));
 }
 
 /// A job of many small values with templates, whose versions differ in the last of them.
-fn large(cluster: &Cluster, last: &str) -> JobSpec {
+fn large(cluster: &StateBuilder, last: &str) -> JobSpec {
     let mut job = spec("{ job: large, image: a, replicas: 1, environment: { A: { var: a } } }");
     let mut task = job.tasks.remove(0);
     task.environment =
@@ -235,7 +243,7 @@ fn large(cluster: &Cluster, last: &str) -> JobSpec {
     JobSpec { kind: JobKind::Service { replicas: 0 }, ..job }
 }
 
-fn large_versions(cluster: &mut Cluster) {
+fn large_versions(cluster: &mut StateBuilder) {
     cluster.put("a", "1");
     for version in 0..JOB_VERSIONS_KEPT {
         cluster.apply([submit(large(cluster, &version.to_string()))]);

@@ -19,9 +19,9 @@ use std::time::Instant;
 
 use serde::Serialize;
 
-pub use self::case::Outcome;
+pub use self::case::CaseOutcome;
 use self::case::{Case, case};
-use self::cluster::Cluster;
+use self::cluster::StateBuilder;
 use self::entries::apply;
 use crate::state::Command;
 
@@ -46,20 +46,20 @@ fn cases() -> impl Iterator<Item = &'static Case> {
 
 /// The result of a case.
 #[derive(Debug, Clone, Serialize)]
-pub struct Row {
+pub struct LimitsRow {
     /// The command.
     pub command: &'static str,
     /// Its input, at full size.
     pub input: &'static str,
-    /// What became of it.
-    pub outcome: Outcome,
+    /// Whether it was applied or refused.
+    pub outcome: CaseOutcome,
     /// The log entries that it took.
     pub entries: usize,
     /// The time to decode and apply the longest of them.
     pub longest_ms: f64,
-    /// That of all.
+    /// The total time of all entries.
     pub total_ms: f64,
-    /// The most by which resident memory grew during one of them, in millions of bytes.
+    /// The largest growth of resident memory during one entry, in millions of bytes.
     pub memory_mb: f64,
 }
 
@@ -68,22 +68,22 @@ pub struct Row {
 ///
 /// # Errors
 /// An input was refused that should not be, or the reverse; or memory can't be measured.
-pub fn run(options: &Options) -> Result<Vec<Row>, String> {
+pub fn run(options: &Options) -> Result<Vec<LimitsRow>, String> {
     if std::env::var_os(PURGE_DELAY).is_none() {
         let mut again = std::process::Command::new("/proc/self/exe");
         let error = again.args(std::env::args_os().skip(1)).env(PURGE_DELAY, "0").exec();
         return Err(format!("can't start this program again: {error}"));
     }
-    let (mut cluster, mut rows) = (Cluster::new(options.divisor), Vec::new());
+    let (mut cluster, mut rows) = (StateBuilder::new(options.divisor), Vec::new());
     for case in cases().filter(|case| case.input.contains(&options.only)) {
         let (state, commands) = cluster.prepare(case);
-        let command = commands.first().map_or("", Command::word);
+        let command = commands.first().map_or("", Command::as_str);
         let mut all = Vec::new();
         for _ in 0..options.runs.max(1) {
             let mut entries = Vec::new();
             apply(case, &state, &commands, |entry| entries.push(measure(entry)))?;
             let entries: Vec<(f64, f64)> = entries.into_iter().collect::<Result<_, _>>()?;
-            all.push(Row {
+            all.push(LimitsRow {
                 command,
                 input: case.input,
                 outcome: case.outcome,
@@ -95,7 +95,7 @@ pub fn run(options: &Options) -> Result<Vec<Row>, String> {
         }
         let memory_mb = all.iter().map(|row| row.memory_mb).fold(0.0, f64::max);
         all.sort_by(|one, other| one.longest_ms.total_cmp(&other.longest_ms));
-        rows.push(Row { memory_mb, ..all.swap_remove(all.len() / 2) });
+        rows.push(LimitsRow { memory_mb, ..all.swap_remove(all.len() / 2) });
     }
     Ok(rows)
 }

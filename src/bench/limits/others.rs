@@ -4,25 +4,25 @@ use std::sync::Arc;
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::cluster::{Cluster, PROJECT, job, named, parsed, spec};
+use super::cluster::{PROJECT, StateBuilder, job, named, parsed, spec};
 use super::{Case, case};
 use crate::jute::request::CreateRequest;
 use crate::jute::{Acl, Field as _, Op};
 use crate::model::access::{ApiToken, Digest, MemberId, MemberRole};
-use crate::model::certificate::{Bytes, Certificate, Origin};
-use crate::model::dependency::{Condition, Dependency};
+use crate::model::certificate::{Certificate, CertificateOrigin, RawBytes};
+use crate::model::dependency::{Dependency, DependencyCondition};
 use crate::model::job::JobSpec;
 use crate::model::limits::{
     API_TOKENS_MAX, BINDINGS_MAX, CERTIFICATE_BYTES_MAX, MARATHON_EDITS_MAX, REQUEST_PART_BYTES,
     RESTORE_CHUNK_BYTES, ZK_BATCH_REQUESTS_MAX, ZK_EXPIRED_PER_COMMAND_MAX,
 };
-use crate::model::marathon::{Action, Declaration, Kind, Plan, Verb};
-use crate::model::role::Binding;
+use crate::model::marathon::{ActionKind, Declaration, DefinitionKind, DeploymentPlan, PlanAction};
+use crate::model::role::RoleBinding;
 use crate::model::time::Timestamp;
 use crate::state::access::AccessChange;
 use crate::state::certificates::CertificateChange;
 use crate::state::format::FORMAT;
-use crate::state::marathon::{Deploy, MarathonChange, Target, Write};
+use crate::state::marathon::{JobWrite, MarathonChange, MarathonDeploy, TargetVersion};
 use crate::state::roles::RoleChange;
 use crate::state::znodes::{ZkBatch, ZkCaller, ZkImportStep, ZkRequest};
 use crate::state::{Command, JobChange, codec, snapshot};
@@ -53,7 +53,7 @@ pub(super) const CASES: &[Case] = &[
         let bind = |number: usize| {
             let subject = parsed(&format!("token:t{}", number / 10));
             let project = Some(parsed(&format!("p{}", number % 10)));
-            RoleChange::Bind(Binding { role: parsed("viewer"), subject, project }).into()
+            RoleChange::Bind(RoleBinding { role: parsed("viewer"), subject, project }).into()
         };
         let (all, last) = (cluster.size(BINDINGS_MAX), cluster.size(100));
         cluster.apply((0..all - last).map(bind));
@@ -63,9 +63,9 @@ pub(super) const CASES: &[Case] = &[
         let put = |number| {
             let certificate = Certificate {
                 hosts: vec![parsed(&format!("h{number}.example"))],
-                chain: vec![Bytes(vec![1; CERTIFICATE_BYTES_MAX])],
-                sealed_key: Bytes(Vec::new()),
-                origin: Origin::Given,
+                chain: vec![RawBytes(vec![1; CERTIFICATE_BYTES_MAX])],
+                sealed_key: RawBytes(Vec::new()),
+                origin: CertificateOrigin::Given,
                 valid_from: Timestamp(0),
                 valid_until: Timestamp(0),
             };
@@ -135,7 +135,7 @@ pub(super) const CASES: &[Case] = &[
     case("the times of the whole fleet", |cluster| {
         cluster.fleet();
         let from = cluster.state.stamp().at;
-        vec![Command::SetTime { from, to: from.moved(-3_600_000) }]
+        vec![Command::SetTime { from, to: from.shifted(-3_600_000) }]
     })
     .atomic(),
     case("a full entry", |cluster| cluster.full_entry(|_| Command::FoundCluster { cluster_id: 1 })),
@@ -153,7 +153,7 @@ fn part(number: u32) -> Command {
 }
 
 /// The chunks of the fleet's snapshot, and the command that restores it.
-fn upload(cluster: &mut Cluster) -> (Vec<Command>, Command) {
+fn upload(cluster: &mut StateBuilder) -> (Vec<Command>, Command) {
     cluster.fleet();
     let mut bytes = Vec::new();
     snapshot::write(&cluster.state, &mut bytes).expect("memory takes all bytes");
@@ -162,7 +162,11 @@ fn upload(cluster: &mut Cluster) -> (Vec<Command>, Command) {
         chunks.map(|(bytes, offset)| Command::RestoreChunk { offset, bytes: bytes.to_vec() });
     (
         chunks.collect(),
-        Command::RestoreCommit { length: bytes.len() as u64, checksum: xxh3_64(&bytes) },
+        Command::RestoreCommit {
+            length: bytes.len() as u64,
+            checksum: xxh3_64(&bytes),
+            keep_zk: false,
+        },
     )
 }
 
@@ -179,16 +183,16 @@ fn create_znodes(caller: ZkCaller, prefix: &str, count: usize) -> Command {
 }
 
 /// The next plan, which writes as many apps as one can; `version` is the one that they have.
-fn apps(cluster: &Cluster, version: u64) -> Command {
+fn apps(cluster: &StateBuilder, version: u64) -> Command {
     let app = spec(&format!("{{ job: a, image: 'a:{version}', replicas: 1 }}"));
     let (number, at) = (version + 1, Timestamp(version));
-    let (kind, json, unmet) = (Kind::App, "{}".into(), Vec::new());
+    let (kind, json, unmet) = (DefinitionKind::App, "{}".into(), Vec::new());
     let declaration =
         Declaration { kind, json, version: at, configured_at: at, unmet, plan: Some(number) };
     let write = |app_number: usize| {
         let need = |other| Dependency {
             job: job(&format!("a{other}")),
-            until: Condition::Healthy,
+            until: DependencyCondition::Healthy,
             optional: true,
             restart: false,
         };
@@ -196,22 +200,34 @@ fn apps(cluster: &Cluster, version: u64) -> Command {
         let spec = JobSpec { depends_on, ..named(&app, &format!("a{app_number}")) };
         let (id, job, declaration) =
             (format!("/{}", spec.name), spec.id(), Arc::new(declaration.clone()));
-        let after = Target {
+        let after = TargetVersion {
             spec: Arc::new(spec),
             declaration,
             change: JobChange::Updated,
             leave: Vec::new(),
         };
-        Write { id, job, if_version: version, before: None, after: Some(after) }
+        JobWrite { id, job, if_version: version, before: None, after: Some(after) }
     };
-    let writes: Vec<Write> = (0..cluster.size(MARATHON_EDITS_MAX)).map(write).collect();
-    let step = |write: &Write| {
-        vec![Action { verb: Verb::Scale, kind, id: write.id.clone(), job: write.job.clone() }]
+    let writes: Vec<JobWrite> = (0..cluster.size(MARATHON_EDITS_MAX)).map(write).collect();
+    let step = |write: &JobWrite| {
+        vec![PlanAction {
+            verb: ActionKind::Scale,
+            kind,
+            id: write.id.clone(),
+            job: write.job.clone(),
+        }]
     };
     let (group, uri, client) = Default::default();
     let steps = writes.iter().map(step).collect();
-    let plan =
-        Arc::new(Plan { number, version: at, project: parsed(PROJECT), group, uri, client, steps });
+    let plan = Arc::new(DeploymentPlan {
+        number,
+        version: at,
+        project: parsed(PROJECT),
+        group,
+        uri,
+        client,
+        steps,
+    });
     let (declares, groups) = Default::default();
-    MarathonChange::Deploy(Deploy { plan, writes, declares, groups, reverts: None }).into()
+    MarathonChange::Deploy(MarathonDeploy { plan, writes, declares, groups, reverts: None }).into()
 }

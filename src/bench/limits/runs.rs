@@ -2,14 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use super::cluster::{Cluster, PROJECT, job, joined, named, parsed, place, report, spec, submit};
+use super::cluster::{
+    PROJECT, StateBuilder, job, joined, named, parsed, place, report, spec, submit,
+};
 use super::{Case, case};
 use crate::model::allocation::AllocStatus;
 use crate::model::limits::{MISSED_RUNS_MAX, REPORTS_PER_PROPOSAL_MAX, STEPS_MAX};
 use crate::model::run::RunId;
 use crate::model::time::{Millis, Timestamp};
 use crate::state::Command;
-use crate::state::runs::{RunChange, Selection, Verb};
+use crate::state::runs::{RunChange, RunSelection, RunVerb};
 
 pub(super) const CASES: &[Case] = &[
     case("start 10 steps of 10,000 cells", |cluster| {
@@ -73,11 +75,11 @@ pub(super) const CASES: &[Case] = &[
     }),
     case("cancel a run of 100,000 cells", |cluster| {
         large_run(cluster);
-        vec![control(Verb::Cancel)]
+        vec![control(RunVerb::Cancel)]
     }),
     case("retry a run of 100,000 cells", |cluster| {
         large_run(cluster);
-        cluster.apply([control(Verb::Cancel)]);
+        cluster.apply([control(RunVerb::Cancel)]);
         vec![change(RunChange::Retry { run: first("large"), from: None, by: String::new() })]
     }),
     case("retry 500 steps that each need all before them", |cluster| {
@@ -90,12 +92,12 @@ pub(super) const CASES: &[Case] = &[
         let steps = joined(cluster.size(STEPS_MAX), ", ", step);
         cluster
             .apply([submit(spec(&format!("{{ job: web, steps: {{ {steps} }} }}"))), start("web")]);
-        cluster.apply([control(Verb::Cancel)]);
+        cluster.apply([control(RunVerb::Cancel)]);
         vec![change(RunChange::Retry { run: first("web"), from: None, by: String::new() })]
     }),
     case("pause 100,000 runs", |cluster| {
         waiting_runs(cluster);
-        vec![control(Verb::Pause)]
+        vec![control(RunVerb::Pause)]
     }),
     case("the timeouts of 100,000 runs", |cluster| {
         waiting_runs(cluster);
@@ -161,8 +163,8 @@ fn first(name: &str) -> RunId {
 }
 
 /// Changes all runs.
-fn control(verb: Verb) -> Command {
-    let of = Selection { project: parsed(PROJECT), job: None, run: None };
+fn control(verb: RunVerb) -> Command {
+    let of = RunSelection { project: parsed(PROJECT), job: None, run: None };
     change(RunChange::Control { of, verb, by: String::new() })
 }
 
@@ -177,7 +179,7 @@ fn submit_matrices(name: &str, steps: usize, cells: usize) -> Command {
 }
 
 /// Places all cells that wait for a node.
-fn place_all(cluster: &mut Cluster, name: &str) {
+fn place_all(cluster: &mut StateBuilder, name: &str) {
     loop {
         let ready = cluster.state.runs().ready(&job(name));
         let rows = ready.flat_map(|(_, step, cells)| {
@@ -190,13 +192,13 @@ fn place_all(cluster: &mut Cluster, name: &str) {
     }
 }
 
-fn large_run(cluster: &mut Cluster) {
+fn large_run(cluster: &mut StateBuilder) {
     cluster.begin_with("large run", |cluster| {
         cluster.apply([submit_matrices("large", 10, cluster.size(10_000)), start("large")]);
     });
 }
 
-fn waiting_runs(cluster: &mut Cluster) {
+fn waiting_runs(cluster: &mut StateBuilder) {
     cluster.begin_with("waiting runs", |cluster| {
         cluster.apply([workflow("web", 1, "gate: signal")]);
         cluster.apply(vec![start("web"); cluster.size(100_000)]);

@@ -13,11 +13,11 @@ const ALLOCATIONS_MAX: u64 = 1_000_000;
 const BYTES_MAX: u64 = 100_000_000;
 
 /// The allocations of each entry of a case.
-fn entries(cluster: &mut Cluster, case: &Case) -> (&'static str, Vec<AllocationInfo>) {
+fn entries(cluster: &mut StateBuilder, case: &Case) -> (&'static str, Vec<AllocationInfo>) {
     let ((state, commands), mut entries) = (cluster.prepare(case), Vec::new());
     apply(case, &state, &commands, |entry| entries.push(allocation_counter::measure(entry)))
         .unwrap();
-    (commands[0].word(), entries)
+    (commands[0].as_str(), entries)
 }
 
 fn case_of(input: &str) -> &'static Case {
@@ -26,11 +26,11 @@ fn case_of(input: &str) -> &'static Case {
 
 #[test]
 fn every_command_has_a_case_and_no_entry_is_too_much() {
-    let (mut cluster, mut covered) = (Cluster::new(20), BTreeSet::new());
+    let (mut cluster, mut covered) = (StateBuilder::new(20), BTreeSet::new());
     for case in cases() {
         let (command, entries) = entries(&mut cluster, case);
         covered.insert(command.replace('_', ""));
-        for entry in entries.iter().filter(|_| case.outcome != Outcome::Atomic) {
+        for entry in entries.iter().filter(|_| case.outcome != CaseOutcome::Atomic) {
             let is_small = entry.count_total <= ALLOCATIONS_MAX && entry.bytes_max <= BYTES_MAX;
             assert!(is_small, "{command}, {}: {entry:?}", case.input);
         }
@@ -61,7 +61,7 @@ fn ten_times_the_input_takes_at_most_twelve_times_the_work() {
 }
 
 fn assert_linear(inputs: &[&str], divisor: usize) {
-    let (mut small, mut large) = (Cluster::new(10 * divisor), Cluster::new(divisor));
+    let (mut small, mut large) = (StateBuilder::new(10 * divisor), StateBuilder::new(divisor));
     for input in inputs {
         let [small, large] = [&mut small, &mut large].map(|cluster| {
             let (_, entries) = entries(cluster, case_of(input));

@@ -1,6 +1,6 @@
 //! Errors of `orch bench migrate`.
 
-use super::PATIENCE;
+use super::COPY_TIMEOUT;
 use crate::consensus::{OpenError, StartError};
 use crate::zookeeper::client::{ClientError, WireError};
 use crate::zookeeper::observer::ObserverError;
@@ -41,9 +41,9 @@ pub enum MigrateError {
     #[error("{0}")]
     Setup(String),
     /// A condition was not met in time.
-    #[error("{0} took more than {seconds} s", seconds = PATIENCE.as_secs())]
-    Slow(&'static str),
-    /// By the user.
+    #[error("{0} took more than {seconds} s", seconds = COPY_TIMEOUT.as_secs())]
+    Timeout(&'static str),
+    /// The user interrupted the benchmark.
     #[error("interrupted; the znodes that the benchmark had created were removed")]
     Interrupted,
 }

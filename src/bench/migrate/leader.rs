@@ -10,8 +10,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::nodes::Nodes;
-use super::{Committed, MigrateError, Options};
+use super::nodes::TreeLayout;
+use super::{CommittedTransaction, MigrateError, Options};
 use crate::jute::file::NODES_END;
 use crate::jute::op::Op;
 use crate::jute::quorum::{self, AuthInfo, QuorumPacket, SNAP_END, packet_bytes};
@@ -25,10 +25,9 @@ use crate::state::znodes::ZkImport;
 const EPOCH: i64 = 1;
 /// Last transaction in the snapshot.
 const SNAPSHOT: i64 = EPOCH << 32 | 7;
-/// Time between two pings.
-const TICK: Duration = Duration::from_millis(200);
+const PING_INTERVAL: Duration = Duration::from_millis(200);
 /// Time between two checks for due transactions.
-const PAUSE: Duration = Duration::from_millis(1);
+const SEND_INTERVAL: Duration = Duration::from_millis(1);
 /// One in this many transactions creates a znode; the others replace data.
 const CREATE_EVERY: usize = 4;
 /// Rows sent at once.
@@ -37,8 +36,8 @@ const ROWS: usize = 1000;
 const STEP: usize = 7919;
 
 /// What the leader sends.
-struct Script {
-    nodes: Nodes,
+struct LeaderScript {
+    nodes: TreeLayout,
     /// Encoded messages with the transactions.
     messages: Vec<u8>,
     /// End of each message.
@@ -47,19 +46,19 @@ struct Script {
 }
 
 /// The simulated leader; stops when dropped.
-pub(super) struct Leader {
+pub(super) struct SimulatedLeader {
     pub(super) addr: String,
-    script: Arc<Script>,
+    script: Arc<LeaderScript>,
     begin: watch::Sender<Option<Instant>>,
     _task: AbortOnDropHandle<()>,
 }
 
-impl Leader {
+impl SimulatedLeader {
     /// Generates all messages, then listens.
     pub(super) async fn start(options: &Options) -> Result<Self, MigrateError> {
         let script = {
             let options = options.clone();
-            tokio::task::spawn_blocking(move || Script::write(&options)).await??
+            tokio::task::spawn_blocking(move || LeaderScript::write(&options)).await??
         };
         let script = Arc::new(script);
         let listener = TcpListener::bind("127.0.0.1:0").await?;
@@ -72,7 +71,7 @@ impl Leader {
                     let (script, begun) = (script.clone(), begun.clone());
                     tokio::spawn(async move {
                         // Ends when the observer disconnects.
-                        let _ = script.tell(stream, begun).await;
+                        let _ = script.serve(stream, begun).await;
                     });
                 }
             })
@@ -82,12 +81,12 @@ impl Leader {
 
     /// Sends the transactions. Each counts as committed when it is due, so that a delay in sending
     /// counts as lag too.
-    pub(super) async fn play(&self) -> Vec<Committed> {
+    pub(super) async fn play(&self) -> Vec<CommittedTransaction> {
         let began = Instant::now();
         self.begin.send_replace(Some(began));
         let due = |place: usize| began + Duration::from_secs_f64(place as f64 / self.script.rate);
         let committed = (0..self.script.ends.len())
-            .map(|place| Committed { zxid: self.script.zxid(place), at: due(place) });
+            .map(|place| CommittedTransaction { zxid: self.script.zxid(place), at: due(place) });
         let committed: Vec<_> = committed.collect();
         tokio::time::sleep_until(due(committed.len()).into()).await;
         committed
@@ -98,13 +97,13 @@ fn message(kind: i32, zxid: i64, data: Option<&[u8]>) -> Vec<u8> {
     QuorumPacket { kind, zxid, data, auth: AuthInfo(None) }.to_bytes()
 }
 
-impl Script {
+impl LeaderScript {
     /// Applies the transactions to a separate tree to compute their digests.
     fn write(options: &Options) -> Result<Self, MigrateError> {
-        let nodes = Nodes::new("/orch-bench".to_owned(), options.nodes, options.value_bytes);
-        let mut import = ZkImport::beside();
-        nodes.lots(SNAPSHOT, |lot| import.add_rows(&lot).map_err(MigrateError::Setup))?;
-        import.copied(SNAPSHOT);
+        let nodes = TreeLayout::new("/orch-bench".to_owned(), options.nodes, options.value_bytes);
+        let mut import = ZkImport::standalone();
+        nodes.chunks(SNAPSHOT, |chunk| import.add_rows(&chunk).map_err(MigrateError::Setup))?;
+        import.record_copied(SNAPSHOT);
         let rate = f64::from(options.rate);
         let count = (rate * options.run.as_secs_f64()) as usize;
         let mut script =
@@ -130,8 +129,8 @@ impl Script {
             let time = i64::try_from(place).unwrap_or_default();
             let header = TxnHeader { client_id: 1, cxid: 1, zxid, time, op };
             let mut transaction = Transaction { header, txn, digest: None };
-            let lot = Some(transaction.to_bytes().as_slice()).to_bytes();
-            import.add_transactions(&lot).map_err(MigrateError::Setup)?;
+            let chunk = Some(transaction.to_bytes().as_slice()).to_bytes();
+            import.add_transactions(&chunk).map_err(MigrateError::Setup)?;
             let (version, digest) = (digest::VERSION, import.tree.digest().cast_signed());
             transaction.digest = Some(TxnDigest { version, digest });
             let bytes = transaction.to_bytes();
@@ -146,16 +145,16 @@ impl Script {
     }
 
     /// Serves the connection of an observer.
-    async fn tell(
+    async fn serve(
         &self,
         mut stream: TcpStream,
         mut begun: watch::Receiver<Option<Instant>>,
     ) -> io::Result<()> {
         stream.set_nodelay(true)?;
-        hear(&mut stream).await?;
+        read_message(&mut stream).await?;
         let protocol = quorum::PROTOCOL_VERSION.to_be_bytes();
         stream.write_all(&message(quorum::LEADERINFO, EPOCH << 32, Some(&protocol))).await?;
-        hear(&mut stream).await?;
+        read_message(&mut stream).await?;
         stream.write_all(&message(quorum::SNAP, SNAPSHOT, None)).await?;
         let mut bytes = Vec::new();
         write_tables([].iter(), [].iter(), &mut bytes);
@@ -175,49 +174,49 @@ impl Script {
         stream.write_all(&bytes).await?;
         let (mut input, mut output) = stream.into_split();
         let answers = async move { tokio::io::copy(&mut input, &mut tokio::io::sink()).await };
-        let told = async {
+        let sent = async {
             let begin = loop {
                 tokio::select! {
-                    begin = begins(&mut begun) => match begin {
+                    begin = wait_for_start(&mut begun) => match begin {
                         Some(begin) => break begin,
                         None => return Ok(()),
                     },
-                    () = tokio::time::sleep(TICK) => {
+                    () = tokio::time::sleep(PING_INTERVAL) => {
                         output.write_all(&message(quorum::PING, SNAPSHOT, None)).await?;
                     }
                 }
             };
-            let (mut told, mut from) = (0, 0);
-            while told < self.ends.len() {
+            let (mut sent, mut from) = (0, 0);
+            while sent < self.ends.len() {
                 let since = begin.elapsed();
                 let due = ((since.as_secs_f64() * self.rate) as usize).min(self.ends.len());
-                if due > told {
+                if due > sent {
                     let end = self.ends[due - 1];
                     output.write_all(&self.messages[from..end]).await?;
-                    (told, from) = (due, end);
+                    (sent, from) = (due, end);
                 }
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(SEND_INTERVAL).await;
             }
             loop {
-                let last = SNAPSHOT + i64::try_from(told).unwrap_or(i64::MAX >> 1);
+                let last = SNAPSHOT + i64::try_from(sent).unwrap_or(i64::MAX >> 1);
                 output.write_all(&message(quorum::PING, last, None)).await?;
-                tokio::time::sleep(TICK).await;
+                tokio::time::sleep(PING_INTERVAL).await;
             }
         };
         tokio::select! {
             answered = answers => answered.map(drop),
-            told = told => told,
+            sent = sent => sent,
         }
     }
 }
 
 /// Waits until the transactions begin; none if they never do.
-async fn begins(begun: &mut watch::Receiver<Option<Instant>>) -> Option<Instant> {
+async fn wait_for_start(begun: &mut watch::Receiver<Option<Instant>>) -> Option<Instant> {
     begun.wait_for(Option::is_some).await.ok().and_then(|begin| *begin)
 }
 
 /// Reads the observer's next message.
-async fn hear(stream: &mut TcpStream) -> io::Result<()> {
+async fn read_message(stream: &mut TcpStream) -> io::Result<()> {
     let mut bytes = Vec::new();
     loop {
         match packet_bytes(&bytes) {

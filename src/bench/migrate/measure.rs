@@ -5,9 +5,9 @@ use std::time::Instant;
 use tokio::sync::watch;
 
 use super::error::setup;
-use super::side::{Applied, Sent, Side, read_alone};
-use super::{Committed, MigrateError, Options, PATIENCE};
-use crate::bench::figures::{Row, distribution, figure};
+use super::receiver::{AppliedTransaction, ImportServer, StreamStats, read_stream_only};
+use super::{COPY_TIMEOUT, CommittedTransaction, MigrateError, Options};
+use crate::bench::figures::{FigureRow, distribution, figure};
 use orch_migrate::zookeeper::link::LiveSource;
 
 /// Alternates between reading the stream only and copying, then follows the transactions that
@@ -15,12 +15,12 @@ use orch_migrate::zookeeper::link::LiveSource;
 pub(super) async fn measure(
     options: &Options,
     source: &LiveSource,
-    drive: impl AsyncFn() -> Result<Vec<Committed>, MigrateError>,
+    drive: impl AsyncFn() -> Result<Vec<CommittedTransaction>, MigrateError>,
     say: &dyn Fn(&str),
-) -> Result<Vec<Row>, MigrateError> {
+) -> Result<Vec<FigureRow>, MigrateError> {
     let (mut alone, mut copied) = (Vec::new(), Vec::new());
-    let mut sent = Sent::default();
-    let mut latest: Option<Side> = None;
+    let mut sent = StreamStats::default();
+    let mut latest: Option<ImportServer> = None;
     let runs = options.runs.max(1);
     for run in 0..=runs {
         // The first run only warms up the source, which may still write its new znodes to disk.
@@ -31,8 +31,8 @@ pub(super) async fn measure(
         if let Some(before) = latest.take() {
             before.stop().await;
         }
-        sent = read_alone(source).await?;
-        let side = Side::start(&options.dir).await?;
+        sent = read_stream_only(source).await?;
+        let side = ImportServer::start(&options.dir).await?;
         let began = Instant::now();
         side.copy(source).await?;
         if run > 0 {
@@ -49,8 +49,8 @@ pub(super) async fn measure(
     let watch = side.watch(lasts);
     let committed = drive().await?;
     last.send_replace(committed.last().map_or(0, |last| last.zxid));
-    let applied = tokio::time::timeout(PATIENCE, watch).await;
-    let applied = applied.map_err(|_| MigrateError::Slow("the last transactions"))???;
+    let applied = tokio::time::timeout(COPY_TIMEOUT, watch).await;
+    let applied = applied.map_err(|_| MigrateError::Timeout("the last transactions"))???;
     let status = side.status().ok_or_else(|| setup("the import no longer exists"))?;
     side.stop().await;
 
@@ -85,9 +85,9 @@ const COPY: &str = "time to copy, until durable";
 
 /// Delay in milliseconds from the commit of each transaction until it was applied here. Both lists
 /// are in order.
-fn lags(committed: &[Committed], applied: &[Applied]) -> Vec<f64> {
+fn lags(committed: &[CommittedTransaction], applied: &[AppliedTransaction]) -> Vec<f64> {
     let mut applied = applied.iter().peekable();
-    let lag = |committed: &Committed| {
+    let lag = |committed: &CommittedTransaction| {
         while applied.next_if(|applied| applied.zxid < committed.zxid).is_some() {}
         let here = applied.peek()?.at;
         Some(here.saturating_duration_since(committed.at).as_secs_f64() * 1000.0)
@@ -106,10 +106,11 @@ mod tests {
         let began = Instant::now();
         let at = |millis| began + Duration::from_millis(millis);
         let committed = [(1, 0), (2, 10), (3, 40), (4, 50)];
-        let committed = committed.map(|(zxid, millis)| Committed { zxid, at: at(millis) });
+        let committed =
+            committed.map(|(zxid, millis)| CommittedTransaction { zxid, at: at(millis) });
         let applied = [(0, 0), (2, 15), (3, 30)];
-        let applied = applied.map(|(zxid, millis)| Applied { zxid, at: at(millis) });
-        // The third was here before its writer was told; the fourth never came.
+        let applied = applied.map(|(zxid, millis)| AppliedTransaction { zxid, at: at(millis) });
+        // The third arrived before its writer got the reply; the fourth never arrived.
         assert_eq!(lags(&committed, &applied), [15.0, 5.0, 0.0]);
     }
 }

@@ -6,7 +6,7 @@ mod error;
 mod leader;
 mod measure;
 pub(super) mod nodes;
-mod side;
+mod receiver;
 mod writers;
 
 use std::path::PathBuf;
@@ -15,16 +15,16 @@ use std::time::{Duration, Instant};
 use serde::Serialize;
 
 pub use self::error::MigrateError;
-use self::leader::Leader;
+use self::leader::SimulatedLeader;
 use self::measure::measure;
-use self::writers::Filled;
-use super::facts::Facts;
-use super::figures::Row;
+use self::writers::EnsembleTree;
+use super::figures::FigureRow;
+use super::machine_info::MachineInfo;
 use crate::zookeeper::client::Ensemble;
 use orch_migrate::zookeeper::link::LiveSource;
 
 /// Timeout for a copy, and for the last transactions.
-const PATIENCE: Duration = Duration::from_secs(300);
+const COPY_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Options of the benchmark.
 #[derive(Debug, Clone)]
@@ -50,18 +50,18 @@ pub struct Options {
 
 /// The results of the benchmark.
 #[derive(Debug, Clone, Serialize)]
-pub struct Report {
+pub struct MigrateReport {
     /// The machine.
-    pub facts: Facts,
+    pub facts: MachineInfo,
     /// The source of the tree.
     pub source: String,
     /// The measured values.
-    pub rows: Vec<Row>,
+    pub rows: Vec<FigureRow>,
 }
 
 /// A transaction and the time of its commit.
 #[derive(Debug, Clone, Copy)]
-struct Committed {
+struct CommittedTransaction {
     zxid: i64,
     at: Instant,
 }
@@ -71,22 +71,22 @@ struct Committed {
 ///
 /// # Errors
 /// See [`MigrateError`].
-pub async fn run(options: &Options, say: &dyn Fn(&str)) -> Result<Report, MigrateError> {
-    let facts = Facts::read(String::new());
+pub async fn run(options: &Options, say: &dyn Fn(&str)) -> Result<MigrateReport, MigrateError> {
+    let facts = MachineInfo::read(String::new());
     let Some(ensemble) = &options.source else {
         say("generating a tree and its transactions");
-        let leader = Leader::start(options).await?;
+        let leader = SimulatedLeader::start(options).await?;
         let source = LiveSource { quorum: vec![leader.addr.clone()], clients: None };
         let rows = measure(options, &source, async || Ok(leader.play().await), say).await?;
-        return Ok(Report { facts, source: "played".to_owned(), rows });
+        return Ok(MigrateReport { facts, source: "played".to_owned(), rows });
     };
     let source = LiveSource { quorum: Vec::new(), clients: Some(ensemble.clone()) };
     if options.as_is {
         let rows = measure(options, &source, async || Ok(Vec::new()), say).await?;
-        return Ok(Report { facts, source: source.to_string(), rows });
+        return Ok(MigrateReport { facts, source: source.to_string(), rows });
     }
     say(&format!("creating {} znodes", options.nodes));
-    let filled = Filled::make(ensemble, options).await?;
+    let filled = EnsembleTree::create(ensemble, options).await?;
     let outcome = tokio::select! {
         rows = measure(options, &source, async || filled.write(options).await, say) => rows,
         _ = tokio::signal::ctrl_c() => Err(MigrateError::Interrupted),
@@ -96,7 +96,7 @@ pub async fn run(options: &Options, say: &dyn Fn(&str)) -> Result<Report, Migrat
     let removed = filled.remove().await;
     let rows = outcome?;
     removed?;
-    Ok(Report { facts, source: source.to_string(), rows })
+    Ok(MigrateReport { facts, source: source.to_string(), rows })
 }
 
 #[cfg(test)]

@@ -2,17 +2,16 @@
 
 use crate::jute::StatPersisted;
 use crate::jute::file::{NodeRow, OPEN_ACL_KEY};
-use crate::jute::rows::Row;
-use orch_migrate::zookeeper::chunks::{Chunks, FIRST_NODES, RowTooLarge};
+use crate::jute::rows::SnapshotRow;
+use orch_migrate::zookeeper::chunks::{INITIAL_NODES, RowChunker, RowTooLarge};
 
-/// Znodes per parent.
-const TOGETHER: usize = 1000;
+const ZNODES_PER_PARENT: usize = 1000;
 /// Creation time of all znodes, in 2023.
-const MADE_AT: i64 = 1_700_000_000_000;
+const CREATED_AT: i64 = 1_700_000_000_000;
 
 /// Describes the tree.
 #[derive(Debug, Clone)]
-pub(crate) struct Nodes {
+pub(crate) struct TreeLayout {
     /// The common ancestor of all znodes.
     pub(super) top: String,
     /// Number of znodes with data; parents are not included.
@@ -21,14 +20,14 @@ pub(crate) struct Nodes {
     pub(super) value: Vec<u8>,
 }
 
-impl Nodes {
+impl TreeLayout {
     pub(crate) fn new(top: String, count: usize, value_bytes: usize) -> Self {
         Self { top, count, value: vec![0x5a; value_bytes] }
     }
 
     /// Number of parents, without the topmost znode.
     pub(super) fn parents(&self) -> usize {
-        self.count.div_ceil(TOGETHER)
+        self.count.div_ceil(ZNODES_PER_PARENT)
     }
 
     pub(super) fn parent(&self, number: usize) -> String {
@@ -37,18 +36,18 @@ impl Nodes {
 
     /// Path of a znode with data.
     pub(super) fn path(&self, number: usize) -> String {
-        format!("{}/d{:05}/n{number:08}", self.top, number / TOGETHER)
+        format!("{}/d{:05}/n{number:08}", self.top, number / ZNODES_PER_PARENT)
     }
 
     /// Total number of znodes on a server with only this tree.
     pub(crate) fn total(&self) -> usize {
-        FIRST_NODES.len() + 1 + self.parents() + self.count
+        INITIAL_NODES.len() + 1 + self.parents() + self.count
     }
 
     /// Path and data of any znode; parents come first.
     fn at(&self, place: usize) -> (String, &[u8]) {
-        let Some(place) = place.checked_sub(FIRST_NODES.len()) else {
-            return (FIRST_NODES[place].to_owned(), &[]);
+        let Some(place) = place.checked_sub(INITIAL_NODES.len()) else {
+            return (INITIAL_NODES[place].to_owned(), &[]);
         };
         match place.checked_sub(1 + self.parents()) {
             Some(number) => (self.path(number), &self.value),
@@ -68,34 +67,34 @@ impl Nodes {
             czxid: zxid,
             mzxid: zxid,
             pzxid: zxid,
-            ctime: MADE_AT,
-            mtime: MADE_AT,
+            ctime: CREATED_AT,
+            mtime: CREATED_AT,
             ..StatPersisted::default()
         };
         for place in places {
             let (path, data) = self.at(place);
-            let stat = if place < FIRST_NODES.len() { StatPersisted::default() } else { made };
+            let stat = if place < INITIAL_NODES.len() { StatPersisted::default() } else { made };
             put(NodeRow { path: &path, data: Some(data), acl: OPEN_ACL_KEY, stat })?;
         }
         Ok(())
     }
 
     /// Passes all rows to `put` in chunks for an import. Returns the total size of paths and data.
-    pub(crate) fn lots<E: From<RowTooLarge>>(
+    pub(crate) fn chunks<E: From<RowTooLarge>>(
         &self,
         zxid: i64,
         mut put: impl FnMut(Vec<u8>) -> Result<(), E>,
     ) -> Result<usize, E> {
-        let (mut chunks, mut bytes) = (Chunks::default(), 0);
+        let (mut chunks, mut bytes) = (RowChunker::default(), 0);
         self.rows(0..self.total(), zxid, |row| {
             bytes += row.path.len() + row.data.map_or(0, <[u8]>::len);
-            match chunks.add(&Row::Node(row))? {
-                Some(lot) => put(lot),
+            match chunks.add(&SnapshotRow::Node(row))? {
+                Some(chunk) => put(chunk),
                 None => Ok(()),
             }
         })?;
-        if let Some(lot) = chunks.finish() {
-            put(lot)?;
+        if let Some(chunk) = chunks.finish() {
+            put(chunk)?;
         }
         Ok(bytes)
     }

@@ -6,44 +6,48 @@ use std::time::{Duration, Instant};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::task::JoinSet;
 
-use super::nodes::Nodes;
-use super::{Committed, MigrateError, Options};
+use super::nodes::TreeLayout;
+use super::{CommittedTransaction, MigrateError, Options};
 use crate::jute::reply::ReplyHeader;
 use crate::jute::request::{ConnectRequest, SetDataRequest};
 use crate::jute::{Acl, ErrorCode, Op, Reader};
 use crate::net::OsNet;
-use crate::zookeeper::client::{self, Client, ClientError, Ensemble, Mode, Wire, WireError};
+use crate::zookeeper::client::{self, Client, ClientError, Ensemble, Wire, WireError, ZnodeMode};
 
 /// Requests in flight while creating or removing znodes.
-const AT_ONCE: usize = 1024;
+const PARALLEL_REQUESTS: usize = 1024;
 /// Number of writing connections.
 const CONNECTIONS: usize = 8;
 /// Maximum requests in flight per connection.
 const OUTSTANDING: usize = 1024;
 /// Maximum time between two checks for due requests.
-const PAUSE: Duration = Duration::from_millis(2);
+const SEND_INTERVAL: Duration = Duration::from_millis(2);
 /// Timeout for the last replies.
-const REPLIES: Duration = Duration::from_secs(60);
-const GIVE_UP: Duration = Duration::from_secs(60);
-const HANDSHAKE: Duration = Duration::from_secs(10);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const SESSION_TIMEOUT_MS: i32 = 30_000;
 /// A step without a common factor with the number of znodes, so that all are visited.
 const STEP: usize = 7919;
 
 /// The znodes created in an ensemble.
-pub(super) struct Filled {
+pub(super) struct EnsembleTree {
     client: Client,
     ensemble: Ensemble,
-    nodes: Arc<Nodes>,
+    nodes: Arc<TreeLayout>,
 }
 
-impl Filled {
+impl EnsembleTree {
     /// Creates the znodes.
-    pub(super) async fn make(ensemble: &Ensemble, options: &Options) -> Result<Self, MigrateError> {
-        let reach = client::Options { give_up: GIVE_UP, ..client::Options::default() };
+    pub(super) async fn create(
+        ensemble: &Ensemble,
+        options: &Options,
+    ) -> Result<Self, MigrateError> {
+        let reach =
+            client::Options { connect_timeout: RETRY_TIMEOUT, ..client::Options::default() };
         let (client, _) = Client::connect(ensemble, reach).await?;
         let top = format!("/orch-bench-{:016x}", crate::clock::random());
-        let nodes = Arc::new(Nodes::new(top, options.nodes, options.value_bytes));
+        let nodes = Arc::new(TreeLayout::new(top, options.nodes, options.value_bytes));
         let filled = Self { client, ensemble: ensemble.clone(), nodes };
         match filled.fill().await {
             Ok(()) => Ok(filled),
@@ -57,14 +61,25 @@ impl Filled {
 
     async fn fill(&self) -> Result<(), ClientError> {
         let create = async |path: String, data: &[u8]| {
-            self.client.create(&path, data, vec![Acl::open()], Mode::Persistent).await.map(drop)
+            self.client
+                .create(&path, data, vec![Acl::open()], ZnodeMode::Persistent)
+                .await
+                .map(drop)
         };
         let (create, nodes) = (&create, &self.nodes);
         create(nodes.top.clone(), b"").await?;
         let parents = stream::iter((0..nodes.parents()).map(|number| nodes.parent(number)));
-        parents.map(|path| create(path, b"")).buffer_unordered(AT_ONCE).try_collect::<()>().await?;
+        parents
+            .map(|path| create(path, b""))
+            .buffer_unordered(PARALLEL_REQUESTS)
+            .try_collect::<()>()
+            .await?;
         let paths = stream::iter((0..nodes.count).map(|number| nodes.path(number)));
-        paths.map(|path| create(path, &nodes.value)).buffer_unordered(AT_ONCE).try_collect().await
+        paths
+            .map(|path| create(path, &nodes.value))
+            .buffer_unordered(PARALLEL_REQUESTS)
+            .try_collect()
+            .await
     }
 
     /// Removes the znodes.
@@ -76,30 +91,36 @@ impl Filled {
         };
         let (delete, nodes) = (&delete, &self.nodes);
         let paths = stream::iter((0..nodes.count).map(|number| nodes.path(number)));
-        paths.map(delete).buffer_unordered(AT_ONCE).try_collect::<()>().await?;
+        paths.map(delete).buffer_unordered(PARALLEL_REQUESTS).try_collect::<()>().await?;
         let parents = stream::iter((0..nodes.parents()).map(|number| nodes.parent(number)));
-        parents.map(delete).buffer_unordered(AT_ONCE).try_collect::<()>().await?;
+        parents.map(delete).buffer_unordered(PARALLEL_REQUESTS).try_collect::<()>().await?;
         delete(nodes.top.clone()).await?;
         self.client.close().await
     }
 
     /// Replaces data at `options.rate` requests per second, or as fast as the ensemble can. A
     /// request counts as committed when its reply arrives.
-    pub(super) async fn write(&self, options: &Options) -> Result<Vec<Committed>, MigrateError> {
+    pub(super) async fn write(
+        &self,
+        options: &Options,
+    ) -> Result<Vec<CommittedTransaction>, MigrateError> {
         let mut tasks = JoinSet::new();
         for number in 0..CONNECTIONS {
             let server = &self.ensemble.servers[number % self.ensemble.servers.len()];
-            let writer = Writer {
+            let writer = PacedWriter {
                 nodes: self.nodes.clone(),
                 wire: open(server).await?,
                 next: number * self.nodes.count / CONNECTIONS,
                 rate: f64::from(options.rate) / CONNECTIONS as f64,
             };
-            tasks.spawn(tokio::time::timeout(options.run + REPLIES, writer.write(options.run)));
+            tasks.spawn(tokio::time::timeout(
+                options.run + REPLY_TIMEOUT,
+                writer.write(options.run),
+            ));
         }
         let mut committed = Vec::new();
         while let Some(ended) = tasks.join_next().await {
-            let silent = |_| WireError::Silence(REPLIES.as_millis());
+            let silent = |_| WireError::Timeout(REPLY_TIMEOUT.as_millis());
             committed.extend(ended?.map_err(silent)??);
         }
         committed.sort_unstable_by_key(|committed| committed.zxid);
@@ -116,20 +137,20 @@ async fn open(server: &str) -> Result<Wire, WireError> {
         password: vec![0; 16],
         read_only: Some(false),
     };
-    let mut wire = Wire::connect(&OsNet::shared(), server, HANDSHAKE).await?;
-    wire.handshake(&hello, HANDSHAKE).await?;
+    let mut wire = Wire::connect(&OsNet::shared(), server, HANDSHAKE_TIMEOUT).await?;
+    wire.handshake(&hello, HANDSHAKE_TIMEOUT).await?;
     Ok(wire)
 }
 
-struct Writer {
-    nodes: Arc<Nodes>,
+struct PacedWriter {
+    nodes: Arc<TreeLayout>,
     wire: Wire,
     next: usize,
     rate: f64,
 }
 
-impl Writer {
-    async fn write(mut self, run: Duration) -> Result<Vec<Committed>, MigrateError> {
+impl PacedWriter {
+    async fn write(mut self, run: Duration) -> Result<Vec<CommittedTransaction>, MigrateError> {
         let began = Instant::now();
         let mut committed = Vec::new();
         let mut sent = 0_usize;
@@ -149,7 +170,7 @@ impl Writer {
             if over && committed.len() == sent {
                 return Ok(committed);
             }
-            let Ok(frame) = tokio::time::timeout(PAUSE, self.wire.from.next()).await else {
+            let Ok(frame) = tokio::time::timeout(SEND_INTERVAL, self.wire.from.next()).await else {
                 continue;
             };
             let (mut frame, at) = (Some(frame?), Instant::now());
@@ -158,7 +179,7 @@ impl Writer {
                 if header.err != 0 {
                     return Err(ClientError::of_number(header.err).into());
                 }
-                committed.push(Committed { zxid: header.zxid, at });
+                committed.push(CommittedTransaction { zxid: header.zxid, at });
                 frame = self.wire.from.try_next()?;
             }
         }

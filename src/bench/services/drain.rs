@@ -3,49 +3,52 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use super::super::cluster::{POLL, WAIT};
+use super::super::cluster::{POLL_INTERVAL, WAIT_TIMEOUT};
 use super::super::error::BenchError;
 use super::super::millis;
-use super::measure::{Measured, Part, SEVERAL, ready, started};
-use super::orch::{JOB, Orch, copy};
-use super::sides::Side;
+use super::measure::{SEVERAL, ScenarioResult, ServiceScenario, ready, wait_until_healthy};
+use super::orch::{JOB, Orch, to_replica};
+use super::orchestrator::Orchestrator;
 use crate::view::allocation::AllocationRow;
 use crate::view::node::NodeRow;
 
 /// Measures the time from the request until the node is empty and all replicas are healthy on other
 /// nodes.
-pub(super) async fn measure(orch: &Orch) -> Result<Measured, BenchError> {
+pub(super) async fn measure(orch: &Orch) -> Result<ScenarioResult, BenchError> {
     orch.remove().await?;
-    let measured = take(orch).await;
+    let measured = run_once(orch).await;
     orch.remove().await.and(measured)
 }
 
-async fn take(orch: &Orch) -> Result<Measured, BenchError> {
-    orch.submit(Part::Drain.service(SEVERAL)).await?;
-    started(orch, SEVERAL).await?;
-    let rows = orch.cluster.copies(JOB).await?;
+async fn run_once(orch: &Orch) -> Result<ScenarioResult, BenchError> {
+    orch.submit(ServiceScenario::Drain.service(SEVERAL)).await?;
+    wait_until_healthy(orch, SEVERAL).await?;
+    let rows = orch.cluster.replicas(JOB).await?;
     let node = busiest(&orch.cluster.nodes().await?, &rows)?;
-    orch.will_drain(&node);
+    orch.record_drain(&node);
     let measured = drain(orch, &node).await;
     orch.end_drain().await.and(measured)
 }
 
-async fn drain(orch: &Orch, node: &str) -> Result<Measured, BenchError> {
+async fn drain(orch: &Orch, node: &str) -> Result<ScenarioResult, BenchError> {
     let begin = Instant::now();
     orch.cluster.drain(node).await?;
     let mut least = SEVERAL;
     loop {
-        let rows = orch.cluster.copies(JOB).await?;
-        let copies: Vec<_> = rows.iter().cloned().map(copy).collect();
+        let rows = orch.cluster.replicas(JOB).await?;
+        let copies: Vec<_> = rows.iter().cloned().map(to_replica).collect();
         least = least.min(ready(&copies));
         let there = rows.iter().zip(&copies).any(|(row, copy)| !copy.ended && on(row, node));
         if !there && ready(&copies) == SEVERAL {
-            return Ok(Measured { millis: millis(begin), least: Some(least) });
+            return Ok(ScenarioResult { millis: millis(begin), min_healthy: Some(least) });
         }
-        if begin.elapsed() > WAIT {
-            return Err(BenchError::Slow(format!("the drain of {node}"), WAIT.as_secs()));
+        if begin.elapsed() > WAIT_TIMEOUT {
+            return Err(BenchError::Timeout(
+                format!("the drain of {node}"),
+                WAIT_TIMEOUT.as_secs(),
+            ));
         }
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -67,11 +70,11 @@ pub(super) fn busiest(nodes: &[NodeRow], rows: &[AllocationRow]) -> Result<Strin
     for row in rows {
         *counts.entry(row.node.as_deref().unwrap_or_default()).or_default() += 1;
     }
-    let most = usable
+    let fullest = usable
         .iter()
         .filter_map(|node| counts.get(node.name.as_str()).map(|&count| (count, *node)))
         .max_by_key(|(count, _)| *count);
-    match most {
+    match fullest {
         None => Err(BenchError::Missing("the replicas are on no ready node".to_owned())),
         Some((count, node)) if node.allocations > count => Err(BenchError::Missing(format!(
             "{} has other work, which a drain would move",

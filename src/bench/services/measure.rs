@@ -4,16 +4,18 @@ use std::time::Instant;
 
 use serde::Serialize;
 
-use super::super::cluster::{POLL, WAIT};
+use super::super::cluster::{POLL_INTERVAL, WAIT_TIMEOUT};
 use super::super::engine::docker;
 use super::super::error::BenchError;
 use super::super::millis;
-use super::sides::{Copy, Does, Order, Service, Side};
+use super::orchestrator::{
+    BenchService, BenchUpdateOrder, ContainerBehavior, Orchestrator, ReportedReplica,
+};
 
 /// What to measure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Part {
+pub enum ServiceScenario {
     /// Recovery after `docker kill`: the time until all replicas are healthy again.
     Kill,
     /// The same with a health check.
@@ -37,7 +39,7 @@ const FEW: u32 = 4;
 /// Replicas in the measurements of an update and a drain.
 pub(super) const SEVERAL: u32 = 10;
 
-impl Part {
+impl ServiceScenario {
     /// All measurements in the order of the table.
     pub const ALL: [Self; 8] = [
         Self::Kill,
@@ -51,7 +53,7 @@ impl Part {
     ];
 
     /// The row's title.
-    pub fn what(self, replicas: u32) -> String {
+    pub fn title(self, replicas: u32) -> String {
         match self {
             Self::Kill => format!("docker kill of 1 of {FEW}, until {FEW} are healthy"),
             Self::KillChecked => "the same, with a check every 1 s".to_owned(),
@@ -65,12 +67,12 @@ impl Part {
     }
 
     /// Why Swarm can't do this; none if it can.
-    pub(super) fn not_with_swarm(self) -> Option<&'static str> {
+    pub(super) fn swarm_limitation(self) -> Option<&'static str> {
         (self == Self::Drain).then_some("a drain needs a second engine")
     }
 
     /// The service to start with.
-    pub(super) fn service(self, replicas: u32) -> Service {
+    pub(super) fn service(self, replicas: u32) -> BenchService {
         let (replicas, checked) = match self {
             Self::Kill | Self::Rollback => (FEW, false),
             Self::KillChecked => (FEW, true),
@@ -79,68 +81,79 @@ impl Part {
             Self::Update | Self::UpdateStopFirst | Self::Drain => (SEVERAL, false),
         };
         let order = match self {
-            Self::UpdateStopFirst => Order::StopFirst,
-            _ => Order::StartFirst,
+            Self::UpdateStopFirst => BenchUpdateOrder::StopFirst,
+            _ => BenchUpdateOrder::StartFirst,
         };
-        Service { replicas, version: 1, does: Does::Run, checked, order }
+        BenchService { replicas, version: 1, behavior: ContainerBehavior::Run, checked, order }
     }
 }
 
 /// The result of one run.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(super) struct Measured {
+pub(super) struct ScenarioResult {
     pub(super) millis: f64,
     /// The fewest healthy replicas seen during the run, where this is relevant.
-    pub(super) least: Option<u32>,
+    pub(super) min_healthy: Option<u32>,
 }
 
 /// Takes one measurement and removes what it created.
 pub(super) async fn measure(
-    part: Part,
-    side: &impl Side,
+    part: ServiceScenario,
+    side: &impl Orchestrator,
     replicas: u32,
-) -> Result<Measured, BenchError> {
+) -> Result<ScenarioResult, BenchError> {
     side.remove().await?;
-    let measured = take(part, side, part.service(replicas)).await;
+    let measured = run_once(part, side, part.service(replicas)).await;
     side.remove().await.and(measured)
 }
 
-async fn take(part: Part, side: &impl Side, service: Service) -> Result<Measured, BenchError> {
+async fn run_once(
+    part: ServiceScenario,
+    side: &impl Orchestrator,
+    service: BenchService,
+) -> Result<ScenarioResult, BenchError> {
     let begin = Instant::now();
     let version = side.submit(service).await?;
     let wanted = service.replicas;
-    let copies = started(side, wanted).await?;
+    let copies = wait_until_healthy(side, wanted).await?;
     match part {
-        Part::Start | Part::StartChecked | Part::Drain => {
-            Ok(Measured { millis: millis(begin), least: None })
+        ServiceScenario::Start | ServiceScenario::StartChecked | ServiceScenario::Drain => {
+            Ok(ScenarioResult { millis: millis(begin), min_healthy: None })
         }
-        Part::Kill | Part::KillChecked => kill(side, wanted, &copies).await,
-        Part::Update | Part::UpdateStopFirst => {
-            trusted(side, version).await?;
+        ServiceScenario::Kill | ServiceScenario::KillChecked => kill(side, wanted, &copies).await,
+        ServiceScenario::Update | ServiceScenario::UpdateStopFirst => {
+            wait_until_stable(side, version).await?;
             update(side, service).await
         }
-        Part::Rollback => {
-            trusted(side, version).await?;
+        ServiceScenario::Rollback => {
+            wait_until_stable(side, version).await?;
             rollback(side, service).await
         }
     }
 }
 
 /// Waits until all replicas are healthy.
-pub(super) async fn started(side: &impl Side, wanted: u32) -> Result<Vec<Copy>, BenchError> {
-    until(side, "all replicas to start", |copies| ready(copies) == wanted).await
+pub(super) async fn wait_until_healthy(
+    side: &impl Orchestrator,
+    wanted: u32,
+) -> Result<Vec<ReportedReplica>, BenchError> {
+    poll_until(side, "all replicas to start", |copies| ready(copies) == wanted).await
 }
 
 /// Waits until a rollback would return to this version.
-async fn trusted(side: &impl Side, version: u64) -> Result<(), BenchError> {
+async fn wait_until_stable(side: &impl Orchestrator, version: u64) -> Result<(), BenchError> {
     let begin = Instant::now();
-    while !side.trusts(version).await? {
+    while !side.is_stable(version).await? {
         pause(begin, "the end of the first deployment").await?;
     }
     Ok(())
 }
 
-async fn kill(side: &impl Side, wanted: u32, copies: &[Copy]) -> Result<Measured, BenchError> {
+async fn kill(
+    side: &impl Orchestrator,
+    wanted: u32,
+    copies: &[ReportedReplica],
+) -> Result<ScenarioResult, BenchError> {
     let victim = copies.iter().find(|copy| copy.ready && copy.container.is_some());
     let Some((victim, container)) = victim.and_then(|it| it.container.as_ref().map(|c| (it, c)))
     else {
@@ -148,52 +161,55 @@ async fn kill(side: &impl Side, wanted: u32, copies: &[Copy]) -> Result<Measured
     };
     let begin = Instant::now();
     docker(&["kill", container]).await?;
-    until(side, "the restart of a killed replica", |copies| {
+    poll_until(side, "the restart of a killed replica", |copies| {
         copies.iter().filter(|copy| copy.ready && copy.run != victim.run).count() == wanted as usize
     })
     .await?;
-    Ok(Measured { millis: millis(begin), least: None })
+    Ok(ScenarioResult { millis: millis(begin), min_healthy: None })
 }
 
-async fn update(side: &impl Side, old: Service) -> Result<Measured, BenchError> {
+async fn update(side: &impl Orchestrator, old: BenchService) -> Result<ScenarioResult, BenchError> {
     let begin = Instant::now();
-    let version = side.submit(Service { version: old.version + 1, ..old }).await?;
+    let version = side.submit(BenchService { version: old.version + 1, ..old }).await?;
     let mut least = old.replicas;
-    until(side, "the end of an update", |copies| {
+    poll_until(side, "the end of an update", |copies| {
         least = least.min(ready(copies));
         all_of(copies, old.replicas, |of| of == version)
     })
     .await?;
-    Ok(Measured { millis: millis(begin), least: Some(least) })
+    Ok(ScenarioResult { millis: millis(begin), min_healthy: Some(least) })
 }
 
-async fn rollback(side: &impl Side, good: Service) -> Result<Measured, BenchError> {
+async fn rollback(
+    side: &impl Orchestrator,
+    good: BenchService,
+) -> Result<ScenarioResult, BenchError> {
     let begin = Instant::now();
-    let bad = Service { version: good.version + 1, does: Does::Fail, ..good };
+    let bad = BenchService { version: good.version + 1, behavior: ContainerBehavior::Fail, ..good };
     let bad = side.submit(bad).await?;
     let mut least = good.replicas;
     loop {
         // In this order, because the state seen after the start of the rollback counts.
-        let back = side.takes_back(bad).await?;
-        let copies = side.copies().await?;
+        let back = side.is_reverting(bad).await?;
+        let copies = side.replicas().await?;
         let healthy = copies.iter().filter(|copy| copy.ready && copy.version != bad).count();
         least = least.min(u32::try_from(healthy).unwrap_or(u32::MAX));
         if back && all_of(&copies, good.replicas, |of| of != bad) {
-            return Ok(Measured { millis: millis(begin), least: Some(least) });
+            return Ok(ScenarioResult { millis: millis(begin), min_healthy: Some(least) });
         }
         pause(begin, "the revert of a failed update").await?;
     }
 }
 
 /// Polls the replicas until a condition is met.
-async fn until(
-    side: &impl Side,
+async fn poll_until(
+    side: &impl Orchestrator,
     what: &str,
-    mut holds: impl FnMut(&[Copy]) -> bool,
-) -> Result<Vec<Copy>, BenchError> {
+    mut holds: impl FnMut(&[ReportedReplica]) -> bool,
+) -> Result<Vec<ReportedReplica>, BenchError> {
     let begin = Instant::now();
     loop {
-        let copies = side.copies().await?;
+        let copies = side.replicas().await?;
         if holds(&copies) {
             return Ok(copies);
         }
@@ -202,20 +218,20 @@ async fn until(
 }
 
 async fn pause(begin: Instant, what: &str) -> Result<(), BenchError> {
-    if begin.elapsed() > WAIT {
-        return Err(BenchError::Slow(what.to_owned(), WAIT.as_secs()));
+    if begin.elapsed() > WAIT_TIMEOUT {
+        return Err(BenchError::Timeout(what.to_owned(), WAIT_TIMEOUT.as_secs()));
     }
-    tokio::time::sleep(POLL).await;
+    tokio::time::sleep(POLL_INTERVAL).await;
     Ok(())
 }
 
 /// Number of healthy replicas.
-pub(super) fn ready(copies: &[Copy]) -> u32 {
+pub(super) fn ready(copies: &[ReportedReplica]) -> u32 {
     u32::try_from(copies.iter().filter(|copy| copy.ready).count()).unwrap_or(u32::MAX)
 }
 
 /// Whether exactly `count` replicas of the wanted versions are ready and no others run.
-pub(super) fn all_of(copies: &[Copy], count: u32, wanted: impl Fn(u64) -> bool) -> bool {
+pub(super) fn all_of(copies: &[ReportedReplica], count: u32, wanted: impl Fn(u64) -> bool) -> bool {
     let mut live = copies.iter().filter(|copy| !copy.ended);
     live.clone().count() == count as usize && live.all(|copy| copy.ready && wanted(copy.version))
 }

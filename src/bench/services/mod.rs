@@ -1,13 +1,14 @@
 //! `orch bench services`: starts, restarts, updates and reverts of services, alternating between
 //! orch and Docker Swarm on the same engine. Both use their defaults unless a row says otherwise.
 //!
-//! Start at `measure` for the measurements, at `sides` for what `orch` and `swarm` implement.
+//! Start at `measure` for the measurements, at `orchestrator` for the interface that `orch` and
+//! `swarm` implement.
 
 mod drain;
 mod measure;
 mod orch;
 mod report;
-mod sides;
+mod orchestrator;
 mod swarm;
 #[cfg(test)]
 mod tests;
@@ -19,14 +20,14 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::cluster::Api;
 use super::engine::docker;
 use super::error::BenchError;
-use super::facts::Facts;
+use super::machine_info::MachineInfo;
 use orch::Orch;
-use report::{Runs, row};
-use sides::Side;
-use swarm::{Membership, Swarm};
+use orchestrator::Orchestrator;
+use report::{ScenarioRuns, row};
+use swarm::{Swarm, SwarmMembership};
 
-pub use measure::Part;
-pub use report::{Report, Row};
+pub use measure::ServiceScenario;
+pub use report::{ServicesReport, ServicesRow};
 
 /// Options of the benchmark.
 #[derive(Debug, Clone)]
@@ -40,7 +41,7 @@ pub struct Options {
     /// How often to repeat each measurement.
     pub runs: u32,
     /// Measurements to take; all if empty.
-    pub only: Vec<Part>,
+    pub only: Vec<ServiceScenario>,
 }
 
 /// Runs the benchmark and removes what it created, also after SIGINT and SIGTERM. `say` reports the
@@ -48,12 +49,12 @@ pub struct Options {
 ///
 /// # Errors
 /// See [`BenchError`]. What only one system can't do is a note in its row.
-pub async fn run(options: &Options, say: &dyn Fn(&str)) -> Result<Report, BenchError> {
+pub async fn run(options: &Options, say: &dyn Fn(&str)) -> Result<ServicesReport, BenchError> {
     let engine = docker(&["version", "--format", "{{.Server.Version}}"]).await?;
-    let facts = Facts::read(engine);
+    let facts = MachineInfo::read(engine);
     let orch = Orch::new(&options.api, &options.image)?;
     let swarm = Swarm::new(&options.image)?;
-    let membership = Membership::take().await;
+    let membership = SwarmMembership::acquire().await;
     let outcome = tokio::select! {
         rows = rows(options, &orch, &swarm, &membership, say) => rows,
         () = interrupted() => Err(BenchError::Interrupted),
@@ -62,10 +63,10 @@ pub async fn run(options: &Options, say: &dyn Fn(&str)) -> Result<Report, BenchE
     if membership.refused().is_none() {
         gone.push(swarm.remove().await);
     }
-    gone.push(membership.give_back().await);
+    gone.push(membership.release().await);
     let rows = outcome?;
     gone.into_iter().collect::<Result<(), _>>()?;
-    Ok(Report { facts, rows })
+    Ok(ServicesReport { facts, rows })
 }
 
 async fn interrupted() {
@@ -83,36 +84,36 @@ async fn rows(
     options: &Options,
     orch: &Orch,
     swarm: &Swarm,
-    membership: &Membership,
+    membership: &SwarmMembership,
     say: &dyn Fn(&str),
-) -> Result<Vec<Row>, BenchError> {
-    let parts: Vec<Part> = Part::ALL
+) -> Result<Vec<ServicesRow>, BenchError> {
+    let parts: Vec<ServiceScenario> = ServiceScenario::ALL
         .into_iter()
         .filter(|part| options.only.is_empty() || options.only.contains(part))
         .collect();
-    let mut runs: BTreeMap<Part, (Runs, Runs)> = BTreeMap::new();
+    let mut runs: BTreeMap<ServiceScenario, (ScenarioRuns, ScenarioRuns)> = BTreeMap::new();
     for round in 1..=options.runs.max(1) {
         for &part in &parts {
             let (of_swarm, of_orch) = runs.entry(part).or_default();
-            if let Some(why) = part.not_with_swarm().or(membership.refused()) {
+            if let Some(why) = part.swarm_limitation().or(membership.refused()) {
                 of_swarm.stopped.get_or_insert_with(|| why.to_owned());
             }
             if of_swarm.stopped.is_none() {
-                say(&format!("run {round}: {}, Swarm", part.what(options.replicas)));
-                of_swarm.take(measure::measure(part, swarm, options.replicas).await)?;
+                say(&format!("run {round}: {}, Swarm", part.title(options.replicas)));
+                of_swarm.record(measure::measure(part, swarm, options.replicas).await)?;
             }
             if of_orch.stopped.is_none() {
-                say(&format!("run {round}: {}, orch", part.what(options.replicas)));
+                say(&format!("run {round}: {}, orch", part.title(options.replicas)));
                 let measured = match part {
-                    Part::Drain => drain::measure(orch).await,
+                    ServiceScenario::Drain => drain::measure(orch).await,
                     _ => measure::measure(part, orch, options.replicas).await,
                 };
-                of_orch.take(measured)?;
+                of_orch.record(measured)?;
             }
         }
     }
     Ok(runs
         .iter()
-        .map(|(part, (swarm, orch))| row(part.what(options.replicas), swarm, orch))
+        .map(|(part, (swarm, orch))| row(part.title(options.replicas), swarm, orch))
         .collect())
 }

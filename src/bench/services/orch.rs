@@ -4,15 +4,15 @@ use std::sync::Mutex;
 
 use serde_json::{Value, json};
 
-use super::super::cluster::{Api, Cluster};
+use super::super::cluster::{Api, ClusterClient};
 use super::super::error::BenchError;
-use super::sides::{Copy, Order, Service, Side};
+use super::orchestrator::{BenchService, BenchUpdateOrder, Orchestrator, ReportedReplica};
 use crate::view::allocation::AllocationRow;
 
 pub(super) const JOB: &str = "bench-services";
 
 pub(super) struct Orch {
-    pub(super) cluster: Cluster,
+    pub(super) cluster: ClusterClient,
     image: String,
     /// The drained node, which must be made eligible again in any case.
     drained: Mutex<Option<String>>,
@@ -20,10 +20,14 @@ pub(super) struct Orch {
 
 impl Orch {
     pub(super) fn new(api: &Api, image: &str) -> Result<Self, BenchError> {
-        Ok(Self { cluster: Cluster::new(api)?, image: image.to_owned(), drained: Mutex::default() })
+        Ok(Self {
+            cluster: ClusterClient::new(api)?,
+            image: image.to_owned(),
+            drained: Mutex::default(),
+        })
     }
 
-    pub(super) fn will_drain(&self, node: &str) {
+    pub(super) fn record_drain(&self, node: &str) {
         if let Ok(mut drained) = self.drained.lock() {
             *drained = Some(node.to_owned());
         }
@@ -38,12 +42,12 @@ impl Orch {
         }
     }
 
-    fn file(&self, service: Service) -> Value {
+    fn file(&self, service: BenchService) -> Value {
         let mut file = json!({
             "job": JOB,
             "replicas": service.replicas,
             "image": self.image,
-            "command": service.does.command(),
+            "command": service.behavior.command(),
             "environment": { "BENCH_VERSION": service.version.to_string() },
             // The replicas ignore SIGTERM, and the stop timeout should not be measured.
             "stop_signal": "SIGKILL",
@@ -54,29 +58,29 @@ impl Orch {
                 let check = json!({ "command": ["true"], "interval": "1s" });
                 fields.insert("healthcheck".to_owned(), check);
             }
-            if service.order == Order::StopFirst {
-                fields.insert("update".to_owned(), json!({ "order": service.order.word() }));
+            if service.order == BenchUpdateOrder::StopFirst {
+                fields.insert("update".to_owned(), json!({ "order": service.order.as_str() }));
             }
         }
         file
     }
 }
 
-impl Side for Orch {
-    async fn submit(&self, service: Service) -> Result<u64, BenchError> {
+impl Orchestrator for Orch {
+    async fn submit(&self, service: BenchService) -> Result<u64, BenchError> {
         self.cluster.submit(&self.file(service)).await
     }
 
-    async fn copies(&self) -> Result<Vec<Copy>, BenchError> {
-        Ok(self.cluster.copies(JOB).await?.into_iter().map(copy).collect())
+    async fn replicas(&self) -> Result<Vec<ReportedReplica>, BenchError> {
+        Ok(self.cluster.replicas(JOB).await?.into_iter().map(to_replica).collect())
     }
 
-    async fn trusts(&self, version: u64) -> Result<bool, BenchError> {
+    async fn is_stable(&self, version: u64) -> Result<bool, BenchError> {
         let deployments = self.cluster.deployments(JOB).await?;
         Ok(deployments.iter().any(|known| known.version == version && known.status == "successful"))
     }
 
-    async fn takes_back(&self, version: u64) -> Result<bool, BenchError> {
+    async fn is_reverting(&self, version: u64) -> Result<bool, BenchError> {
         let deployments = self.cluster.deployments(JOB).await?;
         Ok(deployments.iter().any(|known| known.version == version && known.reverted_by.is_some()))
     }
@@ -86,9 +90,9 @@ impl Side for Orch {
     }
 }
 
-pub(super) fn copy(row: AllocationRow) -> Copy {
+pub(super) fn to_replica(row: AllocationRow) -> ReportedReplica {
     let started = row.started_at.map(|at| format!("{at:?}")).unwrap_or_default();
-    Copy {
+    ReportedReplica {
         // A restart on the same node keeps the allocation's id.
         run: format!(
             "{}/{}/{started}",

@@ -2,23 +2,23 @@
 
 use serde::Serialize;
 
-use super::measure::Measured;
+use super::measure::ScenarioResult;
 use crate::bench::Spread;
 use crate::bench::error::BenchError;
-use crate::bench::facts::Facts;
+use crate::bench::machine_info::MachineInfo;
 
 /// The results of the benchmark.
 #[derive(Debug, Clone, Serialize)]
-pub struct Report {
+pub struct ServicesReport {
     /// The machine.
-    pub facts: Facts,
-    /// In the order of [`Part`].
-    pub rows: Vec<Row>,
+    pub facts: MachineInfo,
+    /// In the order of [`ServiceScenario`].
+    pub rows: Vec<ServicesRow>,
 }
 
 /// The result of a measurement.
 #[derive(Debug, Clone, Serialize)]
-pub struct Row {
+pub struct ServicesRow {
     /// What was measured.
     pub what: String,
     /// Time with Swarm in milliseconds; none if not measured.
@@ -37,18 +37,21 @@ pub struct Row {
 
 /// The runs of one system: one value per run, or the reason why some are missing.
 #[derive(Debug, Default)]
-pub(super) struct Runs {
+pub(super) struct ScenarioRuns {
     pub(super) millis: Vec<f64>,
-    pub(super) least: Option<u32>,
+    pub(super) min_healthy: Option<u32>,
     pub(super) stopped: Option<String>,
 }
 
-impl Runs {
-    pub(super) fn take(&mut self, outcome: Result<Measured, BenchError>) -> Result<(), BenchError> {
+impl ScenarioRuns {
+    pub(super) fn record(
+        &mut self,
+        outcome: Result<ScenarioResult, BenchError>,
+    ) -> Result<(), BenchError> {
         match outcome {
             Ok(measured) => {
                 self.millis.push(measured.millis);
-                self.least = match (self.least, measured.least) {
+                self.min_healthy = match (self.min_healthy, measured.min_healthy) {
                     (Some(a), Some(b)) => Some(a.min(b)),
                     (a, b) => a.or(b),
                 };
@@ -64,18 +67,19 @@ impl Runs {
     }
 }
 
-pub(super) fn row(what: String, swarm: &Runs, orch: &Runs) -> Row {
+pub(super) fn row(what: String, swarm: &ScenarioRuns, orch: &ScenarioRuns) -> ServicesRow {
     let (swarm_ms, orch_ms) = (swarm.spread(), orch.spread());
     let ratio = swarm_ms.zip(orch_ms).map(|(swarm, orch)| orch.median / swarm.median);
-    let reason = |runs: &Runs, name| runs.stopped.as_ref().map(|why| format!("{name}: {why}"));
+    let reason =
+        |runs: &ScenarioRuns, name| runs.stopped.as_ref().map(|why| format!("{name}: {why}"));
     let note = [reason(swarm, "Swarm"), reason(orch, "orch")];
-    Row {
+    ServicesRow {
         what,
         swarm_ms,
         orch_ms,
         ratio,
-        swarm_least: swarm.least,
-        orch_least: orch.least,
+        swarm_least: swarm.min_healthy,
+        orch_least: orch.min_healthy,
         note: note.into_iter().flatten().collect::<Vec<_>>().join("; "),
     }
 }

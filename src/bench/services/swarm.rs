@@ -4,10 +4,10 @@ use std::time::Instant;
 
 use serde::Deserialize;
 
-use super::super::cluster::{POLL, WAIT};
-use super::super::engine::{Socket, docker};
+use super::super::cluster::{POLL_INTERVAL, WAIT_TIMEOUT};
+use super::super::engine::{EngineClient, docker};
 use super::super::error::BenchError;
-use super::sides::{Copy, Service, Side};
+use super::orchestrator::{BenchService, Orchestrator, ReportedReplica};
 
 const SERVICE: &str = "orch-bench-services";
 const VERSION: &str = "BENCH_VERSION";
@@ -16,11 +16,11 @@ const GATEWAY: &str = "docker_gwbridge";
 
 /// Whether this engine is in a swarm.
 #[derive(Debug)]
-pub(super) enum Membership {
+pub(super) enum SwarmMembership {
     /// It was in a swarm before.
-    Found,
+    Existing,
     /// The benchmark created the swarm and removes it at the end.
-    Made {
+    Created {
         /// Whether the network existed before.
         had_gateway: bool,
     },
@@ -28,24 +28,24 @@ pub(super) enum Membership {
     Refused(String),
 }
 
-impl Membership {
+impl SwarmMembership {
     /// Uses the engine's swarm, or creates one with only this engine.
-    pub(super) async fn take() -> Self {
-        match Self::try_take().await {
+    pub(super) async fn acquire() -> Self {
+        match Self::try_acquire().await {
             Ok(membership) => membership,
             Err(error) => Self::Refused(error.to_string()),
         }
     }
 
-    async fn try_take() -> Result<Self, BenchError> {
+    async fn try_acquire() -> Result<Self, BenchError> {
         let format = "{{.Swarm.LocalNodeState}} {{.Swarm.ControlAvailable}}";
         match docker(&["info", "--format", format]).await?.as_str() {
-            "active true" => Ok(Self::Found),
+            "active true" => Ok(Self::Existing),
             "inactive false" => {
                 let had_gateway = docker(&["network", "inspect", GATEWAY]).await.is_ok();
                 // Listens on loopback, so that no other engine can join.
                 docker(&["swarm", "init", "--advertise-addr", "127.0.0.1"]).await?;
-                Ok(Self::Made { had_gateway })
+                Ok(Self::Created { had_gateway })
             }
             state => Ok(Self::Refused(format!("this engine is not a swarm manager: {state}"))),
         }
@@ -54,13 +54,13 @@ impl Membership {
     pub(super) fn refused(&self) -> Option<&str> {
         match self {
             Self::Refused(why) => Some(why),
-            Self::Found | Self::Made { .. } => None,
+            Self::Existing | Self::Created { .. } => None,
         }
     }
 
     /// Leaves the swarm if the benchmark created it.
-    pub(super) async fn give_back(self) -> Result<(), BenchError> {
-        let Self::Made { had_gateway } = self else { return Ok(()) };
+    pub(super) async fn release(self) -> Result<(), BenchError> {
+        let Self::Created { had_gateway } = self else { return Ok(()) };
         docker(&["swarm", "leave", "--force"]).await?;
         if !had_gateway {
             docker(&["network", "rm", GATEWAY]).await?;
@@ -70,45 +70,52 @@ impl Membership {
 }
 
 pub(super) struct Swarm {
-    socket: Socket,
+    socket: EngineClient,
     image: String,
 }
 
 impl Swarm {
     pub(super) fn new(image: &str) -> Result<Self, BenchError> {
-        Ok(Self { socket: Socket::new()?, image: image.to_owned() })
+        Ok(Self { socket: EngineClient::new()?, image: image.to_owned() })
     }
 
-    fn create(&self, service: Service) -> Vec<String> {
-        let order = service.order.word();
-        let mut args = words(&["service", "create", "--detach", "--quiet", "--no-resolve-image"]);
-        args.extend(words(&["--name", SERVICE, "--stop-signal", "SIGKILL"]));
-        args.extend(words(&["--limit-memory", "8m", "--reserve-memory", "8m"]));
-        args.extend(words(&["--reserve-cpu", "0.02"]));
-        args.extend(words(&["--update-parallelism", "1", "--update-order", order]));
+    fn create(&self, service: BenchService) -> Vec<String> {
+        let order = service.order.as_str();
+        let mut args =
+            to_strings(&["service", "create", "--detach", "--quiet", "--no-resolve-image"]);
+        args.extend(to_strings(&["--name", SERVICE, "--stop-signal", "SIGKILL"]));
+        args.extend(to_strings(&["--limit-memory", "8m", "--reserve-memory", "8m"]));
+        args.extend(to_strings(&["--reserve-cpu", "0.02"]));
+        args.extend(to_strings(&["--update-parallelism", "1", "--update-order", order]));
         // Rolls back a failed update, as orch does by default; Swarm only pauses it.
-        args.extend(words(&["--update-failure-action", "rollback", "--rollback-order", order]));
+        args.extend(to_strings(&[
+            "--update-failure-action",
+            "rollback",
+            "--rollback-order",
+            order,
+        ]));
         if service.checked {
-            args.extend(words(&["--health-cmd", "true", "--health-interval", "1s"]));
+            args.extend(to_strings(&["--health-cmd", "true", "--health-interval", "1s"]));
         }
         args.extend(["--replicas".to_owned(), service.replicas.to_string()]);
         args.extend(["--env".to_owned(), format!("{VERSION}={}", service.version)]);
         args.push(self.image.clone());
-        args.extend(words(service.does.command()));
+        args.extend(to_strings(service.behavior.command()));
         args
     }
 
-    fn update(service: Service) -> Vec<String> {
-        let mut args = words(&["service", "update", "--detach", "--quiet", "--no-resolve-image"]);
+    fn update(service: BenchService) -> Vec<String> {
+        let mut args =
+            to_strings(&["service", "update", "--detach", "--quiet", "--no-resolve-image"]);
         args.extend(["--env-add".to_owned(), format!("{VERSION}={}", service.version)]);
-        args.extend(["--args".to_owned(), service.does.command().join(" ")]);
+        args.extend(["--args".to_owned(), service.behavior.command().join(" ")]);
         args.push(SERVICE.to_owned());
         args
     }
 }
 
-impl Side for Swarm {
-    async fn submit(&self, service: Service) -> Result<u64, BenchError> {
+impl Orchestrator for Swarm {
+    async fn submit(&self, service: BenchService) -> Result<u64, BenchError> {
         let args = match service.version {
             1 => self.create(service),
             _ => Self::update(service),
@@ -117,19 +124,19 @@ impl Side for Swarm {
         Ok(service.version.into())
     }
 
-    async fn copies(&self) -> Result<Vec<Copy>, BenchError> {
-        let tasks: Vec<Task> = self.socket.list("/tasks", ("service", SERVICE)).await?;
-        Ok(tasks.into_iter().map(copy).collect())
+    async fn replicas(&self) -> Result<Vec<ReportedReplica>, BenchError> {
+        let tasks: Vec<SwarmTask> = self.socket.list("/tasks", ("service", SERVICE)).await?;
+        Ok(tasks.into_iter().map(to_replica).collect())
     }
 
     /// Swarm always rolls back to the previous version.
-    async fn trusts(&self, _version: u64) -> Result<bool, BenchError> {
+    async fn is_stable(&self, _version: u64) -> Result<bool, BenchError> {
         Ok(true)
     }
 
-    async fn takes_back(&self, _version: u64) -> Result<bool, BenchError> {
-        let known: Vec<Known> = self.socket.list("/services", ("name", SERVICE)).await?;
-        Ok(known.iter().any(Known::takes_back))
+    async fn is_reverting(&self, _version: u64) -> Result<bool, BenchError> {
+        let known: Vec<SwarmService> = self.socket.list("/services", ("name", SERVICE)).await?;
+        Ok(known.iter().any(SwarmService::is_reverting))
     }
 
     async fn remove(&self) -> Result<(), BenchError> {
@@ -145,32 +152,35 @@ impl Side for Swarm {
             if left.is_empty() {
                 return Ok(());
             }
-            if begin.elapsed() > WAIT {
-                return Err(BenchError::Slow(format!("{SERVICE} to be removed"), WAIT.as_secs()));
+            if begin.elapsed() > WAIT_TIMEOUT {
+                return Err(BenchError::Timeout(
+                    format!("{SERVICE} to be removed"),
+                    WAIT_TIMEOUT.as_secs(),
+                ));
             }
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }
 
-fn words(args: &[&str]) -> Vec<String> {
+fn to_strings(args: &[&str]) -> Vec<String> {
     args.iter().map(|&arg| arg.to_owned()).collect()
 }
 
 /// The required fields of a task.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Task {
+pub(super) struct SwarmTask {
     #[serde(rename = "ID")]
     id: String,
-    spec: TaskSpec,
+    spec: SwarmTaskSpec,
     status: TaskStatus,
     desired_state: String,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct TaskSpec {
+struct SwarmTaskSpec {
     container_spec: ContainerSpec,
 }
 
@@ -196,13 +206,13 @@ struct ContainerStatus {
 }
 
 /// With a health check, Swarm reports a task as running only once it is healthy.
-pub(super) fn copy(task: Task) -> Copy {
+pub(super) fn to_replica(task: SwarmTask) -> ReportedReplica {
     let prefix = format!("{VERSION}=");
     let env = task.spec.container_spec.env;
     let version = env.iter().find_map(|pair| pair.strip_prefix(&prefix)?.parse().ok());
     let container = task.status.container_status.container;
     let state = task.status.state.as_str();
-    Copy {
+    ReportedReplica {
         run: task.id,
         container: (!container.is_empty()).then_some(container),
         version: version.unwrap_or_default(),
@@ -217,7 +227,7 @@ pub(super) fn copy(task: Task) -> Copy {
 /// The required fields of a service.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Known {
+pub(super) struct SwarmService {
     /// Missing before the first update; without a state until Swarm has processed it.
     #[serde(default)]
     update_status: UpdateStatus,
@@ -229,8 +239,8 @@ struct UpdateStatus {
     state: String,
 }
 
-impl Known {
-    pub(super) fn takes_back(&self) -> bool {
+impl SwarmService {
+    pub(super) fn is_reverting(&self) -> bool {
         self.update_status.state.starts_with("rollback_")
     }
 }

@@ -2,18 +2,18 @@
 
 use serde_json::json;
 
-use super::measure::{Measured, all_of, ready};
-use super::report::{Runs, row};
-use super::sides::Copy;
+use super::measure::{ScenarioResult, all_of, ready};
+use super::orchestrator::ReportedReplica;
+use super::report::{ScenarioRuns, row};
 use super::{BenchError, drain, swarm};
 use crate::view::allocation::AllocationRow;
 use crate::view::node::NodeRow;
 
-fn a_copy(version: u64, ready: bool, ended: bool) -> Copy {
-    Copy { run: String::new(), container: None, version, ready, ended }
+fn a_copy(version: u64, ready: bool, ended: bool) -> ReportedReplica {
+    ReportedReplica { run: String::new(), container: None, version, ready, ended }
 }
 
-/// As an engine of API 1.41 tells it, shortened.
+/// As an engine of API 1.41 reports it, shortened.
 fn a_task(state: &str, desired: &str) -> serde_json::Value {
     json!({
         "ID": "0kzzo1i0y4jz6027t0k7aezc7",
@@ -37,14 +37,14 @@ fn a_task(state: &str, desired: &str) -> serde_json::Value {
     })
 }
 
-fn copy_of(task: serde_json::Value) -> Copy {
-    swarm::copy(serde_json::from_value(task).unwrap())
+fn copy_of(task: serde_json::Value) -> ReportedReplica {
+    swarm::to_replica(serde_json::from_value(task).unwrap())
 }
 
 #[test]
 fn a_task_of_swarm_is_a_copy() {
     let copy = copy_of(a_task("running", "running"));
-    let wanted = Copy {
+    let wanted = ReportedReplica {
         run: "0kzzo1i0y4jz6027t0k7aezc7".into(),
         container: Some("e5d62702a1b4".into()),
         version: 2,
@@ -74,7 +74,7 @@ fn a_task_without_a_container_yet_has_none() {
 #[test]
 fn swarm_says_when_it_goes_back() {
     let takes_back = |known: serde_json::Value| {
-        serde_json::from_value::<swarm::Known>(known).unwrap().takes_back()
+        serde_json::from_value::<swarm::SwarmService>(known).unwrap().is_reverting()
     };
     assert!(!takes_back(json!({ "ID": "x" })));
     assert!(!takes_back(json!({ "UpdateStatus": {} })));
@@ -96,16 +96,16 @@ fn an_update_is_over_when_nothing_else_lives() {
     assert_eq!(ready(&copies), 2);
 }
 
-fn measured(millis: f64, least: Option<u32>) -> Result<Measured, BenchError> {
-    Ok(Measured { millis, least })
+fn measured(millis: f64, least: Option<u32>) -> Result<ScenarioResult, BenchError> {
+    Ok(ScenarioResult { millis, min_healthy: least })
 }
 
 #[test]
 fn a_row_has_both_sides() {
-    let (mut swarm, mut orch) = (Runs::default(), Runs::default());
+    let (mut swarm, mut orch) = (ScenarioRuns::default(), ScenarioRuns::default());
     for (millis, least) in [(400.0, 4), (200.0, 3), (300.0, 4)] {
-        swarm.take(measured(millis, Some(least))).unwrap();
-        orch.take(measured(millis / 2.0, Some(4))).unwrap();
+        swarm.record(measured(millis, Some(least))).unwrap();
+        orch.record(measured(millis / 2.0, Some(4))).unwrap();
     }
     let row = row("a thing".to_owned(), &swarm, &orch);
     let spread = row.swarm_ms.unwrap();
@@ -117,15 +117,15 @@ fn a_row_has_both_sides() {
 
 #[test]
 fn what_can_not_be_measured_has_a_reason_and_no_figure() {
-    let (mut swarm, mut orch) = (Runs::default(), Runs::default());
-    swarm.take(measured(1.0, None)).unwrap();
-    swarm.take(Err(BenchError::Slow("the end".to_owned(), 5))).unwrap();
-    orch.take(measured(1.0, None)).unwrap();
+    let (mut swarm, mut orch) = (ScenarioRuns::default(), ScenarioRuns::default());
+    swarm.record(measured(1.0, None)).unwrap();
+    swarm.record(Err(BenchError::Timeout("the end".to_owned(), 5))).unwrap();
+    orch.record(measured(1.0, None)).unwrap();
     let row = row("a thing".to_owned(), &swarm, &orch);
     assert_eq!((row.swarm_ms, row.ratio), (None, None));
     assert!(row.orch_ms.is_some());
     assert_eq!(row.note, "Swarm: timed out after 5 s waiting for the end");
-    let stopped = orch.take(Err(BenchError::Interrupted));
+    let stopped = orch.record(Err(BenchError::Interrupted));
     assert!(matches!(stopped, Err(BenchError::Interrupted)), "Ctrl-C ends all of it");
 }
 

@@ -36,7 +36,7 @@ pub enum ZkError {
         /// The error.
         error: ClientError,
     },
-    /// By the user.
+    /// The user interrupted the benchmark.
     #[error("interrupted; the znodes that the benchmark had created were removed")]
     Interrupted,
     /// A task ended early.

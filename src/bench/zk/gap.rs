@@ -8,24 +8,24 @@ use std::time::{Duration, Instant};
 use serde::Serialize;
 use tokio::task::JoinSet;
 
-use super::{Options, Target, ZkError};
-use crate::bench::facts::Facts;
+use super::{BenchTarget, Options, ZkError};
+use crate::bench::machine_info::MachineInfo;
 use crate::jute::{Acl, ErrorCode};
-use crate::zookeeper::client::{self, Client, ClientError, Event, Events, Mode};
+use crate::zookeeper::client::{self, Client, ClientError, Event, Events, ZnodeMode};
 
 /// The requested session timeout. A client leaves a server after two thirds of it without an
 /// answer.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(6);
 /// Time between two attempts to connect.
-const PAUSE: Duration = Duration::from_millis(5);
+const CONNECT_RETRY_DELAY: Duration = Duration::from_millis(5);
 /// How long to try before the measurement fails.
-const GIVE_UP: Duration = Duration::from_secs(120);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The results of the measurement.
 #[derive(Debug, Clone, Serialize)]
 pub struct GapReport {
     /// The client machine.
-    pub facts: Facts,
+    pub facts: MachineInfo,
     /// One row per target.
     pub rows: Vec<GapRow>,
 }
@@ -60,7 +60,7 @@ pub struct GapRow {
 /// # Errors
 /// See [`ZkError`].
 pub async fn gap(options: &Options, say: &dyn Fn(&str)) -> Result<GapReport, ZkError> {
-    let facts = Facts::read(String::new());
+    let facts = MachineInfo::read(String::new());
     let mut rows = Vec::new();
     for target in &options.targets {
         let seconds = options.run.as_secs_f64();
@@ -70,11 +70,11 @@ pub async fn gap(options: &Options, say: &dyn Fn(&str)) -> Result<GapReport, ZkE
     Ok(GapReport { facts, rows })
 }
 
-async fn measure(target: &Target, options: &Options) -> Result<GapRow, ZkError> {
+async fn measure(target: &BenchTarget, options: &Options) -> Result<GapRow, ZkError> {
     let failed = |error| ZkError::Client { label: target.label.clone(), error };
     let top = format!("/orch-bench-{:016x}", crate::clock::random());
     let (client, _) = connect(target, 0).await.map_err(failed)?;
-    client.create(&top, b"", vec![Acl::open()], Mode::Persistent).await.map_err(failed)?;
+    client.create(&top, b"", vec![Acl::open()], ZnodeMode::Persistent).await.map_err(failed)?;
     let outcome = tokio::select! {
         row = write(target, options, &client, &top) => row,
         _ = tokio::signal::ctrl_c() => Err(ZkError::Interrupted),
@@ -84,7 +84,7 @@ async fn measure(target: &Target, options: &Options) -> Result<GapRow, ZkError> 
 }
 
 async fn write(
-    target: &Target,
+    target: &BenchTarget,
     options: &Options,
     client: &Client,
     top: &str,
@@ -93,13 +93,13 @@ async fn write(
     let mut writers = Vec::new();
     for number in 0..options.connections {
         let path = format!("{top}/w{number}");
-        let created = client.create(&path, b"", vec![Acl::open()], Mode::Persistent).await;
+        let created = client.create(&path, b"", vec![Acl::open()], ZnodeMode::Persistent).await;
         created.map_err(failed)?;
         let (client, events) = connect(target, number).await.map_err(failed)?;
         let (target, value) = (target.clone(), vec![0x5a; options.value_bytes]);
-        writers.push(Writer { target, number, client, events, path, value });
+        writers.push(GapWriter { target, number, client, events, path, value });
     }
-    let acks = Arc::new(Acks::new());
+    let acks = Arc::new(AckStats::new());
     let until = Instant::now() + options.run;
     let mut tasks = JoinSet::new();
     for writer in writers {
@@ -127,21 +127,21 @@ async fn remove(client: &Client, top: &str, writers: usize) -> Result<(), Client
 }
 
 /// Connects to a different server first for each `number`, so that the clients are spread.
-async fn connect(target: &Target, number: usize) -> Result<(Client, Events), ClientError> {
+async fn connect(target: &BenchTarget, number: usize) -> Result<(Client, Events), ClientError> {
     let mut ensemble = target.ensemble.clone();
     let servers = ensemble.servers.len();
     ensemble.servers.rotate_left(number % servers);
     let options = client::Options {
         timeout: SESSION_TIMEOUT,
-        give_up: GIVE_UP,
-        pause: PAUSE,
+        connect_timeout: RETRY_TIMEOUT,
+        retry_delay: CONNECT_RETRY_DELAY,
         ..client::Options::default()
     };
     Client::connect(&ensemble, options).await
 }
 
 /// Times of acknowledged writes of all clients.
-struct Acks {
+struct AckStats {
     began: Instant,
     /// Time of the latest one, in microseconds since `began`.
     latest: AtomicU64,
@@ -154,7 +154,7 @@ struct Acks {
     longest_of_one: AtomicU64,
 }
 
-impl Acks {
+impl AckStats {
     fn new() -> Self {
         Self {
             began: Instant::now(),
@@ -173,7 +173,7 @@ impl Acks {
     }
 
     /// Records the end of a gap: a write, or the end of the measurement.
-    fn ended(&self, now: u64) {
+    fn record_gap(&self, now: u64) {
         let before = self.latest.fetch_max(now, Ordering::Relaxed);
         let gap = now.saturating_sub(before);
         let mut longest = self.longest.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
@@ -182,7 +182,7 @@ impl Acks {
         }
     }
 
-    fn row(&self, target: &Target, writers: usize) -> GapRow {
+    fn row(&self, target: &BenchTarget, writers: usize) -> GapRow {
         let millis = |micros: u64| micros as f64 / 1000.0;
         let longest = *self.longest.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
         GapRow {
@@ -200,8 +200,8 @@ impl Acks {
     }
 }
 
-struct Writer {
-    target: Target,
+struct GapWriter {
+    target: BenchTarget,
     number: usize,
     client: Client,
     events: Events,
@@ -209,8 +209,8 @@ struct Writer {
     value: Vec<u8>,
 }
 
-impl Writer {
-    async fn write(mut self, acks: Arc<Acks>, until: Instant) -> Result<(), ClientError> {
+impl GapWriter {
+    async fn write(mut self, acks: Arc<AckStats>, until: Instant) -> Result<(), ClientError> {
         let mut latest = acks.now();
         while Instant::now() < until {
             let written = self.client.set_data(&self.path, &self.value, -1).await;
@@ -218,7 +218,7 @@ impl Writer {
             match written {
                 Ok(_) => {
                     acks.writes.fetch_add(1, Ordering::Relaxed);
-                    acks.ended(now);
+                    acks.record_gap(now);
                     let gap = now.saturating_sub(latest);
                     acks.longest_of_one.fetch_max(gap, Ordering::Relaxed);
                     latest = now;
@@ -241,7 +241,7 @@ impl Writer {
         // A client still waiting at the end counts with its waiting time.
         let now = acks.now();
         acks.longest_of_one.fetch_max(now.saturating_sub(latest), Ordering::Relaxed);
-        acks.ended(now);
+        acks.record_gap(now);
         self.client.close().await.or(Ok(()))
     }
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use serde::Serialize;
 use tokio::task::JoinSet;
 
-use super::tree::{Paths, Tree};
+use super::tree::{BenchTree, ConnectionPaths};
 use super::{Options, ZkError};
 use crate::jute::reply::ReplyHeader;
 use crate::jute::request::{ConnectRequest, CreateRequest, SetDataRequest, WatchRequest};
@@ -17,9 +17,9 @@ use crate::net::OsNet;
 use crate::zookeeper::client::{ClientError, Wire, WireError};
 
 /// Timeout for opening a session.
-const HANDSHAKE: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for the last replies of a run.
-const REPLIES: Duration = Duration::from_secs(60);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
 const SESSION_TIMEOUT_MS: i32 = 30_000;
 /// A step without a common factor with the number of znodes, so that all are visited.
 const STEP: usize = 7919;
@@ -80,7 +80,7 @@ impl fmt::Display for Workload {
 
 /// The result of one run.
 #[derive(Debug)]
-pub(super) struct Measured {
+pub(super) struct WorkloadResult {
     /// Duration in seconds.
     pub(super) seconds: f64,
     /// Time from request to reply in microseconds, sorted.
@@ -89,16 +89,17 @@ pub(super) struct Measured {
 
 /// Runs `workload` once, and records created znodes in `tree`.
 pub(super) async fn run(
-    tree: &mut Tree,
+    tree: &mut BenchTree,
     options: &Options,
     workload: Workload,
-) -> Result<Measured, ZkError> {
+) -> Result<WorkloadResult, ZkError> {
     // A single client measures each server in turn, because the result depends on the server.
     let turns = if workload.is_alone() { tree.target.ensemble.servers.len() } else { 1 };
-    let mut measured = Measured { seconds: 0.0, took_us: Vec::new() };
+    let mut measured = WorkloadResult { seconds: 0.0, took_us: Vec::new() };
     for first in 0..turns {
         let length = options.run / u32::try_from(turns).unwrap_or(u32::MAX);
-        let Measured { seconds, took_us } = turn(tree, options, workload, first, length).await?;
+        let WorkloadResult { seconds, took_us } =
+            run_phase(tree, options, workload, first, length).await?;
         measured.seconds += seconds;
         measured.took_us.extend(took_us);
     }
@@ -106,24 +107,23 @@ pub(super) async fn run(
     Ok(measured)
 }
 
-/// Runs all or a part of the time; the first connection is to the server `first`.
-async fn turn(
-    tree: &mut Tree,
+/// Runs the workload for `length`, all or a part of a run; the first connection is to the server
+/// `first`.
+async fn run_phase(
+    tree: &mut BenchTree,
     options: &Options,
     workload: Workload,
     first: usize,
     length: Duration,
-) -> Result<Measured, ZkError> {
-    let (connections, outstanding) = match workload.is_alone() {
-        true => (1, 1),
-        false => (options.connections, options.outstanding),
-    };
+) -> Result<WorkloadResult, ZkError> {
+    let (connections, outstanding) =
+        if workload.is_alone() { (1, 1) } else { (options.connections, options.outstanding) };
     let mut ready = Vec::new();
     for number in 0..connections {
         let servers = &tree.target.ensemble.servers;
         let server = servers[(first + number) % servers.len()].clone();
         let paths = tree.paths(number);
-        ready.push(Connection::open(&tree.target.label, server, paths, workload).await?);
+        ready.push(LoadConnection::open(&tree.target.label, server, paths, workload).await?);
     }
     let began = Instant::now();
     let until = began + length;
@@ -135,8 +135,8 @@ async fn turn(
     let mut took_us = Vec::new();
     let mut failed = None;
     while let Some(ended) = tasks.join_next().await {
-        let (number, Driven { created, outcome }) = ended?;
-        tree.made(number, created);
+        let (number, ConnectionResult { created, outcome }) = ended?;
+        tree.record_created(number, created);
         match outcome {
             Ok(took) => took_us.extend(took),
             Err(error) => failed = Some(error),
@@ -146,31 +146,31 @@ async fn turn(
     if let Some(error) = failed {
         return Err(error);
     }
-    Ok(Measured { seconds, took_us })
+    Ok(WorkloadResult { seconds, took_us })
 }
 
 /// A connection with its own session.
-struct Connection {
+struct LoadConnection {
     label: String,
     server: String,
     workload: Workload,
-    paths: Paths,
+    paths: ConnectionPaths,
     wire: Wire,
     next: usize,
     /// Number of znodes it has requested to create.
     created: usize,
 }
 
-struct Driven {
+struct ConnectionResult {
     created: usize,
     outcome: Result<Vec<u32>, ZkError>,
 }
 
-impl Connection {
+impl LoadConnection {
     async fn open(
         label: &str,
         server: String,
-        paths: Paths,
+        paths: ConnectionPaths,
         workload: Workload,
     ) -> Result<Self, ZkError> {
         let failed =
@@ -183,24 +183,30 @@ impl Connection {
             password: vec![0; 16],
             read_only: Some(false),
         };
-        let mut wire = Wire::connect(&OsNet::shared(), &server, HANDSHAKE).await.map_err(failed)?;
-        wire.handshake(&hello, HANDSHAKE).await.map_err(failed)?;
+        let mut wire =
+            Wire::connect(&OsNet::shared(), &server, HANDSHAKE_TIMEOUT).await.map_err(failed)?;
+        wire.handshake(&hello, HANDSHAKE_TIMEOUT).await.map_err(failed)?;
         let label = label.to_owned();
         Ok(Self { label, server, workload, next: paths.first, paths, wire, created: 0 })
     }
 
-    async fn drive(mut self, value: Vec<u8>, outstanding: usize, until: Instant) -> Driven {
-        let rest = until.saturating_duration_since(Instant::now()) + REPLIES;
+    async fn drive(
+        mut self,
+        value: Vec<u8>,
+        outstanding: usize,
+        until: Instant,
+    ) -> ConnectionResult {
+        let rest = until.saturating_duration_since(Instant::now()) + REPLY_TIMEOUT;
         let outcome = match tokio::time::timeout(rest, self.load(&value, outstanding, until)).await
         {
             Ok(outcome) => outcome,
-            Err(_) => Err(self.broke(WireError::Silence(rest.as_millis()))),
+            Err(_) => Err(self.wire_error(WireError::Timeout(rest.as_millis()))),
         };
         if outcome.is_ok() {
             // Not measured. If this fails, the server ends the session after its timeout.
-            let _ = self.wire.ask(i32::MAX, Op::CloseSession.number(), &Nothing).await;
+            let _ = self.wire.call(i32::MAX, Op::CloseSession.number(), &EmptyRecord).await;
         }
-        Driven { created: self.created, outcome }
+        ConnectionResult { created: self.created, outcome }
     }
 
     /// Sends the requests. Returns the time of each in microseconds.
@@ -221,21 +227,22 @@ impl Connection {
                     self.add(xid, value);
                     open.push_back((xid, now));
                 }
-                self.wire.to.flush().await.map_err(|error| self.broke(error))?;
+                self.wire.to.flush().await.map_err(|error| self.wire_error(error))?;
             } else if open.is_empty() {
                 return Ok(took);
             }
-            let mut frame = Some(self.wire.from.next().await.map_err(|error| self.broke(error))?);
+            let mut frame =
+                Some(self.wire.from.next().await.map_err(|error| self.wire_error(error))?);
             let now = Instant::now();
             // Processes all available replies first, so that new requests are sent together.
             while let Some(bytes) = frame {
                 let header: ReplyHeader = Reader::new(&bytes)
                     .field()
-                    .map_err(|error| self.broke(WireError::Record(error)))?;
+                    .map_err(|error| self.wire_error(WireError::Record(error)))?;
                 let (expected, sent) = open.pop_front().unwrap_or((0, now));
                 if header.xid != expected {
                     let got = header.xid;
-                    return Err(self.broke(WireError::OutOfOrder { got, expected }));
+                    return Err(self.wire_error(WireError::OutOfOrder { got, expected }));
                 }
                 if header.err != 0 {
                     return Err(ZkError::Refused {
@@ -246,7 +253,7 @@ impl Connection {
                     });
                 }
                 took.push(u32::try_from((now - sent).as_micros()).unwrap_or(u32::MAX));
-                frame = self.wire.from.try_next().map_err(|error| self.broke(error))?;
+                frame = self.wire.from.try_next().map_err(|error| self.wire_error(error))?;
             }
         }
     }
@@ -256,7 +263,7 @@ impl Connection {
         self.next += 1;
         let write = match self.workload {
             Workload::Create | Workload::CreateAlone => {
-                let path = &self.paths.new_node(self.paths.made + self.created);
+                let path = &self.paths.new_node(self.paths.created + self.created);
                 self.created += 1;
                 let (data, acl, flags) = (Some(value), vec![Acl::open()], 0);
                 let create = CreateRequest { path, data, acl, flags };
@@ -276,15 +283,15 @@ impl Connection {
         }
     }
 
-    fn broke(&self, error: WireError) -> ZkError {
+    fn wire_error(&self, error: WireError) -> ZkError {
         ZkError::Wire { label: self.label.clone(), server: self.server.clone(), error }
     }
 }
 
 /// A record without fields.
-struct Nothing;
+struct EmptyRecord;
 
-impl<'a> crate::jute::Field<'a> for Nothing {
+impl<'a> crate::jute::Field<'a> for EmptyRecord {
     fn read(_reader: &mut Reader<'a>) -> Result<Self, crate::jute::Error> {
         Ok(Self)
     }

@@ -11,25 +11,25 @@ mod tree;
 
 use std::time::Duration;
 
-use super::facts::Facts;
+use super::machine_info::MachineInfo;
 use crate::net::OsNet;
 use crate::zookeeper::client::{Ensemble, four_letter};
 
 pub use error::ZkError;
 pub use gap::{GapReport, GapRow, gap};
 pub use load::Workload;
-use report::Runs;
-pub use report::{Ratio, Report, Row, ServerFacts};
-use tree::Tree;
+use report::WorkloadRuns;
+pub use report::{Ratio, TargetInfo, WorkloadRow, ZkBenchReport};
+use tree::BenchTree;
 
 /// Timeout for a server's version and mode.
-const FACTS_WAIT: Duration = Duration::from_secs(5);
+const SERVER_INFO_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Options of the benchmark.
 #[derive(Debug, Clone)]
 pub struct Options {
     /// The targets in order. The first one is compared with the last one.
-    pub targets: Vec<Target>,
+    pub targets: Vec<BenchTarget>,
     /// Number of connections, spread over a target's servers.
     pub connections: usize,
     /// Concurrent requests per connection.
@@ -46,7 +46,7 @@ pub struct Options {
 
 /// An ensemble to measure.
 #[derive(Debug, Clone)]
-pub struct Target {
+pub struct BenchTarget {
     /// Label in the results.
     pub label: String,
     /// Its servers.
@@ -58,12 +58,12 @@ pub struct Target {
 ///
 /// # Errors
 /// See [`ZkError`].
-pub async fn run(options: &Options, say: &dyn Fn(&str)) -> Result<Report, ZkError> {
-    let facts = Facts::read(String::new());
+pub async fn run(options: &Options, say: &dyn Fn(&str)) -> Result<ZkBenchReport, ZkError> {
+    let facts = MachineInfo::read(String::new());
     let mut servers = Vec::new();
     let mut trees = Vec::new();
     for target in &options.targets {
-        servers.push(server_facts(target).await);
+        servers.push(server_info(target).await);
     }
     let outcome = tokio::select! {
         rows = rows(options, &mut trees, say) => rows,
@@ -77,26 +77,26 @@ pub async fn run(options: &Options, say: &dyn Fn(&str)) -> Result<Report, ZkErro
         }
     }
     let rows = outcome?;
-    Ok(Report { facts, servers, ratios: report::ratios(&rows), rows })
+    Ok(ZkBenchReport { facts, servers, ratios: report::ratios(&rows), rows })
 }
 
 async fn rows(
     options: &Options,
-    trees: &mut Vec<Tree>,
+    trees: &mut Vec<BenchTree>,
     say: &dyn Fn(&str),
-) -> Result<Vec<Row>, ZkError> {
+) -> Result<Vec<WorkloadRow>, ZkError> {
     for target in &options.targets {
-        trees.push(Tree::make(target, options.connections, options.value_bytes).await?);
+        trees.push(BenchTree::create(target, options.connections, options.value_bytes).await?);
     }
     let mut rows = Vec::new();
     for workload in &options.workloads {
-        let mut runs = vec![Runs::default(); trees.len()];
+        let mut runs = vec![WorkloadRuns::default(); trees.len()];
         for number in 0..options.runs {
             for (tree, runs) in trees.iter_mut().zip(&mut runs) {
                 let (at, of) = (number + 1, options.runs);
                 say(&format!("{workload}, {}, run {at} of {of}", tree.target.label));
                 runs.add(load::run(tree, options, *workload).await?);
-                tree.tidy().await?;
+                tree.remove_created().await?;
             }
         }
         for (tree, runs) in trees.iter().zip(runs) {
@@ -106,16 +106,17 @@ async fn rows(
     Ok(rows)
 }
 
-async fn server_facts(target: &Target) -> ServerFacts {
+async fn server_info(target: &BenchTarget) -> TargetInfo {
     let mut modes = Vec::new();
     let mut version = None;
     for server in &target.ensemble.servers {
-        let answer =
-            four_letter(&OsNet::shared(), server, "srvr", FACTS_WAIT).await.unwrap_or_default();
+        let answer = four_letter(&OsNet::shared(), server, "srvr", SERVER_INFO_TIMEOUT)
+            .await
+            .unwrap_or_default();
         let line = |key: &str| answer.lines().find_map(|line| line.strip_prefix(key));
         version = version.or_else(|| line("Zookeeper version: ").map(str::to_owned));
         modes.push(line("Mode: ").unwrap_or("unknown").to_owned());
     }
     let addr = target.ensemble.servers.join(",");
-    ServerFacts { label: target.label.clone(), addr, version, modes }
+    TargetInfo { label: target.label.clone(), addr, version, modes }
 }

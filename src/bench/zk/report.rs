@@ -2,26 +2,26 @@
 
 use serde::Serialize;
 
-use super::load::{Measured, Workload};
-use super::{Facts, Options};
+use super::load::{Workload, WorkloadResult};
+use super::{MachineInfo, Options};
 use crate::bench::Spread;
 
 /// The results of the benchmark.
 #[derive(Debug, Clone, Serialize)]
-pub struct Report {
+pub struct ZkBenchReport {
     /// The client machine.
-    pub facts: Facts,
+    pub facts: MachineInfo,
     /// The measured servers.
-    pub servers: Vec<ServerFacts>,
+    pub servers: Vec<TargetInfo>,
     /// One row per workload and target.
-    pub rows: Vec<Row>,
+    pub rows: Vec<WorkloadRow>,
     /// The first target compared with the last one, if there are several; one ratio per workload.
     pub ratios: Vec<Ratio>,
 }
 
 /// Information about a target.
 #[derive(Debug, Clone, Serialize)]
-pub struct ServerFacts {
+pub struct TargetInfo {
     /// Its label.
     pub label: String,
     /// Addresses of its servers.
@@ -34,7 +34,7 @@ pub struct ServerFacts {
 
 /// The result of a workload on a target; medians of its runs.
 #[derive(Debug, Clone, Serialize)]
-pub struct Row {
+pub struct WorkloadRow {
     /// Label of the target.
     pub target: String,
     /// The workload.
@@ -68,26 +68,24 @@ pub struct Ratio {
 
 /// The runs of a workload on a target.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Runs {
+pub(super) struct WorkloadRuns {
     per_second: Vec<f64>,
     p50_us: Vec<f64>,
     p99_us: Vec<f64>,
 }
 
-impl Runs {
-    pub(super) fn add(&mut self, Measured { seconds, took_us }: Measured) {
+impl WorkloadRuns {
+    pub(super) fn add(&mut self, WorkloadResult { seconds, took_us }: WorkloadResult) {
         let at = |share: usize| took_us.get(took_us.len() * share / 100).copied();
         self.per_second.push(took_us.len() as f64 / seconds);
         self.p50_us.push(f64::from(at(50).unwrap_or_default()));
         self.p99_us.push(f64::from(at(99).unwrap_or_default()));
     }
 
-    pub(super) fn row(self, target: &str, workload: Workload, options: &Options) -> Row {
-        let (connections, outstanding) = match workload.is_alone() {
-            true => (1, 1),
-            false => (options.connections, options.outstanding),
-        };
-        Row {
+    pub(super) fn row(self, target: &str, workload: Workload, options: &Options) -> WorkloadRow {
+        let (connections, outstanding) =
+            if workload.is_alone() { (1, 1) } else { (options.connections, options.outstanding) };
+        WorkloadRow {
             target: target.to_owned(),
             workload,
             connections,
@@ -101,9 +99,9 @@ impl Runs {
 }
 
 /// The ratios for rows grouped by workload, in the order of the targets.
-pub(super) fn ratios(rows: &[Row]) -> Vec<Ratio> {
+pub(super) fn ratios(rows: &[WorkloadRow]) -> Vec<Ratio> {
     let same = rows.chunk_by(|one, next| one.workload == next.workload);
-    let ratio = |rows: &[Row]| match rows {
+    let ratio = |rows: &[WorkloadRow]| match rows {
         [first, .., last] => Some(Ratio {
             workload: first.workload,
             per_second: first.per_second.median / last.per_second.median,
@@ -131,9 +129,9 @@ mod tests {
             workloads: Vec::new(),
         };
         let runs = |took_us: u32| {
-            let mut runs = Runs::default();
+            let mut runs = WorkloadRuns::default();
             for seconds in [1.0, 3.0, 2.0] {
-                runs.add(Measured { seconds, took_us: vec![took_us; 600] });
+                runs.add(WorkloadResult { seconds, took_us: vec![took_us; 600] });
             }
             runs
         };

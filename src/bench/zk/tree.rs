@@ -5,28 +5,28 @@ use std::time::Duration;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
-use super::{Target, ZkError};
+use super::{BenchTarget, ZkError};
 use crate::jute::{Acl, ErrorCode};
-use crate::zookeeper::client::{Client, ClientError, Mode, Options};
+use crate::zookeeper::client::{Client, ClientError, Options, ZnodeMode};
 
 /// Number of znodes whose data is read and replaced.
 const NODES: usize = 1000;
 /// Znodes created or removed at the same time.
-const AT_ONCE: usize = 256;
-const GIVE_UP: Duration = Duration::from_secs(30);
+const PARALLEL_REQUESTS: usize = 256;
+const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The paths that a connection uses.
 #[derive(Debug, Clone)]
-pub(super) struct Paths {
+pub(super) struct ConnectionPaths {
     top: Arc<str>,
     connection: usize,
     /// The first znode that this connection uses.
     pub(super) first: usize,
     /// Number of znodes it has already created.
-    pub(super) made: usize,
+    pub(super) created: usize,
 }
 
-impl Paths {
+impl ConnectionPaths {
     /// Path of an existing znode.
     pub(super) fn node(&self, number: usize) -> String {
         format!("{}/n{}", self.top, number % NODES)
@@ -39,38 +39,38 @@ impl Paths {
 }
 
 /// The znodes on a target.
-pub(super) struct Tree {
-    pub(super) target: Target,
+pub(super) struct BenchTree {
+    pub(super) target: BenchTarget,
     client: Client,
     top: Arc<str>,
-    /// Znodes created by each connection since the last [`Self::tidy`].
-    made: Vec<usize>,
+    /// Znodes created by each connection since the last [`Self::remove_created`].
+    created: Vec<usize>,
 }
 
-impl Tree {
+impl BenchTree {
     /// Creates the znodes.
-    pub(super) async fn make(
-        target: &Target,
+    pub(super) async fn create(
+        target: &BenchTarget,
         connections: usize,
         value_bytes: usize,
     ) -> Result<Self, ZkError> {
         let failed = |error| ZkError::Client { label: target.label.clone(), error };
-        let options = Options { give_up: GIVE_UP, ..Options::default() };
+        let options = Options { connect_timeout: RETRY_TIMEOUT, ..Options::default() };
         let (client, _) = Client::connect(&target.ensemble, options).await.map_err(failed)?;
         let chroot = &target.ensemble.chroot;
         let name = format!("/orch-bench-{:016x}", crate::clock::random());
         let open = || vec![Acl::open()];
-        client.create(&name, b"", open(), Mode::Persistent).await.map_err(failed)?;
+        client.create(&name, b"", open(), ZnodeMode::Persistent).await.map_err(failed)?;
         let top = Arc::from(format!("{chroot}{name}"));
-        let tree = Self { target: target.clone(), client, top, made: vec![0; connections] };
+        let tree = Self { target: target.clone(), client, top, created: vec![0; connections] };
         let value = vec![0x5a; value_bytes];
         let nodes = (0..NODES).map(|number| format!("{name}/n{number}"));
         let parents = (0..connections).map(|number| format!("{name}/c{number}"));
         let made = stream::iter(nodes.chain(parents)).map(|path| {
             let (client, value) = (&tree.client, &value);
-            async move { client.create(&path, value, open(), Mode::Persistent).await }
+            async move { client.create(&path, value, open(), ZnodeMode::Persistent).await }
         });
-        match made.buffer_unordered(AT_ONCE).try_for_each(|_| async { Ok(()) }).await {
+        match made.buffer_unordered(PARALLEL_REQUESTS).try_for_each(|_| async { Ok(()) }).await {
             Ok(()) => Ok(tree),
             Err(error) => {
                 let error = failed(error);
@@ -82,19 +82,24 @@ impl Tree {
     }
 
     /// The paths for a connection.
-    pub(super) fn paths(&self, connection: usize) -> Paths {
-        let first = connection * NODES / self.made.len().max(1);
-        Paths { top: self.top.clone(), connection, first, made: self.made[connection] }
+    pub(super) fn paths(&self, connection: usize) -> ConnectionPaths {
+        let first = connection * NODES / self.created.len().max(1);
+        ConnectionPaths {
+            top: self.top.clone(),
+            connection,
+            first,
+            created: self.created[connection],
+        }
     }
 
     /// Records that a connection has requested to create this many znodes.
-    pub(super) fn made(&mut self, connection: usize, nodes: usize) {
-        self.made[connection] += nodes;
+    pub(super) fn record_created(&mut self, connection: usize, nodes: usize) {
+        self.created[connection] += nodes;
     }
 
     /// Removes the znodes created by the connections, so that all runs start with the same tree.
-    pub(super) async fn tidy(&mut self) -> Result<(), ZkError> {
-        let made = self.made.iter_mut().map(std::mem::take).enumerate().collect::<Vec<_>>();
+    pub(super) async fn remove_created(&mut self) -> Result<(), ZkError> {
+        let made = self.created.iter_mut().map(std::mem::take).enumerate().collect::<Vec<_>>();
         let paths = made.into_iter().flat_map(|(connection, nodes)| {
             let paths = self.paths(connection);
             (0..nodes).map(move |number| paths.new_node(number))
@@ -104,10 +109,10 @@ impl Tree {
 
     /// Removes all znodes.
     pub(super) async fn remove(mut self) -> Result<(), ZkError> {
-        self.tidy().await?;
+        self.remove_created().await?;
         let top = self.top.clone();
         self.delete((0..NODES).map(|number| format!("{top}/n{number}"))).await?;
-        self.delete((0..self.made.len()).map(|number| format!("{top}/c{number}"))).await?;
+        self.delete((0..self.created.len()).map(|number| format!("{top}/c{number}"))).await?;
         self.delete(std::iter::once(top.to_string())).await?;
         let failed = |error| ZkError::Client { label: self.target.label.clone(), error };
         self.client.clone().close().await.map_err(failed)
@@ -124,7 +129,7 @@ impl Tree {
         });
         let label = &self.target.label;
         deleted
-            .buffer_unordered(AT_ONCE)
+            .buffer_unordered(PARALLEL_REQUESTS)
             .try_for_each(|()| async { Ok(()) })
             .await
             .map_err(|error| ZkError::Client { label: label.clone(), error })

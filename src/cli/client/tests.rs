@@ -48,8 +48,9 @@ fn problem(status: StatusCode, code: &str, more: &Value) -> Answer {
     (status, [(header::CONTENT_TYPE, "application/problem+json")], body.to_string()).into_response()
 }
 
-fn client(addresses: &str) -> Client {
-    Client::new(Login::open(Some(addresses)).unwrap(), SystemClock::shared()).unwrap()
+fn client(addresses: &str) -> ApiClient {
+    ApiClient::new(ClusterConnection::open(Some(addresses)).unwrap(), SystemClock::shared())
+        .unwrap()
 }
 
 #[tokio::test]
@@ -60,7 +61,7 @@ async fn a_write_is_repeated_under_one_key_until_there_is_a_leader() {
         _ => axum::Json(json!({"fine": true})).into_response(),
     })
     .await;
-    let call = Call::new(Method::PUT, ["variables", "a"]).body("x", "text/plain");
+    let call = ApiCall::new(Method::PUT, ["variables", "a"]).body("x", "text/plain");
     let reply: Value = client(&address).json(call).await.unwrap();
     assert_eq!(reply, json!({"fine": true}));
     let seen = seen.lock().unwrap();
@@ -73,11 +74,11 @@ async fn a_write_is_repeated_under_one_key_until_there_is_a_leader() {
 #[tokio::test]
 async fn the_next_server_is_tried_and_remembered() {
     let (address, seen) = server(|_| axum::Json(json!(1)).into_response()).await;
-    // Nobody listens on a port that was just given up.
+    // Nothing listens on a port that was just released.
     let gone = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
     let client = client(&format!("{gone},{address}"));
     for _ in 0..2 {
-        let reply: Value = client.json(Call::get(["jobs"])).await.unwrap();
+        let reply: Value = client.json(ApiCall::get(["jobs"])).await.unwrap();
         assert_eq!(reply, json!(1));
     }
     assert_eq!(seen.lock().unwrap().len(), 2);
@@ -100,14 +101,17 @@ async fn an_error_says_what_and_ends_with_its_code() {
     let client = client(&address);
     let mut failures = Vec::new();
     for _ in 0..4 {
-        let call = Call::get(["x"]).hint("look");
+        let call = ApiCall::get(["x"]).hint("look");
         failures.push(client.json::<Value>(call).await.unwrap_err());
     }
     let codes: Vec<_> = failures.iter().map(|failure| failure.exit).collect();
     assert_eq!(codes, [Exit::NOT_FOUND, Exit::REFUSED, Exit::FAILED, Exit::FAILED]);
-    assert_eq!((failures[0].what.as_str(), failures[0].hint.as_str()), ("what is wrong", "look"));
+    assert_eq!(
+        (failures[0].message.as_str(), failures[0].hint.as_str()),
+        ("what is wrong", "look")
+    );
     assert_eq!(failures[2].details, "2:3: imag: no\n");
-    assert!(failures[3].what.contains("500"), "{}", failures[3]);
+    assert!(failures[3].message.contains("500"), "{}", failures[3]);
     // None of these gets better by asking again.
     assert_eq!(seen.lock().unwrap().len(), 4);
 }
@@ -122,7 +126,7 @@ async fn all_pages_are_one_list() {
         .into_response()
     })
     .await;
-    let rows: Vec<u32> = client(&address).list(Call::get(["jobs"])).await.unwrap();
+    let rows: Vec<u32> = client(&address).list(ApiCall::get(["jobs"])).await.unwrap();
     assert_eq!(rows, [1, 2, 3]);
     assert!(seen.lock().unwrap()[1].0.ends_with("cursor=a+b"), "{seen:?}");
 }
@@ -152,14 +156,14 @@ async fn a_server_that_was_there_is_waited_for() {
         let router = Router::new().fallback(|| async { axum::Json(json!(1)) });
         let serve = |listener| tokio::spawn(async move { axum::serve(listener, router).await });
         let first = serve(listener);
-        client.json::<Value>(Call::get(["x"])).await.unwrap();
+        client.json::<Value>(ApiCall::get(["x"])).await.unwrap();
         first.abort();
         let _ = first.await;
         client
     };
     let address = client.servers_in_turn().next().unwrap().url.authority().to_owned();
     // Connections of before are gone with it.
-    let asking = client.json::<Value>(Call::new(Method::POST, ["x"]));
+    let asking = client.json::<Value>(ApiCall::new(Method::POST, ["x"]));
     let back = async {
         tokio::time::sleep(Duration::from_millis(300)).await;
         let listener = TcpListener::bind(&address).await.unwrap();
@@ -171,7 +175,7 @@ async fn a_server_that_was_there_is_waited_for() {
 }
 
 #[tokio::test]
-async fn what_speaks_no_http_is_told_at_once() {
+async fn what_speaks_no_http_is_reported_at_once() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     tokio::spawn(async move {
@@ -181,12 +185,12 @@ async fn what_speaks_no_http_is_told_at_once() {
             let _ = stream.read(&mut [0; 1024]).await;
         }
     });
-    let failure = client(&address).json::<Value>(Call::get(["jobs"])).await.unwrap_err();
-    assert!(failure.what.contains("7401, which is for servers"), "{}", failure.what);
-    assert!(!failure.passing, "it would be asked again");
+    let failure = client(&address).json::<Value>(ApiCall::get(["jobs"])).await.unwrap_err();
+    assert!(failure.message.contains("7401, which is for servers"), "{}", failure.message);
+    assert!(!failure.retryable, "it would be asked again");
     // The others are asked all the same.
     let (well, _) = server(|_| axum::Json(json!(1)).into_response()).await;
     let reply: Value =
-        client(&format!("{address},{well}")).json(Call::get(["jobs"])).await.unwrap();
+        client(&format!("{address},{well}")).json(ApiCall::get(["jobs"])).await.unwrap();
     assert_eq!(reply, json!(1));
 }

@@ -1,0 +1,15 @@
+//! Commands that share a cluster and control access.
+
+pub(crate) mod audit;
+pub(crate) mod authority;
+pub(crate) mod contexts;
+pub(crate) mod issuer;
+pub(crate) mod login;
+pub(crate) mod login_device;
+pub(crate) mod permission;
+pub(crate) mod policy;
+pub(crate) mod project;
+pub(crate) mod role;
+pub(crate) mod secret;
+pub(crate) mod token;
+pub(crate) mod var;

@@ -1,0 +1,109 @@
+//! The file with the user's contexts: addresses, authority, token and project of each cluster.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+
+use super::connection::read_bounded;
+use crate::auth::client::Authorities;
+use crate::env::disk::replace;
+use crate::failure::Failure;
+use crate::limits::CONFIG_FILE_BYTES_MAX;
+use crate::model::name::ProjectName;
+
+/// All contexts of a user.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct ContextFile {
+    /// The one that commands use.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) selected: Option<String>,
+    #[serde(default)]
+    pub(crate) contexts: BTreeMap<String, SavedContext>,
+}
+
+/// How to reach a cluster.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct SavedContext {
+    /// Addresses of servers, separated by commas.
+    pub(crate) addresses: String,
+    /// Certificates of the authorities that it trusts (PEM).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) authority: Option<String>,
+    /// The secret of an API token.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) token: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) project: Option<ProjectName>,
+}
+
+impl std::fmt::Debug for SavedContext {
+    /// Without the token.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Saved").field("addresses", &self.addresses).finish_non_exhaustive()
+    }
+}
+
+impl SavedContext {
+    pub(crate) fn authorities(&self) -> Result<Option<Authorities>, Failure> {
+        let parse = |text: &String| Authorities::parse(text.as_bytes());
+        let parsed = self.authority.as_ref().map(parse).transpose();
+        parsed.map_err(|error| Failure::usage(format!("the context's authority: {error}")))
+    }
+}
+
+impl ContextFile {
+    /// The file's path; none without a home directory.
+    pub(crate) fn path() -> Option<PathBuf> {
+        let set = |name| std::env::var_os(name).filter(|value| !value.is_empty());
+        let dir = set("ORCH_CONFIG_DIR").map(PathBuf::from).or_else(|| {
+            let config = set("XDG_CONFIG_HOME").map(PathBuf::from);
+            let config = config.or_else(|| Some(PathBuf::from(set("HOME")?).join(".config")));
+            Some(config?.join("orch"))
+        });
+        Some(dir?.join("contexts.json"))
+    }
+
+    /// Reads the file; without it, there are no contexts.
+    pub(crate) fn read(path: &Path) -> Result<Self, Failure> {
+        let wrong = |why: String| Failure::failed(format!("can't read {}: {why}", path.display()));
+        let bytes = match File::open(path).and_then(read_bounded) {
+            Ok(bytes) => bytes,
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    io::ErrorKind::NotFound | io::ErrorKind::NotADirectory
+                ) =>
+            {
+                return Ok(Self::default());
+            }
+            Err(error) => return Err(wrong(error.to_string())),
+        };
+        serde_json::from_slice(&bytes).map_err(|error| {
+            wrong(error.to_string())
+                .hint("correct or remove the file, then create contexts with orch context add")
+        })
+    }
+
+    /// Replaces the file. Only its owner can read it.
+    pub(crate) fn write(&self, path: &Path) -> Result<(), Failure> {
+        let wrong = |why: String| Failure::failed(format!("can't write {}: {why}", path.display()));
+        let mut bytes =
+            serde_json::to_vec_pretty(self).map_err(|error| wrong(error.to_string()))?;
+        bytes.push(b'\n');
+        if bytes.len() > CONFIG_FILE_BYTES_MAX {
+            return Err(wrong(format!(
+                "the contexts are too large; the maximum is {CONFIG_FILE_BYTES_MAX} bytes"
+            ))
+            .hint("orch context rm"));
+        }
+        let made = match path.parent() {
+            Some(dir) => fs::DirBuilder::new().recursive(true).mode(0o700).create(dir),
+            None => Ok(()),
+        };
+        made.and_then(|()| replace(path, &bytes)).map_err(|error| wrong(error.to_string()))
+    }
+}

@@ -1,0 +1,172 @@
+//! `orch node drain`: drains a node and shows what is left on it and why.
+
+use std::time::Duration;
+
+use reqwest::Method;
+
+use super::node::{HINT, fetch};
+use crate::client::ApiCall;
+use crate::context::Context;
+use crate::failure::{Exit, Failure, Outcome};
+use crate::model::name::NodeName;
+use crate::model::time::Millis;
+use crate::output::format::{printable, until};
+use crate::output::{Output, note};
+use crate::view::node::{DrainLeft, DrainRequest, DrainRow, NodeRow, NodeStatus};
+
+/// Interval of status requests.
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
+/// Maximum number of replicas listed. Internal.
+const LINES_MAX: usize = 20;
+
+pub(crate) async fn run(
+    node: &NodeName,
+    deadline: Option<Millis>,
+    wait: bool,
+    context: &Context,
+) -> Outcome {
+    let request = DrainRequest { deadline: deadline.map(|deadline| format!("{}ms", deadline.0)) };
+    let call =
+        ApiCall::new(Method::POST, ["nodes", node.as_str(), "drain"]).json(&request)?.hint(HINT);
+    let row: NodeRow = context.client.json(call).await?;
+    if wait {
+        return tokio::select! {
+            outcome = wait_until_empty(node, context) => outcome,
+            _ = tokio::signal::ctrl_c() => {
+                Err(Failure::new(Exit::INTERRUPTED, "interrupted; the drain continues"))
+            }
+        };
+    }
+    let status = fetch(node, context).await?;
+    context.output.value(&row, || format_started(node, &status))?;
+    Ok(Exit::DONE)
+}
+
+/// The text for a drain that has just begun, with the replicas that can't move.
+fn format_started(node: &NodeName, status: &NodeStatus) -> String {
+    let left = status.drain.as_ref().map_or(&[][..], |drain| &drain.left);
+    if left.is_empty() {
+        return format!("{node} is empty and not eligible for new work");
+    }
+    let stay: Vec<&DrainLeft> = left.iter().filter(|left| !left.moves).collect();
+    let mut text = format!("draining {node}; see what is left with: orch node status {node}\n");
+    text.push_str(&lines(&stay));
+    text
+}
+
+fn lines(left: &[&DrainLeft]) -> String {
+    let mut text: String = left
+        .iter()
+        .take(LINES_MAX)
+        .map(|left| format!("  {}\n", printable(&left.message)))
+        .collect();
+    if left.len() > LINES_MAX {
+        text.push_str(&format!("  and {} more\n", left.len() - LINES_MAX));
+    }
+    text
+}
+
+/// The deadline of a drain as text.
+pub(crate) fn format_deadline(drain: &DrainRow, output: &Output) -> String {
+    match drain.deadline {
+        None => "no deadline".to_owned(),
+        Some(_) if drain.overdue => "deadline exceeded".to_owned(),
+        Some(deadline) => format!("deadline {}", until(output.now, deadline)),
+    }
+}
+
+async fn wait_until_empty(node: &NodeName, context: &Context) -> Outcome {
+    let mut said = String::new();
+    // Replicas without a replacement at the last request, and those that the deadline stopped.
+    let mut unmoved: Vec<String> = Vec::new();
+    let mut stopped: Vec<String> = Vec::new();
+    loop {
+        let status = fetch(node, context).await?;
+        let Some(drain) = &status.drain else {
+            return Err(Failure::failed(format!("the drain of {node} was cancelled")));
+        };
+        if drain.overdue && stopped.is_empty() {
+            stopped.append(&mut unmoved);
+        }
+        let left: Vec<&DrainLeft> = drain.left.iter().collect();
+        if left.is_empty() {
+            return report_result(node, &status, &stopped, context);
+        }
+        let now = format!("{} left on {node}:\n{}", left.len(), lines(&left));
+        if now != said {
+            note(now.trim_end());
+            said = now;
+        }
+        if !drain.overdue {
+            let stay = left.iter().filter(|left| !left.moves || left.alone);
+            unmoved = stay.map(|left| name(left)).collect();
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// The replica's name, for example `db.0`.
+fn name(left: &DrainLeft) -> String {
+    let text = left.message.strip_prefix("batch job ").unwrap_or(&left.message);
+    text.split(' ').next().unwrap_or_default().to_owned()
+}
+
+fn report_result(
+    node: &NodeName,
+    status: &NodeStatus,
+    stopped: &[String],
+    context: &Context,
+) -> Outcome {
+    context.output.value(&status.row, || format!("{node} is empty"))?;
+    if stopped.is_empty() {
+        return Ok(Exit::DONE);
+    }
+    let names = stopped.join(", ");
+    Err(Failure::failed(format!("drain deadline exceeded; stopped without a replacement: {names}"))
+        .hint("orch status"))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::model::time::Timestamp;
+    use crate::output::Format;
+
+    #[test]
+    fn it_says_what_can_not_move_and_why() {
+        let left = |message: &str, moves: bool| DrainLeft {
+            allocation: "a1".into(),
+            message: message.into(),
+            moves,
+            alone: false,
+        };
+        let all = [
+            left("db.0 stays: its data (volume pg) is on n1", false),
+            left("batch job report.0 keeps running until it ends or the deadline passes", false),
+            left("web.0 waits for its turn: one moves at a time", true),
+        ];
+        assert_eq!(name(&all[0]), "db.0");
+        assert_eq!(name(&all[1]), "report.0");
+        assert_eq!(
+            lines(&all.iter().collect::<Vec<_>>()).lines().next(),
+            Some("  db.0 stays: its data (volume pg) is on n1")
+        );
+        let drain = |more: serde_json::Value| -> String {
+            let mut row = json!({"since": "2026-11-20T08:59:00Z", "left": []});
+            for (key, value) in more.as_object().unwrap() {
+                row[key] = value.clone();
+            }
+            let now: crate::view::time::Time = "2026-11-20T09:00:00Z".parse().unwrap();
+            let output = Output::new(Format::Table, Timestamp(now.0.0));
+            format_deadline(&serde_json::from_value(row).unwrap(), &output)
+        };
+        assert_eq!(drain(json!({})), "no deadline");
+        assert_eq!(drain(json!({"deadline": "2026-11-20T09:05:00Z"})), "deadline in 5m");
+        assert_eq!(
+            drain(json!({"deadline": "2026-11-20T08:59:30Z", "overdue": true})),
+            "deadline exceeded"
+        );
+    }
+}

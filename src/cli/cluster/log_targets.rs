@@ -1,0 +1,105 @@
+//! The modules that `--log` names, as the targets of log lines.
+
+/// Modules of `env` that are also named without it.
+const SHORT_NAMES: [&str; 5] = ["archive", "clock", "fault", "net", "observe"];
+
+/// Modules that log, by their names in release 0.2.0 and today.
+const FORMER_NAMES: &[(&str, &str)] = &[
+    ("agent::earlier", "agent::recovery"),
+    ("agent::keeper", "agent::event_loop"),
+    ("agent::keeper::looks", "agent::event_loop::poll"),
+    ("agent::kept", "agent::log_store"),
+    ("agent::kept::find", "agent::log_store::reader"),
+    ("agent::kept::output", "agent::log_store::handle"),
+    ("agent::kept::tidy", "agent::log_store::retention"),
+    ("agent::measure::spaces", "agent::measure::netns"),
+    ("agent::secrets::attend", "agent::secrets::renew"),
+    ("agent::secrets::begin", "agent::secrets::inject"),
+    ("agent::steps::attend", "agent::steps::watchdog"),
+    ("api::blocks", "api::streamed_body"),
+    ("api::guard::measure", "api::guard::request_metrics"),
+    ("api::logs::past", "api::logs::expired"),
+    ("cli::dev", "cli::cluster::dev"),
+    ("cli::settings", "cli::cluster::settings"),
+    ("cli::start", "cli::cluster::start"),
+    ("cli::welcome", "cli::cluster::welcome"),
+    ("consensus::succession", "consensus::fast_failover"),
+    ("ground", "env"),
+    ("ground::awake", "env::suspend"),
+    ("network::dns::door", "network::dns::listener"),
+    ("network::proxy::doors", "network::proxy::listeners"),
+    ("network::proxy::kept", "network::proxy::cert_cache"),
+    ("node::history", "node::metrics_store"),
+    ("server::acme", "server::proxy::acme"),
+    ("server::admission", "server::access::admission"),
+    ("server::files", "server::artifacts"),
+    ("server::history", "server::metrics_store"),
+    ("server::host_certificates", "server::proxy::certificates"),
+    ("server::hub", "server::agents::hub"),
+    ("server::leader_log", "server::leader::log"),
+    ("server::majority", "server::leader::majority"),
+    ("server::notices", "server::runs::webhooks"),
+    ("server::planners", "server::leader::planners"),
+    ("server::rebalance", "server::leader::rebalance"),
+    ("server::trust", "server::access::trust"),
+    ("server::vault", "server::secrets::vault"),
+];
+
+/// Translates the modules in a filter: `orch::agent=debug` becomes `orch_agent=debug`.
+pub(super) fn by_package(filter: &str) -> String {
+    filter.split(',').map(translate).collect::<Vec<_>>().join(",")
+}
+
+fn translate(directive: &str) -> String {
+    let Some(path) =
+        ["orch::", "orch_"].iter().find_map(|prefix| directive.trim_start().strip_prefix(prefix))
+    else {
+        return directive.to_owned();
+    };
+    let starts_with = |module: &str| {
+        path.strip_prefix(module)
+            .is_some_and(|rest| rest.is_empty() || rest.starts_with([':', '=', '[']))
+    };
+    if SHORT_NAMES.into_iter().any(starts_with) {
+        return translate(&format!("orch_ground::{path}"));
+    }
+    // Sorted, so that the last match is the longest.
+    match FORMER_NAMES.iter().rfind(|(former, _)| starts_with(former)) {
+        Some((former, now)) => format!("orch_{now}{}", &path[former.len()..]),
+        None => format!("orch_{path}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+
+    #[test]
+    fn modules_are_found_by_their_present_and_former_names() {
+        for (filter, translated) in [
+            ("warn,orch::agent::docker=debug,orch=info", "warn,orch_agent::docker=debug,orch=info"),
+            ("orch::net=trace,orch::network=off", "orch_env::net=trace,orch_network=off"),
+            ("orch_ground::net=trace", "orch_env::net=trace"),
+            ("orch::agent::keeper=debug", "orch_agent::event_loop=debug"),
+            ("orch::agent::keeper::saves", "orch_agent::event_loop::saves"),
+            ("orch_server::hub=debug", "orch_server::agents::hub=debug"),
+            ("orch::server::leader::log=debug", "orch_server::leader::log=debug"),
+        ] {
+            assert_eq!(by_package(filter), translated);
+        }
+        // The names above depend on it.
+        assert!(module_path!().starts_with("orch_cli::cluster::log_targets"));
+    }
+
+    #[test]
+    fn each_former_name_leads_to_a_module() {
+        assert!(FORMER_NAMES.is_sorted());
+        for (_, now) in FORMER_NAMES {
+            let path =
+                Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(now.replace("::", "/"));
+            assert!(path.is_dir() || path.with_extension("rs").is_file(), "{now}");
+        }
+    }
+}

@@ -1,0 +1,164 @@
+//! `orch server ls|remove|transfer|set-time|upgrade`: manages the cluster's servers. `start` implements `orch server`
+//! without a verb, which starts one.
+
+use clap::{Args, Subcommand};
+use reqwest::Method;
+use serde_json::json;
+
+use super::start::ServerFlags;
+use super::upgrade::{self, UpgradeArgs};
+use crate::client::ApiCall;
+use crate::context::Context;
+use crate::failure::{Exit, Outcome};
+use crate::model::name::ServerName;
+use crate::model::time::ahead_or_behind;
+use crate::output::format::or_dash;
+use crate::output::{Cell, note, warn};
+use crate::view::server::{ServerRow, SetTimeReply, TimeStatus, TransferReply, TransferRequest};
+
+/// Verbs and flags of `orch server`.
+#[derive(Debug, Args)]
+#[command(
+    args_conflicts_with_subcommands = true,
+    after_help = "Examples:
+  orch server --name s1                                 run the first server of a new cluster
+  orch server --name s2 --join s1:7401 --token TOKEN    join it: see orch token join
+  orch server ls                                        list servers with their roles
+  orch server remove s3                                 remove a server permanently"
+)]
+pub(crate) struct ServerArgs {
+    #[command(subcommand)]
+    pub(crate) verb: Option<ServerVerb>,
+    #[command(flatten)]
+    pub(crate) start: ServerFlags,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ServerVerb {
+    /// List the cluster's servers
+    Ls,
+    /// Remove a server from the cluster; it can't rejoin with its data directory
+    Remove {
+        /// The server
+        #[arg(value_name = "SERVER")]
+        server: ServerName,
+    },
+    /// Transfer leadership to another server
+    Transfer {
+        /// The new leader [default: the most up-to-date server]
+        #[arg(value_name = "SERVER")]
+        server: Option<ServerName>,
+        /// Same as SERVER
+        #[arg(long, value_name = "SERVER", conflicts_with = "server")]
+        to: Option<ServerName>,
+    },
+    /// Set cluster time to the clocks of the servers, after a wrong clock was corrected
+    SetTime,
+    /// Give all servers another program, and restart one after the other
+    Upgrade(UpgradeArgs),
+}
+
+const HINT: &str = "orch server ls";
+
+pub(crate) async fn run(verb: ServerVerb, context: &Context) -> Outcome {
+    let output = &context.output;
+    match verb {
+        ServerVerb::Ls => {
+            let rows: Vec<ServerRow> =
+                context.client.json::<crate::view::Page<_>>(ApiCall::get(["servers"])).await?.items;
+            let all = [
+                "SERVER",
+                "ROLE",
+                "REACHABLE",
+                "LAST",
+                "APPLIED",
+                "API",
+                "RPC",
+                "VERSION",
+                "FORMAT",
+                "ID",
+            ];
+            let headers = if output.is_wide() { &all[..] } else { all.split_at(7).0 };
+            output.rows(&rows, headers, "no servers", |row| {
+                let index = |index: Option<u64>| {
+                    or_dash(index.map(|index| index.to_string()).unwrap_or_default())
+                };
+                let mut cells: Vec<Cell> = vec![
+                    row.name.clone().into(),
+                    Cell::state(&row.role),
+                    Cell::state(if row.reachable { "yes" } else { "no" }),
+                    index(row.last_log_index).into(),
+                    index(row.applied_index).into(),
+                    row.api_addr.clone().into(),
+                    row.rpc_addr.clone().into(),
+                ];
+                if output.is_wide() {
+                    cells.push(or_dash(row.version.clone().unwrap_or_default()).into());
+                    let format = row.format.map(|format| format.to_string());
+                    cells.push(or_dash(format.unwrap_or_default()).into());
+                    cells.push(row.id.clone().into());
+                }
+                cells
+            })?;
+            if let Some(warning) = no_majority(&rows) {
+                note(&warning);
+            }
+            warn_of_clocks(context).await;
+        }
+        ServerVerb::SetTime => {
+            let call = ApiCall::new(Method::POST, ["time", "set"]).without_key().hint(HINT);
+            let reply: SetTimeReply = context.client.json(call).await?;
+            let now = reply.cluster_time;
+            output.value(&reply, || match reply.moved_ms {
+                0 => format!("cluster time is {now}, close to the clocks; nothing was changed"),
+                by => {
+                    format!("set cluster time to {now}; it was {} the clocks", ahead_or_behind(-by))
+                }
+            })?;
+        }
+        ServerVerb::Upgrade(args) => return upgrade::run(args, context).await,
+        ServerVerb::Remove { server } => {
+            let call =
+                ApiCall::new(Method::DELETE, ["servers", server.as_str()]).without_key().hint(HINT);
+            context.client.send(call).await?;
+            let removed = json!({ "removed": server });
+            let said = || format!("{server} removed");
+            context.output.value(&removed, said)?;
+        }
+        ServerVerb::Transfer { server, to } => {
+            let to = server.or(to).map(|server| server.to_string());
+            let call = ApiCall::new(Method::POST, ["servers", "transfer"])
+                .json(&TransferRequest { to })?
+                .without_key()
+                .hint(HINT);
+            let reply: TransferReply = context.client.json(call).await?;
+            output.value(&reply, || format!("{} is now the leader", reply.leader))?;
+        }
+    }
+    Ok(Exit::DONE)
+}
+
+/// Prints warnings about the effects of wrong clocks, in text output.
+pub(crate) async fn warn_of_clocks(context: &Context) {
+    if !context.output.is_text() {
+        return;
+    }
+    // Servers of older releases don't have the route.
+    let status = context.client.json::<TimeStatus>(ApiCall::get(["time"])).await;
+    for one in status.into_iter().flat_map(|status| status.warnings) {
+        warn(&format!("{}; {}: {}", one.sentence, one.next_step.why, one.next_step.command));
+    }
+}
+
+/// A warning if no majority of the voters is reachable.
+fn no_majority(rows: &[ServerRow]) -> Option<String> {
+    let voters: Vec<_> = rows.iter().filter(|row| row.role != "learner").collect();
+    let there = voters.iter().filter(|row| row.reachable).count();
+    (there * 2 <= voters.len() && !voters.is_empty()).then(|| {
+        format!(
+            "warning: this server reaches only {there} of {} voting servers; without a majority, \
+             the cluster has no leader and refuses writes (running tasks continue)",
+            voters.len()
+        )
+    })
+}

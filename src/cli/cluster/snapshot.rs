@@ -1,0 +1,302 @@
+//! `orch snapshot`: saves, inspects and restores the cluster's whole state as a file.
+
+use std::fs::File;
+use std::io::{BufReader, IsTerminal, Write};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use clap::{Args, Subcommand};
+use futures::StreamExt;
+use reqwest::Method;
+
+use crate::access::secret::warn_of_lost;
+use crate::auth::keys;
+use crate::backup::{self, SnapshotSummary, VerifiedSnapshot};
+use crate::client::connection::read_bounded;
+use crate::client::{ApiCall, byte_stream};
+use crate::context::Context;
+use crate::env::disk::sync_directory;
+use crate::failure::{Exit, Failure, Outcome};
+use crate::fault::{self, Point};
+use crate::model::name::ProjectName;
+use crate::output::format::{age, bytes, count, or_dash};
+use crate::output::note;
+use crate::view::query::{RestoreSnapshot, SaveSnapshot};
+use crate::view::server::{KEYRING_HEADER, RestoreReply};
+use zeroize::Zeroizing;
+
+/// Verbs of `orch snapshot`.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  orch snapshot save cluster.snap
+  orch snapshot save --project shop shop.snap
+  orch snapshot inspect cluster.snap          works without a server
+  orch snapshot restore cluster.snap --yes    replace the cluster's whole state
+  orch snapshot restore cluster.snap --keep-zk
+                                              the same, except for ZooKeeper's tree and sessions
+  orch snapshot restore shop.snap --yes       replace that project, and nothing else")]
+pub(crate) struct SnapshotArgs {
+    #[command(subcommand)]
+    verb: SnapshotVerb,
+}
+
+/// The keyring of a snapshot.
+#[derive(Debug, Args)]
+struct KeyringFlags {
+    /// Keyring of the cluster that the snapshot comes from, if that is another one
+    #[arg(long, value_name = "FILE")]
+    keyring: Option<PathBuf>,
+    /// File with the passphrase that seals that keyring
+    #[arg(long, value_name = "FILE", requires = "keyring")]
+    passphrase_file: Option<PathBuf>,
+    /// That keyring is lost: restore everything but the secrets and certificates that it has sealed
+    #[arg(long)]
+    without_keyring: bool,
+}
+
+impl KeyringFlags {
+    /// The keyring in clear text.
+    fn text(&self) -> Result<Option<Zeroizing<String>>, Failure> {
+        let read = |path: &PathBuf| {
+            let read = File::open(path).and_then(read_bounded).map(Zeroizing::new);
+            read.map_err(|error| Failure::failed(format!("can't read {}: {error}", path.display())))
+        };
+        let Some(path) = &self.keyring else { return Ok(None) };
+        let passphrase = self.passphrase_file.as_ref().map(read).transpose()?;
+        let passphrase = passphrase.as_ref().map(|bytes| bytes.as_slice());
+        let keyring = keys::parse(&String::from_utf8_lossy(&read(path)?), passphrase);
+        let wrong = |error| Failure::new(Exit::REFUSED, format!("{}: {error}", path.display()));
+        Ok(Some(keyring.map_err(wrong)?.to_text()))
+    }
+}
+
+#[derive(Debug, Subcommand)]
+enum SnapshotVerb {
+    /// Save the cluster's state to a file
+    Save {
+        /// File to write; an existing one is replaced when the snapshot is complete
+        #[arg(value_name = "FILE")]
+        file: PathBuf,
+        /// Only this project: its settings, jobs, variables and policies
+        #[arg(long, short, value_name = "PROJECT")]
+        project: Option<ProjectName>,
+    },
+    /// Replace the cluster's whole state, or one project, with a snapshot
+    Restore {
+        /// The snapshot
+        #[arg(value_name = "FILE")]
+        file: PathBuf,
+        /// Don't ask for confirmation
+        #[arg(long, short)]
+        yes: bool,
+        #[command(flatten)]
+        keyring: KeyringFlags,
+        /// Only this project of the snapshot; others stay as they are
+        #[arg(long, short, value_name = "PROJECT")]
+        project: Option<ProjectName>,
+        /// Leave ZooKeeper's tree, its sessions and migrations as they are [default: if the tree
+        /// changes, all sessions end]
+        #[arg(long)]
+        keep_zk: bool,
+    },
+    /// Verify a snapshot and show a summary of it
+    Inspect {
+        /// The snapshot
+        #[arg(value_name = "FILE")]
+        file: PathBuf,
+    },
+}
+
+pub(crate) async fn run(args: SnapshotArgs, context: &Context) -> Outcome {
+    match args.verb {
+        SnapshotVerb::Save { file, project } => {
+            let verified = save(&file, project, context).await?;
+            let (size, checksum) = match &verified {
+                VerifiedSnapshot::Known(summary) => (summary.bytes, &summary.checksum),
+                VerifiedSnapshot::Newer { bytes, checksum } => (*bytes, checksum),
+            };
+            context.output.value(&verified, || {
+                format!("saved {} ({}, checksum {checksum})", file.display(), bytes(size))
+            })?;
+        }
+        SnapshotVerb::Restore { file, yes, keyring, project, keep_zk } => {
+            let (project, without_keyring) = (project.map(String::from), keyring.without_keyring);
+            let query = RestoreSnapshot { project, without_keyring, keep_zk };
+            restore(file, yes, keyring, query, context).await?;
+        }
+        SnapshotVerb::Inspect { file } => {
+            let summary = read(&file, backup::inspect)?;
+            context.output.value(&summary, || describe(&summary, context))?;
+        }
+    }
+    Ok(Exit::DONE)
+}
+
+fn describe(summary: &SnapshotSummary, context: &Context) -> String {
+    let only = summary.project.as_ref().map(|project| format!("{:<13}{project}\n", "project"));
+    let mut text = only.unwrap_or_default();
+    for (name, value) in [
+        ("cluster", summary.cluster_id.clone()),
+        ("index", summary.index.to_string()),
+        ("saved at", format!("{} ({} ago)", summary.at, age(context.output.now, summary.at))),
+        ("jobs", summary.jobs.to_string()),
+        ("nodes", summary.nodes.to_string()),
+        ("allocations", summary.allocations.to_string()),
+        ("variables", summary.variables.to_string()),
+        ("znodes", or_dash(summary.zookeeper.znodes.map(|n| n.to_string()).unwrap_or_default())),
+        ("last event", summary.last_event.to_string()),
+        ("size", bytes(summary.bytes)),
+        ("checksum", format!("{} (verified)", summary.checksum)),
+    ] {
+        text.push_str(&format!("{name:<13}{value}\n"));
+    }
+    text
+}
+
+fn read<T>(
+    file: &Path,
+    check: impl FnOnce(BufReader<File>) -> Result<T, backup::SnapshotFileError>,
+) -> Result<T, Failure> {
+    let input = File::open(file)
+        .map_err(|error| Failure::failed(format!("can't read {}: {error}", file.display())))?;
+    check(BufReader::new(input))
+        .map_err(|error| Failure::failed(format!("{}: {error}", file.display())))
+}
+
+/// Saves under a temporary name until the snapshot is complete and verified.
+async fn save(
+    file: &Path,
+    project: Option<ProjectName>,
+    context: &Context,
+) -> Result<VerifiedSnapshot, Failure> {
+    let query =
+        SaveSnapshot { project: project.map(String::from), consistency: context.consistency };
+    let call = ApiCall::get(["snapshot"]).query(&query).streaming("application/octet-stream");
+    let mut name = file.as_os_str().to_owned();
+    name.push(".partial");
+    let partial = PathBuf::from(name);
+    let outcome = match context.client.send(call).await {
+        Ok(response) => receive(response, &partial).await,
+        Err(failure) => return Err(failure),
+    };
+    let summary = outcome.and_then(|()| read(&partial, backup::verify)).and_then(|summary| {
+        rename(&partial, file).map_err(|error| write_failure(file, &error))?;
+        Ok(summary)
+    });
+    if summary.is_err() {
+        // An incomplete snapshot is useless.
+        let _ = std::fs::remove_file(&partial);
+    }
+    summary
+}
+
+/// Renames the file and syncs the directory, so that the name survives a power failure.
+fn rename(partial: &Path, file: &Path) -> std::io::Result<()> {
+    std::fs::rename(partial, file)?;
+    fault::point(Point::SaveRenamed);
+    let directory = file.parent().filter(|parent| !parent.as_os_str().is_empty());
+    sync_directory(directory.unwrap_or(Path::new(".")))
+}
+
+fn write_failure(file: &Path, error: &std::io::Error) -> Failure {
+    Failure::failed(format!("can't write {}: {error}", file.display()))
+}
+
+/// Creates a file that only its owner can read: a snapshot contains passwords.
+fn create_private(partial: &Path) -> std::io::Result<File> {
+    match std::fs::remove_file(partial) {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error),
+        _ => File::options().write(true).create_new(true).mode(0o600).open(partial),
+    }
+}
+
+async fn receive(response: reqwest::Response, partial: &Path) -> Result<(), Failure> {
+    let mut out = create_private(partial).map_err(|error| write_failure(partial, &error))?;
+    fault::point(Point::SaveCreated);
+    let mut stream = byte_stream(response);
+    while let Some(chunk) = stream.next().await {
+        out.write_all(&chunk?).map_err(|error| write_failure(partial, &error))?;
+    }
+    fault::point(Point::SaveWritten);
+    out.sync_all().map_err(|error| write_failure(partial, &error))?;
+    fault::point(Point::SaveSynced);
+    Ok(())
+}
+
+async fn restore(
+    file: PathBuf,
+    yes: bool,
+    keyring: KeyringFlags,
+    query: RestoreSnapshot,
+    context: &Context,
+) -> Result<(), Failure> {
+    // Of a newer format only the servers know the contents.
+    let summary = match read(&file, backup::verify)? {
+        VerifiedSnapshot::Known(summary) => Some(*summary),
+        VerifiedSnapshot::Newer { .. } => None,
+    };
+    let keyring = keyring.text()?;
+    let project = query.project.as_ref().or(summary.as_ref().and_then(|all| all.project.as_ref()));
+    let only = project.map(|name| format!("project {name}"));
+    if only.is_none() && !query.keep_zk {
+        crate::migration::zk::warn_of_restore(summary.as_ref().map(|all| &all.zookeeper), context)
+            .await;
+    }
+    if !yes {
+        let whole = if query.keep_zk {
+            "the cluster's state, except for ZooKeeper's part"
+        } else {
+            "the cluster's whole state"
+        };
+        confirm(summary.as_ref(), only.as_deref().unwrap_or(whole), context)?;
+    }
+    let mut call =
+        ApiCall::new(Method::PUT, ["snapshot"]).query(&query).file(file.clone()).without_key();
+    if let Some(keyring) = keyring {
+        call = call.header(KEYRING_HEADER, STANDARD.encode(keyring));
+    }
+    let reply: RestoreReply = context.client.json(call).await?;
+    context.output.value(&reply, || {
+        let what = only.as_deref().unwrap_or("the cluster");
+        let ended = reply.zk_sessions_ended.filter(|ended| *ended > 0).map(|ended| {
+            format!("\nended {}", count(ended, "ZooKeeper session", "ZooKeeper sessions"))
+        });
+        let kept =
+            reply.zk_sessions_kept.map(|_| "\nZooKeeper's znodes and sessions are unchanged");
+        let ended = ended.as_deref().or(kept).unwrap_or_default();
+        format!("restored {what} from {} (index {}){ended}", file.display(), reply.index)
+    })?;
+    if reply.zk_sessions_revoked.is_some_and(|revoked| revoked > 0) {
+        note(
+            "note: a lock can be taken again when its last holder has reconnected or timed out; until \
+             then orch zk sessions shows that session as revoked",
+        );
+    }
+    warn_of_lost(&reply.lost_secrets);
+    Ok(())
+}
+
+fn confirm(
+    summary: Option<&SnapshotSummary>,
+    what: &str,
+    context: &Context,
+) -> Result<(), Failure> {
+    if !std::io::stdin().is_terminal() {
+        return Err(Failure::usage(format!("restoring replaces {what}"))
+            .hint("add --yes when there is no terminal to ask on"));
+    }
+    let which = summary.map_or("of a newer release".to_owned(), |summary| {
+        format!("from {} ago ({} jobs)", age(context.output.now, summary.at), summary.jobs)
+    });
+    note(&format!("This replaces {what} with a snapshot {which}.\nType yes to continue:"));
+    let mut answer = String::new();
+    std::io::stdin()
+        .read_line(&mut answer)
+        .map_err(|error| Failure::failed(format!("can't read the answer: {error}")))?;
+    match answer.trim() {
+        "yes" => Ok(()),
+        _ => Err(Failure::new(Exit::REFUSED, "nothing was changed")),
+    }
+}

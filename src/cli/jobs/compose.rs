@@ -1,0 +1,194 @@
+//! Compose files on the command line: finds the files of an application, and its orphaned services.
+
+mod build;
+mod discovery;
+mod networks;
+mod prepare;
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use reqwest::Method;
+use serde_json::Value;
+
+pub(crate) use self::discovery::discover;
+use self::discovery::{DiscoveredFiles, override_of};
+pub(crate) use self::prepare::{Submission, prepare, preview};
+use super::job_file::{JobFile, LocalFiles, problem_lines, text_of};
+use super::stop::{JobActivity, jobs_in};
+use crate::access::secret;
+use crate::client::ApiCall;
+use crate::context::Context;
+use crate::failure::{Exit, Failure};
+use crate::jobfile::Format;
+use crate::jobfile::compose::{Application, ComposeError, ComposeFile, ComposeOptions, read};
+use crate::limits::JOB_FILE_BYTES_MAX;
+use crate::model::container::COMPOSE_SERVICE_LABEL;
+use crate::model::name::JobId;
+use crate::model::secret::SecretId;
+use crate::output::format::{count, printable};
+use crate::output::note;
+use crate::target::ProjectFlag;
+use crate::view::job::JobChanged;
+use crate::view::problem::FieldProblem;
+use crate::view::query::{ReadSpec, StopJob};
+
+/// Flags for Compose files.
+#[derive(Debug, Clone, Default, Args)]
+pub(crate) struct ComposeFlags {
+    /// Compose files: also run the services of this profile; repeat for more, or * for all
+    #[arg(
+        long = "profile",
+        env = "COMPOSE_PROFILES",
+        value_name = "PROFILE",
+        value_delimiter = ','
+    )]
+    pub(crate) profiles: Vec<String>,
+    /// Compose files: only this service, with those that it depends on; repeat for more
+    #[arg(long, value_name = "SERVICE", value_delimiter = ',')]
+    pub(crate) only: Vec<String>,
+    /// Set by `orch run --build`.
+    #[arg(skip)]
+    pub(crate) build: bool,
+}
+
+impl ComposeFlags {
+    /// All profiles.
+    pub(crate) fn all() -> Self {
+        Self { profiles: vec!["*".to_owned()], ..Self::default() }
+    }
+}
+
+/// Reads the files of an application. A single file is merged with the override file beside it.
+pub(crate) fn application(
+    mut given: Vec<(PathBuf, ComposeFile)>,
+    discovered: Option<&DiscoveredFiles>,
+    flag: &ProjectFlag,
+    flags: &ComposeFlags,
+) -> Result<(JobFile, Application), Failure> {
+    let first = given.first().map(|(path, _)| path.clone()).unwrap_or_default();
+    let directory = first.parent().map(Path::to_owned).unwrap_or_default();
+    if let ([_], None) = (given.as_slice(), discovered)
+        && let Some(beside) = override_of(&first)
+    {
+        let name = beside.display().to_string();
+        let text = text_of(&beside, false, &name)?;
+        given.push((beside, ComposeFile { name, text }));
+    }
+    let name = given.first().map(|(_, file)| file.name.clone()).unwrap_or_default();
+    let files: Vec<ComposeFile> = given.into_iter().map(|(_, file)| file).collect();
+    let choice = ComposeOptions {
+        project: flag.explicit().cloned(),
+        profiles: flags.profiles.clone(),
+        only: flags.only.clone(),
+        build: flags.build,
+        variables: discovered.map(|found| found.variables.clone()).unwrap_or_default(),
+    };
+    let found =
+        read(files, Box::new(LocalFiles { directory }), &choice).map_err(|why| to_failure(&why))?;
+    let jobs = found.jobs.iter().map(crate::jobfile::writer::with_secrets).collect::<Vec<_>>();
+    let text = Value::from(jobs).to_string();
+    if text.len() > JOB_FILE_BYTES_MAX {
+        let size = text.len();
+        let what = format!(
+            "{name} has {size} bytes with its configs and variables; the maximum is \
+             {JOB_FILE_BYTES_MAX}"
+        );
+        return Err(Failure::failed(what).hint("mount large files under volumes"));
+    }
+    Ok((JobFile { name, text, format: Format::Json, jobs: found.jobs.clone() }, found))
+}
+
+/// The problems of all files, each beside its line.
+fn to_failure(why: &ComposeError) -> Failure {
+    let mut details = String::new();
+    for (i, file) in why.files.iter().enumerate() {
+        let own = why.problems.iter().filter(|problem| usize::from(problem.file) == i);
+        let own: Vec<FieldProblem> = own.cloned().map(Into::into).collect();
+        details.push_str(&problem_lines(&file.name, Some(&file.text), &own));
+    }
+    let names: Vec<&str> = why.files.iter().map(|file| file.name.as_str()).collect();
+    let name = names.first().copied().unwrap_or("the file");
+    let number = count(why.problems.len() as u64, "problem", "problems");
+    Failure::new(Exit::FAILED, format!("{name} has {number}; nothing was changed")).details(details)
+}
+
+/// Prints the project, and how to select it for later commands.
+pub(crate) fn print_project(application: &Application) {
+    let project = &application.project;
+    let services = count(application.jobs.len() as u64, "service", "services");
+    let stays = std::env::var("ORCH_PROJECT").is_ok_and(|own| own == project.as_str());
+    let how = if stays {
+        String::new()
+    } else {
+        format!("; to stay in it: export ORCH_PROJECT={project}")
+    };
+    note(&format!("project {project}, {services}{how}"));
+    if !application.unbuilt.is_empty() {
+        let images = printable(&application.unbuilt.join(", "));
+        note(&format!("images that the node must have: {images}; orch run --build builds them"));
+    }
+}
+
+/// Writes the secrets whose values are on this machine.
+async fn store_secrets(application: &Application, context: &Context) -> Result<(), Failure> {
+    for (name, value) in &application.secrets {
+        let id = SecretId { project: application.project.clone(), name: name.clone() };
+        let written = secret::put(&id, value.0.clone(), context).await?;
+        if written.changed {
+            note(&secret::describe_write(&id, &written));
+        }
+    }
+    Ok(())
+}
+
+/// Prints notes on the parts of the files that orch treats differently from Compose.
+pub(crate) fn print_differences(application: &Application) {
+    for line in &application.notes {
+        note(&format!("note: {}", printable(line)));
+    }
+}
+
+/// Lists the services that are no longer in the files, or stops them.
+pub(crate) async fn handle_orphans(
+    application: &Application,
+    remove: bool,
+    context: &Context,
+) -> Result<(), Failure> {
+    let jobs = jobs_in(&application.project, context).await?;
+    let has_left = |(id, now): &(JobId, JobActivity)| {
+        *now == JobActivity::Running && !application.names.contains(&id.name)
+    };
+    for (id, _) in jobs.into_iter().filter(has_left) {
+        if !spec_of(&id, context).await?["labels"][COMPOSE_SERVICE_LABEL].is_string() {
+            continue;
+        }
+        if !remove {
+            let name = printable(id.name.as_str());
+            note(&format!(
+                "{name} still runs, but is not in the file; stop it with --remove-orphans"
+            ));
+            continue;
+        }
+        stop(&id, context).await?;
+        note(&format!("{id} is stopping: not in the file"));
+    }
+    Ok(())
+}
+
+async fn stop(id: &JobId, context: &Context) -> Result<(), Failure> {
+    let query = StopJob { project: Some(id.project.to_string()), purge: false };
+    let call = ApiCall::new(Method::DELETE, ["jobs", id.name.as_str()]).query(&query);
+    context.client.json::<JobChanged>(call).await.map(drop)
+}
+
+/// The job file of a job's current version.
+async fn spec_of(id: &JobId, context: &Context) -> Result<Value, Failure> {
+    let query = ReadSpec {
+        project: Some(id.project.to_string()),
+        version: None,
+        consistency: context.consistency,
+    };
+    let call = ApiCall::get(["jobs", id.name.as_str(), "spec"]).query(&query);
+    context.client.json(call).await
+}

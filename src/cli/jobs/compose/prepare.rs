@@ -1,0 +1,106 @@
+//! Prepares a Compose application before `orch run` submits its jobs, and previews that for `orch
+//! plan`.
+
+use std::collections::BTreeSet;
+
+use super::networks::{self, ChangedNetwork};
+use super::{build, stop, store_secrets};
+use crate::client::ApiCall;
+use crate::context::Context;
+use crate::failure::{Exit, Failure};
+use crate::jobfile::compose::Application;
+use crate::jobs::job_file::JobFile;
+use crate::jobs::plan;
+use crate::jobs::stop::wait_until_stopped;
+use crate::model::name::JobId;
+use crate::model::time::Millis;
+use crate::observe::graph::dependents_first;
+use crate::output::{note, warn};
+use crate::target::ProjectFlag;
+use crate::view::Page;
+use crate::view::proxy::ProxyRow;
+
+/// How the jobs are going to be submitted.
+pub(crate) struct Submission<'s> {
+    pub(crate) files: &'s [JobFile],
+    pub(crate) project: &'s ProjectFlag,
+    pub(crate) timeout: Option<Millis>,
+    /// Whether it has `--if-version`.
+    pub(crate) is_conditional: bool,
+}
+
+/// Builds images, stores secrets, and stops the services of changed networks.
+pub(crate) async fn prepare(
+    application: &Application,
+    submission: Submission<'_>,
+    context: &Context,
+) -> Result<(), Failure> {
+    let changed = networks::changed(application, context).await?;
+    if let Some(ChangedNetwork { description, .. }) = changed.first() {
+        if submission.is_conditional {
+            return Err(Failure::failed(format!(
+                "--if-version: {description}, so that its services have to stop first; leave out the flag"
+            )));
+        }
+        // Nothing is stopped for jobs that the cluster would refuse.
+        for file in submission.files {
+            plan::request_plans(file, submission.project, false, context).await?;
+        }
+    }
+    build::build_all(application).await?;
+    store_secrets(application, context).await?;
+    warn_without_proxy(application, context).await;
+    if changed.is_empty() {
+        return Ok(());
+    }
+    changed.iter().for_each(|network| note(&describe(network, "stopping")));
+    let jobs: BTreeSet<JobId> = changed.into_iter().flat_map(|network| network.jobs).collect();
+    let jobs = dependents_first(jobs.into_iter().collect(), context).await;
+    for id in &jobs {
+        stop(id, context).await?;
+    }
+    let unfinished = |exit, why| {
+        Failure::new(
+            exit,
+            format!("{why}; the services continue to stop; run the file again to start them"),
+        )
+    };
+    let limit = submission.timeout.map_or(std::time::Duration::MAX, Millis::as_duration);
+    tokio::select! {
+        ended = tokio::time::timeout(limit, wait_until_stopped(&jobs, false, context)) => {
+            ended.map_err(|_| unfinished(Exit::FAILED, "timed out"))?.map(drop)
+        }
+        _ = tokio::signal::ctrl_c() => Err(unfinished(Exit::INTERRUPTED, "interrupted")),
+    }
+}
+
+/// Prints the services that [`prepare`] would stop.
+pub(crate) async fn preview(application: &Application, context: &Context) -> Result<(), Failure> {
+    for network in networks::changed(application, context).await? {
+        note(&describe(&network, "would stop"));
+    }
+    warn_without_proxy(application, context).await;
+    Ok(())
+}
+
+fn describe(network: &ChangedNetwork, verb: &str) -> String {
+    let names: Vec<&str> = network.jobs.iter().map(|id| id.name.as_str()).collect();
+    format!("{}: {verb} {} to make it again", network.description, names.join(", "))
+}
+
+async fn warn_without_proxy(application: &Application, context: &Context) {
+    let exposed = application.jobs.iter().filter(|job| !job.expose.is_empty());
+    let names: Vec<&str> = exposed.map(|job| job.name.as_str()).collect();
+    if names.is_empty() {
+        return;
+    }
+    let proxies = context.client.json::<Page<ProxyRow>>(ApiCall::get(["proxies"])).await;
+    let what = format!("{}: ports of several replicas are published by proxies", names.join(", "));
+    match proxies {
+        Ok(proxies) if proxies.items.is_empty() => warn(&format!(
+            "{what}, and none runs, so that they are closed; start an agent or orch dev with --proxy"
+        )),
+        // Not every user may list them.
+        _ => note(&format!("{what}; see orch proxy status")),
+    }
+}

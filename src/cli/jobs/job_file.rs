@@ -1,0 +1,371 @@
+//! Reads job files and validates all of them before any is submitted.
+
+use std::collections::BTreeMap;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use super::compose::{self, ComposeFlags};
+use crate::failure::{Exit, Failure};
+use crate::jobfile::compose::{Application, ComposeFile, is_compose};
+use crate::jobfile::{self, FileLoader, Format};
+use crate::limits::JOB_FILE_BYTES_MAX;
+use crate::model::expose::ExposeSpec;
+use crate::model::job::JobSpec;
+use crate::model::name::ProjectName;
+use crate::model::problem::Problem;
+use crate::output::format::{count, printable};
+use crate::output::note;
+use crate::target::ProjectFlag;
+use crate::view::problem::FieldProblem;
+
+/// A valid job file.
+#[derive(Debug)]
+pub(crate) struct JobFile {
+    /// The file's name in messages.
+    pub(crate) name: String,
+    pub(crate) text: String,
+    pub(crate) format: Format,
+    pub(crate) jobs: Vec<JobSpec>,
+}
+
+/// Valid files.
+#[derive(Debug)]
+pub(crate) struct JobFiles {
+    pub(crate) files: Vec<JobFile>,
+    /// The application that the Compose files among them define together.
+    pub(crate) application: Option<Application>,
+}
+
+/// All files, or the problems of all of them. Jobs without a project get that of the flag. Without
+/// paths, it reads the Compose files of the current directory.
+pub(crate) fn read_all(
+    paths: &[PathBuf],
+    flag: &ProjectFlag,
+    compose: &ComposeFlags,
+) -> Result<JobFiles, Failure> {
+    let project = &flag.project().cloned().unwrap_or_default();
+    let mut files = Vec::new();
+    let mut failures = Vec::new();
+    let mut of_compose = Vec::new();
+    let discovered = paths.is_empty().then(compose::discover).transpose()?;
+    for path in discovered.as_ref().map_or(paths, |found| &found.paths) {
+        match read(path, project) {
+            Ok(InputFile::Jobs(file)) => files.push(file),
+            Ok(InputFile::Compose(file)) => of_compose.push((path.clone(), file)),
+            Err(failure) => failures.push(failure),
+        }
+    }
+    if failures.is_empty() && !flag.is_default() {
+        check_project(&files, project)?;
+    }
+    if let Some(JobFile { name, .. }) = files.first()
+        && (!compose.only.is_empty() || (compose.build && of_compose.is_empty()))
+    {
+        let flag = if compose.only.is_empty() { "--build" } else { "--only" };
+        let what = format!("{flag} applies to Compose files, and {name} is a job file; remove one");
+        return Err(Failure::usage(what));
+    }
+    let mut application = None;
+    if !of_compose.is_empty() {
+        match compose::application(of_compose, discovered.as_ref(), flag, compose) {
+            Ok((file, found)) => {
+                files.push(file);
+                application = Some(found);
+            }
+            Err(failure) => failures.push(failure),
+        }
+    }
+    match failures.len() {
+        0 => {
+            check_unique_names(&files)?;
+            check_unique_routes(&files)?;
+            return Ok(JobFiles { files, application });
+        }
+        1 => return Err(failures.remove(0)),
+        _ => {}
+    }
+    let details: Vec<String> = failures
+        .iter()
+        .map(|failure| format!("{}\n{}", failure.message, failure.details))
+        .collect();
+    let what = format!(
+        "{} have problems; nothing was changed",
+        count(failures.len() as u64, "file", "files")
+    );
+    Err(Failure::failed(what).details(details.join("\n")))
+}
+
+/// Refuses files whose project contradicts `--project`: it is unclear which one is meant.
+fn check_project(files: &[JobFile], project: &ProjectName) -> Result<(), Failure> {
+    for file in files {
+        if let Some(job) = file.jobs.iter().find(|job| job.project != *project) {
+            let (name, own) = (&file.name, &job.project);
+            let what = format!("{name}: project: {own} conflicts with --project {project}");
+            return Err(Failure::usage(format!("{what}; nothing was changed"))
+                .hint("remove one of the two"));
+        }
+    }
+    Ok(())
+}
+
+/// Refuses a job that is defined twice: the second definition would undo the first.
+fn check_unique_names(files: &[JobFile]) -> Result<(), Failure> {
+    let mut first = BTreeMap::new();
+    for file in files {
+        for job in &file.jobs {
+            if let Some(other) = first.insert(job.id(), &file.name) {
+                let what = format!("job {} is defined in {other} and {}", job.id(), file.name);
+                return Err(Failure::failed(format!("{what}; nothing was changed")));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Refuses two jobs that expose the same host, path or port on proxies: only the first could be
+/// submitted.
+fn check_unique_routes(files: &[JobFile]) -> Result<(), Failure> {
+    let mut first = BTreeMap::new();
+    for job in files.iter().flat_map(|file| &file.jobs) {
+        for place in job.expose.values().flat_map(ExposeSpec::route_keys) {
+            if let Some(other) = first.insert(place.clone(), job.id())
+                && other != job.id()
+            {
+                let what = format!("jobs {other} and {} are both exposed as {place}", job.id());
+                return Err(Failure::failed(format!("{what}; nothing was changed"))
+                    .hint("choose another host, path or port for one of them"));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The job-file key whose files are read on this machine.
+const ENV_FILE: &str = "env_file";
+
+/// Resolves a job file's references on this machine.
+pub(crate) struct LocalFiles {
+    /// The job file's directory; empty: the current one.
+    pub(crate) directory: PathBuf,
+}
+
+impl FileLoader for LocalFiles {
+    fn file(&self, path: &str) -> Result<Option<String>, String> {
+        let Some(bytes) = FileLoader::bytes(self, path)? else { return Ok(None) };
+        let text = jobfile::decode(bytes).map_err(|why| format!("it {why}"))?;
+        // Lines that end with a carriage return alone would be one value.
+        Ok(Some(if text.contains('\n') { text } else { text.replace('\r', "\n") }))
+    }
+
+    fn bytes(&self, path: &str) -> Result<Option<Vec<u8>>, String> {
+        match bytes(&self.directory.join(path), false) {
+            Ok(bytes) if bytes.len() > JOB_FILE_BYTES_MAX => {
+                Err(format!("it has more than {JOB_FILE_BYTES_MAX} bytes"))
+            }
+            Ok(bytes) => Ok(Some(bytes)),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+            // Virtual environments of Python often have this name.
+            Err(_) if Path::new(path).ends_with(".env") && self.directory.join(path).is_dir() => {
+                Ok(None)
+            }
+            Err(error) => Err(error.to_string()),
+        }
+    }
+
+    fn directory(&self) -> String {
+        let here =
+            if self.directory.as_os_str().is_empty() { Path::new(".") } else { &self.directory };
+        let found = std::fs::canonicalize(here).or_else(|_| std::path::absolute(here));
+        found.unwrap_or_else(|_| here.to_owned()).display().to_string()
+    }
+
+    fn variable(&self, name: &str) -> Option<String> {
+        std::env::var(name).ok()
+    }
+
+    fn warn(&self, text: String) {
+        note(&format!("warning: {}", printable(&text)));
+    }
+}
+
+/// A file, by its detected kind.
+enum InputFile {
+    Jobs(JobFile),
+    Compose(ComposeFile),
+}
+
+/// The text of a file; `name` is for messages.
+pub(crate) fn text_of(path: &Path, stdin: bool, name: &str) -> Result<String, Failure> {
+    let bytes = bytes(path, stdin).map_err(|error| {
+        let failure = Failure::failed(format!("can't read {name}: {error}"));
+        match error.kind() {
+            std::io::ErrorKind::NotFound => {
+                failure.hint("check the path; relative paths start at the current directory")
+            }
+            _ => failure,
+        }
+    })?;
+    if bytes.len() > JOB_FILE_BYTES_MAX {
+        return Err(Failure::failed(format!(
+            "{name} is too large; the maximum for a job file is {JOB_FILE_BYTES_MAX} bytes"
+        )));
+    }
+    jobfile::decode(bytes)
+        .map_err(|why| Failure::failed(format!("{name} {why}; nothing was changed")))
+}
+
+/// `-` is stdin, whose format is detected from its text.
+fn read(path: &Path, project: &ProjectName) -> Result<InputFile, Failure> {
+    let stdin = path == Path::new("-");
+    let name = if stdin { "stdin".to_owned() } else { path.display().to_string() };
+    let text = text_of(path, stdin, &name)?;
+    let format = if stdin { Format::of_text(&text) } else { Format::of_file_name(&name) };
+    if format != Format::Toml && is_compose(&text) {
+        return Ok(InputFile::Compose(ComposeFile { name, text }));
+    }
+    let directory = path.parent().filter(|_| !stdin).map(Path::to_owned).unwrap_or_default();
+    match jobfile::read_with_loader(Box::new(LocalFiles { directory }), &text, format, project) {
+        // The API can't read the file's own files, so that it gets their contents.
+        Ok(jobs) if text.contains(ENV_FILE) => {
+            let whole = jobs.iter().map(crate::jobfile::writer::with_secrets).collect::<Vec<_>>();
+            let text = serde_json::Value::from(whole).to_string();
+            Ok(InputFile::Jobs(JobFile { name, text, format: Format::Json, jobs }))
+        }
+        Ok(jobs) => Ok(InputFile::Jobs(JobFile { name, text, format, jobs })),
+        Err(problems) => Err(to_failure(&name, &text, problems)),
+    }
+}
+
+/// The error for a file with these problems.
+pub(crate) fn to_failure(name: &str, text: &str, problems: Vec<Problem>) -> Failure {
+    let problems: Vec<FieldProblem> = problems.into_iter().map(Into::into).collect();
+    let number = count(problems.len() as u64, "problem", "problems");
+    Failure::new(Exit::FAILED, format!("{name} has {number}; nothing was changed"))
+        .details(problem_lines(name, Some(text), &problems))
+}
+
+fn bytes(path: &Path, stdin: bool) -> std::io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    // One byte more than allowed, to detect files that are too large.
+    let max = JOB_FILE_BYTES_MAX as u64 + 1;
+    if stdin {
+        std::io::stdin().lock().take(max).read_to_end(&mut bytes)?;
+    } else {
+        std::fs::File::open(path)?.take(max).read_to_end(&mut bytes)?;
+    }
+    Ok(bytes)
+}
+
+/// Formats problems like compiler errors: location, message, and the line with a marker.
+pub(crate) fn problem_lines(name: &str, text: Option<&str>, problems: &[FieldProblem]) -> String {
+    let lines: Vec<&str> = text.map(|text| text.lines().collect()).unwrap_or_default();
+    let mut shown = String::new();
+    for problem in problems {
+        let FieldProblem { line, column, field, message } = problem;
+        let mut place = String::new();
+        if !name.is_empty() {
+            place.push_str(&format!("{name}:"));
+        }
+        if *line > 0 {
+            place.push_str(&format!("{line}:{column}: "));
+        } else if !place.is_empty() {
+            place.push(' ');
+        }
+        let field = if field.is_empty() { String::new() } else { format!("{field}: ") };
+        shown.push_str(&printable(&format!("{place}{field}{message}")));
+        shown.push('\n');
+        let source = (*line as usize).checked_sub(1).and_then(|i| lines.get(i));
+        if let Some(source) = source {
+            shown.push_str(&excerpt(*line, *column, source));
+        }
+    }
+    shown
+}
+
+/// The line, truncated to the width of a screen, with a marker under the column.
+fn excerpt(line: u32, column: u32, source: &str) -> String {
+    const BEFORE: usize = 60;
+    const EXCERPT_WIDTH: usize = 100;
+    let column = (column as usize).saturating_sub(1);
+    let skip = column.saturating_sub(BEFORE);
+    let source: String = source.chars().skip(skip).take(EXCERPT_WIDTH).collect();
+    let source = printable(&source.replace('\t', " "));
+    let number = format!("{line:>5} | ");
+    let indent = " ".repeat(number.len() - 2);
+    format!("{number}{source}\n{indent}| {}^\n", " ".repeat(column - skip))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn write(text: &str, name: &str) -> (tempfile::TempDir, PathBuf) {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join(name);
+        std::fs::write(&path, text).unwrap();
+        (dir, path)
+    }
+
+    #[test]
+    fn problems_show_their_line() {
+        let (_dir, path) = write("job: web\nimag: nginx\nimage: b\nreplicas: x\n", "web.yaml");
+        let failure =
+            read_all(&[path], &ProjectFlag::default(), &ComposeFlags::default()).unwrap_err();
+        assert_eq!(failure.exit, Exit::FAILED);
+        assert!(failure.message.ends_with("has 2 problems; nothing was changed"), "{failure}");
+        let lines: Vec<&str> = failure.details.lines().collect();
+        assert!(lines[0].contains("web.yaml:2:1: imag: unknown key"), "{lines:?}");
+        assert_eq!(lines[1..3], ["    2 | imag: nginx", "      | ^"]);
+        assert_eq!(lines[4..6], ["    4 | replicas: x", "      |           ^"]);
+    }
+
+    #[test]
+    fn all_files_are_checked_before_any_is_sent() {
+        let (_one, bad) = write("job: X\nimage: a\n", "bad.yaml");
+        let (_two, worse) = write("{", "worse.json");
+        let (_three, good) = write("job: a\nimage: b\n", "good.yaml");
+        let failure = read_all(
+            &[bad, good.clone(), worse],
+            &ProjectFlag::default(),
+            &ComposeFlags::default(),
+        )
+        .unwrap_err();
+        assert!(failure.message.starts_with("2 files"), "{failure}");
+        assert!(
+            failure.details.contains("bad.yaml:1:6") && failure.details.contains("worse.json:1:1")
+        );
+        let shop = ProjectFlag { project: Some("shop".parse().unwrap()) };
+        let files = read_all(&[good], &shop, &ComposeFlags::default()).unwrap();
+        assert_eq!(files.files[0].jobs[0].id().to_string(), "shop/a");
+        let (_own, elsewhere) = write("job: a\nimage: b\nproject: desk\n", "desk.yaml");
+        let refused = read_all(&[elsewhere], &shop, &ComposeFlags::default()).unwrap_err();
+        assert!(refused.message.contains("project: desk") && refused.exit == Exit::USAGE);
+        let (_four, again) = write("job: a\nimage: c\n", "again.yaml");
+        let (_five, other) = write("job: a\nimage: b\n", "other.yaml");
+        let twice = read_all(&[again, other], &ProjectFlag::default(), &ComposeFlags::default())
+            .unwrap_err();
+        assert!(twice.message.contains("job a is defined in"), "{twice}");
+        let missing = read_all(
+            &["/nowhere/at-all.yaml".into()],
+            &ProjectFlag::default(),
+            &ComposeFlags::default(),
+        );
+        assert_eq!(missing.unwrap_err().exit, Exit::FAILED);
+    }
+
+    #[test]
+    fn variables_may_have_carriage_returns_and_dot_env_may_be_a_directory() {
+        let (dir, _) = write("A=1\rB=2\r", "a.env");
+        std::fs::create_dir(dir.path().join(".env")).unwrap();
+        let here = LocalFiles { directory: dir.path().to_owned() };
+        assert_eq!(here.file("a.env"), Ok(Some("A=1\nB=2\n".to_owned())));
+        assert_eq!(here.file(".env"), Ok(None));
+    }
+
+    #[test]
+    fn long_lines_are_cut_around_the_mistake() {
+        let shown = excerpt(1, 501, &"x".repeat(1000));
+        let lines: Vec<&str> = shown.lines().collect();
+        assert!(lines[0].len() < 120 && lines[1].ends_with('^'), "{shown}");
+    }
+}

@@ -1,0 +1,13 @@
+//! Commands that run jobs.
+
+pub(crate) mod compose;
+pub(crate) mod deploy;
+pub(crate) mod job_file;
+pub(crate) mod plan;
+pub(crate) mod progress;
+pub(crate) mod rollback;
+pub(crate) mod run;
+pub(crate) mod runs;
+pub(crate) mod scale;
+pub(crate) mod stop;
+pub(crate) mod verdict;

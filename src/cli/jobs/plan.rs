@@ -1,0 +1,231 @@
+//! `orch plan`: shows what `orch run` would change, without changing it.
+
+use std::path::PathBuf;
+
+use clap::Args;
+
+use super::compose::{ComposeFlags, preview, print_differences, print_project};
+use super::job_file::{JobFile, JobFiles, read_all};
+use crate::client::ApiCall;
+use crate::context::Context;
+use crate::failure::{Exit, Failure, Outcome};
+use crate::observe::status::why_unplaced;
+use crate::output::Output;
+use crate::output::format::{count, job_name, ports, printable, replica_name};
+use crate::target::ProjectFlag;
+use crate::view::job::FieldChange;
+use crate::view::plan::{JobPlan, PlanReply};
+use crate::view::query::PlanQuery;
+
+mod secrets;
+
+/// Flags of `orch plan`.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  orch plan web.yaml            changed fields, and replicas that would be stopped and placed
+  orch plan web.yaml -o json    the same as JSON
+Nothing is changed. The exit code is 0 whether or not there are changes.")]
+pub(crate) struct PlanArgs {
+    /// Job files or Compose files; - is standard input [default: the Compose file of this directory]
+    #[arg(value_name = "FILE")]
+    files: Vec<PathBuf>,
+    #[command(flatten)]
+    project: ProjectFlag,
+    #[command(flatten)]
+    compose: ComposeFlags,
+    /// Show what orch run --pull would change
+    #[arg(long)]
+    pull: bool,
+}
+
+pub(crate) async fn run(args: PlanArgs, context: &Context) -> Outcome {
+    let JobFiles { files, application } = read_all(&args.files, &args.project, &args.compose)?;
+    if let Some(application) = &application {
+        print_project(application);
+        preview(application, context).await?;
+    }
+    let mut plans = Vec::new();
+    for file in &files {
+        plans.extend(request_plans(file, &args.project, args.pull, context).await?);
+    }
+    if let Some(application) = &application {
+        secrets::add_changes(&mut plans, application, context).await;
+    }
+    context.output.value(&plans, || {
+        let texts: Vec<_> = plans.iter().map(|plan| describe(plan, &context.output)).collect();
+        texts.join("\n")
+    })?;
+    application.iter().for_each(print_differences);
+    Ok(Exit::DONE)
+}
+
+/// Requests the plans of a file's jobs, in the order of the file.
+pub(crate) async fn request_plans(
+    file: &JobFile,
+    project: &ProjectFlag,
+    pull: bool,
+    context: &Context,
+) -> Result<Vec<JobPlan>, Failure> {
+    let query = PlanQuery { pull, project: project.name(), consistency: context.consistency };
+    let call = ApiCall::new(reqwest::Method::POST, ["plan"])
+        .query(&query)
+        .body(file.text.clone(), file.format.content_type());
+    let reply: PlanReply = context.client.json(call).await?;
+    Ok(reply.jobs)
+}
+
+fn describe(plan: &JobPlan, output: &Output) -> String {
+    let name = job_name(&plan.project, &plan.job);
+    let mut text = match plan.action.as_str() {
+        "create" => format!("{name}: new {} job\n", plan.r#type),
+        "none" => format!("{name}: no changes (version {})\n", plan.version_now),
+        "start" => format!("{name}: would start again as version {}\n", plan.version_then),
+        _ if plan.in_place => format!(
+            "{name}: version {} to {}, in place (nothing is restarted)\n",
+            plan.version_now, plan.version_then
+        ),
+        _ => format!("{name}: version {} to {}\n", plan.version_now, plan.version_then),
+    };
+    for change in &plan.changes {
+        text.push_str(&format!("  {}\n", change_line(change)));
+    }
+    if !plan.stops.is_empty() {
+        let replicas = count(plan.stops.len() as u64, "replica", "replicas");
+        text.push_str(&format!("  would stop {replicas}:\n"));
+        let rows = plan.stops.iter().map(|stop| {
+            let copy = replica_label(plan, &stop.job, stop.index);
+            vec![
+                format!("    {copy}").into(),
+                stop.id.clone().into(),
+                stop.node.clone().into(),
+                stop.reason.clone().into(),
+            ]
+        });
+        text.push_str(&output.table(&["    REPLICA", "ID", "NODE", "WHY"], rows));
+        text.push('\n');
+    }
+    if !plan.placements.is_empty() {
+        let replicas = count(plan.placements.len() as u64, "replica", "replicas");
+        text.push_str(&format!("  would place {replicas}:\n"));
+        let rows = plan.placements.iter().map(|placement| {
+            let copy = replica_label(plan, &placement.job, placement.index);
+            let replaces = placement.replaces.clone().unwrap_or_else(|| "-".to_owned());
+            vec![
+                format!("    {copy}").into(),
+                placement.node.clone().into(),
+                ports(&placement.ports, |_| None).into(),
+                replaces.into(),
+            ]
+        });
+        text.push_str(&output.table(&["    REPLICA", "NODE", "PORTS", "REPLACES"], rows));
+        text.push('\n');
+    }
+    if let Some(unplaced) = &plan.unplaced {
+        for line in why_unplaced(unplaced).lines() {
+            text.push_str(&format!("  {line}\n"));
+        }
+    }
+    for warning in &plan.warnings {
+        text.push_str(&format!("  warning: {}\n", printable(warning)));
+    }
+    text
+}
+
+/// The name of a replica. Replicas of other jobs, which may have to move too, come with their own
+/// project.
+fn replica_label(plan: &JobPlan, job: &str, index: u32) -> String {
+    if job == plan.job { replica_name(&plan.project, job, index) } else { format!("{job}.{index}") }
+}
+
+/// Bytes shown of a value.
+const VALUE_WIDTH: usize = 60;
+/// Bytes shown before the first difference.
+const VALUE_BEFORE: usize = 20;
+
+/// The value; of a long one, the part around `from`.
+fn excerpt(text: &str, from: usize) -> String {
+    if text.len() <= VALUE_WIDTH {
+        return text.to_owned();
+    }
+    let start = text.floor_char_boundary(from.saturating_sub(VALUE_BEFORE));
+    let end = text.floor_char_boundary(start + VALUE_WIDTH);
+    let (before, after) =
+        (if start > 0 { "…" } else { "" }, if end < text.len() { "…" } else { "" });
+    format!("{before}{}{after}", &text[start..end])
+}
+
+/// Formats a changed field: `+ field: value`, `- field: value` or `~ field: before -> after`.
+pub(crate) fn change_line(change: &FieldChange) -> String {
+    let show = |value: &serde_json::Value| match value {
+        serde_json::Value::String(text) => text.clone(),
+        other => other.to_string(),
+    };
+    let text = match (&change.before, &change.after) {
+        (None, Some(after)) => format!("+ {}: {}", change.field, excerpt(&show(after), 0)),
+        (Some(before), None) => format!("- {}: {}", change.field, excerpt(&show(before), 0)),
+        (Some(before), Some(after)) => {
+            let (before, after) = (show(before), show(after));
+            let same = before.bytes().zip(after.bytes()).take_while(|(a, b)| a == b).count();
+            format!("~ {}: {} -> {}", change.field, excerpt(&before, same), excerpt(&after, same))
+        }
+        (None, None) => format!("~ {}", change.field),
+    };
+    printable(&text)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::model::time::Timestamp;
+    use crate::output::Format;
+
+    #[test]
+    fn of_long_values_the_part_is_shown_that_differs() {
+        let line = |before: &str, after: &str| {
+            change_line(&FieldChange {
+                field: "command".to_owned(),
+                before: Some(before.into()),
+                after: Some(after.into()),
+            })
+        };
+        assert_eq!(line("a", "b"), "~ command: a -> b");
+        let long = "é".repeat(500);
+        let shown = line(&format!("{long}one{long}"), &format!("{long}two"));
+        assert!(shown.contains("éone") && shown.ends_with("étwo"), "{shown}");
+        assert!(shown.len() < 3 * VALUE_WIDTH, "{shown}");
+        assert!(line("short", &long).starts_with("~ command: short -> éé"));
+    }
+
+    #[test]
+    fn a_plan_shows_fields_stops_and_placements() {
+        let plan: JobPlan = serde_json::from_value(json!({
+            "project": "default", "job": "web", "type": "service", "action": "update",
+            "version_now": 1, "version_then": 2, "in_place": false,
+            "changes": [
+                {"field": "image", "before": "a:1", "after": "a:2"},
+                {"field": "environment.MODE", "after": "prod"},
+                {"field": "replicas", "before": 3}
+            ],
+            "placements": [{"job": "web", "index": 0, "node": "n2", "ports": {"http": 80}, "replaces": "a1"}],
+            "stops": [{"job": "web", "id": "a1", "index": 0, "node": "n1", "reason": "a new version"}],
+            "warnings": ["careful"]
+        }))
+        .unwrap();
+        assert_eq!(
+            describe(&plan, &Output::new(Format::Table, Timestamp(0))),
+            "web: version 1 to 2\n\
+             \x20 ~ image: a:1 -> a:2\n\
+             \x20 + environment.MODE: prod\n\
+             \x20 - replicas: 3\n\
+             \x20 would stop 1 replica:\n\
+             \x20   REPLICA  ID  NODE  WHY\n\
+             \x20   web.0    a1  n1    a new version\n\
+             \x20 would place 1 replica:\n\
+             \x20   REPLICA  NODE  PORTS    REPLACES\n\
+             \x20   web.0    n2    http=80  a1\n\
+             \x20 warning: careful\n"
+        );
+    }
+}

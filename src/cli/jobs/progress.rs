@@ -1,0 +1,284 @@
+//! Waits until jobs are up and shows their progress.
+
+use std::time::Duration;
+
+use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
+use tokio::sync::mpsc;
+
+use super::verdict::{JobVerdict, evaluate, version_without_output};
+use crate::client::ApiCall;
+use crate::client::lines::ResponseLines;
+use crate::context::Context;
+use crate::failure::{Exit, Failure};
+use crate::model::name::JobId;
+use crate::model::time::Millis;
+use crate::observe::logs::last_lines;
+use crate::observe::status::{fetch, output_of};
+use crate::output::escapes::filtered;
+use crate::output::note;
+use crate::view::job::JobStatus;
+use crate::view::query::EventsQuery;
+
+/// Interval of status requests when there are no events.
+const POLL_INTERVAL: Duration = Duration::from_millis(1000);
+/// Lines of output that are shown of replicas that were never ready.
+const LAST_LINES: u32 = 10;
+/// Minimum time between two status requests.
+const POLL_DELAY: Duration = Duration::from_millis(25);
+
+/// A job and the version to wait for.
+#[derive(Debug, Clone)]
+pub(crate) struct WaitTarget {
+    pub(crate) id: JobId,
+    pub(crate) version: u64,
+    /// The deployment to follow; none: that of the version.
+    pub(crate) deployment: Option<String>,
+    /// Whether to wait for a manual promotion, too.
+    pub(crate) wait_for_promotion: bool,
+    /// Only the number of replicas was changed: if the deployment had failed before, healthy
+    /// replicas of all versions count.
+    pub(crate) scaled: bool,
+    /// Whether to give up if a job that it depends on does not exist.
+    pub(crate) needs_existing: bool,
+}
+
+impl WaitTarget {
+    /// Waits until the version is up or needs intervention.
+    pub(crate) fn new(id: JobId, version: u64) -> Self {
+        Self {
+            id,
+            version,
+            deployment: None,
+            wait_for_promotion: false,
+            scaled: false,
+            needs_existing: false,
+        }
+    }
+
+    /// Keeps following the deployment of the version, even if scaling the job gives it a newer
+    /// version.
+    fn pin_deployment(&mut self, status: &JobStatus) {
+        if self.deployment.is_none() {
+            let mut known = status.deployments.iter();
+            let own = known.find(|known| known.version == self.version);
+            // A deployment that fails during the waiting is reported with its reason.
+            self.scaled &= own.is_some_and(|own| own.status == "failed");
+            self.deployment = own.map(|own| own.id.clone());
+        }
+    }
+}
+
+/// Adds the jobs that are restarted after those of the targets.
+pub(crate) async fn add_dependents(
+    goals: &mut Vec<WaitTarget>,
+    context: &Context,
+) -> Result<(), Failure> {
+    let (given, mut next) = (goals.len(), 0);
+    while let Some(goal) = goals.get_mut(next) {
+        let (status, project) = (fetch(&goal.id, context).await?, goal.id.project.clone());
+        if next >= given {
+            goal.version = status.row.version;
+        }
+        for name in status.restarts_jobs.iter().filter_map(|name| name.parse().ok()) {
+            let id = JobId { project: project.clone(), name };
+            if goals.iter().all(|goal| goal.id != id) {
+                goals.push(WaitTarget::new(id, 0));
+            }
+        }
+        next += 1;
+    }
+    Ok(())
+}
+
+/// Waits until each job is up or has failed, the timeout expires, or the user interrupts.
+pub(crate) async fn wait(
+    goals: &[WaitTarget],
+    timeout: Option<Millis>,
+    context: &Context,
+) -> Result<Vec<JobVerdict>, Failure> {
+    let context = &Context { client: context.client.quietly(), ..context.clone() };
+    let mut board = ProgressDisplay::new(goals);
+    let mut goals = goals.to_vec();
+    let mut verdicts: Vec<JobVerdict> =
+        goals.iter().map(|_| JobVerdict::Waiting(String::new())).collect();
+    let mut changes = watch(&goals, context);
+    let ended = async {
+        loop {
+            for (i, (goal, verdict)) in goals.iter_mut().zip(&mut verdicts).enumerate() {
+                if !verdict.is_final() {
+                    let status = fetch(&goal.id, context).await?;
+                    goal.pin_deployment(&status);
+                    *verdict = evaluate(goal, &status, context);
+                    if let JobVerdict::Failed(why) = verdict
+                        && let Some(version) = version_without_output(goal, &status)
+                    {
+                        let last = last_lines(&goal.id, version, LAST_LINES, context).await;
+                        why.push_str(&output_of(last.iter().map(String::as_str)));
+                    }
+                    board.show(i, goal, verdict);
+                }
+            }
+            if verdicts.iter().all(JobVerdict::is_final) {
+                return Ok::<(), Failure>(());
+            }
+            tokio::time::sleep(POLL_DELAY).await;
+            let _ = tokio::time::timeout(POLL_INTERVAL, changes.recv()).await;
+        }
+    };
+    let limit = async {
+        match timeout {
+            Some(timeout) => tokio::time::sleep(timeout.as_duration()).await,
+            None => std::future::pending().await,
+        }
+    };
+    let interrupted = tokio::select! {
+        ended = ended => {
+            ended?;
+            None
+        }
+        () = limit => Some("timed out"),
+        _ = tokio::signal::ctrl_c() => Some("interrupted"),
+    };
+    board.clear();
+    if let Some(why) = interrupted {
+        for (goal, verdict) in goals.iter().zip(&verdicts) {
+            if let JobVerdict::Waiting(how) = verdict {
+                note(&format!("{why}; {} continues in the background ({how})", goal.id));
+                note(&format!("  try: orch status {}", goal.id));
+            }
+        }
+        if timeout.is_some() && why != "interrupted" {
+            for verdict in verdicts.iter_mut().filter(|verdict| !verdict.is_final()) {
+                *verdict = JobVerdict::TimedOut;
+            }
+        }
+    }
+    Ok(verdicts)
+}
+
+/// Prints the result of each job and returns the exit code.
+pub(crate) fn report(
+    goals: &[WaitTarget],
+    verdicts: &[JobVerdict],
+    context: &Context,
+) -> Result<Exit, Failure> {
+    for (goal, verdict) in goals.iter().zip(verdicts) {
+        if let JobVerdict::Failed(why) = verdict {
+            note(&format!("{} failed: {}", goal.id, why.trim_end()));
+            let WaitTarget { id, version, .. } = goal;
+            note(&format!("  try: orch status {id}; orch logs {id} --version {version}"));
+        }
+    }
+    if context.output.is_text() {
+        for (goal, verdict) in goals.iter().zip(verdicts) {
+            if let JobVerdict::Up(how) | JobVerdict::NeedsPromotion(how) = verdict {
+                context.output.text(&format!("{} version {} is {how}", goal.id, goal.version))?;
+            }
+            if let JobVerdict::NeedsPromotion(_) = verdict {
+                context.output.text(&format!(
+                    "  orch deploy promote {0}    complete the deployment\n  \
+                     orch deploy abort {0}      revert to the last healthy version",
+                    goal.id
+                ))?;
+            }
+        }
+    }
+    Ok(exit_of(verdicts))
+}
+
+fn exit_of(verdicts: &[JobVerdict]) -> Exit {
+    if verdicts
+        .iter()
+        .any(|verdict| matches!(verdict, JobVerdict::Failed(_) | JobVerdict::TimedOut))
+    {
+        Exit::FAILED
+    } else if verdicts.iter().all(JobVerdict::is_final) {
+        Exit::DONE
+    } else {
+        Exit::INTERRUPTED
+    }
+}
+
+/// Notifies about changes of the jobs; several may arrive as one.
+fn watch(goals: &[WaitTarget], context: &Context) -> mpsc::Receiver<()> {
+    let (sender, receiver) = mpsc::channel(1);
+    let client = context.client.clone();
+    let only = match goals {
+        [goal] => Some(format!("{}/{}", goal.id.project, goal.id.name)),
+        _ => None,
+    };
+    tokio::spawn(async move {
+        let query = EventsQuery { job: only, ..EventsQuery::default() };
+        let call = ApiCall::get(["events"]).query(&query).streaming("text/event-stream");
+        while !sender.is_closed() {
+            if let Ok(response) = client.send(call.clone()).await {
+                let mut lines = ResponseLines::of(response);
+                while let Ok(Some(_)) = lines.next_event().await {
+                    if let Err(mpsc::error::TrySendError::Closed(())) = sender.try_send(()) {
+                        return;
+                    }
+                }
+            }
+            // Until the events are back, the status is polled.
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    });
+    receiver
+}
+
+/// On a terminal, one live line per job; elsewhere, one line per change.
+struct ProgressDisplay {
+    bars: Vec<ProgressBar>,
+    shown: Vec<String>,
+    live: bool,
+}
+
+impl ProgressDisplay {
+    fn new(goals: &[WaitTarget]) -> Self {
+        let all = MultiProgress::new();
+        let live = !all.is_hidden();
+        let style = ProgressStyle::with_template("{spinner} {wide_msg}")
+            .unwrap_or_else(|_| ProgressStyle::default_spinner());
+        let bars = goals
+            .iter()
+            .map(|_| {
+                let bar = all.add(ProgressBar::new_spinner().with_style(style.clone()));
+                if live {
+                    bar.enable_steady_tick(Duration::from_millis(120));
+                }
+                bar
+            })
+            .collect();
+        Self { bars, shown: goals.iter().map(|_| String::new()).collect(), live }
+    }
+
+    fn show(&mut self, i: usize, goal: &WaitTarget, verdict: &JobVerdict) {
+        let text = match verdict {
+            JobVerdict::Waiting(how) => format!("{} version {}: {how}", goal.id, goal.version),
+            JobVerdict::Up(how) | JobVerdict::NeedsPromotion(how) => {
+                format!("{} version {}: {how}", goal.id, goal.version)
+            }
+            JobVerdict::Failed(_) => format!("{} version {}: failed", goal.id, goal.version),
+            // Printed by `wait`.
+            JobVerdict::TimedOut => return,
+        };
+        let Some(shown) = self.shown.get_mut(i).filter(|shown| **shown != text) else { return };
+        if self.live {
+            if let Some(bar) = self.bars.get(i) {
+                bar.set_message(filtered(&text, true));
+                if verdict.is_final() {
+                    bar.finish();
+                }
+            }
+        } else if !verdict.is_final() {
+            note(&text);
+        }
+        *shown = text;
+    }
+
+    fn clear(&self) {
+        for bar in &self.bars {
+            bar.finish_and_clear();
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! `orch rollback` and `orch restart`: new versions of a job without a new job file.
+
+use clap::Args;
+use reqwest::Method;
+
+use super::progress::{self, WaitTarget};
+use crate::client::ApiCall;
+use crate::context::Context;
+use crate::failure::{Exit, Outcome};
+use crate::model::name::JobId;
+use crate::model::time::Millis;
+use crate::output::format::job_name;
+use crate::target::{JobRef, ProjectFlag};
+use crate::view::deployment::RollbackRequest;
+use crate::view::job::JobChanged;
+use crate::view::query::ProjectWrite;
+
+/// Flags of `orch rollback`.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  orch rollback web            to the last healthy version that differs from the current one
+  orch rollback web --to 3     to version 3; orch history web lists the versions
+A rollback is deployed as a new version. The number of replicas stays the same.")]
+pub(crate) struct RollbackArgs {
+    /// The job
+    #[arg(value_name = "JOB")]
+    job: JobRef,
+    #[command(flatten)]
+    project: ProjectFlag,
+    /// The version to roll back to [default: the last healthy one that differs]
+    #[arg(long, value_name = "VERSION")]
+    to: Option<u64>,
+    #[command(flatten)]
+    wait: WaitFlags,
+}
+
+/// Flags of `orch restart`.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  orch restart web             replace all replicas, a few at a time
+  orch restart web --detach    without waiting
+Also starts a stopped job, and replicas that gave up. Image names are resolved again.")]
+pub(crate) struct RestartArgs {
+    /// The job
+    #[arg(value_name = "JOB")]
+    job: JobRef,
+    #[command(flatten)]
+    project: ProjectFlag,
+    #[command(flatten)]
+    wait: WaitFlags,
+}
+
+#[derive(Debug, Args)]
+struct WaitFlags {
+    /// Don't wait until it is up
+    #[arg(long, short)]
+    detach: bool,
+    /// Stop waiting after this time, for example 5m; the job continues
+    #[arg(long, value_name = "DURATION", conflicts_with = "detach")]
+    timeout: Option<Millis>,
+}
+
+pub(crate) async fn rollback(args: RollbackArgs, context: &Context) -> Outcome {
+    let id = args.job.id(&args.project)?;
+    let call = ApiCall::new(Method::POST, ["jobs", id.name.as_str(), "rollback"])
+        .query(&ProjectWrite { project: Some(id.project.to_string()) })
+        .json(&RollbackRequest { version: args.to })?
+        .hint(format!("orch history {id} for its versions, orch status for all jobs"));
+    let changed: JobChanged = context.client.json(call).await?;
+    let back = match args.to {
+        Some(to) => format!("is rolling back to version {to}"),
+        None => "is rolling back to its last healthy version".to_owned(),
+    };
+    follow(id, changed, &back, args.wait, context).await
+}
+
+pub(crate) async fn restart(args: RestartArgs, context: &Context) -> Outcome {
+    let id = args.job.id(&args.project)?;
+    let call = ApiCall::new(Method::POST, ["jobs", id.name.as_str(), "restart"])
+        .query(&ProjectWrite { project: Some(id.project.to_string()) })
+        .hint("orch status");
+    let changed: JobChanged = context.client.json(call).await?;
+    follow(id, changed, "is restarting", args.wait, context).await
+}
+
+async fn follow(
+    id: JobId,
+    changed: JobChanged,
+    what: &str,
+    WaitFlags { detach, timeout }: WaitFlags,
+    context: &Context,
+) -> Outcome {
+    let (name, version) = (job_name(&changed.project, &changed.job), changed.version);
+    if detach || !changed.changed {
+        context.output.value(&changed, || {
+            if changed.changed {
+                format!("{name} {what}, as version {version}")
+            } else {
+                format!("{name} already runs that (version {version})")
+            }
+        })?;
+        return Ok(Exit::DONE);
+    }
+    let mut goals = vec![WaitTarget { needs_existing: true, ..WaitTarget::new(id, version) }];
+    progress::add_dependents(&mut goals, context).await?;
+    let verdicts = progress::wait(&goals, timeout, context).await?;
+    let exit = progress::report(&goals, &verdicts, context)?;
+    if !context.output.is_text() {
+        context.output.value(&changed, String::new)?;
+    }
+    Ok(exit)
+}

@@ -1,0 +1,287 @@
+//! `orch run`: submits job files and waits until the jobs are up.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use serde::Serialize;
+
+use super::compose::{
+    ComposeFlags, Submission, handle_orphans, prepare, print_differences, print_project,
+};
+use super::job_file::{JobFile, JobFiles, read_all};
+use super::progress::{self, WaitTarget};
+use super::runs::{self, NameValue};
+use super::verdict::JobVerdict;
+use crate::client::ApiCall;
+use crate::context::Context;
+use crate::failure::{Exit, Failure, Outcome};
+use crate::jobfile::writer;
+use crate::model::dependency::topological_ranks;
+use crate::model::name::JobId;
+use crate::model::time::Millis;
+use crate::observe::status::fetch;
+use crate::output::format::{job_name, printable};
+use crate::output::{note, warn, yaml};
+use crate::target::ProjectFlag;
+use crate::view::job::{SubmitReply, SubmittedJob};
+use crate::view::query::Submit;
+
+/// Flags of `orch run`.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  orch run web.yaml                start or update a job and wait until it is up
+  orch run web.yaml db.yaml        several files; all are checked before any is submitted
+  generate | orch run - --detach   from standard input, without waiting
+  orch run compose.yaml            the services of a Compose file; see orch help compose
+  orch run --build --only app      build and run one service of the Compose file here
+  orch run release.yaml -i tag=1.4 start a run of a workflow, and follow it
+For a service, orch run waits until all replicas are updated and ready, or until its canaries are
+ready and have to be promoted by hand; if the deployment fails, it prints the reason with the end of
+the output, and exits with code 1. For a batch job, it waits until the job is complete. A workflow with a trigger is stored and waits
+for that; any other gets a run, which is followed until it ends. Ctrl-C stops waiting, not the job.")]
+pub(crate) struct RunArgs {
+    /// Job files or Compose files; - is standard input [default: the Compose file of this directory]
+    #[arg(value_name = "FILE")]
+    files: Vec<PathBuf>,
+    #[command(flatten)]
+    project: ProjectFlag,
+    #[command(flatten)]
+    compose: ComposeFlags,
+    /// Compose files: build the images with the local docker first
+    #[arg(long, conflicts_with = "dry_run")]
+    build: bool,
+    /// Compose files: stop the project's services that are not in them any more
+    #[arg(long)]
+    remove_orphans: bool,
+    /// Print the job files that would be submitted, with values of variables and files
+    #[arg(long, conflicts_with_all = ["detach", "timeout", "if_version", "remove_orphans"])]
+    dry_run: bool,
+    /// Resolve image names again, at their registry, and update the jobs whose image has changed
+    #[arg(long, conflicts_with = "dry_run")]
+    pull: bool,
+    /// A value for an input of the workflow; repeat for more
+    #[arg(long = "input", short = 'i', value_name = "NAME=VALUE")]
+    inputs: Vec<NameValue>,
+    /// Don't wait until the jobs are up
+    #[arg(long, short)]
+    detach: bool,
+    /// Stop waiting after this time, for example 5m; the jobs continue
+    #[arg(long, value_name = "DURATION", conflicts_with = "detach")]
+    timeout: Option<Millis>,
+    /// Submit only if this is the job's current version; 0: only if the job does not exist
+    #[arg(long, value_name = "VERSION")]
+    if_version: Option<u64>,
+}
+
+/// The result of a job, for programs.
+#[derive(Debug, Serialize)]
+struct SubmitResult {
+    #[serde(flatten)]
+    submitted: SubmittedJob,
+    /// `submitted` with `--detach`, else `up`, `needs_promotion`, `failed` or `waiting`; for a workflow
+    /// `scheduled`, or the state of its run.
+    outcome: String,
+    /// The run that was started.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    run: Option<u32>,
+}
+
+impl SubmitResult {
+    fn new(submitted: SubmittedJob, outcome: &str) -> Self {
+        Self { submitted, outcome: outcome.to_owned(), run: None }
+    }
+}
+
+pub(crate) async fn run(args: RunArgs, context: &Context) -> Outcome {
+    let compose = ComposeFlags { build: args.build, ..args.compose.clone() };
+    let JobFiles { mut files, application } = read_all(&args.files, &args.project, &compose)?;
+    if args.dry_run {
+        application.iter().for_each(print_differences);
+        return print_files(&files, context);
+    }
+    if let Some(application) = &application {
+        print_project(application);
+    }
+    let order = topological_ranks(files.iter().flat_map(|file| &file.jobs));
+    files
+        .sort_by_key(|file| file.jobs.iter().filter_map(|job| order.get(&job.id())).max().copied());
+    let with_inputs = files.iter().flat_map(|file| &file.jobs).filter(|job| job.workflow.is_some());
+    if !args.inputs.is_empty() && with_inputs.count() != 1 {
+        return Err(Failure::usage("--input needs one workflow in the files"));
+    }
+    // A run that can't start is no reason to change jobs.
+    for workflow in files.iter().flat_map(|file| &file.jobs).filter_map(|job| job.workflow.as_ref())
+    {
+        if workflow.triggers.is_empty() {
+            workflow.fill_inputs(runs::expression_values(&args.inputs)).map_err(|why| {
+                Failure::new(Exit::REFUSED, format!("{why}; nothing was changed"))
+            })?;
+        }
+    }
+    if let Some(application) = &application {
+        let (project, timeout, is_conditional) =
+            (&args.project, args.timeout, args.if_version.is_some());
+        prepare(
+            application,
+            Submission { files: &files, project, timeout, is_conditional },
+            context,
+        )
+        .await?;
+    }
+    let mut submitted = Vec::new();
+    // Workflows are never up: they have runs.
+    let mut flows = Vec::new();
+    let mut goals = Vec::new();
+    for file in &files {
+        let jobs = submit(file, &args, context).await.map_err(|failure| {
+            failure.after(goals.iter().map(|goal: &WaitTarget| goal.id.to_string()))
+        })?;
+        for job in jobs {
+            for warning in &job.warnings {
+                warn(warning);
+            }
+            let goal = WaitTarget::new(id_of(&job)?, job.version);
+            let spec = file.jobs.iter().find(|spec| spec.id() == goal.id);
+            match spec.and_then(|spec| spec.workflow.clone()) {
+                Some(workflow) => flows.push((job, goal.id, workflow)),
+                None => {
+                    goals.push(goal);
+                    submitted.push(job);
+                }
+            }
+        }
+    }
+    if let Some(application) = &application {
+        handle_orphans(application, args.remove_orphans, context).await?;
+    }
+    let mut rows = Vec::new();
+    let mut outcome = Exit::DONE;
+    if args.detach {
+        rows.extend(submitted.into_iter().map(|job| SubmitResult::new(job, "submitted")));
+    } else if !goals.is_empty() {
+        progress::add_dependents(&mut goals, context).await?;
+        let verdicts = progress::wait(&goals, args.timeout, context).await?;
+        outcome = progress::report(&goals, &verdicts, context)?;
+        for ((job, goal), verdict) in submitted.iter().zip(&goals).zip(&verdicts) {
+            if !job.changed
+                && matches!(verdict, JobVerdict::Failed(_))
+                && fetch(&goal.id, context).await.is_ok_and(|status| status.blocked_by.is_none())
+            {
+                note(&format!("  the job file is unchanged; retry with: orch restart {}", goal.id));
+            }
+        }
+        let words = verdicts.iter().map(JobVerdict::as_str);
+        rows.extend(
+            submitted.into_iter().zip(words).map(|(job, word)| SubmitResult::new(job, word)),
+        );
+    }
+    for (job, id, workflow) in flows {
+        let (row, exit) = if workflow.triggers.is_empty() {
+            start(job, &id, &args, context).await?
+        } else {
+            (scheduled(job, &id, context).await?, Exit::DONE)
+        };
+        if exit != Exit::DONE {
+            outcome = exit;
+        }
+        rows.push(row);
+    }
+    if args.detach || !context.output.is_text() {
+        print(&rows, context)?;
+    }
+    Ok(outcome)
+}
+
+/// Starts a run of a workflow, and follows it unless `--detach` is set.
+async fn start(
+    job: SubmittedJob,
+    id: &JobId,
+    args: &RunArgs,
+    context: &Context,
+) -> Result<(SubmitResult, Exit), Failure> {
+    let run = runs::start(id, args.inputs.clone(), context).await?.run;
+    let row = |state: &str| SubmitResult { run: Some(run), ..SubmitResult::new(job, state) };
+    if args.detach {
+        return Ok((row("submitted"), Exit::DONE));
+    }
+    let end = runs::wait_for_end(id, run, context);
+    let status = match args.timeout {
+        Some(limit) => match tokio::time::timeout(limit.as_duration(), end).await {
+            Ok(status) => status?,
+            Err(_) => {
+                note(&format!("{id}.{run} has not ended in {limit}; it continues"));
+                return Ok((row("waiting"), Exit::FAILED));
+            }
+        },
+        None => end.await?,
+    };
+    let Some(status) = status else { return Ok((row("waiting"), Exit::INTERRUPTED)) };
+    if context.output.is_text() {
+        let output = context.output.at(context.clock.now());
+        output.text(&runs::describe(&status, &output))?;
+    }
+    Ok((row(&status.row.state), runs::exit_of(&status)))
+}
+
+/// Prints the trigger that a workflow waits for.
+async fn scheduled(
+    job: SubmittedJob,
+    id: &JobId,
+    context: &Context,
+) -> Result<SubmitResult, Failure> {
+    if context.output.is_text() {
+        let status = fetch(id, context).await?;
+        context.output.text(&printable(&status.sentence))?;
+        note(&format!("  to start it now: orch runs start {id}"));
+    }
+    Ok(SubmitResult::new(job, "scheduled"))
+}
+
+fn print_files(files: &[JobFile], context: &Context) -> Outcome {
+    let jobs: Vec<_> = files.iter().flat_map(|file| &file.jobs).map(writer::with_secrets).collect();
+    let texts = jobs.iter().map(yaml).collect::<Result<Vec<_>, _>>()?;
+    context.output.value(&jobs, || texts.join("---\n"))?;
+    Ok(Exit::DONE)
+}
+
+fn print(rows: &[SubmitResult], context: &Context) -> Outcome {
+    context.output.value(&rows, || {
+        let lines: Vec<_> = rows
+            .iter()
+            .map(|SubmitResult { submitted: job, run, .. }| {
+                let status = if job.changed { "submitted" } else { "is unchanged" };
+                let name = job_name(&job.project, &job.job);
+                let run = run.map_or_else(String::new, |run| format!("; started {name}.{run}"));
+                format!("{name} version {} {status}{run}", job.version)
+            })
+            .collect();
+        lines.join("\n")
+    })?;
+    Ok(Exit::DONE)
+}
+
+fn id_of(job: &SubmittedJob) -> Result<JobId, Failure> {
+    let wrong =
+        |_| Failure::failed(format!("the server returned an invalid job name: {:?}", job.job));
+    Ok(JobId {
+        project: job.project.parse().map_err(wrong)?,
+        name: job.job.parse().map_err(wrong)?,
+    })
+}
+
+async fn submit(
+    file: &JobFile,
+    args: &RunArgs,
+    context: &Context,
+) -> Result<Vec<SubmittedJob>, Failure> {
+    let query =
+        Submit { pull: args.pull, if_version: args.if_version, project: args.project.name() };
+    let call = ApiCall::new(reqwest::Method::POST, ["jobs"])
+        .query(&query)
+        .body(file.text.clone(), file.format.content_type());
+    let reply: SubmitReply = context.client.json(call).await.map_err(|mut failure| {
+        failure.message = format!("{}: {}", file.name, failure.message);
+        failure
+    })?;
+    Ok(reply.jobs)
+}

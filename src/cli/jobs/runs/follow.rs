@@ -1,0 +1,95 @@
+//! Follows a run until it ends: a line for each step that changes.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::{read, tree};
+use crate::context::Context;
+use crate::failure::{Exit, Failure, Outcome};
+use crate::model::name::{AllocId, JobId};
+use crate::observe::logs::last_lines_of;
+use crate::observe::status::output_of;
+use crate::output::format::printable;
+use crate::output::note;
+use crate::view::run::RunStatus;
+
+/// Interval of status requests: an event stream would report every cell.
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
+/// Lines of output that are shown of a step that has failed.
+const LAST_LINES: u32 = 10;
+
+/// Follows a run until it ends, and prints how. The exit code is 1 if it has failed.
+pub(super) async fn follow(job: &JobId, run: u32, context: &Context) -> Outcome {
+    let Some(status) = wait_for_end(job, run, context).await? else { return Ok(Exit::INTERRUPTED) };
+    let output = context.output.at(context.clock.now());
+    output.value(&status, || tree::describe(&status, &output))?;
+    Ok(exit_of(&status))
+}
+
+/// The exit code for a run that has ended.
+pub(crate) fn exit_of(status: &RunStatus) -> Exit {
+    if status.row.state == "succeeded" { Exit::DONE } else { Exit::FAILED }
+}
+
+/// Follows a run until it ends; none if the user no longer waits. Of steps that have failed, the end of
+/// their output is shown.
+pub(crate) async fn wait_for_end(
+    job: &JobId,
+    run: u32,
+    context: &Context,
+) -> Result<Option<RunStatus>, Failure> {
+    let quiet = &Context { client: context.client.quietly(), ..context.clone() };
+    let mut shown = BTreeMap::new();
+    note(&format!("{job}.{run} has started; Ctrl-C stops following it, not the run"));
+    let ended = async {
+        loop {
+            let status = read(job, run, quiet).await?;
+            print_changes(&status, &mut shown);
+            if status.row.ended_at.is_some() {
+                return Ok::<_, Failure>(status);
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    };
+    let status = tokio::select! {
+        ended = ended => ended?,
+        _ = tokio::signal::ctrl_c() => {
+            note(&format!("{job}.{run} continues; to see how it does: orch runs status {job}.{run}"));
+            return Ok(None);
+        }
+    };
+    for step in status.tree.iter().filter(|step| step.state == "failed") {
+        let cell = step.shown.iter().find(|cell| cell.state == "failed");
+        let id = cell.and_then(|cell| cell.allocation.as_ref());
+        let Some(Ok(alloc)) = id.map(|id| id.parse::<AllocId>()) else { continue };
+        let lines = last_lines_of(alloc, LAST_LINES, context).await;
+        if !lines.is_empty() {
+            note(&format!("{} ({alloc})", step.step));
+            note(output_of(lines.iter().map(String::as_str)).trim_end());
+        }
+    }
+    if status.row.state == "failed" {
+        note(&format!("  try: orch logs {job}.{run}; orch runs retry {job}.{run}"));
+    }
+    Ok(Some(status))
+}
+
+/// Prints the steps whose state has changed.
+fn print_changes(status: &RunStatus, shown: &mut BTreeMap<String, String>) {
+    for step in &status.tree {
+        // A pending step has nothing to say, and a delay counts down.
+        let message = match step.state.as_str() {
+            "retrying" => step.message.split("; the next").next().unwrap_or_default(),
+            _ => &step.message,
+        };
+        let text = match (step.state.as_str(), message) {
+            ("pending", _) => continue,
+            (state, "") => format!("{} {state}", step.step),
+            (state, message) => format!("{} {state}: {}", step.step, printable(message)),
+        };
+        if shown.get(&step.step) != Some(&text) {
+            note(&text);
+            shown.insert(step.step.clone(), text);
+        }
+    }
+}

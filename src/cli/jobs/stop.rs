@@ -1,0 +1,203 @@
+//! `orch stop`: stops jobs, and purges them with `--purge`.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use reqwest::Method;
+
+use super::compose::ComposeFlags;
+use super::job_file::{JobFiles, read_all};
+use crate::client::ApiCall;
+use crate::context::Context;
+use crate::failure::{Exit, Failure, Outcome};
+use crate::jobfile::compose::Application;
+use crate::model::job::JobSpec;
+use crate::model::name::{JobId, ProjectName};
+use crate::observe::graph::dependents_first;
+use crate::observe::status::fetch;
+use crate::output::format::{count, job_name};
+use crate::output::note;
+use crate::target::{JobRef, ProjectFlag};
+use crate::view::job::{JobChanged, JobRow};
+use crate::view::query::{ListJobs, StopJob};
+
+/// Flags of `orch stop`.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  orch stop web            stop all replicas; start them again with orch restart web
+  orch stop web --wait     and wait until they have stopped
+  orch stop web --purge    and delete the job with its history
+  orch stop --all -p shop  stop all jobs of a project
+  orch stop --file FILE    stop all jobs of a job file or Compose file
+
+Of several jobs, each stops before those that it depends on.")]
+pub(crate) struct StopArgs {
+    /// The jobs
+    #[arg(required_unless_present_any = ["all", "file"], value_name = "JOB")]
+    jobs: Vec<JobRef>,
+    /// All jobs of the project
+    #[arg(long, conflicts_with = "jobs")]
+    all: bool,
+    /// All jobs of a job file or Compose file; repeat for files that are merged
+    #[arg(long, short, value_name = "FILE", conflicts_with_all = ["jobs", "all"])]
+    file: Vec<PathBuf>,
+    #[command(flatten)]
+    project: ProjectFlag,
+    /// Delete the job and its history when its replicas have stopped
+    #[arg(long)]
+    purge: bool,
+    /// Wait until the replicas have stopped
+    #[arg(long, short)]
+    wait: bool,
+}
+
+/// Interval of status requests while a job stops.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+pub(crate) async fn run(args: StopArgs, context: &Context) -> Outcome {
+    let mut changed = Vec::new();
+    let mut ids = Vec::new();
+    let asked = if args.all {
+        running_in(&args.project.project().cloned().unwrap_or_default(), context).await?
+    } else if !args.file.is_empty() {
+        of_files(&args, context).await?
+    } else {
+        args.jobs.iter().map(|job| job.id(&args.project)).collect::<Result<_, _>>()?
+    };
+    if asked.is_empty() {
+        let of = if args.all { "in this project" } else { "of this file" };
+        note(&format!("no job {of} runs"));
+        if context.output.is_text() {
+            return Ok(Exit::DONE);
+        }
+    }
+    for id in dependents_first(asked, context).await {
+        let query = StopJob { project: Some(id.project.to_string()), purge: args.purge };
+        let call = ApiCall::new(Method::DELETE, ["jobs", id.name.as_str()])
+            .query(&query)
+            .hint("orch status");
+        let job = context.client.json::<JobChanged>(call).await;
+        changed.push(job.map_err(|failure| failure.after(ids.iter().map(JobId::to_string)))?);
+        ids.push(id);
+    }
+    context.output.value(&changed, || {
+        let lines: Vec<_> = changed
+            .iter()
+            .map(|job| {
+                let name = job_name(&job.project, &job.job);
+                match (job.changed, args.purge) {
+                    (true, true) => format!("{name} is stopping and will be purged"),
+                    (true, false) => format!("{name} is stopping"),
+                    (false, _) => format!("{name} is already stopped"),
+                }
+            })
+            .collect();
+        lines.join("\n")
+    })?;
+    if !args.wait {
+        return Ok(Exit::DONE);
+    }
+    tokio::select! {
+        outcome = wait_until_stopped(&ids, args.purge, context) => outcome,
+        _ = tokio::signal::ctrl_c() => {
+            Err(Failure::new(Exit::INTERRUPTED, "interrupted; the jobs continue to stop"))
+        }
+    }
+}
+
+/// The jobs of files that are not stopped, or all to purge; of Compose files, those of all profiles.
+async fn of_files(args: &StopArgs, context: &Context) -> Result<Vec<JobId>, Failure> {
+    let JobFiles { files, application } =
+        read_all(&args.file, &args.project, &ComposeFlags::all())?;
+    let mut named: BTreeSet<JobId> = BTreeSet::new();
+    named.extend(files.iter().flat_map(|file| &file.jobs).map(JobSpec::id));
+    if let Some(Application { project, names, .. }) = application {
+        named.extend(names.into_iter().map(|name| JobId { project: project.clone(), name }));
+    }
+    let projects: BTreeSet<&ProjectName> = named.iter().map(|id| &id.project).collect();
+    let mut found = Vec::new();
+    for project in projects {
+        let rows = jobs_in(project, context).await?;
+        let rows = rows.into_iter().filter(|(_, now)| *now != JobActivity::Ended || args.purge);
+        found.extend(rows.map(|(id, _)| id).filter(|id| named.contains(id)));
+    }
+    Ok(found)
+}
+
+/// The jobs of a project that are not stopped.
+pub(crate) async fn running_in(
+    project: &ProjectName,
+    context: &Context,
+) -> Result<Vec<JobId>, Failure> {
+    let rows = jobs_in(project, context).await?;
+    Ok(rows.into_iter().filter(|(_, now)| *now != JobActivity::Ended).map(|(id, _)| id).collect())
+}
+
+/// Whether a job runs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum JobActivity {
+    Running,
+    Stopping,
+    Ended,
+}
+
+/// The jobs of a project, and whether they run.
+pub(crate) async fn jobs_in(
+    project: &ProjectName,
+    context: &Context,
+) -> Result<Vec<(JobId, JobActivity)>, Failure> {
+    let query = ListJobs {
+        project: Some(project.to_string()),
+        consistency: context.consistency,
+        ..ListJobs::default()
+    };
+    let rows: Vec<JobRow> = context.client.list(ApiCall::get(["jobs"]).query(&query)).await?;
+    let now = |row: &JobRow| match row.state.as_str() {
+        "stopped" | "complete" => JobActivity::Ended,
+        "stopping" => JobActivity::Stopping,
+        // The replicas of a failed service are started again.
+        "failed" if row.r#type == "batch" => JobActivity::Ended,
+        _ => JobActivity::Running,
+    };
+    let id = |row: JobRow| {
+        let name =
+            row.job.parse().map_err(|error| Failure::failed(format!("{}: {error}", row.job)));
+        Ok((JobId { project: project.clone(), name: name? }, now(&row)))
+    };
+    rows.into_iter().map(id).collect()
+}
+
+/// Waits until the jobs have stopped; with `purge`, until they are gone.
+pub(crate) async fn wait_until_stopped(ids: &[JobId], purge: bool, context: &Context) -> Outcome {
+    for id in ids {
+        let mut said = None;
+        loop {
+            let status = match fetch(id, context).await {
+                // Purged.
+                Err(failure) if failure.exit == Exit::NOT_FOUND => break,
+                status => status?,
+            };
+            match status.row.state.as_str() {
+                // Until it is gone, a job of its name would return to the nodes of its data.
+                "stopped" | "complete" | "failed" if purge => {}
+                // A batch job that ended before keeps its state.
+                "stopped" | "complete" | "failed" => break,
+                "stopping" => {}
+                _ => return Err(Failure::failed(format!("{id} was started again meanwhile"))),
+            }
+            let left = status.allocations.len();
+            if left > 0 && said != Some(left) {
+                let replicas = count(left as u64, "replica", "replicas");
+                note(&format!("{id}: waiting for {replicas} to stop"));
+                said = Some(left);
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        if context.output.is_text() {
+            note(&format!("{id} has stopped"));
+        }
+    }
+    Ok(Exit::DONE)
+}

@@ -1,0 +1,476 @@
+//! Evaluates from a job's status whether it is up, has failed, or is still being deployed.
+
+use serde_json::Value;
+
+use super::progress::WaitTarget;
+use crate::context::Context;
+use crate::observe::status::{why_failed, why_unplaced};
+use crate::output::format::{first_line, printable, replica_name};
+use crate::view::allocation::AllocationRow;
+use crate::view::deployment::DeploymentRow;
+use crate::view::job::JobStatus;
+
+/// The progress of a job, with a text that describes it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum JobVerdict {
+    /// All replicas are up, or the batch job is complete.
+    Up(String),
+    /// The canaries or the second set are ready and have to be promoted manually.
+    NeedsPromotion(String),
+    /// The job will not come up without intervention.
+    Failed(String),
+    /// The job may still come up.
+    Waiting(String),
+    /// The timeout expired while the job was waiting.
+    TimedOut,
+}
+
+impl JobVerdict {
+    /// Whether the waiting is over.
+    pub(crate) fn is_final(&self) -> bool {
+        !matches!(self, Self::Waiting(_))
+    }
+
+    /// The value of `outcome` in JSON.
+    pub(crate) fn as_str(&self) -> &'static str {
+        match self {
+            Self::Up(_) => "up",
+            Self::NeedsPromotion(_) => "needs_promotion",
+            Self::Failed(_) => "failed",
+            Self::Waiting(_) | Self::TimedOut => "waiting",
+        }
+    }
+}
+
+/// Evaluates the progress of a job towards a target.
+pub(crate) fn evaluate(goal: &WaitTarget, status: &JobStatus, context: &Context) -> JobVerdict {
+    let row = &status.row;
+    let deployment = status.deployments.iter().find(|known| match &goal.deployment {
+        Some(id) => known.id == *id,
+        None => known.version == goal.version,
+    });
+    let given_up = deployment.filter(|known| known.status == "failed");
+    let counted = goal.scaled && given_up.is_some_and(|known| known.reverted_by.is_none());
+    if let Some(failed) = given_up.filter(|_| !counted) {
+        return evaluate_failed(failed, status, context);
+    }
+    let version = deployment.map_or(goal.version, |known| known.version);
+    if row.version > version && deployment.is_none_or(is_finished) {
+        return JobVerdict::Failed(format!("superseded by version {}", row.version));
+    }
+    match row.state.as_str() {
+        "stopped" | "stopping" => return JobVerdict::Failed("the job was stopped".to_owned()),
+        "failed" if row.r#type == "batch" => return JobVerdict::Failed(reasons(status, context)),
+        "complete" => return JobVerdict::Up("complete".to_owned()),
+        _ => {}
+    }
+    if let Some(other) =
+        status.blocked_by.as_ref().filter(|other| other.exists || goal.needs_existing)
+    {
+        return JobVerdict::Failed(format!(
+            "waiting for another job: {}",
+            printable(&other.message)
+        ));
+    }
+    if counted && row.healthy >= row.desired {
+        return JobVerdict::Up(format!(
+            "up: {} of {} {}",
+            row.healthy,
+            row.desired,
+            up_state(status)
+        ));
+    }
+    if counted && is_failing(status) {
+        return JobVerdict::Failed(reasons(status, context));
+    }
+    if let Some(deployment) = deployment.filter(|_| !counted) {
+        return evaluate_active(goal, deployment, status, context);
+    }
+    if let Some(unplaced) = status.unplaced.as_ref().filter(|unplaced| unplaced.never_fits) {
+        return JobVerdict::Failed(why_unplaced(unplaced));
+    }
+    let reason = pending_reason(status)
+        .map(|reason| format!("; {}", printable(&reason)))
+        .unwrap_or_default();
+    JobVerdict::Waiting(format!("{}{reason}", row.state))
+}
+
+fn is_finished(deployment: &DeploymentRow) -> bool {
+    !matches!(deployment.status.as_str(), "running" | "paused")
+}
+
+fn evaluate_active(
+    goal: &WaitTarget,
+    deployment: &DeploymentRow,
+    status: &JobStatus,
+    context: &Context,
+) -> JobVerdict {
+    let row = &status.row;
+    if deployment.status == "successful" {
+        return match row.desired {
+            0 if row.r#type == "system" => JobVerdict::Up("up: no matching nodes".to_owned()),
+            0 => JobVerdict::Up("up: scaled to 0 replicas".to_owned()),
+            // It was up before.
+            desired if row.up_to_date < desired && is_failing(status) => {
+                JobVerdict::Failed(reasons(status, context))
+            }
+            // A system job doesn't need the nodes without free capacity.
+            desired if row.up_to_date >= desired || row.r#type == "system" => {
+                JobVerdict::Up(format!("up: {} of {desired} {}", row.up_to_date, up_state(status)))
+            }
+            // The others, usually those of a lost node, are placed when there is free capacity.
+            desired if row.up_to_date > 0 && status.unplaced.is_some() && !goal.scaled => {
+                JobVerdict::Up(format!(
+                    "up: {} of {desired} {}; no node can take the others now",
+                    row.up_to_date,
+                    up_state(status)
+                ))
+            }
+            // Waiting for free capacity might never end.
+            _ => match &status.unplaced {
+                Some(unplaced) => JobVerdict::Failed(why_unplaced(unplaced)),
+                None => JobVerdict::Waiting(format_progress(status, None)),
+            },
+        };
+    }
+    if deployment.status == "superseded" {
+        return JobVerdict::Failed(printable(&deployment.reason));
+    }
+    // Without an earlier version to revert to, the job needs intervention. A patient goal waits for
+    // the deployment's own deadline instead.
+    let first = deployment.from.is_none() && !goal.wait_for_promotion;
+    if let Some(unplaced) = status.unplaced.as_ref().filter(|_| first)
+        && unplaced.never_fits
+    {
+        return JobVerdict::Failed(why_unplaced(unplaced));
+    }
+    if first && is_failing(status) {
+        return JobVerdict::Failed(reasons(status, context));
+    }
+    let waits = deployment.waits.as_ref();
+    // Servers of older releases have no `blocked_by`.
+    if let Some(what) = waits.map(|waits| &waits.what)
+        && what.starts_with("another job: ")
+        && what.ends_with(" has failed")
+    {
+        return JobVerdict::Failed(format!("waiting for {}", printable(what)));
+    }
+    if deployment.needs_promotion
+        && !goal.wait_for_promotion
+        && waits.is_none_or(|waits| waits.until.is_none())
+    {
+        let from =
+            deployment.from.map_or(String::new(), |from| format!(", version {from} still running"));
+        let ready = deployment.progress.as_ref().map_or(0, |progress| progress.ready);
+        return JobVerdict::NeedsPromotion(format!("waiting for promotion: {ready} ready{from}"));
+    }
+    JobVerdict::Waiting(format_progress(status, waits.map(|waits| waits.what.as_str())))
+}
+
+/// The word for a replica that is up: `healthy` if it has a check, otherwise `running`.
+fn up_state(status: &JobStatus) -> &'static str {
+    let checked = |task: &Value| {
+        let mut checks = ["healthcheck", "readiness"].iter().filter_map(|key| task.get(*key));
+        checks.any(|check| check.get("disable").or(check.get("image")).is_none())
+    };
+    let by_image = status.images.iter().any(|image| image.checked);
+    let tasks = status.spec.get("tasks").and_then(Value::as_object);
+    let tasks = tasks.into_iter().flat_map(|tasks| tasks.values());
+    if by_image || tasks.chain([&status.spec]).any(checked) { "healthy" } else { "running" }
+}
+
+fn is_failing(status: &JobStatus) -> bool {
+    status.row.failing > 0 && matches!(status.row.state.as_str(), "failed" | "degraded")
+}
+
+fn format_progress(status: &JobStatus, waits_for: Option<&str>) -> String {
+    let row = &status.row;
+    let how = format!("{} of {} up to date and {}", row.up_to_date, row.desired, up_state(status));
+    match (waits_for, pending_reason(status)) {
+        (Some(what), _) => format!("{how}; waiting for {}", printable(what)),
+        (None, Some(reason)) => format!("{how}; {}", printable(&reason)),
+        (None, None) => how,
+    }
+}
+
+/// The version whose output would show why its deployment failed, if the status has none of it:
+/// its replicas were never ready, and may still be stopping.
+pub(crate) fn version_without_output(goal: &WaitTarget, status: &JobStatus) -> Option<u64> {
+    let failed = status
+        .deployments
+        .iter()
+        .find(|known| Some(&known.id) == goal.deployment.as_ref() && known.status == "failed")?;
+    let mut failures = failed.failures.iter().chain(&status.failures);
+    failures.all(|failure| failure.output_tail.is_empty()).then_some(failed.version)
+}
+
+/// The verdict on a failed deployment: the reason, the progress of the revert, and the output of
+/// the replicas that failed.
+fn evaluate_failed(failed: &DeploymentRow, status: &JobStatus, context: &Context) -> JobVerdict {
+    let mut reason = printable(&failed.reason);
+    let back = failed
+        .reverted_by
+        .as_ref()
+        .and_then(|id| status.deployments.iter().find(|known| known.id == *id));
+    let Some(back) = back else {
+        // The failed replicas still run: their errors are added.
+        if failed.reverted_by.is_none() {
+            reason = format!("{reason}\n{}", reasons(status, context));
+        }
+        return JobVerdict::Failed(reason);
+    };
+    let row = &status.row;
+    let why = |failure| why_failed(&row.project, &row.job, failure, &context.output);
+    let failures: String = failed.failures.iter().map(why).collect();
+    let version = back.from.unwrap_or(back.version);
+    let (ready, desired) = (row.up_to_date, row.desired);
+    // A revert has no deadline.
+    let fails_too =
+        status.failures.iter().any(|one| one.version == back.version && one.state == "failed");
+    match back.status.as_str() {
+        "running" if fails_too && ready == 0 => JobVerdict::Failed(format!(
+            "{reason}\nthe revert does not help: version {version} fails too\n{}",
+            reasons(status, context)
+        )),
+        "running" | "paused" => JobVerdict::Waiting(format!(
+            "failed: {reason}; version {version}: {ready} of {desired} ready"
+        )),
+        "successful" => {
+            let reason = reason.split("; going back to version").next().unwrap_or_default();
+            JobVerdict::Failed(format!(
+                "{reason}\nreverted to version {version}: {ready} of {desired} ready\n{failures}"
+            ))
+        }
+        _ => JobVerdict::Failed(format!("{reason}\n{failures}")),
+    }
+}
+
+/// The message of the first replica that is not healthy, or why one is unplaced.
+fn pending_reason(status: &JobStatus) -> Option<String> {
+    let of_copy = |copy: &AllocationRow| {
+        let name = replica_name(&copy.project, &copy.job, copy.index);
+        format!("{name}: {}", first_line(&copy.message))
+    };
+    status
+        .allocations
+        .iter()
+        .find(|copy| {
+            copy.health != "healthy"
+                && !copy.message.is_empty()
+                && matches!(copy.state.as_str(), "pending" | "starting" | "running")
+        })
+        .map(of_copy)
+        .or_else(|| status.unplaced.as_ref().map(|unplaced| unplaced.message.clone()))
+}
+
+/// Why a job failed, with the output of its replicas.
+fn reasons(status: &JobStatus, context: &Context) -> String {
+    let row = &status.row;
+    let mut text = String::new();
+    if !row.message.is_empty() {
+        text.push_str(&format!("{}\n", printable(&row.message)));
+    }
+    for failure in &status.failures {
+        text.push_str(&why_failed(&row.project, &row.job, failure, &context.output));
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::context::Context;
+
+    /// A status with these fields in the place of the usual ones, judged.
+    fn judged(kind: &str, state: &str, more: Value) -> JobVerdict {
+        let goal = WaitTarget::new("web".parse().unwrap(), 2);
+        evaluate(&goal, &status_with(kind, state, more), &Context::for_tests())
+    }
+
+    fn status_with(kind: &str, state: &str, more: Value) -> JobStatus {
+        let mut status = json!({
+            "project": "default", "job": "web", "version": 2, "type": kind, "state": state,
+            "desired": 2, "running": 0, "healthy": 0, "up_to_date": 2, "failing": 0,
+            "priority": 50, "message": "because", "created_at": "2026-11-20T08:00:00Z",
+            "changed_at": "2026-11-20T08:59:00Z", "spec": {}, "purged": false, "failures": [],
+            "allocations": [{
+                "project": "default", "job": "web", "index": 1, "id": "a1", "node": "n1",
+                "version": 2, "state": "starting", "health": "unknown", "container_id": null,
+                "ports": {}, "address": null, "restarts": 0, "started_at": null,
+                "created_at": null, "message": "pulling"
+            }]
+        });
+        for (key, value) in more.as_object().unwrap() {
+            status[key] = value.clone();
+        }
+        serde_json::from_value(status).unwrap()
+    }
+
+    /// A deployment of version 2 from version 1 with these fields.
+    fn deployment(more: Value) -> Value {
+        let mut row = json!({
+            "id": "d2", "project": "default", "job": "web", "version": 2, "from": 1,
+            "strategy": "rolling", "status": "running", "reason": "",
+            "progress": {"wanted": 2, "updated": 2, "ready": 1, "old": 1},
+            "waits": {"what": "web.1 to become ready", "since": "2026-11-20T08:59:00Z"},
+            "needs_promotion": false,
+            "started_at": "2026-11-20T08:59:00Z", "changed_at": "2026-11-20T08:59:00Z"
+        });
+        for (key, value) in more.as_object().unwrap() {
+            row[key] = value.clone();
+        }
+        row
+    }
+
+    fn service(state: &str, of_deployment: Value, mut more: Value) -> JobVerdict {
+        more["deployments"] = json!([deployment(of_deployment)]);
+        judged("service", state, more)
+    }
+
+    #[test]
+    fn a_service_is_up_when_its_deployment_is_successful() {
+        assert_eq!(
+            service("running", json!({"status": "successful"}), json!({})),
+            JobVerdict::Up("up: 2 of 2 running".into())
+        );
+        for spec in [json!({"readiness": {}}), json!({"tasks": {"web": {"healthcheck": {}}}})] {
+            assert_eq!(
+                service("running", json!({"status": "successful"}), json!({"spec": spec})),
+                JobVerdict::Up("up: 2 of 2 healthy".into())
+            );
+        }
+        for state in ["running", "updating", "starting", "pending", "degraded", "failed"] {
+            assert_eq!(
+                service(state, json!({}), json!({"up_to_date": 1, "failing": 1})),
+                JobVerdict::Waiting(
+                    "1 of 2 up to date and running; waiting for web.1 to become ready".into()
+                ),
+                "{state}"
+            );
+        }
+        let done = json!({"status": "successful"});
+        assert!(matches!(
+            service("running", done.clone(), json!({"desired": 0})),
+            JobVerdict::Up(_)
+        ));
+        // What was up once may be down now.
+        let one = json!({"up_to_date": 1});
+        assert!(matches!(service("running", done.clone(), one), JobVerdict::Waiting(_)));
+        let failing = json!({"up_to_date": 0, "failing": 2});
+        assert!(matches!(service("failed", done, failing), JobVerdict::Failed(_)));
+        for (state, of_deployment, more) in [
+            ("stopped", json!({"status": "superseded"}), json!({})),
+            ("updating", json!({"status": "superseded"}), json!({"version": 3})),
+            ("running", json!({"status": "successful"}), json!({"version": 3})),
+            // A first version has nothing to go back to.
+            ("failed", json!({"from": null}), json!({"failing": 1})),
+            ("degraded", json!({"from": null}), json!({"failing": 1})),
+        ] {
+            let verdict = service(state, of_deployment, more);
+            assert!(matches!(verdict, JobVerdict::Failed(_)), "{state}: {verdict:?}");
+        }
+    }
+
+    #[test]
+    fn a_promotion_by_hand_ends_the_waiting() {
+        let ready = json!({
+            "needs_promotion": true, "strategy": "canary",
+            "waits": {"what": "promotion", "since": "2026-11-20T08:59:00Z"}
+        });
+        let verdict = service("updating", ready, json!({}));
+        assert!(
+            matches!(&verdict, JobVerdict::NeedsPromotion(how) if how.contains("version 1 still")),
+            "{verdict:?}"
+        );
+        let by_itself = json!({
+            "needs_promotion": true, "strategy": "canary",
+            "waits": {
+                "what": "promotion", "since": "2026-11-20T08:59:00Z",
+                "until": "2026-11-20T09:59:00Z"
+            }
+        });
+        assert!(matches!(service("updating", by_itself, json!({})), JobVerdict::Waiting(_)));
+    }
+
+    #[test]
+    fn a_failed_deployment_shows_why_and_what_became_of_the_job() {
+        let failed = deployment(json!({
+            "status": "failed", "reason": "web.0 on n1: exit code 1; going back to version 1",
+            "reverted_by": "d3",
+            "failures": [{
+                "id": "a3", "index": 0, "version": 2, "node": "n1", "task": "web",
+                "state": "failed", "error": "exit code 1", "exit_code": 1, "oom_killed": false,
+                "restarts": 3, "output_tail": "FATAL: no such file"
+            }]
+        }));
+        let judged_with = |status: &str| {
+            let back = deployment(json!({
+                "id": "d3", "version": 3, "status": status, "reverts": "d2", "from": 1
+            }));
+            let more = json!({"version": 3, "deployments": [back, failed]});
+            judged("service", "running", more)
+        };
+        let JobVerdict::Waiting(how) = judged_with("running") else { panic!() };
+        assert!(how.contains("exit code 1; going back to version 1"), "{how}");
+        assert_eq!(
+            judged_with("successful"),
+            JobVerdict::Failed(
+                "web.0 on n1: exit code 1\nreverted to version 1: 2 of 2 ready\n\
+                 web.0 (a3) on n1: failed after 3 restarts\n\
+                 \x20 exit code 1\n\
+                 \x20 last lines of output:\n\
+                 \x20   | FATAL: no such file\n"
+                    .into()
+            )
+        );
+        assert!(matches!(judged_with("superseded"), JobVerdict::Failed(_)));
+        let stays = json!({"status": "failed", "reason": "aborted by a user"});
+        let verdict = service("degraded", stays, json!({}));
+        assert!(matches!(&verdict, JobVerdict::Failed(why) if why.contains("aborted by a user")));
+    }
+
+    #[test]
+    fn copies_of_a_version_that_was_given_up_are_counted() {
+        let given_up = deployment(json!({"status": "failed", "reason": "aborted by a user"}));
+        let scaled = |healthy: u32, failing: u32| {
+            let more = json!({
+                "healthy": healthy, "failing": failing, "up_to_date": 0, "deployments": [given_up]
+            });
+            let goal = WaitTarget { scaled: true, ..WaitTarget::new("web".parse().unwrap(), 2) };
+            evaluate(&goal, &status_with("service", "degraded", more), &Context::for_tests())
+        };
+        assert_eq!(scaled(2, 0), JobVerdict::Up("up: 2 of 2 running".into()));
+        assert!(matches!(scaled(1, 0), JobVerdict::Waiting(_)));
+        assert!(matches!(scaled(1, 1), JobVerdict::Failed(_)));
+    }
+
+    #[test]
+    fn a_batch_job_is_up_when_it_is_complete() {
+        let batch = |state: &str| judged("batch", state, json!({}));
+        assert_eq!(batch("complete"), JobVerdict::Up("complete".into()));
+        assert_eq!(batch("starting"), JobVerdict::Waiting("starting; web.1: pulling".into()));
+        assert!(matches!(batch("failed"), JobVerdict::Failed(why) if why.contains("because")));
+        assert!(matches!(batch("stopped"), JobVerdict::Failed(_)));
+    }
+
+    #[test]
+    fn a_job_that_can_never_fit_has_failed() {
+        let more = json!({"unplaced": {
+            "replicas": 2, "nodes": 1, "never_fits": true, "message": "too big (no memory: 1)",
+            "refusals": [{"reason": "no memory", "nodes": 1}]
+        }});
+        let verdict = judged("batch", "pending", more.clone());
+        assert!(matches!(verdict, JobVerdict::Failed(why) if why.contains("1 node: no memory")));
+        let first = service("pending", json!({"from": null}), more.clone());
+        assert!(matches!(first, JobVerdict::Failed(_)));
+        // An update goes back by itself.
+        assert!(matches!(service("updating", json!({}), more.clone()), JobVerdict::Waiting(_)));
+        // What is up without a lost node is.
+        let mut one = more;
+        one["up_to_date"] = json!(1);
+        let verdict = service("running", json!({"status": "successful"}), one);
+        assert!(matches!(&verdict, JobVerdict::Up(how) if how.contains("1 of 2")), "{verdict:?}");
+    }
+}

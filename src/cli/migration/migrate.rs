@@ -1,0 +1,36 @@
+//! `orch migrate`: creates jobs from those of another scheduler.
+
+mod cron;
+mod marathon;
+mod report;
+
+use clap::{Args, Subcommand};
+
+use crate::context::Context;
+use crate::failure::Outcome;
+
+/// Verbs of `orch migrate`.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  orch migrate marathon http://marathon:8080 --dry-run    print the job files; change nothing
+  orch migrate marathon backup.tar --adopt                keep the containers that run already
+  orch migrate cron /etc/crontab --dry-run                the same for a crontab, or for Chronos' jobs")]
+pub(crate) struct MigrateArgs {
+    #[command(subcommand)]
+    from: MigrateSource,
+}
+
+#[derive(Debug, Subcommand)]
+enum MigrateSource {
+    /// Create jobs from a crontab, or from Chronos' jobs
+    Cron(cron::CronArgs),
+    /// Create jobs from Marathon's apps and pods
+    Marathon(marathon::MarathonArgs),
+}
+
+pub(crate) async fn run(args: MigrateArgs, context: &Context) -> Outcome {
+    match args.from {
+        MigrateSource::Cron(args) => cron::run(args, context).await,
+        MigrateSource::Marathon(args) => marathon::run(args, context).await,
+    }
+}

@@ -1,0 +1,4 @@
+//! Commands that move to orch.
+
+pub(crate) mod migrate;
+pub(crate) mod zk;

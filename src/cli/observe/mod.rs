@@ -1,0 +1,16 @@
+//! Commands that show and reach what runs.
+
+pub(crate) mod cp;
+pub(crate) mod endpoints;
+pub(crate) mod events;
+pub(crate) mod exec;
+pub(crate) mod graph;
+pub(crate) mod history;
+pub(crate) mod inspect;
+pub(crate) mod log_text;
+pub(crate) mod logs;
+pub(crate) mod port_forward;
+pub(crate) mod ps;
+pub(crate) mod status;
+pub(crate) mod top;
+pub(crate) mod volume;

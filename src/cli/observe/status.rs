@@ -1,0 +1,434 @@
+//! `orch status`: lists jobs, or explains the state of one and suggests what to do next.
+
+use clap::Args;
+
+use super::inspect::limits;
+use super::ps;
+use crate::access::project;
+use crate::client::ApiCall;
+use crate::context::Context;
+use crate::failure::{Exit, Failure, Outcome};
+use crate::jobs::deploy;
+use crate::jobs::runs;
+use crate::model::image::short;
+use crate::model::name::JobId;
+use crate::output::escapes::plain;
+use crate::output::format::{
+    age, count, first_line, job_name, or_dash, printable, replica_name, until,
+};
+use crate::output::{Cell, Output};
+use crate::target::{JobRef, ProjectFlag};
+use crate::view::Page;
+use crate::view::allocation::{AllocationRow, CheckRow};
+use crate::view::job::{Failure as CopyFailure, JobRow, JobStatus, PinnedImage, Unplaced};
+use crate::view::marathon::MarathonStatus;
+use crate::view::next_step::{NextStep, next_steps, relevant_deployments};
+use crate::view::project::ExceptionRow;
+use crate::view::query::{List, ListJobs, ProjectRead};
+use crate::view::server::ControllerErrorRow;
+
+/// Flags of `orch status`.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  orch status               list all jobs
+  orch status web           state, deployment, replicas and failures of web, and what to do next
+  orch status web -o json   the same as JSON")]
+pub(crate) struct StatusArgs {
+    /// The job [default: list all jobs]
+    #[arg(value_name = "JOB")]
+    job: Option<JobRef>,
+    #[command(flatten)]
+    project: ProjectFlag,
+}
+
+pub(crate) async fn run(args: StatusArgs, context: &Context) -> Outcome {
+    let output = &context.output;
+    match &args.job {
+        Some(job) => {
+            let status = fetch(&job.id(&args.project)?, context).await?;
+            output.value(&status, || describe(&status, output))?;
+        }
+        None => list(&args, context).await?,
+    }
+    crate::cluster::server::warn_of_clocks(context).await;
+    if args.job.is_none() {
+        crate::migration::zk::warn_of_clients(context).await;
+    }
+    Ok(Exit::DONE)
+}
+
+async fn list(args: &StatusArgs, context: &Context) -> Result<(), Failure> {
+    let output = &context.output;
+    let query = ListJobs {
+        project: args.project.name(),
+        consistency: context.consistency,
+        ..ListJobs::default()
+    };
+    let rows: Vec<JobRow> = context.client.list(ApiCall::get(["jobs"]).query(&query)).await?;
+    let headers =
+        ["JOB", "TYPE", "VERSION", "STATE", "DESIRED", "RUNNING", "HEALTHY", "CHANGED", "MESSAGE"];
+    output.rows(&rows, &headers, "no jobs; start one with: orch run FILE", |row| {
+        vec![
+            job_name(&row.project, &row.job).into(),
+            row.r#type.clone().into(),
+            Cell::number(row.version),
+            Cell::state(&row.state),
+            Cell::number(row.desired),
+            Cell::number(row.running),
+            Cell::number(row.healthy),
+            age(output.now, row.changed_at).into(),
+            or_dash(first_line(&row.message)).into(),
+        ]
+    })?;
+    if output.is_text() {
+        // Servers of older releases don't have the route.
+        let status = context.client.json(ApiCall::get(["marathon"])).await.unwrap_or_default();
+        let text = marathon_warnings(&status, output)
+            + &exceptions(args, context).await
+            + &controller_errors(context).await;
+        if !text.is_empty() {
+            output.text(&text)?;
+        }
+    }
+    Ok(())
+}
+
+/// Maximum number of jobs and of callers that are named below the list. Internal.
+const NAMED_MAX: usize = 5;
+/// Exceptions that are listed below the jobs.
+const EXCEPTIONS_SHOWN: usize = 20;
+
+/// The exceptions that jobs keep from before projects were separated, in the projects that the
+/// caller may see.
+async fn exceptions(args: &StatusArgs, context: &Context) -> String {
+    let query = List { consistency: context.consistency, ..List::default() };
+    // Servers of older releases don't have the route.
+    let rows = context.client.list(ApiCall::get(["exceptions"]).query(&query)).await;
+    let mut rows: Vec<ExceptionRow> = rows.unwrap_or_default();
+    rows.retain(|row| args.project.name().is_none_or(|project| project == row.project));
+    let more = rows.split_off(rows.len().min(EXCEPTIONS_SHOWN));
+    let text = project::names::exceptions(&rows);
+    match more.first() {
+        Some(next) => {
+            format!("{text}  and {} more; see: orch project status {}\n", more.len(), next.project)
+        }
+        None => text,
+    }
+}
+
+/// Recent errors of the servers' background work.
+async fn controller_errors(context: &Context) -> String {
+    // Servers of older releases don't have the route.
+    let page = context.client.json(ApiCall::get(["controllers", "errors"])).await;
+    let rows = page.map(|page: Page<ControllerErrorRow>| page.items).unwrap_or_default();
+    let line = |row: &ControllerErrorRow| {
+        let (ago, message) = (age(context.output.now, row.at), printable(&row.message));
+        let (controller, server) = (printable(&row.controller), printable(&row.server));
+        format!("\nwarning: {controller} on {server} failed {ago} ago: {message}")
+    };
+    let text: String = rows.iter().map(line).collect();
+    if text.is_empty() { text } else { text + "\n" }
+}
+
+/// The warnings about Marathon's API.
+fn marathon_warnings(status: &MarathonStatus, output: &Output) -> String {
+    let mut text = String::new();
+    if let Some(first) = status.unmet.first() {
+        let jobs = count(status.unmet.len() as u64, "job has", "jobs have");
+        let names = status.unmet[..status.unmet.len().min(NAMED_MAX)].join(", ");
+        let more = if status.unmet.len() > NAMED_MAX { ", …" } else { "" };
+        text.push_str(&format!(
+            "\n{jobs} fields from Marathon that are not honoured ({names}{more}); see: orch status {first}\n"
+        ));
+    }
+    if !status.anonymous.is_empty() {
+        text.push_str("\nMarathon's API had anonymous callers, without a token:\n");
+        for one in status.anonymous.iter().take(NAMED_MAX) {
+            let outcome =
+                one.role.as_ref().map_or("refused".to_owned(), |role| format!("as {role}"));
+            let (from, request, ago) =
+                (&one.from, printable(&one.request), age(output.now, one.at));
+            text.push_str(&format!("  {from}, {ago} ago: {request}, {outcome}\n"));
+        }
+        text.push_str(
+            "  give each a token as its password: orch token create NAME --role developer\n",
+        );
+    }
+    text
+}
+
+/// Fetches a job's status.
+pub(crate) async fn fetch(job: &JobId, context: &Context) -> Result<JobStatus, Failure> {
+    let query =
+        ProjectRead { project: Some(job.project.to_string()), consistency: context.consistency };
+    let call = ApiCall::get(["jobs", job.name.as_str()]).query(&query).hint("orch status");
+    context.client.json(call).await
+}
+
+/// An image name and the image that it is pinned to, in one line.
+pub(crate) fn image_line(image: &PinnedImage) -> String {
+    let digest = image.digest.iter().map(|digest| format!("digest {}", short(digest)));
+    let ids = image.local_ids.iter().map(|id| format!("local ID {}", short(id)));
+    let all: Vec<_> = digest.chain(ids).collect();
+    printable(&format!("image: {} ({})", image.name, all.join(", "))) + "\n"
+}
+
+/// A job as text: state and reason, deployment, replicas, checks, and suggested commands.
+pub(crate) fn describe(status: &JobStatus, output: &Output) -> String {
+    let row = &status.row;
+    let name = job_name(&row.project, &row.job);
+    let mut text = match status.sentence.as_str() {
+        // Servers of older releases don't send a sentence.
+        "" => format!("{name} is {}\n", row.state),
+        sentence => format!("{}\n", printable(sentence)),
+    };
+    text.push_str(&format!(
+        "{} job, {}, version {}, priority {}, created {} ago, changed {} ago\n",
+        row.r#type,
+        output.state(&row.state),
+        row.version,
+        row.priority,
+        age(output.now, row.created_at),
+        age(output.now, row.changed_at)
+    ));
+    for exposed in &status.exposed {
+        text.push_str(&format!("exposed: {} as {}\n", exposed.port, exposed.places.join(", ")));
+        for problem in &exposed.problems {
+            text.push_str(&format!("  {}\n", printable(problem)));
+        }
+    }
+    text.push_str(&limits(&status.spec));
+    text.extend(status.images.iter().map(image_line));
+    let blocked = status.blocked_by.iter().map(|other| &other.message);
+    for warning in blocked.chain(&status.warnings) {
+        text.push_str(&format!("warning: {}\n", printable(warning)));
+    }
+    if !status.unmet.is_empty() {
+        text.push_str("not honoured as it was sent to Marathon:\n");
+        status.unmet.iter().for_each(|one| text.push_str(&format!("  {}\n", printable(one))));
+    }
+    if status.purged {
+        text.push_str("It will be purged when its replicas have stopped.\n");
+    }
+    for schedule in &status.schedules {
+        let next = match (schedule.paused, schedule.next) {
+            (true, _) => "paused".to_owned(),
+            (false, Some(at)) => format!("next {at}, {}", until(output.now, at)),
+            (false, None) => "no next time".to_owned(),
+        };
+        text.push_str(&format!("schedule: {}, {next}\n", schedule.schedule));
+    }
+    if !status.runs.is_empty() {
+        text.push('\n');
+        let rows = status.runs.iter().map(|row| runs::cells(row, output));
+        text.push_str(&output.table(runs::HEADERS, rows));
+        text.push('\n');
+    }
+    for deployment in relevant_deployments(&status.deployments) {
+        text.push('\n');
+        text.push_str(&deploy::describe(deployment, output));
+        let known = |of: &CopyFailure| status.failures.iter().any(|other| other.id == of.id);
+        for failure in deployment.failures.iter().filter(|failure| !known(failure)) {
+            text.push('\n');
+            text.push_str(&why_failed(&row.project, &row.job, failure, output));
+        }
+    }
+    if let Some(unplaced) = &status.unplaced {
+        text.push('\n');
+        text.push_str(&why_unplaced(unplaced));
+    }
+    for failure in &status.failures {
+        text.push('\n');
+        text.push_str(&why_failed(&row.project, &row.job, failure, output));
+    }
+    if !status.allocations.is_empty() {
+        text.push('\n');
+        let rows = status.allocations.iter().map(|row| ps::cells(row, output));
+        text.push_str(&output.table(ps::headers(output), rows));
+        text.push('\n');
+    }
+    let checks = checks(&status.allocations);
+    if !checks.is_empty() {
+        text.push('\n');
+        let rows = checks.iter().take(CHECKS_SHOWN).map(|(copy, check)| {
+            let says = if check.passing { "passes" } else { "fails" };
+            vec![
+                copy.clone().into(),
+                Cell::from(check.kind.clone()),
+                Cell::state(says),
+                format!("for {}", age(output.now, check.since)).into(),
+                or_dash(first_line(&check.message)).into(),
+            ]
+        });
+        text.push_str(&output.table(&["REPLICA", "CHECK", "RESULT", "SINCE", "ANSWER"], rows));
+        text.push('\n');
+        if checks.len() > CHECKS_SHOWN {
+            let more = checks.len() - CHECKS_SHOWN;
+            text.push_str(&format!("and {more} more; -o json shows all\n"));
+        }
+    }
+    let steps = next_steps(status, &name);
+    if !steps.is_empty() {
+        text.push_str("\nWhat to do next:\n");
+        let width = steps.iter().map(|step| step.command.len()).max().unwrap_or(0);
+        for NextStep { command, why } in steps {
+            text.push_str(&format!("  {command:<width$}  {why}\n"));
+        }
+    }
+    text
+}
+
+/// Maximum number of checks in the text.
+const CHECKS_SHOWN: usize = 20;
+
+/// The latest results of the replicas' checks, failing ones first.
+fn checks(copies: &[AllocationRow]) -> Vec<(String, &CheckRow)> {
+    let mut checks: Vec<_> = copies
+        .iter()
+        .flat_map(|copy| {
+            let name = replica_name(&copy.project, &copy.job, copy.index);
+            copy.checks.iter().map(move |check| {
+                let task = if check.task == copy.job {
+                    String::new()
+                } else {
+                    format!(", {}", check.task)
+                };
+                (format!("{name}{task}"), check)
+            })
+        })
+        .collect();
+    checks.sort_by_key(|(_, check)| check.passing);
+    checks
+}
+
+/// Why replicas are unplaced: the number of nodes for each reason.
+pub(crate) fn why_unplaced(unplaced: &Unplaced) -> String {
+    // The message ends with the reasons in parentheses; here, each reason gets a line.
+    let Some((sentence, _)) = unplaced.message.split_once(" (") else {
+        return format!("{}\n", printable(&unplaced.message));
+    };
+    let mut text = format!("{}:\n", printable(sentence));
+    for refusal in &unplaced.refusals {
+        let nodes = count(u64::from(refusal.nodes), "node", "nodes");
+        text.push_str(&format!("  {nodes}: {}\n", printable(&refusal.reason)));
+    }
+    text
+}
+
+/// Why a replica failed, with the end of its output.
+pub(crate) fn why_failed(
+    project: &str,
+    job: &str,
+    failure: &CopyFailure,
+    output: &Output,
+) -> String {
+    let copy = replica_name(project, job, failure.index);
+    let mut text = format!("{copy} ({}) on {}: {}", failure.id, failure.node, failure.state);
+    if failure.task != job && !failure.task.is_empty() {
+        text.push_str(&format!(", task {}", failure.task));
+    }
+    if let Some(at) = failure.finished_at {
+        text.push_str(&format!(", ended {} ago", age(output.now, at)));
+    }
+    if failure.restarts > 0 {
+        let restarts = count(u64::from(failure.restarts), "restart", "restarts");
+        text.push_str(&format!(" after {restarts}"));
+    }
+    text.push('\n');
+    for line in failure.error.lines() {
+        text.push_str(&format!("  {}\n", printable(line)));
+    }
+    if let Some(code) = failure.exit_code.filter(|code| !failure.error.contains(&code.to_string()))
+    {
+        text.push_str(&format!("  {}\n", describe_exit(code)));
+    }
+    if failure.oom_killed && !failure.error.contains("memory") {
+        text.push_str("  killed: out of memory\n");
+    }
+    text.push_str(&output_of(failure.output_tail.lines()));
+    text
+}
+
+/// The end of a replica's output, below the reason of its failure.
+pub(crate) fn output_of<'l>(lines: impl Iterator<Item = &'l str>) -> String {
+    let lines: String = lines.map(|line| format!("    | {}\n", plain(line))).collect();
+    if lines.is_empty() { lines } else { format!("  last lines of output:\n{lines}") }
+}
+
+fn describe_exit(code: i32) -> String {
+    match code {
+        129..=159 => format!("killed by signal {}", code - 128),
+        _ => format!("exited with code {code}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::output::Format;
+
+    #[test]
+    fn it_says_in_words_why_a_job_is_not_running() {
+        let status: JobStatus = serde_json::from_value(serde_json::json!({
+            "project": "shop", "job": "web", "version": 3, "type": "service", "state": "degraded",
+            "desired": 3, "running": 1, "healthy": 1, "up_to_date": 1, "failing": 1, "priority": 50,
+            "message": "2 of 3 replicas are not up",
+            "sentence": "shop/web is in a crash loop: 1 of 3 replicas is ready; web.1 ends",
+            "created_at": "2026-11-20T08:00:00Z", "changed_at": "2026-11-20T08:59:00Z",
+            "spec": {}, "purged": false,
+            "allocations": [{
+                "project": "shop", "job": "web", "index": 0, "id": "a1", "node": "n1", "version": 3,
+                "state": "running", "health": "healthy", "ready": true, "container_id": "abc",
+                "checks": [
+                    {"task": "web", "kind": "health", "passing": true, "message": "",
+                     "since": "2026-11-20T08:58:00Z"},
+                    {"task": "side", "kind": "readiness", "passing": false,
+                     "message": "GET /ok answered 503", "since": "2026-11-20T08:59:00Z"}
+                ],
+                "ports": {"http": 25000}, "address": "10.0.0.1", "restarts": 2,
+                "started_at": "2026-11-20T08:58:00Z", "created_at": "2026-11-20T08:57:00Z",
+                "message": ""
+            }],
+            "unplaced": {"replicas": 1, "nodes": 4, "never_fits": true, "refusals": [
+                {"reason": "no memory", "nodes": 3}, {"reason": "constraint attr.zone != c", "nodes": 1}
+            ], "message": "1 replica not placed: no node can take another (no memory: 3, …)"},
+            "failures": [{
+                "id": "a2", "index": 1, "node": "n2", "task": "app", "state": "starting",
+                "error": "exited", "exit_code": 137, "oom_killed": true, "restarts": 3,
+                "finished_at": "2026-11-20T08:59:30Z", "output_tail": "panic: \u{1b}[31mno\nend"
+            }]
+        }))
+        .unwrap();
+        let now: crate::view::time::Time = "2026-11-20T09:00:00Z".parse().unwrap();
+        let output = Output::new(Format::Table, now.0);
+        assert_eq!(
+            describe(&status, &output),
+            "shop/web is in a crash loop: 1 of 3 replicas is ready; web.1 ends\n\
+             service job, degraded, version 3, priority 50, created 1h ago, changed 1m ago\n\
+             \n\
+             1 replica not placed: no node can take another:\n\
+             \x20 3 nodes: no memory\n\
+             \x20 1 node: constraint attr.zone != c\n\
+             \n\
+             shop/web.1 (a2) on n2: starting, task app, ended 30s ago after 3 restarts\n\
+             \x20 exited\n\
+             \x20 killed by signal 9\n\
+             \x20 killed: out of memory\n\
+             \x20 last lines of output:\n\
+             \x20   | panic: no\n\
+             \x20   | end\n\
+             \n\
+             REPLICA     ID  NODE  VERSION  STATE    HEALTH   READY  RESTARTS  PORTS                UP  MESSAGE\n\
+             shop/web.0  a1  n1    3        running  healthy  yes    2         http=10.0.0.1:25000  2m  readiness check fails: GET /ok answered 503\n\
+             \n\
+             REPLICA           CHECK      RESULT  SINCE   ANSWER\n\
+             shop/web.0, side  readiness  fails   for 1m  GET /ok answered 503\n\
+             shop/web.0        health     passes  for 2m  -\n\
+             \n\
+             What to do next:\n\
+             \x20 orch logs shop/web.1  show its output\n\
+             \x20 orch node ls          list nodes with their free resources\n\
+             \x20 orch run FILE         submit the job again with requirements that fit\n"
+        );
+    }
+}

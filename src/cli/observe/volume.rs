@@ -1,0 +1,148 @@
+//! `orch volume`: lists, saves, restores and removes the volumes on nodes.
+
+mod lookup;
+mod restore;
+mod save;
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use reqwest::Method;
+
+use self::lookup::VolumeScope;
+use crate::client::ApiCall;
+use crate::context::Context;
+use crate::failure::{Exit, Failure, Outcome};
+use crate::model::ownership::{ClusterName, NameKind};
+use crate::output::format::{bytes, or_dash};
+use crate::view::volume::{RemoveVolume, VolumeRow};
+
+/// Verbs of `orch volume`.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  orch volume ls
+  orch volume save data data.tar.gz -p shop    shop_data, by its name in the Compose file
+  orch volume save --all /srv/backup -p shop
+  orch volume restore shop_data data.tar.gz --node n2
+  orch volume rm shop_data --node n1
+More: orch help volumes")]
+pub(crate) struct VolumeArgs {
+    #[command(subcommand)]
+    verb: VolumeVerb,
+}
+
+#[derive(Debug, Subcommand)]
+enum VolumeVerb {
+    /// List volumes with their nodes, sizes and jobs
+    Ls {
+        #[command(flatten)]
+        scope: VolumeScope,
+    },
+    /// Save a volume to a file; its containers are paused meanwhile
+    Save {
+        /// The volume
+        #[arg(value_name = "NAME", value_parser = volume_name, required_unless_present = "all")]
+        name: Option<String>,
+        /// File to write, or - for standard output; an existing one is replaced at the end
+        #[arg(value_name = "FILE", required_unless_present = "all")]
+        file: Option<PathBuf>,
+        /// Save each volume to DIR/NAME@NODE.tar.gz
+        #[arg(long, value_name = "DIR", conflicts_with = "name")]
+        all: Option<PathBuf>,
+        /// Don't pause containers; files that change meanwhile may be inconsistent
+        #[arg(long)]
+        live: bool,
+        #[command(flatten)]
+        scope: VolumeScope,
+    },
+    /// Create a volume from a saved file, or replace one that is not in use
+    Restore {
+        /// The volume
+        #[arg(value_name = "NAME", value_parser = volume_name)]
+        name: String,
+        /// A file of orch volume save
+        #[arg(value_name = "FILE")]
+        file: PathBuf,
+        #[command(flatten)]
+        scope: VolumeScope,
+    },
+    /// Remove volumes that are not in use, with their data
+    Rm {
+        /// The volumes
+        #[arg(value_name = "NAME", value_parser = volume_name, required = true)]
+        names: Vec<String>,
+        #[command(flatten)]
+        scope: VolumeScope,
+    },
+}
+
+fn volume_name(text: &str) -> Result<String, String> {
+    match text.split_once('/') {
+        Some((project, name)) if !project.is_empty() => {
+            Err(format!("use {name} --project {project}"))
+        }
+        _ => ClusterName::parse(NameKind::Volume, text).map(|name| name.text),
+    }
+}
+
+pub(crate) async fn run(args: VolumeArgs, context: &Context) -> Outcome {
+    match args.verb {
+        VolumeVerb::Ls { scope } => list(&scope, context).await?,
+        VolumeVerb::Save { all: Some(directory), live, scope, .. } => {
+            save::all(&directory, live, &scope, context).await?;
+        }
+        VolumeVerb::Save { name, file, live, scope, .. } => {
+            let volume = scope.existing(&name.unwrap_or_default(), context).await?;
+            save::one(&volume, &file.unwrap_or_default(), live, context).await?;
+        }
+        VolumeVerb::Restore { name, file, scope } => {
+            restore::run(name, file, &scope, context).await?
+        }
+        VolumeVerb::Rm { names, scope } => remove(&names, &scope, context).await?,
+    }
+    Ok(Exit::DONE)
+}
+
+fn used_by(volume: &VolumeRow) -> String {
+    let mut text = volume.used_by.join(", ");
+    if text.is_empty() {
+        return or_dash(if volume.in_use { "a container" } else { "" });
+    }
+    if let (Some(replica), Some(target)) = (volume.replica, &volume.target) {
+        text = format!("{text}.{replica} at {target}");
+    }
+    if volume.in_use { text } else { format!("{text} (not running)") }
+}
+
+async fn list(scope: &VolumeScope, context: &Context) -> Result<(), Failure> {
+    let found = scope.list(None, true, context).await?;
+    let headers = ["NAME", "PROJECT", "NODE", "SIZE", "USED BY"];
+    context.output.rows(&found.items, &headers, "no volumes found", |row| {
+        let size = or_dash(row.size.map(bytes).unwrap_or_default());
+        let cells = [row.name.clone(), row.project.clone(), row.node.clone(), size, used_by(row)];
+        cells.map(Into::into).into()
+    })?;
+    scope.check_complete(&found)
+}
+
+async fn remove(names: &[String], scope: &VolumeScope, context: &Context) -> Result<(), Failure> {
+    let mut volumes = Vec::new();
+    for name in names {
+        let volume = scope.existing(name, context).await?;
+        scope.check_explicit(name, &volume)?;
+        if !volumes.contains(&volume) {
+            volumes.push(volume);
+        }
+    }
+    for (done, volume) in volumes.iter().enumerate() {
+        let query =
+            RemoveVolume { project: Some(volume.project.clone()), node: volume.node.clone() };
+        let call = ApiCall::new(Method::DELETE, ["volumes", &volume.name]).query(&query);
+        let sent = context.client.send(call.without_key().without_timeout()).await;
+        sent.map_err(|failure| failure.after(volumes[..done].iter().map(|one| one.name.clone())))?;
+    }
+    context.output.value(&volumes, || {
+        let line = |one: &VolumeRow| format!("removed volume {} on {}", one.name, one.node);
+        volumes.iter().map(line).collect::<Vec<_>>().join("\n")
+    })
+}

@@ -1,0 +1,110 @@
+//! Finds the volume that a name stands for, and its node.
+
+use clap::Args;
+
+use crate::client::ApiCall;
+use crate::context::Context;
+use crate::failure::{Exit, Failure};
+use crate::model::name::NodeName;
+use crate::output::warn;
+use crate::target::ProjectFlag;
+use crate::view::volume::{ListVolumes, VolumePage, VolumeRow};
+
+/// Where volumes are looked for.
+#[derive(Debug, Args)]
+pub(super) struct VolumeScope {
+    #[command(flatten)]
+    pub(super) project: ProjectFlag,
+    /// The node [default: any that has the volume]
+    #[arg(long, value_name = "NODE")]
+    pub(super) node: Option<NodeName>,
+}
+
+impl VolumeScope {
+    /// Fetches all pages, and warns of each node that did not answer.
+    pub(super) async fn list(
+        &self,
+        name: Option<&str>,
+        sizes: bool,
+        context: &Context,
+    ) -> Result<VolumePage, Failure> {
+        let mut query = ListVolumes {
+            project: self.project.name(),
+            node: self.node.as_ref().map(ToString::to_string),
+            name: name.map(str::to_owned),
+            sizes,
+            cursor: None,
+        };
+        let mut all = VolumePage::default();
+        loop {
+            let call = ApiCall::get(["volumes"]).query(&query).without_timeout();
+            let page: VolumePage = context.client.json(call).await?;
+            all.items.extend(page.items);
+            all.unanswered.extend(page.unanswered);
+            query.cursor = page.next_cursor;
+            if query.cursor.is_none() {
+                break;
+            }
+        }
+        for node in &all.unanswered {
+            warn(&format!("{} did not answer: {}", node.node, node.reason));
+        }
+        all.items.sort_by_cached_key(|row| (row.project.clone(), row.name.clone()));
+        Ok(all)
+    }
+
+    /// Fails if a node did not respond that was named, or that has volumes in the list.
+    pub(super) fn check_complete(&self, found: &VolumePage) -> Result<(), Failure> {
+        match found.unanswered.iter().find(|node| node.has_data || self.node.is_some()) {
+            None => Ok(()),
+            Some(missing) => Err(Failure::failed(format!(
+                "the volumes on {} can't be reached; try again, or name another node with --node",
+                missing.node
+            ))),
+        }
+    }
+
+    /// The only volume with a name.
+    pub(super) async fn find(
+        &self,
+        name: &str,
+        context: &Context,
+    ) -> Result<Option<VolumeRow>, Failure> {
+        let found = self.list(Some(name), false, context).await?;
+        // Another node may have an outdated copy.
+        self.check_complete(&found)?;
+        let mut rows = found.items;
+        if rows.iter().any(|row| row.name == name) {
+            rows.retain(|row| row.name == name);
+        }
+        if rows.len() > 1 {
+            let choice = |row: &VolumeRow| format!("{} --node {}", row.name, row.node);
+            let choices = rows.iter().map(choice).collect::<Vec<_>>().join(", ");
+            return Err(Failure::usage(format!(
+                "volume {name} is ambiguous; use one of: {choices}"
+            )));
+        }
+        Ok(rows.pop())
+    }
+
+    pub(super) async fn existing(
+        &self,
+        name: &str,
+        context: &Context,
+    ) -> Result<VolumeRow, Failure> {
+        self.find(name, context).await?.ok_or_else(|| {
+            Failure::new(Exit::NOT_FOUND, format!("volume {name} not found")).hint("orch volume ls")
+        })
+    }
+
+    /// Refuses to delete data by a short name that could be any project's.
+    pub(super) fn check_explicit(&self, name: &str, volume: &VolumeRow) -> Result<(), Failure> {
+        if volume.name == name || self.project.project().is_some() {
+            return Ok(());
+        }
+        Err(Failure::usage(format!(
+            "volume {name} needs its project; add --project {}, or use the name {}",
+            volume.project, volume.name
+        )))
+    }
+}

@@ -1,0 +1,84 @@
+//! `orch volume restore`: verifies a file, chooses the volume and its node, and uploads the file.
+
+use std::fs::File;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use reqwest::Method;
+
+use super::lookup::VolumeScope;
+use crate::archive::volume::{VolumeOrigin, verify};
+use crate::client::ApiCall;
+use crate::context::Context;
+use crate::failure::Failure;
+use crate::output::warn;
+use crate::view::node::NodeRow;
+use crate::view::volume::{RestoreVolume, VolumeRestored, matches_name};
+
+fn read_origin(file: &Path) -> io::Result<VolumeOrigin> {
+    // It is read twice.
+    if file == Path::new("-") || !file.metadata()?.is_file() {
+        return Err(io::Error::other("not a regular file"));
+    }
+    verify(File::open(file)?)
+}
+
+pub(super) async fn run(
+    name: String,
+    file: PathBuf,
+    scope: &VolumeScope,
+    context: &Context,
+) -> Result<(), Failure> {
+    let shown = file.display().to_string();
+    let origin = read_origin(&file)
+        .map_err(|error| Failure::failed(format!("{shown}: {error}; nothing was changed")))?;
+    let (name, project, node) = match scope.find(&name, context).await? {
+        Some(volume) => {
+            if volume.name != origin.name {
+                scope.check_explicit(&name, &volume)?;
+            }
+            (volume.name, volume.project, volume.node)
+        }
+        None => {
+            let node = node_for_new(&name, scope, context).await?;
+            let project = scope.project.name().unwrap_or_else(|| origin.project.clone());
+            // In a new cluster, only the file knows that `data` is `shop_data`.
+            let is_same = project == origin.project && matches_name(&origin.name, &project, &name);
+            if !is_same && name != origin.name && scope.node.is_none() {
+                return Err(Failure::usage(format!(
+                    "there is no volume {name}, and the file is of {}; to create it, add --node {node}",
+                    origin.name
+                )));
+            }
+            (if is_same { origin.name } else { name }, project, node)
+        }
+    };
+    let call = |dry_run| {
+        let query = RestoreVolume { project: Some(project.clone()), node: node.clone(), dry_run };
+        ApiCall::new(Method::PUT, ["volumes", &name, "archive"]).query(&query).without_key()
+    };
+    // During a large upload, a refusal would only be seen as a closed connection.
+    context.client.send(call(true)).await?;
+    let restored: VolumeRestored = context.client.json(call(false).file(file)).await?;
+    restored.warning.iter().for_each(|text| warn(text));
+    context.output.value(&restored, || {
+        let how = if restored.replaced { "its old contents were replaced" } else { "new there" };
+        format!("restored volume {} on {node} from {shown} ({how})", restored.name)
+    })
+}
+
+/// The node of the flag, or the only one of the cluster.
+async fn node_for_new(
+    name: &str,
+    scope: &VolumeScope,
+    context: &Context,
+) -> Result<String, Failure> {
+    if let Some(node) = &scope.node {
+        return Ok(node.to_string());
+    }
+    // The token may not be allowed to list nodes.
+    match context.client.list::<NodeRow>(ApiCall::get(["nodes"])).await.as_deref() {
+        Ok([only]) => Ok(only.name.clone()),
+        _ => Err(Failure::usage(format!("volume {name} is on no node; name one with --node"))),
+    }
+}

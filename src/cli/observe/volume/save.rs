@@ -1,0 +1,154 @@
+//! `orch volume save`: a file gets its name only when it is complete and verified.
+
+use std::io::{self, Write as _};
+use std::path::Path;
+
+use futures::StreamExt as _;
+use serde::Serialize;
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::lookup::VolumeScope;
+use crate::archive::volume::verify;
+use crate::client::{ApiCall, byte_stream};
+use crate::context::Context;
+use crate::env::disk::sync_directory;
+use crate::failure::{Exit, Failure};
+use crate::output::format::bytes;
+use crate::output::warn;
+use crate::view::volume::{SaveVolume, VolumeRow};
+
+#[derive(Serialize)]
+struct SavedFile<'v> {
+    name: &'v str,
+    project: &'v str,
+    node: &'v str,
+    file: String,
+    bytes: u64,
+}
+
+impl SavedFile<'_> {
+    fn line(&self) -> String {
+        let Self { name, node, file, .. } = self;
+        format!("saved volume {name} on {node} to {file} ({})", bytes(self.bytes))
+    }
+}
+
+pub(super) async fn one(
+    volume: &VolumeRow,
+    file: &Path,
+    live: bool,
+    context: &Context,
+) -> Result<(), Failure> {
+    if file != Path::new("-") {
+        let saved = interruptible(to_file(volume, file, live, context)).await?;
+        return context.output.value(&saved, || saved.line());
+    }
+    if context.output.is_terminal() {
+        return Err(Failure::usage("standard output is a terminal; redirect it, or name a file"));
+    }
+    // Unlike for a list, a closed pipe is a failure.
+    let closed = |_| Failure::failed("can't write the whole archive to standard output");
+    download(volume, live, context, |chunk| context.output.bytes(chunk).map_err(closed)).await
+}
+
+/// Saves as many as it can, and fails if any is missing.
+pub(super) async fn all(
+    directory: &Path,
+    live: bool,
+    scope: &VolumeScope,
+    context: &Context,
+) -> Result<(), Failure> {
+    let found = scope.list(None, false, context).await?;
+    std::fs::create_dir_all(directory).map_err(|error| unwritable(directory, &error))?;
+    let (mut saved, total) = (Vec::new(), found.items.len());
+    interruptible(async {
+        for volume in &found.items {
+            let (name, node) = (&volume.name, &volume.node);
+            // The name comes from an agent, and becomes part of a path.
+            super::volume_name(name).map_err(Failure::failed)?;
+            let file = directory.join(format!("{name}@{node}.tar.gz"));
+            match to_file(volume, &file, live, context).await {
+                Ok(file) => saved.push(file),
+                Err(failure) => warn(&format!("{name} on {node}: {}", failure.message)),
+            }
+        }
+        Ok(())
+    })
+    .await?;
+    let lines = || saved.iter().map(SavedFile::line).collect::<Vec<_>>().join("\n");
+    context.output.value(&saved, lines)?;
+    scope.check_complete(&found)?;
+    match total - saved.len() {
+        0 if total == 0 => {
+            Err(Failure::new(Exit::NOT_FOUND, "no volumes found").hint("orch volume ls"))
+        }
+        0 => Ok(()),
+        failed => Err(Failure::failed(format!("{failed} of {total} volumes were not saved"))),
+    }
+}
+
+/// Drops `work` on a signal, which removes its partial file.
+async fn interruptible<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+    let (mut interrupt, mut terminate) =
+        (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    tokio::select! {
+        done = work => done,
+        _ = interrupt.recv() => Err(Failure::new(Exit::INTERRUPTED, "interrupted")),
+        _ = terminate.recv() => Err(Failure::new(Exit(143), "terminated")),
+    }
+}
+
+fn unwritable(path: &Path, error: &io::Error) -> Failure {
+    Failure::failed(format!("can't write {}: {error}", path.display()))
+}
+
+async fn to_file<'v>(
+    volume: &'v VolumeRow,
+    file: &Path,
+    live: bool,
+    context: &Context,
+) -> Result<SavedFile<'v>, Failure> {
+    let shown = file.display().to_string();
+    if file.symlink_metadata().is_ok_and(|found| !found.is_file()) {
+        return Err(Failure::usage(format!(
+            "{shown} is not a regular file; name one, or - for standard output"
+        )));
+    }
+    let failed = |error: io::Error| unwritable(file, &error);
+    let directory = file.parent().filter(|parent| !parent.as_os_str().is_empty());
+    let directory = directory.unwrap_or(Path::new("."));
+    let partial =
+        tempfile::Builder::new().prefix("volume-").suffix(".partial").tempfile_in(directory);
+    let mut partial = partial.map_err(failed)?;
+    download(volume, live, context, |chunk| partial.write_all(chunk).map_err(failed)).await?;
+    let finish = || {
+        partial.as_file().sync_all()?;
+        verify(partial.reopen()?)?;
+        let bytes = partial.persist(file)?.metadata()?.len();
+        sync_directory(directory).map(|()| bytes)
+    };
+    let VolumeRow { name, project, node, .. } = volume;
+    Ok(SavedFile { name, project, node, file: shown, bytes: finish().map_err(failed)? })
+}
+
+async fn download(
+    volume: &VolumeRow,
+    live: bool,
+    context: &Context,
+    mut write: impl FnMut(&[u8]) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let VolumeRow { name, project, node, .. } = volume;
+    let query = SaveVolume { project: Some(project.clone()), node: node.clone(), live };
+    let call =
+        ApiCall::get(["volumes", name, "archive"]).query(&query).streaming("application/gzip");
+    let mut chunks = byte_stream(context.client.send(call).await?);
+    while let Some(chunk) = chunks.next().await {
+        write(&chunk.map_err(|failure| {
+            Failure::failed(format!(
+                "volume {name} was not saved: {}; see the log of the agent on {node}",
+                failure.message
+            ))
+        })?)?;
+    }
+    Ok(())
+}
