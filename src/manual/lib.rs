@@ -1,11 +1,11 @@
 //! The manual: the Markdown pages of this directory, built into the binary in reading order.
 //!
-//! Each page begins with `# Title`, an empty line, and one sentence that says what it answers.
+//! Each page begins with `# Title`, an empty line, and a one-sentence summary.
 
 /// One topic of the manual.
 #[derive(Debug, Clone, Copy)]
 pub struct Page {
-    /// What `orch help` is given; the file's name without `.md`.
+    /// The argument of `orch help`; the file's name without `.md`.
     pub name: &'static str,
     /// The whole page, in Markdown.
     pub text: &'static str,
@@ -13,8 +13,7 @@ pub struct Page {
 
 /// A section that contains all searched words.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Hit {
-    /// The page.
+pub struct SearchHit {
     pub page: &'static str,
     /// Its heading.
     pub section: &'static str,
@@ -32,6 +31,7 @@ pub const PAGES: &[Page] = pages![
     "start"
     "console"
     "install"
+    "hosts"
     "security"
     "access"
     "upgrade"
@@ -40,6 +40,7 @@ pub const PAGES: &[Page] = pages![
     "operations"
     "monitoring"
     "jobs"
+    "fetch"
     "compose"
     "deployments"
     "images"
@@ -82,7 +83,7 @@ impl Page {
         self.text.lines().nth(2).unwrap_or_default()
     }
 
-    /// The page for readers: without the comments around its generated tables.
+    /// The page without the comments around its generated tables.
     pub fn plain(&self) -> String {
         let mut plain = String::with_capacity(self.text.len());
         let mut after_comment = false;
@@ -98,7 +99,7 @@ impl Page {
     }
 
     /// The sections that contain all of `words`, whatever their case, in the page's order.
-    pub fn find(&self, words: &[&str]) -> Vec<Hit> {
+    pub fn find(&self, words: &[&str]) -> Vec<SearchHit> {
         let mut sections = vec![(self.title(), String::new())];
         let mut in_code = false;
         for line in self.text.lines() {
@@ -114,7 +115,7 @@ impl Page {
         let words: Vec<String> = words.iter().map(|word| word.to_lowercase()).collect();
         let has_all = |text: &str| words.iter().all(|word| text.contains(word));
         let found = sections.into_iter().filter(|(_, text)| has_all(text));
-        found.map(|(section, _)| Hit { page: self.name, section }).collect()
+        found.map(|(section, _)| SearchHit { page: self.name, section }).collect()
     }
 }
 
@@ -133,8 +134,8 @@ mod tests {
         let text = "# Jobs\n\nHow to write them.\n\n## Ports\n\nA free\nPort.\n```\n## no\n```\n";
         let page = Page { name: "jobs", text };
         assert_eq!((page.title(), page.summary()), ("Jobs", "How to write them."));
-        assert_eq!(page.find(&["PORT", "free"]), [Hit { page: "jobs", section: "Ports" }]);
-        assert_eq!(page.find(&["write"]), [Hit { page: "jobs", section: "Jobs" }]);
+        assert_eq!(page.find(&["PORT", "free"]), [SearchHit { page: "jobs", section: "Ports" }]);
+        assert_eq!(page.find(&["write"]), [SearchHit { page: "jobs", section: "Jobs" }]);
         assert_eq!(page.find(&["write", "port"]), []);
     }
 }
