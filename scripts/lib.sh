@@ -128,6 +128,13 @@ need_zookeeper() {
   fail 'ZooKeeper is missing' 'Run as root:  apt-get install --no-install-recommends zookeeper'
 }
 
+# Curator, and a Java that runs source files.
+need_curator() {
+  need javac default-jdk-headless
+  [ -e /usr/share/java/curator-recipes.jar ] || install_packages libcurator-recipes-java ||
+    fail 'Curator is missing' 'Run as root:  apt-get install --no-install-recommends libcurator-recipes-java'
+}
+
 # Node.js, which builds the console and drives its tests. Debian's is too old.
 NODE_VERSION=20.19
 need_node() {

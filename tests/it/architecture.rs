@@ -4,13 +4,15 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::LazyLock;
 
 const FILE_LINES_MAX: usize = 800;
 const MOD_LINES_MAX: usize = 150;
 
 /// In these packages none of these words stands in code.
 const ABSENCES: &[(&[&str], &[&str], &str)] = &[(
-    &["model", "jute", "state", "planner"],
+    &["model", "jobfile", "jute", "state", "planner"],
     &[
         "tokio",
         "std::fs",
@@ -51,20 +53,123 @@ const ONLY_IN: &[(&str, &[&str], &str)] = &[
     ("bollard", &["agent/docker"], "one place names the Docker client"),
     (
         "prometheus",
-        &["ground/observe/metrics", "api/history", "api/router.rs"],
+        &["env/observe/metrics", "api/history", "api/router.rs"],
         "every metric is declared in one file",
     ),
-    ("SystemTime::now", &["ground/clock.rs"], "one file reads the clock"),
+    ("SystemTime::now", &["env/clock.rs"], "one file reads the clock"),
 ];
 
 /// Where names of metrics stand: those of this process, and those of what is measured.
-const METRICS: &[&str] = &["ground/observe/", "series/names.rs"];
+const METRICS: &[&str] = &["env/observe/", "series/names.rs"];
 
 /// Never, nowhere.
 const BANNED: &[&str] = &["todo!", "unimplemented!", "dbg!", "unsafe", "process::exit"];
 
 /// Never, not even in a comment.
 const BANNED_IN_TEXT: &[&str] = &["FIXME", "XXX", "HACK"];
+
+/// No identifier has one of these as a part; the field has a usual term for each.
+const JARGON: &str = "agenda book books crowd desk door doors ground hear heard hears hindrance keeper look \
+    looks lot lots most news patience patient room shelf tell teller telling tellings tells told \
+    untold vouched warden witness";
+
+/// Plain phrases with one of those words.
+const PHRASES: &[&str] =
+    &["at_most", "most_frequent", "look_up", "look_like", "looks_like", "zoo_keeper"];
+
+/// Names that are stored or sent, and so can't change, and where they may stand.
+const SERIALIZED: &[(&str, &[&str])] = &[
+    ("Heard", &["api", "migrate", "state"]),
+    ("heard", &["api/zk", "cli/migration/zk", "state/znodes", "view/zk"]),
+    ("heard_at", &["api/zk", "cli/migration/zk", "state", "view"]),
+    ("heard_ms_ago", &["api/zk", "cli/migration/zk", "view"]),
+    ("last_heard", &["api", "cli", "view"]),
+    ("Look", &["agent/session_files", "api/files"]),
+    ("look", &["api/files", "cli/observe/cp", "view/query"]),
+    ("most", &["bench/workflow", "cli/bench"]),
+    ("Told", &["api", "server/runs", "state"]),
+    ("untold", &["state/runs"]),
+];
+
+/// Licences that dependencies may have. MPL-2.0 is that of imbl, which is used unchanged.
+const LICENCES: &[&str] = &[
+    "Apache-2.0",
+    "BSD-2-Clause",
+    "BSD-3-Clause",
+    "BSL-1.0",
+    "bzip2-1.0.6",
+    "ISC",
+    "MIT",
+    "MIT-0",
+    "MPL-2.0+",
+    "Unicode-3.0",
+    "Zlib",
+];
+
+#[test]
+fn identifiers_use_the_usual_terms() {
+    let mut faults = Vec::new();
+    for file in sources() {
+        for (line, code) in without_comments_and_strings(&file.text).lines().enumerate() {
+            for name in code.split(|c: char| !c.is_alphanumeric() && c != '_') {
+                let is_serialized = SERIALIZED.iter().any(|(known, places)| {
+                    name == *known && places.iter().any(|place| file.relative.starts_with(place))
+                });
+                if has_jargon(name) && !is_serialized {
+                    faults.push(format!(
+                        "{}:{}: {name}: use the usual term",
+                        file.relative,
+                        line + 1
+                    ));
+                }
+            }
+        }
+    }
+    none(&faults);
+    assert!(["ProxyDoors", "HTTP_PATIENCE", "is_told"].into_iter().all(has_jargon));
+    assert!(!["ZooKeeperClient", "slot", "LookUpImage"].into_iter().any(has_jargon));
+}
+
+fn has_jargon(identifier: &str) -> bool {
+    static WORDS: LazyLock<BTreeSet<&str>> = LazyLock::new(|| JARGON.split(' ').collect());
+    let mut snake = String::new();
+    let mut was_lower = false;
+    for c in identifier.chars() {
+        if c.is_uppercase() && was_lower {
+            snake.push('_');
+        }
+        was_lower = c.is_lowercase();
+        snake.push(c.to_ascii_lowercase());
+    }
+    let is_found = |text: &str| text.split('_').any(|word| WORDS.contains(word));
+    is_found(&snake)
+        && is_found(&PHRASES.iter().fold(snake.clone(), |text, phrase| text.replace(phrase, "")))
+}
+
+#[test]
+fn dependencies_have_known_licences() {
+    let listed = Command::new(env!("CARGO"))
+        .args(["tree", "--offline", "--locked", "--package", "orch", "--edges", "normal,build"])
+        .args(["--prefix", "none", "--format", "{l}|{p}"])
+        .current_dir(env!("CARGO_MANIFEST_DIR"))
+        .output()
+        .unwrap();
+    assert!(listed.status.success(), "{}", String::from_utf8_lossy(&listed.stderr));
+    let listed = String::from_utf8(listed.stdout).unwrap();
+    let packages: BTreeSet<_> = listed.lines().filter_map(|line| line.split_once('|')).collect();
+    assert!(packages.len() > 100, "{listed}");
+    let refused = packages.iter().filter(|(licence, _)| !is_allowed(licence));
+    none(&refused.map(|(licence, package)| format!("{package}: {licence:?}")).collect::<Vec<_>>());
+    assert!(!["", "GPL-3.0", "(MIT OR Zlib) AND GPL-3.0"].into_iter().any(is_allowed));
+}
+
+/// Whether each `AND` part of an SPDX expression has an allowed alternative.
+fn is_allowed(licence: &str) -> bool {
+    licence.split(" AND ").all(|part| {
+        let mut alternatives = part.split(" OR ").flat_map(|one| one.split('/'));
+        alternatives.any(|one| LICENCES.contains(&one.trim_matches(['(', ')', ' '])))
+    })
+}
 
 #[test]
 fn packages_that_must_not_know_each_other_do_not() {
@@ -123,7 +228,7 @@ fn what_must_be_absent_is_absent() {
                 names_metric(text) && !METRICS.iter().any(|place| file.relative.starts_with(place));
             if names_a_metric && line < file.code.lines().count() {
                 faults.push(format!(
-                    "{}:{}: metric names stand in ground/observe/metrics.rs and series/names.rs alone",
+                    "{}:{}: metric names stand in env/observe/metrics.rs and series/names.rs alone",
                     file.path.display(),
                     line + 1
                 ));
@@ -138,13 +243,13 @@ fn files_are_short_and_say_what_they_are() {
     let mut faults = Vec::new();
     for file in sources() {
         let lines = file.code.lines().count();
-        let most = if ["mod.rs", "lib.rs"].contains(&file.name()) {
+        let max = if ["mod.rs", "lib.rs"].contains(&file.name()) {
             MOD_LINES_MAX
         } else {
             FILE_LINES_MAX
         };
-        if lines > most && !file.is_test {
-            faults.push(format!("{}: {lines} lines; the most is {most}", file.path.display()));
+        if lines > max && !file.is_test {
+            faults.push(format!("{}: {lines} lines; the most is {max}", file.path.display()));
         }
         if !file.text.starts_with("//! ") {
             faults.push(format!("{}: begins without //! and what it is", file.path.display()));
@@ -347,7 +452,7 @@ fn without_comments_and_strings(text: &str) -> String {
 
 #[test]
 fn the_reader_of_sources_reads() {
-    assert!(names_metric("(\"orch_raft_term\", 1)") && !names_metric("\"orch_ground::{module}\""));
+    assert!(names_metric("(\"orch_raft_term\", 1)") && !names_metric("\"orch_env::{module}\""));
     let code = without_comments_and_strings(
         "use a; // crate::api\nlet s = \"crate::cli \\\" x\"; let c = '\"'; fn f<'a>(x: &'a str) {}\nr#\"crate::x \"y\"#;/* z\n*/ end",
     );

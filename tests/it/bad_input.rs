@@ -3,7 +3,7 @@
 
 use serde_json::json;
 
-use crate::support::docker::need_image;
+use crate::support::docker::require_image;
 use crate::support::{Cluster, LONG, LoopbackAddress, orch, wait_until};
 
 #[test]
@@ -216,7 +216,7 @@ fn an_image_that_does_not_exist_is_named_with_the_engines_message_and_tried_agai
 fn a_volume_outside_the_allowed_roots_is_refused_in_words() {
     let mut cluster = Cluster::start(1);
     cluster.agent("n1", &["--runtime", "docker", "--volume-root", "/srv"]);
-    let image = need_image();
+    let image = require_image();
     cluster.submit(&format!(
         "job: spy\nreplicas: 1\nimage: {image}\ncommand: sleep 1000\nvolumes: [\"/etc:/host-etc\"]\n"
     ));
@@ -251,7 +251,7 @@ fn a_job_that_can_never_fit_is_said_to_at_once() {
     let file = cluster.job_file(
         "job: nowhere\nreplicas: 1\ncommand: sleep 1000\nplacement: { require: [\"attr.zone == moon\"] }\n",
     );
-    cluster.orch(&["run", "--detach", &file]);
+    cluster.orch(&["run", "--detach", &file]).ok();
     wait_until("status to say why", LONG, || {
         let output = cluster.orch(&["status", "nowhere"]).ok();
         let said = output.stdout.contains("attr.zone == moon") && output.stdout.contains('1');
@@ -264,7 +264,7 @@ fn a_host_port_that_is_taken_is_an_error_in_words() {
     let mut cluster = Cluster::start(1);
     let address = cluster.agent("n1", &["--runtime", "docker"]);
     let taken = std::net::TcpListener::bind(address.port(18_080)).unwrap();
-    let image = need_image();
+    let image = require_image();
     let job = |name: &str| {
         format!(
             "job: {name}\nreplicas: 1\nimage: {image}\ncommand: sleep 1000\n\

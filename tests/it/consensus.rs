@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use orch::consensus::{Config, Consensus, Consistency, ProposeError, StartError, Tuning};
-use orch::ground::Ground;
+use orch::env::Env;
 use orch::model::name::ProjectName;
 use orch::model::variable::VariablePath;
 use orch::observe::metrics::Metrics;
@@ -19,12 +19,12 @@ use tonic::transport::server::TcpIncoming;
 use crate::limits::{MATRIX, inner_and_outer, workflow};
 
 /// For whatever a test waits for; far longer than it takes.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 struct TestServer {
     consensus: Consensus,
     addr: String,
-    door: JoinHandle<()>,
+    listener: JoinHandle<()>,
 }
 
 fn fast() -> Tuning {
@@ -57,15 +57,15 @@ async fn open_at(
         join: join.to_vec(),
         tuning,
     };
-    let (consensus, services) = Consensus::open(config, Ground::machine(), Metrics::new().unwrap())
+    let (consensus, services) = Consensus::open(config, Env::machine(), Metrics::new().unwrap())
         .await
         .map_err(|error| error.to_string())?;
-    let door = tokio::spawn(async move {
+    let listener = tokio::spawn(async move {
         let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
         let server = Server::builder().add_service(services.raft).add_service(services.cluster);
         let _ = server.serve_with_incoming(incoming).await;
     });
-    Ok(TestServer { consensus, addr, door })
+    Ok(TestServer { consensus, addr, listener })
 }
 
 async fn open(dir: &Path, name: &str, join: &[String], tuning: Tuning) -> TestServer {
@@ -75,7 +75,7 @@ async fn open(dir: &Path, name: &str, join: &[String], tuning: Tuning) -> TestSe
 }
 
 async fn within<T>(future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, future).await.expect("it takes too long")
+    tokio::time::timeout(TIMEOUT, future).await.expect("it takes too long")
 }
 
 async fn eventually(what: &str, mut condition: impl AsyncFnMut() -> bool) {
@@ -84,19 +84,19 @@ async fn eventually(what: &str, mut condition: impl AsyncFnMut() -> bool) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    assert!(tokio::time::timeout(PATIENCE, waiting).await.is_ok(), "it never came true: {what}");
+    assert!(tokio::time::timeout(TIMEOUT, waiting).await.is_ok(), "it never came true: {what}");
 }
 
 impl TestServer {
     /// As if the process were killed: nothing is handed over.
     async fn kill(self) {
-        self.door.abort();
+        self.listener.abort();
         self.consensus.stop_at_once().await;
     }
 
     async fn shutdown(self) {
         self.consensus.shutdown().await;
-        self.door.abort();
+        self.listener.abort();
     }
 
     async fn put(&self, key: &str, value: &str) -> Result<u64, ProposeError> {
@@ -353,7 +353,7 @@ fn a_leader_whose_process_ends_is_replaced_at_once() {
 fn is_replaced_at_once() -> bool {
     // So that no lease runs out while the test lasts.
     let lease = Duration::from_secs(600);
-    let patient = Tuning { election_min: lease, election_max: lease * 2, ..fast() };
+    let slow = Tuning { election_min: lease, election_max: lease * 2, ..fast() };
     // Each on a runtime of its own: with it end its connections, as with a process.
     let mut runtimes: Vec<_> = (0..3).map(|_| tokio::runtime::Runtime::new().unwrap()).collect();
     let dirs: Vec<TempDir> = (0..3).map(|_| TempDir::new().unwrap()).collect();
@@ -361,7 +361,7 @@ fn is_replaced_at_once() -> bool {
     for (number, runtime) in runtimes.iter().enumerate() {
         let join: Vec<_> = servers.iter().map(|server| server.addr.clone()).take(1).collect();
         let (dir, name) = (dirs[number].path(), format!("s{}", number + 1));
-        servers.push(runtime.block_on(open(dir, &name, &join, patient.clone())));
+        servers.push(runtime.block_on(open(dir, &name, &join, slow.clone())));
     }
     let put = |runtime: &tokio::runtime::Runtime, server: &TestServer, key: &str| {
         runtime.block_on(server.put(key, "v"))
@@ -394,7 +394,7 @@ fn is_replaced_at_once() -> bool {
 }
 
 async fn submit(server: &TestServer, file: &str) {
-    for spec in orch::model::job_file::read(file, orch::model::job_file::Format::Yaml).unwrap() {
+    for spec in orch::jobfile::read(file, orch::jobfile::Format::Yaml).unwrap() {
         let command = Command::SubmitJob { spec: spec.into(), if_version: None };
         within(server.consensus.propose(command.into())).await.unwrap();
     }
@@ -418,7 +418,7 @@ async fn a_server_starts_on_a_log_of_format_2_with_a_fatal_entry() {
     again.put("a", "b").await.unwrap();
     let state = again.consensus.views().borrow().state.clone();
     let run = state.runs().get(&"outer.1".parse().unwrap()).unwrap();
-    assert_eq!(run.status.word(), "failed");
+    assert_eq!(run.status.as_str(), "failed");
     assert!(run.reason.contains("one request would create"), "{}", run.reason);
     again.shutdown().await;
 }

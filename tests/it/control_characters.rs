@@ -46,8 +46,8 @@ fn text_of_others_is_never_printed_raw() {
         let status = ["status web", "runs status flow.1"].map(|line| {
             cluster.orch(&line.split(' ').chain(["-o", "json"]).collect::<Vec<_>>()).stdout
         });
-        let told = status.iter().all(|one| one.contains("could not"));
-        if told && cluster.log("n1").contains("FORGED") { Ok(()) } else { Err(status.concat()) }
+        let reported = status.iter().all(|one| one.contains("could not"));
+        if reported && cluster.log("n1").contains("FORGED") { Ok(()) } else { Err(status.concat()) }
     });
 
     let mut changed = job.clone();

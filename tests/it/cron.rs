@@ -130,7 +130,7 @@ fn the_jobs_of_chronos_run_after_each_other() {
 }
 
 #[test]
-fn what_is_no_crontab_is_told() {
+fn what_is_no_crontab_is_reported() {
     let run = |arguments: &[&str], input: &str| {
         orch_with(
             &[],

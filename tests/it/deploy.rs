@@ -117,10 +117,10 @@ fn status_of_jobs_that_do_not_run_can_be_read_aloud() {
     wait_until("the loop to be told", LONG, || {
         let status = cluster.orch(&["status", "web"]).ok();
         let first = status.stdout.lines().next().unwrap_or_default();
-        let told = first.starts_with("web is in a crash loop: 0 of 2 replicas ready;")
+        let reported = first.starts_with("web is in a crash loop: 0 of 2 replicas ready;")
             && first.contains("keeps exiting")
             && first.contains("exit code 3");
-        if told { Ok(()) } else { Err(status.to_string()) }
+        if reported { Ok(()) } else { Err(status.to_string()) }
     });
     cluster.submit("job: large\nreplicas: 1\ncommand: sleep 1000\nresources: { memory: 100Ti }\n");
     cluster.submit(
@@ -157,8 +157,8 @@ fn a_drain_says_what_stays_and_ends_with_the_deadline() {
     ]);
     wait_until("the job to say what it waits for", SHORT, || {
         let status = cluster.orch(&["status", "web"]).ok();
-        let told = status.stdout.contains("no node accepts new work (n1 is being drained)");
-        if told { Ok(()) } else { Err(status.to_string()) }
+        let reported = status.stdout.contains("no node accepts new work (n1 is being drained)");
+        if reported { Ok(()) } else { Err(status.to_string()) }
     });
     cluster.orch(&["node", "eligible", "n1"]).ok();
     cluster.wait_healthy("web", 2);

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use rustix::process::Signal;
 
-use crate::support::docker::{need_image, work_of};
+use crate::support::docker::{containers_of, require_image};
 use crate::support::{Cluster, Http, LONG, LoopbackAddress, Process, SHORT, orch_with, wait_until};
 
 struct Dev {
@@ -28,7 +28,7 @@ impl Dev {
         let http = Http::new(&api);
         let mut dev = Self { process, api, directory };
         wait_until("dev to be ready", SHORT, || {
-            assert!(dev.process.runs(), "{}", dev.process.log());
+            assert!(dev.process.is_running(), "{}", dev.process.log());
             let reply = http.try_get("/readyz")?;
             if reply.status == 200 { Ok(()) } else { Err(reply.text()) }
         });
@@ -57,7 +57,7 @@ impl Dev {
 fn without_a_data_dir_it_leaves_nothing_behind() {
     let address = LoopbackAddress::next();
     let mut dev = Dev::start(address, &["--runtime", "docker"]);
-    let image = need_image();
+    let image = require_image();
     let file = dev.file(&format!(
         "job: short\nreplicas: 2\nimage: {image}\ncommand: sleep 1000\nstop_signal: SIGKILL\n"
     ));
@@ -76,7 +76,7 @@ fn without_a_data_dir_it_leaves_nothing_behind() {
 fn what_a_killed_one_has_left_ends_with_the_next_one() {
     let address = LoopbackAddress::next();
     let mut dev = Dev::start(address, &["--runtime", "docker"]);
-    let image = need_image();
+    let image = require_image();
     let file = dev.file(&format!(
         "job: orphan\nreplicas: 1\nimage: {image}\ncommand: sleep 1000\nstop_signal: SIGKILL\n"
     ));
@@ -103,7 +103,7 @@ fn with_a_data_dir_work_runs_on_and_is_found_again() {
     let path = data.path().display().to_string();
     let flags = ["--runtime", "docker", "--data-dir", &path];
     let mut dev = Dev::start(address, &flags);
-    let image = need_image();
+    let image = require_image();
     let file = dev.file(&format!(
         "job: long\nreplicas: 1\nimage: {image}\ncommand: sleep 1000\nstop_signal: SIGKILL\n"
     ));
@@ -140,7 +140,7 @@ fn host_paths_are_those_below_the_directory_it_is_started_in() {
         let text = format!(
             "name: devpaths\nservices: {{ web: {{ image: '{}', command: sleep 1000, stop_signal: SIGKILL, \
              network_mode: none, volumes: ['./www:/www', './new:/new'] }} }}\n",
-            need_image()
+            require_image()
         );
         std::fs::write(&file, text).unwrap();
         file.display().to_string()
@@ -171,5 +171,5 @@ fn a_server_can_be_an_agent_too() {
     cluster.server("s1", &["--agent", "--runtime", "process"]);
     cluster.wait_for_voters(1);
     cluster.run("job: both\ncommand: [sh, -c, 'exit 0']\n");
-    assert!(work_of(&[], false).is_empty());
+    assert!(containers_of(&[], false).is_empty());
 }

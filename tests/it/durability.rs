@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 
-use crate::support::writer::{Acknowledged, Writers, figures, gaps, stored};
+use crate::support::writer::{AcknowledgedWrite, Writers, format_percentiles, gaps, stored};
 use crate::support::{
     Cluster, Http, LONG, LoopbackAddress, SHORT, SmallDisk, command, orch, wait_until,
 };
@@ -44,7 +44,7 @@ fn nothing_acknowledged_is_lost_when_leaders_are_killed() {
     let acknowledged = writers.finish();
     let gaps = gaps(&acknowledged, &moments);
     println!("{} writes acknowledged", acknowledged.len());
-    println!("{}", figures("from kill -9 of the leader to the next write", &gaps));
+    println!("{}", format_percentiles("from kill -9 of the leader to the next write", &gaps));
     assert_eq!(gaps.len(), KILLS);
     assert!(gaps.iter().all(|gap| *gap < GAP_MAX), "{gaps:?}");
     same_everywhere(&cluster);
@@ -95,7 +95,7 @@ fn same_everywhere(cluster: &Cluster) {
     });
 }
 
-fn assert_stored(cluster: &Cluster, server: &str, acknowledged: &[Acknowledged]) {
+fn assert_stored(cluster: &Cluster, server: &str, acknowledged: &[AcknowledgedWrite]) {
     let stored = stored(&cluster.http(server));
     let lost: Vec<_> = acknowledged
         .iter()

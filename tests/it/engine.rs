@@ -110,7 +110,7 @@ fn an_engine_that_restarts_gets_its_work_back() {
         let logged = cluster.log("n1").to_lowercase().contains("engine");
         if noticed || logged { Ok(()) } else { Err(output.to_string()) }
     });
-    assert!(cluster.process("n1").runs(), "the agent ended with the engine");
+    assert!(cluster.process("n1").is_running(), "the agent ended with the engine");
     engine.up();
     wait_until("two containers to run again", LONG, || {
         let running = docker_at(Some(&socket), &["ps", "--quiet"])?;

@@ -5,10 +5,10 @@ use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::path::PathBuf;
 
-use orch::model::job_file::{Format, KNOWN_KEYS, read};
+use orch::jobfile::{Format, KNOWN_KEYS, read};
 use serde_json::Value;
 
-use crate::support::docker::{Volumes, need_image};
+use crate::support::docker::{Volumes, require_image};
 use crate::support::{Cluster, Http, LONG, wait_until};
 
 fn examples() -> Vec<(PathBuf, String)> {
@@ -59,7 +59,7 @@ fn workflow(name: &str) -> String {
     let found = examples().into_iter().find(|(path, _)| path.ends_with(name));
     let (_, text) = found.unwrap_or_else(|| panic!("there is no {name}"));
     let lines = text.lines().map(|line| match line.split_once("image: ") {
-        Some((before, _)) => format!("{before}image: {}\n", need_image()),
+        Some((before, _)) => format!("{before}image: {}\n", require_image()),
         None => format!("{line}\n"),
     });
     lines.collect()

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use orch::model::job_file::{Format, read};
+use orch::jobfile::{Format, read};
 use orch::model::time::Timestamp;
 use orch::state::codec::{BatchWriter, to_bytes};
 use orch::state::{Command, Request, Stamp, State, snapshot};
@@ -129,6 +129,24 @@ fn saved_volumes() {
     orch::archive::pack(directory.path(), "volume".as_ref(), &mut tar).unwrap();
     write(&VolumeOrigin { project: "a".into(), name: "b".into() }, &tar[..], &mut file).unwrap();
     feed(&[tar, file], readers::volume::feed);
+}
+
+#[test]
+fn fetched_archives() {
+    let directory = tempfile::tempdir().unwrap();
+    let names = crate::support::files::make_archives(directory.path());
+    let read = |name: &str| std::fs::read(directory.path().join(name)).unwrap();
+    feed(&names.map(read), readers::fetched::feed);
+}
+
+#[test]
+fn settings_of_zookeeper() {
+    let inputs = [
+        "dataDir=/d\ntickTime=2000\nmaxClientCnxns : 0\n4lw.commands.whitelist=a,\\\n b\n\
+         -Djute.maxbuffer=0x9fffff\nDigestAuthenticationProvider.superDigest=super:x\n",
+        " /10.0.0.1:57548[1](queued=0,sid=0x1,to=10000)\n/zookeeper/config\n\t0x2\n",
+    ];
+    feed(&inputs.map(Vec::from), readers::zookeeper_settings::feed);
 }
 
 #[test]
@@ -270,21 +288,21 @@ fn identities() {
 
 #[test]
 fn measurements() {
-    use orch::series::{Batch, Group, Store};
+    use orch::series::{SampleBatch, SampleGroup, SeriesStore};
 
     let page =
         "# HELP a b\n# TYPE a counter\na{b=\"c\\n\",d=\"\"} 1.5e3 1700000000\nx NaN\ny +Inf\n";
     let line = br#"{"level": "error", "request": {"id": 7}, "msg": "a"}"#;
-    let mut group = Group::new([("name", "web.0".to_owned())]);
+    let mut group = SampleGroup::new([("name", "web.0".to_owned())]);
     group.add("up", 1.0);
     group.add_with("bytes", [("device", "sda")], 0.5);
     let at = 1_700_000_010_000;
-    let batch = Batch { at, instance: "n1".to_owned(), groups: vec![group] };
+    let batch = SampleBatch { at, instance: "n1".to_owned(), groups: vec![group] };
     let packed = batch.pack().unwrap();
     let dir = tempfile::tempdir().unwrap();
-    let store = Store::open(dir.path(), 1 << 30, at).unwrap();
+    let store = SeriesStore::open(dir.path(), 1 << 30, at).unwrap();
     store.append(&batch, &packed, at).unwrap();
-    let wanted = orch::series::Selection {
+    let wanted = orch::series::SeriesSelection {
         matchers: vec![orch::series::Matcher::is("instance", "n1")],
         from: 0,
         to: at,
@@ -499,12 +517,12 @@ fn messages_of_zookeeper() {
 fn snapshot_files_of_zookeeper() {
     use orch::jute::file::{AclRow, NodeRow, SessionRow};
     use orch::jute::{Acl, StatPersisted};
-    use orch::zookeeper::snapshot_file::{SnapshotDigest, SnapshotWriter, Tail};
+    use orch::zookeeper::snapshot_file::{SnapshotDigest, SnapshotTrailer, SnapshotWriter};
 
     let sessions = [SessionRow { id: 1, timeout: 4000 }];
     let acls = [AclRow { key: 1, acl: vec![Acl::open()] }];
     let digest = Some(SnapshotDigest { zxid: 1, version: 2, digest: 3 });
-    let file = |tail: Tail| {
+    let file = |tail: SnapshotTrailer| {
         let mut writer = SnapshotWriter::new(Vec::new(), sessions.iter(), acls.iter()).unwrap();
         for (path, data) in [("", None), ("/a", Some(b"data".as_slice())), ("/a/b", Some(b""))] {
             let stat = StatPersisted::default();
@@ -512,13 +530,17 @@ fn snapshot_files_of_zookeeper() {
         }
         writer.finish(tail).unwrap()
     };
-    let plain = file(Tail { digest, last_zxid: Some(4) });
+    let plain = file(SnapshotTrailer { digest, last_zxid: Some(4) });
     let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
     std::io::Write::write_all(&mut gzip, &plain).unwrap();
     let block = snap::raw::Encoder::new().compress_vec(&plain).unwrap();
     let length = (block.len() as u32).to_be_bytes();
     let snappy = [b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01", length.as_slice(), &block].concat();
-    let inputs = [plain, file(Tail { digest, last_zxid: None }), file(Tail::default())];
+    let inputs = [
+        plain,
+        file(SnapshotTrailer { digest, last_zxid: None }),
+        file(SnapshotTrailer::default()),
+    ];
     feed(
         &[inputs.as_slice(), &[gzip.finish().unwrap(), snappy]].concat(),
         readers::zookeeper_snapshot::feed,

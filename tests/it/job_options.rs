@@ -5,7 +5,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use crate::support::docker::{inspect, need_image};
+use crate::support::docker::{inspect, require_image};
 use crate::support::{Cluster, LONG, wait_until};
 
 fn container(cluster: &Cluster, job: &str) -> Value {
@@ -16,7 +16,7 @@ fn container(cluster: &Cluster, job: &str) -> Value {
 #[test]
 fn a_container_reserves_cpu_and_is_capped_by_limits() {
     let cluster = Cluster::single("docker");
-    let image = need_image();
+    let image = require_image();
     let web = |keys: &str| {
         format!(
             "job: web\nreplicas: 1\nimage: {image}\ncommand: [sleep, '1000']\n\
@@ -54,7 +54,7 @@ fn a_container_reserves_cpu_and_is_capped_by_limits() {
 fn a_container_has_the_options_of_its_service() {
     let mut cluster = Cluster::start(1);
     cluster.agent("n1", &["--runtime", "docker", "--allow-privileged"]);
-    let image = need_image();
+    let image = require_image();
     let script = "ulimit -n; grep -c . /dev/null; df -k /dev/shm | tail -1 | awk '{print $2}'; \
                   cat /proc/sys/net/core/somaxconn; grep db /etc/hosts; cat /etc/resolv.conf; \
                   id -G; stat -c %a /run; ls /dev/fuse; cat /proc/1/comm; exec sleep 1000";
@@ -94,7 +94,7 @@ fn a_container_has_the_options_of_its_service() {
 #[test]
 fn privileged_containers_and_devices_need_the_operators_consent() {
     let cluster = Cluster::single("docker");
-    let image = need_image();
+    let image = require_image();
     for (keys, option) in [("privileged: true", "privileged"), ("devices: [/dev/fuse]", "devices")]
     {
         let text = format!("job: web\nreplicas: 1\nimage: {image}\n{keys}\n");
@@ -141,10 +141,10 @@ fn a_job_file_of_another_shell_and_of_compose_is_understood_or_warned_about() {
         "job: admin\ncommand: [sh, -c, 'echo $$PASSWORD']\n\
          environment: { PASSWORD: '${ADMIN_PASSWORD:-admin}', SHELL_HOME: x }\n",
     );
-    let told =
+    let reported =
         ["warning: command has $$PASSWORD", "environment.PASSWORD has ${ADMIN_PASSWORD:-admin}"];
-    cluster.orch(&["plan", &file]).ok().says(&told);
-    cluster.orch(&["run", &file, "--detach"]).ok().says(&told);
+    cluster.orch(&["plan", &file]).ok().says(&reported);
+    cluster.orch(&["run", &file, "--detach"]).ok().says(&reported);
     let file = cluster.job_file("job: fine\ncommand: [sh, -c, 'echo ${HOME} $$']\n");
     let plan = cluster.orch(&["plan", &file]).ok();
     assert!(!plan.to_string().contains("warning"), "{plan}");

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use serde_json::{Value, json};
 
-use crate::support::docker::{self, docker, need_image, work_of};
+use crate::support::docker::{self, containers_of, docker, require_image};
 use crate::support::{Cluster, Http, LONG, SHORT, wait_until};
 
 /// A web server of busybox whose page has `mark` in it.
@@ -26,7 +26,7 @@ resources: {{ cpu: 0.1, memory: 16Mi }}
 healthcheck: {{ http: /, interval: 300ms }}
 stop_signal: SIGKILL
 "#,
-        image = need_image()
+        image = require_image()
     )
 }
 
@@ -124,7 +124,7 @@ fn a_service_from_plan_to_purge() {
 
     cluster.orch(&["stop", "web"]).ok();
     wait_until("its containers to be gone", LONG, || {
-        match work_of(&[cluster.member("n1").address.to_string()], false) {
+        match containers_of(&[cluster.member("n1").address.to_string()], false) {
             left if left.is_empty() => Ok(()),
             left => Err(format!("{left:?}")),
         }
@@ -141,7 +141,7 @@ fn a_service_from_plan_to_purge() {
 #[test]
 fn logs_and_exec() {
     let cluster = Cluster::single("docker");
-    let image = need_image();
+    let image = require_image();
     cluster.run(&format!(
         "job: talk\nreplicas: 2\nimage: {image}\n\
          command: [\"sh\", \"-c\", \"for i in 1 2 3; do echo out $i of $ORCH_INDEX; done; echo err >&2; exec sleep 1000\"]\n\
@@ -223,7 +223,7 @@ fn a_system_job_is_on_every_node_that_fits_and_follows_new_ones() {
 #[test]
 fn tasks_of_one_job_run_together() {
     let cluster = Cluster::single("docker");
-    let image = need_image();
+    let image = require_image();
     cluster.run(&format!(
         r#"
 job: pair
@@ -248,7 +248,7 @@ tasks:
     ));
     let row = cluster.wait_healthy("pair", 1).remove(0);
     assert_eq!(page(&row).unwrap().trim(), "shared");
-    let work = work_of(&[cluster.member("n1").address.to_string()], false);
+    let work = containers_of(&[cluster.member("n1").address.to_string()], false);
     assert_eq!(work.len(), 2);
     let web = work
         .iter()
@@ -261,7 +261,7 @@ tasks:
     cluster.orch(&["logs", "pair", "--task", "web"]).ok();
     cluster.orch(&["stop", "pair", "--purge"]).ok();
     wait_until("both to end", LONG, || {
-        match work_of(&[cluster.member("n1").address.to_string()], false) {
+        match containers_of(&[cluster.member("n1").address.to_string()], false) {
             left if left.is_empty() => Ok(()),
             left => Err(format!("{left:?}")),
         }
@@ -306,7 +306,7 @@ fn placement_rules_are_kept_and_a_drain_moves_work_away() {
 }
 
 #[test]
-fn events_tell_what_happened_and_resume_from_an_index() {
+fn events_show_what_happened_and_resume_from_an_index() {
     let cluster = Cluster::single("process");
     cluster.run("job: noise\ncommand: [sh, -c, 'exit 0']\n");
     let output = cluster.orch(&["events", "-o", "json"]).ok();
@@ -382,7 +382,7 @@ fn an_interrupted_run_leaves_the_job_going() {
             && output.json().as_array().unwrap().iter().any(|row| row["state"] == "running");
         if runs { Ok(()) } else { Err(output.to_string()) }
     });
-    assert!(run.runs(), "it ended before the job was up: {}", run.log());
+    assert!(run.is_running(), "it ended before the job was up: {}", run.log());
     run.signal(rustix::process::Signal::INT);
     run.wait(SHORT);
     assert!(

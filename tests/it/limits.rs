@@ -41,7 +41,8 @@ fn nested_matrices_are_refused_at_format_2_and_fail_their_run_at_format_3() {
         let row = cluster.http("s1").get("/v1/servers/self/checksum").ok().value();
         if row["format"] == orch::state::format::FORMAT { Ok(()) } else { Err(row.to_string()) }
     });
-    cluster.orch(&start);
+    // The run below shows the outcome.
+    let _ = cluster.orch(&start);
     cluster.restart("s1");
     let run = cluster.orch(&["runs", "status", "outer.1", "-o", "json"]).json();
     assert_eq!(run["state"], "failed", "{run}");

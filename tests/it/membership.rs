@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 use serde_json::json;
 
-use crate::support::writer::{Writers, figures, gaps};
+use crate::support::writer::{Writers, format_percentiles, gaps};
 use crate::support::{Cluster, LONG, LoopbackAddress, SHORT, wait_until};
 
 #[test]
@@ -93,7 +93,10 @@ fn an_orderly_stop_hands_leadership_over_and_writes_go_on() {
     wait_until("writes to go on", LONG, || at_least(writers.count(), enough));
     let acknowledged = writers.finish();
     let gaps = gaps(&acknowledged, &moments);
-    println!("{}", figures("from an orderly stop of the leader to the next write", &gaps));
+    println!(
+        "{}",
+        format_percentiles("from an orderly stop of the leader to the next write", &gaps)
+    );
     assert_eq!(gaps.len(), moments.len());
 }
 
@@ -185,7 +188,7 @@ fn a_second_sigterm_stops_at_once() {
     process.signal(Signal::TERM);
     std::thread::sleep(std::time::Duration::from_millis(100));
     let second = Instant::now();
-    if process.runs() {
+    if process.is_running() {
         process.signal(Signal::TERM);
     }
     process.wait(SHORT);

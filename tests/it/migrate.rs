@@ -8,7 +8,7 @@ use orch::marathon::messages as m;
 use prost::Message as _;
 use serde_json::{Value, json};
 
-use crate::support::docker::{Container, docker, inspect, need_image, runs};
+use crate::support::docker::{Container, docker, inspect, require_image, runs};
 use crate::support::zookeeper::{Options, ZooKeeper};
 use crate::support::zookeeper_client::{Client, mode};
 use crate::support::{Cluster, LONG, orch, wait_until};
@@ -141,13 +141,13 @@ fn containers_are_taken_over_where_they_run() {
     // One with the label and one of an older Mesos, which has the variable alone.
     let one = Container::of_mesos(&format!("mesos-{mark}-a"), &task(1), true, &address, 31_001);
     let two = Container::of_mesos(&format!("mesos-{mark}-b"), &task(2), false, &address, 31_002);
-    let (first, second) = (one.life(), two.life());
+    let (first, second) = (one.restart_fingerprint(), two.restart_fingerprint());
     let running = |i: u32, host: &str, port: u16| json!({"id": task(i), "appId": "/shop/web", "host": host, "ports": [port], "state": "TASK_RUNNING"});
     let app = |instances: u32, tasks: &[Value]| {
         json!({"apps": [{
             "id": "/shop/web", "instances": instances, "cpus": 0.1, "mem": 16,
             "cmd": "mkdir -p /www; echo new >/www/index.html; exec httpd -f -p 8080 -h /www",
-            "container": {"type": "DOCKER", "docker": {"image": need_image(), "network": "BRIDGE",
+            "container": {"type": "DOCKER", "docker": {"image": require_image(), "network": "BRIDGE",
                 "portMappings": [{"containerPort": 8080, "hostPort": 0, "name": "http"}]}},
             "healthChecks": [{"protocol": "HTTP", "path": "/", "portIndex": 0,
                 "gracePeriodSeconds": 1, "intervalSeconds": 1, "delaySeconds": 0}],
@@ -175,7 +175,7 @@ fn containers_are_taken_over_where_they_run() {
         "id": "/shop/pod", "scaling": {"kind": "fixed", "instances": 1},
         "networks": [{"mode": "host"}],
         "containers": [{"name": "c", "resources": {"cpus": 0.1, "mem": 16},
-            "image": {"kind": "DOCKER", "id": need_image()}}],
+            "image": {"kind": "DOCKER", "id": require_image()}}],
     }]);
     let pod = source(&cluster, "pod.json", &with_pod);
     let refused = cluster.orch(&["migrate", "marathon", &pod, "--adopt"]).code(4);
@@ -194,7 +194,11 @@ fn containers_are_taken_over_where_they_run() {
         (&rows[0]["ports"]["http"], &rows[1]["ports"]["http"]),
         (&json!(31_001), &json!(31_002))
     );
-    assert_eq!((one.life(), two.life()), (first.clone(), second.clone()), "one was restarted");
+    assert_eq!(
+        (one.restart_fingerprint(), two.restart_fingerprint()),
+        (first.clone(), second.clone()),
+        "one was restarted"
+    );
     cluster.orch(&["logs", "shop-web.0"]).ok().says(&["up"]);
     cluster.orch(&["exec", "shop-web.1", "--", "cat", "/www/index.html"]).ok().says(&["hello"]);
     cluster.orch(&["status", "shop-web"]).ok().says(&["running"]);
@@ -205,7 +209,11 @@ fn containers_are_taken_over_where_they_run() {
     cluster.restart("n1");
     cluster.wait_for_node("n1", "ready");
     cluster.wait_healthy("shop-web", 2);
-    assert_eq!((one.life(), two.life()), (first, second.clone()), "one was restarted");
+    assert_eq!(
+        (one.restart_fingerprint(), two.restart_fingerprint()),
+        (first, second.clone()),
+        "one was restarted"
+    );
 
     // One that ends is replaced by a container of orch's own, and removed.
     docker(&["kill", &one.0]).unwrap();
@@ -219,7 +227,7 @@ fn containers_are_taken_over_where_they_run() {
     wait_until("what is left of it to be removed", LONG, || {
         docker(&["container", "inspect", &one.0]).err().map(|_| ()).ok_or("it is there".to_owned())
     });
-    assert_eq!(two.life(), second, "the other one was restarted");
+    assert_eq!(two.restart_fingerprint(), second, "the other one was restarted");
 
     // A stop stops it.
     cluster.orch(&["stop", "shop-web", "--wait"]).ok();
@@ -235,7 +243,7 @@ fn one_taken_over(mark: &str) -> (Cluster, Container) {
     let old = Container::of_mesos(&name, &task, true, &address, 31_001);
     let app = json!({"apps": [{
         "id": "/job", "instances": 1, "cpus": 0.1, "mem": 16, "cmd": "exec sleep 1000",
-        "container": {"docker": {"image": need_image()}}, "portDefinitions": [],
+        "container": {"docker": {"image": require_image()}}, "portDefinitions": [],
         "networks": [{"mode": "container/bridge"}], "taskKillGracePeriodSeconds": 0,
         "tasks": [{"id": task, "appId": "/job", "host": address, "ports": [], "state": "TASK_RUNNING"}],
     }]});
@@ -290,17 +298,17 @@ fn a_container_on_the_hosts_own_network_is_taken_over_with_the_ports_that_marath
         &label,
         "--env",
         &label,
-        need_image(),
+        require_image(),
         "sh",
         "-c",
         &listen,
     ]);
     let old = Container(id.unwrap());
-    let before = old.life();
+    let before = old.restart_fingerprint();
     let app = json!({"apps": [{
         "id": "/host", "instances": 1, "cpus": 0.1, "mem": 16,
         "cmd": "mkdir -p /www; exec httpd -f -p $PORT0 -h /www",
-        "container": {"docker": {"image": need_image(), "network": "HOST"}},
+        "container": {"docker": {"image": require_image(), "network": "HOST"}},
         "portDefinitions": [{"port": 0, "name": "web"}], "taskKillGracePeriodSeconds": 0,
         "healthChecks": [{"protocol": "TCP", "portName": "web", "gracePeriodSeconds": 0,
             "intervalSeconds": 1, "delaySeconds": 0}],
@@ -313,7 +321,7 @@ fn a_container_on_the_hosts_own_network_is_taken_over_with_the_ports_that_marath
         (&rows[0]["container_id"], &rows[0]["ports"]["web"]),
         (&json!(old.0), &json!(31003))
     );
-    assert_eq!(old.life(), before);
+    assert_eq!(old.restart_fingerprint(), before);
     // Its successor finds a port by the variable that Marathon set.
     cluster.orch(&["restart", "host"]).ok();
     let rows = cluster.wait_healthy("host", 1);

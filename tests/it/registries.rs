@@ -8,7 +8,7 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-use crate::support::docker::{docker, need_image};
+use crate::support::docker::{docker, require_image};
 use crate::support::{Cluster, LONG, LoopbackAddress, Process, wait_until};
 
 /// `s:ecret`, as `htpasswd -B` writes it.
@@ -51,7 +51,7 @@ impl Registry {
         ];
         wait_until("the registry to take a login", LONG, || docker(&log_in));
         let image = registry.image();
-        docker(&["tag", need_image(), &image]).unwrap();
+        docker(&["tag", require_image(), &image]).unwrap();
         registry.push();
         registry.forget();
         registry
@@ -96,7 +96,7 @@ fn agent(cluster: &mut Cluster, name: &str, config: &Path, programs: &Path) {
 
 #[test]
 fn the_nodes_own_credentials_open_a_private_registry() {
-    need_image();
+    require_image();
     let registry = Registry::start();
     let mut cluster = Cluster::start(1);
     let programs = cluster.path().join("bin");
@@ -145,7 +145,7 @@ fn the_nodes_own_credentials_open_a_private_registry() {
 
 #[test]
 fn credentials_in_a_secret_open_it_too() {
-    need_image();
+    require_image();
     let (registry, cluster) = (Registry::start(), Cluster::single("docker"));
     cluster.put_secret(&["password"], "s:ecret\n").ok();
     cluster.orch(&["secret", "put", "login", &registry.login()]).ok();
@@ -210,13 +210,13 @@ fn one_port(cluster: &Cluster, port: u16, image: &str, registry: &str) {
 
 #[test]
 fn what_runs_stays_until_the_image_of_its_successor_is_there() {
-    need_image();
+    require_image();
     let registry = Registry::start();
     let gate = Gate::before(&registry.address);
     let mut cluster = Cluster::start(1);
     cluster.agent("n1", &["--runtime", "docker"]);
     let port = 18_080;
-    one_port(&cluster, port, need_image(), "");
+    one_port(&cluster, port, require_image(), "");
     let first = cluster.wait_healthy("web", 1)[0]["id"].clone();
 
     // A registry that is not there.

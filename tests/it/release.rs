@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
-use crate::support::docker::{docker, work_of};
+use crate::support::docker::{containers_of, docker};
 use crate::support::{self, Http, LONG, LoopbackAddress, orch_with, wait_until};
 
 fn root() -> &'static Path {
@@ -53,7 +53,7 @@ fn quickstart_shows_a_healthy_service_and_leaves_nothing_running() {
 }
 
 #[test]
-fn a_release_can_t_be_told_to_die() {
+fn a_release_can_t_be_made_to_crash() {
     for (program, expected) in [(support::program(), true), (&handed_out(), false)] {
         let bytes = std::fs::read(program).unwrap();
         for word in ["ORCH_FAULT_POINT", "ORCH_TEST_", "journal-torn"] {
@@ -102,7 +102,7 @@ fn the_compose_demo_comes_up_runs_a_job_survives_a_server_and_goes_down() {
     });
     orch_with(&[("ORCH_ADDR", &other)], &["stop", "hello", "--purge"], b"").ok();
     wait_until("its containers to end", LONG, || {
-        let left = work_of(&[demo.address.to_string()], false);
+        let left = containers_of(&[demo.address.to_string()], false);
         if left.is_empty() { Ok(()) } else { Err(format!("{left:?}")) }
     });
     let project = demo.project.clone();
@@ -141,7 +141,7 @@ impl Drop for Demo {
         if std::thread::panicking() {
             eprintln!("{}", self.compose(&["logs", "--no-color", "--tail", "30"]));
         }
-        crate::support::docker::remove_work_of(&[self.address.to_string()]);
+        crate::support::docker::remove_containers_of(&[self.address.to_string()]);
         self.compose(&["down", "--volumes", "--timeout", "20"]);
     }
 }

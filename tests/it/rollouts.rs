@@ -30,7 +30,7 @@ fn mark(test: u32) -> String {
 struct Watch {
     stop: Arc<AtomicBool>,
     fewest: Arc<AtomicUsize>,
-    looks: Arc<AtomicUsize>,
+    samples: Arc<AtomicUsize>,
     threads: Vec<JoinHandle<()>>,
 }
 
@@ -46,7 +46,7 @@ impl Watch {
         let mut watch = Self {
             stop: Arc::default(),
             fewest: Arc::new(AtomicUsize::new(usize::MAX)),
-            looks: Arc::default(),
+            samples: Arc::default(),
             threads: Vec::new(),
         };
         watch.thread(move || Some(processes_with(&["sleep", &mark]).len()));
@@ -61,12 +61,13 @@ impl Watch {
     }
 
     fn thread(&mut self, count: impl Fn() -> Option<usize> + Send + 'static) {
-        let (stop, fewest, looks) = (self.stop.clone(), self.fewest.clone(), self.looks.clone());
+        let (stop, fewest, samples) =
+            (self.stop.clone(), self.fewest.clone(), self.samples.clone());
         self.threads.push(std::thread::spawn(move || {
             while !stop.load(Ordering::Relaxed) {
                 if let Some(count) = count() {
                     fewest.fetch_min(count, Ordering::Relaxed);
-                    looks.fetch_add(1, Ordering::Relaxed);
+                    samples.fetch_add(1, Ordering::Relaxed);
                 }
                 std::thread::sleep(Duration::from_millis(20));
             }
@@ -78,9 +79,9 @@ impl Watch {
     fn end(self) {
         self.stop.store(true, Ordering::Relaxed);
         self.threads.into_iter().for_each(|thread| thread.join().unwrap());
-        let looks = self.looks.load(Ordering::Relaxed);
-        println!("looked {looks} times");
-        assert!(looks > 0);
+        let samples = self.samples.load(Ordering::Relaxed);
+        println!("looked {samples} times");
+        assert!(samples > 0);
         assert_eq!(self.fewest.load(Ordering::Relaxed), REPLICAS, "replicas at the worst moment");
     }
 }

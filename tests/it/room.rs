@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 
-use crate::support::docker::{docker, need_image};
+use crate::support::docker::{docker, require_image};
 use crate::support::{Cluster, LONG, SHORT, wait_until};
 
 const PROCESS: [&str; 2] = ["--runtime", "process"];
@@ -46,7 +46,7 @@ fn wait_for_status(cluster: &Cluster, job: &str, words: &str) {
 }
 
 #[test]
-fn the_more_important_gets_the_room_of_the_fewest_and_they_are_told_why() {
+fn the_more_important_gets_the_capacity_of_the_fewest_and_they_are_informed_why() {
     let mut cluster = Cluster::start(1);
     cluster.agent("n1", &[PROCESS[0], PROCESS[1], "--cpu", "1"]);
     cluster.run(&idle("low", 3, "0.3", "priority: 10"));
@@ -61,8 +61,8 @@ fn the_more_important_gets_the_room_of_the_fewest_and_they_are_told_why() {
     cluster.wait_healthy("high", 1);
     let low = cluster.wait_healthy("low", 1);
     let events = cluster.orch(&["events", "--job", "low", "-o", "json"]).ok().stdout;
-    let told = "preempted by high, whose priority is 90 and this one's 10";
-    assert_eq!(events.matches(told).count(), 2, "{events}");
+    let reported = "preempted by high, whose priority is 90 and this one's 10";
+    assert_eq!(events.matches(reported).count(), 2, "{events}");
     wait_for_status(&cluster, "low", "enough free cpu");
     // The one that was spared goes on; the others come back when there is room.
     cluster.orch(&["stop", "high"]).ok();
@@ -91,7 +91,7 @@ fn a_volume_keeps_its_replica_or_makes_it_wait() {
         "job: db\nimage: {}\nreplicas: 1\ncommand: [sleep, 1d]\nstop_signal: SIGKILL\n\
          shutdown_delay: 0s\nresources: {{ cpu: 0.1, memory: 16Mi }}\n\
          volumes: [\"{}:/data\"]\n",
-        need_image(),
+        require_image(),
         volume.0
     );
     cluster.run(&db);

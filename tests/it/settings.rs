@@ -65,7 +65,7 @@ fn flags_win_over_environment_over_file() {
     ]);
     let mut server = Process::start("server", &mut command, &directory.path().join("log"));
     wait_until("it to answer where the environment says", SHORT, || {
-        assert!(server.runs(), "{}", server.log());
+        assert!(server.is_running(), "{}", server.log());
         let rows = Http::new(&api).try_get("/v1/servers")?.value();
         let row = &rows["items"][0];
         if row["name"] == "from-flag" && row["rpc_addr"] == address.port(7401).to_string() {

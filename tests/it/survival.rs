@@ -5,7 +5,7 @@ use std::time::Instant;
 use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::support::docker::{self, docker, need_image, work_of};
+use crate::support::docker::{self, containers_of, docker, require_image};
 use crate::support::{Cluster, LONG, SHORT, wait_until};
 
 /// A service of `replicas` that prints a number ten times a second.
@@ -19,7 +19,7 @@ command: ["sh", "-c", "i=0; while true; do echo line $i; i=$((i+1)); sleep 0.1; 
 resources: {{ cpu: 0.1, memory: 16Mi }}
 stop_grace: 1s
 "#,
-        image = need_image()
+        image = require_image()
     )
 }
 
@@ -42,7 +42,7 @@ fn containers_run_on_without_any_server() {
     }
     std::thread::sleep(std::time::Duration::from_secs(3));
     assert!(before.iter().all(|id| docker::runs(id)), "they ended with the servers");
-    assert!(cluster.process("n1").runs(), "the agent ended with the servers");
+    assert!(cluster.process("n1").is_running(), "the agent ended with the servers");
     for server in cluster.servers() {
         cluster.spawn(&server);
     }
@@ -111,7 +111,8 @@ fn a_container_killed_from_outside_is_back() {
     let id = container_ids(&before).remove(0);
     let killed = Instant::now();
     docker(&["kill", &id]).unwrap();
-    let ours = || work_of(&[before[0]["address"].as_str().unwrap_or_default().to_owned()], false);
+    let ours =
+        || containers_of(&[before[0]["address"].as_str().unwrap_or_default().to_owned()], false);
     wait_until("a container to run again", SHORT, || {
         if ours().is_empty() { Err("none".to_owned()) } else { Ok(()) }
     });
@@ -148,11 +149,11 @@ fn a_lost_host_that_returns_keeps_its_work_and_the_replacements_end() {
     cluster.process("n1").signal(Signal::CONT);
     cluster.wait_for_node("n1", "ready");
     wait_until("the replacements to be ended", LONG, || {
-        match work_of(&[second.to_string()], false) {
+        match containers_of(&[second.to_string()], false) {
             left if left.is_empty() => Ok(()),
             left => Err(format!("{left:?} run")),
         }
     });
-    assert_eq!(work_of(&[first.to_string()], false).len(), 2);
+    assert_eq!(containers_of(&[first.to_string()], false).len(), 2);
     assert_eq!(container_ids(&cluster.wait_healthy("counter", 2)), before);
 }

@@ -13,7 +13,7 @@ use hickory_proto::op::{Message, Query};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 use serde_json::Value;
 
-use crate::support::docker::{docker, need_image, work_of};
+use crate::support::docker::{containers_of, docker, require_image};
 use crate::support::{Cluster, LONG, SHORT, command, wait_until};
 
 const CALLERS: usize = 4;
@@ -234,9 +234,10 @@ fn exchange(address: SocketAddr) -> Result<(), (bool, String)> {
     stream.write_all(b"GET / HTTP/1.0\r\n\r\n").map_err(broken)?;
     let mut answer = String::new();
     stream.read_to_string(&mut answer).map_err(broken)?;
-    match answer.contains(" 200 ") && answer.contains("version ") {
-        true => Ok(()),
-        false => Err((true, format!("the answer was {answer:?}"))),
+    if answer.contains(" 200 ") && answer.contains("version ") {
+        Ok(())
+    } else {
+        Err((true, format!("the answer was {answer:?}")))
     }
 }
 
@@ -254,7 +255,7 @@ shutdown_delay: 10s
 readiness: {{ http: /, interval: 200ms }}
 update: {{ max_parallel: 2, order: start-first }}
 "#,
-        image = need_image()
+        image = require_image()
     )
 }
 
@@ -315,7 +316,7 @@ fn callers_lose_nothing_through_rollouts_and_drain_and_only_the_victims_calls_in
     let victims = allocations(&cluster, Some("n2"));
     let address = cluster.member("n2").address.to_string();
     cluster.kill("n2");
-    let containers = work_of(&[address], false);
+    let containers = containers_of(&[address], false);
     assert!(!containers.is_empty(), "nothing ran on n2");
     let mut arguments = vec!["kill"];
     arguments.extend(containers.iter().map(String::as_str));
@@ -366,7 +367,7 @@ fn an_image_that_does_not_exist_replaces_nothing_and_is_taken_back() {
     cluster.run(&web(0));
     let before = containers(&cluster);
     assert_eq!(before.len(), 4);
-    let bad = web(1).replace(need_image(), "orch-test-none:1\npull_policy: never");
+    let bad = web(1).replace(require_image(), "orch-test-none:1\npull_policy: never");
     cluster
         .orch(&["run", &cluster.job_file(&bad)])
         .code(1)

@@ -1,4 +1,5 @@
-//! What hosts need in a cluster with certificates: the authority, an API token, and join tokens.
+//! The credentials of hosts in a cluster with certificates: the authority, an API token, and join
+//! tokens.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -13,31 +14,31 @@ use rustls::ClientConfig;
 use rustls::pki_types::UnixTime;
 use rustls::time_provider::TimeProvider;
 
-use super::kernel::{EPOCH, scene};
+use super::kernel::{EPOCH, with_context};
 
 /// See the module; clones share the join tokens.
 #[derive(Debug, Clone)]
-pub struct Access {
-    /// Trusts only the first authority, like a client whose `ca.pem` nobody replaces.
+pub struct ClusterCredentials {
+    /// Trusts only the first authority, like a client whose `ca.pem` is never replaced.
     pub tls: Arc<ClientConfig>,
     /// The secret of an API token.
     pub token: String,
     joins: Arc<Mutex<BTreeMap<MemberRole, JoinSecret>>>,
 }
 
-/// The clocks of clients are right.
+/// The clock of clients, which has no skew.
 #[derive(Debug)]
 struct VirtualTime;
 
 impl TimeProvider for VirtualTime {
     fn current_time(&self) -> Option<UnixTime> {
-        let now = Duration::from_millis(EPOCH) + scene(|scene| scene.now);
+        let now = Duration::from_millis(EPOCH) + with_context(|scene| scene.now);
         Some(UnixTime::since_unix_epoch(now))
     }
 }
 
-impl Access {
-    /// That of the administrator on a server with this data directory.
+impl ClusterCredentials {
+    /// The administrator's credentials on a server with this data directory.
     pub fn on_server(dir: &Path) -> Self {
         let local = store::local(dir).unwrap();
         let authorities = Authorities::parse(&std::fs::read(local.authorities).unwrap()).unwrap();
@@ -57,7 +58,7 @@ impl Access {
         self.joins.lock().unwrap()[&role].clone()
     }
 
-    /// Replaces it.
+    /// Replaces the join token of a role.
     pub fn set_join_token(&self, role: MemberRole, token: JoinSecret) {
         self.joins.lock().unwrap().insert(role, token);
     }

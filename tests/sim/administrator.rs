@@ -1,9 +1,9 @@
-//! The administrator of a cluster with certificates: creates and revokes API tokens, and rotates join
-//! tokens and the authority, while the storm lasts.
+//! The administrator of a cluster with certificates: creates and revokes API tokens, and rotates
+//! join tokens and the authority, during the storm.
 //!
 //! What must hold: a server that has applied the revocation of a token refuses it, also after a
-//! restart or a snapshot; a join token that was rotated admits nobody; and no server answers a
-//! request without a token.
+//! restart or a snapshot; a rotated join token admits no member; and no server answers a request
+//! without a token.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,24 +13,23 @@ use std::time::Duration;
 use orch::auth::authority::MemberKey;
 use orch::auth::join;
 use orch::auth::secret::JoinSecret;
-use orch::ground::Ground;
+use orch::env::Env;
 use orch::model::access::{MemberId, MemberRole};
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
-use super::access::Access;
-use super::chance::{below, between};
-use super::cluster::{API, Cluster, Lives, RPC, server_addr};
+use super::access::ClusterCredentials;
+use super::cluster::{API, Cluster, RPC, StartCounts, server_addr};
 use super::http::{self, Client};
 use super::kernel::HostId;
+use super::random::{below, between};
 
-/// For one answer.
-const LIMIT: Duration = Duration::from_secs(3);
-/// Until a piece of work must be done, without faults.
-const DONE: Duration = Duration::from_secs(90);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+/// Timeout for a task of the administrator, without faults.
+const COMPLETION_TIMEOUT: Duration = Duration::from_secs(90);
 /// Clients know the first authority, and verify no chain that is much longer.
 const ROTATIONS: u64 = 3;
-/// What a token of the role `viewer` may ask for. It needs no leader.
+/// A request that the role `viewer` may make. It needs no leader.
 const PROBE: (&str, &str) = ("GET", "/v1/nodes?consistency=stale");
 
 /// What must have happened at least once in any larger number of seeds.
@@ -51,10 +50,14 @@ pub struct Administrator {
     counts: Arc<Mutex<Option<BTreeMap<&'static str, u64>>>>,
 }
 
-/// Creates the join tokens, and returns the access of all clients: that of the first server ends
-/// when the server is replaced.
-pub fn first_tokens(cluster: &mut Cluster, host: HostId, own: Access) -> Access {
-    let client = Client::new(cluster.kernel.ground(host).net, Some(own.clone()));
+/// Creates the join tokens, and returns the credentials of all clients: those of the first server
+/// become invalid when it is replaced.
+pub fn first_tokens(
+    cluster: &mut Cluster,
+    host: HostId,
+    own: ClusterCredentials,
+) -> ClusterCredentials {
+    let client = Client::new(cluster.kernel.env(host).net, Some(own.clone()));
     let made = Arc::new(Mutex::new(None));
     let result = made.clone();
     cluster.kernel.start(host, async move {
@@ -64,22 +67,22 @@ pub fn first_tokens(cluster: &mut Cluster, host: HostId, own: Access) -> Access 
         let (_, secret) = api_token(&client, 1, "admin").await;
         *result.lock().unwrap() = Some(own.with(&secret));
     });
-    cluster.until("the first tokens", DONE, |_| made.lock().unwrap().is_some());
+    cluster.until("the first tokens", COMPLETION_TIMEOUT, |_| made.lock().unwrap().is_some());
     cluster.kernel.end(host, false);
     made.lock().unwrap().take().unwrap()
 }
 
 impl Administrator {
-    /// Begins to work, if the cluster has certificates.
+    /// Starts the administrator, if the cluster has certificates.
     pub fn begin(cluster: &mut Cluster) -> Option<Self> {
         let access = cluster.access.clone()?;
         let host = cluster.kernel.host("admin", [10, 0, 9, 2]);
         let this = Self { host, calm: Arc::default(), counts: Arc::default() };
-        let work = Work {
+        let work = AdminTask {
             client: cluster.client(host),
-            ground: cluster.kernel.ground(host),
+            env: cluster.kernel.env(host),
             access,
-            lives: cluster.lives.clone(),
+            lives: cluster.start_counts.clone(),
             revoked: Vec::new(),
             counts: BTreeMap::from([("clusters with certificates", 1)]),
         };
@@ -91,26 +94,28 @@ impl Administrator {
         Some(this)
     }
 
-    /// Ends when every server has refused every revoked token; what happened.
+    /// Waits until every server has refused every revoked token; returns the event counts.
     pub fn end(self, cluster: &mut Cluster) -> BTreeMap<&'static str, u64> {
         self.calm.store(true, Ordering::Relaxed);
-        cluster.until("the administrator", DONE, |_| self.counts.lock().unwrap().is_some());
+        cluster.until("the administrator", COMPLETION_TIMEOUT, |_| {
+            self.counts.lock().unwrap().is_some()
+        });
         cluster.kernel.end(self.host, false);
         self.counts.lock().unwrap().take().unwrap()
     }
 }
 
-struct Work {
+struct AdminTask {
     client: Client,
-    ground: Ground,
-    access: Access,
-    lives: Lives,
+    env: Env,
+    access: ClusterCredentials,
+    lives: StartCounts,
     /// Names and secrets.
     revoked: Vec<(String, String)>,
     counts: BTreeMap<&'static str, u64>,
 }
 
-impl Work {
+impl AdminTask {
     async fn run(mut self, calm: &AtomicBool) -> BTreeMap<&'static str, u64> {
         let (servers, mut rotations) = (self.lives.servers(), 0);
         while !calm.load(Ordering::Relaxed) {
@@ -119,8 +124,8 @@ impl Work {
                 0 if rotations < ROTATIONS => {
                     rotations += 1;
                     let rotate = ("POST", "/v1/authorities/rotate");
-                    once(&self.client, servers, rotate, &json!({})).await;
-                    self.did("authorities rotated");
+                    request_once(&self.client, servers, rotate, &json!({})).await;
+                    self.count("authorities rotated");
                 }
                 1 => self.rotate_join_token().await,
                 2..5 => self.create_and_revoke().await,
@@ -141,7 +146,7 @@ impl Work {
         self.counts
     }
 
-    fn did(&mut self, what: &'static str) {
+    fn count(&mut self, what: &'static str) {
         tracing::info!("-- {what}");
         *self.counts.entry(what).or_default() += 1;
     }
@@ -149,7 +154,8 @@ impl Work {
     /// The status with which a server answers this secret, on the connection of all other requests.
     async fn probe(&self, secret: &str, server: usize) -> Option<u16> {
         let addr = server_addr(server, API);
-        let asked = http::exchange(Some(secret), "", &self.client, addr, PROBE, &[], LIMIT).await;
+        let asked =
+            http::exchange(Some(secret), "", &self.client, addr, PROBE, &[], REQUEST_TIMEOUT).await;
         asked.ok().map(|answer| answer.status)
     }
 
@@ -160,19 +166,25 @@ impl Work {
         let anonymous = self.probe("", server).await;
         assert!(anonymous.is_none_or(|status| status >= 400), "s{} needs no token", server + 1);
         if self.probe(&secret, server).await == Some(200) {
-            self.did("tokens accepted");
+            self.count("tokens accepted");
         }
-        once(&self.client, servers, ("DELETE", &format!("/v1/tokens/{name}")), &Value::Null).await;
-        self.did("tokens revoked");
+        request_once(
+            &self.client,
+            servers,
+            ("DELETE", &format!("/v1/tokens/{name}")),
+            &Value::Null,
+        )
+        .await;
+        self.count("tokens revoked");
         self.revoked.push((name, secret));
         self.check_refused(self.revoked.len() - 1, server).await;
     }
 
-    /// Whether the server has answered in a way that shows it.
+    /// Whether the server's answer was conclusive.
     async fn check_refused(&mut self, token: usize, server: usize) -> bool {
         let (life, addr) = (self.lives.of(server), server_addr(server, API));
         // After a linearizable read it has applied the revocation.
-        let read = http::ask(&self.client, addr, ("GET", "/v1/nodes"), &[], LIMIT).await;
+        let read = http::send(&self.client, addr, ("GET", "/v1/nodes"), &[], REQUEST_TIMEOUT).await;
         if !read.is_ok_and(|answer| answer.status == 200) {
             return false;
         }
@@ -181,7 +193,7 @@ impl Work {
         // After a restart it may be further back in the log.
         let Some(status) = status.filter(|_| self.lives.of(server) == life) else { return false };
         assert_eq!(status, 401, "s{} does not refuse the revoked token {name}", server + 1);
-        self.did("revoked tokens refused");
+        self.count("revoked tokens refused");
         true
     }
 
@@ -189,22 +201,22 @@ impl Work {
         let role = if below(2) == 0 { MemberRole::Server } else { MemberRole::Agent };
         let (servers, old) = (self.lives.servers(), self.access.join_token(role));
         self.access.set_join_token(role, join_token(&self.client, servers, role).await);
-        self.did("join tokens rotated");
+        self.count("join tokens rotated");
         let (member, key) = (MemberId { role, name: "late".to_owned() }, MemberKey::generate());
         let addrs = [server_addr(below(servers as u64) as usize, RPC).to_string()];
-        let (Ground { net, clock, .. }, key) = (&self.ground, key.unwrap());
+        let (Env { net, clock, .. }, key) = (&self.env, key.unwrap());
         if let Ok(joined) =
-            timeout(LIMIT, join::admit(net, &addrs, &old, &member, &key, clock)).await
+            timeout(REQUEST_TIMEOUT, join::admit(net, &addrs, &old, &member, &key, clock)).await
         {
             assert!(joined.is_err(), "a join token admits {member} after its rotation");
-            self.did("rotated join tokens refused");
+            self.count("rotated join tokens refused");
         }
     }
 }
 
-/// Has a request carried out exactly once, however late a copy of it arrives. Returns the answer; none
-/// if it had a secret and was lost.
-pub async fn once(
+/// Executes a request exactly once, however late a duplicate arrives. Returns the answer; none if
+/// it had a secret and was lost.
+pub async fn request_once(
     client: &Client,
     servers: usize,
     request: (&str, &str),
@@ -214,7 +226,7 @@ pub async fn once(
     let body = if body.is_null() { Vec::new() } else { serde_json::to_vec(body).unwrap() };
     loop {
         let addr = server_addr(below(servers as u64) as usize, API);
-        match http::ask_under(Some(&key), client, addr, request, &body, LIMIT).await {
+        match http::send_with_key(Some(&key), client, addr, request, &body, REQUEST_TIMEOUT).await {
             Ok(answer) if answer.status < 300 => {
                 return Some(serde_json::from_slice(&answer.body).unwrap_or_default());
             }
@@ -233,18 +245,19 @@ async fn api_token(client: &Client, servers: usize, role: &str) -> (String, Stri
     loop {
         let name = format!("{role}-{:016x}", orch::clock::random());
         let body = json!({ "name": name, "role": role });
-        if let Some(made) = once(client, servers, ("POST", "/v1/tokens"), &body).await {
+        if let Some(made) = request_once(client, servers, ("POST", "/v1/tokens"), &body).await {
             return (name, made["secret"].as_str().unwrap().to_owned());
         }
     }
 }
 
-/// A new join token, which ends the others of its role.
+/// A new join token, which invalidates the others of its role.
 async fn join_token(client: &Client, servers: usize, role: MemberRole) -> JoinSecret {
     // Cluster time may follow a clock that is hours ahead.
     let body = json!({ "role": role.to_string(), "ttl": "7d", "rotate": true });
     loop {
-        if let Some(made) = once(client, servers, ("POST", "/v1/join-tokens"), &body).await {
+        if let Some(made) = request_once(client, servers, ("POST", "/v1/join-tokens"), &body).await
+        {
             return made["token"].as_str().unwrap().parse().unwrap();
         }
     }

@@ -1,5 +1,5 @@
-//! Nodes: real agents on machines that are simulated, a user who asks for work, what befalls the
-//! nodes, and what must have become of it all in the end.
+//! Nodes: real agents on simulated machines, a user that submits jobs, faults of the nodes, and the
+//! final convergence check.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use orch::agent::{self, Config, ResourceOverrides, Runtimes};
 use orch::auth::config::Config as Security;
-use orch::ground::Ground;
+use orch::env::Env;
 use orch::model::access::MemberRole;
 use orch::model::allocation::AllocStatus;
 use orch::model::name::NodeName;
@@ -22,36 +22,37 @@ use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::access::Access;
-use super::administrator::once;
-use super::chance::{below, between};
+use super::access::ClusterCredentials;
+use super::administrator::request_once;
 use super::cluster::{Cluster, RPC, directory, server_addr, server_ip};
+use super::convergence::{Divergence, converged};
 use super::kernel::HostId;
-use super::machine::Machine;
+use super::machine::SimMachine;
+use super::marathon;
+use super::random::{below, between};
 use super::releases::releases;
-use super::rollouts::{Missing, converged};
 use super::tenants::tenants;
-use super::user::{self, Desk, Wish};
+use super::user::{self, UserRequest, UserState};
 
 /// How many nodes.
 pub const HOSTS: u64 = 4;
-/// Between two looks at what really runs.
-const LOOK: Duration = Duration::from_millis(10);
-/// Between two looks whether everything is as it was asked for.
-const ASK: Duration = Duration::from_millis(500);
-/// Until it must be.
-const CALM: Duration = Duration::from_secs(300);
+/// Interval of checks of the running tasks.
+const TASK_CHECK_INTERVAL: Duration = Duration::from_millis(10);
+/// Interval of checks whether the cluster has converged.
+const CONVERGENCE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The file with an agent's certificate.
 const CERTIFICATE: &str = "member.pem";
 
 /// What must have happened at least once in any larger number of seeds.
-pub const EXPECTED: [&str; 21] = [
+pub const EXPECTED: [&str; 22] = [
     "agent cut off",
     "agent killed",
     "agent paused",
     "cleanups after a stop",
     "deployments",
+    "deployments of Marathon",
     "gates rejected",
     "leaders lost in a deployment",
     "looks at replicas side by side",
@@ -75,30 +76,30 @@ pub fn host_name(host: u64) -> NodeName {
     format!("n{}", host + 1).parse().unwrap()
 }
 
-struct Node {
+struct SimNode {
     host: HostId,
-    machine: Machine,
+    machine: SimMachine,
     dir: PathBuf,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Later {
+enum NodeRecovery {
     Start(usize),
     Resume(usize),
-    Join(usize),
+    Reconnect(usize),
     Readmit(usize),
 }
 
 /// All nodes, and their user.
 pub struct Fleet {
-    nodes: Vec<Node>,
+    nodes: Vec<SimNode>,
     user: HostId,
-    desk: Desk,
+    user_state: UserState,
     next: Duration,
-    next_look: Duration,
-    later: Vec<(Duration, Later)>,
+    next_check: Duration,
+    recoveries: Vec<(Duration, NodeRecovery)>,
     done: BTreeMap<&'static str, u64>,
-    /// Who led when that was last looked at.
+    /// The leader at the last check.
     leader: Option<usize>,
     /// Nodes whose certificates are being revoked, and whether that is done.
     revoking: Vec<(usize, Arc<AtomicBool>)>,
@@ -107,12 +108,16 @@ pub struct Fleet {
 }
 
 /// Joins with the newest token until the cluster admits the agent, unless it has a certificate.
-async fn join(access: Access, config: &Config, ground: Ground) -> (Ground, AbortOnDropHandle<()>) {
+async fn join(
+    access: ClusterCredentials,
+    config: &Config,
+    env: Env,
+) -> (Env, AbortOnDropHandle<()>) {
     loop {
         let is_member = config.data_dir.join(CERTIFICATE).exists();
         let token = (!is_member).then(|| access.join_token(MemberRole::Agent));
         let joins = Security { token, servers: config.servers.clone(), ..Security::default() };
-        match join_agent(&joins, config, ground.clone()).await {
+        match join_agent(&joins, config, env.clone()).await {
             Ok(joined) => return joined,
             // The token was rotated meanwhile, or the node's former machine is not lost yet.
             Err(error) => tracing::info!("not admitted: {error}"),
@@ -125,39 +130,40 @@ impl Fleet {
     /// Starts all agents and the user.
     pub fn start(cluster: &mut Cluster) -> Self {
         let dir = directory();
-        let node = |number: u64| Node {
+        let node = |number: u64| SimNode {
             host: cluster.kernel.host(host_name(number).as_str(), [10, 0, 1, number as u8 + 1]),
-            machine: Machine::default(),
+            machine: SimMachine::default(),
             dir: dir.path().join(host_name(number).as_str()),
         };
-        let nodes: Vec<Node> = (0..HOSTS).map(node).collect();
+        let nodes: Vec<SimNode> = (0..HOSTS).map(node).collect();
         let user = cluster.kernel.host("user", [10, 0, 4, 1]);
         let now = cluster.kernel.now;
         let fleet = Self {
             nodes,
             user,
-            desk: Desk::default(),
+            user_state: UserState::default(),
             next: now,
-            next_look: now,
-            later: Vec::new(),
+            next_check: now,
+            recoveries: Vec::new(),
             done: BTreeMap::new(),
             leader: None,
             revoking: Vec::new(),
             _dir: dir,
         };
         for number in 0..fleet.nodes.len() {
-            fleet.begin(cluster, number);
+            fleet.start_agent(cluster, number);
         }
         let api = cluster.client(user);
-        let tenants = tenants(api.clone(), cluster.servers.len(), fleet.desk.clone());
-        let releases = releases(api.clone(), cluster.servers.len(), fleet.desk.clone());
-        let user = user::user(api, cluster.servers.len(), fleet.desk.clone());
-        let user = async { tokio::join!(biased; user, tenants, releases).0 };
+        let tenants = tenants(api.clone(), cluster.servers.len(), fleet.user_state.clone());
+        let releases = releases(api.clone(), cluster.servers.len(), fleet.user_state.clone());
+        let apps = marathon::client(api.clone(), cluster.servers.len(), fleet.user_state.clone());
+        let user = user::user(api, cluster.servers.len(), fleet.user_state.clone());
+        let user = async { tokio::join!(biased; user, tenants, releases, apps).0 };
         cluster.kernel.start(fleet.user, user);
         fleet
     }
 
-    fn begin(&self, cluster: &mut Cluster, number: usize) {
+    fn start_agent(&self, cluster: &mut Cluster, number: usize) {
         let node = &self.nodes[number];
         let ip: IpAddr = cluster.kernel.ip(node.host);
         let servers = (0..cluster.servers.len()).map(|server| server_addr(server, RPC).to_string());
@@ -177,51 +183,51 @@ impl Fleet {
             },
             ..Config::new(host_name(number as u64), node.dir.clone(), servers.collect())
         };
-        let ground = cluster.kernel.ground(node.host);
-        let runtimes = Runtimes::elsewhere(node.machine.runtimes(&ground.clock));
-        cluster.trace.say(format_args!("n{} starts", number + 1));
+        let env = cluster.kernel.env(node.host);
+        let runtimes = Runtimes::simulated(node.machine.runtimes(&env.clock));
+        cluster.trace.log(format_args!("n{} starts", number + 1));
         let stop = CancellationToken::new();
         let access = cluster.access.clone();
         cluster.kernel.start(node.host, async move {
             let joined = match access {
-                Some(access) => Some(join(access, &config, ground.clone()).await),
+                Some(access) => Some(join(access, &config, env.clone()).await),
                 None => None,
             };
-            let ground = joined.as_ref().map_or(ground, |(ground, _)| ground.clone());
-            let ended = agent::run_with(config, ground, stop, runtimes).await;
+            let env = joined.as_ref().map_or(env, |(env, _)| env.clone());
+            let ended = agent::run_with(config, env, stop, runtimes).await;
             let is_revoked = ended.as_ref().is_err_and(|why| why.to_string().contains("revoked"));
             assert!(is_revoked, "an agent ended by itself: {ended:?}");
         });
     }
 
-    /// Does what is due, and looks at what runs.
-    pub fn act(&mut self, cluster: &mut Cluster) {
+    /// Injects and undoes the faults that are due, and checks the running tasks.
+    pub fn tick(&mut self, cluster: &mut Cluster) {
         let now = cluster.kernel.now;
-        let (due, later) = self.later.drain(..).partition(|(at, _)| *at <= now);
-        self.later = later;
-        let due: Vec<(Duration, Later)> = due;
+        let (due, later) = self.recoveries.drain(..).partition(|(at, _)| *at <= now);
+        self.recoveries = later;
+        let due: Vec<(Duration, NodeRecovery)> = due;
         for (_, what) in due {
             self.undo(cluster, what);
         }
         for number in self.take_revoked() {
-            self.later.push((now + between(0, 4000), Later::Readmit(number)));
+            self.recoveries.push((now + between(0, 4000), NodeRecovery::Readmit(number)));
         }
         if now >= self.next {
             self.next = now + between(1000, 8000);
-            self.strike(cluster);
+            self.inject_fault(cluster);
         }
         self.watch_leader(cluster);
-        self.look(cluster);
+        self.check_tasks(cluster);
     }
 
-    /// Revokes the certificate of a node. Its agent goes on with it for a while.
+    /// Revokes the certificate of a node. Its agent keeps using it for a while.
     fn revoke(&mut self, cluster: &Cluster, number: usize) {
         let (api, servers) = (cluster.client(self.user), cluster.servers.len());
         let path = format!("/v1/nodes/{}/revoke", host_name(number as u64));
         let done = Arc::<AtomicBool>::default();
         self.revoking.push((number, done.clone()));
         cluster.kernel.run_on(self.user, async move {
-            once(&api, servers, ("POST", &path), &Value::Null).await;
+            request_once(&api, servers, ("POST", &path), &Value::Null).await;
             done.store(true, Ordering::Relaxed);
         });
     }
@@ -232,12 +238,12 @@ impl Fleet {
         done.map(|(number, _)| number).collect()
     }
 
-    /// No replica runs twice.
-    fn look(&mut self, cluster: &Cluster) {
-        if cluster.kernel.now < self.next_look {
+    /// Checks that no replica runs twice.
+    fn check_tasks(&mut self, cluster: &Cluster) {
+        if cluster.kernel.now < self.next_check {
             return;
         }
-        self.next_look = cluster.kernel.now + LOOK;
+        self.next_check = cluster.kernel.now + TASK_CHECK_INTERVAL;
         let mut running = Vec::new();
         for node in &self.nodes {
             let name = cluster.kernel.name(node.host);
@@ -245,11 +251,11 @@ impl Fleet {
                 running.push((name.to_owned(), key.alloc, task));
             }
         }
-        let beside = cluster.invariants().runs(&running);
+        let beside = cluster.invariants().check_running(&running);
         *self.done.entry("looks at replicas side by side").or_default() += beside;
     }
 
-    /// A leader that goes while a deployment is under way leaves the rest of it to another.
+    /// Tracks leader changes during a deployment, which the next leader has to finish.
     fn watch_leader(&mut self, cluster: &Cluster) {
         if let Some(leader) = self.leader
             && !cluster.kernel.is_up(cluster.servers[leader].host)
@@ -262,53 +268,53 @@ impl Fleet {
         self.leader = cluster.leader();
     }
 
-    fn did(&mut self, cluster: &Cluster, what: &'static str, number: usize) {
+    fn record(&mut self, cluster: &Cluster, what: &'static str, number: usize) {
         *self.done.entry(what).or_default() += 1;
-        cluster.trace.say(format_args!("-- {what}: n{}", number + 1));
+        cluster.trace.log(format_args!("-- {what}: n{}", number + 1));
     }
 
-    fn strike(&mut self, cluster: &mut Cluster) {
+    fn inject_fault(&mut self, cluster: &mut Cluster) {
         let victim = below(HOSTS) as usize;
         let host = self.nodes[victim].host;
         let now = cluster.kernel.now;
         let is_up = cluster.kernel.is_up(host) && !cluster.kernel.is_paused(host);
         match below(if cluster.access.is_some() { 11 } else { 10 }) {
             10 => {
-                self.did(cluster, "node revoked", victim);
+                self.record(cluster, "node revoked", victim);
                 self.revoke(cluster, victim);
             }
             0..4 if is_up => {
-                self.did(cluster, "agent killed", victim);
+                self.record(cluster, "agent killed", victim);
                 cluster.kernel.end(host, false);
-                self.later.push((now + between(0, 9000), Later::Start(victim)));
+                self.recoveries.push((now + between(0, 9000), NodeRecovery::Start(victim)));
             }
             4 if is_up => {
                 let disk = below(2) == 0;
-                self.did(cluster, if disk { "machine lost" } else { "machine off" }, victim);
+                self.record(cluster, if disk { "machine lost" } else { "machine off" }, victim);
                 cluster.kernel.end(host, true);
-                self.nodes[victim].machine.lose(disk);
+                self.nodes[victim].machine.lose_power(disk);
                 if disk {
                     // The agent begins anew, as another one of that name.
                     let _ = std::fs::remove_dir_all(&self.nodes[victim].dir);
                 }
-                self.later.push((now + between(500, 12_000), Later::Start(victim)));
+                self.recoveries.push((now + between(500, 12_000), NodeRecovery::Start(victim)));
             }
             5 | 6 if is_up => {
-                self.did(cluster, "agent paused", victim);
+                self.record(cluster, "agent paused", victim);
                 cluster.kernel.pause(host, true);
-                self.later.push((now + between(100, 9000), Later::Resume(victim)));
+                self.recoveries.push((now + between(100, 9000), NodeRecovery::Resume(victim)));
             }
             7 => {
-                self.did(cluster, "agent's connections lost", victim);
+                self.record(cluster, "agent's connections lost", victim);
                 for server in 0..cluster.servers.len() {
                     let ip = server_ip(server).into();
-                    cluster.kernel.wires.forget(cluster.kernel.ip(host), ip);
+                    cluster.kernel.network.reset_connections(cluster.kernel.ip(host), ip);
                 }
             }
             _ => {
-                self.did(cluster, "agent cut off", victim);
+                self.record(cluster, "agent cut off", victim);
                 self.cut(cluster, victim, true);
-                self.later.push((now + between(200, 12_000), Later::Join(victim)));
+                self.recoveries.push((now + between(200, 12_000), NodeRecovery::Reconnect(victim)));
             }
         }
     }
@@ -318,88 +324,89 @@ impl Fleet {
         for server in 0..cluster.servers.len() {
             let server = server_ip(server).into();
             for (from, to) in [(ip, server), (server, ip)] {
-                match cut {
-                    true => cluster.kernel.wires.cut(from, to),
-                    false => cluster.kernel.wires.join(from, to),
+                if cut {
+                    cluster.kernel.network.cut(from, to)
+                } else {
+                    cluster.kernel.network.restore(from, to)
                 }
             }
         }
     }
 
-    fn undo(&self, cluster: &mut Cluster, what: Later) {
+    fn undo(&self, cluster: &mut Cluster, what: NodeRecovery) {
         match what {
-            Later::Start(number) => {
+            NodeRecovery::Start(number) => {
                 if !cluster.kernel.is_up(self.nodes[number].host) {
-                    self.begin(cluster, number);
+                    self.start_agent(cluster, number);
                 }
             }
-            Later::Resume(number) => {
+            NodeRecovery::Resume(number) => {
                 let host = self.nodes[number].host;
                 if cluster.kernel.is_paused(host) {
-                    cluster.trace.say(format_args!("n{} goes on", number + 1));
+                    cluster.trace.log(format_args!("n{} goes on", number + 1));
                     cluster.kernel.pause(host, false);
                 }
             }
-            Later::Join(number) => self.cut(cluster, number, false),
-            Later::Readmit(number) => {
+            NodeRecovery::Reconnect(number) => self.cut(cluster, number, false),
+            NodeRecovery::Readmit(number) => {
                 let node = &self.nodes[number];
                 cluster.kernel.end(node.host, false);
                 // It has none if its machine was lost meanwhile.
                 let _ = std::fs::remove_file(node.dir.join(CERTIFICATE));
-                self.begin(cluster, number);
+                self.start_agent(cluster, number);
             }
         }
     }
 
-    /// Undoes everything, and ends when everything is as it was asked for.
-    pub fn rest(&mut self, cluster: &mut Cluster) {
-        for (_, what) in std::mem::take(&mut self.later) {
+    /// Undoes all faults, and waits until the cluster has converged.
+    pub fn heal(&mut self, cluster: &mut Cluster) {
+        for (_, what) in std::mem::take(&mut self.recoveries) {
             self.undo(cluster, what);
         }
-        cluster.until("revocations", CALM, |_| {
+        cluster.until("revocations", CONVERGENCE_TIMEOUT, |_| {
             self.revoking.iter().all(|(_, done)| done.load(Ordering::Relaxed))
         });
         for number in self.take_revoked() {
-            self.undo(cluster, Later::Readmit(number));
+            self.undo(cluster, NodeRecovery::Readmit(number));
         }
-        self.desk.calm_down();
-        self.nodes.iter().for_each(|node| node.machine.calm_down());
+        self.user_state.stop_requests();
+        self.nodes.iter().for_each(|node| node.machine.stop_faults());
         for host in 0..HOSTS {
-            self.ask(cluster, user::eligible(host));
+            self.submit(cluster, user::eligible(host));
         }
-        let deadline = cluster.kernel.now + CALM;
+        let deadline = cluster.kernel.now + CONVERGENCE_TIMEOUT;
         let mut next = cluster.kernel.now;
         loop {
             cluster.tick();
-            self.look(cluster);
+            self.check_tasks(cluster);
             if cluster.kernel.now < next {
                 continue;
             }
-            next = cluster.kernel.now + ASK;
+            next = cluster.kernel.now + CONVERGENCE_CHECK_INTERVAL;
             let state = cluster.invariants().jobs().state().cloned();
-            let why = match state.as_ref().map(|state| self.settled(state)) {
+            let why = match state.as_ref().map(|state| self.check_converged(state)) {
                 None => "there is no state".to_owned(),
                 Some(Ok(())) => return,
-                Some(Err(Missing::Waits(why))) => why,
-                Some(Err(Missing::Help(wish))) => {
+                Some(Err(Divergence::Pending(why))) => why,
+                Some(Err(Divergence::NeedsRequest(user_request))) => {
                     // It takes a while until it shows.
                     next += Duration::from_secs(3);
-                    let why = format!("it needs {wish:?}");
-                    self.ask(cluster, wish);
+                    let why = format!("it needs {user_request:?}");
+                    self.submit(cluster, user_request);
                     why
                 }
             };
             assert!(
                 cluster.kernel.now < deadline,
-                "in {CALM:?} it has not come to what was asked: {why}"
+                "in {CONVERGENCE_TIMEOUT:?} it has not come to what was asked: {why}"
             );
         }
     }
 
-    /// The state is as it was asked for, and so are the machines.
-    fn settled(&self, state: &State) -> Result<(), Missing> {
+    /// Checks that both the state and the machines match what was requested.
+    fn check_converged(&self, state: &State) -> Result<(), Divergence> {
         converged(state)?;
-        self.desk.check(state);
+        self.user_state.check(state);
         for (number, node) in self.nodes.iter().enumerate() {
             let name = host_name(number as u64);
             let mut is: Vec<_> =
@@ -409,7 +416,7 @@ impl Fleet {
             is.sort();
             meant.sort();
             if is != meant {
-                return Err(Missing::Waits(format!(
+                return Err(Divergence::Pending(format!(
                     "{name} runs {is:?}, and should run {meant:?}"
                 )));
             }
@@ -417,13 +424,17 @@ impl Fleet {
         Ok(())
     }
 
-    fn ask(&self, cluster: &Cluster, wish: Wish) {
-        let task =
-            user::ask(cluster.client(self.user), cluster.servers.len(), wish, self.desk.clone());
+    fn submit(&self, cluster: &Cluster, user_request: UserRequest) {
+        let task = user::submit(
+            cluster.client(self.user),
+            cluster.servers.len(),
+            user_request,
+            self.user_state.clone(),
+        );
         cluster.kernel.run_on(self.user, task);
     }
 
-    /// Ends all agents; what happened.
+    /// Stops all agents; returns the event counts.
     pub fn end(self, cluster: &mut Cluster) -> BTreeMap<&'static str, u64> {
         cluster.kernel.end(self.user, false);
         for node in &self.nodes {
@@ -453,9 +464,11 @@ impl Fleet {
             after.any(|entry| entry.step == "tidy" && entry.what == "succeeded")
         });
         counts.insert("cleanups after a stop", cleanups);
+        counts
+            .insert("deployments of Marathon", state.map_or(0, |state| state.marathon().last().0));
         counts.insert("runs of workflows", ended);
         counts.insert("steps lost and run again", again);
-        counts.insert("wishes granted", self.desk.granted());
+        counts.insert("wishes granted", self.user_state.succeeded());
         let failed = self.nodes.iter().map(|node| node.machine.failed()).sum();
         counts.insert("tasks that failed", failed);
         counts

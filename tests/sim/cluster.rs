@@ -10,20 +10,20 @@ use std::time::Duration;
 use orch::auth::config::Config as Security;
 use orch::auth::secret::JoinSecret;
 use orch::config::ServerPart;
-use orch::consensus::{self, Consensus, Storage, Tuning, Witness};
-use orch::jute::op::Owner;
+use orch::consensus::{self, ApplyObserver, Consensus, Storage, Tuning};
+use orch::jute::op::EphemeralOwner;
 use orch::model::access::MemberRole;
 use orch::model::time::Millis;
-use orch::node::{Doors, NodeError, Server};
+use orch::node::{NodeError, Server, ServerListeners};
 use orch::observe::metrics::Metrics;
 use orch::server;
 use orch::state::State;
 use orch::state::format::FORMAT;
-use orch::state::znodes::{Tree, ZkImportPhase};
+use orch::state::znodes::{ZkImportPhase, ZnodeTree};
 use orch::zookeeper;
 use tokio_util::sync::CancellationToken;
 
-use super::access::Access;
+use super::access::ClusterCredentials;
 use super::administrator::first_tokens;
 use super::disk::Disk;
 use super::http::Client;
@@ -34,70 +34,69 @@ use super::trace::Trace;
 /// Ports of a server.
 pub const RPC: u16 = 7401;
 pub const API: u16 = 7400;
+/// Marathon's API.
+pub const MARATHON: u16 = 8080;
 pub const ZK: u16 = 2181;
 
-/// How soon a server that stopped by itself is started again.
-const RESTART: Duration = Duration::from_secs(1);
-/// How soon an agent that is not heard is taken for lost.
+/// Delay before a server that stopped by itself is restarted.
+const RESTART_DELAY: Duration = Duration::from_secs(1);
+/// How long an agent may miss heartbeats before its node is lost.
 pub const NODE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One server, running or not.
 pub struct ServerHost {
-    /// Its host.
     pub host: HostId,
-    /// Its disk.
     pub disk: Disk,
-    /// Of its present life.
-    life: Arc<Life>,
+    /// Its current process.
+    incarnation: Arc<Incarnation>,
     /// It must not be started: its disk is gone, and it is still a member.
     absent: bool,
     /// The newest format that it knows.
     format: u32,
-    /// Stopped by itself, it is started again then, as a system's supervisor would.
-    again: Option<Duration>,
+    /// When it is restarted after stopping by itself, as a supervisor would do.
+    restart_at: Option<Duration>,
     /// The join token in its settings.
     token: Option<JoinSecret>,
 }
 
-/// What is seen of a server's life from outside.
+/// One run of a server's process, as observed from outside.
 #[derive(Default)]
-struct Life {
+struct Incarnation {
     consensus: OnceLock<Consensus>,
     /// Why it ended by itself.
     ended: Mutex<Option<String>>,
 }
 
-/// All servers, and what has been seen of them.
+/// All servers, and the observations of them.
 pub struct Cluster {
     /// The hosts.
     pub kernel: Kernel,
-    /// The servers.
     pub servers: Vec<ServerHost>,
     /// What happened.
     pub trace: Trace,
-    /// Of the servers.
-    pub lives: Lives,
-    /// A server that stopped because its disk is not what it wrote.
+    /// How often each server was started.
+    pub start_counts: StartCounts,
+    /// A server that stopped because its disk is corrupt.
     pub damaged: Option<usize>,
-    /// What servers know that are started now.
+    /// The newest format known to servers that are started from now on.
     format: u32,
     invariants: Arc<Mutex<Invariants>>,
-    /// That of clients, once a cluster with certificates is founded.
-    pub access: Option<Access>,
+    /// The credentials of clients, once a cluster with certificates is bootstrapped.
+    pub access: Option<ClusterCredentials>,
     /// With certificates: where servers keep them, and their keyrings.
     dir: Option<tempfile::TempDir>,
 }
 
-/// For the files of hosts. In memory: they make every file durable, and a simulation has many.
+/// A directory for the files of hosts. In memory: they fsync every file, and a simulation has many.
 pub fn directory() -> tempfile::TempDir {
     tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap()
 }
 
-/// Which life of its each server is in; clones are the same.
+/// How often each server was started; clones share the counts.
 #[derive(Debug, Clone)]
-pub struct Lives(Arc<Vec<AtomicU64>>);
+pub struct StartCounts(Arc<Vec<AtomicU64>>);
 
-impl Lives {
+impl StartCounts {
     fn new(servers: usize) -> Self {
         Self(Arc::new((0..servers).map(|_| AtomicU64::new(0)).collect()))
     }
@@ -128,7 +127,11 @@ fn part(number: usize, join: Vec<String>, format: u32) -> ServerPart {
     ServerPart {
         api_addr,
         rpc_addr,
-        marathon: None,
+        marathon: Some(orch::model::marathon::Config {
+            addr: server_addr(number, MARATHON),
+            tls: false,
+            anonymous: None,
+        }),
         history_size: 0,
         acme: None,
         keys: Default::default(),
@@ -171,14 +174,14 @@ fn part(number: usize, join: Vec<String>, format: u32) -> ServerPart {
 async fn serve(
     storage: Storage,
     part: ServerPart,
-    ground: orch::ground::Ground,
-    life: Arc<Life>,
+    env: orch::env::Env,
+    incarnation: Arc<Incarnation>,
 ) -> Result<(), NodeError> {
     let metrics = Metrics::new()?;
-    let doors = Doors::open(&part, &ground).await?;
+    let listeners = ServerListeners::open(&part, &env).await?;
     let stop = CancellationToken::new();
-    let server = Server::start_on(storage, doors, part, ground, metrics, &stop).await?;
-    let _ = life.consensus.set(server.consensus().clone());
+    let server = Server::start_on(storage, listeners, part, env, metrics, &stop).await?;
+    let _ = incarnation.consensus.set(server.consensus().clone());
     Err(server.fatal().await)
 }
 
@@ -189,25 +192,25 @@ impl Cluster {
         let hosts = (0..servers).map(|number| ServerHost {
             host: {
                 let host = kernel.host(&format!("s{}", number + 1), server_ip(number));
-                kernel.finely(host);
+                kernel.use_storm_slices(host);
                 host
             },
             disk: Disk::default(),
-            life: Arc::default(),
+            incarnation: Arc::default(),
             absent: false,
             format: FORMAT,
-            again: None,
+            restart_at: None,
             token: None,
         });
         let all: Vec<ServerHost> = hosts.collect();
-        let lives = Lives::new(servers);
+        let start_counts = StartCounts::new(servers);
         let (damaged, invariants) = (None, Arc::default());
         let (access, dir) = (None, is_secure.then(directory));
         Self {
             kernel,
             servers: all,
             trace,
-            lives,
+            start_counts,
             damaged,
             format: FORMAT,
             invariants,
@@ -218,7 +221,7 @@ impl Cluster {
 
     /// A client of the API on a host.
     pub fn client(&self, host: HostId) -> Client {
-        Client::new(self.kernel.ground(host).net, self.access.clone())
+        Client::new(self.kernel.env(host).net, self.access.clone())
     }
 
     /// Where a server keeps its certificates, if it has any.
@@ -232,18 +235,18 @@ impl Cluster {
     }
 
     /// Starts all servers for the first time, and waits until they are one cluster.
-    pub fn found(&mut self) {
+    pub fn bootstrap(&mut self) {
         for number in 0..self.servers.len() {
             self.start(number);
             self.until("the servers to be one cluster", Duration::from_secs(60), |cluster| {
-                cluster.servers[number].life.consensus.get().is_some()
+                cluster.servers[number].incarnation.consensus.get().is_some()
             });
             if let Some(dir) = self.data_dir(number).filter(|_| number == 0) {
                 self.until("admin.token to be valid", Duration::from_secs(60), |cluster| {
                     cluster.read(|state| state.access().tokens().next().is_some())
                 });
                 let host = self.kernel.host("founder", [10, 0, 9, 1]);
-                self.access = Some(first_tokens(self, host, Access::on_server(&dir)));
+                self.access = Some(first_tokens(self, host, ClusterCredentials::on_server(&dir)));
             }
         }
         let count = self.servers.len();
@@ -259,8 +262,8 @@ impl Cluster {
         if self.servers[number].absent {
             return;
         }
-        let joins = number > 0 || self.lives.of(number) > 0;
-        self.lives.0[number].fetch_add(1, Ordering::Relaxed);
+        let joins = number > 0 || self.start_counts.of(number) > 0;
+        self.start_counts.0[number].fetch_add(1, Ordering::Relaxed);
         let join = others.filter(|_| joins).map(|other| server_addr(other, RPC).to_string());
         let mut part = part(number, join.collect(), self.format);
         if let Some(dir) = self.data_dir(number) {
@@ -273,35 +276,35 @@ impl Cluster {
             part.consensus.data_dir = dir;
         }
         let server = &mut self.servers[number];
-        server.life = Arc::default();
+        server.incarnation = Arc::default();
         server.format = self.format;
         let invariants = self.invariants.clone();
-        let witness = Witness::new(move |index, state: &State| {
+        let observer = ApplyObserver::new(move |index, state: &State| {
             invariants.lock().unwrap().applied(number, index, state);
         });
-        let (storage, life) = (server.disk.open(witness), server.life.clone());
-        let ground = self.kernel.ground(server.host);
-        self.trace.say(format_args!("s{} starts", number + 1));
+        let (storage, incarnation) = (server.disk.open(observer), server.incarnation.clone());
+        let env = self.kernel.env(server.host);
+        self.trace.log(format_args!("s{} starts", number + 1));
         self.invariants.lock().unwrap().starts(number);
         self.kernel.start(server.host, async move {
             let ended = match storage {
-                Ok(storage) => serve(storage, part, ground, life.clone()).await,
+                Ok(storage) => serve(storage, part, env, incarnation.clone()).await,
                 Err(damaged) => Err(NodeError::Open(damaged.into())),
             };
-            *life.ended.lock().unwrap() = ended.err().map(|error| error.to_string());
+            *incarnation.ended.lock().unwrap() = ended.err().map(|error| error.to_string());
         });
     }
 
     /// Ends a server as `kill -9` or the loss of power would.
     pub fn crash(&mut self, number: usize, power: bool) {
         let how = if power { "loses its power" } else { "is killed" };
-        self.trace.say(format_args!("s{} {how}", number + 1));
+        self.trace.log(format_args!("s{} {how}", number + 1));
         let server = &mut self.servers[number];
         self.kernel.end(server.host, power);
         server.disk.crash(power);
     }
 
-    /// A server's disk is gone for good; it stays away until it [comes back](Self::come_back).
+    /// Destroys a server's disk; the server stays down until it [rejoins](Self::rejoin).
     pub fn lose_disk(&mut self, number: usize) {
         if self.kernel.is_up(self.servers[number].host) {
             self.crash(number, true);
@@ -313,18 +316,18 @@ impl Cluster {
         }
     }
 
-    /// A server whose disk is gone begins anew.
-    pub fn come_back(&mut self, number: usize) {
+    /// Starts a server whose disk was lost, with an empty one.
+    pub fn rejoin(&mut self, number: usize) {
         self.servers[number].absent = false;
         self.start(number);
     }
 
-    /// From now on, servers are started as of a newer release.
+    /// From now on, servers are started with a newer release.
     pub fn release(&mut self) {
         self.format = FORMAT + 1;
     }
 
-    /// Whether there is a newer one.
+    /// Whether the newer release is out.
     pub fn has_release(&self) -> bool {
         self.format > FORMAT
     }
@@ -342,10 +345,10 @@ impl Cluster {
         })
     }
 
-    /// The door to a server's state, once it is a member.
+    /// A server's consensus handle, once it is a member.
     pub fn consensus(&self, number: usize) -> Option<&Consensus> {
         let server = &self.servers[number];
-        server.life.consensus.get().filter(|_| self.kernel.is_up(server.host))
+        server.incarnation.consensus.get().filter(|_| self.kernel.is_up(server.host))
     }
 
     /// Servers that are up and think that they lead, with their terms.
@@ -366,22 +369,23 @@ impl Cluster {
         self.leaders().into_values().next_back()
     }
 
-    /// Gives everything a millisecond, and looks at what came of it.
+    /// Advances the simulation by a millisecond, and checks the result.
     pub fn tick(&mut self) {
         self.kernel.tick();
         for number in 0..self.servers.len() {
-            let ended = self.servers[number].life.ended.lock().unwrap().take();
+            let ended = self.servers[number].incarnation.ended.lock().unwrap().take();
             if let Some(why) = ended {
-                self.trace.say(format_args!("s{} stopped itself: {why}", number + 1));
-                self.invariants().stopped_itself(&why);
+                self.trace.log(format_args!("s{} stopped itself: {why}", number + 1));
+                let had_bit_flip = self.servers[number].disk.had_bit_flip();
+                self.invariants().stopped_itself(&why, had_bit_flip);
                 self.crash(number, false);
                 if why.to_lowercase().contains("remove the server from the cluster") {
                     self.damaged = Some(number);
                 }
-                self.servers[number].again = Some(self.kernel.now + RESTART);
+                self.servers[number].restart_at = Some(self.kernel.now + RESTART_DELAY);
             }
-            if self.servers[number].again.is_some_and(|at| at <= self.kernel.now) {
-                self.servers[number].again = None;
+            if self.servers[number].restart_at.is_some_and(|at| at <= self.kernel.now) {
+                self.servers[number].restart_at = None;
                 if !self.kernel.is_up(self.servers[number].host) {
                     self.start(number);
                 }
@@ -400,7 +404,7 @@ impl Cluster {
         }
     }
 
-    /// Goes on until something holds.
+    /// Runs until a condition holds.
     pub fn until(&mut self, what: &str, limit: Duration, holds: impl Fn(&mut Self) -> bool) {
         let deadline = self.kernel.now + limit;
         while !holds(self) {
@@ -411,7 +415,7 @@ impl Cluster {
 }
 
 impl Cluster {
-    /// Goes on until all servers have applied the same, and says what: index and checksum.
+    /// Runs until all servers have applied the same entries; returns index and checksum.
     pub fn settle(&mut self, limit: Duration) -> (u64, u64) {
         let views = |cluster: &Self| -> Option<Vec<consensus::View>> {
             let view = |number| Some(cluster.consensus(number)?.views().borrow().clone());
@@ -435,33 +439,33 @@ impl Cluster {
         self.consensus(0).map_or(0, |consensus| consensus.views().borrow().state.last_event())
     }
 
-    /// Whether there is neither a session, nor what goes with one, nor a node whose time is up.
-    pub fn has_nothing_mortal(&self) -> bool {
+    /// Whether no session, ephemeral znode or expired znode is left.
+    pub fn has_nothing_to_expire(&self) -> bool {
         let Some(consensus) = self.consensus(0) else { return false };
         let state = consensus.views().borrow().state.clone();
         let (tree, now) = (state.zk(), consensus.state_time().0 as i64);
         let over = |path: &std::sync::Arc<str>| {
             tree.get(path).is_some_and(|node| match node.owner() {
-                Owner::Ttl(ttl) => node.persisted().mtime + ttl <= now,
+                EphemeralOwner::Ttl(ttl) => node.persisted().mtime + ttl <= now,
                 _ => false,
             })
         };
-        tree.session_count() == 0 && tree.ephemeral_count() == 0 && !tree.mortals().any(over)
+        tree.session_count() == 0 && tree.ephemeral_count() == 0 && !tree.expirable().any(over)
     }
 
-    /// The nodes with which clients went back to where they came from, if they did, and how many
-    /// nodes are here now.
-    pub fn gone_back(&self) -> Option<(Tree, usize)> {
+    /// The tree with which clients went back to ZooKeeper, if they did, and how many znodes orch
+    /// has now.
+    pub fn gone_back(&self) -> Option<(ZnodeTree, usize)> {
         let state = self.consensus(0)?.views().borrow().state.clone();
         let gone =
             state.zk_imports().find(|(_, it)| it.status.phase == ZkImportPhase::RolledBack)?;
         Some((gone.1.tree.clone(), state.zk().node_count()))
     }
 
-    /// Looks at the first server's state.
-    pub fn read<T>(&self, look: impl FnOnce(&State) -> T) -> T {
+    /// Reads the first server's state.
+    pub fn read<T>(&self, f: impl FnOnce(&State) -> T) -> T {
         let view = self.consensus(0).map(|consensus| consensus.views().borrow().clone());
-        look(&view.unwrap().state)
+        f(&view.unwrap().state)
     }
 
     /// What a variable is on the first server.

@@ -1,5 +1,5 @@
-//! Disks that keep what was synced, and of the rest what they like; that take their time, and run
-//! full.
+//! Simulated disks: they keep synced data and a random part of the rest, have latency, and can fill
+//! up.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,31 +10,33 @@ use std::time::Duration;
 
 use orch::clock;
 use orch::consensus::directory::{Directory, DurableWrite};
-use orch::consensus::log_disk::{Identity, Loaded, LogDisk, LogJob, LogOp};
+use orch::consensus::log_disk::{LoadedLog, LogDisk, LogJob, LogOp, ServerIdentity};
 use orch::consensus::log_store::LogOpenError;
 use orch::consensus::types::{Entry, LogId, Vote};
-use orch::consensus::{Storage, Witness};
+use orch::consensus::{ApplyObserver, Storage};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
-use super::chance::below;
+use super::random::below;
 
-/// What is known of a server's disk whatever happens; clones are the same disk.
+/// A server's disk, which outlives its process; clones share it.
 #[derive(Clone, Default)]
-pub struct Disk(Arc<Mutex<Platter>>);
+pub struct Disk(Arc<Mutex<DiskState>>);
 
 #[derive(Default)]
-struct Platter {
-    identity: Option<Identity>,
+struct DiskState {
+    identity: Option<ServerIdentity>,
     vote: Option<Vote>,
     committed: Option<LogId>,
     last_purged: Option<LogId>,
     entries: Vec<Entry>,
     /// What is being written.
     writing: Vec<LogOp>,
-    files: BTreeMap<String, File>,
-    /// A bit of the log is another.
-    rotten: bool,
+    files: BTreeMap<String, SimFile>,
+    /// A bit of the log is flipped.
+    corrupt: bool,
+    /// A bit was flipped at some time, in the log or in a snapshot.
+    had_bit_flip: bool,
     /// Nothing more fits.
     full: bool,
     /// The next writes take so long.
@@ -42,13 +44,13 @@ struct Platter {
 }
 
 #[derive(Clone, Default)]
-struct File {
+struct SimFile {
     bytes: Vec<u8>,
     synced: usize,
 }
 
 impl Disk {
-    fn lock(&self) -> MutexGuard<'_, Platter> {
+    fn lock(&self) -> MutexGuard<'_, DiskState> {
         self.0.lock().unwrap()
     }
 
@@ -57,52 +59,52 @@ impl Disk {
         self.lock().identity.map_or(0, |identity| identity.server_id)
     }
 
-    /// What a server finds when it starts, its state shown to `witness`.
+    /// Opens the storage of a starting server; `observer` sees each applied state.
     ///
     /// # Errors
-    /// If its log is not what was written.
-    pub fn open(&self, witness: Witness) -> Result<Storage, LogOpenError> {
-        let mut platter = self.lock();
-        if platter.rotten {
+    /// The log is corrupt.
+    pub fn open(&self, observer: ApplyObserver) -> Result<Storage, LogOpenError> {
+        let mut disk = self.lock();
+        if disk.corrupt {
             let what = "checksum mismatch".to_owned();
             return Err(LogOpenError::Damaged { dir: PathBuf::new(), what });
         }
-        let identity = *platter.identity.get_or_insert_with(|| Identity {
+        let identity = *disk.identity.get_or_insert_with(|| ServerIdentity {
             format: 1,
             server_id: clock::random().max(1),
             cluster_id: 0,
             joining: false,
         });
-        let loaded = Loaded {
-            vote: platter.vote,
-            committed: platter.committed,
-            last_purged: platter.last_purged,
-            entries: platter.entries.clone(),
+        let loaded = LoadedLog {
+            vote: disk.vote,
+            committed: disk.committed,
+            last_purged: disk.last_purged,
+            entries: disk.entries.clone(),
         };
-        let mounted = || Mounted(self.clone());
+        let mounted = || MountedDisk(self.clone());
         Ok(Storage {
             disk: Box::new(mounted()),
             loaded,
             identity,
             directory: Arc::new(mounted()),
-            witness,
+            observer,
         })
     }
 
-    /// The process ends. What it wrote stays, unless the power goes too.
+    /// The process ends. Its writes survive, unless the power fails too.
     pub fn crash(&self, power: bool) {
-        let mut platter = self.lock();
+        let mut disk = self.lock();
         // Of a write that was under way some is there, in its order.
-        let mut writing = std::mem::take(&mut platter.writing);
+        let mut writing = std::mem::take(&mut disk.writing);
         let kept = below(writing.len() as u64 + 1) as usize;
         let torn = writing.drain(kept..).next();
-        writing.into_iter().for_each(|op| platter.carry_out(op));
+        writing.into_iter().for_each(|op| disk.apply(op));
         if let Some(LogOp::Append { mut entries, .. }) = torn {
             entries.truncate(below(entries.len() as u64) as usize);
-            platter.carry_out(LogOp::Append { entries, committed: None });
+            disk.apply(LogOp::Append { entries, committed: None });
         }
         if power {
-            for file in platter.files.values_mut() {
+            for file in disk.files.values_mut() {
                 let unsynced = (file.bytes.len() - file.synced) as u64;
                 let kept = file.synced + below(unsynced + 1) as usize;
                 file.bytes.truncate(kept);
@@ -110,21 +112,27 @@ impl Disk {
         }
     }
 
-    /// A bit of the log or of a snapshot is not what was written; whether there is one. The log's
-    /// own tests show that each of its bits is missed: here it is enough that one was.
-    pub fn rot(&self) -> bool {
-        let mut platter = self.lock();
-        if below(2) == 0 && !platter.entries.is_empty() {
-            platter.rotten = true;
+    /// Corrupts a bit of the log or of a snapshot; returns whether there was one. The log's own
+    /// tests show that every flipped bit is detected: here it is enough that one was.
+    pub fn flip_bit(&self) -> bool {
+        let mut disk = self.lock();
+        if below(2) == 0 && !disk.entries.is_empty() {
+            disk.corrupt = true;
+            disk.had_bit_flip = true;
             return true;
         }
-        let is_whole = |(name, file): &(&String, &mut File)| {
+        let is_whole = |(name, file): &(&String, &mut SimFile)| {
             name.ends_with(".snapshot") && file.synced == file.bytes.len()
         };
-        let Some((_, file)) = platter.files.iter_mut().find(is_whole) else { return false };
+        let Some((_, file)) = disk.files.iter_mut().find(is_whole) else { return false };
         let bit = below(file.bytes.len() as u64 * 8);
         file.bytes[bit as usize / 8] ^= 1 << (bit % 8);
+        disk.had_bit_flip = true;
         true
+    }
+
+    pub fn had_bit_flip(&self) -> bool {
+        self.lock().had_bit_flip
     }
 
     /// From here on nothing fits.
@@ -132,7 +140,7 @@ impl Disk {
         self.lock().full = true;
     }
 
-    /// There is room again.
+    /// Frees space again.
     pub fn clear(&self) {
         self.lock().full = false;
     }
@@ -143,8 +151,8 @@ impl Disk {
     }
 }
 
-impl Platter {
-    fn carry_out(&mut self, op: LogOp) {
+impl DiskState {
+    fn apply(&mut self, op: LogOp) {
         match op {
             LogOp::Append { entries, committed } => {
                 self.committed = committed.or(self.committed);
@@ -168,15 +176,15 @@ impl Platter {
 
 /// A disk as a running server has it.
 #[derive(Clone)]
-struct Mounted(Disk);
+struct MountedDisk(Disk);
 
-impl fmt::Debug for Mounted {
+impl fmt::Debug for MountedDisk {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Mounted")
     }
 }
 
-impl LogDisk for Mounted {
+impl LogDisk for MountedDisk {
     fn serve(self: Box<Self>, mut queue: mpsc::Receiver<LogJob>) {
         tokio::spawn(async move {
             // After one failure nothing is written any more: what came before may be missing.
@@ -192,14 +200,13 @@ impl LogDisk for Mounted {
                     waiting.push(done);
                 }
                 let takes = {
-                    let mut platter = self.0.lock();
+                    let mut disk = self.0.lock();
                     let usual = if below(40) == 0 { 20 + below(100) } else { below(4) };
-                    let takes = platter.stall.take().unwrap_or(Duration::from_millis(usual));
-                    let full =
-                        platter.full && ops.iter().any(|op| matches!(op, LogOp::Append { .. }));
+                    let takes = disk.stall.take().unwrap_or(Duration::from_millis(usual));
+                    let full = disk.full && ops.iter().any(|op| matches!(op, LogOp::Append { .. }));
                     failed |= full;
                     if !failed {
-                        platter.writing = ops;
+                        disk.writing = ops;
                     }
                     takes
                 };
@@ -210,9 +217,9 @@ impl LogDisk for Mounted {
                 }
                 sleep(takes).await;
                 {
-                    let mut platter = self.0.lock();
-                    let ops = std::mem::take(&mut platter.writing);
-                    ops.into_iter().for_each(|op| platter.carry_out(op));
+                    let mut disk = self.0.lock();
+                    let ops = std::mem::take(&mut disk.writing);
+                    ops.into_iter().for_each(|op| disk.apply(op));
                 }
                 waiting.into_iter().for_each(|done| done.complete(Ok(())));
             }
@@ -224,14 +231,14 @@ fn missing() -> io::Error {
     ErrorKind::NotFound.into()
 }
 
-impl Directory for Mounted {
+impl Directory for MountedDisk {
     fn create(&self, name: &str) -> io::Result<Box<dyn DurableWrite>> {
-        let mut platter = self.0.lock();
-        if platter.full {
+        let mut disk = self.0.lock();
+        if disk.full {
             return Err(ErrorKind::StorageFull.into());
         }
-        platter.files.insert(name.to_owned(), File::default());
-        Ok(Box::new(Writing { disk: self.0.clone(), name: name.to_owned() }))
+        disk.files.insert(name.to_owned(), SimFile::default());
+        Ok(Box::new(FileWriter { disk: self.0.clone(), name: name.to_owned() }))
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn Read + Send>> {
@@ -240,9 +247,9 @@ impl Directory for Mounted {
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        let mut platter = self.0.lock();
-        let file = platter.files.remove(from).ok_or_else(missing)?;
-        platter.files.insert(to.to_owned(), file);
+        let mut disk = self.0.lock();
+        let file = disk.files.remove(from).ok_or_else(missing)?;
+        disk.files.insert(to.to_owned(), file);
         Ok(())
     }
 
@@ -259,18 +266,18 @@ impl Directory for Mounted {
     }
 }
 
-struct Writing {
+struct FileWriter {
     disk: Disk,
     name: String,
 }
 
-impl Write for Writing {
+impl Write for FileWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let mut platter = self.disk.lock();
-        if platter.full {
+        let mut disk = self.disk.lock();
+        if disk.full {
             return Err(ErrorKind::StorageFull.into());
         }
-        let file = platter.files.get_mut(&self.name).ok_or_else(missing)?;
+        let file = disk.files.get_mut(&self.name).ok_or_else(missing)?;
         file.bytes.extend_from_slice(bytes);
         Ok(bytes.len())
     }
@@ -280,10 +287,10 @@ impl Write for Writing {
     }
 }
 
-impl DurableWrite for Writing {
+impl DurableWrite for FileWriter {
     fn sync(&mut self) -> io::Result<()> {
-        let mut platter = self.disk.lock();
-        let file = platter.files.get_mut(&self.name).ok_or_else(missing)?;
+        let mut disk = self.disk.lock();
+        let file = disk.files.get_mut(&self.name).ok_or_else(missing)?;
         file.synced = file.bytes.len();
         Ok(())
     }

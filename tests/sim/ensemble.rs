@@ -1,47 +1,46 @@
-//! An ensemble of ZooKeeper that is played: one history that all of its servers have, clients that
-//! write without a rest, and elections. What it tells learners is in `lesson`.
+//! A simulated ZooKeeper ensemble: one history that all of its servers share, clients that write
+//! continuously, and elections. What it sends to learners is in `learner_handler`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use orch::clock::SharedClock;
-use orch::jute::op::{ErrorCode, Op, Owner, PERM_READ};
+use orch::jute::op::{EphemeralOwner, ErrorCode, Op, PERM_READ};
 use orch::jute::txn::{
     CreateKind, CreateTxn, SetAclTxn, SetDataTxn, SubTxn, Transaction, Txn, TxnDigest, TxnHeader,
 };
 use orch::jute::{Acl, Field, Id, digest, path};
-use orch::migrate::zookeeper::chunks::first_rows;
-use orch::state::znodes::{Tree, ZkImport, Znode};
+use orch::migrate::zookeeper::chunks::initial_chunk;
+use orch::state::znodes::{ZkImport, Znode, ZnodeTree};
 use tokio::time::sleep;
 
-use super::chance::{below, between};
 use super::cluster::Cluster;
 use super::kernel::HostId;
-use super::lesson;
+use super::learner_handler;
+use super::random::{below, between};
 
-/// Servers of it.
 pub const SERVERS: usize = 3;
-/// Sessions that go on elsewhere when the ensemble is left.
-pub const KEPT: u64 = 4;
-/// Their time-out, in milliseconds.
+/// Sessions that continue on orch after the cutover.
+pub const MIGRATED_SESSIONS: u64 = 4;
+/// Their timeout, in milliseconds.
 const TIMEOUT: i32 = 6000;
 /// The first session's id: servers put their own number into the highest byte.
 const FIRST_SESSION: i64 = 1 << 56 | 0x17;
-/// Transactions before anybody looks.
-const BEGINNING: u64 = 900;
-/// About so many nodes there are.
+/// Transactions before the simulation starts.
+const INITIAL_TRANSACTIONS: u64 = 900;
+/// The approximate number of znodes.
 const NODES: usize = 300;
-/// Names below each node: few, so that many a node is made again.
+/// Names below each znode: few, so that znodes are often recreated.
 const NAMES: u64 = 14;
 const DEPTH: usize = 3;
 
 /// Clones are the same ensemble.
 #[derive(Clone)]
-pub struct Ensemble(Arc<Mutex<Book>>);
+pub struct Ensemble(Arc<Mutex<EnsembleState>>);
 
 /// What its servers agree on.
-pub struct Book {
+pub struct EnsembleState {
     clock: SharedClock,
     copy: ZkImport,
     /// All transactions, in order.
@@ -50,12 +49,12 @@ pub struct Book {
     digests: BTreeMap<i64, u64>,
     next_session: i64,
     epoch: i64,
-    /// Where epochs began, and no transaction is.
-    beginnings: BTreeSet<i64>,
+    /// The zxids at which epochs began; no transaction has them.
+    epoch_starts: BTreeSet<i64>,
     leader: Option<usize>,
     /// Its clients can't reach it.
     is_closed: bool,
-    /// So many transactions more have a wrong digest: ZooKeeper writes such ones for a while when
+    /// Further transactions that get a wrong digest: ZooKeeper writes such digests for a while when
     /// the root is written beside its children.
     wrong_digests: u64,
     counts: BTreeMap<&'static str, u64>,
@@ -65,58 +64,63 @@ impl Ensemble {
     /// One with a history, on a host of its own.
     pub fn start(cluster: &mut Cluster) -> (Self, HostId) {
         let host = cluster.kernel.host("ensemble", [10, 0, 7, 1]);
-        let ground = cluster.kernel.ground(host);
-        let copy = beginning();
-        let mut book = Book {
-            clock: ground.clock,
+        let env = cluster.kernel.env(host);
+        let copy = initial_import();
+        let mut state = EnsembleState {
+            clock: env.clock,
             digests: BTreeMap::from([(0, copy.tree.digest())]),
             copy,
             log: Vec::new(),
             next_session: FIRST_SESSION,
             epoch: 1,
-            beginnings: BTreeSet::new(),
+            epoch_starts: BTreeSet::new(),
             leader: Some(below(SERVERS as u64) as usize),
             is_closed: false,
             wrong_digests: 0,
             counts: BTreeMap::new(),
         };
-        for _ in 0..KEPT {
-            book.begin_session(TIMEOUT);
+        for _ in 0..MIGRATED_SESSIONS {
+            state.begin_session(TIMEOUT);
         }
-        (0..BEGINNING).for_each(|_| book.change());
-        let ensemble = Self(Arc::new(Mutex::new(book)));
-        cluster.kernel.start(host, ensemble.clone().live());
+        (0..INITIAL_TRANSACTIONS).for_each(|_| state.change());
+        let ensemble = Self(Arc::new(Mutex::new(state)));
+        cluster.kernel.start(host, ensemble.clone().run());
         for number in 0..SERVERS {
-            let net = cluster.kernel.wires.of(server_ip(number).into());
-            cluster.kernel.run_on(host, lesson::port(ensemble.clone(), number, net.clone()));
-            cluster.kernel.run_on(host, lesson::clients_port(ensemble.clone(), number, net));
+            let net = cluster.kernel.network.of(server_ip(number).into());
+            cluster.kernel.run_on(
+                host,
+                learner_handler::serve_quorum_port(ensemble.clone(), number, net.clone()),
+            );
+            cluster
+                .kernel
+                .run_on(host, learner_handler::serve_client_port(ensemble.clone(), number, net));
         }
         (ensemble, host)
     }
 
-    /// Looks at it, or changes it.
-    pub fn with<T>(&self, look: impl FnOnce(&mut Book) -> T) -> T {
-        look(&mut self.0.lock().unwrap())
+    /// Reads or changes its state.
+    pub fn with<T>(&self, f: impl FnOnce(&mut EnsembleState) -> T) -> T {
+        f(&mut self.0.lock().unwrap())
     }
 
-    /// Takes note of what happened.
+    /// Counts an event.
     pub fn count(&self, what: &'static str) {
-        self.with(|book| *book.counts.entry(what).or_default() += 1);
+        self.with(|state| *state.counts.entry(what).or_default() += 1);
     }
 
     /// What happened, and how often.
     pub fn counts(&self) -> BTreeMap<&'static str, u64> {
-        self.with(|book| book.counts.clone())
+        self.with(|state| state.counts.clone())
     }
 
-    async fn live(self) {
+    async fn run(self) {
         loop {
             sleep(between(5, 150)).await;
             if below(400) == 0 {
-                self.with(|book| book.leader = None);
+                self.with(|state| state.leader = None);
                 sleep(between(100, 4000)).await;
-                let loses = below(3) == 0 && self.with(Book::lose);
-                self.with(Book::elect);
+                let loses = below(3) == 0 && self.with(EnsembleState::restore_backup);
+                self.with(EnsembleState::elect);
                 self.count("ensemble: elections");
                 if loses {
                     self.count("ensemble: transactions lost");
@@ -124,9 +128,9 @@ impl Ensemble {
                     sleep(between(0, 6000)).await;
                 }
             }
-            self.with(|book| {
-                if !book.is_closed {
-                    (0..1 + below(4)).for_each(|_| book.change());
+            self.with(|state| {
+                if !state.is_closed {
+                    (0..1 + below(4)).for_each(|_| state.change());
                 }
             });
         }
@@ -134,10 +138,10 @@ impl Ensemble {
 }
 
 /// What a server has before its first transaction.
-fn beginning() -> ZkImport {
-    let mut copy = ZkImport::beside();
-    copy.add_rows(&first_rows()).unwrap();
-    copy.copied(0);
+fn initial_import() -> ZkImport {
+    let mut copy = ZkImport::standalone();
+    copy.add_rows(&initial_chunk()).unwrap();
+    copy.record_copied(0);
     copy
 }
 
@@ -150,8 +154,8 @@ fn depth(path: &str) -> usize {
     if path == "/" { 0 } else { path.matches('/').count() }
 }
 
-/// One of a few.
-fn list() -> Vec<Acl> {
+/// One of a few ACLs.
+fn random_acl() -> Vec<Acl> {
     let reader = |name: u64| Acl {
         perms: PERM_READ,
         id: Id { scheme: "ip".to_owned(), id: format!("10.1.0.{name}") },
@@ -162,9 +166,9 @@ fn list() -> Vec<Acl> {
     }
 }
 
-impl Book {
+impl EnsembleState {
     /// Its tree.
-    pub fn tree(&self) -> &Tree {
+    pub fn tree(&self) -> &ZnodeTree {
         &self.copy.tree
     }
 
@@ -178,32 +182,33 @@ impl Book {
         self.leader.filter(|leader| *leader == number).map(|_| self.epoch)
     }
 
-    /// Whether its clients are kept away.
+    /// Whether its client ports are closed.
     pub fn is_closed(&self) -> bool {
         self.is_closed
     }
 
-    /// Keeps its clients away, or lets them in again. Most often all but those who go on elsewhere
-    /// have left before.
+    /// Closes or reopens its client ports. Usually all sessions but the migrated ones have ended
+    /// before.
     pub fn close(&mut self, is_closed: bool) {
         self.is_closed = is_closed;
         if is_closed && below(4) > 0 {
             let sessions = self.tree().sessions().map(|(id, _)| id);
-            let sessions: Vec<i64> = sessions.filter(|id| !is_kept(*id)).collect();
+            let sessions: Vec<i64> = sessions.filter(|id| !is_migrated(*id)).collect();
             sessions.into_iter().for_each(|id| self.end_session(id));
         }
     }
 
-    /// Its servers begin again on an older backup: the newest transactions are gone. Not while its
-    /// clients are kept away, for then nothing is written to it any more. Whether any are.
-    fn lose(&mut self) -> bool {
+    /// Restarts its servers from an older backup, which loses the newest transactions. Not while
+    /// its client ports are closed, since nothing is written to it then. Returns whether any were
+    /// lost.
+    fn restore_backup(&mut self) -> bool {
         if self.is_closed {
             return false;
         }
         self.log.truncate(self.log.len() - 1 - below(40) as usize);
         let last = self.log.last().map_or(0, |(zxid, _)| *zxid);
-        self.beginnings.retain(|zxid| *zxid <= last);
-        self.copy = beginning();
+        self.epoch_starts.retain(|zxid| *zxid <= last);
+        self.copy = initial_import();
         for (_, transaction) in &self.log {
             self.copy.add_transactions(&Some(&transaction[..]).to_bytes()).unwrap();
         }
@@ -213,18 +218,18 @@ impl Book {
     fn elect(&mut self) {
         self.epoch += 1;
         self.leader = Some(below(SERVERS as u64) as usize);
-        self.beginnings.insert(self.epoch << 32);
+        self.epoch_starts.insert(self.epoch << 32);
         self.digests.insert(self.epoch << 32, self.copy.tree.digest());
     }
 
-    /// Whether it has that transaction, or begun an epoch there, and has lost nothing up to it.
+    /// Whether it has that transaction, or began an epoch there, and has lost nothing up to it.
     pub fn has(&self, zxid: i64) -> bool {
         zxid == 0
-            || self.beginnings.contains(&zxid)
+            || self.epoch_starts.contains(&zxid)
             || self.log.binary_search_by_key(&zxid, |(each, _)| *each).is_ok()
     }
 
-    /// Whether it has nothing behind that transaction.
+    /// Whether it has no transaction after that one.
     pub fn ends_at(&self, zxid: i64) -> bool {
         self.has(zxid) && zxid >= self.last()
     }
@@ -240,8 +245,8 @@ impl Book {
         matches!(transaction.txn, Txn::CreateSession(_)).then_some(transaction.header.client_id)
     }
 
-    /// The transactions behind that one.
-    pub fn behind(&self, zxid: i64) -> Vec<(i64, Bytes)> {
+    /// The transactions after that one.
+    pub fn transactions_after(&self, zxid: i64) -> Vec<(i64, Bytes)> {
         let first = self.log.partition_point(|(each, _)| *each <= zxid);
         self.log[first..].to_vec()
     }
@@ -252,8 +257,8 @@ impl Book {
         let time = self.clock.now().0 as i64;
         let header = TxnHeader { client_id, cxid: 1, zxid, time, op: op.number() };
         let mut transaction = Transaction { header, txn, digest: None };
-        let lot = Some(transaction.to_bytes().as_slice()).to_bytes();
-        self.copy.add_transactions(&lot).unwrap();
+        let chunk = Some(transaction.to_bytes().as_slice()).to_bytes();
+        self.copy.add_transactions(&chunk).unwrap();
         let digest = self.copy.tree.digest();
         self.digests.insert(zxid, digest);
         let is_wrong = self.wrong_digests > 0;
@@ -263,7 +268,7 @@ impl Book {
         self.log.push((zxid, transaction.to_bytes().into()));
     }
 
-    /// One of the nodes that fit.
+    /// A random znode that satisfies `fits`.
     fn any(&self, fits: impl Fn(&str, &Znode) -> bool) -> Option<String> {
         let nodes = self.tree().walk("/");
         let fit: Vec<&str> = nodes
@@ -284,7 +289,7 @@ impl Book {
         self.commit(id, Op::CreateSession, Txn::CreateSession(timeout));
     }
 
-    /// What clients of it do.
+    /// Applies a random client operation.
     fn change(&mut self) {
         if below(1500) == 0 {
             self.wrong_digests = if below(3) == 0 { 1000 } else { below(50) };
@@ -293,12 +298,12 @@ impl Book {
         match below(20) {
             0..7 if !is_large => self.create(),
             0..9 => self.delete(),
-            9..11 => self.renew(),
+            9..11 => self.recreate(),
             11 => self.set_acl(),
             12 => self.begin_session(8000 + below(8000) as i32),
             13 => {
                 let id = self.any_session();
-                if !is_kept(id) {
+                if !is_migrated(id) {
                     self.end_session(id);
                 }
             }
@@ -311,8 +316,8 @@ impl Book {
     }
 
     fn create(&mut self) {
-        let parent =
-            self.any(|path, node| node.owner() == Owner::Persistent && depth(path) < DEPTH);
+        let parent = self
+            .any(|path, node| node.owner() == EphemeralOwner::Persistent && depth(path) < DEPTH);
         let Some(parent) = parent else { return };
         let path = path::join(&parent, &format!("d{}", below(NAMES)));
         let (kind, op) = match below(12) {
@@ -323,7 +328,7 @@ impl Book {
         };
         if self.tree().get(&path).is_none() {
             let parent_cversion = self.next_cversion(&parent);
-            let txn = made(&path, kind, parent_cversion);
+            let txn = create_txn(&path, kind, parent_cversion);
             self.commit(self.any_session(), op, txn);
         }
     }
@@ -338,13 +343,13 @@ impl Book {
         }
     }
 
-    /// A node goes with all below it, and comes again with a child: at once or one by one.
-    fn renew(&mut self) {
+    /// Deletes a subtree and recreates its root with a child: atomically or one by one.
+    fn recreate(&mut self) {
         let is_low = |path: &str, node: &Znode| {
             let mut below = self.tree().children(path);
             path != "/"
                 && depth(path) < DEPTH
-                && node.owner() == Owner::Persistent
+                && node.owner() == EphemeralOwner::Persistent
                 && below.all(|(_, _, child)| child.children() == 0)
         };
         let Some(top) = self.any(is_low) else { return };
@@ -355,8 +360,8 @@ impl Book {
         let mut steps: Vec<(Op, Txn<'_>)> =
             gone.iter().map(|path| (Op::Delete, Txn::Delete(path))).collect();
         let parent_cversion = self.next_cversion(above);
-        steps.push((Op::Create, made(&top, CreateKind::Persistent, parent_cversion)));
-        steps.push((Op::Create, made(&child, CreateKind::Persistent, 1)));
+        steps.push((Op::Create, create_txn(&top, CreateKind::Persistent, parent_cversion)));
+        steps.push((Op::Create, create_txn(&child, CreateKind::Persistent, 1)));
         let session = self.any_session();
         if below(2) == 0 {
             steps.into_iter().for_each(|(op, txn)| self.commit(session, op, txn));
@@ -386,7 +391,7 @@ impl Book {
     fn set_acl(&mut self) {
         let Some(path) = self.any(|_, _| true) else { return };
         let version = self.tree().get(&path).map_or(0, |node| node.persisted().aversion + 1);
-        let txn = SetAclTxn { path: &path, acl: list(), version };
+        let txn = SetAclTxn { path: &path, acl: random_acl(), version };
         self.commit(self.any_session(), Op::SetAcl, Txn::SetAcl(txn));
     }
 
@@ -398,16 +403,16 @@ impl Book {
     }
 }
 
-fn is_kept(session: i64) -> bool {
-    session < FIRST_SESSION + KEPT as i64
+fn is_migrated(session: i64) -> bool {
+    session < FIRST_SESSION + MIGRATED_SESSIONS as i64
 }
 
-/// The id of a session that goes on elsewhere.
-pub fn kept_session(client: u64) -> i64 {
-    FIRST_SESSION + (client % KEPT) as i64
+/// The ID of a session that continues on orch.
+pub fn migrated_session(client: u64) -> i64 {
+    FIRST_SESSION + (client % MIGRATED_SESSIONS) as i64
 }
 
-fn made(path: &str, kind: CreateKind, parent_cversion: i32) -> Txn<'_> {
-    let (data, acl) = (Some(path.as_bytes()), list());
+fn create_txn(path: &str, kind: CreateKind, parent_cversion: i32) -> Txn<'_> {
+    let (data, acl) = (Some(path.as_bytes()), random_acl());
     Txn::Create(CreateTxn { path, data, acl, kind, parent_cversion })
 }

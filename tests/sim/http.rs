@@ -13,19 +13,19 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
-use super::access::Access;
+use super::access::ClusterCredentials;
 
 /// A host's client of the API; clones share their connections.
 #[derive(Clone)]
 pub struct Client {
     net: SharedNet,
-    access: Option<Access>,
+    access: Option<ClusterCredentials>,
     idle: Arc<Mutex<BTreeMap<SocketAddr, Connection>>>,
 }
 
 impl Client {
     /// Without `access`, for a cluster without certificates.
-    pub fn new(net: SharedNet, access: Option<Access>) -> Self {
+    pub fn new(net: SharedNet, access: Option<ClusterCredentials>) -> Self {
         Self { net, access, idle: Arc::default() }
     }
 
@@ -37,7 +37,7 @@ impl Client {
         Ok(Box::new(timeout(limit, handshake).await??))
     }
 
-    /// The line of the head with its token, or with another secret.
+    /// The `Authorization` header line with its token, or with another secret.
     pub fn authorization(&self, secret: Option<&str>) -> String {
         let secret = secret.or(self.access.as_ref().map(|access| access.token.as_str()));
         let secret = secret.filter(|secret| !secret.is_empty());
@@ -53,20 +53,19 @@ impl Client {
 
 /// A server's answer.
 #[derive(Debug)]
-pub struct Answer {
-    /// As 200.
+pub struct HttpResponse {
+    /// For example 200.
     pub status: u16,
     /// The index in the header `ETag`, if there is one.
     pub etag: Option<u64>,
     /// The header `Orch-Index`, if there is one.
     pub index: Option<u64>,
-    /// What follows the head.
     pub body: Vec<u8>,
 }
 
 /// Why there is no answer.
 #[derive(Debug)]
-pub enum Failed {
+pub enum RequestError {
     /// There was no connection: nothing was done.
     NotSent,
     /// It may have been done.
@@ -77,8 +76,8 @@ fn invalid() -> io::Error {
     ErrorKind::InvalidData.into()
 }
 
-/// The answer, and whether its head says that it is whole.
-fn parse(bytes: &[u8]) -> io::Result<(Answer, bool)> {
+/// The response, and whether it is complete according to its headers.
+fn parse(bytes: &[u8]) -> io::Result<(HttpResponse, bool)> {
     let end = bytes.windows(4).position(|four| four == b"\r\n\r\n").ok_or_else(invalid)?;
     let head = std::str::from_utf8(&bytes[..end]).map_err(|_| invalid())?;
     let status = head.split(' ').nth(1).and_then(|word| word.parse().ok()).ok_or_else(invalid)?;
@@ -92,39 +91,39 @@ fn parse(bytes: &[u8]) -> io::Result<(Answer, bool)> {
     let body = bytes[end + 4..].to_vec();
     match length {
         Some(length) if (body.len() as u64) < length => Err(ErrorKind::UnexpectedEof.into()),
-        _ => Ok((Answer { status, etag, index, body }, length.is_some() || status == 204)),
+        _ => Ok((HttpResponse { status, etag, index, body }, length.is_some() || status == 204)),
     }
 }
 
-/// Asks `addr`, and waits for the whole answer, at most for `limit`.
-pub async fn ask(
+/// Sends a request to `addr`, and waits at most `limit` for the whole response.
+pub async fn send(
     client: &Client,
     addr: SocketAddr,
     request: (&str, &str),
     body: &[u8],
     limit: Duration,
-) -> Result<Answer, Failed> {
-    ask_under(None, client, addr, request, body, limit).await
+) -> Result<HttpResponse, RequestError> {
+    send_with_key(None, client, addr, request, body, limit).await
 }
 
-/// As [`ask`], under a key: however often it is asked, it is carried out once.
-pub async fn ask_under(
+/// Like [`send`], with an idempotency key: it is executed once, however often it is sent.
+pub async fn send_with_key(
     key: Option<&str>,
     client: &Client,
     addr: SocketAddr,
     request: (&str, &str),
     body: &[u8],
     limit: Duration,
-) -> Result<Answer, Failed> {
+) -> Result<HttpResponse, RequestError> {
     let key = key.map(|key| format!("idempotency-key: {key}\r\n")).unwrap_or_default();
     match exchange(None, &key, client, addr, request, body, limit).await? {
         // A server that has just joined, and has no leader to ask, does not know the token yet.
-        answer if answer.status == 401 => Err(Failed::NotSent),
+        answer if answer.status == 401 => Err(RequestError::NotSent),
         answer => Ok(answer),
     }
 }
 
-/// As [`ask`], with further lines of the head, and perhaps another secret than the client's.
+/// Like [`send`], with additional header lines, and optionally another secret than the client's.
 pub async fn exchange(
     secret: Option<&str>,
     headers: &str,
@@ -133,18 +132,20 @@ pub async fn exchange(
     (method, path): (&str, &str),
     body: &[u8],
     limit: Duration,
-) -> Result<Answer, Failed> {
+) -> Result<HttpResponse, RequestError> {
     let mut stream = match client.take_idle(addr) {
         Some(stream) => stream,
-        None => client.connect(addr, limit).await.map_err(|_| Failed::NotSent)?,
+        None => client.connect(addr, limit).await.map_err(|_| RequestError::NotSent)?,
     };
     let keeps = client.access.is_some();
     // In HTTP/1.0 a body has a length, or ends with its connection.
     let (version, connection) = if keeps { ("1.0", "keep-alive") } else { ("1.1", "close") };
     let (length, token) = (body.len(), client.authorization(secret));
+    let json =
+        if headers.contains("content-type") { "" } else { "content-type: application/json\r\n" };
     let mut message = format!(
         "{method} {path} HTTP/{version}\r\nhost: {addr}\r\nconnection: {connection}\r\n{headers}\
-         {token}content-type: application/json\r\ncontent-length: {length}\r\n\r\n"
+         {token}{json}content-length: {length}\r\n\r\n"
     )
     .into_bytes();
     message.extend_from_slice(body);
@@ -164,6 +165,6 @@ pub async fn exchange(
     };
     match timeout(limit, talk).await {
         Ok(Ok(answer)) => Ok(answer),
-        _ => Err(Failed::Unknown),
+        _ => Err(RequestError::Unknown),
     }
 }

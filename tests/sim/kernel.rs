@@ -1,4 +1,4 @@
-//! Hosts in one thread: each has a runtime of its own whose time stands still, and is given a few
+//! Hosts in one thread: each has its own runtime with paused time, which is advanced a few
 //! milliseconds at a time. So a host can be killed (its runtime is dropped), paused, or have a
 //! clock that drifts or jumps, and one seed decides everything.
 
@@ -9,15 +9,15 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use orch::clock::{self, Clock};
-use orch::ground::{Ground, Offload};
+use orch::env::{Env, Offload};
 use orch::model::time::Timestamp;
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::LocalSet;
 
-use super::watch;
-use super::wires::Wires;
+use super::network::SimNetwork;
+use super::watchdog;
 
-/// A runtime whose time stands still.
+/// A runtime with paused time.
 fn runtime() -> Runtime {
     let mut builder = Builder::new_current_thread();
     builder.enable_time().start_paused(true);
@@ -41,24 +41,24 @@ impl Process {
     }
 }
 
-/// What passes at a time.
+/// The step of virtual time.
 pub const TICK: Duration = Duration::from_millis(1);
-/// What servers are given at a time in a storm, in nanoseconds.
-const FINE: i64 = 2_000_000;
-/// What they are given at a time in the calm.
-const EVEN: i64 = 4_000_000;
-/// What all others are given at a time: there are many, and the faults are the servers'.
-const COARSE: i64 = 8_000_000;
+/// The time slice of servers during the storm, in nanoseconds.
+const STORM_SLICE_NS: i64 = 2_000_000;
+/// Their time slice after the storm.
+const CALM_SLICE_NS: i64 = 4_000_000;
+/// The time slice of all other hosts: there are many, and the faults target the servers.
+const DEFAULT_SLICE_NS: i64 = 8_000_000;
 /// Where virtual time begins in the calendar, in milliseconds.
 pub const EPOCH: u64 = 1_700_000_000_000;
 
 thread_local! {
-    static SCENE: RefCell<Scene> = RefCell::default();
+    static CONTEXT: RefCell<SimContext> = RefCell::default();
 }
 
-/// Who runs just now, for the trace.
+/// The current host and time, for the trace.
 #[derive(Debug, Clone, Default)]
-pub struct Scene {
+pub struct SimContext {
     /// Since the beginning.
     pub now: Duration,
     /// The host whose turn it is; empty: none.
@@ -67,32 +67,32 @@ pub struct Scene {
     pub panicked: Option<String>,
 }
 
-/// Looks at, or changes, what this thread is at.
-pub fn scene<T>(look: impl FnOnce(&mut Scene) -> T) -> T {
-    SCENE.with_borrow_mut(look)
+/// Reads or changes this thread's context.
+pub fn with_context<T>(f: impl FnOnce(&mut SimContext) -> T) -> T {
+    CONTEXT.with_borrow_mut(f)
 }
 
-/// A host's place among the others.
+/// The index of a host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct HostId(usize);
 
-/// Time of day as a host's clock tells it.
+/// A host's wall clock.
 #[derive(Debug, Default)]
 pub struct HostClock {
-    /// Milliseconds that the host has lived through.
-    lived: AtomicU64,
-    /// Milliseconds by which it is wrong.
-    wrong: AtomicI64,
+    /// Milliseconds that have passed on the host.
+    elapsed_ms: AtomicU64,
+    /// Its offset from the true time, in milliseconds.
+    skew_ms: AtomicI64,
 }
 
 impl Clock for HostClock {
     fn now(&self) -> Timestamp {
-        let right = EPOCH + self.lived.load(Ordering::Relaxed);
-        Timestamp(right.saturating_add_signed(self.wrong.load(Ordering::Relaxed)))
+        let right = EPOCH + self.elapsed_ms.load(Ordering::Relaxed);
+        Timestamp(right.saturating_add_signed(self.skew_ms.load(Ordering::Relaxed)))
     }
 
     fn uptime(&self) -> Duration {
-        Duration::from_millis(self.lived.load(Ordering::Relaxed))
+        Duration::from_millis(self.elapsed_ms.load(Ordering::Relaxed))
     }
 
     fn random(&self) -> u64 {
@@ -114,13 +114,12 @@ struct Host {
     step: i64,
 }
 
-/// All hosts and what is between them.
+/// All hosts and their network.
 #[derive(Default)]
 pub struct Kernel {
     /// Since the beginning.
     pub now: Duration,
-    /// The network.
-    pub wires: Wires,
+    pub network: SimNetwork,
     hosts: Vec<Host>,
 }
 
@@ -136,27 +135,25 @@ impl Kernel {
             is_paused: false,
             drift: 0,
             owed: 0,
-            step: COARSE,
+            step: DEFAULT_SLICE_NS,
         });
         HostId(self.hosts.len() - 1)
     }
 
-    /// Gives a host its time in smaller steps: what is between two steps is not told apart.
-    pub fn finely(&mut self, id: HostId) {
-        self.hosts[id.0].step = FINE;
+    /// Gives a host smaller time slices: events within one slice are not ordered in time.
+    pub fn use_storm_slices(&mut self, id: HostId) {
+        self.hosts[id.0].step = STORM_SLICE_NS;
     }
 
-    /// Gives those hosts their time in larger steps again, which are sooner gone through.
-    pub fn evenly(&mut self) {
-        self.hosts.iter_mut().for_each(|host| host.step = host.step.max(EVEN));
+    /// Gives those hosts larger time slices again, which simulate faster.
+    pub fn use_calm_slices(&mut self) {
+        self.hosts.iter_mut().for_each(|host| host.step = host.step.max(CALM_SLICE_NS));
     }
 
-    /// Its name.
     pub fn name(&self, id: HostId) -> &str {
         &self.hosts[id.0].name
     }
 
-    /// Its address.
     pub fn ip(&self, id: HostId) -> IpAddr {
         self.hosts[id.0].ip
     }
@@ -166,19 +163,19 @@ impl Kernel {
         self.hosts[id.0].process.is_some()
     }
 
-    /// What a process on it stands on.
-    pub fn ground(&self, id: HostId) -> Ground {
+    /// The environment of a process on it.
+    pub fn env(&self, id: HostId) -> Env {
         let host = &self.hosts[id.0];
-        let net = self.wires.of(host.ip);
+        let net = self.network.of(host.ip);
         let clock = host.clock.clone();
-        Ground { clock, members: net.clone(), net, offload: Offload::Inline }
+        Env { clock, members: net.clone(), net, offload: Offload::Inline }
     }
 
     /// Starts a process on a host that is down.
     pub fn start(&mut self, id: HostId, main: impl Future<Output = ()> + 'static) {
         let host = &mut self.hosts[id.0];
         assert!(host.process.is_none(), "{} runs already", host.name);
-        self.wires.darken(host.ip, false);
+        self.network.set_powered_off(host.ip, false);
         let process = Process { main: LocalSet::new(), runtime: runtime() };
         process.main.spawn_local(main);
         (host.owed, host.is_paused, host.paused) = (0, false, Duration::ZERO);
@@ -192,22 +189,22 @@ impl Kernel {
         }
     }
 
-    /// Ends a host's process: `kill -9`, after which its connections are closed, or the power
-    /// goes, after which it says nothing.
+    /// Ends a host's process: by `kill -9`, which closes its connections, or by a power failure,
+    /// after which it sends nothing.
     pub fn end(&mut self, id: HostId, power: bool) {
         let host = &mut self.hosts[id.0];
         if power {
-            self.wires.darken(host.ip, true);
+            self.network.set_powered_off(host.ip, true);
         }
-        scene(|scene| scene.host.clone_from(&host.name));
+        with_context(|scene| scene.host.clone_from(&host.name));
         if let Some(Process { main, runtime }) = host.process.take() {
             let _inside = runtime.enter();
             drop(main);
         }
-        scene(|scene| scene.host.clear());
+        with_context(|scene| scene.host.clear());
     }
 
-    /// Stops giving a host time, or goes on: then all the time that has passed passes at once.
+    /// Pauses or resumes a host. On resuming, its clock catches up at once.
     pub fn pause(&mut self, id: HostId, is_paused: bool) {
         let host = &mut self.hosts[id.0];
         host.is_paused = is_paused;
@@ -216,10 +213,10 @@ impl Kernel {
         }
         let missed = std::mem::take(&mut host.paused);
         if let Some(process) = &host.process {
-            host.clock.lived.fetch_add(missed.as_millis() as u64, Ordering::Relaxed);
-            scene(|scene| scene.host.clone_from(&host.name));
+            host.clock.elapsed_ms.fetch_add(missed.as_millis() as u64, Ordering::Relaxed);
+            with_context(|scene| scene.host.clone_from(&host.name));
             process.run_until(async { tokio::time::advance(missed).await });
-            scene(|scene| scene.host.clear());
+            with_context(|scene| scene.host.clear());
         }
     }
 
@@ -233,17 +230,17 @@ impl Kernel {
         self.hosts[id.0].drift = millionths;
     }
 
-    /// Makes a host's time of day wrong by so many milliseconds.
-    pub fn set_wrong(&mut self, id: HostId, millis: i64) {
-        self.hosts[id.0].clock.wrong.store(millis, Ordering::Relaxed);
+    /// Offsets a host's wall clock by so many milliseconds.
+    pub fn set_skew(&mut self, id: HostId, millis: i64) {
+        self.hosts[id.0].clock.skew_ms.store(millis, Ordering::Relaxed);
     }
 
-    /// Gives everything one tick.
+    /// Advances all hosts by one tick.
     pub fn tick(&mut self) {
         self.now += TICK;
-        scene(|scene| scene.now = self.now);
-        watch::goes_on(self.now);
-        self.wires.deliver(self.now);
+        with_context(|scene| scene.now = self.now);
+        watchdog::record_progress(self.now);
+        self.network.deliver(self.now);
         let count = self.hosts.len();
         // Nobody is always first.
         let first = clock::random() as usize % count.max(1);
@@ -251,7 +248,7 @@ impl Kernel {
             let host = &mut self.hosts[(first + turn) % count];
             let Some(process) = &host.process else {
                 // A host's time of day goes on without it.
-                host.clock.lived.fetch_add(TICK.as_millis() as u64, Ordering::Relaxed);
+                host.clock.elapsed_ms.fetch_add(TICK.as_millis() as u64, Ordering::Relaxed);
                 continue;
             };
             if host.is_paused {
@@ -265,13 +262,13 @@ impl Kernel {
             }
             let millis = host.owed / 1_000_000;
             host.owed -= millis * 1_000_000;
-            host.clock.lived.fetch_add(millis as u64, Ordering::Relaxed);
-            scene(|scene| scene.host.clone_from(&host.name));
+            host.clock.elapsed_ms.fetch_add(millis as u64, Ordering::Relaxed);
+            with_context(|scene| scene.host.clone_from(&host.name));
             let length = Duration::from_millis(millis as u64);
             process.run_until(async { tokio::time::sleep(length).await });
         }
-        scene(|scene| scene.host.clear());
-        if let Some(panicked) = scene(|scene| scene.panicked.take()) {
+        with_context(|scene| scene.host.clear());
+        if let Some(panicked) = with_context(|scene| scene.panicked.take()) {
             panic!("a task panicked: {panicked}");
         }
     }

@@ -1,5 +1,5 @@
-//! A machine on which an agent's tasks run, as an engine keeps them: they go on without the agent,
-//! start after a while, become well, end when they are told to, and some fail.
+//! A simulated machine with a container engine: tasks outlive the agent, start after a delay,
+//! become healthy, stop on request, and sometimes fail.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -7,10 +7,10 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use orch::agent::runtime::{
-    Answer, Condition, ExecInput, ExecOrder, ExecOutput, Exit, Found, Line, LogQuery, Notice,
-    Runtime, RuntimeError,
+    ExecInput, ExecOutput, ExecSpec, ListedTask, LogQuery, OutputLine, Runtime, RuntimeError,
+    RuntimeFuture, RuntimeNotice, TaskCondition, TaskExit,
 };
-use orch::agent::{Owner, Sample, TaskKey, TaskOrder};
+use orch::agent::{LaunchSpec, TaskKey, TaskOwner, UsageSample};
 use orch::clock::{self, SharedClock};
 use orch::model::image::{Image, ImageRef};
 use orch::model::job::TaskSpec;
@@ -20,60 +20,60 @@ use orch::rpc::v1::{FileInfo, FoundContainer};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
-use super::kernel::scene;
+use super::kernel::with_context;
 
-/// A command with this word fails before it is well.
+/// A command with this word fails before it is healthy.
 pub const FAILS: &str = "fail";
-/// A command with this word and a number ends well after so many milliseconds.
+/// A command with this word and a number succeeds after so many milliseconds.
 pub const WORKS: &str = "work";
 /// A task reports this environment variable as its output.
 pub const OWNER: &str = "owner";
-/// Between two looks for what has changed.
-const LOOK: Duration = Duration::from_millis(20);
+/// Interval of checks for changed tasks.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 fn up_to(millis: u64) -> Duration {
     Duration::from_millis(clock::random() % millis)
 }
 
-/// What runs on a machine, whether an agent looks after it or not. Clones are the same.
+/// The tasks of a machine, with or without an agent. Clones share them.
 #[derive(Debug, Clone, Default)]
-pub struct Machine(Arc<Mutex<Tasks>>);
+pub struct SimMachine(Arc<Mutex<MachineState>>);
 
 #[derive(Debug, Default)]
-struct Tasks {
-    known: BTreeMap<TaskKey, Task>,
+struct MachineState {
+    known: BTreeMap<TaskKey, SimTask>,
     handles: u64,
     /// Ports that something else on the machine has for a while.
     held: BTreeMap<u16, Duration>,
-    /// Nothing fails by chance any more.
+    /// No more random failures.
     is_calm: bool,
     failed: u64,
 }
 
-/// Something that was started.
+/// A task that was started.
 #[derive(Debug, Clone)]
-pub struct Task {
-    /// Whose replica it is.
+pub struct SimTask {
+    /// The job of its replica.
     pub job: JobId,
-    /// Which one.
+    /// The replica number.
     pub index: u32,
     /// The ID of a container's image.
     pub image: Option<String>,
     runtime: &'static str,
-    owner: Owner,
+    owner: TaskOwner,
     handle: String,
-    /// As the host's clock told it.
+    /// By the host's clock.
     started_at: Timestamp,
-    well_at: Duration,
+    healthy_at: Duration,
     fails_at: Option<Duration>,
-    /// Its work is done then.
+    /// When its work is done.
     done_at: Option<Duration>,
-    /// Told to end: when it will have.
+    /// When it exits, once it was asked to stop.
     ends_at: Option<Duration>,
     outputs: BTreeMap<String, String>,
 }
 
-impl Task {
+impl SimTask {
     fn exit(&self, now: Duration) -> Option<i32> {
         let ends = [(self.ends_at, 143), (self.fails_at, 1), (self.done_at, 0)];
         let due =
@@ -82,44 +82,45 @@ impl Task {
     }
 }
 
-impl Machine {
-    fn lock(&self) -> MutexGuard<'_, Tasks> {
+impl SimMachine {
+    fn lock(&self) -> MutexGuard<'_, MachineState> {
         self.0.lock().unwrap()
     }
 
-    /// What an agent on it is given.
+    /// The runtimes for an agent on it.
     pub fn runtimes(&self, clock: &SharedClock) -> Vec<Arc<dyn Runtime>> {
-        let engine =
-            |word| Arc::new(Engine { word, machine: self.clone(), clock: clock.clone() }) as _;
+        let engine = |word| {
+            Arc::new(SimEngine { name: word, machine: self.clone(), clock: clock.clone() }) as _
+        };
         vec![engine("process"), engine("docker")]
     }
 
-    /// From here on nothing fails by chance.
-    pub fn calm_down(&self) {
+    /// Ends the random failures.
+    pub fn stop_faults(&self) {
         let mut tasks = self.lock();
         tasks.is_calm = true;
         tasks.held.clear();
-        let now = scene(|scene| scene.now);
+        let now = with_context(|scene| scene.now);
         for task in tasks.known.values_mut() {
-            task.fails_at = task.fails_at.filter(|at| *at <= now.max(task.well_at));
+            task.fails_at = task.fails_at.filter(|at| *at <= now.max(task.healthy_at));
         }
     }
 
-    /// The power was gone: nothing runs any more; if its disk is gone too, nothing is left.
-    pub fn lose(&self, disk: bool) {
+    /// A power failure: all tasks end; if the disk is lost too, no record of them is left.
+    pub fn lose_power(&self, disk: bool) {
         let mut tasks = self.lock();
         if disk {
             tasks.known.clear();
         }
-        let now = scene(|scene| scene.now);
+        let now = with_context(|scene| scene.now);
         for task in tasks.known.values_mut() {
             task.ends_at = Some(task.ends_at.map_or(now, |at| at.min(now)));
         }
     }
 
     /// All that runs now.
-    pub fn running(&self) -> Vec<(TaskKey, Task)> {
-        let now = scene(|scene| scene.now);
+    pub fn running(&self) -> Vec<(TaskKey, SimTask)> {
+        let now = with_context(|scene| scene.now);
         let tasks = self.lock();
         let runs = tasks.known.iter().filter(|(_, task)| task.exit(now).is_none());
         runs.map(|(key, task)| (key.clone(), task.clone())).collect()
@@ -131,10 +132,10 @@ impl Machine {
     }
 }
 
-impl Tasks {
-    /// A port of the task's that another one would do for, and that something else has.
-    fn held(&mut self, order: &TaskOrder) -> Option<u16> {
-        let now = scene(|scene| scene.now);
+impl MachineState {
+    /// A port of the task that could be reassigned, and that something else holds.
+    fn held(&mut self, order: &LaunchSpec) -> Option<u16> {
+        let now = with_context(|scene| scene.now);
         let chosen = || order.ports.iter().filter(|port| port.chosen).map(|port| port.host);
         if !self.is_calm && clock::random().is_multiple_of(20) {
             self.held.extend(chosen().map(|port| (port, now + up_to(60_000))));
@@ -142,8 +143,8 @@ impl Tasks {
         chosen().find(|port| self.held.get(port).is_some_and(|until| *until > now))
     }
 
-    fn begin(&mut self, order: &TaskOrder, started_at: Timestamp) -> String {
-        let now = scene(|scene| scene.now);
+    fn begin(&mut self, order: &LaunchSpec, started_at: Timestamp) -> String {
+        let now = with_context(|scene| scene.now);
         self.handles += 1;
         let handle = format!("m{}", self.handles);
         let well_at = now + Duration::from_millis(1) + up_to(1500);
@@ -160,15 +161,15 @@ impl Tasks {
         let work = order.spec.command.iter().skip_while(|word| *word != WORKS).nth(1);
         let work = work.and_then(|millis| millis.parse().ok()).map(Duration::from_millis);
         let output = order.spec.environment.get(OWNER);
-        let task = Task {
+        let task = SimTask {
             job: order.job.clone(),
             index: order.index,
             image: order.image_id.clone(),
-            runtime: order.spec.runtime.word(),
+            runtime: order.spec.runtime.as_str(),
             owner: order.owner.clone(),
             handle: handle.clone(),
             started_at,
-            well_at,
+            healthy_at: well_at,
             fails_at,
             done_at: work.map(|length| now + length),
             ends_at: None,
@@ -178,7 +179,7 @@ impl Tasks {
         handle
     }
 
-    fn get(&mut self, key: &TaskKey, handle: &str) -> Result<&mut Task, RuntimeError> {
+    fn get(&mut self, key: &TaskKey, handle: &str) -> Result<&mut SimTask, RuntimeError> {
         let task = self.known.get_mut(key).filter(|task| task.handle == handle);
         task.ok_or_else(|| RuntimeError::NotFound(format!("there is no {handle}")))
     }
@@ -186,38 +187,38 @@ impl Tasks {
 
 /// The engine of a machine.
 #[derive(Debug)]
-struct Engine {
-    word: &'static str,
-    machine: Machine,
+struct SimEngine {
+    name: &'static str,
+    machine: SimMachine,
     clock: SharedClock,
 }
 
-impl Engine {
+impl SimEngine {
     fn exit(&self, key: &TaskKey, handle: &str) -> Result<Option<i32>, RuntimeError> {
-        let now = scene(|scene| scene.now);
+        let now = with_context(|scene| scene.now);
         Ok(self.machine.lock().get(key, handle)?.exit(now))
     }
 }
 
-fn refused<'a, T: Send + 'a>() -> Answer<'a, T> {
+fn refused<'a, T: Send + 'a>() -> RuntimeFuture<'a, T> {
     Box::pin(async { Err(RuntimeError::Refused("nobody asks for that here".to_owned())) })
 }
 
-impl Runtime for Engine {
-    fn word(&self) -> &'static str {
-        self.word
+impl Runtime for SimEngine {
+    fn name(&self) -> &'static str {
+        self.name
     }
 
-    fn list<'a>(&'a self, owner: &'a Owner) -> Answer<'a, Vec<Found>> {
+    fn list<'a>(&'a self, owner: &'a TaskOwner) -> RuntimeFuture<'a, Vec<ListedTask>> {
         Box::pin(async move {
             sleep(up_to(30)).await;
-            let now = scene(|scene| scene.now);
+            let now = with_context(|scene| scene.now);
             let tasks = self.machine.lock();
             let own = tasks
                 .known
                 .iter()
-                .filter(|(_, task)| task.owner == *owner && task.runtime == self.word);
-            let found = own.map(|(key, task)| Found {
+                .filter(|(_, task)| task.owner == *owner && task.runtime == self.name);
+            let found = own.map(|(key, task)| ListedTask {
                 key: key.clone(),
                 handle: task.handle.clone(),
                 running: task.exit(now).is_none(),
@@ -228,39 +229,40 @@ impl Runtime for Engine {
 
     fn watch<'a>(
         &'a self,
-        owner: &'a Owner,
+        owner: &'a TaskOwner,
         _since: Timestamp,
-        sink: mpsc::Sender<Notice>,
-    ) -> Answer<'a, ()> {
+        sink: mpsc::Sender<RuntimeNotice>,
+    ) -> RuntimeFuture<'a, ()> {
         Box::pin(async move {
-            let mut told = BTreeSet::new();
+            let mut notified = BTreeSet::new();
             loop {
-                let now = scene(|scene| scene.now);
+                let now = with_context(|scene| scene.now);
                 let ended: Vec<(TaskKey, String)> = {
                     let tasks = self.machine.lock();
                     let own = tasks
                         .known
                         .iter()
-                        .filter(|(_, task)| task.owner == *owner && task.runtime == self.word);
+                        .filter(|(_, task)| task.owner == *owner && task.runtime == self.name);
                     let ended = own.filter(|(_, task)| task.exit(now).is_some());
                     ended.map(|(key, task)| (key.clone(), task.handle.clone())).collect()
                 };
                 for (key, handle) in ended {
-                    if told.insert(handle) && sink.send(Notice::Task(key)).await.is_err() {
+                    if notified.insert(handle) && sink.send(RuntimeNotice::Task(key)).await.is_err()
+                    {
                         return Ok(());
                     }
                 }
-                sleep(LOOK).await;
+                sleep(POLL_INTERVAL).await;
             }
         })
     }
 
-    fn find<'a>(&'a self, _mesos_tasks: &'a [String]) -> Answer<'a, Vec<FoundContainer>> {
+    fn find<'a>(&'a self, _mesos_tasks: &'a [String]) -> RuntimeFuture<'a, Vec<FoundContainer>> {
         Box::pin(async { Ok(Vec::new()) })
     }
 
     /// A name stands for another image each time.
-    fn image<'a>(&'a self, name: &'a str, reference: &'a str) -> Answer<'a, Option<Image>> {
+    fn image<'a>(&'a self, name: &'a str, reference: &'a str) -> RuntimeFuture<'a, Option<Image>> {
         Box::pin(async move {
             sleep(up_to(50)).await;
             let id = if reference == name {
@@ -273,22 +275,27 @@ impl Runtime for Engine {
         })
     }
 
-    fn pull<'a>(&'a self, _: &'a TaskSpec, _: &'a str) -> Answer<'a, ()> {
+    fn pull<'a>(&'a self, _: &'a TaskSpec, _: &'a str) -> RuntimeFuture<'a, ()> {
         Box::pin(async {
             sleep(up_to(500)).await;
-            match up_to(10) < Duration::from_millis(1) {
-                true => Err(RuntimeError::Failed("the registry does not answer".to_owned())),
-                false => Ok(()),
+            if up_to(10) < Duration::from_millis(1) {
+                Err(RuntimeError::Failed("the registry does not answer".to_owned()))
+            } else {
+                Ok(())
             }
         })
     }
 
     /// An agent that is killed meanwhile leaves nothing, or something it does not know of.
-    fn start<'a>(&'a self, order: &'a TaskOrder, _reuse: Option<&'a str>) -> Answer<'a, String> {
+    fn start<'a>(
+        &'a self,
+        order: &'a LaunchSpec,
+        _reuse: Option<&'a str>,
+    ) -> RuntimeFuture<'a, String> {
         Box::pin(async move {
             sleep(Duration::from_millis(20) + up_to(1500)).await;
             if let Some(port) = self.machine.lock().held(order) {
-                return Err(RuntimeError::PortHeld(port));
+                return Err(RuntimeError::PortInUse(port));
             }
             let started_at = self.clock.now();
             let handle = self.machine.lock().begin(order, started_at);
@@ -297,9 +304,14 @@ impl Runtime for Engine {
         })
     }
 
-    fn stop<'a>(&'a self, key: &'a TaskKey, handle: &'a str, grace: Duration) -> Answer<'a, ()> {
+    fn stop<'a>(
+        &'a self,
+        key: &'a TaskKey,
+        handle: &'a str,
+        grace: Duration,
+    ) -> RuntimeFuture<'a, ()> {
         Box::pin(async move {
-            let now = scene(|scene| scene.now);
+            let now = with_context(|scene| scene.now);
             {
                 let mut tasks = self.machine.lock();
                 let task = tasks.get(key, handle)?;
@@ -316,7 +328,7 @@ impl Runtime for Engine {
         })
     }
 
-    fn remove<'a>(&'a self, key: &'a TaskKey, handle: &'a str) -> Answer<'a, ()> {
+    fn remove<'a>(&'a self, key: &'a TaskKey, handle: &'a str) -> RuntimeFuture<'a, ()> {
         Box::pin(async move {
             sleep(up_to(20)).await;
             let mut tasks = self.machine.lock();
@@ -327,18 +339,22 @@ impl Runtime for Engine {
         })
     }
 
-    fn inspect<'a>(&'a self, key: &'a TaskKey, handle: &'a str) -> Answer<'a, Condition> {
+    fn inspect<'a>(
+        &'a self,
+        key: &'a TaskKey,
+        handle: &'a str,
+    ) -> RuntimeFuture<'a, TaskCondition> {
         Box::pin(async move {
             sleep(up_to(10)).await;
-            let now = scene(|scene| scene.now);
+            let now = with_context(|scene| scene.now);
             let mut tasks = self.machine.lock();
-            let Ok(task) = tasks.get(key, handle) else { return Ok(Condition::Absent) };
+            let Ok(task) = tasks.get(key, handle) else { return Ok(TaskCondition::Absent) };
             Ok(match task.exit(now) {
-                None => Condition::Running { started_at: Some(task.started_at) },
-                Some(code) => Condition::Ended(Exit {
+                None => TaskCondition::Running { started_at: Some(task.started_at) },
+                Some(code) => TaskCondition::Ended(TaskExit {
                     code,
                     outputs: task.outputs.clone(),
-                    ..Exit::default()
+                    ..TaskExit::default()
                 }),
             })
         })
@@ -349,43 +365,43 @@ impl Runtime for Engine {
         _key: &'a TaskKey,
         _handle: &'a str,
         _query: LogQuery,
-        _sink: mpsc::Sender<Line>,
-    ) -> Answer<'a, ()> {
+        _sink: mpsc::Sender<OutputLine>,
+    ) -> RuntimeFuture<'a, ()> {
         refused()
     }
 
-    fn working_dir<'a>(&'a self, _key: &'a TaskKey, _handle: &'a str) -> Answer<'a, String> {
+    fn working_dir<'a>(&'a self, _key: &'a TaskKey, _handle: &'a str) -> RuntimeFuture<'a, String> {
         refused()
     }
 
-    /// Every command says whether the task is well.
+    /// Every command reports whether the task is healthy.
     fn exec<'a>(
         &'a self,
         key: &'a TaskKey,
         handle: &'a str,
-        _order: ExecOrder,
+        _order: ExecSpec,
         _input: mpsc::Receiver<ExecInput>,
         output: mpsc::Sender<ExecOutput>,
-    ) -> Answer<'a, i32> {
+    ) -> RuntimeFuture<'a, i32> {
         Box::pin(async move {
             sleep(up_to(10)).await;
             drop(output);
-            let now = scene(|scene| scene.now);
+            let now = with_context(|scene| scene.now);
             let mut tasks = self.machine.lock();
             let task = tasks.get(key, handle)?;
             match task.exit(now) {
-                None => Ok(i32::from(now < task.well_at)),
+                None => Ok(i32::from(now < task.healthy_at)),
                 Some(_) => Err(RuntimeError::NotFound(format!("{handle} does not run"))),
             }
         })
     }
 
-    fn look_at<'a>(
+    fn stat<'a>(
         &'a self,
         _key: &'a TaskKey,
         _handle: &'a str,
         _path: &'a str,
-    ) -> Answer<'a, FileInfo> {
+    ) -> RuntimeFuture<'a, FileInfo> {
         refused()
     }
 
@@ -395,7 +411,7 @@ impl Runtime for Engine {
         _handle: &'a str,
         _path: &'a str,
         _output: mpsc::Sender<ExecOutput>,
-    ) -> Answer<'a, ()> {
+    ) -> RuntimeFuture<'a, ()> {
         refused()
     }
 
@@ -405,19 +421,26 @@ impl Runtime for Engine {
         _handle: &'a str,
         _path: &'a str,
         _input: mpsc::Receiver<ExecInput>,
-    ) -> Answer<'a, ()> {
+    ) -> RuntimeFuture<'a, ()> {
         refused()
     }
 
-    fn inside<'a>(&'a self, _key: &'a TaskKey, _handle: &'a str) -> Answer<'a, Option<IpAddr>> {
+    fn container_address<'a>(
+        &'a self,
+        _key: &'a TaskKey,
+        _handle: &'a str,
+    ) -> RuntimeFuture<'a, Option<IpAddr>> {
         Box::pin(async { Ok(None) })
     }
 
-    fn usage<'a>(&'a self, _tasks: &'a [(TaskKey, String)]) -> Answer<'a, Vec<(TaskKey, Sample)>> {
+    fn usage<'a>(
+        &'a self,
+        _tasks: &'a [(TaskKey, String)],
+    ) -> RuntimeFuture<'a, Vec<(TaskKey, UsageSample)>> {
         Box::pin(async { Ok(Vec::new()) })
     }
 
-    fn disk_used<'a>(&'a self, _owner: &'a Owner) -> Answer<'a, BTreeMap<TaskKey, u64>> {
+    fn disk_used<'a>(&'a self, _owner: &'a TaskOwner) -> RuntimeFuture<'a, BTreeMap<TaskKey, u64>> {
         Box::pin(async { Ok(BTreeMap::new()) })
     }
 }

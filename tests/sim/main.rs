@@ -1,6 +1,7 @@
-//! The whole cluster in one thread, from one seed: servers as they are, with simulated clocks,
-//! disks and network. First a storm, in which every invariant is checked at every step; then
-//! calm, in which the cluster must elect, serve, and still have all that it ever acknowledged.
+//! The whole cluster in one thread, from one seed: real servers with simulated clocks, disks and
+//! network. First a storm of faults, in which every invariant is checked at every step; then a calm
+//! phase, in which the cluster must elect a leader, serve, and still have all that it ever
+//! acknowledged.
 //!
 //! `scripts/simulate` builds and runs it.
 #![allow(clippy::unwrap_used, reason = "a simulation that cannot go on must fail where it stands")]
@@ -10,30 +11,32 @@
 mod access;
 mod administrator;
 mod agents;
-mod chance;
+mod random;
 mod cluster;
 mod disk;
 mod ensemble;
 mod http;
 mod invariants;
 mod kernel;
-mod lesson;
-mod listeners;
+mod learner_handler;
+mod subscribers;
 mod machine;
+mod marathon;
 mod migration;
 mod nemesis;
 mod operator;
 mod registers;
 mod releases;
-mod rollouts;
+mod restores;
+mod convergence;
 mod run;
 mod sessions;
 mod tenants;
 mod trace;
 mod upgrade;
 mod user;
-mod watch;
-mod wires;
+mod watchdog;
+mod network;
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -46,7 +49,7 @@ use std::time::{Duration, Instant};
 use clap::Parser;
 
 use self::invariants::formats;
-use self::run::{Failure, Outcome, Plan};
+use self::run::{RunOptions, SeedFailure, SeedOutcome};
 
 /// As in the program itself.
 #[global_allocator]
@@ -91,39 +94,43 @@ fn main() -> ExitCode {
     let options = Options::parse();
     orch::fault::arm();
     if std::env::var_os(formats::NEW_COMMAND).is_none() {
-        say("start it by scripts/simulate, which says what counts as new in the next release");
+        print_line(
+            "start it by scripts/simulate, which says what counts as new in the next release",
+        );
         return ExitCode::FAILURE;
     }
     run::catch_panics();
     let (json, storm) = (options.json, options.storm);
-    std::thread::spawn(move || end_if_stuck(json, storm));
+    std::thread::spawn(move || exit_if_stuck(json, storm));
     match options.seed {
-        Some(seed) => one(seed, &options),
-        None => many(&options),
+        Some(seed) => run_one(seed, &options),
+        None => run_many(&options),
     }
 }
 
-/// A thread can't be ended from outside: with a seed that is stuck goes the whole process.
+/// A thread can't be killed from outside, so a stuck seed ends the whole process.
 #[allow(clippy::disallowed_methods, reason = "what never rests keeps main from returning")]
-fn end_if_stuck(json: bool, storm: u64) {
-    watch::look_after(|failure| match json {
-        true => say(&serde_json::to_string(&Err::<Outcome, _>(failure)).unwrap()),
-        false => report(failure, storm),
+fn exit_if_stuck(json: bool, storm: u64) {
+    watchdog::monitor(|failure| {
+        if json {
+            print_line(&serde_json::to_string(&Err::<SeedOutcome, _>(failure)).unwrap())
+        } else {
+            report(failure, storm)
+        }
     });
     std::process::exit(1);
 }
 
-fn plan(options: &Options) -> Plan {
+fn plan(options: &Options) -> RunOptions {
     let storm = Duration::from_secs(options.storm);
-    Plan { storm, aloud: options.aloud, with_raft: options.with_raft }
+    RunOptions { storm, live_trace: options.aloud, with_raft: options.with_raft }
 }
 
-/// A seed that is looked at: once here, and once more in a process of its own, since both runs must
-/// be the same.
-fn one(seed: u64, options: &Options) -> ExitCode {
+/// Runs one seed twice, here and in a separate process: both runs must be the same.
+fn run_one(seed: u64, options: &Options) -> ExitCode {
     let ran = run::seed(seed, &plan(options));
     if options.json {
-        say(&serde_json::to_string(&ran).unwrap());
+        print_line(&serde_json::to_string(&ran).unwrap());
         return ExitCode::SUCCESS;
     }
     let outcome = match ran {
@@ -133,19 +140,19 @@ fn one(seed: u64, options: &Options) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    say(&format!("seed {seed}: {outcome}"));
-    match alone(seed, options) {
+    print_line(&format!("seed {seed}: {outcome}"));
+    match run_in_subprocess(seed, options) {
         Ok(again) if again == outcome => ExitCode::SUCCESS,
         again => {
-            say(&format!("it is not the same in another process: {again:?}"));
+            print_line(&format!("it is not the same in another process: {again:?}"));
             ExitCode::FAILURE
         }
     }
 }
 
-/// In a process of its own: what libraries count for a process, as the numbers of tasks, must not
-/// come from another seed.
-fn alone(seed: u64, options: &Options) -> Result<Outcome, Failure> {
+/// Runs a seed in its own process: per-process counters of libraries, such as task IDs, must not
+/// depend on another seed.
+fn run_in_subprocess(seed: u64, options: &Options) -> Result<SeedOutcome, SeedFailure> {
     let (number, storm) = (seed.to_string(), options.storm.to_string());
     let program = std::env::current_exe().unwrap();
     let ran = Command::new(program)
@@ -154,11 +161,11 @@ fn alone(seed: u64, options: &Options) -> Result<Outcome, Failure> {
         .unwrap();
     serde_json::from_slice(&ran.stdout).unwrap_or_else(|_| {
         let why = format!("the process that ran it ended: {}", ran.status);
-        Err(Failure { seed, why, trace: String::from_utf8_lossy(&ran.stderr).into_owned() })
+        Err(SeedFailure { seed, why, trace: String::from_utf8_lossy(&ran.stderr).into_owned() })
     })
 }
 
-fn many(options: &Options) -> ExitCode {
+fn run_many(options: &Options) -> ExitCode {
     let began = Instant::now();
     let seeds: Range<u64> = options.from..options.from + options.seeds;
     let next = AtomicU64::new(seeds.start);
@@ -168,7 +175,7 @@ fn many(options: &Options) -> ExitCode {
     let limit = options.minutes.map(|minutes| Duration::from_secs_f64(minutes * 60.0));
     let at_least = options.at_least;
     let (results, arrived) = mpsc::channel();
-    let (mut total, mut done, mut failures) = (Total::default(), 0_u64, Vec::new());
+    let (mut total, mut done, mut failures) = (TotalCounts::default(), 0_u64, Vec::new());
     std::thread::scope(|scope| {
         for _ in 0..threads {
             let (results, next, seeds) = (results.clone(), &next, seeds.clone());
@@ -177,7 +184,7 @@ fn many(options: &Options) -> ExitCode {
                     let seed = next.fetch_add(1, Ordering::Relaxed);
                     let is_late = limit.is_some_and(|limit| began.elapsed() >= limit);
                     let stop = seed >= seeds.end || is_late && seed >= seeds.start + at_least;
-                    if stop || results.send(alone(seed, options)).is_err() {
+                    if stop || results.send(run_in_subprocess(seed, options)).is_err() {
                         return;
                     }
                 }
@@ -198,37 +205,37 @@ fn many(options: &Options) -> ExitCode {
                 }
             }
             if done.is_multiple_of(10) {
-                say(&format!("{done} seeds in {:.0} s", began.elapsed().as_secs_f64()));
+                print_line(&format!("{done} seeds in {:.0} s", began.elapsed().as_secs_f64()));
             }
         }
     });
     let seconds = began.elapsed().as_secs_f64();
-    say(&format!(
+    print_line(&format!(
         "{done} seeds in {seconds:.1} s, {} failed {failures:?}\n{total}",
         failures.len()
     ));
     // A simulation in which nothing happens proves nothing.
-    let idle = total.idle(done);
+    let idle = total.missing_event(done);
     if let Some(idle) = idle {
-        say(&format!("but too little happened: {idle}"));
+        print_line(&format!("but too little happened: {idle}"));
         return ExitCode::FAILURE;
     }
     if failures.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// What happened in all seeds together.
+/// The event counts of all seeds.
 #[derive(Debug, Default)]
-struct Total(BTreeMap<String, u64>);
+struct TotalCounts(BTreeMap<String, u64>);
 
-impl Total {
-    fn add(&mut self, outcome: &Outcome) {
+impl TotalCounts {
+    fn add(&mut self, outcome: &SeedOutcome) {
         for (what, count) in &outcome.counts {
             *self.0.entry(what.clone()).or_default() += count;
         }
     }
 
-    /// What has not happened that should have, in so many seeds.
-    fn idle(&self, seeds: u64) -> Option<&'static str> {
+    /// An event that was expected in so many seeds and did not happen.
+    fn missing_event(&self, seeds: u64) -> Option<&'static str> {
         if seeds < 50 {
             return None;
         }
@@ -242,7 +249,7 @@ impl Total {
     }
 }
 
-impl std::fmt::Display for Total {
+impl std::fmt::Display for TotalCounts {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         for (what, count) in &self.0 {
             writeln!(f, "{count:>12}  {what}")?;
@@ -251,21 +258,21 @@ impl std::fmt::Display for Total {
     }
 }
 
-/// Tells of a failure, with the line that shows it again: a storm of another length is another run.
-fn report(failure: &Failure, storm: u64) {
-    let Failure { seed, why, trace } = failure;
+/// Reports a failure with the command that reproduces it: a storm of another length is another run.
+fn report(failure: &SeedFailure, storm: u64) {
+    let SeedFailure { seed, why, trace } = failure;
     let path = std::env::temp_dir().join(format!("orch-sim-{}-{seed}.txt", std::process::id()));
     let kept = std::fs::write(&path, trace);
     let last: Vec<&str> = trace.lines().rev().take(40).collect();
     let last: String = last.into_iter().rev().map(|line| format!("    {line}\n")).collect();
     let place = kept.map_or_else(|error| error.to_string(), |()| path.display().to_string());
-    say(&format!(
+    print_line(&format!(
         "seed {seed} failed: {why}\n{last}\n  the whole trace: {place}\n  again: scripts/simulate \
          --seed {seed} --storm {storm}\n"
     ));
 }
 
-fn say(what: &str) {
+fn print_line(what: &str) {
     // Whoever reads may have gone.
     let _ = writeln!(std::io::stdout().lock(), "{what}");
 }

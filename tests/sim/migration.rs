@@ -1,7 +1,8 @@
-//! On some seeds ZooKeeper's clients come from an ensemble: an operator has it followed from the
-//! beginning, through the storm. At some time its clients are kept away, the copy has to come to
-//! the same transaction, and is given up, or they go on here with their sessions. What `orch zk
-//! migrate` does in `cli/zk/cutover` is done here in the same order, over REST.
+//! On some seeds ZooKeeper's clients start at an ensemble, which an operator migrates from the
+//! beginning, through the storm. At some point its client ports are closed and the copy has to
+//! reach the same zxid; then the migration is aborted, or the clients continue on orch with their
+//! sessions. The steps of `orch zk migrate` in `cli/zk/cutover` are done here in the same order,
+//! over REST.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,80 +14,81 @@ use orch::state::znodes::imported_password;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::chance::{below, between};
 use super::cluster::{API, Cluster, server_addr};
-use super::ensemble::{Ensemble, SERVERS, kept_session, server_ip};
+use super::ensemble::{Ensemble, SERVERS, migrated_session, server_ip};
 use super::http::{self, Client};
 use super::kernel::HostId;
-use super::lesson::{CLIENTS, LEARNERS};
+use super::learner_handler::{CLIENT_PORT, QUORUM_PORT};
+use super::random::{below, between};
 
-/// For one answer.
-const LIMIT: Duration = Duration::from_secs(5);
-/// Between two looks.
-const LOOK_AGAIN: Duration = Duration::from_millis(100);
-/// What was sent and not answered in time has come by then, or never will.
-const LATE: Duration = Duration::from_secs(10);
-/// For a comparison.
-const COMPARED: Duration = Duration::from_secs(20);
-/// How long clients are kept away at a time.
-const CLOSED: Duration = Duration::from_secs(8);
-/// Signs of life at the copy's own transaction that say that nothing more is on its way.
-const HEARD_AFTER: u64 = 2;
-/// What the ensemble's clients have at least to find their way here.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// After this long, a request that timed out has arrived or never will.
+const SETTLE_DELAY: Duration = Duration::from_secs(10);
+const COMPARE_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long the client ports stay closed for one attempt.
+const CUTOVER_TIMEOUT: Duration = Duration::from_secs(8);
+/// Pings at the copy's own zxid that show that no transaction is in flight.
+const IDLE_PINGS: u64 = 2;
+/// The minimum time that the ensemble's clients have to reconnect to orch.
 const GRACE: Duration = Duration::from_secs(50);
 
-/// What came of it.
+/// The outcome of a migration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Ending {
-    GivenUp,
+enum MigrationOutcome {
+    Aborted,
     /// The ensemble's last transaction.
     CutOver(i64),
 }
 
-/// A session that began elsewhere.
+/// A session that began on the ensemble.
 #[derive(Debug, Clone)]
-pub struct Past {
-    /// Its id.
+pub struct MigratedSession {
     pub id: i64,
-    /// What proves it.
     pub password: Vec<u8>,
     /// The newest transaction that its client has seen.
     pub zxid: i64,
-    /// What the client says that it has seen: the beginning of an epoch, perhaps, in which nothing
-    /// was written.
-    pub says: i64,
-    /// It does not end before that much time has passed, beside its own time-out.
+    /// The zxid that the client claims to have seen: possibly the start of an epoch in which
+    /// nothing was written.
+    pub claimed_zxid: i64,
+    /// It does not expire before this much time has passed, in addition to its own timeout.
     pub grace: Duration,
 }
 
 /// A migration, if there is one on this seed.
-pub struct Migration(Option<Going>);
+pub struct Migration(Option<ActiveMigration>);
 
-struct Going {
-    mover: Mover,
+struct ActiveMigration {
+    driver: MigrationDriver,
     hosts: [HostId; 2],
     is_calm: Arc<AtomicBool>,
-    ending: Arc<OnceLock<Ending>>,
+    outcome: Arc<OnceLock<MigrationOutcome>>,
 }
 
-/// Where ZooKeeper's clients wait until they may come.
+/// Holds back ZooKeeper's clients until they may connect to orch.
 #[derive(Clone)]
-pub struct Door(Option<Arc<OnceLock<Ending>>>);
+pub struct CutoverGate(Option<Arc<OnceLock<MigrationOutcome>>>);
 
-impl Door {
-    /// Waits for it to open; the session that a client brings along, if it has one.
-    pub async fn opens(self, client: u64) -> Option<Past> {
+impl CutoverGate {
+    /// Waits for the gate to open; returns the client's migrated session, if it has one.
+    pub async fn wait(self, client: u64) -> Option<MigratedSession> {
         let ending = self.0?;
         let ending = loop {
             match ending.get() {
                 Some(ending) => break *ending,
-                None => sleep(LOOK_AGAIN).await,
+                None => sleep(POLL_INTERVAL).await,
             }
         };
-        let Ending::CutOver(zxid) = ending else { return None };
-        let id = kept_session(client);
-        let says = zxid.max(epoch_start(zxid) + ((below(5) as i64) << 32));
-        Some(Past { id, password: imported_password(id).to_vec(), zxid, says, grace: GRACE })
+        let MigrationOutcome::CutOver(zxid) = ending else { return None };
+        let id = migrated_session(client);
+        let claimed_zxid = zxid.max(epoch_start(zxid) + ((below(5) as i64) << 32));
+        Some(MigratedSession {
+            id,
+            password: imported_password(id).to_vec(),
+            zxid,
+            claimed_zxid,
+            grace: GRACE,
+        })
     }
 }
 
@@ -100,29 +102,38 @@ impl Migration {
         cluster.invariants().follows(ensemble.clone());
         let operator = cluster.kernel.host("mover", [10, 0, 8, 1]);
         let api = cluster.client(operator);
-        let (is_calm, ending) = (Arc::<AtomicBool>::default(), Arc::<OnceLock<Ending>>::default());
-        let mover = Mover { api, servers: cluster.servers.len(), ensemble: ensemble.clone() };
+        let (is_calm, ending) =
+            (Arc::<AtomicBool>::default(), Arc::<OnceLock<MigrationOutcome>>::default());
+        let mover =
+            MigrationDriver { api, servers: cluster.servers.len(), ensemble: ensemble.clone() };
         cluster.kernel.start(operator, mover.clone().migrate(is_calm.clone(), ending.clone()));
-        Self(Some(Going { mover, hosts: [host, operator], is_calm, ending }))
+        Self(Some(ActiveMigration {
+            driver: mover,
+            hosts: [host, operator],
+            is_calm,
+            outcome: ending,
+        }))
     }
 
-    /// For ZooKeeper's clients.
-    pub fn door(&self) -> Door {
-        Door(self.0.as_ref().map(|going| going.ending.clone()))
+    /// The gate for ZooKeeper's clients.
+    pub fn gate(&self) -> CutoverGate {
+        CutoverGate(self.0.as_ref().map(|going| going.outcome.clone()))
     }
 
-    /// It ends now, if it has not yet: clients are here, or stay there.
+    /// Ends it now, if it has not ended: clients are on orch, or stay on the ensemble.
     pub fn end(&self, cluster: &mut Cluster, limit: Duration) {
         let Some(going) = &self.0 else { return };
         going.is_calm.store(true, Ordering::Relaxed);
-        cluster.until("the migration to end", limit, |_| going.ending.get().is_some());
+        cluster.until("the migration to end", limit, |_| going.outcome.get().is_some());
     }
 
-    /// Clients that came here stay for good, or go back while they write. What happened in all.
+    /// Migrated clients stay for good, or go back while they write. Returns the event counts.
     pub fn close(self, cluster: &mut Cluster, limit: Duration) -> BTreeMap<&'static str, u64> {
-        let Some(Going { mover, hosts, ending, .. }) = self.0 else { return BTreeMap::new() };
+        let Some(ActiveMigration { driver: mover, hosts, outcome: ending, .. }) = self.0 else {
+            return BTreeMap::new();
+        };
         let ensemble = mover.ensemble.clone();
-        if matches!(ending.get(), Some(Ending::CutOver(_))) {
+        if matches!(ending.get(), Some(MigrationOutcome::CutOver(_))) {
             let (what, step, phase) = match below(2) {
                 0 => ("migrations finished", "finish", "finished"),
                 _ => ("migrations rolled back", "rolled_back", "rolled_back"),
@@ -143,9 +154,9 @@ impl Migration {
     }
 }
 
-/// Who begins and ends it.
+/// Drives the migration over the API.
 #[derive(Clone)]
-struct Mover {
+struct MigrationDriver {
     api: Client,
     servers: usize,
     ensemble: Ensemble,
@@ -160,8 +171,8 @@ fn source() -> String {
         addrs.collect::<Vec<String>>().join(",")
     };
     match below(2) {
-        0 => format!("observer://{}", addrs(LEARNERS)),
-        _ => format!("zk://{}", addrs(CLIENTS)),
+        0 => format!("observer://{}", addrs(QUORUM_PORT)),
+        _ => format!("zk://{}", addrs(CLIENT_PORT)),
     }
 }
 
@@ -169,38 +180,38 @@ fn is_over(import: &Value) -> bool {
     matches!(import["phase"].as_str(), Some("cut_over" | "aborted"))
 }
 
-impl Mover {
-    async fn migrate(self, is_calm: Arc<AtomicBool>, ending: Arc<OnceLock<Ending>>) {
+impl MigrationDriver {
+    async fn migrate(self, is_calm: Arc<AtomicBool>, ending: Arc<OnceLock<MigrationOutcome>>) {
         let start = json!({ "step": "start", "source": source(), "live": true });
-        self.insist(&start).await;
+        self.retry_step(&start).await;
         let stays = below(4) > 0;
         let until = Instant::now() + between(10_000, 120_000);
         while !is_calm.load(Ordering::Relaxed) && Instant::now() < until {
-            self.look_after(&start).await;
-            sleep(LOOK_AGAIN).await;
+            self.restart_if_stopped(&start).await;
+            sleep(POLL_INTERVAL).await;
         }
-        while !self.moves(stays).await {
+        while !self.try_cutover(stays).await {
             sleep(between(100, 3000)).await;
-            self.look_after(&start).await;
+            self.restart_if_stopped(&start).await;
         }
-        let last = self.ensemble.with(|book| book.last());
-        let came = if stays { Ending::CutOver(last) } else { Ending::GivenUp };
+        let last = self.ensemble.with(|state| state.last());
+        let came = if stays { MigrationOutcome::CutOver(last) } else { MigrationOutcome::Aborted };
         // Nobody else says it.
         let _ = ending.set(came);
     }
 
-    async fn insist(&self, step: &Value) {
+    async fn retry_step(&self, step: &Value) {
         while !matches!(self.step(step).await, Some((200, _))) {
-            sleep(LOOK_AGAIN).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// What stopped because the source has lost something is begun anew, on what the source has.
-    async fn look_after(&self, start: &Value) {
+    /// Restarts an import that stopped because the source has lost data.
+    async fn restart_if_stopped(&self, start: &Value) {
         let mut stopped = false;
         loop {
             let Some(import) = self.import().await else {
-                sleep(LOOK_AGAIN).await;
+                sleep(POLL_INTERVAL).await;
                 continue;
             };
             let phase = import["phase"].as_str().unwrap_or_default();
@@ -213,22 +224,22 @@ impl Mover {
             }
             stopped = true;
             self.step(&step).await;
-            sleep(LOOK_AGAIN).await;
+            sleep(POLL_INTERVAL).await;
         }
         if stopped {
             // No step of these is still on its way when the next one is taken.
-            sleep(LATE).await;
+            sleep(SETTLE_DELAY).await;
         }
     }
 
-    /// One attempt, which is either carried out or has no consequences.
-    async fn moves(&self, stays: bool) -> bool {
-        let Some(generation) = self.compares().await else { return false };
-        self.ensemble.with(|book| book.close(true));
-        let deadline = Instant::now() + CLOSED;
+    /// One cutover attempt, which either completes or has no effect.
+    async fn try_cutover(&self, stays: bool) -> bool {
+        let Some(generation) = self.compare().await else { return false };
+        self.ensemble.with(|state| state.close(true));
+        let deadline = Instant::now() + CUTOVER_TIMEOUT;
         let mut rest: Option<(Value, u64)> = None;
         while Instant::now() < deadline {
-            sleep(LOOK_AGAIN).await;
+            sleep(POLL_INTERVAL).await;
             let Some(import) = self.import().await else { continue };
             if is_over(&import) {
                 return true;
@@ -236,11 +247,11 @@ impl Mover {
             if import["phase"] != "following" || import["generation"] != generation {
                 break;
             }
-            let heard = import["heard"].as_u64().unwrap_or_default();
+            let pings = import["heard"].as_u64().unwrap_or_default();
             let same = rest.take_if(|(zxid, _)| *zxid == import["zxid"]);
-            let (_, base) = same.unwrap_or((import["zxid"].clone(), heard));
+            let (_, base) = same.unwrap_or((import["zxid"].clone(), pings));
             rest = Some((import["zxid"].clone(), base));
-            if heard < base + HEARD_AFTER || import["lag_transactions"] != 0 {
+            if pings < base + IDLE_PINGS || import["lag_transactions"] != 0 {
                 continue;
             }
             if !import["unverified_since"].is_null() {
@@ -248,12 +259,11 @@ impl Mover {
                 self.step(&json!({ "step": "compare" })).await;
                 continue;
             }
-            let step = match stays {
-                true => {
-                    let (at, attempt) = (&import["zxid"], &import["attempt"]);
-                    json!({ "step": "cut_over", "at": at, "attempt": attempt })
-                }
-                false => json!({ "step": "abort", "reason": "it was a try", "open": true }),
+            let step = if stays {
+                let (at, attempt) = (&import["zxid"], &import["attempt"]);
+                json!({ "step": "cut_over", "at": at, "attempt": attempt })
+            } else {
+                json!({ "step": "abort", "reason": "it was a try", "open": true })
             };
             match self.step(&step).await {
                 Some((200, _)) => return true,
@@ -264,13 +274,14 @@ impl Mover {
         self.is_done_after_all().await
     }
 
-    /// The copy is compared with a fresh one while clients are still there. Which copy it was.
-    async fn compares(&self) -> Option<Value> {
+    /// Compares the copy with a fresh one while clients still use the ensemble. Returns which copy
+    /// it was.
+    async fn compare(&self) -> Option<Value> {
         let (200, asked) = self.step(&json!({ "step": "compare" })).await? else { return None };
         let since = zxid(&asked["compare_since"]).or(zxid(&asked["zxid"]))?;
-        let deadline = Instant::now() + COMPARED;
+        let deadline = Instant::now() + COMPARE_TIMEOUT;
         while Instant::now() < deadline {
-            sleep(LOOK_AGAIN).await;
+            sleep(POLL_INTERVAL).await;
             let Some(import) = self.import().await else { continue };
             if zxid(&import["compared_at"]).is_some_and(|at| at >= since) {
                 return Some(import["generation"].clone());
@@ -279,7 +290,7 @@ impl Mover {
         None
     }
 
-    /// Calls off what may still be on its way. If that is too late the attempt was carried out.
+    /// Cancels what may still be in flight. If that is too late, the attempt has completed.
     async fn is_done_after_all(&self) -> bool {
         loop {
             match self.step(&json!({ "step": "call_off" })).await {
@@ -287,28 +298,34 @@ impl Mover {
                 Some(_) if self.import().await.is_some_and(|import| is_over(&import)) => {
                     return true;
                 }
-                _ => sleep(LOOK_AGAIN).await,
+                _ => sleep(POLL_INTERVAL).await,
             }
         }
         self.ensemble.count("cut-overs called off");
-        self.ensemble.with(|book| book.close(false));
+        self.ensemble.with(|state| state.close(false));
         false
     }
 
     async fn import(&self) -> Option<Value> {
-        let (status, import) = self.ask("GET", "/v1/zk/imports/all", None).await?;
+        let (status, import) = self.request("GET", "/v1/zk/imports/all", None).await?;
         (status == 200).then_some(import)
     }
 
     async fn step(&self, step: &Value) -> Option<(u16, Value)> {
-        self.ask("POST", "/v1/zk/imports/all/steps", Some(step)).await
+        self.request("POST", "/v1/zk/imports/all/steps", Some(step)).await
     }
 
-    /// None: nobody knows what came of it.
-    async fn ask(&self, method: &str, path: &str, body: Option<&Value>) -> Option<(u16, Value)> {
+    /// None: the outcome is unknown.
+    async fn request(
+        &self,
+        method: &str,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Option<(u16, Value)> {
         let body = body.map_or_else(Vec::new, |body| serde_json::to_vec(body).unwrap());
         let addr = server_addr(below(self.servers as u64) as usize, API);
-        let answer = http::ask(&self.api, addr, (method, path), &body, LIMIT).await.ok()?;
+        let answer =
+            http::send(&self.api, addr, (method, path), &body, REQUEST_TIMEOUT).await.ok()?;
         let is_known = answer.status < 500 && answer.status != 429;
         let value = serde_json::from_slice(&answer.body).unwrap_or_default();
         is_known.then_some((answer.status, value))

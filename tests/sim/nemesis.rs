@@ -1,4 +1,4 @@
-//! What befalls the servers of a simulation while the storm lasts.
+//! Injects faults into the servers during the storm.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -6,73 +6,71 @@ use std::time::Duration;
 
 use orch::limits::CLOCK_DIFFERENCE_MS;
 
-use super::chance::{below, between};
 use super::cluster::{Cluster, server_ip};
 use super::ensemble;
+use super::network::LinkProfile;
 use super::operator::Operator;
+use super::random::{below, between};
 use super::run::CLIENTS;
-use super::wires::Way;
 
-/// Milliseconds by which a clock is wrong at most.
-const CLOCK_WRONG: u64 = 3_600_000;
+/// The largest clock skew, in milliseconds.
+const CLOCK_SKEW_MS: u64 = 3_600_000;
 
-/// Until a server is replaced that was being replaced when the storm ended.
-const REPLACED: Duration = Duration::from_secs(120);
+/// Timeout for a server replacement that is in progress when the storm ends.
+const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// What can be undone later.
+/// An action that undoes a fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Later {
+enum Recovery {
     Start(usize),
     Resume(usize),
-    Join(IpAddr, IpAddr),
-    Quicken(IpAddr, IpAddr),
-    Calm,
-    SetRight(usize),
-    Clear(usize),
+    Reconnect(IpAddr, IpAddr),
+    ResetLink(IpAddr, IpAddr),
+    ResetDefaultLink,
+    ResetClock(usize),
+    FreeDisk(usize),
 }
 
-/// Who decides what happens next, and undoes it in time.
+/// Chooses the next fault, and undoes it later.
 pub struct Nemesis {
     next: Duration,
-    later: Vec<(Duration, Later)>,
+    recoveries: Vec<(Duration, Recovery)>,
     operator: Operator,
     /// What was done, and how often.
     pub done: BTreeMap<&'static str, u64>,
 }
 
 impl Nemesis {
-    /// Nothing has happened yet.
     pub fn new(cluster: &mut Cluster) -> Self {
         let operator = Operator::new(cluster);
-        Self { next: Duration::ZERO, later: Vec::new(), operator, done: BTreeMap::new() }
+        Self { next: Duration::ZERO, recoveries: Vec::new(), operator, done: BTreeMap::new() }
     }
 
-    /// Does what is due.
-    pub fn act(&mut self, cluster: &mut Cluster) {
+    /// Injects and undoes the faults that are due.
+    pub fn tick(&mut self, cluster: &mut Cluster) {
         let now = cluster.kernel.now;
-        let (due, later) = self.later.drain(..).partition(|(at, _)| *at <= now);
-        self.later = later;
-        let due: Vec<(Duration, Later)> = due;
+        let (due, later) = self.recoveries.drain(..).partition(|(at, _)| *at <= now);
+        self.recoveries = later;
+        let due: Vec<(Duration, Recovery)> = due;
         for (_, what) in due {
             undo(cluster, what);
         }
-        self.operator.act(cluster);
+        self.operator.tick(cluster);
         if now >= self.next {
             self.next = now + between(200, 2500);
-            self.strike(cluster);
+            self.inject_fault(cluster);
         }
     }
 
-    /// Undoes everything: from here on the cluster is left in peace. A server that is just being
-    /// replaced is in its place then.
-    pub fn rest(&mut self, cluster: &mut Cluster) {
-        self.later.clear();
-        cluster.kernel.wires.mend();
+    /// Undoes all faults, and injects no more. A server replacement in progress is completed.
+    pub fn heal(&mut self, cluster: &mut Cluster) {
+        self.recoveries.clear();
+        cluster.kernel.network.restore_all();
         for number in 0..cluster.servers.len() {
             let host = cluster.servers[number].host;
             cluster.servers[number].disk.clear();
             cluster.kernel.drift(host, 0);
-            cluster.kernel.set_wrong(host, 0);
+            cluster.kernel.set_skew(host, 0);
             if cluster.kernel.is_paused(host) {
                 cluster.kernel.pause(host, false);
             }
@@ -80,24 +78,27 @@ impl Nemesis {
                 cluster.start(number);
             }
         }
-        let deadline = cluster.kernel.now + REPLACED;
-        while !self.operator.is_free() {
-            assert!(cluster.kernel.now < deadline, "in vain waited {REPLACED:?} for a replacement");
-            self.operator.act(cluster);
+        let deadline = cluster.kernel.now + REPLACEMENT_TIMEOUT;
+        while !self.operator.is_idle() {
+            assert!(
+                cluster.kernel.now < deadline,
+                "in vain waited {REPLACEMENT_TIMEOUT:?} for a replacement"
+            );
+            self.operator.tick(cluster);
             cluster.tick();
         }
     }
 
-    fn at(&mut self, cluster: &Cluster, after: Duration, what: Later) {
-        self.later.push((cluster.kernel.now + after, what));
+    fn schedule(&mut self, cluster: &Cluster, after: Duration, what: Recovery) {
+        self.recoveries.push((cluster.kernel.now + after, what));
     }
 
-    fn did(&mut self, cluster: &Cluster, what: &'static str, whom: impl std::fmt::Display) {
+    fn record(&mut self, cluster: &Cluster, what: &'static str, whom: impl std::fmt::Display) {
         *self.done.entry(what).or_default() += 1;
-        cluster.trace.say(format_args!("-- {what}: {whom}"));
+        cluster.trace.log(format_args!("-- {what}: {whom}"));
     }
 
-    fn strike(&mut self, cluster: &mut Cluster) {
+    fn inject_fault(&mut self, cluster: &mut Cluster) {
         let count = cluster.servers.len();
         let any = below(count as u64) as usize;
         // Leaders are hit more often: there is more to lose.
@@ -107,32 +108,32 @@ impl Nemesis {
         let is_up = cluster.kernel.is_up(host);
         match below(28) {
             0..4 if is_up => {
-                self.did(cluster, "kill", &name);
+                self.record(cluster, "kill", &name);
                 cluster.crash(victim, false);
-                self.at(cluster, between(0, 3000), Later::Start(victim));
+                self.schedule(cluster, between(0, 3000), Recovery::Start(victim));
             }
             4..7 if is_up => {
-                self.did(cluster, "power", &name);
+                self.record(cluster, "power", &name);
                 cluster.crash(victim, true);
-                self.at(cluster, between(500, 6000), Later::Start(victim));
+                self.schedule(cluster, between(500, 6000), Recovery::Start(victim));
             }
             7 => {
-                self.did(cluster, "power of all", "all");
+                self.record(cluster, "power of all", "all");
                 for number in 0..count {
                     if cluster.kernel.is_up(cluster.servers[number].host) {
                         cluster.crash(number, true);
-                        self.at(cluster, between(500, 4000), Later::Start(number));
+                        self.schedule(cluster, between(500, 4000), Recovery::Start(number));
                     }
                 }
             }
             8..10 if is_up && !cluster.kernel.is_paused(host) => {
-                self.did(cluster, "pause", &name);
+                self.record(cluster, "pause", &name);
                 cluster.kernel.pause(host, true);
-                self.at(cluster, between(100, 5000), Later::Resume(victim));
+                self.schedule(cluster, between(100, 5000), Recovery::Resume(victim));
             }
             10..13 => {
                 let one_way = below(2) == 0;
-                self.did(cluster, if one_way { "cut one way" } else { "cut" }, &name);
+                self.record(cluster, if one_way { "cut one way" } else { "cut" }, &name);
                 for other in (0..count).filter(|other| *other != victim).map(server_ip) {
                     self.cut(cluster, server_ip(victim), other);
                     if !one_way {
@@ -142,70 +143,72 @@ impl Nemesis {
             }
             13 => {
                 let other = (victim + 1) % count;
-                self.did(cluster, "cut between two", format_args!("{name} and s{}", other + 1));
+                self.record(cluster, "cut between two", format_args!("{name} and s{}", other + 1));
                 self.cut(cluster, server_ip(victim), server_ip(other));
                 self.cut(cluster, server_ip(other), server_ip(victim));
             }
             14 => {
-                self.did(cluster, "slow network", "all");
+                self.record(cluster, "slow network", "all");
                 let (loss, latency) = (below(100), between(5, 150));
-                cluster.kernel.wires.change_usual(|way| {
+                cluster.kernel.network.change_default_link(|way| {
                     way.loss = loss;
                     way.latency.1 = latency;
                     way.bytes_per_milli = 2000;
                 });
-                self.at(cluster, between(1000, 6000), Later::Calm);
+                self.schedule(cluster, between(1000, 6000), Recovery::ResetDefaultLink);
             }
             15 => {
                 let other = (victim + 1) % count;
-                self.did(cluster, "connections lost", format_args!("{name} and s{}", other + 1));
+                self.record(cluster, "connections lost", format_args!("{name} and s{}", other + 1));
                 let (a, b) = (cluster.kernel.ip(host), server_ip(other).into());
-                cluster.kernel.wires.forget(a, b);
+                cluster.kernel.network.reset_connections(a, b);
             }
             16 => {
                 let length = between(100, 2500);
-                self.did(cluster, "disk stalls", &name);
+                self.record(cluster, "disk stalls", &name);
                 cluster.servers[victim].disk.stall(length);
             }
             17 if is_up => {
-                self.did(cluster, "disk full", &name);
+                self.record(cluster, "disk full", &name);
                 cluster.servers[victim].disk.fill();
-                self.at(cluster, between(1000, 5000), Later::Clear(victim));
+                self.schedule(cluster, between(1000, 5000), Recovery::FreeDisk(victim));
             }
-            18 if self.operator.is_free() => {
+            18 if self.operator.is_idle() => {
                 let is_dead = below(2) == 0;
                 let what = if is_dead { "disk lost" } else { "server taken out" };
-                self.did(cluster, what, &name);
+                self.record(cluster, what, &name);
                 if is_dead {
                     cluster.lose_disk(victim);
                 }
                 self.operator.replace(cluster, victim);
             }
-            19 if is_up && self.operator.is_free() && cluster.servers[victim].disk.rot() => {
-                self.did(cluster, "disk rots", &name);
+            19 if is_up && self.operator.is_idle() && cluster.servers[victim].disk.flip_bit() => {
+                self.record(cluster, "disk rots", &name);
                 cluster.crash(victim, false);
                 self.operator.watch(victim);
-                self.at(cluster, between(0, 3000), Later::Start(victim));
+                self.schedule(cluster, between(0, 3000), Recovery::Start(victim));
             }
             20 => {
-                self.did(cluster, "clock", &name);
+                self.record(cluster, "clock", &name);
                 cluster.kernel.drift(host, below(200_000) as i64 - 100_000);
-                cluster.kernel.set_wrong(host, below(CLOCK_WRONG * 2) as i64 - CLOCK_WRONG as i64);
-                self.at(cluster, between(2000, 10_000), Later::SetRight(victim));
+                cluster
+                    .kernel
+                    .set_skew(host, below(CLOCK_SKEW_MS * 2) as i64 - CLOCK_SKEW_MS as i64);
+                self.schedule(cluster, between(2000, 10_000), Recovery::ResetClock(victim));
             }
             27 => {
-                self.did(cluster, "clocks of all", "all");
+                self.record(cluster, "clocks of all", "all");
                 // Enough to be corrected; more would only make up for more runs of a schedule.
                 let wrong = (CLOCK_DIFFERENCE_MS * 3 / 2) as i64 * [-1, 1][below(2) as usize];
                 let lasts = between(2000, 10_000);
                 for number in 0..count {
-                    cluster.kernel.set_wrong(cluster.servers[number].host, wrong);
-                    self.at(cluster, lasts, Later::SetRight(number));
+                    cluster.kernel.set_skew(cluster.servers[number].host, wrong);
+                    self.schedule(cluster, lasts, Recovery::ResetClock(number));
                 }
                 self.operator.set_time(cluster);
             }
             21 | 22 => {
-                self.did(cluster, "cut off from the ensemble", &name);
+                self.record(cluster, "cut off from the ensemble", &name);
                 for source in (0..ensemble::SERVERS).map(ensemble::server_ip) {
                     self.cut(cluster, server_ip(victim), source);
                     self.cut(cluster, source, server_ip(victim));
@@ -213,17 +216,17 @@ impl Nemesis {
             }
             23 => {
                 let other = (victim + 1) % count;
-                self.did(cluster, "slow link", format_args!("{name} and s{}", other + 1));
+                self.record(cluster, "slow link", format_args!("{name} and s{}", other + 1));
                 let (a, b) = (cluster.kernel.ip(host), server_ip(other).into());
                 let latency = (between(0, 20), between(20, 400));
-                let slow = Way { latency, loss: below(50), bytes_per_milli: 500 };
-                cluster.kernel.wires.set_own(a, b, Some(slow));
-                self.at(cluster, between(1000, 8000), Later::Quicken(a, b));
+                let slow = LinkProfile { latency, loss: below(50), bytes_per_milli: 500 };
+                cluster.kernel.network.set_link(a, b, Some(slow));
+                self.schedule(cluster, between(1000, 8000), Recovery::ResetLink(a, b));
             }
             24 | 25 => {
                 // One that writes variables, or a session.
                 let client = [10, 0, 2 + below(2) as u8, 1 + below(CLIENTS) as u8];
-                self.did(cluster, "client cut off", IpAddr::from(client));
+                self.record(cluster, "client cut off", IpAddr::from(client));
                 let from_all = below(2) == 0;
                 for server in (0..count).filter(|server| from_all || *server == victim) {
                     self.cut(cluster, client, server_ip(server));
@@ -232,7 +235,7 @@ impl Nemesis {
             }
             _ => {
                 if let Some(consensus) = cluster.consensus(victim).cloned() {
-                    self.did(cluster, "leadership handed over", &name);
+                    self.record(cluster, "leadership handed over", &name);
                     cluster.kernel.run_on(host, async move {
                         let _ = consensus.transfer_leadership(None).await;
                     });
@@ -243,33 +246,35 @@ impl Nemesis {
 
     fn cut(&mut self, cluster: &Cluster, from: [u8; 4], to: [u8; 4]) {
         let (from, to) = (from.into(), to.into());
-        cluster.kernel.wires.cut(from, to);
-        self.at(cluster, between(200, 5000), Later::Join(from, to));
+        cluster.kernel.network.cut(from, to);
+        self.schedule(cluster, between(200, 5000), Recovery::Reconnect(from, to));
     }
 }
 
-fn undo(cluster: &mut Cluster, what: Later) {
+fn undo(cluster: &mut Cluster, what: Recovery) {
     match what {
-        Later::Start(number) => {
+        Recovery::Start(number) => {
             if !cluster.kernel.is_up(cluster.servers[number].host) {
                 cluster.start(number);
             }
         }
-        Later::Resume(number) => {
+        Recovery::Resume(number) => {
             let host = cluster.servers[number].host;
             if cluster.kernel.is_paused(host) {
-                cluster.trace.say(format_args!("s{} goes on", number + 1));
+                cluster.trace.log(format_args!("s{} goes on", number + 1));
                 cluster.kernel.pause(host, false);
             }
         }
-        Later::Join(from, to) => cluster.kernel.wires.join(from, to),
-        Later::Quicken(a, b) => cluster.kernel.wires.set_own(a, b, None),
-        Later::Clear(number) => cluster.servers[number].disk.clear(),
-        Later::Calm => cluster.kernel.wires.change_usual(|way| *way = Default::default()),
-        Later::SetRight(number) => {
+        Recovery::Reconnect(from, to) => cluster.kernel.network.restore(from, to),
+        Recovery::ResetLink(a, b) => cluster.kernel.network.set_link(a, b, None),
+        Recovery::FreeDisk(number) => cluster.servers[number].disk.clear(),
+        Recovery::ResetDefaultLink => {
+            cluster.kernel.network.change_default_link(|way| *way = Default::default())
+        }
+        Recovery::ResetClock(number) => {
             let host = cluster.servers[number].host;
             cluster.kernel.drift(host, 0);
-            cluster.kernel.set_wrong(host, 0);
+            cluster.kernel.set_skew(host, 0);
         }
     }
 }

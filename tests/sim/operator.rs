@@ -1,5 +1,5 @@
-//! Who replaces servers: asks the cluster to take one out, and puts another with an empty disk in
-//! its place under the same name. Also sets cluster time.
+//! The operator that replaces servers: removes one from the cluster, and adds another with an empty
+//! disk under the same name. Also sets cluster time.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,30 +8,31 @@ use std::time::Duration;
 use serde_json::Value;
 use tokio::time::sleep;
 
-use super::chance::{below, between};
 use super::cluster::{API, Cluster, server_addr};
 use super::http::{self, Client};
 use super::kernel::HostId;
+use super::random::{below, between};
 
-/// For one answer; longer than a change of members takes at most.
-const LIMIT: Duration = Duration::from_secs(15);
-/// Between two looks at a new server.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+/// Longer than any membership change takes.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
+/// Interval of checks of a new server.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Does one thing after the other: two replacements at a time could be a majority.
 pub struct Operator {
     host: HostId,
-    busy: Option<Work>,
+    busy: Option<ReplacementPhase>,
 }
 
-enum Work {
-    /// A server whose disk may have rotted: it is seen when it starts.
-    Watches(usize),
-    /// A server is being taken out; then it is no member any more.
-    TakesOut(usize, Arc<AtomicBool>),
-    /// Another is being taken in, in its place; then it has a vote, and knows that it has joined. One
-    /// that leads is called so before: until the change is complete, its vote is not enough.
-    TakesIn(usize, Arc<AtomicBool>),
+enum ReplacementPhase {
+    /// A server whose disk may be corrupt, which shows when it starts.
+    Watching(usize),
+    /// A server is being removed; the flag is set once it is no longer a member.
+    Removing(usize, Arc<AtomicBool>),
+    /// Its replacement is being added; the flag is set once that is a voter and knows that it has
+    /// joined. A leader is reported as such earlier: until the change is complete, its vote is not
+    /// enough.
+    Adding(usize, Arc<AtomicBool>),
 }
 
 impl Operator {
@@ -44,56 +45,58 @@ impl Operator {
     }
 
     /// Whether nothing is being done.
-    pub fn is_free(&self) -> bool {
+    pub fn is_idle(&self) -> bool {
         self.busy.is_none()
     }
 
-    /// Has an eye on a server whose disk was spoilt.
+    /// Watches a server whose disk was corrupted.
     pub fn watch(&mut self, number: usize) {
-        self.busy = Some(Work::Watches(number));
+        self.busy = Some(ReplacementPhase::Watching(number));
     }
 
     /// Replaces a server.
     pub fn replace(&mut self, cluster: &Cluster, number: usize) {
         let gone = Arc::<AtomicBool>::default();
         let api = cluster.client(self.host);
-        let task = take_out(api, cluster.servers.len(), number, gone.clone());
+        let task = remove_server(api, cluster.servers.len(), number, gone.clone());
         cluster.kernel.run_on(self.host, task);
-        self.busy = Some(Work::TakesOut(number, gone));
+        self.busy = Some(ReplacementPhase::Removing(number, gone));
     }
 
-    /// Has cluster time set to the clocks of the servers; that is refused if they disagree.
+    /// Requests that cluster time be set to the clocks of the servers; that is refused if they
+    /// disagree.
     pub fn set_time(&self, cluster: &Cluster) {
         let (api, servers) = (cluster.client(self.host), cluster.servers.len() as u64);
         cluster.kernel.run_on(self.host, async move {
             for _ in 0..3 {
                 let addr = server_addr(below(servers) as usize, API);
-                let _ = http::ask(&api, addr, ("POST", "/v1/time/set"), &[], LIMIT).await;
+                let _ =
+                    http::send(&api, addr, ("POST", "/v1/time/set"), &[], REQUEST_TIMEOUT).await;
             }
         });
     }
 
-    /// Goes on with what is to be done.
-    pub fn act(&mut self, cluster: &mut Cluster) {
+    /// Advances the current replacement.
+    pub fn tick(&mut self, cluster: &mut Cluster) {
         let damaged = cluster.damaged.take();
         self.busy = match self.busy.take() {
-            Some(Work::Watches(number)) if damaged == Some(number) => {
-                cluster.trace.say(format_args!("s{}: its disk is replaced", number + 1));
+            Some(ReplacementPhase::Watching(number)) if damaged == Some(number) => {
+                cluster.trace.log(format_args!("s{}: its disk is replaced", number + 1));
                 cluster.lose_disk(number);
                 self.replace(cluster, number);
                 return;
             }
-            Some(Work::Watches(number)) if cluster.consensus(number).is_some() => None,
-            Some(Work::TakesOut(number, gone)) if gone.load(Ordering::Relaxed) => {
+            Some(ReplacementPhase::Watching(number)) if cluster.consensus(number).is_some() => None,
+            Some(ReplacementPhase::Removing(number, gone)) if gone.load(Ordering::Relaxed) => {
                 cluster.lose_disk(number);
-                cluster.come_back(number);
+                cluster.rejoin(number);
                 let votes = Arc::<AtomicBool>::default();
                 let api = cluster.client(self.host);
                 let id = cluster.servers[number].disk.server_id();
-                cluster.kernel.run_on(self.host, look_in(api, number, id, votes.clone()));
-                Some(Work::TakesIn(number, votes))
+                cluster.kernel.run_on(self.host, wait_until_voter(api, number, id, votes.clone()));
+                Some(ReplacementPhase::Adding(number, votes))
             }
-            Some(Work::TakesIn(number, votes))
+            Some(ReplacementPhase::Adding(number, votes))
                 if votes.load(Ordering::Relaxed) && cluster.consensus(number).is_some() =>
             {
                 None
@@ -106,13 +109,13 @@ impl Operator {
     }
 }
 
-/// Asks a new server what it is, until it has been a voter for a while.
-async fn look_in(api: Client, number: usize, id: u64, votes: Arc<AtomicBool>) {
+/// Polls a new server until it has been a voter for a while.
+async fn wait_until_voter(api: Client, number: usize, id: u64, votes: Arc<AtomicBool>) {
     let (addr, id) = (server_addr(number, API), format!("{id:016x}"));
     let mut times = 0;
     while times < 3 {
-        sleep(LOOK_AGAIN).await;
-        let asked = http::ask(&api, addr, ("GET", "/v1/servers"), &[], LIMIT).await;
+        sleep(POLL_INTERVAL).await;
+        let asked = http::send(&api, addr, ("GET", "/v1/servers"), &[], REQUEST_TIMEOUT).await;
         let Ok(answer) = asked else { continue };
         let page: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
         let rows = page["items"].as_array().cloned().unwrap_or_default();
@@ -122,13 +125,13 @@ async fn look_in(api: Client, number: usize, id: u64, votes: Arc<AtomicBool>) {
     votes.store(true, Ordering::Relaxed);
 }
 
-async fn take_out(api: Client, servers: usize, number: usize, gone: Arc<AtomicBool>) {
+async fn remove_server(api: Client, servers: usize, number: usize, gone: Arc<AtomicBool>) {
     let path = format!("/v1/servers/s{}", number + 1);
     loop {
         // Another one, whichever answers.
         let server = (number + 1 + below(servers as u64 - 1) as usize) % servers;
         let addr = server_addr(server, API);
-        let asked = http::ask(&api, addr, ("DELETE", &path), &[], LIMIT).await;
+        let asked = http::send(&api, addr, ("DELETE", &path), &[], REQUEST_TIMEOUT).await;
         // Not found: an earlier request has done it, whose answer was lost.
         if asked.is_ok_and(|answer| matches!(answer.status, 204 | 404)) {
             break;

@@ -1,8 +1,8 @@
-//! Clients over REST that write variables with compare-and-set and read them back, on whichever
-//! server they come to; and what must hold of what they saw: it is linearizable. A variable's
-//! index makes that easy to see: it names the log entry that wrote it, and so the one order there
-//! can be. Who gets no answer asks another server under the same key, which must not write again. Now
-//! and then they read what one server has, which may be old, but goes on.
+//! Clients over REST that write variables with compare-and-set and read them back on any server,
+//! and the check that their history is linearizable. A variable's index makes that easy: it names
+//! the log entry that wrote it, and so the only possible order. A client without an answer retries
+//! on another server with the same idempotency key, which must not write again. Now and then they
+//! make stale reads, which may be old but must advance.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -13,43 +13,43 @@ use orch::clock;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
-use super::cluster::{API, Lives, server_addr};
-use super::http::{self, Client, Failed};
+use super::cluster::{API, StartCounts, server_addr};
+use super::http::{self, Client, RequestError};
 
 /// Variables that they share.
 const KEYS: u64 = 6;
-/// For one answer; longer than a server looks for a leader.
-const LIMIT: Duration = Duration::from_secs(12);
+/// Longer than a server waits for a leader.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(12);
 
-/// What a client saw.
+/// An operation as a client observed it.
 #[derive(Debug, Clone)]
-pub struct Seen {
+pub struct Operation {
     /// On which variable.
     key: u64,
-    /// When it asked, and when it had the answer, in milliseconds of its host.
+    /// When it was sent and answered, in milliseconds of the client's host.
     from: u64,
     to: u64,
-    what: What,
+    result: OperationResult,
 }
 
 #[derive(Debug, Clone)]
-enum What {
+enum OperationResult {
     /// It wrote `value`, if the variable was at `expected`; that made it index `index`.
     Wrote { value: String, expected: Option<u64>, index: u64 },
-    /// Nobody knows whether it wrote.
-    Perhaps { value: String },
-    /// It was told that it did not write.
+    /// The outcome of the write is unknown.
+    Indeterminate { value: String },
+    /// The write was refused.
     Refused { value: String },
     /// It read this; none: there was no such variable.
     Read(Option<(u64, String)>),
 }
 
-/// What all clients saw; clones are the same.
+/// The operations of all clients; clones share them.
 #[derive(Debug, Clone, Default)]
-pub struct History(Arc<Mutex<Vec<Seen>>>, Arc<Mutex<BTreeMap<&'static str, u64>>>);
+pub struct History(Arc<Mutex<Vec<Operation>>>, Arc<Mutex<BTreeMap<&'static str, u64>>>);
 
 impl History {
-    fn push(&self, seen: Seen) {
+    fn push(&self, seen: Operation) {
         self.0.lock().unwrap().push(seen);
     }
 
@@ -65,12 +65,12 @@ impl History {
     /// Writes that were acknowledged.
     pub fn acknowledged(&self) -> usize {
         let seen = self.0.lock().unwrap();
-        seen.iter().filter(|seen| matches!(seen.what, What::Wrote { .. })).count()
+        seen.iter().filter(|seen| matches!(seen.result, OperationResult::Wrote { .. })).count()
     }
 
     /// Checks it against itself, and against what the cluster has in the end.
     pub fn check(&self, end: impl Fn(&str) -> Option<(u64, Vec<u8>)>) {
-        let mut keys: BTreeMap<u64, Vec<Seen>> = BTreeMap::new();
+        let mut keys: BTreeMap<u64, Vec<Operation>> = BTreeMap::new();
         for seen in self.0.lock().unwrap().iter() {
             keys.entry(seen.key).or_default().push(seen.clone());
         }
@@ -84,32 +84,34 @@ fn name(key: u64) -> String {
     format!("r/{key}")
 }
 
-fn check_one(key: u64, all: &[Seen], end: Option<(u64, Vec<u8>)>) {
+fn check_one(key: u64, all: &[Operation], end: Option<(u64, Vec<u8>)>) {
     let mut written: BTreeMap<u64, &str> = BTreeMap::new();
     for seen in all {
-        if let What::Wrote { value, index, .. } = &seen.what {
+        if let OperationResult::Wrote { value, index, .. } = &seen.result {
             let known = written.insert(*index, value);
             assert!(known.is_none(), "two writes of {key} are entry {index}");
         }
     }
     let refused = |value: &str| {
-        all.iter().any(|seen| matches!(&seen.what, What::Refused { value: own } if own == value))
+        all.iter().any(
+            |seen| matches!(&seen.result, OperationResult::Refused { value: own } if own == value),
+        )
     };
     let perhaps = |value: &str| {
-        all.iter().any(|seen| matches!(&seen.what, What::Perhaps { value: own } if own == value))
+        all.iter().any(|seen| matches!(&seen.result, OperationResult::Indeterminate { value: own } if own == value))
             && !refused(value)
     };
     let end = end.map(|(index, value)| (index, String::from_utf8(value).unwrap()));
-    let last = Seen { key, from: u64::MAX, to: u64::MAX, what: What::Read(end) };
+    let last = Operation { key, from: u64::MAX, to: u64::MAX, result: OperationResult::Read(end) };
     // By the time of the answer: whatever was seen by then is seen by whoever asks later.
-    let mut by_answer: Vec<&Seen> = all.iter().chain([&last]).collect();
+    let mut by_answer: Vec<&Operation> = all.iter().chain([&last]).collect();
     by_answer.sort_by_key(|seen| seen.to);
     let mut newest: Vec<(u64, u64)> = Vec::new();
     for seen in by_answer {
         let before = newest.partition_point(|(to, _)| *to < seen.from);
         let floor = before.checked_sub(1).map_or(0, |place| newest[place].1);
-        let index = match &seen.what {
-            What::Wrote { expected, index, .. } => {
+        let index = match &seen.result {
+            OperationResult::Wrote { expected, index, .. } => {
                 if let Some(expected) = expected {
                     let between = written.range(expected + 1..*index).next();
                     assert_eq!(between, None, "{seen:?} did not see a write in between");
@@ -117,7 +119,7 @@ fn check_one(key: u64, all: &[Seen], end: Option<(u64, Vec<u8>)>) {
                 assert!(*index > floor, "{seen:?} is older than what was seen before it, {floor}");
                 *index
             }
-            What::Read(Some((index, value))) => {
+            OperationResult::Read(Some((index, value))) => {
                 match written.get(index) {
                     Some(known) => assert_eq!(known, value, "{seen:?}"),
                     None => assert!(perhaps(value), "nobody wrote what was read: {seen:?}"),
@@ -125,19 +127,19 @@ fn check_one(key: u64, all: &[Seen], end: Option<(u64, Vec<u8>)>) {
                 assert!(*index >= floor, "{seen:?} is older than what was seen before it, {floor}");
                 *index
             }
-            What::Read(None) => {
+            OperationResult::Read(None) => {
                 assert_eq!(floor, 0, "{seen:?}, but it had been written by then");
                 0
             }
-            What::Perhaps { .. } | What::Refused { .. } => continue,
+            OperationResult::Indeterminate { .. } | OperationResult::Refused { .. } => continue,
         };
         let newest_yet = newest.last().map_or(0, |(_, index)| *index);
         newest.push((seen.to, index.max(newest_yet)));
     }
 }
 
-/// A client that never rests.
-pub async fn client(number: u64, lives: Lives, api: Client, history: History) {
+/// A client that runs continuously.
+pub async fn client(number: u64, lives: StartCounts, api: Client, history: History) {
     let servers = lives.servers();
     let mut stale: BTreeMap<(usize, u64), u64> = BTreeMap::new();
     let began = Instant::now();
@@ -152,7 +154,7 @@ pub async fn client(number: u64, lives: Lives, api: Client, history: History) {
         if clock::random().is_multiple_of(8) {
             let path = format!("/v1/variables/{}?consistency=stale", name(key));
             let life = (server, lives.of(server));
-            let asked = http::ask(&api, addr, ("GET", &path), &[], LIMIT).await;
+            let asked = http::send(&api, addr, ("GET", &path), &[], REQUEST_TIMEOUT).await;
             // It may have ended in between, and begun again further back.
             let Some(index) = asked.ok().and_then(|answer| answer.index) else { continue };
             if lives.of(server) == life.1 {
@@ -163,15 +165,20 @@ pub async fn client(number: u64, lives: Lives, api: Client, history: History) {
             continue;
         }
         if clock::random().is_multiple_of(16) {
-            pass(&format!("{number}-{count}"), &api, addr, &history).await;
+            write_and_delete(&format!("{number}-{count}"), &api, addr, &history).await;
             continue;
         }
         if clock::random().is_multiple_of(3) {
             let path = format!("/v1/variables/{}", name(key));
-            let asked = http::ask(&api, addr, ("GET", &path), &[], LIMIT).await;
+            let asked = http::send(&api, addr, ("GET", &path), &[], REQUEST_TIMEOUT).await;
             let Some(read) = asked.ok().and_then(read) else { continue };
             known.insert(key, read.as_ref().map_or(0, |(index, _)| *index));
-            history.push(Seen { key, from, to: millis(), what: What::Read(read) });
+            history.push(Operation {
+                key,
+                from,
+                to: millis(),
+                result: OperationResult::Read(read),
+            });
             continue;
         }
         let value = format!("{number}-{count}");
@@ -179,21 +186,28 @@ pub async fn client(number: u64, lives: Lives, api: Client, history: History) {
         let condition = expected.map(|index| format!("?if_index={index}")).unwrap_or_default();
         let path = format!("/v1/variables/{}{condition}", name(key));
         // Noted first: it may be done although its client is never told.
-        let perhaps = What::Perhaps { value: value.clone() };
-        history.push(Seen { key, from, to: u64::MAX, what: perhaps });
+        let perhaps = OperationResult::Indeterminate { value: value.clone() };
+        history.push(Operation { key, from, to: u64::MAX, result: perhaps });
         let put = |server: usize| {
             let (api, path, value) = (&api, path.as_str(), value.as_str());
             async move {
                 let addr = server_addr(server, API);
-                http::ask_under(Some(value), api, addr, ("PUT", path), value.as_bytes(), LIMIT)
-                    .await
+                http::send_with_key(
+                    Some(value),
+                    api,
+                    addr,
+                    ("PUT", path),
+                    value.as_bytes(),
+                    REQUEST_TIMEOUT,
+                )
+                .await
             }
         };
         let mut answer = put(server).await;
         let first = answer.as_ref().ok().filter(|answer| answer.status == 200);
         let repeats = match (&answer, first) {
             (_, Some(_)) => clock::random().is_multiple_of(8),
-            (Err(Failed::Unknown), None) => clock::random().is_multiple_of(2),
+            (Err(RequestError::Unknown), None) => clock::random().is_multiple_of(2),
             _ => false,
         };
         if repeats {
@@ -212,37 +226,37 @@ pub async fn client(number: u64, lives: Lives, api: Client, history: History) {
                 let body: Value = serde_json::from_slice(&answer.body).unwrap();
                 let index = body["index"].as_u64().unwrap();
                 known.insert(key, index);
-                What::Wrote { value, expected, index }
+                OperationResult::Wrote { value, expected, index }
             }
             // Somebody else was quicker, or nothing was proposed.
             Ok(answer) if answer.status == 412 || answer.status == 409 => {
                 known.remove(&key);
-                What::Refused { value }
+                OperationResult::Refused { value }
             }
-            Ok(_) | Err(Failed::Unknown | Failed::NotSent) => continue,
+            Ok(_) | Err(RequestError::Unknown | RequestError::NotSent) => continue,
         };
-        history.push(Seen { key, from, to: millis(), what });
+        history.push(Operation { key, from, to: millis(), result: what });
     }
 }
 
-/// Writes a variable of its own and deletes it. Deleting counts as new with the next release
-/// (`consensus::formats`): it is refused until every server is of that.
-async fn pass(name: &str, api: &Client, addr: SocketAddr, history: &History) {
+/// Writes a variable of its own and deletes it. Deleting counts as new in the next release
+/// (`consensus::formats`): it is refused until every server runs that release.
+async fn write_and_delete(name: &str, api: &Client, addr: SocketAddr, history: &History) {
     let path = format!("/v1/variables/passing/{name}");
     for (method, done) in [("PUT", 200), ("DELETE", 204)] {
-        let asked = http::ask(api, addr, (method, &path), &[], LIMIT).await;
+        let asked = http::send(api, addr, (method, &path), &[], REQUEST_TIMEOUT).await;
         if !asked.is_ok_and(|answer| answer.status == done) {
             return;
         }
     }
     history.count("variables deleted");
-    if let Ok(answer) = http::ask(api, addr, ("GET", &path), &[], LIMIT).await {
+    if let Ok(answer) = http::send(api, addr, ("GET", &path), &[], REQUEST_TIMEOUT).await {
         assert_ne!(answer.status, 200, "{path} is there, and was deleted");
     }
 }
 
-/// What a variable was, if the answer says so.
-fn read(answer: http::Answer) -> Option<Option<(u64, String)>> {
+/// The variable in a response, if the response is conclusive.
+fn read(answer: http::HttpResponse) -> Option<Option<(u64, String)>> {
     match answer.status {
         200 => Some(Some((answer.etag?, String::from_utf8(answer.body).ok()?))),
         404 => Some(None),

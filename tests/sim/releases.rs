@@ -7,18 +7,18 @@ use orch::state::State;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use super::chance::below;
 use super::cluster::{API, server_addr};
+use super::convergence::Divergence;
 use super::http::{self, Client};
 use super::machine::{OWNER, WORKS};
-use super::rollouts::Missing;
-use super::user::{BATCH, Desk, Wish, ask};
+use super::random::below;
+use super::user::{BATCH, UserRequest, UserState, submit};
 
 /// The workflow.
 pub const RELEASE: &str = "release";
 /// The batch job that a step of it starts.
 pub const LOADER: &str = "loader";
-/// For one answer.
+/// Timeout for one request.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 fn task(more: Value) -> Value {
@@ -77,14 +77,14 @@ async fn request(
     serde_json::from_slice(&answer.body).ok().filter(|_| answer.status < 300)
 }
 
-/// Acts until it is calm, on half of the seeds.
-pub async fn releases(api: Client, servers: usize, desk: Desk) {
+/// Runs until the storm ends, on half of the seeds.
+pub async fn releases(api: Client, servers: usize, user_state: UserState) {
     if below(2) == 0 {
         return;
     }
     let (client, jobs) = ((&api, servers), jobs());
     let (mut is_submitted, mut secret) = (false, None::<String>);
-    while !desk.is_calm() {
+    while !user_state.is_calm() {
         sleep(Duration::from_millis(200 + below(3000))).await;
         if !is_submitted {
             is_submitted = request(client, None, ("POST", "/v1/jobs"), &jobs).await.is_some();
@@ -117,18 +117,23 @@ pub async fn releases(api: Client, servers: usize, desk: Desk) {
             12 => control("pause", false),
             _ => control("resume", false),
         };
-        ask(api.clone(), servers, Wish::new(method, path, body), desk.clone()).await;
+        submit(api.clone(), servers, UserRequest::new(method, path, body), user_state.clone())
+            .await;
     }
 }
 
 /// At the end the workflow is stopped, and all its runs end.
-pub fn ended(state: &State) -> Result<(), Missing> {
+pub fn check_ended(state: &State) -> Result<(), Divergence> {
     let id = RELEASE.parse().unwrap();
     if state.job(&id).is_some_and(|job| !job.stopped) {
-        return Err(Missing::Help(Wish::new("DELETE", format!("/v1/jobs/{RELEASE}"), Value::Null)));
+        return Err(Divergence::NeedsRequest(UserRequest::new(
+            "DELETE",
+            format!("/v1/jobs/{RELEASE}"),
+            Value::Null,
+        )));
     }
     match state.runs().of(&id).find(|run| run.active()) {
-        Some(run) => Err(Missing::Waits(format!("{} has not ended: {run:#?}", run.id))),
+        Some(run) => Err(Divergence::Pending(format!("{} has not ended: {run:#?}", run.id))),
         None => Ok(()),
     }
 }

@@ -1,5 +1,5 @@
-//! Teams who want more than the cluster has: quotas that change, pauses, and a job of a high priority
-//! that pushes others aside.
+//! Projects that request more than the cluster has: changing quotas, pauses, and a high-priority
+//! job that preempts others.
 
 use std::time::Duration;
 
@@ -8,16 +8,16 @@ use orch::state::State;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use super::chance::below;
+use super::convergence::Divergence;
 use super::http::Client;
-use super::rollouts::Missing;
-use super::user::{Desk, Wish, ask};
+use super::random::below;
+use super::user::{UserRequest, UserState, submit};
 
 const TEAMS: [&str; 2] = ["shop", "lab"];
 /// A project without quota, as that of the other jobs is.
 const RUSH: &str = "rush";
 
-fn work(project: &str, name: &str, priority: u64) -> Wish {
+fn work(project: &str, name: &str, priority: u64) -> UserRequest {
     let body = json!({
         "job": name,
         "project": project,
@@ -28,19 +28,20 @@ fn work(project: &str, name: &str, priority: u64) -> Wish {
         "reschedule": { "delay": "500ms..8s" },
         "priority": priority,
     });
-    Wish::new("POST", "/v1/jobs".to_owned(), body)
+    UserRequest::new("POST", "/v1/jobs".to_owned(), body)
 }
 
-fn quota(project: &str) -> Wish {
+fn quota(project: &str) -> UserRequest {
     let guaranteed = below(8);
     let max = (below(3) > 0).then(|| guaranteed + below(6));
     let body = json!({ "guaranteed": { "cpu": guaranteed }, "max": { "cpu": max } });
-    Wish::new("PATCH", format!("/v1/projects/{project}"), body)
+    UserRequest::new("PATCH", format!("/v1/projects/{project}"), body)
 }
 
-fn wish() -> Wish {
+fn random_request() -> UserRequest {
     let team = TEAMS[below(2) as usize];
-    let verb = |verb: &str| Wish::new("POST", format!("/v1/projects/{team}/{verb}"), Value::Null);
+    let verb =
+        |verb: &str| UserRequest::new("POST", format!("/v1/projects/{team}/{verb}"), Value::Null);
     match below(12) {
         0..2 => work(team, "report", 20),
         2..4 => work(team, "api", 70),
@@ -51,31 +52,35 @@ fn wish() -> Wish {
     }
 }
 
-/// Acts until it is calm; in half of all seeds there is room for everything instead.
-pub async fn tenants(api: Client, servers: usize, desk: Desk) {
+/// Runs until the storm ends; in half of all seeds there is enough capacity for everything instead.
+pub async fn tenants(api: Client, servers: usize, user_state: UserState) {
     if below(2) == 0 {
         return;
     }
-    while !desk.is_calm() {
-        let wish = wish();
+    while !user_state.is_calm() {
+        let wish = random_request();
         tracing::info!(?wish, "a tenant");
         // Its own desk: its jobs are deleted in the end.
-        ask(api.clone(), servers, wish, Desk::default()).await;
+        submit(api.clone(), servers, wish, UserState::default()).await;
         sleep(Duration::from_millis(200 + below(3000))).await;
     }
 }
 
-/// Whether they have left, with all that they had.
-pub fn gone(state: &State) -> Result<(), Missing> {
+/// Checks that the projects are gone, with all that they had.
+pub fn check_removed(state: &State) -> Result<(), Divergence> {
     for name in TEAMS.into_iter().chain([RUSH]) {
         match state.projects().get(&name.parse().unwrap()).map(|project| project.state) {
             None => {}
             Some(ProjectState::Deleting) => {
-                return Err(Missing::Waits(format!("project {name} is still being deleted")));
+                return Err(Divergence::Pending(format!("project {name} is still being deleted")));
             }
             Some(_) => {
                 let path = format!("/v1/projects/{name}?cascade=true");
-                return Err(Missing::Help(Wish::new("DELETE", path, Value::Null)));
+                return Err(Divergence::NeedsRequest(UserRequest::new(
+                    "DELETE",
+                    path,
+                    Value::Null,
+                )));
             }
         }
     }

@@ -1,5 +1,5 @@
-//! What the hosts of a simulation say, with virtual time and the host's name: the last part of it
-//! is kept, and shown when a seed fails.
+//! The log of a simulation's hosts, with virtual time and the host's name: its tail is kept, and
+//! shown when a seed fails.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -13,38 +13,39 @@ use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::FormatTime;
 use tracing_subscriber::layer::SubscriberExt as _;
 
-use super::kernel::scene;
+use super::kernel::with_context;
 
 /// Lines that are kept.
-const KEPT: usize = 4000;
+const TAIL_LINES: usize = 4000;
 
 /// The last lines; clones are the same.
 #[derive(Debug, Clone, Default)]
 pub struct Trace {
     lines: Arc<Mutex<VecDeque<String>>>,
     /// Every line is printed at once, too.
-    aloud: bool,
+    live: bool,
 }
 
 impl Trace {
-    /// Nothing was said yet; `aloud`: what is said is printed at once, too.
-    pub fn new(aloud: bool) -> Self {
-        Self { aloud, ..Self::default() }
+    /// An empty trace; `live`: each line is printed at once, too.
+    pub fn new(live: bool) -> Self {
+        Self { live, ..Self::default() }
     }
 
     /// Adds a line of the simulation's own.
-    pub fn say(&self, what: impl fmt::Display) {
-        let line =
-            scene(|scene| format!("{:>10.3} {:<8} {what}", scene.now.as_secs_f64(), scene.host));
-        self.keep(line);
+    pub fn log(&self, what: impl fmt::Display) {
+        let line = with_context(|scene| {
+            format!("{:>10.3} {:<8} {what}", scene.now.as_secs_f64(), scene.host)
+        });
+        self.push(line);
     }
 
-    fn keep(&self, line: String) {
-        if self.aloud {
+    fn push(&self, line: String) {
+        if self.live {
             println!("{line}");
         }
         let mut lines = self.lines.lock().unwrap();
-        if lines.len() == KEPT {
+        if lines.len() == TAIL_LINES {
             lines.pop_front();
         }
         lines.push_back(line);
@@ -56,8 +57,8 @@ impl Trace {
         lines.iter().map(|line| format!("{line}\n")).collect()
     }
 
-    /// What takes the product's own messages on this thread, and all of Raft's if they are wanted:
-    /// they are nine in ten lines.
+    /// A subscriber for the product's log messages on this thread, and optionally all of Raft's,
+    /// which are nine in ten lines.
     pub fn subscriber(&self, with_raft: bool) -> impl tracing::Subscriber + use<> {
         let raft = if with_raft { LevelFilter::INFO } else { LevelFilter::ERROR };
         let levels = Targets::new().with_default(LevelFilter::INFO).with_target("openraft", raft);
@@ -73,25 +74,25 @@ struct VirtualTime;
 
 impl FormatTime for VirtualTime {
     fn format_time(&self, w: &mut Writer<'_>) -> fmt::Result {
-        scene(|scene| write!(w, "{:>10.3} {:<8}", scene.now.as_secs_f64(), scene.host))
+        with_context(|scene| write!(w, "{:>10.3} {:<8}", scene.now.as_secs_f64(), scene.host))
     }
 }
 
 impl<'a> MakeWriter<'a> for Trace {
-    type Writer = Line;
+    type Writer = TraceLine;
 
-    fn make_writer(&'a self) -> Line {
-        Line { trace: self.clone(), bytes: Vec::new() }
+    fn make_writer(&'a self) -> TraceLine {
+        TraceLine { trace: self.clone(), bytes: Vec::new() }
     }
 }
 
 /// One message.
-pub struct Line {
+pub struct TraceLine {
     trace: Trace,
     bytes: Vec<u8>,
 }
 
-impl Write for Line {
+impl Write for TraceLine {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.bytes.extend_from_slice(bytes);
         Ok(bytes.len())
@@ -102,9 +103,9 @@ impl Write for Line {
     }
 }
 
-impl Drop for Line {
+impl Drop for TraceLine {
     fn drop(&mut self) {
         let text = String::from_utf8_lossy(&self.bytes);
-        self.trace.keep(text.trim_end().to_owned());
+        self.trace.push(text.trim_end().to_owned());
     }
 }

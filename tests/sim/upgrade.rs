@@ -1,17 +1,16 @@
-//! A new release, in half of the seeds: from some time in the storm on, whoever starts a server starts
-//! that one. Until the last has gone over, servers of both write one log and read one another's
-//! snapshots; then the cluster writes the newer format. A server that finds what it can't read stops
-//! itself, which is no fault of its disk and so fails the seed.
+//! A rolling upgrade, in half of the seeds: from some point in the storm on, servers start with a
+//! new release. Until the last one is upgraded, servers of both releases write one log and read one
+//! another's snapshots; then the cluster writes the newer format. A server that finds data that it
+//! can't read stops itself, which is no disk fault and so fails the seed.
 
 use std::time::Duration;
 
-use super::chance::{below, between};
 use super::cluster::Cluster;
+use super::random::{below, between};
 
-/// Until a server is back.
-const BACK: Duration = Duration::from_secs(60);
-/// Until a cluster writes what all of its servers know.
-const RAISED: Duration = Duration::from_secs(30);
+const RESTART_TIMEOUT: Duration = Duration::from_secs(60);
+/// Timeout for a cluster to write the format that all of its servers know.
+const FORMAT_RAISE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// See the module.
 pub struct Upgrade {
@@ -26,16 +25,16 @@ impl Upgrade {
         Self { at: (below(2) == 0).then(|| cluster.kernel.now + within) }
     }
 
-    /// Begins it in time.
-    pub fn act(&mut self, cluster: &mut Cluster) {
+    /// Begins the upgrade when it is due.
+    pub fn tick(&mut self, cluster: &mut Cluster) {
         if self.at.take_if(|at| *at <= cluster.kernel.now).is_some() {
-            cluster.trace.say("-- a new release");
+            cluster.trace.log("-- a new release");
             cluster.release();
         }
     }
 
-    /// Starts those anew that are still of the old release, one after another. How many there were,
-    /// if there is a new one.
+    /// Restarts the servers of the old release, one after another. Returns how many there were, if
+    /// there is a new release.
     pub fn end(self, cluster: &mut Cluster) -> Option<u64> {
         if !cluster.has_release() {
             return None;
@@ -45,11 +44,11 @@ impl Upgrade {
         for number in &old {
             cluster.crash(*number, false);
             cluster.start(*number);
-            cluster.until("an upgraded server to be back", BACK, |cluster| {
+            cluster.until("an upgraded server to be back", RESTART_TIMEOUT, |cluster| {
                 cluster.consensus(*number).is_some()
             });
         }
-        cluster.until("the newer format", RAISED, |cluster| cluster.writes_newest());
+        cluster.until("the newer format", FORMAT_RAISE_TIMEOUT, |cluster| cluster.writes_newest());
         Some(old.len() as u64)
     }
 }

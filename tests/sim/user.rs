@@ -1,5 +1,5 @@
-//! A user over REST who never rests: new versions, good and bad, with all strategies, more and
-//! fewer replicas, drains, moves, rollbacks.
+//! A user that continuously sends REST requests: new versions, good and bad, with all strategies,
+//! scaling, drains, moves, rollbacks.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -12,60 +12,59 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use super::agents::{HOSTS, host_name};
-use super::chance::below;
-use super::cluster::{API, server_addr};
+use super::cluster::{API, MARATHON, server_addr};
 use super::http::{self, Client};
 use super::machine::{FAILS, WORKS};
+use super::random::below;
 
 /// How many jobs.
 pub const JOBS: u64 = 4;
-/// The jobs that are no services.
+/// The jobs that are not services.
 pub const BATCH: &str = "chores";
 pub const SYSTEM: &str = "everywhere";
 /// The workflow.
 pub const FLOW: &str = "flow";
-/// Between two times of its schedule.
-pub const EVERY_MS: i64 = 5000;
-/// Of this one no version may ever run beside another.
-const ALONE: u64 = 1;
-/// For one answer.
-const LIMIT: Duration = Duration::from_secs(10);
+/// The interval of its schedule.
+pub const SCHEDULE_INTERVAL_MS: i64 = 5000;
+/// The job whose versions must never overlap.
+const EXCLUSIVE_JOB: u64 = 1;
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// One request.
 #[derive(Debug, Clone)]
-pub struct Wish {
+pub struct UserRequest {
     method: &'static str,
     path: String,
     body: Value,
 }
 
-impl Wish {
+impl UserRequest {
     pub fn new(method: &'static str, path: String, body: Value) -> Self {
         Self { method, path, body }
     }
 }
 
-/// What is known of the user.
+/// The state that the simulated users share.
 #[derive(Debug, Clone, Default)]
-pub struct Desk {
+pub struct UserState {
     is_calm: Arc<AtomicBool>,
     done: Arc<AtomicU64>,
     /// What was acknowledged, by job.
-    told: Arc<Mutex<BTreeMap<String, Told>>>,
+    acknowledged: Arc<Mutex<BTreeMap<String, AcknowledgedJob>>>,
 }
 
-/// Of a job.
+/// What was acknowledged for a job.
 #[derive(Debug, Clone, Copy, Default)]
-struct Told {
+struct AcknowledgedJob {
     /// The newest version.
     version: u64,
-    /// Replicas that it was scaled to as that version, if nothing else was asked of it since.
+    /// The replicas that it was scaled to as that version, if there was no other request for it
+    /// since.
     replicas: Option<u64>,
 }
 
-impl Desk {
-    /// Nothing is wished for any more.
-    pub fn calm_down(&self) {
+impl UserState {
+    /// Stops further requests.
+    pub fn stop_requests(&self) {
         self.is_calm.store(true, Ordering::Relaxed);
     }
 
@@ -73,15 +72,15 @@ impl Desk {
         self.is_calm.load(Ordering::Relaxed)
     }
 
-    /// Notes what an answer says of a job.
-    fn note(&self, wish: &Wish, answer: &Value) {
+    /// Records what a response acknowledges for a job.
+    fn record(&self, wish: &UserRequest, answer: &Value) {
         let rows = answer["jobs"].as_array().map_or(std::slice::from_ref(answer), Vec::as_slice);
         for row in rows {
             let (Some(job), Some(version)) = (row["job"].as_str(), row["version"].as_u64()) else {
                 continue;
             };
-            let mut told = self.told.lock().unwrap();
-            let known = told.entry(job.to_owned()).or_default();
+            let mut acknowledged = self.acknowledged.lock().unwrap();
+            let known = acknowledged.entry(job.to_owned()).or_default();
             if version < known.version {
                 continue;
             }
@@ -91,22 +90,27 @@ impl Desk {
         }
     }
 
-    /// Nothing that was acknowledged is forgotten.
+    /// Checks that nothing that was acknowledged is lost.
     pub fn check(&self, state: &State) {
-        for (name, told) in self.told.lock().unwrap().iter() {
+        for (name, acknowledged) in self.acknowledged.lock().unwrap().iter() {
             let job = state.job(&name.parse().unwrap());
             let version = job.map_or(0, |job| job.current().version);
-            assert!(version >= told.version, "{name} is at {version}, and was at {told:?}");
+            assert!(
+                version >= acknowledged.version,
+                "{name} is at {version}, and was at {acknowledged:?}"
+            );
             let replicas = job.map(|job| u64::from(job.replicas()));
             assert!(
-                version > told.version || told.replicas.is_none() || told.replicas == replicas,
-                "{name} has {replicas:?} replicas, and was told {told:?}"
+                version > acknowledged.version
+                    || acknowledged.replicas.is_none()
+                    || acknowledged.replicas == replicas,
+                "{name} has {replicas:?} replicas, and was told {acknowledged:?}"
             );
         }
     }
 
-    /// Wishes that were granted.
-    pub fn granted(&self) -> u64 {
+    /// The number of successful requests.
+    pub fn succeeded(&self) -> u64 {
         self.done.load(Ordering::Relaxed)
     }
 }
@@ -136,7 +140,7 @@ fn update(job: u64) -> Value {
         "deadline": format!("{}s", 20 + below(40)),
         "auto_revert": below(5) > 0,
     });
-    if job == ALONE {
+    if job == EXCLUSIVE_JOB {
         update["order"] = json!("stop-first");
         return update;
     }
@@ -154,6 +158,11 @@ fn update(job: u64) -> Value {
     }
     match below(4) {
         0 => {}
+        2 if update["strategy"].is_null() && !is_fixed(job) => {
+            update.as_object_mut().unwrap().remove("max_parallel");
+            update["max_unavailable"] = json!(format!("{}%", below(100)));
+            update["max_surge"] = json!(1 + below(2));
+        }
         // A second set is there before the first goes.
         1 if update["strategy"].is_null() => update["order"] = json!("stop-first"),
         _ => update["order"] = json!("start-first"),
@@ -161,8 +170,8 @@ fn update(job: u64) -> Value {
     update
 }
 
-/// A version that does, or one that fails.
-pub fn version(job: u64, good: bool) -> Wish {
+/// A version that works, or one that fails.
+pub fn version(job: u64, good: bool) -> UserRequest {
     let word = if good { "serve" } else { FAILS };
     let port = if is_fixed(job) { json!({ "host": 8080 }) } else { json!("auto") };
     let replace_after = if below(3) == 0 { millis(10_000) } else { "0s".to_owned() };
@@ -183,11 +192,11 @@ pub fn version(job: u64, good: bool) -> Wish {
     if job < 2 {
         body["image"] = json!("app:latest");
     }
-    Wish { method: "POST", path: "/v1/jobs".to_owned(), body }
+    UserRequest { method: "POST", path: "/v1/jobs".to_owned(), body }
 }
 
-/// Work that is done some time: a batch job.
-pub fn batch() -> Wish {
+/// Submits a batch job.
+pub fn batch() -> UserRequest {
     let completions = 1 + below(4);
     let body = json!({
         "job": BATCH,
@@ -198,11 +207,11 @@ pub fn batch() -> Wish {
         "resources": { "cpu": 0.2, "memory": "64Mi" },
         "stop_grace_period": "1s",
     });
-    Wish { method: "POST", path: "/v1/jobs".to_owned(), body }
+    UserRequest { method: "POST", path: "/v1/jobs".to_owned(), body }
 }
 
-/// Steps one after the other and side by side, on a schedule: a workflow.
-pub fn flow() -> Wish {
+/// Submits a scheduled workflow with sequential and parallel steps.
+pub fn flow() -> UserRequest {
     let step = |more: Value| {
         let mut step = json!({
             "command": [WORKS, (200 + below(3000)).to_string()],
@@ -217,7 +226,7 @@ pub fn flow() -> Wish {
     let short = json!([WORKS, (100 + below(200)).to_string()]);
     let body = json!({
         "job": FLOW,
-        "trigger": { "every": format!("{EVERY_MS}ms"), "missed": "all", "overlap": "allow" },
+        "trigger": { "every": format!("{SCHEDULE_INTERVAL_MS}ms"), "missed": "all", "overlap": "allow" },
         "steps": {
             "first": step(json!({})),
             "side": step(json!({ "needs": "first", "matrix": { "n": [1, 2, 3] } })),
@@ -226,21 +235,21 @@ pub fn flow() -> Wish {
             "last": step(json!({ "needs": ["nap", "alone"] })),
         },
     });
-    Wish { method: "POST", path: "/v1/jobs".to_owned(), body }
+    UserRequest { method: "POST", path: "/v1/jobs".to_owned(), body }
 }
 
-/// A run by hand.
-fn start_flow() -> Wish {
+/// Starts a run manually.
+fn start_flow() -> UserRequest {
     post("/v1/runs".to_owned(), json!({ "job": FLOW }))
 }
 
-/// Everything of a workflow ends, and nothing of it begins.
-pub fn stop_flow() -> Wish {
-    Wish { method: "DELETE", path: format!("/v1/jobs/{FLOW}"), body: Value::Null }
+/// Stops the workflow: its runs end, and no new ones start.
+pub fn stop_flow() -> UserRequest {
+    UserRequest { method: "DELETE", path: format!("/v1/jobs/{FLOW}"), body: Value::Null }
 }
 
-/// One on every node: a system job.
-pub fn system() -> Wish {
+/// Submits a system job.
+pub fn system() -> UserRequest {
     let body = json!({
         "job": SYSTEM,
         "per": "node",
@@ -251,37 +260,38 @@ pub fn system() -> Wish {
         "reschedule": { "delay": "500ms..8s" },
         "update": { "max_parallel": 1 + below(3) },
     });
-    Wish { method: "POST", path: "/v1/jobs".to_owned(), body }
+    UserRequest { method: "POST", path: "/v1/jobs".to_owned(), body }
 }
 
-/// A node takes work again.
-pub fn eligible(host: u64) -> Wish {
+/// Makes a node eligible again.
+pub fn eligible(host: u64) -> UserRequest {
     let path = format!("/v1/nodes/{}/eligibility", host_name(host));
-    Wish { method: "POST", path, body: json!({ "eligible": true }) }
+    UserRequest { method: "POST", path, body: json!({ "eligible": true }) }
 }
 
-/// A deployment goes on.
-pub fn resume(deployment: impl std::fmt::Display) -> Wish {
+/// Resumes a deployment.
+pub fn resume(deployment: impl std::fmt::Display) -> UserRequest {
     post(format!("/v1/deployments/{deployment}/resume"), json!({}))
 }
 
-fn post(path: String, body: Value) -> Wish {
-    Wish { method: "POST", path, body }
+fn post(path: String, body: Value) -> UserRequest {
+    UserRequest { method: "POST", path, body }
 }
 
-/// Asks until somebody answers; a repeat does no harm. What can't be done is told, and left.
-pub async fn ask(api: Client, servers: usize, wish: Wish, desk: Desk) {
+/// Retries until a server answers; a repeat does no harm. A refusal is logged and not retried.
+pub async fn submit(api: Client, servers: usize, wish: UserRequest, user_state: UserState) {
     let body = match wish.body {
         Value::Null => Vec::new(),
         _ => serde_json::to_vec(&wish.body).unwrap(),
     };
+    let port = if wish.path.starts_with("/v2/") { MARATHON } else { API };
     loop {
-        let addr = server_addr(below(servers as u64) as usize, API);
-        let asked = http::ask(&api, addr, (wish.method, &wish.path), &body, LIMIT).await;
+        let addr = server_addr(below(servers as u64) as usize, port);
+        let asked = http::send(&api, addr, (wish.method, &wish.path), &body, REQUEST_TIMEOUT).await;
         match asked {
             Ok(answer) if answer.status < 300 => {
-                desk.note(&wish, &serde_json::from_slice(&answer.body).unwrap_or_default());
-                desk.done.fetch_add(1, Ordering::Relaxed);
+                user_state.record(&wish, &serde_json::from_slice(&answer.body).unwrap_or_default());
+                user_state.done.fetch_add(1, Ordering::Relaxed);
                 return;
             }
             Ok(answer) if answer.status < 500 && answer.status != 429 => {
@@ -296,29 +306,29 @@ pub async fn ask(api: Client, servers: usize, wish: Wish, desk: Desk) {
     }
 }
 
-/// Acts until it is calm.
-pub async fn user(api: Client, servers: usize, desk: Desk) {
+/// Runs until the storm ends.
+pub async fn user(api: Client, servers: usize, user_state: UserState) {
     for job in 0..JOBS {
-        ask(api.clone(), servers, version(job, true), desk.clone()).await;
+        submit(api.clone(), servers, version(job, true), user_state.clone()).await;
     }
-    ask(api.clone(), servers, flow(), desk.clone()).await;
-    while !desk.is_calm() {
+    submit(api.clone(), servers, flow(), user_state.clone()).await;
+    while !user_state.is_calm() {
         sleep(Duration::from_millis(300 + below(6000))).await;
-        if let Some(wish) = wish(&api, servers).await {
+        if let Some(wish) = random_request(&api, servers).await {
             tracing::info!(?wish, "the user");
-            ask(api.clone(), servers, wish, desk.clone()).await;
+            submit(api.clone(), servers, wish, user_state.clone()).await;
         }
     }
 }
 
-async fn wish(api: &Client, servers: usize) -> Option<Wish> {
+async fn random_request(api: &Client, servers: usize) -> Option<UserRequest> {
     let number = below(JOBS);
     let job = job_id(number).name;
     let node = host_name(below(HOSTS));
     Some(match below(20) {
         19 => start_flow(),
         0..6 => version(number, below(4) > 0),
-        6 | 7 => Wish {
+        6 | 7 => UserRequest {
             method: "PUT",
             path: format!("/v1/jobs/{job}/scale"),
             body: json!({ "replicas": replicas(number) }),
@@ -333,7 +343,7 @@ async fn wish(api: &Client, servers: usize) -> Option<Wish> {
         14 => post(format!("/v1/jobs/{job}/rollback"), json!({})),
         15 => batch(),
         16 => system(),
-        17 => Wish { method: "DELETE", path: format!("/v1/jobs/{job}"), body: Value::Null },
+        17 => UserRequest { method: "DELETE", path: format!("/v1/jobs/{job}"), body: Value::Null },
         _ => {
             let deployment = latest(api, servers, job.as_str()).await?;
             let (verb, body) = match below(4) {
@@ -350,7 +360,7 @@ async fn wish(api: &Client, servers: usize) -> Option<Wish> {
 async fn latest(api: &Client, servers: usize, job: &str) -> Option<String> {
     let addr = server_addr(below(servers as u64) as usize, API);
     let path = format!("/v1/deployments?job={job}&limit=1");
-    let answer = http::ask(api, addr, ("GET", &path), &[], LIMIT).await.ok()?;
+    let answer = http::send(api, addr, ("GET", &path), &[], REQUEST_TIMEOUT).await.ok()?;
     let page: Value = serde_json::from_slice(&answer.body).ok()?;
     Some(page["items"][0]["id"].as_str()?.to_owned())
 }

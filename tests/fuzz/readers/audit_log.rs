@@ -1,8 +1,8 @@
 //! Files of the audit log.
 
-use orch::audit::{Checked, check};
+use orch::audit::{FileReport, check};
 
-fn read(data: &[u8]) -> Checked {
+fn read(data: &[u8]) -> FileReport {
     check(data).expect("memory can be read")
 }
 

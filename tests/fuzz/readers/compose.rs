@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use orch::model::job_file::Machine;
-use orch::model::job_file::compose::{Choice, File, is_compose, read};
+use orch::jobfile::FileLoader;
+use orch::jobfile::compose::{ComposeFile, ComposeOptions, is_compose, read};
 
 /// Files that refer to each other.
 #[derive(Clone)]
@@ -12,7 +12,7 @@ struct Files(BTreeMap<String, String>);
 /// Their names: the first is the one that is read.
 const NAMES: [&str; 4] = ["compose.yaml", "other.yaml", ".env", "app.env"];
 
-impl Machine for Files {
+impl FileLoader for Files {
     fn file(&self, path: &str) -> Result<Option<String>, String> {
         Ok(self.0.get(path.trim_start_matches("/srv/")).cloned())
     }
@@ -42,8 +42,8 @@ pub fn feed(data: &[u8]) {
         NAMES.iter().map(|name| (*name).to_owned()).zip(texts).collect();
     let Some(text) = files.get(NAMES[0]).cloned() else { return };
     let _ = is_compose(&text);
-    let given = vec![File { name: NAMES[0].to_owned(), text }];
-    match read(given, Box::new(Files(files)), &Choice::default()) {
+    let given = vec![ComposeFile { name: NAMES[0].to_owned(), text }];
+    match read(given, Box::new(Files(files)), &ComposeOptions::default()) {
         Ok(found) => assert!(!found.jobs.is_empty() && found.jobs.len() <= found.names.len()),
         Err(refused) => {
             assert!(!refused.problems.is_empty(), "refused without a reason");

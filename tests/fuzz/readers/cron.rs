@@ -1,18 +1,18 @@
 //! Crontabs and Chronos' jobs.
 
-use orch::cron::{Form, Options, translate};
-use orch::model::job_file::{self, Format};
+use orch::cron::{Options, SourceFormat, translate};
+use orch::jobfile::{self, Format};
 
 /// A source, with or without a column of users by the first byte: what comes of it is a job file, or
 /// told.
 pub fn feed(data: &[u8]) {
     let Some((choice, bytes)) = data.split_first() else { return };
-    let Ok(text) = job_file::decode(bytes.to_vec()) else { return };
-    let form = if choice % 2 == 0 { Form::User } else { Form::System };
+    let Ok(text) = jobfile::decode(bytes.to_vec()) else { return };
+    let form = if choice % 2 == 0 { SourceFormat::User } else { SourceFormat::System };
     let options = Options { form: Some(form), ..Options::default() };
     let Ok(translation) = translate(&text, &options) else { return };
     for job in translation.jobs {
-        assert_eq!(job_file::read(&job.file, Format::Yaml), Ok(vec![job.spec]));
+        assert_eq!(jobfile::read(&job.file, Format::Yaml), Ok(vec![job.spec]));
     }
     for finding in translation.findings {
         assert!(!finding.why.is_empty() && !finding.remedy.is_empty(), "{finding:?}");

@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use orch::model::agent::LegacyDomain;
 use orch::network::Services;
-use orch::network::dns::{Asked, Outcome, answer};
+use orch::network::dns::{QueryContext, QueryOutcome, answer};
 use orch::rpc::v1;
 
 static SERVICES: LazyLock<(Services, LegacyDomain)> = LazyLock::new(|| {
@@ -26,7 +26,7 @@ static SERVICES: LazyLock<(Services, LegacyDomain)> = LazyLock::new(|| {
         ..v1::Service::default()
     };
     let services = Services::default();
-    services.take(v1::Services { all: true, services: vec![web], ..v1::Services::default() });
+    services.apply(v1::Services { all: true, services: vec![web], ..v1::Services::default() });
     (services, "marathon.mesos".parse().expect("a domain"))
 });
 
@@ -34,14 +34,14 @@ static SERVICES: LazyLock<(Services, LegacyDomain)> = LazyLock::new(|| {
 pub fn feed(data: &[u8]) {
     let (services, legacy) = &*SERVICES;
     for (tcp, near) in [(false, true), (true, true), (false, false)] {
-        match answer(services, legacy, Asked { tcp, near, random: 7 }, data) {
-            Outcome::Answer(bytes) => {
+        match answer(services, legacy, QueryContext { tcp, is_local: near, random: 7 }, data) {
+            QueryOutcome::Answer(bytes) => {
                 assert!(bytes.len() >= 12 && bytes[..2] == data[..2], "{bytes:?}");
                 assert!(bytes[2] & 0x80 != 0, "it is no answer");
                 assert!(tcp || bytes.len() <= 1232, "{} bytes", bytes.len());
             }
-            Outcome::Forward => assert!(near, "others get names of this cluster only"),
-            Outcome::Drop => {}
+            QueryOutcome::Forward => assert!(near, "others get names of this cluster only"),
+            QueryOutcome::Drop => {}
         }
     }
 }

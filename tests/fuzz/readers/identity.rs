@@ -5,7 +5,7 @@ use orch::auth::claims::Claims;
 use orch::auth::jwt::{Jwt, KeySet};
 use orch::auth::keys;
 use orch::auth::oauth::{DeviceCodes, OauthError};
-use orch::model::role::{Rule, Subject};
+use orch::model::role::{RoleRule, Subject};
 
 /// A text, and in further lines a key set, a keyring or a provider's answer. Nothing that a fuzzer makes
 /// is signed, nothing of an answer is shown with control characters, and a rule or subject reads the same
@@ -16,7 +16,8 @@ pub fn feed(data: &[u8]) {
     if let (Some(jwt), Ok(keys)) = (Jwt::parse(first), serde_json::from_str::<KeySet>(rest)) {
         assert!(!keys.has_signed(&jwt) || !jwt.is_for("orch"));
     }
-    let mut shown = Vec::from_iter(OauthError::of_challenge(first).map(|error| error.to_string()));
+    let mut shown =
+        Vec::from_iter(OauthError::from_challenge(first).map(|error| error.to_string()));
     if let Ok(answer) = serde_json::from_str::<serde_json::Value>(rest) {
         shown.extend(OauthError::read(&answer).map(|error| error.to_string()));
         shown.extend(DeviceCodes::read(&answer).map(|codes| codes.user_code + &codes.url));
@@ -26,9 +27,9 @@ pub fn feed(data: &[u8]) {
     }
     assert!(!shown.concat().contains(char::is_control), "{shown:?}");
     if let Ok(keyring) = keys::parse(rest, None) {
-        assert_eq!(keyring.job_pass(1, first.as_bytes(), &keyring.ids()), None);
+        assert_eq!(keyring.verify_job_token(1, first.as_bytes(), &keyring.ids()), None);
     }
-    if let Ok(rule) = first.parse::<Rule>() {
+    if let Ok(rule) = first.parse::<RoleRule>() {
         assert!(rule.allows(rule.permission, rule.names.as_deref()));
         assert_eq!(rule.to_string().parse(), Ok(rule));
     }

@@ -1,6 +1,6 @@
 //! Job files.
 
-use orch::model::job_file::{self, Format};
+use orch::jobfile::{self, Format};
 use orch::state::codec;
 
 /// A job file in one of its three forms, chosen by the first byte.
@@ -8,7 +8,7 @@ pub fn feed(data: &[u8]) {
     let Some((choice, text)) = data.split_first() else { return };
     let format = [Format::Yaml, Format::Json, Format::Toml][usize::from(*choice) % 3];
     let text = String::from_utf8_lossy(text);
-    match job_file::read(&text, format) {
+    match jobfile::read(&text, format) {
         Ok(jobs) => {
             assert!(!jobs.is_empty(), "a file without jobs is an error");
             for job in jobs {

@@ -2,18 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use orch::marathon::api::{Form, Selector, Surroundings, merge};
+use orch::jobfile::{self, Format};
+use orch::marathon::api::{AppDocument, LabelSelector, TranslationContext, merge};
 use orch::marathon::{Options, app_json, definitions, translate};
-use orch::model::job_file::{self, Format};
-use orch::model::marathon::Kind;
+use orch::model::marathon::DefinitionKind;
 use orch::model::time::Timestamp;
 
 /// Marathon's definitions, stored or shown, chosen by the first byte: what comes of them is a job
 /// file, or told. The same bytes as a request to the API, and as a label selector.
 pub fn feed(data: &[u8]) {
     let Some((choice, bytes)) = data.split_first() else { return };
-    if let Ok(selector) = String::from_utf8_lossy(bytes).parse::<Selector>() {
-        assert_eq!(selector.matches(&BTreeMap::new()), selector == Selector::default());
+    if let Ok(selector) = String::from_utf8_lossy(bytes).parse::<LabelSelector>() {
+        assert_eq!(selector.matches(&BTreeMap::new()), selector == LabelSelector::default());
     }
     let json = match choice % 2 {
         0 => app_json(bytes).map(serde_json::Value::Object).ok(),
@@ -21,12 +21,16 @@ pub fn feed(data: &[u8]) {
     };
     let Some(json) = json else { return };
     if let Some(fields) = json.as_object() {
-        let kind = if fields.contains_key("containers") { Kind::Pod } else { Kind::App };
-        through_the_api(&Form::sent("/a", kind, fields.clone(), None, false));
+        let kind = if fields.contains_key("containers") {
+            DefinitionKind::Pod
+        } else {
+            DefinitionKind::App
+        };
+        through_the_api(&AppDocument::from_request("/a", kind, fields.clone(), None, false));
     }
     let translation = translate(&definitions(json), &Options::default());
     for job in translation.jobs {
-        assert_eq!(job_file::read(&job.file, Format::Yaml), Ok(vec![job.spec]));
+        assert_eq!(jobfile::read(&job.file, Format::Yaml), Ok(vec![job.spec]));
     }
     for finding in translation.findings {
         assert!(!finding.why.is_empty() && !finding.remedy.is_empty(), "{finding:?}");
@@ -34,13 +38,17 @@ pub fn feed(data: &[u8]) {
 }
 
 /// What is accepted can be shown as a job is, and changes nothing when it is sent again.
-fn through_the_api(form: &Form) {
+fn through_the_api(form: &AppDocument) {
     let (Ok(job), needs, jobs) = ("a".parse(), BTreeSet::new(), BTreeMap::new()) else { return };
-    let around = Surroundings { job: &job, version: Timestamp(1), needs: &needs, jobs: &jobs };
+    let around =
+        TranslationContext { job: &job, version: Timestamp(1), needs: &needs, jobs: &jobs };
     let Ok(accepted) = form.check_types().and_then(|()| form.accept(around)) else { return };
     let spec = accepted.spec;
     let _ = merge(&spec, &spec, &spec, form);
-    let _ = Form::of_job("/a", form.kind(), &spec, 1, &|_| None).translate(around);
+    let _ = AppDocument::of_job("/a", form.kind(), &spec, 1, &|_| None).translate(around);
     let fields = form.json().as_object().cloned().unwrap_or_default();
-    assert!(Form::sent("/a", form.kind(), fields, Some(form), true).is_configured_like(form));
+    assert!(
+        AppDocument::from_request("/a", form.kind(), fields, Some(form), true)
+            .is_configured_like(form)
+    );
 }

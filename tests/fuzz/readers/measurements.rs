@@ -1,8 +1,8 @@
 //! Measurements: pages of tasks, what agents and servers send, and lines with fields.
 
-use orch::agent::{field_is, measure};
+use orch::agent::{field_matches, measure};
 use orch::limits::SCRAPE_SERIES_MAX;
-use orch::series::{Batch, Found};
+use orch::series::{SampleBatch, SeriesSet};
 
 /// What it is, is chosen by the first byte.
 pub fn feed(data: &[u8]) {
@@ -13,26 +13,26 @@ pub fn feed(data: &[u8]) {
             Err(error) => assert!(!error.is_empty() && error.len() < 1000, "{error}"),
         },
         1 => {
-            let Ok(batch) = Batch::unpack(data) else { return };
+            let Ok(batch) = SampleBatch::unpack(data) else { return };
             let Ok(packed) = batch.pack() else { return };
-            let again = Batch::unpack(&packed).expect("what was packed is unpacked");
+            let again = SampleBatch::unpack(&packed).expect("what was packed is unpacked");
             // Not a number is not equal to itself.
             assert_eq!(format!("{again:?}"), format!("{batch:?}"));
         }
         2 => {
-            let mut found = Found::default();
+            let mut found = SeriesSet::default();
             if found.unpack(data).is_err() {
                 return;
             }
-            let mut again = Found::default();
+            let mut again = SeriesSet::default();
             for message in found.clone().pack(1000).expect("what was found is packed") {
                 again.unpack(&message).expect("what was packed is unpacked");
             }
             assert_eq!(format!("{again:?}"), format!("{found:?}"));
         }
         _ => {
-            field_is(data, "level", "error");
-            field_is(data, "request.id", "7");
+            field_matches(data, "level", "error");
+            field_matches(data, "request.id", "7");
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Files with policies, and quotas as the command line has them.
 
-use orch::model::job_file::{self, Format};
-use orch::model::quota::pairs;
+use orch::jobfile::{self, Format};
+use orch::model::quota::parse_pairs;
 use orch::state::{State, codec};
 
 const JOB: &str = "{ job: a, image: 'r.example/a/b:1', volumes: ['/srv/a:/a'], cap_add: [CHOWN] }";
@@ -12,14 +12,14 @@ pub fn feed(data: &[u8]) {
     let text = String::from_utf8_lossy(text);
     let formats = [Format::Yaml, Format::Json, Format::Toml];
     let Some(format) = formats.get(usize::from(*choice) % 4) else {
-        for (measure, amount) in pairs(&text).unwrap_or_default() {
+        for (measure, amount) in parse_pairs(&text).unwrap_or_default() {
             assert!(amount.is_none_or(|amount| measure.read(amount).is_ok()));
         }
         return;
     };
-    match job_file::read_policies(&text, *format, None) {
+    match jobfile::read_policies(&text, *format, None) {
         Ok(policies) => {
-            let job = job_file::read(JOB, Format::Yaml).expect("a job").remove(0);
+            let job = jobfile::read(JOB, Format::Yaml).expect("a job").remove(0);
             for policy in policies {
                 assert!(
                     State::default()

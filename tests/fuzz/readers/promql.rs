@@ -2,8 +2,8 @@
 
 use std::sync::LazyLock;
 
-use orch::series::promql::{Answer, Data, Query, Steps};
-use orch::series::{Batch, Budget, Group, Store};
+use orch::series::promql::{Query, QueryData, QueryResult, QuerySteps};
+use orch::series::{QueryBudget, SampleBatch, SampleGroup, SeriesStore};
 use tempfile::TempDir;
 
 const START: i64 = 1_700_000_010_000;
@@ -17,18 +17,18 @@ const STACK_BYTES: usize = 2 << 20;
 const REPEAT: char = '\u{1}';
 const REPEATS: usize = 3000;
 
-static STORE: LazyLock<(TempDir, Store)> = LazyLock::new(|| {
+static STORE: LazyLock<(TempDir, SeriesStore)> = LazyLock::new(|| {
     let dir = tempfile::tempdir().expect("a directory");
-    let store = Store::open(dir.path(), 1 << 30, START).expect("a store");
+    let store = SeriesStore::open(dir.path(), 1 << 30, START).expect("a store");
     for moment in 0..MOMENTS {
         let at = START + moment * 15_000;
-        let mut group = Group::new([("job", "web".to_owned())]);
+        let mut group = SampleGroup::new([("job", "web".to_owned())]);
         for (bucket, value) in [("0.1", 1.0), ("+Inf", 2.0)] {
             group.add_with("seconds_bucket", [("le", bucket)], value * moment as f64);
         }
         group.add("up", 1.0);
         group.add("requests_total", 7.0 * moment as f64);
-        let batch = Batch { at, instance: "n1".to_owned(), groups: vec![group] };
+        let batch = SampleBatch { at, instance: "n1".to_owned(), groups: vec![group] };
         store.append(&batch, &batch.pack().expect("a batch"), at).expect("it is taken");
     }
     (dir, store)
@@ -49,23 +49,23 @@ pub fn feed(data: &[u8]) {
 }
 
 fn ask(text: &str) {
-    let budget = Budget::fixed(BYTES, CHECKS);
+    let budget = QueryBudget::fixed(BYTES, CHECKS);
     let query = match Query::parse_within(text, &budget) {
         Ok(query) => query,
         Err(error) => return assert!(!error.to_string().is_empty()),
     };
-    let steps = Steps::new(START, START + MOMENTS * 15_000, 30_000).expect("points in time");
-    let Ok(needs) = query.needs(steps) else { return };
-    let mut data = Data::within(budget.clone());
+    let steps = QuerySteps::new(START, START + MOMENTS * 15_000, 30_000).expect("points in time");
+    let Ok(needs) = query.selections(steps) else { return };
+    let mut data = QueryData::within(budget.clone());
     for (name, selection) in needs {
         let Ok(found) = STORE.1.select_within(&selection, &budget) else { return };
         data.put(name, found);
     }
-    if let Ok(Answer::Matrix(series)) = query.over(steps, &data) {
+    if let Ok(QueryResult::Matrix(series)) = query.evaluate_range(steps, &data) {
         for (labels, values) in series {
             assert!(values.len() <= 5, "{labels:?} has {} numbers", values.len());
             assert!(values.is_sorted_by_key(|(at, _)| *at), "{values:?}");
         }
     }
-    let _ = query.at(START + 60_000, &data);
+    let _ = query.evaluate_instant(START + 60_000, &data);
 }

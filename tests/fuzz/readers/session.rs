@@ -1,6 +1,6 @@
 //! What browsers bring for their session.
 
-use orch::auth::session::Brought;
+use orch::auth::session::SessionCredentials;
 
 /// Up to three headers in lines of their own: both halves give a secret as long as each of them, and less gives
 /// none.
@@ -8,10 +8,10 @@ pub fn feed(data: &[u8]) {
     let Ok(text) = std::str::from_utf8(data) else { return };
     let mut lines = text.splitn(3, '\n');
     let cookies = lines.next().unwrap_or_default();
-    let brought = Brought { cookies, shown: lines.next(), protocols: lines.next() };
+    let brought = SessionCredentials { cookies, header: lines.next(), protocols: lines.next() };
     if let Some(secret) = brought.secret() {
         assert!(secret.len() < cookies.len(), "{} bytes", secret.len());
-        let without = Brought { shown: None, protocols: None, ..brought };
+        let without = SessionCredentials { header: None, protocols: None, ..brought };
         assert_eq!(without.secret(), None, "a cookie is enough");
     }
 }

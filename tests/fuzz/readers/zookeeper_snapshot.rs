@@ -1,7 +1,7 @@
 //! Snapshot files of ZooKeeper's.
 
 use orch::jute::file::NodeRow;
-use orch::jute::rows::Row;
+use orch::jute::rows::SnapshotRow;
 use orch::zookeeper::snapshot_file::{self, SnapshotReader, SnapshotWriter};
 
 /// A snapshot file of ZooKeeper's: what is whole is written again as it was, unless it was packed.
@@ -16,9 +16,9 @@ pub fn feed(data: &[u8]) {
     let mut nodes = Vec::new();
     while let Some(row) = reader.next_row().expect("it was read before") {
         match row {
-            Row::Session(session) => sessions.push(session),
-            Row::Acl(acl) => acls.push(acl),
-            Row::Node(node) => {
+            SnapshotRow::Session(session) => sessions.push(session),
+            SnapshotRow::Acl(acl) => acls.push(acl),
+            SnapshotRow::Node(node) => {
                 nodes.push((
                     node.path.to_owned(),
                     node.data.map(<[u8]>::to_vec),

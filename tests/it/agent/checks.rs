@@ -15,7 +15,7 @@ use tokio_stream::wrappers::TcpListenerStream;
 
 use super::leader::Leader;
 use super::{Agent, image, service, shell, task};
-use crate::support::docker::{docker, need_image};
+use crate::support::docker::{docker, require_image};
 
 /// A server that answers each request with one status, or never.
 #[derive(Clone)]
@@ -23,7 +23,7 @@ struct Page {
     port: u16,
     status: Arc<AtomicU16>,
     open: Arc<AtomicUsize>,
-    most_open: Arc<AtomicUsize>,
+    max_open: Arc<AtomicUsize>,
     asked: Arc<AtomicUsize>,
     /// Requests by path.
     paths: Arc<Mutex<BTreeMap<String, usize>>>,
@@ -38,7 +38,7 @@ impl Page {
             port: listener.local_addr().unwrap().port(),
             status: Arc::new(AtomicU16::new(status)),
             open: Arc::default(),
-            most_open: Arc::default(),
+            max_open: Arc::default(),
             asked: Arc::default(),
             paths: Arc::default(),
         };
@@ -54,7 +54,7 @@ impl Page {
     async fn answer(self, mut stream: tokio::net::TcpStream) {
         self.asked.fetch_add(1, Ordering::SeqCst);
         let open = self.open.fetch_add(1, Ordering::SeqCst) + 1;
-        self.most_open.fetch_max(open, Ordering::SeqCst);
+        self.max_open.fetch_max(open, Ordering::SeqCst);
         let mut request = vec![0; 4096];
         let read = stream.read(&mut request).await.unwrap_or(0);
         let text = String::from_utf8_lossy(&request[..read]).into_owned();
@@ -164,7 +164,7 @@ async fn a_slow_check_is_one_in_flight() {
         let asked = page.asked.load(Ordering::SeqCst);
         if asked > before + 5 { Ok(()) } else { Err(asked.to_string()) }
     });
-    assert_eq!(page.most_open.load(Ordering::SeqCst), 1);
+    assert_eq!(page.max_open.load(Ordering::SeqCst), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -200,7 +200,7 @@ async fn what_never_answers_is_restarted_until_it_has_failed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_command_that_fails_tells_the_end_of_what_it_printed() {
+async fn a_command_that_fails_shows_the_end_of_what_it_printed() {
     let leader = Leader::start().await;
     let _agent = Agent::start(&leader, RuntimeChoice::Process);
     let script = "i=0; while [ $i -lt 200 ]; do echo noise $i; i=$((i+1)); done; \
@@ -218,7 +218,7 @@ async fn a_command_that_fails_tells_the_end_of_what_it_printed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_command_runs_in_the_container_and_nothing_of_it_is_left() {
-    let name = need_image();
+    let name = require_image();
     let leader = Leader::start().await;
     let _agent = Agent::start(&leader, RuntimeChoice::Docker);
     // The first one hangs, with a child; the others say no.
@@ -275,17 +275,17 @@ async fn grpc_health_is_asked_by_service() {
     let page = Page::start(200).await;
     leader.order(&[with_readiness(on_port(3, page.port), check(""))], &[], &[]).await;
     let port = page.port;
-    let told = [
+    let reported = [
         format!("gRPC health of the server: port {port} does not speak gRPC"),
         format!("gRPC health of the server: connection reset on port {port}"),
     ];
-    let fails = |report: &AllocReport| told.iter().any(|reason| not_ready(report, reason));
+    let fails = |report: &AllocReport| reported.iter().any(|reason| not_ready(report, reason));
     leader.report_that(3, "no gRPC", fails).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_published_port_without_a_listener_takes_no_connection() {
-    let name = need_image();
+    let name = require_image();
     let leader = Leader::start().await;
     let _agent = Agent::start(&leader, RuntimeChoice::Docker);
     let script = "while ! test -e /go; do sleep 0.1; done; exec httpd -f -p 80";
@@ -325,8 +325,8 @@ async fn a_crash_loop_reports_at_a_pace_and_says_the_truth_last() {
     assert_eq!(report.message, "gave up after 60 restarts within 5m: exit code 7");
     assert_eq!(report.tasks.values().next().unwrap().restarts, 60);
     // A burst, one each second, and the last; without a pace there would be three each restart.
-    let most = orch::limits::REPORT_BURST as usize
+    let max = orch::limits::REPORT_BURST as usize
         + usize::try_from(began.elapsed().as_secs()).unwrap()
         + 2;
-    assert!(leader.said(1) <= most, "{} reports, {most} at most", leader.said(1));
+    assert!(leader.said(1) <= max, "{} reports, {max} at most", leader.said(1));
 }

@@ -16,7 +16,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::leader::Leader;
 use super::{Agent, batch, free_port, image, log_of, next, service, shell, task};
-use crate::support::docker::{docker, inspect, need_image, runs};
+use crate::support::docker::{docker, inspect, require_image, runs};
 
 fn running(report: &orch::model::allocation::AllocReport) -> bool {
     report.status == AllocStatus::Running
@@ -28,7 +28,7 @@ fn id_of(report: &orch::model::allocation::AllocReport) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_container_has_all_that_its_task_asks_for() {
-    let name = need_image();
+    let name = require_image();
     let leader = Leader::start().await;
     let dir = tempfile::tempdir().unwrap();
     let root = dir.path().to_owned();
@@ -69,6 +69,7 @@ async fn a_container_has_all_that_its_task_asks_for() {
         successes: 1,
         start_period: Millis(0),
         start_interval: None,
+        unhealthy_after: None,
     });
     let mut order = service(1, vec![web]);
     let port = free_port();
@@ -118,7 +119,7 @@ async fn a_container_has_all_that_its_task_asks_for() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_killed_container_is_back_and_its_log_goes_on() {
-    let name = need_image();
+    let name = require_image();
     let leader = Leader::start().await;
     let _agent = Agent::start(&leader, RuntimeChoice::Docker);
     let script = "echo begun; while :; do sleep 0.1; done";
@@ -147,7 +148,7 @@ async fn a_killed_container_is_back_and_its_log_goes_on() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_agent_takes_over_what_runs() {
-    let name = need_image();
+    let name = require_image();
     let leader = Leader::start().await;
     let agent = Agent::start(&leader, RuntimeChoice::Docker);
     let order = service(1, vec![task("web", image(name), shell("while :; do sleep 1; done"))]);
@@ -174,7 +175,7 @@ async fn a_new_agent_takes_over_what_runs() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_cannot_start_fails_with_the_engines_words() {
-    let name = need_image();
+    let name = require_image();
     let leader = Leader::start().await;
     let _agent = Agent::start(&leader, RuntimeChoice::Docker);
     let mut missing = service(1, vec![task("web", image("orch-test-none:1"), Vec::new())]);
@@ -222,7 +223,7 @@ async fn what_cannot_start_fails_with_the_engines_words() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_batch_job_ends_with_its_tasks() {
-    let name = need_image();
+    let name = require_image();
     let leader = Leader::start().await;
     let _agent = Agent::start(&leader, RuntimeChoice::Docker);
     let good = batch(1, vec![task("good", image(name), shell("echo done"))]);
@@ -241,7 +242,7 @@ async fn a_batch_job_ends_with_its_tasks() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_container_whose_chosen_port_is_held_makes_way() {
-    let name = need_image();
+    let name = require_image();
     let leader = Leader::start().await;
     let _agent = Agent::start(&leader, RuntimeChoice::Docker);
     let mut web = task("web", image(name), shell("sleep 1000"));
@@ -265,7 +266,7 @@ async fn a_container_whose_chosen_port_is_held_makes_way() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn memory_is_held_to_its_limit() {
-    let name = need_image();
+    let name = require_image();
     let leader = Leader::start().await;
     let _agent = Agent::start(&leader, RuntimeChoice::Docker);
     // On a busy machine, the engine may learn the reason long after the exit.
@@ -288,7 +289,7 @@ async fn memory_is_held_to_its_limit() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn logs_are_followed_and_commands_run_inside() {
-    let name = need_image();
+    let name = require_image();
     let leader = Leader::start().await;
     let _agent = Agent::start(&leader, RuntimeChoice::Docker);
     let script = "i=0; while :; do i=$((i+1)); echo line $i; echo err $i >&2; sleep 0.05; done";
@@ -361,7 +362,7 @@ async fn logs_are_followed_and_commands_run_inside() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_fails_its_checks_is_started_again() {
-    let name = need_image();
+    let name = require_image();
     let leader = Leader::start().await;
     let _agent = Agent::start(&leader, RuntimeChoice::Docker);
     let mut order =
@@ -377,6 +378,7 @@ async fn what_fails_its_checks_is_started_again() {
             successes: 1,
             start_period: Millis(0),
             start_interval: None,
+            unhealthy_after: None,
         });
     }
     leader.order(&[order], &[], &[]).await;
@@ -392,7 +394,7 @@ async fn what_fails_its_checks_is_started_again() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_throw_away_agent_leaves_nothing_behind() {
-    let name = need_image();
+    let name = require_image();
     let leader = Leader::start().await;
     let agent = Agent::start_with(&leader, RuntimeChoice::Auto, |config| {
         config.stop_work_on_exit = true;
@@ -412,7 +414,7 @@ async fn a_throw_away_agent_leaves_nothing_behind() {
 }
 
 /// The engine behind a socket of the test's own, which comes and goes.
-struct Door {
+struct EngineProxy {
     socket: std::path::PathBuf,
     open: Option<tokio::task::JoinHandle<()>>,
     /// Who asks finds the line cut; who listens to events goes on.
@@ -420,7 +422,7 @@ struct Door {
     cut: Arc<AtomicUsize>,
 }
 
-impl Door {
+impl EngineProxy {
     fn at(dir: &std::path::Path) -> Self {
         Self { socket: dir.join("socket"), open: None, cuts: Arc::default(), cut: Arc::default() }
     }
@@ -478,27 +480,27 @@ fn kept_its_engine(leader: &Leader) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_engine_may_come_late_and_go_for_a_while() {
-    let name = need_image();
+    let name = require_image();
     let leader = Leader::start().await;
     let dir = tempfile::tempdir().unwrap();
-    let mut door = Door::at(dir.path());
+    let mut proxy = EngineProxy::at(dir.path());
     let _agent = Agent::start_with(&leader, RuntimeChoice::Auto, |config| {
-        config.docker_socket = Some(door.socket.display().to_string());
+        config.docker_socket = Some(proxy.socket.display().to_string());
     });
     let (_, spec) = leader.hello_number(1).await;
     assert_eq!(spec.runtimes, ["process".to_owned()].into());
     let order = service(1, vec![task("web", image(name), shell("while :; do sleep 0.1; done"))]);
     leader.assign(std::slice::from_ref(&order));
-    door.open();
+    proxy.open();
     let spec = leader.hello_with("docker").await;
     assert!(spec.attributes.contains_key("docker.version"));
     let before = leader.report_that(1, "running", running).await;
 
-    door.close().await;
+    proxy.close().await;
     docker(&["kill", &id_of(&before)]).unwrap();
     leader.heartbeats(3).await;
     assert!(!runs(&id_of(&before)), "nobody can start it");
-    door.open();
+    proxy.open();
     leader
         .report_that(1, "running again", |report| {
             running(report) && report.tasks.values().all(|task| task.restarts == 1)
@@ -509,23 +511,23 @@ async fn an_engine_may_come_late_and_go_for_a_while() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_engine_that_gives_no_answer_once_is_asked_again_soon() {
-    let name = need_image();
+    let name = require_image();
     let leader = Leader::start().await;
     let dir = tempfile::tempdir().unwrap();
-    let mut door = Door::at(dir.path());
-    door.open();
+    let mut proxy = EngineProxy::at(dir.path());
+    proxy.open();
     let _agent = Agent::start_with(&leader, RuntimeChoice::Docker, |config| {
-        config.docker_socket = Some(door.socket.display().to_string());
+        config.docker_socket = Some(proxy.socket.display().to_string());
     });
     let order = service(1, vec![task("web", image(name), shell("while :; do sleep 0.1; done"))]);
     leader.order(&[order], &[], &[]).await;
     let before = leader.report_that(1, "running", running).await;
-    door.cuts.store(true, Ordering::SeqCst);
+    proxy.cuts.store(true, Ordering::SeqCst);
     docker(&["kill", &id_of(&before)]).unwrap();
     crate::support::wait_until("a question that is not answered", crate::support::SHORT, || {
-        if door.cut.load(Ordering::SeqCst) > 0 { Ok(()) } else { Err("none yet".to_owned()) }
+        if proxy.cut.load(Ordering::SeqCst) > 0 { Ok(()) } else { Err("none yet".to_owned()) }
     });
-    door.cuts.store(false, Ordering::SeqCst);
+    proxy.cuts.store(false, Ordering::SeqCst);
     // Long before the next look at everything.
     let again = leader.report_that(1, "running again", |report| {
         running(report) && report.tasks.values().all(|task| task.restarts == 1)
@@ -538,7 +540,7 @@ async fn an_engine_that_gives_no_answer_once_is_asked_again_soon() {
 /// started first.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_link_that_a_task_made_leads_out_of_the_roots_at_no_restart() {
-    let name = need_image();
+    let name = require_image();
     let leader = Leader::start().await;
     let dir = tempfile::tempdir().unwrap();
     std::fs::create_dir(dir.path().join("inner")).unwrap();

@@ -221,7 +221,7 @@ impl Leader {
     }
 
     /// Heartbeats so far.
-    pub fn heard(&self) -> usize {
+    pub fn heartbeat_count(&self) -> usize {
         self.inner().heartbeats
     }
 

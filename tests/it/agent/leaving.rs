@@ -11,7 +11,7 @@ use orch::rpc::v1::LogsRequest;
 
 use super::leader::Leader;
 use super::{Agent, free_port, image, log_of, service, shell, task};
-use crate::support::docker::{docker, need_image, runs};
+use crate::support::docker::{docker, require_image, runs};
 use crate::support::{SHORT, wait_until};
 
 fn running(report: &AllocReport) -> bool {
@@ -114,7 +114,7 @@ async fn what_may_not_run_without_a_server_ends_until_there_is_one() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_an_agent_does_not_remember_has_ended_before_it_says_so() {
-    let name = need_image();
+    let name = require_image();
     let leader = Leader::start().await;
     let agent = Agent::start(&leader, RuntimeChoice::Docker);
     let web = task("web", image(name), shell("trap '' TERM; while :; do sleep 0.1; done"));
@@ -143,7 +143,7 @@ async fn what_could_not_be_written_is_written_later() {
     leader.order(&[polite(2, false)], &[], &[]).await;
     leader.report_that(2, "running", running).await;
     // Long enough for it to have tried.
-    leader.heartbeats(leader.heard() + 5).await;
+    leader.heartbeats(leader.heartbeat_count() + 5).await;
     std::fs::rename(&aside, &dir).unwrap();
     wait_for(&dir.join("a2"));
 }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use orch::agent::{self, AgentError, RuntimeChoice};
-use orch::ground::Ground;
+use orch::env::Env;
 use orch::model::allocation::{Assignment, Grant};
 use orch::model::job::{JobKind, JobSpec, PullPolicy, TaskRuntime, TaskSpec};
 use orch::model::name::{AllocId, NodeName};
@@ -66,7 +66,7 @@ impl Agent {
     fn run(config: agent::Config, dir: Arc<tempfile::TempDir>) -> Self {
         let stop = CancellationToken::new();
         let name = config.name.clone();
-        let task = tokio::spawn(agent::run(config, Ground::machine(), stop.clone()));
+        let task = tokio::spawn(agent::run(config, Env::machine(), stop.clone()));
         Self { name, dir, stop, task }
     }
 

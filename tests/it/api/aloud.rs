@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use orch::jobfile::{Format, read};
 use orch::model::allocation::{
     AllocReport, AllocStatus, Allocation, CheckResult, Health, TaskState,
 };
 use orch::model::deployment::DeploymentId;
 use orch::model::job::{Promotion, UpdateStrategy};
-use orch::model::job_file::{Format, read};
 use orch::model::node::NodeState;
 use orch::state::Command;
 
@@ -65,7 +65,12 @@ fn no_image() -> Word {
 
 fn fails_readiness(api: &TestApi) -> Word {
     let since = api.context.clock.now();
-    let answer = CheckResult { passing: false, message: "GET /health answered 503".into(), since };
+    let answer = CheckResult {
+        passing: false,
+        message: "GET /health answered 503".into(),
+        since,
+        failures: None,
+    };
     Word {
         status: Some(AllocStatus::Running),
         health: Health::Healthy,
@@ -78,7 +83,7 @@ impl TestApi {
     /// Agents say this of the replicas that are meant to run; nothing where there is no word.
     pub(super) async fn say(&self, word: impl Fn(&Allocation) -> Option<Word>) {
         let state = self.state();
-        for alloc in state.allocs().filter(|alloc| alloc.wanted()) {
+        for alloc in state.allocs().filter(|alloc| alloc.is_active()) {
             let Some(word) = word(alloc) else { continue };
             let spec = state.job(&alloc.job).unwrap().spec_of(alloc.version).clone();
             let mut task = word.task;
@@ -100,7 +105,7 @@ impl TestApi {
     /// Agents end what they are told to end.
     pub(super) async fn obey(&self) {
         let state = self.state();
-        for alloc in state.allocs().filter(|alloc| !alloc.ended() && !alloc.wanted()) {
+        for alloc in state.allocs().filter(|alloc| !alloc.ended() && !alloc.is_active()) {
             let report = AllocReport {
                 id: alloc.id,
                 generation: alloc.grant.generation,

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use orch::jobfile::{Format, read};
 use orch::model::job::{JobSpec, Promotion, UpdateStrategy};
-use orch::model::job_file::{Format, read};
 use orch::state::Command;
 use serde_json::{Value, json};
 
@@ -191,11 +191,11 @@ async fn a_job_goes_back_to_a_version_or_is_restarted() {
     let gone = api.json("POST", "/v1/jobs/web/rollback", json!({ "version": 77 })).await;
     gone.problem(404, "not_found");
 
-    let before: Vec<_> = api.state().allocs().filter(|a| a.wanted()).map(|a| a.id).collect();
+    let before: Vec<_> = api.state().allocs().filter(|a| a.is_active()).map(|a| a.id).collect();
     let restarted = api.send("POST", "/v1/jobs/web/restart", &[], "").await.ok().value();
     assert_eq!((&restarted["version"], &restarted["changed"]), (&json!(5), &json!(true)));
     api.settle(|_| Some(ready())).await;
-    let after: Vec<_> = api.state().allocs().filter(|a| a.wanted()).map(|a| a.id).collect();
+    let after: Vec<_> = api.state().allocs().filter(|a| a.is_active()).map(|a| a.id).collect();
     assert_eq!(after.len(), 2);
     assert!(after.iter().all(|id| !before.contains(id)), "{before:?} {after:?}");
     for verb in ["rollback", "restart"] {

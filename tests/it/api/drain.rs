@@ -40,7 +40,7 @@ async fn on_the_last_node_nothing_can_move() {
     );
     api.settle(|_| Some(ready())).await;
     assert_eq!(left(&api, "n1").await, [""; 0]);
-    assert!(api.state().allocs().filter(|a| a.wanted()).all(|a| a.node.as_str() == "n2"));
+    assert!(api.state().allocs().filter(|a| a.is_active()).all(|a| a.node.as_str() == "n2"));
 }
 
 #[tokio::test]

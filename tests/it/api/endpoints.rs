@@ -121,7 +121,7 @@ async fn the_list_has_each_named_port_of_each_ready_replica() {
 }
 
 #[tokio::test]
-async fn the_stream_begins_with_the_list_and_tells_each_change() {
+async fn the_stream_begins_with_the_list_and_shows_each_change() {
     let api = cluster().await;
     api.submit(WEB).await.ok();
     let mut stream = Stream::open(&api, "").await;

@@ -22,19 +22,19 @@ use axum::body::Body;
 use axum::http::{HeaderMap, Method, Request, StatusCode};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use orch::api::{Agents, Context, Parts, router};
+use orch::api::{Agents, Context, ContextParts, router};
 use orch::clock::SystemClock;
 use orch::consensus::{Config, Consensus, Tuning};
-use orch::ground::Ground;
+use orch::env::Env;
 use orch::model::allocation::{AllocReport, AllocStatus, Health};
 use orch::model::name::NodeName;
 use orch::model::node::NodeSpec;
 use orch::model::resources::Resources;
 use orch::model::time::Millis;
 use orch::observe::metrics::Metrics;
-use orch::planner::{Inputs, Scope, plan};
+use orch::planner::{PlanInputs, PlanScope, plan};
 use orch::rpc::v1::{AllocUsage, NodeStats, SessionFrame, SessionRequest};
-use orch::server::{NodeInfo, Session, SessionError, Usage};
+use orch::server::{AgentUsage, NodeInfo, SessionChannels, SessionError};
 use orch::state::{Command, State};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -44,17 +44,17 @@ use tokio_stream::wrappers::TcpListenerStream;
 use tower::ServiceExt;
 
 /// For whatever a test waits for; far longer than it takes.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 async fn within<T>(future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, future).await.expect("it takes too long")
+    tokio::time::timeout(TIMEOUT, future).await.expect("it takes too long")
 }
 
 /// The agent's side of a session.
 struct Opened {
     request: SessionRequest,
     feed: mpsc::Sender<SessionFrame>,
-    heard: mpsc::Receiver<SessionFrame>,
+    received: mpsc::Receiver<SessionFrame>,
 }
 
 /// Agents that do what a test says.
@@ -67,20 +67,20 @@ impl Agents for MadeUpAgents {
     fn open_session(
         &self,
         request: SessionRequest,
-    ) -> BoxFuture<'_, Result<Session, SessionError>> {
+    ) -> BoxFuture<'_, Result<SessionChannels, SessionError>> {
         let opened = self.opened.lock().unwrap().clone();
         async move {
             let node: NodeName = request.node.parse().unwrap();
             let Some(opened) = opened else { return Err(SessionError::NotConnected { node }) };
-            let (to, heard) = mpsc::channel(64);
+            let (to, received) = mpsc::channel(64);
             let (feed, from) = mpsc::channel(64);
-            opened.send(Opened { request, feed, heard }).unwrap();
-            Ok(Session { to, from })
+            opened.send(Opened { request, feed, received }).unwrap();
+            Ok(SessionChannels { to, from })
         }
         .boxed()
     }
 
-    fn usage<'a>(&'a self, node: Option<&'a NodeName>) -> BoxFuture<'a, Option<Usage>> {
+    fn usage<'a>(&'a self, node: Option<&'a NodeName>) -> BoxFuture<'a, Option<AgentUsage>> {
         assert_ne!(node.map(NodeName::as_str), Some("panic"), "as a test asked for");
         let allocs = [(1, 0.5), (2, 1.5)];
         let allocs = allocs.map(|(alloc, cpu)| AllocUsage {
@@ -92,12 +92,12 @@ impl Agents for MadeUpAgents {
         let stats = NodeStats { memory_used: 5, allocs: allocs.into(), ..NodeStats::default() };
         let info = |silent| NodeInfo {
             stats: Some(stats.clone()),
-            silent: Millis(silent),
+            heartbeat_age: Millis(silent),
             connected: true,
         };
         let nodes = [("n1", 100), ("n2", 60_000)];
         let nodes = nodes.map(|(name, silent)| (name.parse().unwrap(), info(silent)));
-        let usage = Usage { heartbeat: Millis(2000), nodes: nodes.into() };
+        let usage = AgentUsage { heartbeat: Millis(2000), nodes: nodes.into() };
         async move { Some(usage) }.boxed()
     }
 }
@@ -118,9 +118,10 @@ impl TestApi {
         let agents = MadeUpAgents { opened: Arc::new(Mutex::new(Some(opened))) };
         let metrics = Metrics::new().unwrap();
         let shared: Arc<dyn Agents> = Arc::new(agents.clone());
-        let keys = orch::auth::keys::Keys::open(&Default::default(), "/nowhere".as_ref()).unwrap();
-        let vault = orch::server::vault::Vault::new(consensus, keys.into());
-        let parts = Parts::new(vault, shared, metrics, SystemClock::shared());
+        let keys =
+            orch::auth::keys::KeyStore::open(&Default::default(), "/nowhere".as_ref()).unwrap();
+        let vault = orch::server::secrets::vault::Vault::new(consensus, keys.into());
+        let parts = ContextParts::new(vault, shared, metrics, SystemClock::shared());
         let context = Context::from(parts);
         let router = router(context.clone());
         Self { context, router, sessions, agents, _directory: directory }
@@ -194,13 +195,13 @@ impl TestApi {
 
     /// One look of the planners, carried out.
     async fn plan(&self) {
-        let inputs = Inputs {
+        let inputs = PlanInputs {
             now: self.context.clock.now(),
-            last_heard: Default::default(),
+            last_heartbeat: Default::default(),
             node_timeout: Millis::from_secs(10),
-            successors: None,
+            replacements: None,
         };
-        let scope = Scope { all: true, ..Scope::default() };
+        let scope = PlanScope { all: true, ..PlanScope::default() };
         for command in plan(&self.state(), &inputs, &scope).commands {
             self.propose(command).await;
         }
@@ -249,8 +250,8 @@ async fn one_server(directory: &Path) -> Consensus {
         join: Vec::new(),
         tuning: Tuning::default(),
     };
-    let (ground, metrics) = (Ground::machine(), Metrics::new().unwrap());
-    let (consensus, services) = Consensus::open(config, ground, metrics).await.unwrap();
+    let (env, metrics) = (Env::machine(), Metrics::new().unwrap());
+    let (consensus, services) = Consensus::open(config, env, metrics).await.unwrap();
     tokio::spawn(async move {
         let incoming = TcpListenerStream::new(listener);
         let server = tonic::transport::Server::builder()

@@ -91,7 +91,7 @@ async fn a_version_or_all_of_them_can_be_chosen() {
 }
 
 #[tokio::test]
-async fn what_an_agent_no_longer_has_is_told_with_what_is_left() {
+async fn what_an_agent_no_longer_has_is_reported_with_what_is_left() {
     let mut api = reverted().await;
     let gone =
         Frame::Error(SessionError { code: "not_found".into(), message: "it was cleaned".into() });
@@ -111,8 +111,8 @@ async fn what_an_agent_no_longer_has_is_told_with_what_is_left() {
             [] => "; last known state: failed: exit code 3",
             _ => "; only its last lines are left, which the servers keep",
         };
-        let told = format!("the output of web.0 (a3, version 2) is gone: it was cleaned{left}");
-        assert_eq!(last["error"], told, "{query}");
+        let reported = format!("the output of web.0 (a3, version 2) is gone: it was cleaned{left}");
+        assert_eq!(last["error"], reported, "{query}");
     }
 }
 
@@ -126,9 +126,9 @@ async fn nodes_that_are_gone_are_named() {
     let end = Frame::Exit(Exit { code: 0 });
     let (lines, _) = read(&mut api, "/v1/allocations/a3/logs", end).await;
     assert_eq!(lines[1]["line"], "FATAL: no config");
-    let told = lines[2]["error"].as_str().unwrap();
+    let reported = lines[2]["error"].as_str().unwrap();
     let expected = "the output of web.0 (a3, version 2) can't be read now: node n1 is disconnected";
-    assert!(told.starts_with(expected), "{told}");
+    assert!(reported.starts_with(expected), "{reported}");
 
     api.propose(Command::RemoveNode { node }).await;
     let detail = api.get("/v1/allocations/a3/logs").await.problem(404, "not_found");

@@ -234,7 +234,7 @@ async fn a_body_that_is_too_large_gets_its_answer_over_a_real_connection() {
 }
 
 #[tokio::test]
-async fn a_connection_that_asks_nothing_makes_room_for_others() {
+async fn a_connection_that_asks_nothing_makes_capacity_for_others() {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     let api = TestApi::start().await;
     let address = api.serve().await;

@@ -1,4 +1,4 @@
-//! The document, the table for people, and the routes that are there: the same.
+//! The OpenAPI document describes the routes that are there, and no others.
 
 use std::collections::BTreeSet;
 
@@ -11,27 +11,6 @@ fn documented() -> BTreeSet<(String, String)> {
         item.as_object().unwrap().keys().map(move |method| (method.to_uppercase(), path.clone()))
     });
     operations.collect()
-}
-
-/// The table at the head of the module.
-fn tabled() -> BTreeSet<(String, String)> {
-    let text = include_str!("../../../src/api/router.rs");
-    let rows = text.lines().filter_map(|line| line.strip_prefix("//! | `"));
-    let mut routes = BTreeSet::new();
-    for row in rows {
-        let first = row.split(" | ").next().unwrap();
-        for route in first.split(", ") {
-            let (method, path) = route.trim_matches('`').split_once(' ').unwrap();
-            routes.insert((method.to_owned(), path.to_owned()));
-        }
-    }
-    routes
-}
-
-#[test]
-fn the_document_and_the_table_name_the_same_routes() {
-    assert!(documented().len() > 30);
-    assert_eq!(documented(), tabled());
 }
 
 #[test]
@@ -49,6 +28,7 @@ fn routes_are_registered_with_their_description_alone() {
 async fn every_documented_route_is_there_and_no_other_method() {
     let api = TestApi::start().await;
     let routes = documented();
+    assert!(routes.len() > 100);
     for (method, path) in &routes {
         let filled =
             path.replace("{name}", "nothing").replace("{id}", "a999").replace("{path}", "no/such");

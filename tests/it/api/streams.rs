@@ -107,7 +107,7 @@ async fn a_followed_job_shows_copies_that_come_later() {
     within(async {
         for mut opened in [first, second, third] {
             opened.feed.closed().await;
-            assert!(opened.heard.recv().await.is_none());
+            assert!(opened.received.recv().await.is_none());
         }
     })
     .await;
@@ -186,7 +186,7 @@ async fn files_go_both_ways_as_streams() {
         opened.feed.send(frame(Frame::Opened(Connected {}))).await.unwrap();
         let mut length = 0;
         loop {
-            match within(opened.heard.recv()).await.unwrap().frame.unwrap() {
+            match within(opened.received.recv()).await.unwrap().frame.unwrap() {
                 Frame::Stdin(bytes) => length += bytes.len(),
                 Frame::StdinEnd(_) => break,
                 other => panic!("{other:?}"),
@@ -241,13 +241,13 @@ async fn a_command_runs_both_ways_over_a_socket() {
     for message in [&b"\0hello"[..], b"\x03{\"resize\":{\"columns\":9,\"rows\":8}}", b"\0"] {
         socket.send(Message::Binary(message.into())).await.unwrap();
     }
-    let mut heard = Vec::new();
+    let mut received = Vec::new();
     for _ in 0..3 {
-        heard.push(within(opened.heard.recv()).await.unwrap().frame.unwrap());
+        received.push(within(opened.received.recv()).await.unwrap().frame.unwrap());
     }
-    assert!(matches!(&heard[0], Frame::Stdin(bytes) if bytes.as_ref() == b"hello"));
-    assert!(matches!(&heard[1], Frame::Resize(size) if size.columns == 9 && size.rows == 8));
-    assert!(matches!(&heard[2], Frame::StdinEnd(_)));
+    assert!(matches!(&received[0], Frame::Stdin(bytes) if bytes.as_ref() == b"hello"));
+    assert!(matches!(&received[1], Frame::Resize(size) if size.columns == 9 && size.rows == 8));
+    assert!(matches!(&received[2], Frame::StdinEnd(_)));
     opened.feed.send(frame(Frame::Stdout(b"out"[..].into()))).await.unwrap();
     opened.feed.send(frame(Frame::Stderr(b"err"[..].into()))).await.unwrap();
     opened.feed.send(frame(Frame::Exit(Exit { code: 7 }))).await.unwrap();
@@ -277,10 +277,10 @@ async fn a_port_is_a_socket_with_two_ends() {
     for message in [&b"\0ping"[..], b"\0"] {
         socket.send(Message::Binary(message.into())).await.unwrap();
     }
-    let heard = within(opened.heard.recv()).await.unwrap().frame.unwrap();
-    assert!(matches!(&heard, Frame::Stdin(bytes) if bytes.as_ref() == b"ping"), "{heard:?}");
-    let heard = within(opened.heard.recv()).await.unwrap().frame.unwrap();
-    assert!(matches!(&heard, Frame::StdinEnd(_)), "{heard:?}");
+    let received = within(opened.received.recv()).await.unwrap().frame.unwrap();
+    assert!(matches!(&received, Frame::Stdin(bytes) if bytes.as_ref() == b"ping"), "{received:?}");
+    let received = within(opened.received.recv()).await.unwrap().frame.unwrap();
+    assert!(matches!(&received, Frame::StdinEnd(_)), "{received:?}");
     opened.feed.send(frame(Frame::Stdout(b"pong"[..].into()))).await.unwrap();
     opened.feed.send(frame(Frame::StdoutEnd(StdoutEnd {}))).await.unwrap();
     end(opened).await;
@@ -310,7 +310,7 @@ async fn a_client_that_goes_ends_its_command() {
 }
 
 #[tokio::test]
-async fn a_command_is_told_why_it_ends_with_its_server() {
+async fn a_command_is_informed_why_it_ends_with_its_server() {
     let mut api = with_web().await;
     let address = api.serve().await;
     let url = format!("ws://{address}/v1/allocations/a1/exec?command=top");

@@ -8,14 +8,14 @@ use std::process::Command;
 
 use serde_json::{Map, Value, json};
 
-use crate::support::docker::{Volumes, docker, inspect, need_image};
+use crate::support::docker::{Volumes, docker, inspect, require_image};
 use crate::support::{Cluster, LONG, wait_until};
 
 /// Variables of the file, for a run of its own.
 fn variables(project: &str, net: u8) -> BTreeMap<&'static str, String> {
     let port = TcpListener::bind("0.0.0.0:0").unwrap().local_addr().unwrap().port();
     BTreeMap::from([
-        ("IMAGE", need_image().to_owned()),
+        ("IMAGE", require_image().to_owned()),
         ("PROJECT", project.to_owned()),
         ("PORT", port.to_string()),
         ("NET", net.to_string()),
@@ -147,7 +147,7 @@ fn shape(container: &Value, project: &str) -> Value {
 }
 
 /// What the first service sees.
-const LOOK: &str = "id; hostname; pwd; cat /run/secrets/password /run/secrets/renamed /data/own /etc/resolv.conf; \
+const INSPECT: &str = "id; hostname; pwd; cat /run/secrets/password /run/secrets/renamed /data/own /etc/resolv.conf; \
      grep 'open files' /proc/1/limits; cat /proc/sys/net/core/somaxconn; df -k /tmp /scratch /dev/shm | awk '{print $2, $6}'; \
      ls -la /dev/other-null | cut -c 1-10; grep other /etc/hosts; wget -q -O - http://db:5432/; \
      wget -q -O - http://store:8080/; wget -q -O - http://shop:8080/; touch /x 2>&1; echo $E $LEVEL; \
@@ -197,8 +197,9 @@ fn containers_are_the_same_as_those_of_docker_compose() {
         if service == "web" {
             let log = |container: &Value| container["HostConfig"]["LogConfig"].clone();
             assert_eq!(log(&ours), log(&inspect(&theirs)));
-            let theirs = docker(&["exec", &theirs, "sh", "-c", LOOK]).unwrap();
-            let ours = cluster.orch(&["exec", "-p", &project, "web", "--", "sh", "-c", LOOK]).ok();
+            let theirs = docker(&["exec", &theirs, "sh", "-c", INSPECT]).unwrap();
+            let ours =
+                cluster.orch(&["exec", "-p", &project, "web", "--", "sh", "-c", INSPECT]).ok();
             assert_eq!(ours.stdout.trim(), theirs);
             let settings = ["exec", "-p", &project, "web", "--", "cat", "/etc/settings"];
             assert_eq!(cluster.orch(&settings).ok().stdout, "set\n");

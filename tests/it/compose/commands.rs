@@ -1,6 +1,6 @@
 //! Commands on Compose files: what they print, and what becomes of services that leave the file.
 
-use crate::support::docker::need_image;
+use crate::support::docker::require_image;
 use crate::support::{Cluster, LONG, wait_until};
 
 const FILE: &str = "services:
@@ -22,7 +22,7 @@ fn an_application_is_planned_run_changed_and_stopped() {
     let unset = cluster.orch(&["plan", &file]);
     assert_ne!(unset.code, 0);
     unset.says(&["warning: variable IMAGE is not set", "compose.yaml:2:"]);
-    write(".env", &format!("IMAGE={}\n", need_image()));
+    write(".env", &format!("IMAGE={}\n", require_image()));
 
     let plan = cluster.orch(&["plan", &file]).ok();
     plan.says(&[

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use serde_json::{Value, json};
 
-use crate::support::docker::{Volumes, docker, inspect, need_image};
+use crate::support::docker::{Volumes, docker, inspect, require_image};
 use crate::support::{Cluster, LONG, LoopbackAddress, Output, command, wait_until};
 
 /// Keys of a service that is soon up, and stops at once.
@@ -33,7 +33,7 @@ impl Project {
     }
 
     fn write(&self, file: &str, text: &str) {
-        let text = text.replace("QUICK", QUICK).replace("IMAGE", need_image());
+        let text = text.replace("QUICK", QUICK).replace("IMAGE", require_image());
         std::fs::write(self.directory.join(file), text).unwrap();
     }
 

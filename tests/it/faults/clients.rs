@@ -9,18 +9,18 @@ use orch::jute::request::{
     CreateRequest, PathRequest, SetDataRequest, VersionRequest, WatchRequest,
 };
 use orch::jute::{Acl, ErrorCode, Op, Stat};
-use orch::zookeeper::client::{Client, ClientError, Ensemble, Options, Pending, Reply};
+use orch::zookeeper::client::{Client, ClientError, Ensemble, Options, PendingReply, Reply};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::history::{History, Row, Seen};
 use super::models::{Changed, NodeOp, Outcome, VariableOp};
 use super::order::{self, Born};
-use super::servers::Doors;
+use super::servers::ServerAddresses;
 use crate::support::{LONG, wait_until};
 
 /// How long a client waits for one answer.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// Between two tries when nobody answers.
 const PAUSE: Duration = Duration::from_millis(20);
 /// The parent of the nodes that are written.
@@ -62,7 +62,7 @@ impl Default for Plan {
 /// Clients at work.
 #[derive(Debug)]
 pub struct Clients {
-    doors: Doors,
+    server_addresses: ServerAddresses,
     history: Arc<History>,
     stop: Arc<AtomicBool>,
     tasks: Vec<tokio::task::JoinHandle<()>>,
@@ -71,29 +71,34 @@ pub struct Clients {
 
 impl Clients {
     /// Makes the nodes' parents, and starts them.
-    pub fn start(doors: Doors, history: Arc<History>, plan: Plan, seed: u64) -> Self {
+    pub fn start(
+        server_addresses: ServerAddresses,
+        history: Arc<History>,
+        plan: Plan,
+        seed: u64,
+    ) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let mut tasks = Vec::new();
         let one = |name: String, seed: u64| One {
             name,
-            doors: doors.clone(),
+            server_addresses: server_addresses.clone(),
             history: history.clone(),
             stop: stop.clone(),
             rng: StdRng::seed_from_u64(seed),
             plan,
             count: 0,
         };
-        make_parents(&doors);
+        make_parents(&server_addresses);
         for number in 0..plan.rest {
             let rest = Rest::new(one(format!("rest-{number}"), seed ^ (number as u64 + 1)));
-            tasks.push(doors.runtime.spawn(rest.run()));
+            tasks.push(server_addresses.runtime.spawn(rest.run()));
         }
         for number in 0..plan.zookeeper {
             let seed = seed ^ (1000 + number as u64);
-            let keeper = Keeper { one: one(format!("zk-{number}"), seed), first: number };
-            tasks.push(doors.runtime.spawn(keeper.run()));
+            let zk_client = ZkClient { one: one(format!("zk-{number}"), seed), first: number };
+            tasks.push(server_addresses.runtime.spawn(zk_client.run()));
         }
-        Self { doors, history, stop, tasks, plan }
+        Self { server_addresses, history, stop, tasks, plan }
     }
 
     /// Ends them, when each has the answer to its last question, and reads everything on each
@@ -101,14 +106,15 @@ impl Clients {
     pub fn finish(self) {
         self.stop.store(true, Ordering::Relaxed);
         for task in self.tasks {
-            self.doors.runtime.block_on(task).unwrap();
+            self.server_addresses.runtime.block_on(task).unwrap();
         }
-        let (doors, history, plan) = (self.doors.clone(), self.history.clone(), self.plan);
+        let (server_addresses, history, plan) =
+            (self.server_addresses.clone(), self.history.clone(), self.plan);
         let last = async move {
-            for at in 0..doors.servers.len() {
+            for at in 0..server_addresses.servers.len() {
                 let one = || One {
                     name: format!("last-{at}"),
-                    doors: doors.clone(),
+                    server_addresses: server_addresses.clone(),
                     history: history.clone(),
                     stop: Arc::default(),
                     rng: StdRng::seed_from_u64(0),
@@ -119,33 +125,33 @@ impl Clients {
                 for path in 0..plan.paths {
                     while !rest.read(at, path).await {}
                 }
-                Keeper { one: one(), first: at }.last().await;
+                ZkClient { one: one(), first: at }.last().await;
             }
         };
         let last = async move { tokio::time::timeout(LONG, last).await };
-        let last = self.doors.runtime.spawn(last);
-        self.doors.runtime.block_on(last).unwrap().expect("every server to answer");
+        let last = self.server_addresses.runtime.spawn(last);
+        self.server_addresses.runtime.block_on(last).unwrap().expect("every server to answer");
     }
 
     /// Removes what a plan has left behind.
-    pub fn tidy(doors: &Doors, plan: Plan) {
+    pub fn tidy(server_addresses: &ServerAddresses, plan: Plan) {
         wait_until("what was left behind to be removed", LONG, || {
-            let tidied = doors.runtime.spawn(tidy(doors.clone(), plan));
-            doors.runtime.block_on(tidied).unwrap()
+            let tidied = server_addresses.runtime.spawn(tidy(server_addresses.clone(), plan));
+            server_addresses.runtime.block_on(tidied).unwrap()
         });
     }
 }
 
-async fn tidy(doors: Doors, plan: Plan) -> Result<(), String> {
+async fn tidy(server_addresses: ServerAddresses, plan: Plan) -> Result<(), String> {
     let said = |error: ClientError| error.to_string();
-    let client = connect(&doors, 0).await.map_err(said)?;
+    let client = connect(&server_addresses, 0).await.map_err(said)?;
     let http = reqwest::Client::builder().no_proxy().tls_certs_only([]).build().unwrap();
     for at in 0..plan.paths {
         let request = VersionRequest { path: &plan.node(at), version: -1 };
         let pending = client.request(Op::Delete.number(), &request).await.map_err(said)?;
         let gone = pending.await.map_err(said)?;
-        let (door, path) = (&doors.servers[0].1, plan.variable(at));
-        let url = format!("http://{door}/v1/variables/{path}");
+        let (entry, path) = (&server_addresses.servers[0].1, plan.variable(at));
+        let url = format!("http://{entry}/v1/variables/{path}");
         let deleted = http.delete(url).send().await.map_err(|error| error.to_string())?;
         let fine = [0, ErrorCode::NoNode.number()].contains(&gone.err)
             && [204, 404].contains(&deleted.status().as_u16());
@@ -160,7 +166,7 @@ async fn tidy(doors: Doors, plan: Plan) -> Result<(), String> {
 #[derive(Debug)]
 struct One {
     name: String,
-    doors: Doors,
+    server_addresses: ServerAddresses,
     history: Arc<History>,
     stop: Arc<AtomicBool>,
     rng: StdRng,
@@ -184,8 +190,8 @@ impl One {
     }
 
     async fn pause(&mut self) {
-        let most = self.plan.pause.as_micros().max(1) as u64;
-        let micros = self.rng.random_range(0..most);
+        let max = self.plan.pause.as_micros().max(1) as u64;
+        let micros = self.rng.random_range(0..max);
         tokio::time::sleep(Duration::from_micros(micros)).await;
     }
 
@@ -217,8 +223,8 @@ impl Rest {
         let http = reqwest::Client::builder()
             .no_proxy()
             .tls_certs_only([])
-            .connect_timeout(PATIENCE)
-            .timeout(PATIENCE)
+            .connect_timeout(TIMEOUT)
+            .timeout(TIMEOUT)
             .build()
             .unwrap();
         let indexes = vec![0; one.plan.paths];
@@ -227,8 +233,10 @@ impl Rest {
 
     async fn run(mut self) {
         while self.one.goes_on() {
-            let (server, path) =
-                (self.one.below(self.one.doors.servers.len()), self.one.below(self.one.plan.paths));
+            let (server, path) = (
+                self.one.below(self.one.server_addresses.servers.len()),
+                self.one.below(self.one.plan.paths),
+            );
             match self.one.below(20) {
                 0..8 => drop(self.read(server, path).await),
                 8..15 => {
@@ -267,8 +275,8 @@ impl Rest {
     fn at(&self, server: usize, path: usize, if_index: Option<u64>) -> (String, String) {
         let query = if_index.map_or(String::new(), |index| format!("?if_index={index}"));
         let path = self.one.plan.variable(path);
-        let door = &self.one.doors.servers[server].1;
-        (format!("http://{door}/v1/variables/{path}{query}"), path)
+        let entry = &self.one.server_addresses.servers[server].1;
+        (format!("http://{entry}/v1/variables/{path}{query}"), path)
     }
 
     /// Whether it was answered.
@@ -301,7 +309,7 @@ impl Rest {
             }
         };
         let end = is_known.then(|| self.one.history.now());
-        let name = &self.one.doors.servers[server].0;
+        let name = &self.one.server_addresses.servers[server].0;
         self.one.note(name, path, begin, end, Seen::Variable(op));
     }
 
@@ -369,17 +377,17 @@ fn index_of_conflict(text: &str) -> Option<u64> {
 }
 
 /// Makes the parents of all nodes, if they are not there.
-pub fn make_parents(doors: &Doors) {
-    let theirs = doors.clone();
+pub fn make_parents(server_addresses: &ServerAddresses) {
+    let theirs = server_addresses.clone();
     wait_until("the parents of all nodes to be made", LONG, || {
         let theirs = theirs.clone();
-        let made = doors.runtime.spawn(async move { make_them(&theirs).await });
-        doors.runtime.block_on(made).unwrap().map_err(|error| error.to_string())
+        let made = server_addresses.runtime.spawn(async move { make_them(&theirs).await });
+        server_addresses.runtime.block_on(made).unwrap().map_err(|error| error.to_string())
     });
 }
 
-async fn make_them(doors: &Doors) -> Result<(), ClientError> {
-    let client = connect(doors, 0).await?;
+async fn make_them(server_addresses: &ServerAddresses) -> Result<(), ClientError> {
+    let client = connect(server_addresses, 0).await?;
     for path in [NODES, NUMBERED] {
         let request = CreateRequest { path, data: Some(b""), acl: vec![Acl::open()], flags: 0 };
         let made = client.request(Op::Create.number(), &request).await?.await?;
@@ -390,13 +398,17 @@ async fn make_them(doors: &Doors) -> Result<(), ClientError> {
 }
 
 /// A session that asks that server first.
-pub async fn connect(doors: &Doors, first: usize) -> Result<Client, ClientError> {
-    let count = doors.servers.len();
-    let servers = (0..count).map(|at| doors.servers[(first + at) % count].2.clone()).collect();
+pub async fn connect(
+    server_addresses: &ServerAddresses,
+    first: usize,
+) -> Result<Client, ClientError> {
+    let count = server_addresses.servers.len();
+    let servers =
+        (0..count).map(|at| server_addresses.servers[(first + at) % count].2.clone()).collect();
     let ensemble = Ensemble { servers, chroot: String::new() };
     let options = Options {
         timeout: Duration::from_secs(6),
-        pause: Duration::from_millis(50),
+        retry_delay: Duration::from_millis(50),
         ..Options::default()
     };
     // What happens to the session shows in its requests.
@@ -404,7 +416,7 @@ pub async fn connect(doors: &Doors, first: usize) -> Result<Client, ClientError>
 }
 
 /// A client of ZooKeeper's protocol: goes on at another server when one is gone.
-struct Keeper {
+struct ZkClient {
     one: One,
     first: usize,
 }
@@ -412,10 +424,12 @@ struct Keeper {
 /// No answer came; the session, or this end of it, is not used any more.
 struct Over;
 
-impl Keeper {
+impl ZkClient {
     async fn run(mut self) {
         while self.one.goes_on() {
-            let Ok(client) = connect(&self.one.doors, self.first).await else { continue };
+            let Ok(client) = connect(&self.one.server_addresses, self.first).await else {
+                continue;
+            };
             self.first += 1;
             while self.one.goes_on() {
                 if self.step(&client).await.is_err() {
@@ -425,7 +439,7 @@ impl Keeper {
                 self.one.pause().await;
             }
             if !self.one.goes_on() {
-                let _ = tokio::time::timeout(PATIENCE, client.close()).await;
+                let _ = tokio::time::timeout(TIMEOUT, client.close()).await;
             }
         }
     }
@@ -434,14 +448,16 @@ impl Keeper {
     async fn last(mut self) {
         let mut left: Vec<usize> = (0..self.one.plan.paths).collect();
         while !left.is_empty() {
-            let Ok(client) = connect(&self.one.doors, self.first).await else { continue };
+            let Ok(client) = connect(&self.one.server_addresses, self.first).await else {
+                continue;
+            };
             while let Some(path) = left.last() {
                 if self.read(&client, &self.one.plan.node(*path)).await.is_err() {
                     break;
                 }
                 left.pop();
             }
-            let _ = tokio::time::timeout(PATIENCE, client.close()).await;
+            let _ = tokio::time::timeout(TIMEOUT, client.close()).await;
         }
     }
 
@@ -470,9 +486,9 @@ impl Keeper {
     }
 
     /// An answer, as it may be read or refused.
-    async fn answer(&self, sent: Result<Pending, ClientError>) -> Result<Reply, Over> {
+    async fn answer(&self, sent: Result<PendingReply, ClientError>) -> Result<Reply, Over> {
         let Ok(pending) = sent else { return Err(Over) };
-        match tokio::time::timeout(PATIENCE, pending).await {
+        match tokio::time::timeout(TIMEOUT, pending).await {
             Ok(Ok(reply)) => Ok(reply),
             _ => Err(Over),
         }
@@ -546,14 +562,15 @@ impl Keeper {
         let sent = client.request(Op::Create2.number(), &request).await;
         let reply = self.answer(sent).await;
         let end = self.one.history.now();
-        let told = reply.as_ref().ok().and_then(|reply| match reply.read::<CreateReply<'_>>() {
-            Ok(created) => Some((true, self.order(client, reply, Some(&created.stat)))),
-            Err(ClientError::Refused(ErrorCode::NodeExists)) => {
-                Some((false, self.order(client, reply, None)))
-            }
-            Err(_) => None,
-        });
-        match told {
+        let reported =
+            reply.as_ref().ok().and_then(|reply| match reply.read::<CreateReply<'_>>() {
+                Ok(created) => Some((true, self.order(client, reply, Some(&created.stat)))),
+                Err(ClientError::Refused(ErrorCode::NodeExists)) => {
+                    Some((false, self.order(client, reply, None)))
+                }
+                Err(_) => None,
+            });
+        match reported {
             Some((done, order)) => {
                 let wrote = done.then(|| data.clone());
                 let op = NodeOp::Create { data, done: Some(done) };

@@ -7,7 +7,7 @@ use orch::jute::{Acl, ErrorCode, Op};
 use orch::zookeeper::client::{Client, ClientError, Ensemble, Options};
 use serde_json::Value;
 
-use super::servers::{Doors, Servers, Setup};
+use super::servers::{ServerAddresses, Servers, Setup};
 use crate::support::{LONG, SHORT, wait_until};
 
 /// Of sessions here; as long as the node timeout.
@@ -16,24 +16,25 @@ const SESSION: Duration = Duration::from_secs(8);
 const HOLD: Duration = Duration::from_secs(12);
 const HOUR: i64 = 3600;
 
-fn connect(doors: &Doors) -> Client {
-    let servers = doors.servers.iter().map(|(_, _, zk)| zk.clone()).collect();
+fn connect(server_addresses: &ServerAddresses) -> Client {
+    let servers = server_addresses.servers.iter().map(|(_, _, zk)| zk.clone()).collect();
     let ensemble = Ensemble { servers, chroot: String::new() };
     let options = Options { timeout: SESSION, ..Options::default() };
-    let connected = doors.runtime.spawn(async move { Client::connect(&ensemble, options).await });
-    doors.runtime.block_on(connected).unwrap().unwrap().0
+    let connected =
+        server_addresses.runtime.spawn(async move { Client::connect(&ensemble, options).await });
+    server_addresses.runtime.block_on(connected).unwrap().unwrap().0
 }
 
 /// A node that goes with the client's session.
-fn make(doors: &Doors, client: &Client, path: &str) {
+fn make(server_addresses: &ServerAddresses, client: &Client, path: &str) {
     wait_until(&format!("{path} to be made"), LONG, || {
         let (client, path) = (client.clone(), path.to_owned());
-        let made = doors.runtime.spawn(async move {
+        let made = server_addresses.runtime.spawn(async move {
             let (data, acl) = (Some(&b""[..]), vec![Acl::open()]);
             let request = CreateRequest { path: &path, data, acl, flags: 1 };
             client.request(Op::Create.number(), &request).await?.await?.done()
         });
-        match doors.runtime.block_on(made).unwrap() {
+        match server_addresses.runtime.block_on(made).unwrap() {
             Ok(()) | Err(ClientError::Refused(ErrorCode::NodeExists)) => Ok(()),
             Err(error) => Err(error.to_string()),
         }
@@ -41,21 +42,25 @@ fn make(doors: &Doors, client: &Client, path: &str) {
 }
 
 /// Whether a node is there now.
-fn is_there(doors: &Doors, client: &Client, path: &str) -> Result<bool, String> {
+fn is_there(
+    server_addresses: &ServerAddresses,
+    client: &Client,
+    path: &str,
+) -> Result<bool, String> {
     let (client, path) = (client.clone(), path.to_owned());
-    let found = doors.runtime.spawn(async move {
+    let found = server_addresses.runtime.spawn(async move {
         let sync = client.request(Op::Sync.number(), &PathRequest { path: &path }).await?;
         let request = WatchRequest { path: &path, watch: false };
         let exists = client.request(Op::Exists.number(), &request).await?;
         sync.await?.done()?;
         Ok::<bool, ClientError>(exists.await?.err == 0)
     });
-    doors.runtime.block_on(found).unwrap().map_err(|error| error.to_string())
+    server_addresses.runtime.block_on(found).unwrap().map_err(|error| error.to_string())
 }
 
 struct World {
     servers: Servers,
-    doors: Doors,
+    server_addresses: ServerAddresses,
     /// Lives all the time, with the node `/alive`.
     client: Client,
     deaths: usize,
@@ -64,10 +69,10 @@ struct World {
 impl World {
     fn start() -> Self {
         let servers = Servers::start(Setup { count: 3, preload: true, ..Setup::default() });
-        let doors = servers.doors();
-        let client = connect(&doors);
-        make(&doors, &client, "/alive");
-        Self { servers, doors, client, deaths: 0 }
+        let server_addresses = servers.server_addresses();
+        let client = connect(&server_addresses);
+        make(&server_addresses, &client, "/alive");
+        Self { servers, server_addresses, client, deaths: 0 }
     }
 
     fn nodes(&self) -> Vec<Value> {
@@ -89,7 +94,7 @@ impl World {
         let until = Instant::now() + HOLD;
         while Instant::now() < until {
             // Without an answer, as during an election, nothing is known.
-            let expired = match is_there(&self.doors, &self.client, "/alive") {
+            let expired = match is_there(&self.server_addresses, &self.client, "/alive") {
                 Ok(there) => !there,
                 Err(why) => why.contains("expired"),
             };
@@ -106,14 +111,15 @@ impl World {
     fn one_dies(&mut self, when: &str) {
         self.deaths += 1;
         let path = format!("/dies-{}", self.deaths);
-        let client = connect(&self.doors);
-        make(&self.doors, &client, &path);
+        let client = connect(&self.server_addresses);
+        make(&self.server_addresses, &client, &path);
         // The connection goes, the session stays.
         drop(client);
         wait_until(&format!("{when}: a silent session to expire"), SHORT, || {
-            match is_there(&self.doors, &self.client, &path)? {
-                false => Ok(()),
-                true => Err("its node is there".to_owned()),
+            if is_there(&self.server_addresses, &self.client, &path)? {
+                Err("its node is there".to_owned())
+            } else {
+                Ok(())
             }
         });
     }

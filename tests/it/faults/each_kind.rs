@@ -23,7 +23,8 @@ fn run(setup: Setup, kinds: &[Fault]) {
     println!("ORCH_FAULTS_SEED={seed}");
     let mut servers = Servers::start(setup);
     let history = Arc::new(History::new(&servers.path().join("history.jsonl")));
-    let clients = Clients::start(servers.doors(), history.clone(), Plan::default(), seed);
+    let clients =
+        Clients::start(servers.server_addresses(), history.clone(), Plan::default(), seed);
     let mut nemesis = Nemesis::new(seed, kinds);
     for _ in 0..rounds {
         let _ = nemesis.round(&mut servers, &history);

@@ -59,7 +59,7 @@ fn life_of(point: Point) -> Life {
         | Point::JournalMade
         | Point::JournalNamed
         | Point::IdentityMake
-        | Point::IdentityTold
+        | Point::IdentityWritten
         | Point::IdentitySynced
         | Point::IdentityMade
         | Point::IdentitySave
@@ -206,7 +206,7 @@ impl Victim {
 
     fn runs(&mut self) -> bool {
         let name = self.name.clone();
-        self.cluster.process(&name).runs()
+        self.cluster.process(&name).is_running()
     }
 
     /// Starts it, and waits until it is ready (true) or has died.
@@ -236,9 +236,9 @@ impl Victim {
 
     /// Writes until it dies.
     fn write_until_it_dies(&mut self) {
-        let (name, most) = (self.name.clone(), self.written + 2000);
+        let (name, max) = (self.name.clone(), self.written + 2000);
         while self.runs() {
-            assert!(self.written < most, "it never passes the last of {:?}", self.deaths);
+            assert!(self.written < max, "it never passes the last of {:?}", self.deaths);
             self.write(&name);
         }
     }
@@ -248,9 +248,12 @@ impl Victim {
     fn has_died(&mut self) {
         let (name, deaths) = (self.name.clone(), &self.deaths);
         let what = format!("{name} to die: {deaths:?}");
-        let status = wait_until(&what, LONG, || match self.cluster.process(&name).runs() {
-            true => Err("it runs".to_owned()),
-            false => Ok(self.cluster.process(&name).wait(LONG)),
+        let status = wait_until(&what, LONG, || {
+            if self.cluster.process(&name).is_running() {
+                Err("it runs".to_owned())
+            } else {
+                Ok(self.cluster.process(&name).wait(LONG))
+            }
         });
         let signal = status.signal();
         let point = self.deaths.last().and_then(|death| death.split(':').next()).unwrap();

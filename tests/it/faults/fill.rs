@@ -10,7 +10,7 @@ use orch::jute::request::SetDataRequest;
 use orch::limits::{EVENTS_KEPT, ZK_CHANGES_KEPT};
 
 use super::clients::{NODES, connect};
-use super::servers::Doors;
+use super::servers::ServerAddresses;
 
 /// Requests on their way at once.
 const TOGETHER: usize = 64;
@@ -19,17 +19,17 @@ const ALONE: usize = 3;
 
 /// Writes one variable and one node until events and changes of nodes are as many as are kept; then
 /// until the log was cut behind a snapshot twice.
-pub fn fill(doors: &Doors) {
-    let theirs = doors.clone();
-    let filled = doors.runtime.spawn(async move {
+pub fn fill(server_addresses: &ServerAddresses) {
+    let theirs = server_addresses.clone();
+    let filled = server_addresses.runtime.spawn(async move {
         tokio::join!(fill_nodes(&theirs), fill_variables(&theirs));
         fill_log(&theirs).await;
     });
-    doors.runtime.block_on(filled).unwrap();
+    server_addresses.runtime.block_on(filled).unwrap();
 }
 
-async fn fill_nodes(doors: &Doors) {
-    let client = connect(doors, 0).await.expect("servers are there");
+async fn fill_nodes(server_addresses: &ServerAddresses) {
+    let client = connect(server_addresses, 0).await.expect("servers are there");
     for _ in 0..ZK_CHANGES_KEPT / TOGETHER + 1 {
         let mut pending = Vec::new();
         for _ in 0..TOGETHER {
@@ -43,21 +43,28 @@ async fn fill_nodes(doors: &Doors) {
     client.close().await.unwrap();
 }
 
-async fn fill_variables(doors: &Doors) {
+async fn fill_variables(server_addresses: &ServerAddresses) {
     let left = AtomicUsize::new(EVENTS_KEPT);
     // Below zero it begins at the top again.
-    write_while(doors, TOGETHER, |_| left.fetch_sub(1, Ordering::Relaxed) <= EVENTS_KEPT).await;
+    write_while(server_addresses, TOGETHER, |_| {
+        left.fetch_sub(1, Ordering::Relaxed) <= EVENTS_KEPT
+    })
+    .await;
 }
 
-async fn fill_log(doors: &Doors) {
+async fn fill_log(server_addresses: &ServerAddresses) {
     let upto = 2 * Tuning::default().snapshot_entries + Tuning::default().keep_entries;
-    write_while(doors, ALONE, |index| index < upto).await;
+    write_while(server_addresses, ALONE, |index| index < upto).await;
 }
 
 /// Writes one variable, so many at once, as long as its index is good for it.
-async fn write_while(doors: &Doors, together: usize, goes_on: impl Fn(u64) -> bool) {
+async fn write_while(
+    server_addresses: &ServerAddresses,
+    together: usize,
+    goes_on: impl Fn(u64) -> bool,
+) {
     let http = reqwest::Client::builder().no_proxy().tls_certs_only([]).build().unwrap();
-    let url = &format!("http://{}/v1/variables/filled", doors.servers[0].1);
+    let url = &format!("http://{}/v1/variables/filled", server_addresses.servers[0].1);
     let writers = (0..together).map(async |_| {
         let mut index = 0;
         while goes_on(index) {

@@ -16,7 +16,7 @@ use super::order;
 /// Far more than a history of a minute takes.
 const STEPS_MAX: usize = 50_000_000;
 /// Operations that are told of a violation.
-const TOLD: usize = 24;
+const OPERATIONS_SHOWN: usize = 24;
 
 /// Something that one client saw.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -234,7 +234,7 @@ fn in_words<M: Model>(history: &[Timed<M::Op>], who: impl Fn(&Timed<M::Op>) -> S
     for at in &violation.order {
         state = M::step(&state, &history[*at].op).unwrap_or(state);
     }
-    let left_out = violation.order.len().saturating_sub(TOLD);
+    let left_out = violation.order.len().saturating_sub(OPERATIONS_SHOWN);
     let order: Vec<_> = violation.order[left_out..].iter().map(|at| line(*at)).collect();
     let stuck: Vec<_> = violation.stuck.iter().map(|at| line(*at)).collect();
     format!(
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_write_is_told_in_words() {
+    fn a_lost_write_is_reported_in_words() {
         let rows = [
             row("c1", 1, 2, put("a", 3)),
             row("c2", 3, 4, put("b", 4)),

@@ -12,7 +12,7 @@ fn a_disk_that_lies_is_found_out() {
     let mut servers =
         Servers::start(Setup { count: 1, preload: true, lies: true, ..Setup::default() });
     let history = Arc::new(History::new(&servers.path().join("history.jsonl")));
-    let clients = Clients::start(servers.doors(), history.clone(), Plan::default(), 1);
+    let clients = Clients::start(servers.server_addresses(), history.clone(), Plan::default(), 1);
     wait_until("writes", LONG, || {
         let written = history.written();
         if written >= 100 { Ok(()) } else { Err(format!("{written}")) }

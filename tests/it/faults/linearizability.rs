@@ -138,9 +138,10 @@ impl<'h, M: Model> Search<'h, M> {
         let mut marks = vec![Mark { op: usize::MAX, is_begin: false, before: 0, after: 1 }];
         for (_, is_end, op) in events {
             let at = marks.len();
-            match is_end {
-                false => places[op].0 = at,
-                true => places[op].1 = Some(at),
+            if is_end {
+                places[op].1 = Some(at);
+            } else {
+                places[op].0 = at;
             }
             marks.push(Mark { op, is_begin: !is_end, before: at - 1, after: at + 1 });
         }

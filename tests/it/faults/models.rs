@@ -232,7 +232,9 @@ impl Model for Node {
                 let next = had(*version)? + 1;
                 match outcome {
                     None => Some(Some((data.clone(), next))),
-                    Some(Changed::Done(told)) if *told == next => Some(Some((data.clone(), next))),
+                    Some(Changed::Done(reported)) if *reported == next => {
+                        Some(Some((data.clone(), next)))
+                    }
                     Some(_) => None,
                 }
             }
@@ -299,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_without_an_answer_tells_its_index_when_it_is_read() {
+    fn a_write_without_an_answer_shows_its_index_when_it_is_read() {
         use Outcome::{Conflict, Done};
         let history = |tail: &[VariableOp]| {
             let lost = put("x", None, None);

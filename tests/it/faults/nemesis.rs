@@ -146,10 +146,7 @@ impl Nemesis {
             Fault::Deaf => {
                 let mute = self.below(2) == 0;
                 for other in others {
-                    match mute {
-                        true => servers.cut(target, other),
-                        false => servers.cut(other, target),
-                    }
+                    if mute { servers.cut(target, other) } else { servers.cut(other, target) }
                 }
             }
             Fault::Alone => {

@@ -66,7 +66,7 @@ fn sessions(rows: &[Row]) -> Result<(), String> {
             zxid = reply.zxid;
             let before = nodes.get_mut(row.path.as_str());
             let Some(node) = reply.node else {
-                if let (Some(before), true) = (before, tells_of_absence(row)) {
+                if let (Some(before), true) = (before, reports_absence(row)) {
                     before.1 = true;
                 }
                 continue;
@@ -87,7 +87,7 @@ fn sessions(rows: &[Row]) -> Result<(), String> {
     Ok(())
 }
 
-fn tells_of_absence(row: &Row) -> bool {
+fn reports_absence(row: &Row) -> bool {
     use super::models::{Changed, NodeOp};
     match &row.seen {
         Seen::Local(_) => true,

@@ -53,7 +53,7 @@ impl Preload {
 
 /// Tells a program that runs.
 #[track_caller]
-pub fn tell(control: &Path, what: &str) {
+pub fn set_fault(control: &Path, what: &str) {
     // For reading as well: this must not wait for the program.
     let mut pipe = std::fs::File::options().read(true).write(true).open(control).unwrap();
     writeln!(pipe, "{what}").unwrap();

@@ -8,7 +8,7 @@ use std::time::Duration;
 use rustix::process::Signal;
 use serde_json::Value;
 
-use super::preload::{Preload, tell};
+use super::preload::{Preload, set_fault};
 use crate::support::{
     LONG, Namespace, Output, Process, SHORT, SmallDisk, kill_processes_under, wait_until,
 };
@@ -65,7 +65,7 @@ struct Member {
 
 /// Where the clients of the servers connect.
 #[derive(Debug, Clone)]
-pub struct Doors {
+pub struct ServerAddresses {
     /// Of each server: its name, REST, ZooKeeper.
     pub servers: Arc<Vec<(String, String, String)>>,
     /// Whose threads live where the servers can be reached.
@@ -157,13 +157,13 @@ impl Servers {
     }
 
     /// For clients.
-    pub fn doors(&self) -> Doors {
-        let door = |at: usize| {
+    pub fn server_addresses(&self) -> ServerAddresses {
+        let entry = |at: usize| {
             let (name, host) = (self.members[at].name.clone(), address(at));
             (name, format!("{host}:{API_PORT}"), format!("{host}:{ZK_PORT}"))
         };
-        let servers = Arc::new((0..self.count()).map(door).collect());
-        Doors { servers, runtime: self.runtime.as_ref().unwrap().handle().clone() }
+        let servers = Arc::new((0..self.count()).map(entry).collect());
+        ServerAddresses { servers, runtime: self.runtime.as_ref().unwrap().handle().clone() }
     }
 
     fn start_one(&mut self, at: usize) {
@@ -255,7 +255,7 @@ impl Servers {
         let name = self.members[at].name.clone();
         wait_until(&format!("{name} to be ready"), LONG, || {
             let process = self.members[at].process.as_mut().expect("it was started");
-            assert!(process.runs(), "{name} has ended:\n{}", process.log());
+            assert!(process.is_running(), "{name} has ended:\n{}", process.log());
             match self.http("GET", at, "/readyz")? {
                 (200, _) => Ok(()),
                 (_, body) => Err(String::from_utf8_lossy(&body).into_owned()),
@@ -370,7 +370,7 @@ impl Servers {
         assert!(self.preload.is_some(), "this takes the preloaded library");
         for at in all {
             if self.members[*at].process.is_some() {
-                tell(&self.members[*at].control, &format!("lose {}", seed ^ *at as u64));
+                set_fault(&self.members[*at].control, &format!("lose {}", seed ^ *at as u64));
             }
         }
         for at in all {
@@ -385,7 +385,7 @@ impl Servers {
         let member = &mut self.members[at];
         member.delay = delay;
         if member.process.is_some() {
-            tell(&member.control, &format!("delay {}", delay.as_micros()));
+            set_fault(&member.control, &format!("delay {}", delay.as_micros()));
         }
     }
 
@@ -394,7 +394,7 @@ impl Servers {
         let member = &mut self.members[at];
         member.clock = seconds;
         if member.process.is_some() {
-            tell(&member.control, &format!("clock {seconds}"));
+            set_fault(&member.control, &format!("clock {seconds}"));
         }
     }
 
@@ -413,7 +413,7 @@ impl Servers {
 
     /// Whether a server's process has ended by itself.
     pub fn has_ended(&mut self, at: usize) -> bool {
-        self.members[at].process.as_mut().is_some_and(|process| !process.runs())
+        self.members[at].process.as_mut().is_some_and(|process| !process.is_running())
     }
 
     /// All that a server has printed.

@@ -53,7 +53,7 @@ impl Sampler {
     }
 
     /// Takes a sample if it is time.
-    fn look(&mut self, servers: &Servers) {
+    fn sample_if_due(&mut self, servers: &Servers) {
         if Instant::now() < self.next {
             return;
         }
@@ -188,8 +188,8 @@ fn soak() {
         let done = servers.orch(0, &["run", "--detach", &file.display().to_string()]);
         if done.code == 0 { Ok(()) } else { Err(done.to_string()) }
     });
-    make_parents(&servers.doors());
-    fill(&servers.doors());
+    make_parents(&servers.server_addresses());
+    fill(&servers.server_addresses());
     let mut rng = StdRng::seed_from_u64(seed);
     let spared = servers.count() - 1;
     let mut nemesis = Nemesis::new(seed, &Fault::OF_ONE).sparing(spared);
@@ -212,12 +212,13 @@ fn soak() {
         let plan = Plan { epoch, ..plan };
         let ends = until.min(Instant::now() + EPOCH);
         let history = Arc::new(History::new(&servers.path().join("history.jsonl")));
-        let clients = Clients::start(servers.doors(), history.clone(), plan, rng.random());
+        let clients =
+            Clients::start(servers.server_addresses(), history.clone(), plan, rng.random());
         while goes_on(&directory, ends) {
             let calm = Duration::from_secs(rng.random_range(1..CALM_SECONDS));
             let next = ends.min(Instant::now() + calm);
             while goes_on(&directory, next) {
-                report.sampler.look(&servers);
+                report.sampler.sample_if_due(&servers);
                 std::thread::sleep(Duration::from_millis(200));
             }
             if !goes_on(&directory, ends) {
@@ -229,13 +230,13 @@ fn soak() {
                 if scaled.code == 0 { Ok(()) } else { Err(scaled.to_string()) }
             });
             report.faults.push(nemesis.round(&mut servers, &history));
-            report.sampler.look(&servers);
+            report.sampler.sample_if_due(&servers);
         }
         clients.finish();
         servers.assert_same_everywhere();
         report.add(history.counts());
         report.problems.extend(history.judge().err());
-        Clients::tidy(&servers.doors(), plan);
+        Clients::tidy(&servers.server_addresses(), plan);
         println!("epoch {epoch}: {:?}", history.counts());
     }
     report.ended = true;

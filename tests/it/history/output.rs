@@ -1,12 +1,12 @@
 //! Output that is kept after its container and its job are gone.
 
-use crate::support::docker::need_image;
+use crate::support::docker::require_image;
 use crate::support::{Cluster, LONG, wait_until};
 
 #[test]
 fn output_outlives_containers_and_jobs() {
     let cluster = Cluster::single("docker");
-    let image = need_image();
+    let image = require_image();
     let job = |text: &str| {
         format!(
             "job: web\nimage: {image}\nreplicas: 1\nstop_signal: SIGKILL\n\

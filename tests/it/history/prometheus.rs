@@ -11,8 +11,8 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use orch_series::promql::{Answer, Data, Query, Steps, number};
-use orch_series::{Batch, GRID_MS, Group, Store};
+use orch_series::promql::{Query, QueryData, QueryResult, QuerySteps, format_number};
+use orch_series::{GRID_MS, SampleBatch, SampleGroup, SeriesStore};
 use serde_json::Value;
 
 /// A Monday, 00:00.
@@ -353,18 +353,18 @@ impl Prometheus {
     }
 }
 
-fn lines(answer: Answer) -> Lines {
+fn lines(answer: QueryResult) -> Lines {
     let text = |labels: &orch_series::Labels| {
         let labels: BTreeMap<_, _> = labels.with_name().collect();
         labels.iter().map(|(name, value)| format!("{name}={value:?} ")).collect::<String>()
     };
     match answer {
-        Answer::Scalar(values) => [(String::new(), values)].into(),
-        Answer::Text(text) => panic!("a text: {text}"),
-        Answer::Vector(rows) => {
+        QueryResult::Scalar(values) => [(String::new(), values)].into(),
+        QueryResult::Text(text) => panic!("a text: {text}"),
+        QueryResult::Vector(rows) => {
             rows.iter().map(|(labels, at, value)| (text(labels), vec![(*at, *value)])).collect()
         }
-        Answer::Matrix(rows) => {
+        QueryResult::Matrix(rows) => {
             rows.into_iter().map(|(labels, values)| (text(&labels), values)).collect()
         }
     }
@@ -373,8 +373,8 @@ fn lines(answer: Answer) -> Lines {
 /// The same, apart from the last digits, which depend on the order of additions.
 fn agree(left: &Lines, right: &Lines) -> bool {
     let close = |left: f64, right: f64| {
-        let most = left.abs().max(right.abs()).max(1e-6);
-        left == right || (left.is_nan() && right.is_nan()) || (left - right).abs() / most < 1e-9
+        let max = left.abs().max(right.abs()).max(1e-6);
+        left == right || (left.is_nan() && right.is_nan()) || (left - right).abs() / max < 1e-9
     };
     left.len() == right.len()
         && left.iter().zip(right).all(|((one, ones), (other, others))| {
@@ -389,19 +389,19 @@ fn agree(left: &Lines, right: &Lines) -> bool {
 fn questions_have_the_answers_of_prometheus() {
     let directory = tempfile::tempdir().unwrap();
     let end = BEGIN + POINTS * GRID_MS;
-    let store = Store::open(&directory.path().join("series"), 1 << 30, end).unwrap();
+    let store = SeriesStore::open(&directory.path().join("series"), 1 << 30, end).unwrap();
     let all = series();
     let mut samples = String::new();
     for place in 0..POINTS {
         let at = BEGIN + place * GRID_MS;
-        let mut group = Group::default();
+        let mut group = SampleGroup::default();
         for Series { name, labels, value } in &all {
             if let Some(value) = value(place) {
                 let labels = labels.iter().map(|(label, value)| (*label, value.as_str()));
                 group.add_with(name, labels, value);
             }
         }
-        let batch = Batch { at, groups: vec![group], ..Batch::default() };
+        let batch = SampleBatch { at, groups: vec![group], ..SampleBatch::default() };
         store.append(&batch, &batch.pack().unwrap(), at).unwrap();
     }
     // A series after the other, as the format wants it.
@@ -416,27 +416,32 @@ fn questions_have_the_answers_of_prometheus() {
         for place in 0..POINTS {
             if let Some(value) = value(place) {
                 let at = (BEGIN + place * GRID_MS) / 1000;
-                let _ = writeln!(samples, "{name}{{{}}} {} {at}", labels.join(","), number(value));
+                let _ = writeln!(
+                    samples,
+                    "{name}{{{}}} {} {at}",
+                    labels.join(","),
+                    format_number(value)
+                );
             }
         }
     }
     samples.push_str("# EOF\n");
     let prometheus = Prometheus::start(directory.path(), &samples);
 
-    let answer = |text: &str, steps: Steps, once: Option<i64>| {
+    let answer = |text: &str, steps: QuerySteps, once: Option<i64>| {
         let query = Query::parse(text)?;
-        let mut data = Data::default();
-        for (key, selection) in query.needs(steps)? {
+        let mut data = QueryData::default();
+        for (key, selection) in query.selections(steps)? {
             data.put(key, store.select(&selection).unwrap());
         }
         match once {
-            Some(at) => query.at(at, &data),
-            None => query.over(steps, &data),
+            Some(at) => query.evaluate_instant(at, &data),
+            None => query.evaluate_range(steps, &data),
         }
     };
     let (mut asked, mut answered, mut wrong) = (0, 0, Vec::new());
     for text in questions() {
-        let mut check = |ours: Result<Answer, _>, theirs: Option<Lines>| {
+        let mut check = |ours: Result<QueryResult, _>, theirs: Option<Lines>| {
             asked += 1;
             match (ours.map(lines), theirs) {
                 (Ok(ours), Some(theirs)) if agree(&ours, &theirs) => answered += 1,
@@ -448,11 +453,14 @@ fn questions_have_the_answers_of_prometheus() {
         };
         for at in [end - 60 * GRID_MS + OFF, end - GRID_MS + OFF] {
             let times = format!("time={}", at / 1000);
-            check(answer(&text, Steps::once(at), Some(at)), prometheus.ask("query", &text, &times));
+            check(
+                answer(&text, QuerySteps::once(at), Some(at)),
+                prometheus.ask("query", &text, &times),
+            );
         }
         let (from, to, every) = (BEGIN + 40 * GRID_MS + OFF, end - GRID_MS + OFF, 90_000);
         let times = format!("start={}&end={}&step={}", from / 1000, to / 1000, every / 1000);
-        let steps = Steps::new(from, to, every).unwrap();
+        let steps = QuerySteps::new(from, to, every).unwrap();
         check(answer(&text, steps, None), prometheus.ask("query_range", &text, &times));
     }
     println!("{asked} questions, {answered} answered by both");

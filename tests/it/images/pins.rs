@@ -3,7 +3,7 @@
 use super::{compose, container, containers, run};
 use crate::registries::Registry;
 use crate::support::built_image::BuiltImage;
-use crate::support::docker::{docker, need_image};
+use crate::support::docker::{docker, require_image};
 use crate::support::{Cluster, LONG, wait_until};
 
 #[test]
@@ -126,7 +126,7 @@ fn a_changed_secret_shows_in_the_plan_and_a_revert_says_that_it_can_not_help() {
     secrets: [s]
 secrets: {{ s: {{ file: {} }} }}
 ",
-            need_image(),
+            require_image(),
             secret.display()
         ),
     );

@@ -3,7 +3,7 @@
 use std::io::{BufRead as _, BufReader};
 
 use crate::support::Cluster;
-use crate::support::docker::{Volumes, docker, inspect, need_image};
+use crate::support::docker::{Volumes, docker, inspect, require_image};
 use crate::support::shell::{Background, Shell};
 
 const SERVICE: &str = "replicas: 1\nshutdown_delay: 0s\nstop_signal: SIGKILL\n\
@@ -16,7 +16,7 @@ fn a_command_has_its_own_environment_user_and_directory_if_the_caller_may() {
     cluster.put_secret(&["pw"], "hush-1").ok();
     let shell = Shell::admin(&cluster);
     let keys = format!("{SERVICE}environment: {{ A: {{ secret: pw }}, C: c }}");
-    shell.write("web.yaml", &format!("job: web\nimage: {}\nuser: '5'\n{keys}", need_image()));
+    shell.write("web.yaml", &format!("job: web\nimage: {}\nuser: '5'\n{keys}", require_image()));
     shell.write("host.yaml", &format!("job: host\n{keys}"));
     shell.write("own.yaml", &format!("job: own\nproject: bank\n{SERVICE}"));
     shell.run("orch project create bank --isolate; orch run web.yaml host.yaml").ok();
@@ -71,7 +71,7 @@ fn endless(shell: &Shell) -> (Background, String) {
 fn a_new_container_is_like_the_replica_and_is_always_removed() {
     let name = format!("one-off-{}", std::process::id());
     let _left = (Volumes(name.clone()), Tag(name.clone()));
-    docker(&["tag", need_image(), &name]).unwrap();
+    docker(&["tag", require_image(), &name]).unwrap();
     let mut cluster = Cluster::secure(1);
     cluster.agent("n1", &[]);
     cluster.put_secret(&["pw"], "hush-1").ok();
@@ -110,7 +110,7 @@ fn a_new_container_is_like_the_replica_and_is_always_removed() {
 
     shell.run("orch stop app --wait").ok();
     shell.run(&read).code(7).says(&["entrypoint rows input set 6"]);
-    let crashing = format!("job: bad\nimage: {}\nreplicas: 1\ncommand: ['false']", need_image());
+    let crashing = format!("job: bad\nimage: {}\nreplicas: 1\ncommand: ['false']", require_image());
     cluster.submit(&format!("{crashing}\nidentity: true"));
     shell.wait("orch exec --new bad -- sh -c 'test -s $ORCH_TOKEN_FILE'");
 }

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::Running;
 use super::terminal::Terminal;
-use crate::support::docker::{docker, need_image};
+use crate::support::docker::{docker, require_image};
 use crate::support::{Cluster, LONG, wait_until};
 
 const RUNTIMES: [&str; 2] = ["docker", "process"];
@@ -14,7 +14,7 @@ const RUNTIMES: [&str; 2] = ["docker", "process"];
 /// A service of one replica that runs a script.
 fn web(runtime: &str, script: &str) -> String {
     let image = match runtime {
-        "docker" => format!("image: {}\n", need_image()),
+        "docker" => format!("image: {}\n", require_image()),
         _ => String::new(),
     };
     format!(

@@ -3,14 +3,14 @@
 use std::fs;
 use std::path::Path;
 
-use crate::support::docker::need_image;
+use crate::support::docker::require_image;
 use crate::support::{Cluster, LONG, orch_with, wait_until};
 
 fn cluster(runtime: &str) -> (Cluster, String) {
     let mut cluster = Cluster::start(2);
     cluster.agent("n1", &["--runtime", runtime]);
     let image = match runtime {
-        "docker" => format!("image: {}\n", need_image()),
+        "docker" => format!("image: {}\n", require_image()),
         _ => String::new(),
     };
     let place = if runtime == "docker" { "/data" } else { "." };
@@ -135,7 +135,7 @@ fn results_are_copied_out_of_what_has_ended() {
     for runtime in ["docker", "process"] {
         let cluster = Cluster::single(runtime);
         let (image, file) = match runtime {
-            "docker" => (format!("image: {}\n", need_image()), "/tmp/result"),
+            "docker" => (format!("image: {}\n", require_image()), "/tmp/result"),
             _ => (String::new(), "result"),
         };
         cluster.run(&format!("job: work\n{image}command: [sh, -c, 'echo 42 >{file}']\n"));

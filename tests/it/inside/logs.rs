@@ -3,7 +3,7 @@
 use std::process::Stdio;
 
 use super::Running;
-use crate::support::docker::{docker, need_image};
+use crate::support::docker::{docker, require_image};
 use crate::support::{Cluster, LONG, command, wait_until};
 
 /// The numbers at the ends of lines.
@@ -46,7 +46,7 @@ fn the_engine_s_rotation_leaves_no_gap_and_no_repeat() {
     let cluster = Cluster::single("docker");
     // Some 25 MB: the engine begins a new file twice, and keeps all of them.
     let count = 100_000;
-    cluster.run(&counter(need_image(), count));
+    cluster.run(&counter(require_image(), count));
     let follower = Running::start(&cluster, "s1", &["logs", "counter", "-f"]);
     follower.wait("the first line", |lines| !lines.is_empty());
     cluster.orch(&["exec", "counter.0", "--", "touch", "/tmp/go"]).ok();
@@ -66,7 +66,7 @@ fn the_engine_s_rotation_leaves_no_gap_and_no_repeat() {
 #[test]
 fn a_reader_that_reads_nothing_holds_up_no_container() {
     let cluster = Cluster::single("docker");
-    cluster.run(&counter(need_image(), 200_000));
+    cluster.run(&counter(require_image(), 200_000));
     let address = format!("http://{}", cluster.api_address("s1"));
     let mut stuck = command(&[("ORCH_ADDR", &address)], &["logs", "counter", "-f"])
         .stdin(Stdio::null())
@@ -113,7 +113,7 @@ fn of(copy: &str, lines: &[String]) -> Vec<String> {
 fn it_goes_on_over_kills_breaks_and_new_versions() {
     let mut cluster = Cluster::start(2);
     cluster.agent("n1", &["--runtime", "docker"]);
-    let image = need_image();
+    let image = require_image();
     cluster.run(&tickers(image, "one"));
     let leader = cluster.leader();
     let other = cluster.servers().into_iter().find(|name| *name != leader).unwrap();
@@ -185,7 +185,7 @@ fn lines_are_looked_through_where_they_are() {
     for runtime in ["docker", "process"] {
         let cluster = Cluster::single(runtime);
         let image = match runtime {
-            "docker" => format!("image: {}\n", need_image()),
+            "docker" => format!("image: {}\n", require_image()),
             _ => String::new(),
         };
         cluster.run(&format!(

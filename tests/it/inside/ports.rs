@@ -4,7 +4,7 @@ use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, TcpStream};
 
 use super::Running;
-use crate::support::docker::need_image;
+use crate::support::docker::require_image;
 use crate::support::{Cluster, Http, LONG, wait_until};
 
 /// The address that is listened on, of the line that says so.
@@ -25,7 +25,7 @@ fn a_port_is_reached_through_a_server_that_follows_and_follows_the_copy() {
         format!(
             "job: web\nreplicas: 1\nimage: {}\nports: {{ http: 8080 }}\nstop_signal: SIGKILL\n\
              command: [sh, -c, 'echo {mark} >/www/index.html; httpd -p 8081 -h /www; exec httpd -f -p 8080 -h /www']\n",
-            need_image()
+            require_image()
         )
     };
     cluster.run(&web("one"));
@@ -79,7 +79,7 @@ fn each_end_of_a_connection_is_closed_by_itself() {
     cluster.run(&format!(
         "job: count\nreplicas: 1\nimage: {}\nstop_signal: SIGKILL\n\
          command: [sh, -c, 'printf \"#!/bin/sh\\nwc -c\\n\" >/bin/answer; chmod 755 /bin/answer; exec nc -ll -p 7000 -e /bin/answer']\n",
-        need_image()
+        require_image()
     ));
     let forward = Running::start(&cluster, "s1", &["port-forward", "count.0", ":7000"]);
     let to = address(&forward.wait("its address", |lines| lines.len() == 1)[0]);

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use rustix::process::Signal;
 
 use super::Running;
-use crate::support::docker::need_image;
+use crate::support::docker::require_image;
 use crate::support::{Cluster, LONG, command, wait_until};
 
 /// `orch` on a terminal.
@@ -81,7 +81,7 @@ fn cluster(runtime: &str) -> (Cluster, String) {
     cluster.agent("n1", &["--runtime", runtime]);
     cluster.agent("n2", &["--runtime", runtime]);
     let image = match runtime {
-        "docker" => format!("image: {}\n", need_image()),
+        "docker" => format!("image: {}\n", require_image()),
         _ => String::new(),
     };
     cluster.run(&format!(

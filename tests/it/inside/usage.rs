@@ -4,7 +4,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 use super::terminal::Terminal;
-use crate::support::docker::need_image;
+use crate::support::docker::require_image;
 use crate::support::{Cluster, LONG, wait_until};
 
 #[test]
@@ -15,7 +15,7 @@ fn what_is_used_is_known_on_every_server() {
     cluster.run(&format!(
         "job: busy\nreplicas: 1\nimage: {}\nresources: {{ cpu: 0.5, memory: 64Mi }}\n\
          command: [sh, -c, 'while :; do :; done']\nstop_signal: SIGKILL\n",
-        need_image()
+        require_image()
     ));
     let busybox = crate::support::docker::static_busybox().unwrap();
     cluster.run(&format!(
@@ -50,8 +50,8 @@ fn what_is_used_is_known_on_every_server() {
             let status = cluster.orch_at(server, &["node", "status", "n1", "-o", "json"]).ok();
             let status = status.json();
             let used = status["usage"]["memory_used"].as_u64().is_some_and(|used| used > 0);
-            let told = used && status["last_heard"].is_string();
-            if told { Ok(()) } else { Err(status.to_string()) }
+            let reported = used && status["last_heard"].is_string();
+            if reported { Ok(()) } else { Err(status.to_string()) }
         });
         cluster.orch_at(server, &["top"]).ok().says(&["NODE", "n1", "busy.0", "64Mi"]);
         let nodes = cluster.orch_at(server, &["top", "nodes"]).ok();

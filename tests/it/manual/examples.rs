@@ -2,7 +2,7 @@
 
 use clap::Command;
 use clap::error::ErrorKind;
-use orch::model::job_file::{Format, read, read_policies};
+use orch::jobfile::{Format, read, read_policies};
 use pulldown_cmark::Event;
 
 use super::{documents, none};
@@ -180,9 +180,10 @@ fn job_files_read() {
         for (language, text, line) in document.blocks() {
             if language == "yaml" {
                 files += 1;
-                let read = match text.starts_with("policy:") {
-                    true => read_policies(&text, Format::Yaml, None).map(drop),
-                    false => read(&text, Format::Yaml).map(drop),
+                let read = if text.starts_with("policy:") {
+                    read_policies(&text, Format::Yaml, None).map(drop)
+                } else {
+                    read(&text, Format::Yaml).map(drop)
                 };
                 if let Err(problems) = read {
                     let problems: Vec<_> = problems.iter().map(ToString::to_string).collect();

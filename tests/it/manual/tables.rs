@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use clap::Command;
+use orch::jobfile::{CLASSES, KeyClass, compose};
 use orch::model::access::{Kind, Permission, Role, Verb};
-use orch::model::job_file::{CLASSES, Class, compose};
 use orch::observe::metrics::Metrics;
 use orch::series::names::{MEASURED, kind};
 
@@ -48,12 +48,12 @@ fn make(name: &str) -> String {
     }
 }
 
-fn compose(keys: &[compose::keys::Key]) -> String {
-    let row = |key: &compose::keys::Key| {
+fn compose(keys: &[compose::keys::ComposeKey]) -> String {
+    let row = |key: &compose::keys::ComposeKey| {
         let effect = match key.effect {
-            compose::keys::Effect::Same => "",
-            compose::keys::Effect::None => "no effect",
-            compose::keys::Effect::Refused => "refused",
+            compose::keys::KeySupport::Same => "",
+            compose::keys::KeySupport::None => "no effect",
+            compose::keys::KeySupport::Refused => "refused",
         };
         [format!("`{}`", key.name), effect.to_owned(), key.text.to_owned()]
     };
@@ -76,9 +76,10 @@ fn commands(command: &Command, path: &str, rows: &mut Vec<[String; 2]>) {
         for argument in verb.get_positionals() {
             let names = argument.get_value_names().unwrap_or_default();
             let name = names.first().map_or(argument.get_id().as_str(), |name| name.as_str());
-            let _ = match argument.is_required_set() {
-                true => write!(usage, " {name}"),
-                false => write!(usage, " [{name}]"),
+            let _ = if argument.is_required_set() {
+                write!(usage, " {name}")
+            } else {
+                write!(usage, " [{name}]")
             };
         }
         let about = verb.get_about().unwrap().to_string();
@@ -103,9 +104,10 @@ fn settings(command: &Command) -> String {
             let expected = format!("ORCH_{}", name.to_uppercase().replace('-', "_"));
             assert_eq!(variable.to_str(), Some(expected.as_str()), "--{long}");
         }
-        let value = match argument.get_action().takes_values() {
-            true => argument.get_value_names().map(|names| format!(" {}", names[0])),
-            false => None,
+        let value = if argument.get_action().takes_values() {
+            argument.get_value_names().map(|names| format!(" {}", names[0]))
+        } else {
+            None
         };
         let defaults = argument.get_default_values().iter().map(|value| value.to_string_lossy());
         let default = defaults.collect::<Vec<_>>().join(",");
@@ -121,9 +123,9 @@ fn keys() -> String {
     let mut rows = Vec::new();
     for (section, keys, class) in CLASSES {
         let (permission, text) = match class {
-            Class::Harmless => continue,
-            Class::Bounded(by) => (String::new(), by),
-            Class::Needs(verb, when) => (format!("`{verb}:job`"), when),
+            KeyClass::Harmless => continue,
+            KeyClass::Bounded(by) => (String::new(), by),
+            KeyClass::Needs(verb, when) => (format!("`{verb}:job`"), when),
         };
         let above =
             if ["job", "task"].contains(section) { String::new() } else { format!("{section}.") };
@@ -165,9 +167,23 @@ fn metrics() -> String {
     metrics.audit_lost.with_label_values(&["x"]).inc();
     metrics.audit_undelivered.with_label_values(&["x"]).set(1);
     metrics.count_caller("x", "x");
-    for gauges in [&metrics.scheduler_pending, &metrics.allocations, &metrics.nodes] {
+    for gauges in [
+        &metrics.scheduler_pending,
+        &metrics.allocations,
+        &metrics.nodes,
+        &metrics.zk_sessions,
+        &metrics.zk_znodes,
+        &metrics.zk_migration_lag,
+        &metrics.zk_migration_last_contact,
+        &metrics.zk_migration_mismatches,
+    ] {
         gauges.with_label_values(&["x"]).set(1);
     }
+    for gauges in [&metrics.zk_migration_phase, &metrics.zk_migration_sessions] {
+        gauges.with_label_values(&["x", "x"]).set(1);
+    }
+    metrics.controller_errors.with_label_values(&["x"]).inc();
+    metrics.controller_last_error.with_label_values(&["x"]).set(1);
     let text = String::from_utf8(metrics.render().unwrap()).unwrap();
     let mut kinds = BTreeMap::new();
     let mut rows = Vec::new();
@@ -193,7 +209,7 @@ fn metrics() -> String {
             help.to_owned(),
         ]);
     }
-    let named = include_str!("../../../src/ground/observe/metrics.rs").matches("\"orch_").count();
+    let named = include_str!("../../../src/env/observe/metrics.rs").matches("\"orch_").count();
     assert_eq!(rows.iter().filter(|row| row[0].starts_with("`orch_")).count(), named);
     table(["metric", "type", "labels", "meaning"], &rows)
 }

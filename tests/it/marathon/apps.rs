@@ -32,6 +32,11 @@ fn wrong_requests_get_marathons_messages_and_change_nothing() {
             "/constraints(0)",
             "Constraint operator",
         ),
+        (json!({ "constraints": [["rack", "LIKE", "(?!a).*"]] }), 422, "/constraints", ""),
+        (json!({ "constraints": [["rack", "LIKE", "("]] }), 422, "/constraints", ""),
+        (json!({ "constraints": [["rack", "MAX_PER", "x"]] }), 422, "/constraints", ""),
+        (json!({ "cpus": 2000 }), 422, "/cpus", ""),
+        (json!({ "uris": ["hdfs://a/b"] }), 422, "/fetch", "orch fetches by http"),
         (json!({ "healthChecks": [{}] }), 422, "/healthChecks(0)", "Health check port indices"),
     ] {
         let message = if status == 400 { "Invalid JSON" } else { "Object is not valid" };
@@ -53,7 +58,21 @@ fn wrong_requests_get_marathons_messages_and_change_nothing() {
         400,
         "?backup= is not supported; use: orch snapshot",
     );
+    let groups = (0..=orch::limits::MARATHON_EDITS_MAX).map(|i| json!({ "id": format!("g{i}") }));
+    let tree = json!({ "id": "/", "groups": groups.collect::<Vec<_>>() });
+    let body = refused(marathon.put("/v2/groups", &tree), 422, "Object is not valid");
+    assert!(body.to_string().contains("changes at most 10000"), "{body}");
     assert_eq!(cluster.orch(&["status", "-o", "json"]).ok().json(), json!([]));
+
+    for (accept, pong) in [
+        ("application/json", "\"pong\""),
+        ("application/json, text/plain", "\"pong\""),
+        ("application/json;q=0.5, text/plain", "pong"),
+        ("*/*", "pong"),
+    ] {
+        let reply = marathon.http.send("GET", "/ping", &[("accept", accept)], Vec::new());
+        assert_eq!(reply.unwrap().ok().text(), pong, "{accept}");
+    }
 }
 
 #[test]
@@ -120,6 +139,15 @@ fn lists_are_filtered_and_updates_are_partial_unless_said_otherwise() {
         .deploy("/v2/apps/a/web?partialUpdate=false", &json!({ "cmd": "true", "instances": 0 }));
     let app = marathon.app("/a/web");
     assert_eq!((&app["labels"], &app["mem"]), (&json!({}), &json!(128)));
+    marathon.ended(marathon.http.json("PATCH", "/v2/apps/a/db", &json!({ "mem": 48 })));
+    let app = marathon.app("/a/db");
+    assert_eq!((&app["labels"], &app["mem"]), (&json!({ "tier": "db" }), &json!(48)));
+    marathon.ended(marathon.http.json("PATCH", "/v2/groups/a", &json!({ "enforceRole": false })));
+    let group = marathon.get("/v2/groups/a");
+    assert_eq!((&group["enforceRole"], each(&group["apps"], "id").len()), (&json!(false), 2));
+
+    let metrics = marathon.http.get("/metrics/prometheus").ok().text();
+    assert!(metrics.contains("\nmarathon_apps_active_gauge 3\n"), "{metrics}");
 }
 
 #[test]
@@ -202,6 +230,8 @@ fn any_server_answers_and_a_deployment_outlasts_its_leader() {
     let old = place(&cluster.leader());
     let other = &all[(old + 1) % 3];
     other.until("/v2/leader", |now| now["leader"] == all[old].address.to_string());
+    let leader = other.http.get("/v2/apps").ok().headers["x-marathon-leader"].clone();
+    assert_eq!(leader, format!("http://{}", all[old].address));
     assert_eq!(other.delete("/v2/leader").ok().value()["message"], "Leadership abdicated");
     let new = wait_until("another leader", LONG, || {
         Some(place(&cluster.leader())).filter(|new| *new != old).ok_or("the same".to_owned())

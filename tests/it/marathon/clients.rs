@@ -8,14 +8,14 @@ use serde_json::{Value, json};
 use super::stream::Stream;
 use super::{each, start};
 use crate::support::Http;
-use crate::support::docker::{Container, need_image, runs};
+use crate::support::docker::{Container, require_image, runs};
 
 /// An app whose containers serve a page with this text.
 fn web(id: &str, text: &str) -> Value {
     json!({
         "id": id, "instances": 1, "cpus": 0.1, "mem": 16, "taskKillGracePeriodSeconds": 0,
         "cmd": format!("mkdir -p /www; echo {text} $MESOS_TASK_ID >/www/index.html; exec httpd -f -p 8080 -h /www"),
-        "container": { "type": "DOCKER", "docker": { "image": need_image(), "network": "BRIDGE",
+        "container": { "type": "DOCKER", "docker": { "image": require_image(), "network": "BRIDGE",
             "portMappings": [{ "containerPort": 8080, "hostPort": 0, "name": "http" }] } },
         "healthChecks": [{ "protocol": "HTTP", "path": "/", "intervalSeconds": 1, "delaySeconds": 0 }],
     })
@@ -33,7 +33,7 @@ fn every_method_of_marathon_python_works() {
     let python = Path::new(env!("CARGO_TARGET_TMPDIR")).join("marathon-python/bin/python");
     let done = Command::new(python)
         .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/marathon/every_method.py"))
-        .args([&format!("http://{}", marathon.address), need_image()])
+        .args([&format!("http://{}", marathon.address), require_image()])
         .env("no_proxy", "*")
         .output()
         .expect("marathon-python, which scripts/test installs");

@@ -86,3 +86,27 @@ fn clients_that_never_read_hold_nobody_up() {
         assert_eq!(reader.through("group_change_success")[0]["version"], changed["version"]);
     }
 }
+
+#[test]
+fn a_stream_that_falls_behind_the_kept_events_is_closed() {
+    let (cluster, marathon) = start(&[]);
+    let stream = Stream::open(&marathon, "");
+    // The plans fill the socket, and each app is several events.
+    let env = json!({ "FILL": "x".repeat(30_000) });
+    for turn in 0..40 {
+        let app = sleeper("/big", json!({ "instances": 0, "mem": 16 + turn, "env": env }));
+        marathon.put("/v2/apps/big?force=true", &app).ok();
+    }
+    let oldest = || {
+        let events = cluster.http("s1").get("/v1/events?follow=false&since=1");
+        events.status
+    };
+    let mut turn = 0;
+    while oldest() == 200 {
+        turn += 1;
+        let app =
+            |i| json!({ "id": format!("/a{i}"), "cmd": format!("sleep {turn}"), "instances": 0 });
+        marathon.put("/v2/apps?force=true", &(0..1000).map(app).collect()).ok();
+    }
+    stream.read_to_end();
+}

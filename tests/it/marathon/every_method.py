@@ -78,7 +78,7 @@ listener = threading.Thread(target=lambda: [events.append(one) for one in client
 listener.daemon = True
 listener.start()
 
-assert client.ping() == b"pong"
+assert json.loads(client.ping()) == "pong"
 assert client.get_info().leader == client.get_leader()["leader"] == URL.removeprefix("http://")
 assert client.delete_leader() == {"message": "Leadership abdicated"}
 # As in every Marathon since 1.5.

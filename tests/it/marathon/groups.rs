@@ -58,6 +58,25 @@ fn dependencies_start_in_order_in_one_deployment() {
 }
 
 #[test]
+fn relative_dependencies_begin_at_the_group_or_the_root_and_are_read_as_absolute() {
+    let (_cluster, marathon) = start(&[]);
+    let needs = |id, other| sleeper(id, json!({ "dependencies": [other] }));
+    let group = json!({ "id": "/g", "groups": [
+        { "id": "db", "apps": [sleeper("one", json!({}))] },
+        { "id": "svc", "apps": [needs("two", "../db/one")] },
+        { "id": "web", "dependencies": ["../svc"] },
+    ]});
+    marathon.post("/v2/groups", &group).ok();
+    let steps = steps(&marathon.get("/v2/deployments")[0]);
+    assert_eq!(steps[1..], ["Scale /g/db/one", "Scale /g/svc/two"]);
+    assert_eq!(marathon.app("/g/svc/two")["dependencies"], json!(["/g/db/one"]));
+    assert_eq!(marathon.get("/v2/groups/g/web")["dependencies"], json!(["/g/svc"]));
+    let made = marathon.post("/v2/apps", &needs("/z/b", "g/db/one")).ok();
+    assert_eq!(made.value()["dependencies"], json!(["/g/db/one"]));
+    assert!(!super::warnings(&made).contains("no app or group"));
+}
+
+#[test]
 fn a_whole_tree_creates_changes_and_removes_and_can_be_rolled_back() {
     let (_cluster, marathon) = start(&[]);
     let app = |id: &str, mem: u32| sleeper(id, json!({ "instances": 0, "mem": mem }));

@@ -7,7 +7,10 @@ mod definitions;
 mod events;
 mod groups;
 mod policies;
+mod proxies;
+mod sandbox;
 mod stream;
+mod tasks;
 
 use std::net::SocketAddr;
 

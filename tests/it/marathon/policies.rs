@@ -29,7 +29,11 @@ fn constraints_and_roles_choose_the_nodes() {
     assert_eq!([in_b("/like", 2), in_b("/unlike", 2), in_b("/unique", 2)], [2, 2, 1]);
     assert_eq!(nodes("/role", 2), ["n2"; 2]);
     assert_eq!(in_b("/cluster", 3) % 3, 0);
+    let waits = sleeper("/waits", json!({ "acceptedResourceRoles": ["other"] }));
+    marathon.post("/v2/apps", &waits).ok();
     let queue = marathon.get("/v2/queue")["queue"].take();
+    let reasons = &queue[1]["processedOffersSummary"]["rejectSummaryLastOffers"];
+    assert_eq!(each(reasons, "reason"), ["UnfulfilledRole"]);
     assert_eq!((&queue[0]["app"]["id"], &queue[0]["count"]), (&json!("/unique"), &json!(1)));
     let reasons = &queue[0]["processedOffersSummary"]["rejectSummaryLastOffers"];
     assert_eq!(each(reasons, "reason"), ["UnfulfilledConstraint"]);
@@ -56,6 +60,9 @@ fn the_tasks_that_end_are_those_that_were_chosen() {
     assert_eq!(each(&killed.value()["tasks"], "id"), [all[2].clone()]);
     let now = ids(2);
     assert!(now[0] == all[3] && !all.contains(&now[1]), "{now:?}");
+    let oldest = scale(1, "YOUNGEST_FIRST");
+    scale(3, "YOUNGEST_FIRST");
+    assert_eq!(scale(1, "YOUNGEST_FIRST"), oldest);
 }
 
 #[test]
@@ -75,20 +82,20 @@ fn a_failing_app_backs_off_until_its_delay_is_reset() {
 }
 
 #[test]
-fn an_app_is_the_job_of_a_migration_and_what_is_not_honoured_is_told() {
+fn an_app_is_the_job_of_a_migration_and_what_is_not_honoured_is_reported() {
     let (cluster, marathon) = start(&[]);
     let app = sleeper(
         "/shop/web",
         json!({
-            "instances": 4, "taskKillGracePeriodSeconds": 45, "fetch": [{ "uri": "http://a.example/b" }],
+            "instances": 4, "taskKillGracePeriodSeconds": 45, "executor": "/opt/custom",
             "upgradeStrategy": { "minimumHealthCapacity": 0.5, "maximumOverCapacity": 0 },
             "unreachableStrategy": { "inactiveAfterSeconds": 120, "expungeAfterSeconds": 600 },
         }),
     );
     let made = marathon.post("/v2/apps", &app).ok();
-    assert!(warnings(&made).contains("/shop/web: fetch"), "{}", warnings(&made));
+    assert!(warnings(&made).contains("/shop/web: executor"), "{}", warnings(&made));
     cluster.orch(&["status"]).ok().says(&["shop-web", "not honoured"]);
-    cluster.orch(&["status", "shop-web"]).ok().says(&["fetch"]);
+    cluster.orch(&["status", "shop-web"]).ok().says(&["executor"]);
     let job = cluster.orch(&["inspect", "shop-web"]).ok();
     job.says(&[
         "stop_grace_period: 45s",

@@ -32,6 +32,14 @@ impl Stream {
         line.trim_end().to_owned()
     }
 
+    /// Fails unless the server closes it.
+    pub fn read_to_end(mut self) {
+        let began = std::time::Instant::now();
+        while self.0.skip_until(b'\n').unwrap() > 0 {
+            assert!(began.elapsed() < LONG, "the stream goes on");
+        }
+    }
+
     /// The events up to the next one of this type.
     pub fn through(&mut self, last: &str) -> Value {
         let (mut events, began) = (Vec::new(), std::time::Instant::now());

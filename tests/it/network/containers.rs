@@ -4,7 +4,7 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use crate::support::docker::{docker, inspect, need_image, remove_work_of};
+use crate::support::docker::{docker, inspect, remove_containers_of, require_image};
 use crate::support::{Cluster, LONG, Output, wait_until};
 
 /// The host's address in the network of containers.
@@ -34,7 +34,7 @@ struct Host {
 
 impl Host {
     fn start() -> Self {
-        need_image();
+        require_image();
         let address = gateway();
         let mut cluster = Cluster::start(1);
         cluster.add_agent("n1", &["--runtime", "docker", "--volume-root", "/usr"]);
@@ -68,7 +68,7 @@ impl Host {
 impl Drop for Host {
     fn drop(&mut self) {
         self.cluster.kill("n1");
-        remove_work_of(std::slice::from_ref(&self.address));
+        remove_containers_of(std::slice::from_ref(&self.address));
     }
 }
 
@@ -78,7 +78,7 @@ fn web(name: &str, more: &str) -> String {
         "job: {name}\nimage: {image}\nstop_signal: SIGKILL\nresources: {{ cpu: 0.05, memory: 16Mi }}\n\
          command: [sh, -c, 'echo I am {name} >/www/index.html; \
          exec httpd -f -p ${{PORT_HTTP:-8080}} -h /www']\n{more}",
-        image = need_image()
+        image = require_image()
     )
 }
 
@@ -160,7 +160,7 @@ fn containers_find_services_by_name_on_all_kinds_of_networks() {
 #[test]
 fn a_test_that_ends_while_its_jobs_run_leaves_no_network() {
     let cluster = Cluster::single("docker");
-    let image = need_image();
+    let image = require_image();
     cluster.run(&format!(
         "job: app\nreplicas: 1\nimage: {image}\ncommand: sleep 1000\nnetworks: [shop]\n"
     ));

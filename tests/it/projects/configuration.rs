@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::{NOT_FOUND, REFUSED, four_cores, ids, json, orch, try_run, wait_for};
 use crate::support::Cluster;
-use crate::support::docker::need_image;
+use crate::support::docker::require_image;
 
 #[test]
 fn layers_are_merged_and_explained() {
@@ -110,6 +110,6 @@ fn a_change_restarts_signals_or_leaves_a_process() {
 
 #[test]
 fn a_change_restarts_signals_or_leaves_a_container() {
-    let image = format!("image: {}", need_image());
+    let image = format!("image: {}", require_image());
     changes_reach(&Cluster::single("docker"), &reader(&image, "/etc/app.conf"));
 }

@@ -151,7 +151,8 @@ fn processes_of_isolated_projects_cannot_read_each_other() {
     let path = log.split(' ').find(|word| word.ends_with("/secret")).unwrap();
     let read = |project| {
         let job = format!("job: read\nproject: {project}\ncommand: [cat, {path}]");
-        cluster.orch(&["run", &cluster.job_file(&job)]);
+        // It fails in one of the projects; its output shows why.
+        let _ = cluster.orch(&["run", &cluster.job_file(&job)]);
         orch(&cluster, &format!("logs {project}/read"))
     };
     read("bank").says(&["gold"]);

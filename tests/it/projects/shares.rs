@@ -4,7 +4,7 @@ use super::{REFUSED, four_cores, ids, json, orch, service, wait_for};
 use crate::support::{LONG, wait_until};
 
 #[test]
-fn what_is_borrowed_is_given_back_and_everybody_is_told_why() {
+fn what_is_borrowed_is_given_back_and_everybody_is_informed_why() {
     let cluster = four_cores();
     orch(&cluster, "project create shop --guaranteed cpu=2 --max cpu=3").ok();
     cluster.submit(&service("lab/train", 4, "priority: 100"));
@@ -13,8 +13,8 @@ fn what_is_borrowed_is_given_back_and_everybody_is_told_why() {
     cluster.submit(&service("shop/web", 2, "priority: 1"));
     ids(&cluster, "shop/web", 2);
     ids(&cluster, "lab/train", 2);
-    let told = ["borrowed capacity", "project shop is guaranteed cpu=2"];
-    wait_for(&cluster, "events --job lab/train", &told);
+    let reported = ["borrowed capacity", "project shop is guaranteed cpu=2"];
+    wait_for(&cluster, "events --job lab/train", &reported);
 
     orch(&cluster, "stop lab/train").ok();
     let four = service("shop/web", 4, "priority: 1");

@@ -88,8 +88,8 @@ fn bad_clients_are_refused_and_others_notice_nothing() {
     let large = format!("x-a: {}\r\n", "b".repeat(200_000));
     for headers in [many, large] {
         let request = format!("GET / HTTP/1.1\r\nhost: raw.example\r\n{headers}\r\n");
-        let told = answer(proxy, request.as_bytes());
-        assert!(told.is_empty() || told.starts_with("HTTP/1.1 4"), "{told}");
+        let reported = answer(proxy, request.as_bytes());
+        assert!(reported.is_empty() || reported.starts_with("HTTP/1.1 4"), "{reported}");
     }
     for request in [
         "GET / HTTP/1.1\r\n\r\n",
@@ -103,8 +103,11 @@ fn bad_clients_are_refused_and_others_notice_nothing() {
         "\0\0\0\0\r\n\r\n",
     ] {
         let request = request.replace("\r\n\r\n", "\r\nconnection: close\r\n\r\n");
-        let told = answer(proxy, request.as_bytes());
-        assert!(told.is_empty() || told.starts_with("HTTP/1.1 4"), "{request:?}: {told}");
+        let reported = answer(proxy, request.as_bytes());
+        assert!(
+            reported.is_empty() || reported.starts_with("HTTP/1.1 4"),
+            "{request:?}: {reported}"
+        );
     }
     assert!(seen.lock().unwrap().is_empty(), "{:?}", seen.lock().unwrap());
 

@@ -6,6 +6,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use reqwest::Client;
+use rustix::process::{Pid, Signal, kill_process};
 use tokio::task::JoinHandle;
 
 use super::{browser, runtime, wait_for, web};
@@ -154,8 +155,16 @@ fn callers_of_proxies_lose_nothing_but_what_a_victim_had() {
     let rows = cluster.ps("web");
     let victim = rows.iter().find(|row| row["state"] == "running").unwrap();
     let node = victim["node"].as_str().unwrap().to_owned();
-    let id = victim["id"].as_str().unwrap().to_owned();
-    cluster.orch(&["exec", &id, "--", "sh", "-c", "kill -9 $(pidof busybox)"]);
+    let handle = &victim["container_id"];
+    let pid = handle.as_str().unwrap().strip_prefix("pid:").unwrap().parse().unwrap();
+    kill_process(Pid::from_raw(pid).unwrap(), Signal::KILL).unwrap();
+    wait_until("the replica to run again", LONG, || {
+        let rows = cluster.ps("web");
+        let is_restarted = |row: &serde_json::Value| {
+            row["id"] == victim["id"] && row["state"] == "running" && row["container_id"] != *handle
+        };
+        if rows.iter().any(is_restarted) { Ok(()) } else { Err(format!("{rows:?}")) }
+    });
     wait_ready(&cluster, None);
     callers.assert_only_under_way("a replica killed");
 
@@ -181,7 +190,7 @@ fn callers_of_proxies_lose_nothing_but_what_a_victim_had() {
     // Servers still list the report of the killed one: only an answer shows that the new one listens.
     let only_p1 = browser(&cluster, &["web.example"], &proxies[..1]);
     wait_for(&runtime, &only_p1, "https://web.example/", "version 11");
-    // An orderly stop lets everything end.
+    // It answers the calls that it has; one that is sent just as its idle connection closes fails.
     cluster.stop("p2");
     callers.assert_only_under_way("a proxy stopped");
     callers.assert_flawless("after a proxy stopped");

@@ -26,7 +26,7 @@ const GRPC: u16 = 7501;
 const ECHO: u16 = 7502;
 
 /// Says what it was sent.
-async fn told(headers: HeaderMap, uri: axum::http::Uri, body: String) -> String {
+async fn echo_request(headers: HeaderMap, uri: axum::http::Uri, body: String) -> String {
     let mut lines: Vec<String> = headers
         .iter()
         .map(|(name, value)| format!("{name}: {}", value.to_str().unwrap_or_default()))
@@ -45,7 +45,7 @@ async fn serve(address: LoopbackAddress) {
     });
     let slow = get(async || tokio::time::sleep(Duration::from_secs(20)).await);
     let app = Router::new().route("/shop/socket", socket).route("/shop/slow", slow);
-    let app = app.fallback(any(told));
+    let app = app.fallback(any(echo_request));
     let listener = tokio::net::TcpListener::bind(address.port(WEB)).await.unwrap();
     tokio::spawn(async { axum::serve(listener, app).await.unwrap() });
 
@@ -225,12 +225,11 @@ fn an_agent_and_a_server_can_be_proxies_too() {
     cluster.run(&super::web(1, 1, "expose: { http: { host: web.example, port: 12346 } }"));
     wait_until("the port to be named", SHORT, || {
         let output = cluster.orch(&["proxy", "status"]).ok();
-        match output
-            .stdout
-            .contains("n1: port 12346 (default/web:http) is not open: another program")
+        if output.stdout.contains("n1: port 12346 (default/web:http) is not open: another program")
         {
-            true => Ok(()),
-            false => Err(output.stdout),
+            Ok(())
+        } else {
+            Err(output.stdout)
         }
     });
     cluster.orch(&["status", "web"]).ok().says(&["n1: port 12346 is not open"]);

@@ -2,11 +2,11 @@
 
 use super::{printed, service};
 use crate::support::Cluster;
-use crate::support::docker::need_image;
+use crate::support::docker::require_image;
 
 #[test]
 fn a_container_has_them_in_memory_and_can_not_change_them() {
-    let image = need_image();
+    let image = require_image();
     let cluster = Cluster::single("docker");
     cluster.put_secret(&["pw"], "hush-1").ok();
     let script = "tell() { echo $1 $(wc -c < /run/secrets/pw) $(wc -c < /etc/key) ${#PW}; }; \
@@ -27,7 +27,7 @@ fn a_container_has_them_in_memory_and_can_not_change_them() {
 
 #[test]
 fn the_secrets_of_a_compose_file_become_those_of_its_project() {
-    let image = need_image();
+    let image = require_image();
     let cluster = Cluster::single("docker");
     let own = tempfile::tempdir().unwrap();
     let [file, value] = ["compose.yaml", "pw.txt"].map(|name| own.path().join(name));

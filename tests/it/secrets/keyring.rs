@@ -122,6 +122,10 @@ fn a_cluster_comes_back_without_its_keyring_and_names_what_is_gone() {
     );
     cluster.arguments("s1").push("--insecure".into());
     cluster.restart("s1");
+    wait_until("the server to report the missing key", SHORT, || {
+        let status = cluster.orch(&["status"]).ok().stdout;
+        if status.contains("warning: keyring on s1 failed") { Ok(()) } else { Err(status) }
+    });
     let saved = text(cluster.path().join("last.snap"));
     cluster.orch(&["snapshot", "save", &saved]).ok();
 

@@ -9,7 +9,7 @@ use crate::support::leaks::{has_value, leaks};
 use crate::support::{Cluster, LONG, wait_until};
 
 /// Prints the lengths of a file and a variable at its start, and at each SIGHUP.
-const TELL: &str = "tell() { echo $1 $(wc -c < $ORCH_SECRETS/pw) ${#PW}; }; trap \"tell again\" HUP; \
+const PRINT_LENGTHS: &str = "tell() { echo $1 $(wc -c < $ORCH_SECRETS/pw) ${#PW}; }; trap \"tell again\" HUP; \
                     echo $ORCH_SECRETS; tell start; while :; do sleep 0.2; done";
 
 fn directory(cluster: &Cluster, job: &str) -> PathBuf {
@@ -72,7 +72,7 @@ fn a_change_restarts_signals_or_does_nothing() {
         )
     };
     for (job, how) in [("restart", "restart"), ("signal", "SIGHUP"), ("none", "none")] {
-        cluster.submit(&service(job, TELL, &format!("working_dir: /\n{}", way(how))));
+        cluster.submit(&service(job, PRINT_LENGTHS, &format!("working_dir: /\n{}", way(how))));
     }
     // A variable has no line end.
     ["restart", "signal", "none"].iter().for_each(|job| printed(&cluster, job, "start 7 6", 1));
@@ -98,9 +98,8 @@ fn a_change_restarts_signals_or_does_nothing() {
 
     cluster.orch(&["stop", "restart", "signal", "none"]).ok();
     let root = kept.ancestors().nth(2).unwrap();
-    wait_until("the secrets to be removed", LONG, || match root.exists() {
-        true => Err(format!("{} exists", root.display())),
-        false => Ok(()),
+    wait_until("the secrets to be removed", LONG, || {
+        if root.exists() { Err(format!("{} exists", root.display())) } else { Ok(()) }
     });
 }
 
@@ -108,7 +107,7 @@ fn a_change_restarts_signals_or_does_nothing() {
 fn a_task_keeps_its_secrets_when_its_agent_dies_before_recording_it() {
     let mut cluster = Cluster::single("process");
     cluster.put_secret(&["pw"], "hush-1").ok();
-    cluster.submit(&service("web", TELL, "secrets: [{ source: pw, on_change: SIGHUP }]"));
+    cluster.submit(&service("web", PRINT_LENGTHS, "secrets: [{ source: pw, on_change: SIGHUP }]"));
     printed(&cluster, "web", "start 6 0", 1);
 
     cluster.kill("n1");
@@ -132,8 +131,8 @@ fn a_task_restarts_with_its_secrets_while_no_server_answers() {
     cluster.kill("s1");
     std::fs::write(end, "").unwrap();
     wait_until("the task to start again", LONG, || {
-        let told = std::fs::read_to_string(&starts).unwrap();
-        if told == "6\n6\n" { Ok(()) } else { Err(told) }
+        let reported = std::fs::read_to_string(&starts).unwrap();
+        if reported == "6\n6\n" { Ok(()) } else { Err(reported) }
     });
 }
 

@@ -135,9 +135,9 @@ fn a_row_names_the_token_the_member_and_who_had_neither() {
     cluster.kill("s2");
     wait_until("the missing server to be named", LONG, || {
         let output = cluster.orch(&["audit", "--what", "/v1/variables", "-o", "json"]);
-        let told = output.stderr.contains("the rows of server s2 are missing");
+        let reported = output.stderr.contains("the rows of server s2 are missing");
         let one = || output.json().as_array().map(Vec::len) == Some(1);
-        if output.code == 0 && told && one() { Ok(()) } else { Err(output.to_string()) }
+        if output.code == 0 && reported && one() { Ok(()) } else { Err(output.to_string()) }
     });
 }
 
@@ -188,20 +188,20 @@ fn what_was_answered_before_a_kill_is_in_the_log_and_the_chain_is_whole() {
     let mut answered = Vec::new();
     for round in 0..3 {
         let http = cluster.http("s1");
-        let (told, heard) = std::sync::mpsc::channel();
+        let (reported, received) = std::sync::mpsc::channel();
         let writer = std::thread::spawn(move || {
             for number in 0.. {
                 let path = format!("{round}/{number}");
                 if put(&http, &path, "x").is_err() {
                     return;
                 }
-                let _ = told.send(path);
+                let _ = reported.send(path);
             }
         });
-        answered.extend(heard.iter().take(100));
+        answered.extend(received.iter().take(100));
         cluster.kill("s1");
         writer.join().unwrap();
-        answered.extend(heard.iter());
+        answered.extend(received.iter());
         cluster.start_member("s1");
     }
     let all = rows(&cluster, "s1");

@@ -90,7 +90,7 @@ fn from_afar(cluster: &Cluster, token: &str, arguments: &[&str]) -> Output {
 }
 
 #[test]
-fn a_server_s_host_needs_no_setting_and_others_are_told_what_is_missing() {
+fn a_server_s_host_needs_no_setting_and_others_learn_what_is_missing() {
     let cluster = Cluster::secure(1);
     as_root(&cluster, &["whoami"]).ok().says(&["admin-s1: admin in the whole cluster"]);
     as_root(&cluster, &["server", "ls"]).ok().says(&["s1", "leader"]);

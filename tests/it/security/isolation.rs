@@ -5,7 +5,7 @@ use std::net::TcpListener;
 
 use serde_json::json;
 
-use crate::support::docker::{Volumes, docker, need_image};
+use crate::support::docker::{Volumes, docker, require_image};
 use crate::support::{Cluster, Http, LONG, Output, orch_with, wait_until};
 
 /// The command line with a token.
@@ -126,7 +126,7 @@ fn every_way_to_change_a_job_needs_the_permissions_of_its_keys() {
 
 #[test]
 fn names_have_an_owner_in_the_cluster_and_in_the_engine() {
-    let (image, mark) = (need_image(), format!("owned-{}", std::process::id()));
+    let (image, mark) = (require_image(), format!("owned-{}", std::process::id()));
     let _volumes = Volumes(mark.clone());
     let (mut cluster, developer) = start();
     cluster.agent("n1", &["--runtime", "docker"]);
@@ -246,7 +246,8 @@ fn the_address_of_a_webhook_is_a_secret_and_not_on_a_server() {
             "job: {name}\nproject: shop\non_failure: {{ {keys} }}\nsteps: {{ a: {{ job: none }} }}\n"
         )
     };
-    let told = |name: &str, text| wait_for(&cluster, &format!("runs ledger shop/{name}.1"), text);
+    let reported =
+        |name: &str, text| wait_for(&cluster, &format!("runs ledger shop/{name}.1"), text);
     let literal = job("literal", &format!("webhook: 'http://127.0.0.1:{port}/T0KEN'"));
     refused(developer.submit(&cluster, &literal), &["loopback", "lacks host-network:job"]);
     cluster.put_secret(&["chat", "-p", "shop"], &url).ok();
@@ -254,8 +255,8 @@ fn the_address_of_a_webhook_is_a_secret_and_not_on_a_server() {
     developer
         .submit(&cluster, &job("number", &format!("webhook: 'http://2130706433:{port}'")))
         .ok();
-    told("secret", "only this host can reach");
-    told("number", "only this host can reach");
+    reported("secret", "only this host can reach");
+    reported("number", "only this host can reach");
     listener.set_nonblocking(true).unwrap();
     assert!(listener.accept().is_err(), "the server has called its own loopback address");
 
@@ -271,7 +272,7 @@ fn the_address_of_a_webhook_is_a_secret_and_not_on_a_server() {
     }
     assert!(text.starts_with(b"POST /hush-path "));
     caller.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").unwrap();
-    told("local", "the webhook answered 200");
+    reported("local", "the webhook answered 200");
     let ledgers =
         ["secret", "local"].map(|name| admin(&cluster, &format!("runs ledger shop/{name}.1")));
     let written = ledgers.map(|ledger| ledger.ok().stdout).concat() + &cluster.log("s1");

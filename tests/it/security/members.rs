@@ -7,7 +7,7 @@ use orch::auth::credentials::Credentials;
 use orch::auth::members::MemberNet;
 use orch::auth::store::read_member;
 use orch::clock::SystemClock;
-use orch::net::{self, OsNet};
+use orch::net::{MemberClient, OsNet};
 use orch::rpc::v1;
 use orch::rpc::v1::agents_client::AgentsClient;
 use orch::rpc::v1::cluster_client::ClusterClient;
@@ -15,7 +15,7 @@ use orch::rpc::v1::raft_client::RaftClient;
 use orch::rpc::v1::secrets_client::SecretsClient;
 use serde_json::{Value, json};
 use tonic::Status;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 
 use crate::support::{Cluster, LONG, SHORT, orch, strict, wait_until};
 
@@ -108,8 +108,8 @@ fn without_a_certificate_nothing_is_answered() {
     cluster.spawn("clear");
     wait_until("the agent to be told why it can't connect", SHORT, || {
         let log = cluster.log("clear");
-        let told = log.contains("this server only accepts members with a certificate");
-        if told { Ok(()) } else { Err(log) }
+        let reported = log.contains("this server only accepts members with a certificate");
+        if reported { Ok(()) } else { Err(log) }
     });
     // The other way round: a server that has none.
     let insecure = Cluster::start(1);
@@ -132,10 +132,9 @@ fn without_a_certificate_nothing_is_answered() {
 /// Calls as the member whose certificate is in `dir`.
 async fn channel(dir: &Path, server: &str) -> Channel {
     let (chain, key) = read_member(dir).unwrap().unwrap();
-    let credentials = Credentials::of_chain(chain, &key, SystemClock::shared()).unwrap();
+    let credentials = Credentials::from_chain(chain, &key, SystemClock::shared()).unwrap();
     let net = MemberNet::shared(OsNet::shared(), credentials, false);
-    let endpoint = Endpoint::from_shared(format!("http://{server}")).unwrap();
-    net::connected(&net, &endpoint, Duration::from_secs(5)).await.unwrap()
+    MemberClient::new(&net, Duration::from_secs(5)).connect(server).await.unwrap()
 }
 
 #[track_caller]
@@ -226,8 +225,8 @@ fn a_certificate_ends_when_the_clock_says_so_and_the_refusal_names_both() {
     wait_until("the agent to hear about the clocks", LONG, || {
         let log = cluster.log("n1");
         // The agent is the first to notice that the server's new certificate is from the future.
-        let told = log.contains("if this host's clock is wrong, set it");
-        if told { Ok(()) } else { Err(log) }
+        let reported = log.contains("if this host's clock is wrong, set it");
+        if reported { Ok(()) } else { Err(log) }
     });
     // Now both clocks agree, and only the old certificate is wrong.
     cluster.set_environment("n1", "ORCH_TEST_CLOCK_AHEAD_MS", Some(&ahead));
@@ -238,9 +237,9 @@ fn a_certificate_ends_when_the_clock_says_so_and_the_refusal_names_both() {
     cluster.spawn("n1");
     wait_until("the agent to hear that its certificate has ended", LONG, || {
         let log = cluster.log("n1");
-        let told = log.contains("the certificate of agent n1 is valid from ")
+        let reported = log.contains("the certificate of agent n1 is valid from ")
             && log.contains("join again with a new token: orch token join --role agent");
-        if told { Ok(()) } else { Err(log) }
+        if reported { Ok(()) } else { Err(log) }
     });
 }
 
@@ -347,8 +346,8 @@ fn a_removed_server_has_no_certificate_any_more() {
     cluster.remove_server("s1", "s3");
     wait_until("the others to refuse it", LONG, || {
         let log = cluster.log("s3");
-        let told = log.contains("was revoked") || log.contains("was removed");
-        if told { Ok(()) } else { Err(log) }
+        let reported = log.contains("was revoked") || log.contains("was removed");
+        if reported { Ok(()) } else { Err(log) }
     });
     cluster.kill("s3");
     // With an empty data directory and a new token, the name is free again.

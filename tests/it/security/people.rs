@@ -24,7 +24,7 @@ fn with_logins(servers: usize) -> (Cluster, Provider) {
         cluster.set_environment(name, "ORCH_TEST_ISSUER_READ_AGAIN_MS", Some("0"));
         cluster.start_member(name);
     }
-    cluster.has_secrets();
+    cluster.check_leaks_on_drop();
     let (url, secret) = (provider.url(), provider.secret_file());
     let settings =
         ["--client-id", "orch", "--client-secret-file", &secret, "--user-claim", "email"];
@@ -49,11 +49,10 @@ fn log_in(
     let page =
         lines.find(|line| line.trim().starts_with("http") || line.contains("error")).unwrap();
     let back = provider.log_in(page.trim(), name);
-    match paste {
-        true => writeln!(child.stdin.as_mut().unwrap(), "{back}").unwrap(),
-        false => drop(
-            Http::new(back.authority()).get(&format!("/callback?{}", back.query().unwrap())).ok(),
-        ),
+    if paste {
+        writeln!(child.stdin.as_mut().unwrap(), "{back}").unwrap()
+    } else {
+        drop(Http::new(back.authority()).get(&format!("/callback?{}", back.query().unwrap())).ok())
     }
     let stderr = lines.collect::<Vec<_>>().join("\n");
     Output { stderr, ..Output::of(&arguments, child.wait_with_output().unwrap()) }

@@ -30,7 +30,7 @@ impl Logins {
             cluster.set_environment(name, "ORCH_TEST_ISSUER_READ_AGAIN_MS", Some("0"));
             cluster.start_member(name);
         }
-        cluster.has_secrets();
+        cluster.check_leaks_on_drop();
         let admin = cluster.http("s1");
         let logins = Self {
             cluster,
@@ -79,7 +79,7 @@ impl Logins {
     /// Logs in with these claims in the ID token; the outcome has each of `parts`.
     #[track_caller]
     fn gives(&self, claims: Value, parts: &[&str]) {
-        self.provider.shape().claims = claims;
+        self.provider.behavior().claims = claims;
         has(&self.come_back("state={state}&code={nonce}"), parts);
     }
 }
@@ -130,7 +130,7 @@ fn refusals_name_their_cause(logins: &Logins) {
     has(&logins.come_back("code={nonce}"), &["401", "belongs to another login"]);
     let description = format!("the secret {CLIENT_SECRET} has expired");
     let expired = json!({ "error": "invalid_client", "error_description": description });
-    logins.provider.shape().errors.push_back((401, expired));
+    logins.provider.behavior().errors.push_back((401, expired));
     logins.gives(json!({}), &["401", "the secret *** has expired"]);
     logins.cluster.orch(&["audit"]).ok().says(&[
         "claim groups has \"Ops\", \"dev\"",
@@ -145,7 +145,7 @@ fn refusals_name_their_cause(logins: &Logins) {
 
 fn user_info_adds_claims(logins: &Logins) {
     let with = |body: String, claims: Value, parts: &[&str]| {
-        logins.provider.shape().user_info = Some(body);
+        logins.provider.behavior().user_info = Some(body);
         logins.gives(claims, parts);
     };
     let own = json!({ "sub": "u-1", "groups": ["ops"], "email": "ann@shop.example" });
@@ -165,7 +165,7 @@ fn user_info_adds_claims(logins: &Logins) {
     let unverified = json!({ "sub": "u-1", "email": "a@b", "email_verified": "false" });
     with(unverified.to_string(), json!({ "groups": "ops" }), &["401", "not verified"]);
 
-    logins.provider.shape().user_info = None;
+    logins.provider.behavior().user_info = None;
     logins
         .gives(json!({ "groups": "ops" }), &["401", "claim email is missing", "another audience"]);
     logins.put(json!({}));
@@ -222,7 +222,7 @@ fn users_have_many_shapes(logins: &Logins) {
 fn the_secret_is_sent_as_the_provider_wants_it(logins: &Logins) {
     logins.put(json!({}));
     for way in ["post", "unencoded", "basic"] {
-        logins.provider.shape().client_auth = way;
+        logins.provider.behavior().client_auth = way;
         logins.gives(json!({ "groups": "ops" }), OPS);
     }
 }
@@ -232,9 +232,9 @@ fn keys_are_read_over_tls(logins: &Logins) {
         let arguments = ["issuer", "put", "ci", "--audience", "orch", "--url", url];
         logins.cluster.orch(&[&arguments[..], more].concat())
     };
-    logins.provider.shape().keys_at = Some("/moved".to_owned());
+    logins.provider.behavior().keys_at = Some("/moved".to_owned());
     put(&logins.provider.url, &[]).code(4).says(&["more than 5 redirects"]);
-    logins.provider.shape().keys_at = None;
+    logins.provider.behavior().keys_at = None;
 
     let (host, directory) = (LoopbackAddress::next(), logins.cluster.path());
     let openssl = |arguments: String| {
@@ -289,7 +289,7 @@ fn the_device_flow_waits_for_its_confirmation_at_any_server() {
             "" => (*status, Value::Null),
             code => (*status, json!({ "error": code, "error_description": "as it is" })),
         };
-        provider.shape().errors = errors.iter().map(error).collect();
+        provider.behavior().errors = errors.iter().map(error).collect();
         let settings = [("ORCH_CONFIG_DIR", &*home), ("ORCH_TEST_DEVICE_SECOND_MS", second_ms)];
         let cacert = authorities.to_str().unwrap();
         orch_with(&settings, &["login", "--device", "--addr", &address, "--cacert", cacert], b"")
@@ -301,8 +301,8 @@ fn the_device_flow_waits_for_its_confirmation_at_any_server() {
         "device_code": "hush device", "user_code": "WDJB-MJHT", "expires_in": "1800",
         "verification_url": "https://id.example/device",
     });
-    provider.shape().device = Some(codes.clone());
-    provider.shape().claims = json!({ "groups": "ops" });
+    provider.behavior().device = Some(codes.clone());
+    provider.behavior().claims = json!({ "groups": "ops" });
     let pending = "authorization_pending";
     let waits =
         [(400, pending), (401, pending), (200, pending), (502, ""), (403, "slow_down"), (429, "")];
@@ -312,13 +312,13 @@ fn the_device_flow_waits_for_its_confirmation_at_any_server() {
         "retrying: issuer sso can't be asked",
         "you are user:sso/u-1",
     ]);
-    assert!(provider.shape().errors.is_empty());
+    assert!(provider.behavior().errors.is_empty());
     log_in("10", &[(400, "access_denied")]).code(4).says(&["it was denied", "\"as it is\""]);
     log_in("10", &[(400, "expired_token")]).code(4).says(&["the code expired", "login --device"]);
     let rows = cluster.orch_at("s2", &["audit"]).ok().says(&["it was denied", "the code expired"]);
     assert_eq!(rows.stdout.matches("POST /v1/login/device").count(), 3, "{rows}");
     codes["expires_in"] = 12.into();
-    provider.shape().device = Some(codes.clone());
+    provider.behavior().device = Some(codes.clone());
     log_in("1", &[(400, pending); 9]).code(4).says(&["the code expired before it was confirmed"]);
 
     // One server begins it, and another finishes it.
@@ -329,7 +329,7 @@ fn the_device_flow_waits_for_its_confirmation_at_any_server() {
         http.json("POST", "/v1/login/device/finish", &json!({ "issuer": "sso", "ticket": ticket }))
     };
     let (other, ticket) = (cluster.http("s2").with_token(None), begun["ticket"].as_str().unwrap());
-    provider.shape().errors = [(400, json!({ "error": "slow_down", "interval": 20 }))].into();
+    provider.behavior().errors = [(400, json!({ "error": "slow_down", "interval": 20 }))].into();
     let slower = poll(&other, ticket);
     assert_eq!(
         (slower.status, slower.value()),
@@ -342,7 +342,7 @@ fn the_device_flow_waits_for_its_confirmation_at_any_server() {
 
     // While the provider does not answer, requests beyond the limit don't reach it.
     std::thread::scope(|scope| {
-        let (stalled, (done, answers)) = (provider.shape(), std::sync::mpsc::channel());
+        let (stalled, (done, answers)) = (provider.behavior(), std::sync::mpsc::channel());
         for done in vec![done; ISSUER_REQUESTS_MAX + 1] {
             scope.spawn(move || done.send(poll(nobody, "other code").text()));
         }
@@ -352,7 +352,7 @@ fn the_device_flow_waits_for_its_confirmation_at_any_server() {
     });
 
     codes["user_code"] = "\u{1b}[2J".into();
-    provider.shape().device = Some(codes);
+    provider.behavior().device = Some(codes);
     has(&begin().text(), &["issuer_failed", "no valid user_code"]);
     let limited = (0..200).map(|_| begin()).find(|reply| reply.status == 429).unwrap();
     has(&limited.text(), &["begins a device login more than 30 times a minute"]);

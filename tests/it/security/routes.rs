@@ -58,6 +58,7 @@ const EXPECTED: &[(&str, &[&str])] = &[
             "GET /v1/manual/{page}",
             "GET /v1/map",
             "GET /v1/marathon",
+            "GET /v1/controllers/errors",
             "GET /v1/time",
             "GET /v1/nodes",
             "GET /v1/nodes/{name}",
@@ -80,6 +81,7 @@ const EXPECTED: &[(&str, &[&str])] = &[
             "GET /v1/usage",
             "GET /v1/volumes",
             "GET /v1/whoami",
+            "GET /v1/zk/warnings",
             "POST /prometheus/api/v1/labels",
             "POST /prometheus/api/v1/query",
             "POST /prometheus/api/v1/query_range",
@@ -106,7 +108,10 @@ const EXPECTED: &[(&str, &[&str])] = &[
             "GET /v1/zk/dump",
             "GET /v1/zk/imports",
             "GET /v1/zk/imports/{name}",
+            "GET /v1/zk/imports/{name}/source",
             "GET /v1/zk/node",
+            "GET /v1/zk/servers",
+            "GET /v1/zk/sessions",
             "GET /v1/zk/summary",
             "GET /v1/zk/tree",
             "GET /v1/zk/watch",
@@ -171,6 +176,7 @@ const EXPECTED: &[(&str, &[&str])] = &[
             "DELETE /v1/servers/{name}",
             "DELETE /v1/tokens/{name}",
             "DELETE /v1/zk/node",
+            "DELETE /v1/zk/sessions/{id}",
             "GET /v1/allocations/{id}/exec",
             "GET /v1/allocations/{id}/files",
             "GET /v1/allocations/{id}/forward",
@@ -234,8 +240,8 @@ fn each_route_answers_those_who_may_call_it() {
         with_token(&cluster, "s1", &json!({ "name": "old", "role": "admin", "ttl": "1ms" }));
     wait_until("the token to expire", SHORT, || {
         let reply = expired.try_get("/v1/whoami")?;
-        let told = reply.status == 401 && reply.text().contains("API token old expired at 20");
-        if told { Ok(()) } else { Err(reply.text()) }
+        let reported = reply.status == 401 && reply.text().contains("API token old expired at 20");
+        if reported { Ok(()) } else { Err(reply.text()) }
     });
     let mut callers: BTreeMap<&str, Http> = [
         ("none", admin.with_token(None)),

@@ -1,6 +1,6 @@
 //! Callers with roles in several projects: their lists, their measurements, and their tokens.
 
-use orch::series::{Batch, GRID_MS, Group, Store, names};
+use orch::series::{GRID_MS, SampleBatch, SampleGroup, SeriesStore, names};
 use serde_json::{Value, json};
 
 use crate::support::{Cluster, Http, orch_with};
@@ -12,18 +12,19 @@ fn measure(cluster: &Cluster) -> i64 {
     let now = jiff::Timestamp::now().as_millisecond();
     let at = (now / GRID_MS - 1) * GRID_MS;
     let of_project = |project: &str| {
-        let mut group = Group::new([(names::PROJECT, project.to_owned())]);
+        let mut group = SampleGroup::new([(names::PROJECT, project.to_owned())]);
         group.add_with("load", [(format!("of_{project}").as_str(), "1"), ("project", "shop")], 1.0);
         group.add_with(names::CONNECTIONS, [("to", "10.0.0.1:80")], 1.0);
         group.add_with(names::ALLOCATION, [("allocation", project), ("state", "running")], 1.0);
         group.add(names::PROXY_ACTIVE, 1.0);
         group
     };
-    let mut host = Group::new([]);
+    let mut host = SampleGroup::new([]);
     host.add("load", 1.0);
     let groups = PROJECTS.into_iter().map(of_project).chain([host]).collect();
-    let batch = Batch { at, instance: "n1".to_owned(), groups };
-    let store = Store::open(&cluster.member("s1").data_dir.join("history"), 1 << 30, now).unwrap();
+    let batch = SampleBatch { at, instance: "n1".to_owned(), groups };
+    let store =
+        SeriesStore::open(&cluster.member("s1").data_dir.join("history"), 1 << 30, now).unwrap();
     store.append(&batch, &batch.pack().unwrap(), now).unwrap();
     at / 1000
 }

@@ -51,8 +51,8 @@ fn another_certificate_is_served_and_read_again_when_it_changes() {
     std::fs::write(&cert, "no certificate").unwrap();
     wait_until("the server to say so", LONG, || {
         let log = cluster.log("s1");
-        let told = log.contains("the new certificate can't be used, the old one stays");
-        if told { Ok(()) } else { Err(log) }
+        let reported = log.contains("the new certificate can't be used, the old one stays");
+        if reported { Ok(()) } else { Err(log) }
     });
     reached(&second).unwrap();
 }

@@ -9,7 +9,7 @@ use orch::model::time::Millis;
 use orch::rpc::v1;
 use orch::rpc::v1::agents_client::AgentsClient;
 use orch::rpc::v1::{from_agent, to_agent};
-use orch::server::{Config, Usage};
+use orch::server::{AgentUsage, Config};
 use orch::state::{Command, codec};
 use tonic::Code;
 use tonic::transport::Endpoint;
@@ -107,7 +107,7 @@ async fn heartbeats_are_answered_and_kept_out_of_the_log() {
 }
 
 /// What a server knows of use; it is asked again if the leader did not answer it in time.
-async fn known(member: &Member, node: Option<&NodeName>) -> Usage {
+async fn known(member: &Member, node: Option<&NodeName>) -> AgentUsage {
     loop {
         if let Some(usage) = member.handle.usage(node).await {
             return usage;
@@ -320,7 +320,7 @@ async fn an_agent_that_does_not_read_is_cut_off_and_holds_up_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn after_a_restore_agents_are_told_everything_anew() {
+async fn after_a_restore_agents_receive_everything_again() {
     let server = one(config()).await;
     let mut agent = FakeAgent::attach(&server.addr, &node("n1")).await.unwrap();
     agent.sync().await;
@@ -332,7 +332,7 @@ async fn after_a_restore_agents_are_told_everything_anew() {
 
     let (length, checksum) = (saved.len() as u64, xxhash_rust::xxh3::xxh3_64(&saved));
     server.propose(Command::RestoreChunk { offset: 0, bytes: saved }).await;
-    server.propose(Command::RestoreCommit { length, checksum }).await;
+    server.propose(Command::RestoreCommit { length, checksum, keep_zk: false }).await;
     assert_eq!(agent.sync().await, v1::Sync::default());
     server.run(1).await;
     agent.order_to_run().await;

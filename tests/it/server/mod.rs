@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use orch::clock::SystemClock;
 use orch::consensus::{Consensus, Tuning};
-use orch::ground::Ground;
+use orch::env::Env;
 use orch::model::job::{JobKind, JobSpec, TaskRuntime, TaskSpec};
 use orch::model::time::Millis;
 use orch::observe::metrics::Metrics;
@@ -87,7 +87,7 @@ async fn member(number: usize, join: Vec<String>, config: Config) -> Member {
     let addr = listener.local_addr().unwrap().to_string();
     let data = tempfile::tempdir().unwrap();
     let metrics = Metrics::new().unwrap();
-    let (ground, clock) = (Ground::machine(), SystemClock::shared());
+    let (env, clock) = (Env::machine(), SystemClock::shared());
     let consensus_config = orch::consensus::Config {
         data_dir: data.path().to_owned(),
         name: format!("s{number}").parse().unwrap(),
@@ -102,11 +102,11 @@ async fn member(number: usize, join: Vec<String>, config: Config) -> Member {
         },
     };
     let (consensus, services) =
-        Consensus::open(consensus_config, ground, metrics.clone()).await.unwrap();
+        Consensus::open(consensus_config, env, metrics.clone()).await.unwrap();
     let stop = CancellationToken::new();
     let (handle, agents) =
         orch::server::start(consensus.clone(), config, clock, metrics.clone(), stop.clone());
-    let door = tonic::transport::Server::builder()
+    let port = tonic::transport::Server::builder()
         .add_service(services.raft)
         .add_service(services.cluster)
         .add_service(agents)
@@ -114,7 +114,7 @@ async fn member(number: usize, join: Vec<String>, config: Config) -> Member {
             TcpIncoming::from(listener).with_nodelay(Some(true)),
             stop.clone().cancelled_owned(),
         );
-    tokio::spawn(door);
+    tokio::spawn(port);
     within(consensus.start()).await.unwrap();
     Member { consensus, handle, metrics, addr, _stop: stop.drop_guard(), _data: data }
 }

@@ -26,7 +26,7 @@ async fn work_of_a_silent_node_is_placed_elsewhere() {
 
     let other = FakeAgent::attach(&server.addr, &node("n2")).await.unwrap().live();
     let state = server
-        .state(|state| state.allocs_on(&"n2".parse().unwrap()).any(|alloc| alloc.wanted()))
+        .state(|state| state.allocs_on(&"n2".parse().unwrap()).any(|alloc| alloc.is_active()))
         .await;
     assert_eq!(state.node(&"n1".parse().unwrap()).unwrap().state, NodeState::Lost);
     assert_eq!(state.alloc(order.id).unwrap().status, AllocStatus::Lost);
@@ -42,7 +42,7 @@ async fn work_of_a_silent_node_is_placed_elsewhere() {
     back.acknowledged(sequence).await;
     let back = back.live();
     let state = server
-        .state(|state| state.allocs_on(&"n2".parse().unwrap()).all(|alloc| !alloc.wanted()))
+        .state(|state| state.allocs_on(&"n2".parse().unwrap()).all(|alloc| !alloc.is_active()))
         .await;
     assert!(state.alloc(order.id).unwrap().available());
     back.abort();

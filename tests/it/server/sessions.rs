@@ -5,7 +5,7 @@ use orch::model::time::Millis;
 use orch::rpc::v1;
 use orch::rpc::v1::session_frame::Frame;
 use orch::rpc::v1::{session_request, to_agent};
-use orch::server::{Config, Session, SessionError};
+use orch::server::{Config, SessionChannels, SessionError};
 use tonic::Code;
 
 use super::fake_agent::{self, FakeAgent, FakeSession, frame, node};
@@ -35,19 +35,19 @@ async fn open(
     member: &Member,
     agent: &mut FakeAgent,
     request: &v1::SessionRequest,
-) -> (Session, FakeSession) {
+) -> (SessionChannels, FakeSession) {
     let (session, there) =
         tokio::join!(within(member.handle.open_session(request.clone())), agent.session());
     assert_eq!(there.request, *request);
     (session.unwrap(), there)
 }
 
-async fn talk(mut session: Session, mut there: FakeSession) {
+async fn talk(mut session: SessionChannels, mut there: FakeSession) {
     for number in 0..200_u32 {
         let bytes = number.to_be_bytes().to_vec();
         session.to.send(frame(Frame::Stdin(bytes.clone().into()))).await.unwrap();
-        let Some(Frame::Stdin(heard)) = there.next().await else { panic!("input was expected") };
-        there.send(Frame::Stdout(heard)).await;
+        let Some(Frame::Stdin(received)) = there.next().await else { panic!("input was expected") };
+        there.send(Frame::Stdout(received)).await;
         let echo = within(session.from.recv()).await.unwrap();
         assert_eq!(echo, frame(Frame::Stdout(bytes.into())));
     }

@@ -11,8 +11,8 @@ static NEXT: AtomicU8 = AtomicU8::new(1);
 pub struct LoopbackAddress(Ipv4Addr);
 
 impl LoopbackAddress {
-    /// The next one. The middle comes from this process's id, so that two runs side by side
-    /// don't meet.
+    /// The next address. Its middle bytes come from this process's ID, so that concurrent test runs
+    /// don't collide.
     pub fn next() -> Self {
         let pid = std::process::id();
         let last = loop {
@@ -30,7 +30,6 @@ impl LoopbackAddress {
         Self(address)
     }
 
-    /// The address.
     pub fn ip(self) -> IpAddr {
         IpAddr::V4(self.0)
     }

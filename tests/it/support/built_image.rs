@@ -3,11 +3,10 @@
 use std::cell::RefCell;
 
 use super::LoopbackAddress;
-use super::docker::{docker, need_image};
+use super::docker::{docker, require_image};
 
 /// All its builds are removed at the end: declare it before the cluster.
 pub struct BuiltImage {
-    /// Its name.
     pub name: String,
     /// The container from which it is made.
     source: String,
@@ -28,7 +27,7 @@ impl BuiltImage {
     /// With this name and `STOPSIGNAL`.
     pub fn new(name: String, signal: &str) -> Self {
         let source =
-            docker(&["create", "--stop-signal", signal, need_image(), "sleep", "1000"]).unwrap();
+            docker(&["create", "--stop-signal", signal, require_image(), "sleep", "1000"]).unwrap();
         Self { name, source, ids: RefCell::default() }
     }
 

@@ -35,7 +35,7 @@ pub struct Cluster {
 /// A server or an agent: how it is started, and its process if it runs.
 #[derive(Debug)]
 pub struct Member {
-    /// Where it listens, or where its work does.
+    /// Its listen address, or that of its tasks.
     pub address: LoopbackAddress,
     /// Its data directory.
     pub data_dir: PathBuf,
@@ -49,7 +49,7 @@ pub struct Member {
 }
 
 impl Cluster {
-    /// Nothing yet.
+    /// A cluster without members.
     pub fn empty() -> Self {
         let directory = tempfile::Builder::new().prefix("orch-it-").tempdir().unwrap();
         Self {
@@ -61,8 +61,8 @@ impl Cluster {
         }
     }
 
-    /// Servers `s1` to `sN` with certificates, all of them voters. Clients of the cluster have the
-    /// `admin.token` of the server that they ask.
+    /// Servers `s1` to `sN` with certificates, all of them voters. Clients use the `admin.token` of
+    /// the server that they connect to.
     pub fn secure(servers: usize) -> Self {
         let mut cluster = Self::empty();
         cluster.secure = true;
@@ -106,32 +106,32 @@ impl Cluster {
         cluster
     }
 
-    /// The directory with everybody's data and logs.
+    /// The directory with the data and logs of all members.
     pub fn path(&self) -> &Path {
         self.directory.as_ref().unwrap().path()
     }
 
-    /// Starts a server that joins those there are, and waits until it answers.
+    /// Starts a server that joins the existing ones, and waits until it answers.
     pub fn server(&mut self, name: &str, more: &[&str]) -> LoopbackAddress {
         let address = self.add_server(name, more);
         self.start_member(name);
         address
     }
 
-    /// Puts a server on the list without starting it.
+    /// Adds a server without starting it.
     pub fn add_server(&mut self, name: &str, more: &[&str]) -> LoopbackAddress {
         let address = LoopbackAddress::next();
         let data_dir = self.path().join(name);
-        let mut arguments = words(&["server", "--name", name, "--data-dir"]);
+        let mut arguments = to_strings(&["server", "--name", name, "--data-dir"]);
         arguments.push(data_dir.display().to_string());
-        arguments.extend(self.admission("server"));
+        arguments.extend(self.join_arguments("server"));
         arguments.extend(["--api-addr".into(), address.port(API_PORT).to_string()]);
         arguments.extend(["--rpc-addr".into(), address.port(RPC_PORT).to_string()]);
         for other in self.servers() {
             arguments
                 .extend(["--join".into(), self.member(&other).address.port(RPC_PORT).to_string()]);
         }
-        arguments.extend(words(more));
+        arguments.extend(to_strings(more));
         self.add(name, address, data_dir, arguments, true);
         address
     }
@@ -144,13 +144,13 @@ impl Cluster {
         address
     }
 
-    /// Puts an agent on the list without starting it.
+    /// Adds an agent without starting it.
     pub fn add_agent(&mut self, name: &str, more: &[&str]) -> LoopbackAddress {
         let address = LoopbackAddress::next();
         let data_dir = self.path().join(name);
-        let mut arguments = words(&["agent", "--name", name, "--data-dir"]);
+        let mut arguments = to_strings(&["agent", "--name", name, "--data-dir"]);
         arguments.push(data_dir.display().to_string());
-        arguments.extend(self.admission("agent"));
+        arguments.extend(self.join_arguments("agent"));
         for server in self.servers() {
             arguments
                 .extend(["--join".into(), self.member(&server).address.port(RPC_PORT).to_string()]);
@@ -162,12 +162,12 @@ impl Cluster {
         }
         // Room for tests that start many small things on a small machine.
         if !more.contains(&"--cpu") {
-            arguments.extend(words(&["--cpu", "8"]));
+            arguments.extend(to_strings(&["--cpu", "8"]));
         }
         if !more.contains(&"--memory") {
-            arguments.extend(words(&["--memory", "8Gi"]));
+            arguments.extend(to_strings(&["--memory", "8Gi"]));
         }
-        arguments.extend(words(more));
+        arguments.extend(to_strings(more));
         self.add(name, address, data_dir, arguments, false);
         address
     }
@@ -180,19 +180,19 @@ impl Cluster {
         address
     }
 
-    /// Puts a proxy on the list without starting it.
+    /// Adds a proxy without starting it.
     pub fn add_proxy(&mut self, name: &str, more: &[&str]) -> LoopbackAddress {
         let address = LoopbackAddress::next();
         let data_dir = self.path().join(name);
-        let mut arguments = words(&["proxy", "--name", name, "--data-dir"]);
+        let mut arguments = to_strings(&["proxy", "--name", name, "--data-dir"]);
         arguments.push(data_dir.display().to_string());
-        arguments.extend(self.admission("proxy"));
+        arguments.extend(self.join_arguments("proxy"));
         for server in self.servers() {
             arguments
                 .extend(["--join".into(), self.member(&server).address.port(RPC_PORT).to_string()]);
         }
         arguments.extend(["--proxy-addr".to_owned(), address.to_string()]);
-        arguments.extend(words(more));
+        arguments.extend(to_strings(more));
         self.add(name, address, data_dir, arguments, false);
         address
     }
@@ -212,11 +212,11 @@ impl Cluster {
         })
     }
 
-    /// How a new member joins: with a token of its own, or without certificates. The first server
-    /// needs neither.
-    fn admission(&self, role: &str) -> Vec<String> {
+    /// The arguments with which a new member joins: its own token, or no certificates. The first
+    /// server needs neither.
+    fn join_arguments(&self, role: &str) -> Vec<String> {
         if !self.secure {
-            return words(&["--insecure"]);
+            return to_strings(&["--insecure"]);
         }
         let Some(server) = self.running_servers().into_iter().next() else { return Vec::new() };
         vec!["--token".to_owned(), self.join_token(&server, &json!({ "role": role }))]
@@ -261,8 +261,7 @@ impl Cluster {
         self.members.insert(name.to_owned(), member);
     }
 
-    /// Starts a member that does not run, as it was started before; of a server waits for an
-    /// answer.
+    /// Starts a stopped member with its previous arguments; for a server, waits until it answers.
     #[track_caller]
     pub fn start_member(&mut self, name: &str) {
         self.spawn(name);
@@ -286,7 +285,7 @@ impl Cluster {
         member.process = Some(Process::start(name, &mut command, &member.log));
     }
 
-    /// Has a member be another program from its next start on; none: the one under test.
+    /// Sets a member's binary for its next start; none: the one under test.
     pub fn set_binary(&mut self, name: &str, binary: Option<PathBuf>) {
         self.member_mut(name).binary = binary;
     }
@@ -321,7 +320,7 @@ impl Cluster {
         self.start_member(name);
     }
 
-    /// Makes a member forget everything: kills it and removes its data directory.
+    /// Kills a member and removes its data directory.
     pub fn wipe(&mut self, name: &str) {
         self.kill(name);
         std::fs::remove_dir_all(&self.member(name).data_dir).unwrap();
@@ -399,30 +398,32 @@ impl Cluster {
 
     /// The command line against the first server that runs.
     #[track_caller]
+    #[must_use = "check how it has ended"]
     pub fn orch(&self, arguments: &[&str]) -> Output {
         let server = self.running_servers().into_iter().next().expect("a server runs");
         self.orch_at(&server, arguments)
     }
 
     /// The command line against one server.
+    #[must_use = "check how it has ended"]
     pub fn orch_at(&self, server: &str, arguments: &[&str]) -> Output {
-        self.orch_fed(server, arguments, b"")
+        self.orch_with_input(server, arguments, b"")
     }
 
     /// `orch secret put` with these arguments, and the value on standard input.
     #[track_caller]
     pub fn put_secret(&self, arguments: &[&str], value: &str) -> Output {
-        self.has_secrets();
+        self.check_leaks_on_drop();
         let server = self.running_servers().into_iter().next().expect("a server runs");
-        self.orch_fed(&server, &[&["secret", "put"], arguments].concat(), value.as_bytes())
+        self.orch_with_input(&server, &[&["secret", "put"], arguments].concat(), value.as_bytes())
     }
 
-    /// Has its files searched for values of secrets when the test ends.
-    pub fn has_secrets(&self) {
+    /// Enables the search for leaked secret values when the test ends.
+    pub fn check_leaks_on_drop(&self) {
         self.has_secrets.store(true, Ordering::Relaxed);
     }
 
-    fn orch_fed(&self, server: &str, arguments: &[&str], input: &[u8]) -> Output {
+    fn orch_with_input(&self, server: &str, arguments: &[&str], input: &[u8]) -> Output {
         let address = self.api_address(server);
         let Some((authorities, token)) = self.login(server) else {
             let address = format!("http://{address}");
@@ -498,7 +499,7 @@ impl Cluster {
         })
     }
 
-    /// Rows of `orch server ls -o json` as one server tells them.
+    /// Rows of `orch server ls -o json` as one server reports them.
     pub fn server_rows(&self, server: &str) -> Result<Vec<Value>, String> {
         let output = self.orch_at(server, &["server", "ls", "-o", "json"]);
         if output.code != 0 {
@@ -522,7 +523,7 @@ impl Cluster {
         });
     }
 
-    /// Takes a server out, as soon as the others say that they can do without it.
+    /// Removes a server, retrying until the cluster allows it.
     #[track_caller]
     pub fn remove_server(&self, asked: &str, name: &str) {
         wait_until(&format!("{name} to be removed"), LONG, || {
@@ -537,7 +538,7 @@ impl Cluster {
     pub fn wait_ready(&mut self, name: &str) {
         wait_until(&format!("{name} to be ready"), SHORT, || {
             let process = self.process(name);
-            assert!(process.runs(), "{name} has ended:\n{}", process.log());
+            assert!(process.is_running(), "{name} has ended:\n{}", process.log());
             // A new server writes its token only when it has a leader.
             if self.is_secure(name) && self.login(name).is_none() {
                 return Err("there is no admin.token yet".to_owned());
@@ -587,7 +588,7 @@ impl Drop for Cluster {
         // Work outlives its agent by design; here it must not.
         let agents = || self.members.values().filter(|member| !member.is_server);
         let addresses: Vec<String> = agents().map(|agent| agent.address.to_string()).collect();
-        docker::remove_work_of(&addresses);
+        docker::remove_containers_of(&addresses);
         for agent in agents() {
             docker::remove_networks_of(&agent.data_dir);
         }
@@ -599,6 +600,6 @@ impl Drop for Cluster {
     }
 }
 
-fn words(list: &[&str]) -> Vec<String> {
+fn to_strings(list: &[&str]) -> Vec<String> {
     list.iter().map(|&word| word.to_owned()).collect()
 }

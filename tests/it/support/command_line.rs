@@ -5,10 +5,10 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
-/// What a command left behind.
+/// The result of a command.
 #[derive(Debug, Clone)]
 pub struct Output {
-    /// The words it was called with.
+    /// Its command line.
     pub command: String,
     /// Exit code; 128 + N after signal N.
     pub code: i32,
@@ -19,11 +19,13 @@ pub struct Output {
 }
 
 /// Runs `orch ARGUMENTS` to its end with a clean environment.
+#[must_use = "check how it has ended"]
 pub fn orch(arguments: &[&str]) -> Output {
     orch_with(&[], arguments, b"")
 }
 
 /// The same with environment variables and standard input.
+#[must_use = "check how it has ended"]
 pub fn orch_with(environment: &[(&str, &str)], arguments: &[&str], input: &[u8]) -> Output {
     let mut child = command(environment, arguments)
         .stdin(Stdio::piped())
@@ -41,9 +43,9 @@ pub fn program() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_orch"))
 }
 
-/// Whether a variable is a setting of whoever runs the tests. Those named `ORCH_TEST_…` are meant for
-/// the processes that tests start.
-fn is_foreign(name: &str) -> bool {
+/// Whether a variable is a setting inherited from the caller of the tests. Those named
+/// `ORCH_TEST_…` are meant for the processes that tests start.
+fn is_inherited_setting(name: &str) -> bool {
     name.starts_with("ORCH_") && !name.starts_with("ORCH_TEST_")
 }
 
@@ -55,7 +57,7 @@ pub fn command(environment: &[(&str, &str)], arguments: &[&str]) -> Command {
 /// The same of another program.
 pub fn command_of(program: &Path, environment: &[(&str, &str)], arguments: &[&str]) -> Command {
     let mut command = Command::new(program);
-    for (name, _) in std::env::vars().filter(|(name, _)| is_foreign(name)) {
+    for (name, _) in std::env::vars().filter(|(name, _)| is_inherited_setting(name)) {
         command.env_remove(name);
     }
     // Nor with the contexts of whoever runs the tests.
@@ -65,7 +67,7 @@ pub fn command_of(program: &Path, environment: &[(&str, &str)], arguments: &[&st
 }
 
 impl Output {
-    /// What `orch ARGUMENTS` left behind.
+    /// The result of `orch ARGUMENTS`.
     pub fn of(arguments: &[&str], done: std::process::Output) -> Self {
         let signal = std::os::unix::process::ExitStatusExt::signal(&done.status);
         Self {

@@ -1,4 +1,4 @@
-//! Docker, through its own command line: an independent witness of what the agent does.
+//! Docker, through its own command line: an independent check of what the agent does.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -32,10 +32,10 @@ pub fn docker_at(socket: Option<&Path>, arguments: &[&str]) -> Result<String, St
     }
 }
 
-/// Sees to it that an engine answers and the image is there. Its absence is a failure, never a
-/// skipped test.
+/// Ensures that an engine answers and has the image. A missing engine is a failure, never a skipped
+/// test.
 #[track_caller]
-pub fn need_image() -> &'static str {
+pub fn require_image() -> &'static str {
     static MADE: OnceLock<Result<(), String>> = OnceLock::new();
     if let Err(problem) = MADE.get_or_init(|| make_image(None)) {
         panic!(
@@ -93,9 +93,9 @@ pub fn runs(id: &str) -> bool {
     docker(&["container", "inspect", "--format", "{{.State.Running}}", id]).as_deref() == Ok("true")
 }
 
-/// Ids of running containers whose environment has `ORCH_HOST=` with one of these addresses: the work of
-/// agents with these addresses.
-pub fn work_of(addresses: &[String], all: bool) -> Vec<String> {
+/// IDs of running containers whose environment has `ORCH_HOST=` with one of these addresses: those
+/// of the agents with these addresses.
+pub fn containers_of(addresses: &[String], all: bool) -> Vec<String> {
     let mut arguments = vec!["ps", "--quiet", "--no-trunc", "--filter", "name=orch-"];
     if all {
         arguments.push("--all");
@@ -113,12 +113,12 @@ pub fn work_of(addresses: &[String], all: bool) -> Vec<String> {
     ids.lines().filter(is_ours).map(str::to_owned).collect()
 }
 
-/// Removes the work of agents with these addresses.
-pub fn remove_work_of(addresses: &[String]) {
+/// Removes the containers of the agents with these addresses.
+pub fn remove_containers_of(addresses: &[String]) {
     if addresses.is_empty() {
         return;
     }
-    let ids = work_of(addresses, true);
+    let ids = containers_of(addresses, true);
     if !ids.is_empty() {
         let mut arguments = vec!["rm", "--force", "--volumes"];
         arguments.extend(ids.iter().map(String::as_str));
@@ -127,8 +127,8 @@ pub fn remove_work_of(addresses: &[String]) {
 }
 
 /// Removes the networks and anonymous volumes that the agent with this data directory has created,
-/// once its work is removed. An engine has addresses for about 30 networks, and keeps them when it is
-/// restarted.
+/// once its containers are removed. An engine has addresses for about 30 networks, and keeps them
+/// when it is restarted.
 pub fn remove_networks_of(data_dir: &Path) {
     let identity = std::fs::read(data_dir.join("identity.json")).unwrap_or_default();
     let identity: Value = serde_json::from_slice(&identity).unwrap_or_default();
@@ -177,7 +177,7 @@ impl Container {
             &task,
             "--publish",
             &publish,
-            need_image(),
+            require_image(),
             "sh",
             "-c",
             script,
@@ -186,8 +186,8 @@ impl Container {
         Self(id)
     }
 
-    /// What would change with a restart.
-    pub fn life(&self) -> (Value, Value, Value) {
+    /// The properties that a restart would change.
+    pub fn restart_fingerprint(&self) -> (Value, Value, Value) {
         let state = inspect(&self.0)["State"].clone();
         (state["Pid"].clone(), state["StartedAt"].clone(), state["Running"].clone())
     }

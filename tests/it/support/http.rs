@@ -16,7 +16,7 @@ static RUNTIME: LazyLock<tokio::runtime::Runtime> = LazyLock::new(|| {
 pub struct Http {
     base: String,
     client: reqwest::Client,
-    /// Trusted beside nothing else.
+    /// The only trusted authorities.
     authorities: Vec<reqwest::Certificate>,
     /// Replaces them for a server with another clock.
     tls: Option<rustls::ClientConfig>,
@@ -64,14 +64,13 @@ pub fn tls_config(authorities: &str, ahead: i64) -> rustls::ClientConfig {
         .with_no_client_auth()
 }
 
-/// An answer, whole.
+/// A complete response.
 #[derive(Debug, Clone)]
 pub struct Reply {
     /// Status code.
     pub status: u16,
     /// Header fields.
     pub headers: reqwest::header::HeaderMap,
-    /// Body.
     pub body: Vec<u8>,
 }
 
@@ -104,7 +103,7 @@ impl Http {
         Self { token: token.map(str::to_owned), ..self.clone() }
     }
 
-    /// The same with another limit on the whole exchange.
+    /// The same with another timeout for the whole exchange.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.client = client(&self.authorities, self.tls.as_ref(), timeout);
         self

@@ -1,5 +1,5 @@
-//! Looks for the values of secrets where they must not be. Each that a test uses begins with
-//! [`MARK`], and every cluster that gets one is searched for it when its test ends.
+//! Searches for leaked secret values. Each value that a test uses begins with [`MARK`], and every
+//! cluster that gets one is searched for it when its test ends.
 
 use std::path::Path;
 
@@ -21,12 +21,13 @@ pub fn has_value(bytes: &[u8]) -> bool {
 
 /// The files below a directory that have one, and the processes with one in their arguments.
 pub fn leaks(directory: &Path) -> Vec<String> {
-    let (mut found, mut look) = (Vec::new(), vec![directory.to_owned()]);
-    while let Some(path) = look.pop() {
+    let (mut found, mut pending) = (Vec::new(), vec![directory.to_owned()]);
+    while let Some(path) = pending.pop() {
         if path.is_symlink() {
             continue;
         }
-        look.extend(std::fs::read_dir(&path).into_iter().flatten().flatten().map(|one| one.path()));
+        pending
+            .extend(std::fs::read_dir(&path).into_iter().flatten().flatten().map(|one| one.path()));
         if path.is_file() && has_value(&std::fs::read(&path).unwrap_or_default()) {
             found.push(path.display().to_string());
         }

@@ -1,4 +1,4 @@
-//! A provider of OpenID Connect whose answers a test sets, to be as real ones are.
+//! An OpenID Connect provider whose responses a test sets, to mimic real providers.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -16,9 +16,9 @@ use serde_json::{Value, json};
 use super::LoopbackAddress;
 use super::provider::CLIENT_SECRET;
 
-/// What it answers.
+/// The provider's configurable responses.
 #[derive(Debug, Default)]
-pub struct Shape {
+pub struct ProviderBehavior {
     /// Claims of the ID token, beside and instead of the usual ones.
     pub claims: Value,
     /// The body of UserInfo; none: it refuses its own tokens, as AD FS does.
@@ -40,7 +40,7 @@ pub struct Shape {
 pub struct MockProvider {
     /// The claim `iss`, which ends with a slash.
     pub url: String,
-    shape: Arc<Mutex<Shape>>,
+    behavior: Arc<Mutex<ProviderBehavior>>,
     _runtime: tokio::runtime::Runtime,
 }
 
@@ -62,15 +62,17 @@ impl MockProvider {
         let runtime = runtime.worker_threads(1).enable_all().build().unwrap();
         let address = LoopbackAddress::next().port(9000);
         let listener = runtime.block_on(tokio::net::TcpListener::bind(address)).unwrap();
-        let (url, shape) = (format!("http://{address}/"), Arc::<Mutex<Shape>>::default());
-        let router = axum::Router::new().fallback(answer).with_state((url.clone(), shape.clone()));
+        let (url, behavior) =
+            (format!("http://{address}/"), Arc::<Mutex<ProviderBehavior>>::default());
+        let router =
+            axum::Router::new().fallback(answer).with_state((url.clone(), behavior.clone()));
         runtime.spawn(async { axum::serve(listener, router).await });
-        Self { url, shape, _runtime: runtime }
+        Self { url, behavior, _runtime: runtime }
     }
 
-    /// What it answers from now on.
-    pub fn shape(&self) -> MutexGuard<'_, Shape> {
-        self.shape.lock().unwrap()
+    /// Its behavior, for the test to change.
+    pub fn behavior(&self) -> MutexGuard<'_, ProviderBehavior> {
+        self.behavior.lock().unwrap()
     }
 }
 
@@ -79,12 +81,12 @@ fn error(status: u16, body: Value) -> Response {
 }
 
 async fn answer(
-    State((url, shape)): State<(String, Arc<Mutex<Shape>>)>,
+    State((url, behavior)): State<(String, Arc<Mutex<ProviderBehavior>>)>,
     uri: Uri,
     headers: HeaderMap,
     body: String,
 ) -> Response {
-    let mut shape = shape.lock().unwrap();
+    let mut behavior = behavior.lock().unwrap();
     let form = Url::parse(&format!("{url}?{body}")).unwrap();
     let form: BTreeMap<String, String> = form.query_pairs().into_owned().collect();
     let field = |name: &str| form.get(name).map(String::as_str);
@@ -92,7 +94,7 @@ async fn answer(
     let basic = |secret: &str| format!("Basic {}", STANDARD.encode(format!("orch:{secret}")));
     let has_posted =
         (field("client_id"), field("client_secret")) == (Some("orch"), Some(CLIENT_SECRET));
-    let is_client = match shape.client_auth {
+    let is_client = match behavior.client_auth {
         "post" => has_posted && authorization.is_none(),
         "unencoded" => authorization == Some(&basic(CLIENT_SECRET)),
         _ => authorization == Some(&basic("hush-client%3A7f3a%2Bb%2Fc")),
@@ -104,19 +106,19 @@ async fn answer(
             "authorization_endpoint": format!("{url}page"),
             "token_endpoint": format!("{url}token"),
             "userinfo_endpoint": format!("{url}userinfo"),
-            "device_authorization_endpoint": shape.device.as_ref().map(|_| format!("{url}device")),
+            "device_authorization_endpoint": behavior.device.as_ref().map(|_| format!("{url}device")),
             "token_endpoint_auth_methods_supported": ["client_secret_basic", "client_secret_post"],
             "code_challenge_methods_supported": ["S256"],
         }))
         .into_response(),
-        "/moved" => Redirect::to(shape.keys_at.as_deref().unwrap_or("/keys")).into_response(),
+        "/moved" => Redirect::to(behavior.keys_at.as_deref().unwrap_or("/keys")).into_response(),
         "/keys" => {
             let x = STANDARD.encode(key(1).public_key());
             let own = json!({ "kty": "OKP", "crv": "Ed25519", "kid": "1", "x": x, "n": null });
             Json(json!({ "keys": [null, { "kty": 7 }, { "kty": "AKP", "pub": "AA" }, own] }))
                 .into_response()
         }
-        "/userinfo" => match (&shape.user_info, authorization) {
+        "/userinfo" => match (&behavior.user_info, authorization) {
             (Some(body), Some("Bearer hush-access")) => body.clone().into_response(),
             _ => {
                 let why = r#"Bearer error="invalid_token", error_description="another audience""#;
@@ -125,25 +127,25 @@ async fn answer(
         },
         // It reads the client only from the form, and requires PKCE.
         "/device" if has_posted && field("code_challenge_method") == Some("S256") => {
-            shape.challenge = form.get("code_challenge").cloned();
-            Json(shape.device.clone()).into_response()
+            behavior.challenge = form.get("code_challenge").cloned();
+            Json(behavior.device.clone()).into_response()
         }
         "/token" if is_client => {
-            if let Some((status, body)) = shape.errors.pop_front() {
+            if let Some((status, body)) = behavior.errors.pop_front() {
                 return error(status, body);
             }
             let verifier = field("code_verifier").unwrap_or_default().as_bytes();
             let proof =
                 URL_SAFE_NO_PAD.encode(ring::digest::digest(&ring::digest::SHA256, verifier));
             if field("device_code")
-                .is_some_and(|code| code != "hush device" || shape.challenge != Some(proof))
+                .is_some_and(|code| code != "hush device" || behavior.challenge != Some(proof))
             {
                 return error(400, json!({ "error": "invalid_grant" }));
             }
             let mut claims = json!({
                 "iss": url, "aud": "orch", "sub": "u-1", "exp": 4_000_000_000_u32, "nonce": field("code")
             });
-            for (name, value) in shape.claims.as_object().into_iter().flatten() {
+            for (name, value) in behavior.claims.as_object().into_iter().flatten() {
                 claims[name] = value.clone();
             }
             Json(json!({ "id_token": signed(&claims, 1), "access_token": "hush-access" }))

@@ -1,8 +1,8 @@
-//! What the tests stand on: clusters of real processes, an HTTP client, the command line, Docker.
+//! Test support: clusters of real processes, an HTTP client, the command line, Docker.
 //!
 //! Ends only what it started: children by their PID, containers and images by the names it gave.
-//! Never asserts on wall time: [`wait_until`] polls a condition up to a generous deadline.
-//! Start at [`Cluster::start`].
+//! Never asserts on wall time: [`wait_until`] polls a condition up to a generous deadline. Start at
+//! [`Cluster::start`].
 
 mod address;
 mod cluster;
@@ -10,6 +10,7 @@ mod command_line;
 pub mod built_image;
 pub mod shell;
 pub mod docker;
+pub mod files;
 mod http;
 pub mod leaks;
 pub mod mock_provider;

@@ -1,11 +1,11 @@
-//! A DNS server that knows what the test tells it.
+//! A DNS server whose records the test supplies.
 
 use std::net::Ipv4Addr;
 
 use tokio::net::UdpSocket;
 
-/// Answers questions about IPv4 addresses on port 53 of `address`, until its runtime ends. `find` gets
-/// the name without its last dot; without a result there is no answer.
+/// Answers queries for IPv4 addresses on port 53 of `address`, until its runtime ends. `find` gets
+/// the name without its trailing dot; without a result there is no answer.
 pub async fn name_server(
     address: &'static str,
     find: impl Fn(&str) -> Option<Ipv4Addr> + Send + 'static,
@@ -28,7 +28,7 @@ pub async fn name_server(
     }
 }
 
-/// The name in a question, and where it ends.
+/// The name in a query, and where it ends.
 fn name(question: &[u8]) -> Option<(String, usize)> {
     let mut at = 12;
     let mut labels = Vec::new();

@@ -1,5 +1,5 @@
-//! Network namespaces: hosts of their own on this machine, with wires between them. No address or
-//! interface appears outside of them.
+//! Network namespaces: separate hosts on this machine, with virtual links between them. No address
+//! or interface appears outside of them.
 
 use std::fs::File;
 use std::os::fd::AsFd;
@@ -54,7 +54,7 @@ impl Namespace {
         hub
     }
 
-    /// A host on the bridge of this hub; its end of the wire is called `wire`.
+    /// A host on the bridge of this hub; its interface is called `wire`.
     #[track_caller]
     pub fn host(&self, name: &str, address: &str) -> Self {
         let host = Self::new(name);
@@ -67,12 +67,12 @@ impl Namespace {
         host
     }
 
-    /// Its name, once on this machine.
+    /// Its name, unique on this machine.
     pub fn name(&self) -> &str {
         &self.0
     }
 
-    /// Has programs within it find another file as `/etc/NAME`.
+    /// Overrides `/etc/NAME` for programs in the namespace.
     pub fn file(&self, name: &str, text: &str) {
         let own = self.files();
         std::fs::create_dir_all(&own).and_then(|()| std::fs::write(own.join(name), text)).unwrap();
@@ -112,12 +112,13 @@ impl Namespace {
     }
 
     /// `orch ARGUMENTS` within it, ready to start.
+    #[must_use = "check how it has ended"]
     pub fn orch(&self, arguments: &[&str]) -> Command {
         self.command(&command(&[("ORCH_LOG", "info,openraft=error,sled=warn")], arguments))
     }
 
-    /// A runtime whose threads live in it. What is spawned there connects there; what it is only
-    /// made to wait for (`block_on`) does not.
+    /// A runtime whose threads are in the namespace. Spawned tasks connect from there; a future
+    /// passed to `block_on` does not.
     pub fn runtime(&self) -> tokio::runtime::Runtime {
         let link = Arc::new(File::open(format!("/var/run/netns/{}", self.0)).unwrap());
         let enter = move || {

@@ -31,7 +31,7 @@ impl Process {
         Self { name: name.to_owned(), child, log: log.to_owned() }
     }
 
-    /// Its number in the system.
+    /// Its PID.
     pub fn id(&self) -> u32 {
         self.child.id()
     }
@@ -50,7 +50,7 @@ impl Process {
     }
 
     /// Whether it runs.
-    pub fn runs(&mut self) -> bool {
+    pub fn is_running(&mut self) -> bool {
         matches!(self.child.try_wait(), Ok(None))
     }
 
@@ -89,8 +89,8 @@ impl Drop for Process {
     }
 }
 
-/// Lets a process run a little at a time until `probe` finds what it is to have done, then ends it: what
-/// takes a moment may be over before a busy machine looks again.
+/// Runs a process in short slices until `probe` succeeds, then kills it: on a busy machine, a short
+/// phase could otherwise be over before the next poll.
 #[track_caller]
 pub fn kill_when<T>(
     mut child: Child,
@@ -109,8 +109,8 @@ pub fn kill_when<T>(
     found
 }
 
-/// Ends what the process runtime started: whatever works in or was told of a directory below
-/// `path`, which is this test's own.
+/// Kills what the process runtime started: all processes that work in or were given a directory
+/// below `path`, which is this test's own.
 pub fn kill_processes_under(path: &Path) {
     let path = path.display().to_string();
     let Ok(entries) = std::fs::read_dir("/proc") else { return };

@@ -34,7 +34,7 @@ impl Provider {
         provider
     }
 
-    /// Has it sign with a new key, and withdraw the old one.
+    /// Restarts it with a new signing key, and withdraws the old one.
     pub fn restart(&mut self, algorithm: &str) {
         self.stop();
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/console/tests/provider.mjs");
@@ -44,7 +44,7 @@ impl Provider {
         let log = self.directory.path().join("log");
         let process = self.process.insert(Process::start("the provider", &mut command, &log));
         wait_until("the provider to answer", LONG, || {
-            assert!(process.runs(), "run scripts/console install?\n{}", process.log());
+            assert!(process.is_running(), "run scripts/console install?\n{}", process.log());
             Http::new(self.address).try_get("/jwks").map(drop)
         });
     }

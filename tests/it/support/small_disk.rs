@@ -10,7 +10,7 @@ pub struct SmallDisk {
 }
 
 impl SmallDisk {
-    /// Mounts one at `path`, of a size as `24m`.
+    /// Mounts one at `path`; `size` is for example `24m`.
     #[track_caller]
     pub fn mount(path: &Path, size: &str) -> Self {
         std::fs::create_dir_all(path).unwrap();

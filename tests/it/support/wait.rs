@@ -2,15 +2,15 @@
 
 use std::time::{Duration, Instant};
 
-/// For what takes a moment: an election, a start, a report.
+/// Timeout for quick events: an election, a start, a report.
 pub const SHORT: Duration = Duration::from_secs(30);
-/// For what takes timeouts of the product, or many steps.
+/// Timeout for events that involve the product's own timeouts, or many steps.
 pub const LONG: Duration = Duration::from_secs(120);
 
-const PAUSE: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Tries until `probe` is content and returns what it found. When the deadline passes, the test
-/// fails with what was awaited and what `probe` said last.
+/// Polls until `probe` succeeds and returns its value. When the deadline passes, the test fails
+/// with `what` and the last error of `probe`.
 #[track_caller]
 pub fn wait_until<T>(
     what: &str,
@@ -24,7 +24,7 @@ pub fn wait_until<T>(
             Err(reason) if began.elapsed() > deadline => {
                 panic!("waited {:?} for: {what}\n  last: {reason}", began.elapsed())
             }
-            Err(_) => std::thread::sleep(PAUSE),
+            Err(_) => std::thread::sleep(POLL_INTERVAL),
         }
     }
 }

@@ -1,27 +1,27 @@
-//! Writers at full speed that remember what was acknowledged to them.
+//! Clients that write at full speed and record which writes were acknowledged.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-/// How long a writer waits for one answer before it asks another server.
-const PATIENCE: Duration = Duration::from_secs(2);
-/// Pause after a refusal, so that a cluster without a leader isn't flooded.
-const PAUSE: Duration = Duration::from_millis(10);
+/// How long a writer waits for one answer before it tries another server.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+/// Delay after a refusal, so that a cluster without a leader isn't flooded.
+const RETRY_DELAY: Duration = Duration::from_millis(10);
 
 /// Writers that each put one variable after another under paths of their own.
 #[derive(Debug)]
 pub struct Writers {
     stop: Arc<AtomicBool>,
-    acknowledged: Arc<Mutex<Vec<Acknowledged>>>,
+    acknowledged: Arc<Mutex<Vec<AcknowledgedWrite>>>,
     tasks: Vec<tokio::task::JoinHandle<()>>,
     runtime: tokio::runtime::Runtime,
 }
 
 /// A write that was acknowledged.
 #[derive(Debug, Clone)]
-pub struct Acknowledged {
+pub struct AcknowledgedWrite {
     /// Path of the variable.
     pub path: String,
     /// When it was sent.
@@ -56,7 +56,7 @@ impl Writers {
     }
 
     /// Ends them; everything that was acknowledged, in the order of the answers.
-    pub fn finish(self) -> Vec<Acknowledged> {
+    pub fn finish(self) -> Vec<AcknowledgedWrite> {
         self.stop.store(true, Ordering::Relaxed);
         for task in self.tasks {
             self.runtime.block_on(task).unwrap();
@@ -69,10 +69,14 @@ async fn write(
     writer: usize,
     servers: Vec<String>,
     stop: Arc<AtomicBool>,
-    acknowledged: Arc<Mutex<Vec<Acknowledged>>>,
+    acknowledged: Arc<Mutex<Vec<AcknowledgedWrite>>>,
 ) {
-    let client =
-        reqwest::Client::builder().no_proxy().tls_certs_only([]).timeout(PATIENCE).build().unwrap();
+    let client = reqwest::Client::builder()
+        .no_proxy()
+        .tls_certs_only([])
+        .timeout(REQUEST_TIMEOUT)
+        .build()
+        .unwrap();
     let mut at = writer;
     for number in 0_u64.. {
         if stop.load(Ordering::Relaxed) {
@@ -89,19 +93,19 @@ async fn write(
         match answer {
             Ok(response) if response.status().is_success() => {
                 let answered = Instant::now();
-                acknowledged.lock().unwrap().push(Acknowledged { path, sent, answered });
+                acknowledged.lock().unwrap().push(AcknowledgedWrite { path, sent, answered });
             }
             // Unknown or refused: it may be there or not. The next write has another path.
             _ => {
                 at += 1;
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(RETRY_DELAY).await;
             }
         }
     }
 }
 
 /// Time from each moment to the first acknowledgement of a write that was sent after it.
-pub fn gaps(acknowledged: &[Acknowledged], moments: &[Instant]) -> Vec<Duration> {
+pub fn gaps(acknowledged: &[AcknowledgedWrite], moments: &[Instant]) -> Vec<Duration> {
     moments
         .iter()
         .filter_map(|moment| {
@@ -115,7 +119,7 @@ pub fn gaps(acknowledged: &[Acknowledged], moments: &[Instant]) -> Vec<Duration>
 }
 
 /// Median, 99th percentile and the longest of some times.
-pub fn figures(what: &str, times: &[Duration]) -> String {
+pub fn format_percentiles(what: &str, times: &[Duration]) -> String {
     let mut sorted = times.to_vec();
     sorted.sort();
     let at = |share: f64| sorted[((sorted.len() - 1) as f64 * share).round() as usize];

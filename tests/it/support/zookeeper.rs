@@ -12,9 +12,8 @@ use rustix::process::Signal;
 
 use super::{LONG, LoopbackAddress, Process, SHORT, wait_until};
 
-/// Where clients go.
 pub const CLIENT_PORT: u16 = 2181;
-/// Where learners go.
+/// The port that learners connect to.
 pub const QUORUM_PORT: u16 = 2888;
 const ELECTION_PORT: u16 = 3888;
 const JARS: [&str; 3] = [
@@ -34,8 +33,8 @@ pub struct Options {
 }
 
 impl Default for Options {
-    /// A tick of half a second, all four-letter words, small log files, TTL nodes on, and no fsync:
-    /// a killed process loses nothing by that.
+    /// A tick of half a second, all four-letter words, small log files, TTL znodes on, and no
+    /// fsync: a killed process loses nothing by that.
     fn default() -> Self {
         let properties = [
             ("tickTime", TICK_MS),
@@ -181,7 +180,7 @@ impl ZooKeeper {
     /// Starts all that don't run, and waits until each serves.
     pub fn start_all(&mut self) {
         for index in 0..self.servers.len() {
-            if !self.runs(index) {
+            if !self.is_running(index) {
                 self.start(index);
             }
         }
@@ -191,8 +190,8 @@ impl ZooKeeper {
     }
 
     /// Whether its process runs.
-    pub fn runs(&mut self, index: usize) -> bool {
-        self.servers[index].process.as_mut().is_some_and(Process::runs)
+    pub fn is_running(&mut self, index: usize) -> bool {
+        self.servers[index].process.as_mut().is_some_and(Process::is_running)
     }
 
     /// Waits until a server answers clients: alone, leading or following.
@@ -200,7 +199,7 @@ impl ZooKeeper {
     pub fn wait_until_serves(&mut self, index: usize) {
         let what = format!("ZooKeeper {} to serve", index + 1);
         wait_until(&what, LONG, || {
-            if !self.runs(index) {
+            if !self.is_running(index) {
                 return Err("it has ended".to_owned());
             }
             self.mode(index).map(drop).ok_or_else(|| "it does not serve yet".to_owned())
@@ -230,6 +229,11 @@ impl ZooKeeper {
     /// Where learners reach it, if it leads.
     pub fn quorum_address(&self, index: usize) -> SocketAddr {
         self.servers[index].address.port(QUORUM_PORT)
+    }
+
+    /// Its `zoo.cfg`.
+    pub fn config(&self, index: usize) -> &Path {
+        &self.servers[index].config
     }
 
     /// `host:port,…` of all, as clients take it.
@@ -282,7 +286,7 @@ impl ZooKeeper {
         answer.lines().find_map(|line| line.strip_prefix(key)).map(str::to_owned)
     }
 
-    /// Waits until one leads, and says which.
+    /// Waits until there is a leader, and returns its index.
     #[track_caller]
     pub fn leader(&self) -> usize {
         wait_until("a leader of the ensemble", LONG, || {

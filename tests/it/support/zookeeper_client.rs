@@ -11,21 +11,20 @@ use orch::jute::request::{
 };
 use orch::jute::{Acl, Field, Op, Reader};
 
-const WAIT: Duration = Duration::from_secs(30);
+const IO_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Flags of a create.
 pub mod mode {
-    /// Stays.
     pub const PERSISTENT: i32 = 0;
-    /// Goes with its session.
+    /// Deleted when its session ends.
     pub const EPHEMERAL: i32 = 1;
-    /// Stays, with a number behind its name.
+    /// Persistent, with a sequence number after its name.
     pub const SEQUENTIAL: i32 = 2;
-    /// Goes with its session, with a number behind its name.
+    /// Ephemeral, with a sequence number after its name.
     pub const EPHEMERAL_SEQUENTIAL: i32 = 3;
-    /// Goes with its last child.
+    /// Deleted with its last child.
     pub const CONTAINER: i32 = 4;
-    /// Goes when its time is up.
+    /// Deleted when its TTL expires.
     pub const TTL: i32 = 5;
 }
 
@@ -34,14 +33,12 @@ pub mod mode {
 pub struct Client {
     stream: TcpStream,
     xid: i32,
-    /// Its id.
     pub session_id: i64,
-    /// Its password.
     pub password: [u8; 16],
 }
 
 impl Client {
-    /// A new session with that time-out in milliseconds.
+    /// A new session with that timeout in milliseconds.
     pub fn connect(address: SocketAddr, timeout: i32) -> std::io::Result<Self> {
         Self::open(address, timeout, 0, [0; 16])
     }
@@ -57,8 +54,8 @@ impl Client {
         session_id: i64,
         password: [u8; 16],
     ) -> std::io::Result<Self> {
-        let stream = TcpStream::connect_timeout(&address, WAIT)?;
-        stream.set_read_timeout(Some(WAIT))?;
+        let stream = TcpStream::connect_timeout(&address, IO_TIMEOUT)?;
+        stream.set_read_timeout(Some(IO_TIMEOUT))?;
         stream.set_nodelay(true)?;
         let mut client = Self { stream, xid: 0, session_id: 0, password: [0; 16] };
         let request = ConnectRequest {
@@ -108,13 +105,13 @@ impl Client {
         Ok(if reply.err == 0 { Ok(reader.rest().to_vec()) } else { Err(reply.err) })
     }
 
-    /// Makes a node that everybody may use; its path.
+    /// Creates a znode with the open ACL; returns its path.
     #[track_caller]
     pub fn create(&mut self, path: &str, data: &[u8], flags: i32) -> String {
         self.create_with(path, data, flags, vec![Acl::open()])
     }
 
-    /// Makes a node with an access list; its path.
+    /// Creates a znode with an ACL; returns its path.
     #[track_caller]
     pub fn create_with(&mut self, path: &str, data: &[u8], flags: i32, acl: Vec<Acl>) -> String {
         let op = if flags == mode::CONTAINER { Op::CreateContainer } else { Op::Create };
@@ -123,7 +120,7 @@ impl Client {
         Reader::new(&reply).field().unwrap()
     }
 
-    /// Makes a node with a time to live, in milliseconds.
+    /// Creates a znode with a TTL, in milliseconds.
     #[track_caller]
     pub fn create_ttl(&mut self, path: &str, data: &[u8], ttl: i64) {
         let data = Some(data);
@@ -132,30 +129,30 @@ impl Client {
         self.call(Op::CreateTtl, &request).unwrap().unwrap_or_else(|err| panic!("{path}: {err}"));
     }
 
-    /// A node's data.
+    /// A znode's data.
     pub fn get(&mut self, path: &str) -> Result<Vec<u8>, i32> {
         let reply = self.call(Op::GetData, &WatchRequest { path, watch: false }).unwrap()?;
         let data: Option<&[u8]> = Reader::new(&reply).field().unwrap();
         Ok(data.unwrap_or_default().to_vec())
     }
 
-    /// Replaces a node's data.
+    /// Replaces a znode's data.
     pub fn set(&mut self, path: &str, data: Option<&[u8]>) -> Result<(), i32> {
         let request = SetDataRequest { path, data, version: -1 };
         self.call(Op::SetData, &request).unwrap().map(drop)
     }
 
-    /// Replaces a node's access list.
+    /// Replaces a znode's ACL.
     pub fn set_acl(&mut self, path: &str, acl: Vec<Acl>) -> Result<(), i32> {
         self.call(Op::SetAcl, &SetAclRequest { path, acl, version: -1 }).unwrap().map(drop)
     }
 
-    /// Removes a node.
+    /// Deletes a znode.
     pub fn delete(&mut self, path: &str) -> Result<(), i32> {
         self.call(Op::Delete, &VersionRequest { path, version: -1 }).unwrap().map(drop)
     }
 
-    /// Several changes, or none; the reply's bytes.
+    /// Applies several operations atomically; returns the reply's bytes.
     pub fn multi(&mut self, ops: Vec<MultiOp<'_>>) -> Vec<u8> {
         self.call(Op::Multi, &MultiRequest { ops }).unwrap().unwrap_or_default()
     }

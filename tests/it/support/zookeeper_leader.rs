@@ -1,5 +1,5 @@
-//! A leader of an ensemble that has what a test wants, and says what a real one can't be brought
-//! to say: it speaks the quorum protocol to its learners.
+//! A fake ZooKeeper leader that speaks the quorum protocol to learners. A test sets its data, and
+//! can make it send what a real leader can't be made to send.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -17,47 +17,47 @@ use orch::jute::rows::write_tables;
 use orch::jute::txn::{SetDataTxn, Transaction, Txn, TxnDigest, TxnHeader};
 use orch::jute::{Acl, Field, Op, StatPersisted};
 
-/// Between signs of life.
-const PAUSE: Duration = Duration::from_millis(50);
-/// A learner that says nothing for so long is gone.
-const WAIT: Duration = Duration::from_secs(20);
+const PING_INTERVAL: Duration = Duration::from_millis(50);
+/// A learner that sends nothing for this long is disconnected.
+const READ_TIMEOUT: Duration = Duration::from_secs(20);
 /// The highest number that ZooKeeper's manual gives to servers.
 const MYID_MAX: i64 = 255;
 
-/// What it says to a learner that has something already.
+/// How it synchronizes a learner that already has data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Answer {
-    /// Only what is missing comes.
+pub enum SyncMode {
+    /// Sends only the missing transactions.
     Diff,
-    /// All of it comes.
+    /// Sends a snapshot.
     Snapshot,
-    /// The learner has more than there is.
+    /// Sends `TRUNC`: the learner is ahead of the leader.
     Truncate,
-    /// Only what is missing comes. Beginners get the snapshot of this transaction once there are no
-    /// more others: the leader was just elected, and has not begun its epoch.
+    /// Like `Diff`. Empty learners get the snapshot of this transaction once `snapshots` is 0: the
+    /// leader was just elected, and has not begun its epoch.
     Elected(i64),
 }
 
-/// What it has.
+/// The leader's data and behavior.
 #[derive(Debug)]
-pub struct Source {
+pub struct LeaderState {
     /// Its last transaction.
     pub zxid: i64,
-    /// The last one whose effects its snapshots have; later ones come behind them.
+    /// The last transaction that its snapshots include; later ones are sent after them.
     base: i64,
-    /// Nodes of its snapshots beside the root, those above first, with their data.
+    /// The znodes of its snapshots apart from the root, parents first, with their data.
     pub nodes: Vec<(String, Vec<u8>)>,
-    /// What it says to those who come back.
-    pub answer: Answer,
-    /// To how many more it gives its snapshot; others wait for it.
+    /// How it synchronizes learners that reconnect.
+    pub sync_mode: SyncMode,
+    /// How many more snapshots it sends; further learners wait.
     pub snapshots: usize,
-    /// When these nodes last gained or lost a child, in its snapshots.
+    /// When these znodes last gained or lost a child, in its snapshots.
     pub pzxids: Vec<(&'static str, i64)>,
-    /// As leaders up to 3.5.4 do, it says that it leads before what is behind its snapshot.
+    /// Sends `NEWLEADER` before the transactions that follow its snapshot, as leaders up to 3.5.4
+    /// do.
     pub is_early: bool,
     transactions: Vec<(i64, Vec<u8>)>,
-    /// Connections from before the last change of this are over.
-    round: u64,
+    /// Incrementing this closes all existing connections.
+    generation: u64,
     stop: bool,
 }
 
@@ -65,24 +65,24 @@ pub struct Source {
 #[derive(Debug)]
 pub struct FakeLeader {
     address: SocketAddr,
-    source: Arc<Mutex<Source>>,
+    source: Arc<Mutex<LeaderState>>,
     accepting: Option<JoinHandle<()>>,
 }
 
 impl FakeLeader {
-    /// One that has these nodes after that transaction.
+    /// A leader that has these znodes as of `zxid`.
     pub fn start(zxid: i64, nodes: &[(&str, &str)]) -> Self {
         let nodes = nodes.iter().map(|(path, data)| ((*path).to_owned(), data.as_bytes().to_vec()));
-        let source = Arc::new(Mutex::new(Source {
+        let source = Arc::new(Mutex::new(LeaderState {
             zxid,
             base: zxid,
             nodes: nodes.collect(),
-            answer: Answer::Diff,
+            sync_mode: SyncMode::Diff,
             snapshots: usize::MAX,
             pzxids: Vec::new(),
             is_early: false,
             transactions: Vec::new(),
-            round: 0,
+            generation: 0,
             stop: false,
         }));
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -103,17 +103,17 @@ impl FakeLeader {
         Self { address, source, accepting: Some(accepting) }
     }
 
-    /// The source to follow it by.
+    /// Its address, as the source of a migration.
     pub fn name(&self) -> String {
         format!("observer://{}", self.address)
     }
 
-    /// What it has, to be changed.
-    pub fn source(&self) -> MutexGuard<'_, Source> {
+    /// Its state, for the test to change.
+    pub fn source(&self) -> MutexGuard<'_, LeaderState> {
         lock(&self.source)
     }
 
-    /// Replaces a node's data, in a transaction that says this of the tree's digest, or nothing.
+    /// Replaces a znode's data, in a transaction with this tree digest, or with none.
     pub fn set(&self, path: &str, data: &[u8], digest: Option<i64>) {
         let mut source = self.source();
         let zxid = source.zxid + 1;
@@ -125,8 +125,8 @@ impl FakeLeader {
         source.zxid = zxid;
     }
 
-    /// A transaction to replace that node's data which ends before them.
-    pub fn set_half(&self, path: &str) {
+    /// Adds a `SetData` transaction that is cut off before its data.
+    pub fn set_truncated(&self, path: &str) {
         let mut source = self.source();
         let zxid = source.zxid + 1;
         let header = TxnHeader { client_id: 1, cxid: 1, zxid, time: 1, op: Op::SetData.number() };
@@ -135,10 +135,10 @@ impl FakeLeader {
         source.zxid = zxid;
     }
 
-    /// Closes all connections; `change` is made before anybody can come back.
-    pub fn restart(&self, change: impl FnOnce(&mut Source)) {
+    /// Closes all connections; `change` is applied before a learner can reconnect.
+    pub fn restart(&self, change: impl FnOnce(&mut LeaderState)) {
         let mut source = self.source();
-        source.round += 1;
+        source.generation += 1;
         source.transactions.clear();
         change(&mut source);
         source.base = source.zxid;
@@ -156,7 +156,7 @@ impl Drop for FakeLeader {
     }
 }
 
-fn lock(source: &Mutex<Source>) -> MutexGuard<'_, Source> {
+fn lock(source: &Mutex<LeaderState>) -> MutexGuard<'_, LeaderState> {
     source.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -164,17 +164,17 @@ fn lock(source: &Mutex<Source>) -> MutexGuard<'_, Source> {
 struct Connection(TcpStream);
 
 impl Connection {
-    fn say(&mut self, kind: i32, zxid: i64, data: Option<&[u8]>) -> std::io::Result<()> {
+    fn send(&mut self, kind: i32, zxid: i64, data: Option<&[u8]>) -> std::io::Result<()> {
         let packet = QuorumPacket { kind, zxid, data, auth: AuthInfo(None) };
         self.0.write_all(&packet.to_bytes())
     }
 
-    /// Kind and transaction of what the learner says next.
-    fn hear(&mut self) -> std::io::Result<(i32, i64)> {
-        self.hear_all().map(|(kind, zxid, _)| (kind, zxid))
+    /// The type and zxid of the learner's next packet.
+    fn receive(&mut self) -> std::io::Result<(i32, i64)> {
+        self.receive_with_data().map(|(kind, zxid, _)| (kind, zxid))
     }
 
-    fn hear_all(&mut self) -> std::io::Result<(i32, i64, Vec<u8>)> {
+    fn receive_with_data(&mut self) -> std::io::Result<(i32, i64, Vec<u8>)> {
         let odd = |error: orch::jute::Error| std::io::Error::other(error.to_string());
         let mut bytes = Vec::new();
         while bytes.len() < packet_bytes(&bytes).map_err(odd)? {
@@ -186,88 +186,88 @@ impl Connection {
         Ok((packet.kind, packet.zxid, packet.data.unwrap_or_default().to_vec()))
     }
 
-    fn give_snapshot(&mut self, source: &Mutex<Source>, zxid: i64) -> std::io::Result<i64> {
-        self.say(SNAP, zxid, None)?;
+    fn send_snapshot(&mut self, source: &Mutex<LeaderState>, zxid: i64) -> std::io::Result<i64> {
+        self.send(SNAP, zxid, None)?;
         let tree = tree(&lock(source));
         self.0.write_all(&tree)?;
         Ok(zxid)
     }
 
-    fn serve(&mut self, source: &Mutex<Source>) -> std::io::Result<()> {
-        self.0.set_read_timeout(Some(WAIT))?;
+    fn serve(&mut self, source: &Mutex<LeaderState>) -> std::io::Result<()> {
+        self.0.set_read_timeout(Some(READ_TIMEOUT))?;
         self.0.set_nodelay(true)?;
-        let (kind, _, info) = self.hear_all()?;
+        let (kind, _, info) = self.receive_with_data()?;
         let number = LearnerInfo::from_bytes(&info).map(|info| info.server_id);
         assert!(
             kind == OBSERVERINFO && number.is_ok_and(|number| number > MYID_MAX),
             "a learner may be taken for a server: {number:?}"
         );
         let epoch = lock(source).zxid >> 32;
-        let round = lock(source).round;
-        self.say(LEADERINFO, epoch << 32, Some(&PROTOCOL_VERSION.to_be_bytes()))?;
-        let (kind, has) = self.hear()?;
+        let generation = lock(source).generation;
+        self.send(LEADERINFO, epoch << 32, Some(&PROTOCOL_VERSION.to_be_bytes()))?;
+        let (kind, has) = self.receive()?;
         assert_eq!(kind, ACKEPOCH);
         let (answer, zxid, snapshots, is_early) = {
             let source = lock(source);
-            (source.answer, source.base, source.snapshots, source.is_early)
+            (source.sync_mode, source.base, source.snapshots, source.is_early)
         };
-        let mut told = match (has, answer) {
-            (-1, Answer::Elected(before)) if snapshots == 0 => {
-                self.give_snapshot(source, before)?
+        let mut last_sent = match (has, answer) {
+            (-1, SyncMode::Elected(before)) if snapshots == 0 => {
+                self.send_snapshot(source, before)?
             }
-            (-1, _) | (_, Answer::Snapshot) => {
-                if !may_have_snapshot(source, round) {
+            (-1, _) | (_, SyncMode::Snapshot) => {
+                if !wait_for_snapshot(source, generation) {
                     return Ok(());
                 }
-                self.give_snapshot(source, zxid)?
+                self.send_snapshot(source, zxid)?
             }
-            (_, Answer::Truncate) => {
-                self.say(TRUNC, zxid, None)?;
+            (_, SyncMode::Truncate) => {
+                self.send(TRUNC, zxid, None)?;
                 zxid
             }
             _ => {
-                self.say(DIFF, zxid, None)?;
+                self.send(DIFF, zxid, None)?;
                 has
             }
         };
         let mut is_new = true;
         if is_early {
-            self.say(NEWLEADER, epoch << 32, None)?;
+            self.send(NEWLEADER, epoch << 32, None)?;
         }
         loop {
-            let (news, last) = {
+            let (unsent, last) = {
                 let source = lock(source);
-                if source.round != round || source.stop {
+                if source.generation != generation || source.stop {
                     return Ok(());
                 }
-                let news = source.transactions.iter().filter(|(zxid, _)| *zxid > told);
-                (news.cloned().collect::<Vec<_>>(), source.zxid)
+                let unsent = source.transactions.iter().filter(|(zxid, _)| *zxid > last_sent);
+                (unsent.cloned().collect::<Vec<_>>(), source.zxid)
             };
-            for (zxid, bytes) in news {
-                self.say(INFORM, zxid, Some(&bytes))?;
-                told = zxid;
+            for (zxid, bytes) in unsent {
+                self.send(INFORM, zxid, Some(&bytes))?;
+                last_sent = zxid;
             }
             if is_new {
                 is_new = false;
                 if !is_early {
-                    self.say(NEWLEADER, epoch << 32, None)?;
+                    self.send(NEWLEADER, epoch << 32, None)?;
                 }
-                self.hear()?;
-                self.say(UPTODATE, -1, None)?;
-                self.hear()?;
+                self.receive()?;
+                self.send(UPTODATE, -1, None)?;
+                self.receive()?;
             }
-            self.say(PING, last, None)?;
-            self.hear()?;
-            std::thread::sleep(PAUSE);
+            self.send(PING, last, None)?;
+            self.receive()?;
+            std::thread::sleep(PING_INTERVAL);
         }
     }
 }
 
-/// Waits until somebody may have a snapshot; not if the connection is over before that.
-fn may_have_snapshot(source: &Mutex<Source>, round: u64) -> bool {
+/// Waits until a snapshot may be sent; false if the connection is closed before that.
+fn wait_for_snapshot(source: &Mutex<LeaderState>, generation: u64) -> bool {
     loop {
         let mut source = lock(source);
-        if source.round != round || source.stop {
+        if source.generation != generation || source.stop {
             return false;
         }
         if let Some(left) = source.snapshots.checked_sub(1) {
@@ -275,11 +275,11 @@ fn may_have_snapshot(source: &Mutex<Source>, round: u64) -> bool {
             return true;
         }
         drop(source);
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(PING_INTERVAL);
     }
 }
 
-fn tree(source: &Source) -> Vec<u8> {
+fn tree(source: &LeaderState) -> Vec<u8> {
     let sessions: [SessionRow; 0] = [];
     let mut out = Vec::new();
     let readable = AclRow { key: 1, acl: vec![Acl { perms: PERM_READ, ..Acl::open() }] };

@@ -53,7 +53,7 @@ fn a_snapshot_that_does_not_fit_stops_no_server() {
 }
 
 #[test]
-fn a_server_without_room_for_the_leaders_snapshot_says_so_and_joins_once_there_is() {
+fn a_server_without_capacity_for_the_leaders_snapshot_says_so_and_joins_once_there_is() {
     let mut cluster = Cluster::empty();
     cluster.add_server("s1", &[]);
     // So that only a snapshot brings a new server up to date.

@@ -6,7 +6,7 @@ use std::os::unix::net::{UnixListener, UnixStream};
 
 use serde_json::json;
 
-use crate::support::docker::{docker, need_image};
+use crate::support::docker::{docker, require_image};
 use crate::support::{Cluster, LONG, program, wait_until};
 
 /// Answers as an engine does on a host whose kernel has no memory controller, and runs nothing.
@@ -54,7 +54,7 @@ fn a_node_says_which_limits_its_kernel_does_not_hold() {
 
 #[test]
 fn checks_that_cannot_be_ended_do_not_pile_up() {
-    let image = need_image();
+    let image = require_image();
     let mut cluster = Cluster::start(1);
     cluster.add_agent("n1", &["--runtime", "docker"]);
     // As in a container of its own, it does not see the host's processes.

@@ -144,7 +144,7 @@ fn unpack(archive: &Path, to: &Path) {
 
 #[track_caller]
 fn has_its_secret(cluster: &Cluster) {
-    cluster.has_secrets();
+    cluster.check_leaks_on_drop();
     let get = ["secret", "get", "password", "--project", "shop"];
     assert_eq!(cluster.orch(&get).ok().stdout.trim_end(), PASSWORDS[1]);
 }
@@ -224,6 +224,19 @@ fn strict_clients_accept_the_authorities_of_every_release() {
     }
 }
 
+/// A restore ends the sessions, which changes the parents of their znodes too.
+fn remove_ephemerals(znodes: &mut Vec<Value>) {
+    let gone: Vec<Value> =
+        znodes.extract_if(.., |znode| znode["stat"]["kind"] == "ephemeral").collect();
+    for znode in gone {
+        let (above, _) = znode["path"].as_str().unwrap().rsplit_once('/').unwrap();
+        let stat = &mut znodes.iter_mut().find(|parent| parent["path"] == above).unwrap()["stat"];
+        stat["children"] = (stat["children"].as_u64().unwrap() - 1).into();
+        stat["cversion"] = (stat["cversion"].as_u64().unwrap() + 1).into();
+        stat.as_object_mut().unwrap().remove("pzxid");
+    }
+}
+
 #[test]
 fn the_backup_of_every_release_is_restored() {
     for (path, manifest) in releases() {
@@ -243,6 +256,7 @@ fn the_backup_of_every_release_is_restored() {
         let mut expected = manifest.seen;
         // Events are the cluster's own: they go on.
         expected.as_object_mut().unwrap().remove("events");
+        remove_ephemerals(expected["znodes"].as_array_mut().unwrap());
         assert_found(&expected, &everything(&cluster.http(&manifest.server)), &source);
         cluster.restart(&manifest.server);
         assert_found(&expected, &everything(&cluster.http(&manifest.server)), &source);

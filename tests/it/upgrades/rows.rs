@@ -10,7 +10,7 @@ const NESTED: [(&str, &str); 9] = [
     ("Marathon", "marathon/table.rs"),
     ("Project", "projects/table.rs"),
     ("Role", "roles.rs"),
-    ("Rule", "rules.rs"),
+    ("Rule", "policies.rs"),
     ("Run", "runs/table.rs"),
     ("Secret", "secrets.rs"),
     ("Zk", "znodes/rows.rs"),
@@ -31,7 +31,8 @@ pub fn assert_complete(snapshots: &[&[u8]]) {
     for (row, content) in declared("snapshot.rs", "Row") {
         let rows = match NESTED.iter().find(|(name, _)| *name == row) {
             Some((_, file)) => {
-                let inner = declared(file, &format!("{row}Row"));
+                let mut words = content.split(|c: char| !c.is_alphanumeric());
+                let inner = declared(file, words.find(|word| word.ends_with("Row")).expect(&row));
                 inner.iter().map(|(inner, _)| format!("{row}::{inner}")).collect()
             }
             None => {
@@ -93,9 +94,10 @@ pub fn variants(state: &[u8]) -> BTreeSet<String> {
     while !found.contains("End") {
         let mut row = block(&mut rest, 0);
         let name = variant(&mut row);
-        found.insert(match NESTED.iter().any(|(nested, _)| *nested == name) {
-            true => format!("{name}::{}", variant(&mut row)),
-            false => name,
+        found.insert(if NESTED.iter().any(|(nested, _)| *nested == name) {
+            format!("{name}::{}", variant(&mut row))
+        } else {
+            name
         });
     }
     found

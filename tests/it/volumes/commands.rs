@@ -4,7 +4,7 @@ use std::os::fd::AsRawFd as _;
 use std::os::unix::net::UnixListener;
 
 use crate::support::Cluster;
-use crate::support::docker::{Volumes, inspect, need_image};
+use crate::support::docker::{Volumes, inspect, require_image};
 use crate::support::shell::Shell;
 
 /// A cluster in which `shop/db` runs with the volume `shop_KEY`.
@@ -17,7 +17,7 @@ fn start(key: &str, more: &str) -> (Volumes, Cluster, Shell) {
         "job: db\nproject: shop\nreplicas: 1\nimage: {}\ncommand: [sh, -c, 'echo up; sleep 1000']\n\
          shutdown_delay: 0s\nstop_signal: SIGKILL\nupdate: {{ min_healthy: 0s }}\n\
          volumes: ['shop_{key}:/data']\nworking_dir: /data\n{more}",
-        need_image()
+        require_image()
     ));
     (volumes, cluster, shell)
 }

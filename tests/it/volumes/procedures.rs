@@ -1,7 +1,7 @@
 //! The procedures of `volumes.md` as they stand there, between two engines.
 
 use crate::engine::Engine;
-use crate::support::docker::{Volumes, docker_at, make_image, need_image};
+use crate::support::docker::{Volumes, docker_at, make_image, require_image};
 use crate::support::shell::Shell;
 use crate::support::{Cluster, program};
 
@@ -19,7 +19,8 @@ fn databases_move_to_another_node_and_are_backed_up() {
     let mut cluster = Cluster::secure(1);
     cluster.agent("n1", &[]);
     let shell = Shell::admin(&cluster);
-    let task = format!("image: {}, command: [sleep, '1000'], stop_signal: SIGKILL", need_image());
+    let task =
+        format!("image: {}, command: [sleep, '1000'], stop_signal: SIGKILL", require_image());
     let write_files = |placement: &str, deploy: &str| {
         let db = "job: db, replicas: 1, shutdown_delay: 0s, update: { min_healthy: 0s }";
         shell.write(

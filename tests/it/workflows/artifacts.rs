@@ -9,7 +9,7 @@ use std::sync::mpsc;
 use serde_json::{Value, json};
 
 use super::{ended, run, run_until, step};
-use crate::support::docker::need_image;
+use crate::support::docker::require_image;
 use crate::support::{Cluster, LONG, wait_until};
 
 /// The artifacts of a run, as `STEP/PATH` or `STEP/CELL/PATH`.
@@ -102,7 +102,7 @@ fn artifacts_are_kept_by_pattern_also_after_failures_and_can_be_downloaded() {
 
 #[test]
 fn patterns_match_in_containers() {
-    let image = need_image();
+    let image = require_image();
     let cluster = Cluster::single("docker");
     let script = "mkdir -p d/e; touch a.whl d/0.txt d/e/2.xml; ln d/0.txt d/1.xml";
     let keys = format!("image: {image}, artifacts: ['?.whl', 'd/**/*.xml']");

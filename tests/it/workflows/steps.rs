@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::TcpListener;
 
 use super::{ended, run, run_until, step};
-use crate::support::docker::need_image;
+use crate::support::docker::require_image;
 use crate::support::{Cluster, LONG, wait_until};
 
 const RELEASE: &str = "\
@@ -47,8 +47,8 @@ fn files_and_values_pass_from_step_to_step_across_nodes() {
     cluster.orch(&["run", &file]).code(4).says(&["size", "-i size="]);
     cluster.orch(&["run", &file, "-i", "size=big"]).code(4).says(&["size", "number"]);
     cluster.orch(&["run", &file, "-i", "size=3", "-i", "sise=3"]).code(4).says(&["sise", "size"]);
-    let told = cluster.orch(&["run", &file, "-i", "size=3", "-i", "tag=1'; exit 1; '"]).ok();
-    told.says(&["release.1 has succeeded", "build", "test (2/2)", "digest=sha256:abc"]);
+    let reported = cluster.orch(&["run", &file, "-i", "size=3", "-i", "tag=1'; exit 1; '"]).ok();
+    reported.says(&["release.1 has succeeded", "build", "test (2/2)", "digest=sha256:abc"]);
     let status = ended(&cluster, "release.1");
     assert_eq!(step(&status, "never")["state"], "skipped");
     assert_eq!(step(&status, "ship")["state"], "succeeded");
@@ -71,18 +71,18 @@ fn an_attempt_goes_on_where_the_last_one_was() {
     let cluster = Cluster::single("process");
     let script = "n=$(cat $ORCH_CHECKPOINT/n 2>/dev/null || echo 0); n=$((n+1)); \
                   echo $n > $ORCH_CHECKPOINT/n; echo \"attempt $n\"; echo n=$n > $ORCH_OUTPUT; test $n = 3";
-    let told = cluster.run(&format!(
+    let reported = cluster.run(&format!(
         "job: again\nsteps:\n  it:\n    run: '{script}'\n    outputs: [n]\n    \
          retry: {{ attempts: 5, delay: 100ms }}\n"
     ));
-    told.ok().says(&["again.1 has succeeded", "n=3"]);
+    reported.ok().says(&["again.1 has succeeded", "n=3"]);
     // What hangs has failed, and a failure that is not to be retried is none to retry.
-    let told = run(
+    let reported = run(
         &cluster,
         "job: hangs\nsteps:\n  it: { run: 'echo begun; exec sleep 1000', heartbeat: 1s, \
          retry: { attempts: 3, on: [exit] } }\n  next: { needs: it, run: 'true' }\n",
     );
-    told.code(1).says(&[
+    reported.code(1).says(&[
         "hangs.1 has failed",
         "no sign of life",
         "begun",
@@ -94,7 +94,7 @@ fn an_attempt_goes_on_where_the_last_one_was() {
 }
 
 #[test]
-fn a_failed_run_is_told_and_goes_on_from_the_step_that_failed() {
+fn a_failed_run_is_reported_and_goes_on_from_the_step_that_failed() {
     let cluster = Cluster::single("process");
     let hook = TcpListener::bind("127.0.0.1:0").unwrap();
     let marker = cluster.path().join("repaired");
@@ -158,23 +158,23 @@ fn steps_of_a_node_that_dies_run_elsewhere_and_pay_no_attempt() {
     assert_eq!(step(&status, "before")["shown"][0]["attempt"], 1);
     cluster.restart(&leader);
     wait_until("all servers to have the same ledger", LONG, || {
-        let told = cluster.orch(&["runs", "ledger", "long.1", "--verify"]);
-        if told.code == 0 { Ok(()) } else { Err(told.stderr) }
+        let reported = cluster.orch(&["runs", "ledger", "long.1", "--verify"]);
+        if reported.code == 0 { Ok(()) } else { Err(reported.stderr) }
     });
     cluster.restart(&dead);
 }
 
 #[test]
 fn containers_get_and_leave_files_too() {
-    let image = need_image();
+    let image = require_image();
     let cluster = Cluster::single("docker");
-    let told = cluster.run(&format!(
+    let reported = cluster.run(&format!(
         "job: boxes\nsteps:\n  make:\n    image: {image}\n    working_dir: /srv\n    \
          run: 'mkdir out; echo from a box > out/a; echo key=7 >> $ORCH_OUTPUT'\n    \
          outputs: [key]\n    artifacts: [out]\n  take:\n    needs: make\n    image: {image}\n    \
          run: 'cat out/a; test ${{{{ steps.make.key }}}} = 7'\n"
     ));
-    told.ok().says(&["boxes.1 has succeeded", "key=7"]);
+    reported.ok().says(&["boxes.1 has succeeded", "key=7"]);
     let logs = cluster.orch(&["logs", "boxes"]).ok();
     logs.says(&["take | from a box"]);
 }

@@ -20,11 +20,11 @@ fn wait_for_runs(cluster: &Cluster, job: &str, count: usize) -> Vec<Value> {
 #[test]
 fn a_batch_job_runs_on_its_schedule() {
     let mut cluster = Cluster::single("process");
-    let told = cluster.run(
+    let reported = cluster.run(
         "job: backup\ncommand: [sh, -c, 'echo saved']\n\
          trigger: { cron: '30 2 * * mon-fri', zone: Europe/Berlin, splay: 5m }\n",
     );
-    told.ok().says(&["backup has not run yet; it runs next at", "orch runs start backup"]);
+    reported.ok().says(&["backup has not run yet; it runs next at", "orch runs start backup"]);
     let schedules = cluster.orch(&["runs", "schedules"]).ok();
     schedules.says(&["backup", "30 2 * * mon-fri (Europe/Berlin)"]);
     cluster.orch(&["runs", "start", "backup"]).ok().says(&["backup.1 has succeeded"]);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use orch::jute::request::{CreateRequest, MultiOp, SetDataRequest, VersionRequest};
 use orch::jute::{Acl, ErrorCode, Op};
-use orch::zookeeper::client::{Client, ClientError, EventKind, Mode, MultiAnswer, Options};
+use orch::zookeeper::client::{Client, ClientError, EventKind, MultiAnswer, Options, ZnodeMode};
 
 use crate::support::zookeeper::{CLIENT_PORT, Options as ServerOptions, ZooKeeper};
 use crate::support::{Cluster, LoopbackAddress};
@@ -33,19 +33,19 @@ fn each_operation_does_what_it_says() {
 async fn operations(server: String) {
     let open = || vec![Acl::open()];
     let (outside, _) = connect(&server).await;
-    outside.create("/app", b"", open(), Mode::Persistent).await.unwrap();
+    outside.create("/app", b"", open(), ZnodeMode::Persistent).await.unwrap();
     let (client, mut events) = connect(&format!("{server}/app")).await;
     client.add_watch("/", true).await.unwrap();
 
-    let made = client.create("/n", b"one", open(), Mode::Persistent).await.unwrap();
+    let made = client.create("/n", b"one", open(), ZnodeMode::Persistent).await.unwrap();
     assert_eq!((made.path.as_str(), made.stat.data_length), ("/n", 3));
     let event = events.next_watch().await.unwrap();
     assert_eq!((event.kind, event.path.as_str()), (EventKind::Created, "/n"));
-    let queue = client.create("/n/q-", b"", open(), Mode::EphemeralSequential).await.unwrap();
+    let queue = client.create("/n/q-", b"", open(), ZnodeMode::EphemeralSequential).await.unwrap();
     assert_eq!(queue.path, "/n/q-0000000000");
-    client.create("/c", b"", open(), Mode::Container).await.unwrap();
+    client.create("/c", b"", open(), ZnodeMode::Container).await.unwrap();
     let hour = Duration::from_secs(3600);
-    client.create("/t-", b"", open(), Mode::TtlSequential(hour)).await.unwrap();
+    client.create("/t-", b"", open(), ZnodeMode::TtlSequential(hour)).await.unwrap();
     assert_eq!(client.get_ephemerals("/").await.unwrap(), ["/n/q-0000000000"]);
     assert_eq!(client.get_all_children_number("/").await, Ok(4));
 
@@ -105,7 +105,7 @@ fn a_read_between_two_writes_sees_the_first_alone() {
 /// Many requests on their way at once, carried out in the order in which they were sent.
 async fn in_order(server: String) {
     let (client, _) = connect(&server).await;
-    client.create("/n", b"", vec![Acl::open()], Mode::Persistent).await.unwrap();
+    client.create("/n", b"", vec![Acl::open()], ZnodeMode::Persistent).await.unwrap();
     let mut sent = Vec::new();
     for number in 0..200_u32 {
         let data = number.to_be_bytes();
@@ -133,7 +133,7 @@ fn a_session_goes_on_with_its_password_on_a_new_connection() {
 
 async fn go_on(server: String) {
     let (client, _) = connect(&server).await;
-    client.create("/lock", b"", vec![Acl::open()], Mode::Ephemeral).await.unwrap();
+    client.create("/lock", b"", vec![Acl::open()], ZnodeMode::Ephemeral).await.unwrap();
     let session = client.session();
     drop(client);
 

@@ -16,11 +16,11 @@ use orch::zookeeper::client::Wire;
 
 use super::migration_faults::{CutOver, OpenPort, S, start, status, wait_until_following};
 use crate::support::zookeeper::CLIENT_PORT;
-use crate::support::zookeeper_leader::{Answer, FakeLeader};
+use crate::support::zookeeper_leader::{FakeLeader, SyncMode};
 use crate::support::{Cluster, LONG, LoopbackAddress, SHORT, orch_with, wait_until};
 
 /// One server with an endpoint that follows `leader`.
-fn following(leader: &FakeLeader) -> Cluster {
+pub(super) fn following(leader: &FakeLeader) -> Cluster {
     let mut cluster = Cluster::empty();
     let endpoint = LoopbackAddress::next().port(CLIENT_PORT).to_string();
     cluster.server("s1", &["--zk-addr", &endpoint]);
@@ -39,7 +39,7 @@ fn a_source_that_was_copied_anew_since_the_comparison_is_not_cut_over() {
     let compared = status(&cluster);
     // Another of its servers leads, has no transactions to go on with, and something else below.
     leader.restart(|source| {
-        source.answer = Answer::Snapshot;
+        source.sync_mode = SyncMode::Snapshot;
         source.nodes.push(("/app/other".to_owned(), Vec::new()));
     });
     wait_until("another copy to follow", LONG, || {
@@ -135,7 +135,7 @@ fn an_epoch_in_which_nothing_was_written_keeps_nobody_out() {
         let watches = SetWatchesRequest { relative_zxid: epoch, data, exist, child };
         wire.to.add_request(-8, Op::SetWatches.number(), &watches);
         wire.to.flush().await.unwrap();
-        let mut told = Vec::new();
+        let mut reported = Vec::new();
         loop {
             let frame = wire.from.next().await.unwrap();
             let mut reader = Reader::new(&frame);
@@ -143,9 +143,9 @@ fn an_epoch_in_which_nothing_was_written_keeps_nobody_out() {
             if header.xid != XID_NOTIFICATION {
                 break;
             }
-            told.push(reader.field::<WatcherEvent<'_>>().unwrap().path.to_owned());
+            reported.push(reader.field::<WatcherEvent<'_>>().unwrap().path.to_owned());
         }
-        assert_eq!(told, ["/app"]);
+        assert_eq!(reported, ["/app"]);
     });
 }
 
@@ -159,7 +159,7 @@ struct LossyWay {
 
 impl LossyWay {
     /// The first `most` answers are lost, with their connections unless it `hangs`.
-    fn to(server: &str, most: usize, hangs: bool) -> Self {
+    fn to(server: &str, max: usize, hangs: bool) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         let (lost, stop) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicBool::new(false)));
@@ -174,7 +174,7 @@ impl LossyWay {
                     continue;
                 };
                 let lost = counted.clone();
-                std::thread::spawn(move || carry(&client, &server, &lost, most, hangs));
+                std::thread::spawn(move || carry(&client, &server, &lost, max, hangs));
             }
         });
         Self { address, lost, stop, accepting: Some(accepting) }
@@ -193,7 +193,7 @@ impl Drop for LossyWay {
 }
 
 /// Carries requests and answers until one of the two goes, or an answer gets lost.
-fn carry(client: &TcpStream, server: &TcpStream, lost: &AtomicUsize, most: usize, hangs: bool) {
+fn carry(client: &TcpStream, server: &TcpStream, lost: &AtomicUsize, max: usize, hangs: bool) {
     let loses = AtomicBool::new(false);
     let loses = &loses;
     std::thread::scope(|scope| {
@@ -202,7 +202,7 @@ fn carry(client: &TcpStream, server: &TcpStream, lost: &AtomicUsize, most: usize
             let mut block = [0; 64 << 10];
             while let Ok(count @ 1..) = from.read(&mut block) {
                 // The server has carried it out: this is what it says of it.
-                if loses.load(Ordering::SeqCst) && lost.load(Ordering::SeqCst) < most {
+                if loses.load(Ordering::SeqCst) && lost.load(Ordering::SeqCst) < max {
                     lost.fetch_add(1, Ordering::SeqCst);
                     if hangs {
                         continue;
@@ -230,13 +230,13 @@ fn carry(client: &TcpStream, server: &TcpStream, lost: &AtomicUsize, most: usize
 }
 
 #[test]
-fn a_cut_over_whose_answer_was_lost_is_told_as_it_is() {
+fn a_cut_over_whose_answer_was_lost_is_reported_as_it_is() {
     // Once it asks again and hears the same; if no answer ever comes, the state itself says it. Who
     // falls silent is left for another server while the sessions still have time.
-    for (most, hangs) in [(1, false), (usize::MAX, false), (usize::MAX, true)] {
+    for (max, hangs) in [(1, false), (usize::MAX, false), (usize::MAX, true)] {
         let leader = FakeLeader::start(S, &[("/app", "one")]);
         let cluster = following(&leader);
-        let way = LossyWay::to(&cluster.api_address("s1"), most, hangs);
+        let way = LossyWay::to(&cluster.api_address("s1"), max, hangs);
         let closed = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
         let words = ["zk", "migrate", "cutover", "move", "--client-ports", &closed, "--force"];
         let mut address = way.address.to_string();
@@ -250,7 +250,7 @@ fn a_cut_over_whose_answer_was_lost_is_told_as_it_is() {
         let lost = way.lost.load(Ordering::SeqCst);
         if hangs {
             assert!(lost > 0 && !done.stderr.contains("clients use orch now"), "{}", done.stderr);
-        } else if most == 1 {
+        } else if max == 1 {
             assert_eq!(lost, 1, "{}", done.stderr);
             assert!(!done.stderr.contains("clients use orch now"), "{}", done.stderr);
         } else {

@@ -17,7 +17,7 @@ use orch::jute::request::{
 };
 use orch::jute::{Acl, ErrorCode, Field, Op, Reader};
 use orch::net::OsNet;
-use orch::zookeeper::client::{Client, Mode, Options, Wire, four_letter};
+use orch::zookeeper::client::{Client, Options, Wire, ZnodeMode, four_letter};
 use rustix::process::Signal;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -79,7 +79,7 @@ fn create<'a>(path: &'a str, data: &'a [u8], flags: i32) -> CreateRequest<'a> {
 }
 
 async fn err<'a>(wire: &mut Wire, op: Op, record: &impl Field<'a>) -> ErrorCode {
-    let (header, _) = wire.ask(1, op.number(), record).await.unwrap();
+    let (header, _) = wire.call(1, op.number(), record).await.unwrap();
     ErrorCode::of(header.err).unwrap()
 }
 
@@ -154,7 +154,7 @@ fn who_ends_a_session_need_not_wait_for_the_answer() {
 }
 
 #[test]
-fn a_session_that_is_not_heard_ends_and_takes_its_nodes_along() {
+fn a_session_that_is_silent_ends_and_takes_its_nodes_along() {
     let (_cluster, addresses) = endpoints(3, &[]);
     run(async {
         let (mut gone, session) = open(&addresses[0], &hello(0, vec![0; 16], 6_000)).await;
@@ -318,7 +318,7 @@ fn watches_without_end_end_their_connection() {
         }
         asking.await.unwrap();
         assert!((1..1_000_000).contains(&answers), "{answers} watches");
-        other.create("/0", b"", vec![Acl::open()], Mode::Persistent).await.unwrap();
+        other.create("/0", b"", vec![Acl::open()], ZnodeMode::Persistent).await.unwrap();
     });
     let log = wait_until("word of it in the log", SHORT, || {
         let log = cluster.log("s1");
@@ -355,7 +355,7 @@ fn a_server_that_has_no_leader_lets_those_read_who_agree() {
         let (_lone, reply) = open(&addresses[0], &again).await;
         assert_eq!((reply.session_id, reply.read_only), (own.session_id, Some(true)));
         let children = WatchRequest { path: "/", watch: false };
-        let (header, body) = reads.ask(1, Op::GetChildren.number(), &children).await.unwrap();
+        let (header, body) = reads.call(1, Op::GetChildren.number(), &children).await.unwrap();
         assert_eq!(header.err, 0);
         assert_eq!(NamesReply::from_bytes(&body).unwrap().names, ["a", "zookeeper"]);
         let delete = VersionRequest { path: "/a", version: -1 };

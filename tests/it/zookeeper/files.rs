@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 
 use flate2::read::GzDecoder;
 use orch::jute::file::{AclRow, NodeRow, OPEN_ACL_KEY, SessionRow};
-use orch::jute::op::{Owner, PERM_ALL, PERM_READ};
+use orch::jute::op::{EphemeralOwner, PERM_ALL, PERM_READ};
 use orch::jute::request::{CreateRequest, MultiOp, SetDataRequest, VersionRequest};
-use orch::jute::rows::Row;
+use orch::jute::rows::SnapshotRow;
 use orch::jute::{Acl, Id, path};
 use orch::zookeeper::data_dir::{DataDir, log_name, snapshot_name};
 use orch::zookeeper::snapshot_file::{
-    Packing, SnapshotDigest, SnapshotReader, SnapshotWriter, Tail,
+    FileCompression, SnapshotDigest, SnapshotReader, SnapshotTrailer, SnapshotWriter,
 };
 use orch::zookeeper::txn_log_file::{LogEnd, LogWriter};
 use serde_json::Value;
@@ -23,13 +23,13 @@ use crate::support::zookeeper_client::{Client, mode};
 use crate::support::{LONG, wait_until};
 
 /// Reads a snapshot.
-fn read_snapshot(path: &Path, zxid: i64) -> (Tree, Tail, Packing) {
+fn read_snapshot(path: &Path, zxid: i64) -> (Tree, SnapshotTrailer, FileCompression) {
     let mut reader = SnapshotReader::open(File::open(path).unwrap()).unwrap();
     let mut tree = Tree { zxid, ..Tree::default() };
     while let Some(row) = reader.next_row().unwrap() {
         tree.add(&row);
     }
-    (tree, reader.tail().unwrap(), reader.packing())
+    (tree, reader.tail().unwrap(), reader.compression())
 }
 
 /// Reads a directory from one of its snapshots on to the end of its logs.
@@ -103,8 +103,8 @@ fn compare(tree: &Tree, expected: &serde_json::Map<String, Value>) {
     for (path, seen) in expected.iter().filter(|(path, _)| !path.starts_with("/zookeeper")) {
         let node = tree.nodes.get(path).unwrap_or_else(|| panic!("{path} is missing"));
         let children = children.get(path.as_str()).copied().unwrap_or(0);
-        let owner = match Owner::of(node.stat.ephemeral_owner) {
-            Owner::Session(id) => id,
+        let owner = match EphemeralOwner::of(node.stat.ephemeral_owner) {
+            EphemeralOwner::Session(id) => id,
             _ => 0,
         };
         let stat = node.stat;
@@ -211,8 +211,11 @@ fn killed(packing: &str) -> ZooKeeper {
 
 #[test]
 fn what_a_server_wrote_is_read_and_proven_however_it_is_packed() {
-    for (name, packing) in [("", Packing::None), ("gz", Packing::Gzip), ("snappy", Packing::Snappy)]
-    {
+    for (name, packing) in [
+        ("", FileCompression::None),
+        ("gz", FileCompression::Gzip),
+        ("snappy", FileCompression::Snappy),
+    ] {
         let zookeeper = killed(name);
         let dir = DataDir::find(zookeeper.data_dir(0), None).unwrap();
         let (newest, contents) = dir.newest_snapshot().unwrap().snapshot.unwrap();
@@ -238,7 +241,7 @@ fn what_a_server_wrote_is_read_and_proven_however_it_is_packed() {
             tree.apply(bytes);
         }
         assert_eq!(transactions.last_zxid(), whole.zxid);
-        assert!(transactions.used().iter().all(|log| log.end == Some(LogEnd::Whole)));
+        assert!(transactions.used().iter().all(|log| log.end == Some(LogEnd::Clean)));
         assert_eq!(tree.common().difference(&whole.common()), None);
     }
 }
@@ -254,9 +257,9 @@ fn the_same_rows_give_the_same_file() {
         let mut reader = SnapshotReader::open(bytes.as_slice()).unwrap();
         while let Some(row) = reader.next_row().unwrap() {
             match row {
-                Row::Session(session) => sessions.push(session),
-                Row::Acl(acl) => acls.push(acl),
-                Row::Node(NodeRow { path, data, acl, stat }) => {
+                SnapshotRow::Session(session) => sessions.push(session),
+                SnapshotRow::Acl(acl) => acls.push(acl),
+                SnapshotRow::Node(NodeRow { path, data, acl, stat }) => {
                     nodes.push((path.to_owned(), data.map(<[u8]>::to_vec), acl, stat));
                 }
             }
@@ -300,7 +303,7 @@ fn write_snapshot(tree: &Tree, dir: &Path) -> PathBuf {
         writer.node(&NodeRow { path, data: node.data.as_deref(), acl, stat: node.stat }).unwrap();
     }
     let digest = SnapshotDigest { zxid: tree.zxid, version: 2, digest: tree.digest() };
-    writer.finish(Tail { digest: Some(digest), last_zxid: None }).unwrap();
+    writer.finish(SnapshotTrailer { digest: Some(digest), last_zxid: None }).unwrap();
     path
 }
 

@@ -10,7 +10,7 @@ use orch::jute::request::{CreateRequest, MultiOp};
 use orch::jute::txn::Transaction;
 use orch::jute::{Acl, Field, StatPersisted};
 use orch::zookeeper::data_dir::{DataDir, log_name};
-use orch::zookeeper::snapshot_file::{SnapshotWriter, Tail};
+use orch::zookeeper::snapshot_file::{SnapshotTrailer, SnapshotWriter};
 use orch::zookeeper::txn_log_file::LogWriter;
 use serde_json::Value;
 
@@ -142,7 +142,7 @@ fn with_nodes(nodes: usize, bytes: usize) -> tempfile::TempDir {
     for number in 0..nodes {
         node(&format!("/many/{number:07}"), &vec![7; bytes]);
     }
-    writer.finish(Tail::default()).unwrap().flush().unwrap();
+    writer.finish(SnapshotTrailer::default()).unwrap().flush().unwrap();
     let log = File::create(target.path().join(log_name(0x1_0000_0001))).unwrap();
     LogWriter::new(log).unwrap().finish().unwrap();
     target

@@ -98,7 +98,7 @@ fn an_ensemble_is_copied_whole_by_whichever_name_it_has() {
 }
 
 #[test]
-fn sessions_that_only_one_server_knows_are_told() {
+fn sessions_that_only_one_server_knows_are_reported() {
     let options = Options::default()
         .property("standaloneEnabled", "false")
         .property("localSessionsEnabled", "true")
@@ -107,10 +107,10 @@ fn sessions_that_only_one_server_knows_are_told() {
     let mut client = connect(&zookeeper, 0);
     client.get("/").unwrap();
     let source = format!("zk://{}", zookeeper.connect_string());
-    let told = "1 sessions are local";
-    crate::support::orch(&["zk", "inspect", &source]).ok().says(&[told]);
+    let reported = "1 sessions are local";
+    crate::support::orch(&["zk", "inspect", &source]).ok().says(&[reported]);
     let cluster = Cluster::start(1);
-    cluster.orch(&["zk", "migrate", "start", "move", &source]).ok().says(&[told]);
+    cluster.orch(&["zk", "migrate", "start", "move", &source]).ok().says(&[reported]);
 }
 
 #[test]
@@ -120,7 +120,7 @@ fn an_ensemble_that_says_no_digests_is_proven_by_a_second_copy() {
     let source = learners(&zookeeper);
     let mut cluster = Cluster::empty();
     let endpoint = LoopbackAddress::next().port(CLIENT_PORT).to_string();
-    cluster.server("s1", &["--zk-addr", &endpoint]);
+    cluster.server("s1", &["--zk-addr", &endpoint, "--zk-max-session-timeout", "10m"]);
     let done = cluster.orch(&["zk", "import", &source, "--at", "/copy", "-o", "json"]).ok();
     let report = done.json();
     assert_eq!((&report["proven"], &report["proof"]), (&json!(true), &json!("comparison")));
@@ -129,7 +129,7 @@ fn an_ensemble_that_says_no_digests_is_proven_by_a_second_copy() {
 
     // And while it is followed.
     let address = LoopbackAddress::next().port(CLIENT_PORT);
-    let door = TcpListener::bind(address).unwrap();
+    let client_port = TcpListener::bind(address).unwrap();
     let clients = format!("zk://{address}");
     cluster.orch(&["zk", "migrate", "start", "move", &source, &clients]).ok();
     let row = || cluster.orch(&["zk", "migrate", "status", "move", "-o", "json"]).json();
@@ -150,8 +150,8 @@ fn an_ensemble_that_says_no_digests_is_proven_by_a_second_copy() {
     let last = format!("{:#x}", zookeeper.zxid(zookeeper.leader()).unwrap());
     following("the transactions", &|row| zxid(row) == last.as_str());
     // The only port that its clients are said to have closes.
-    drop(door);
-    let cutover = ["zk", "migrate", "cutover", "move", "-o", "json"];
+    drop(client_port);
+    let cutover = ["zk", "migrate", "cutover", "move", "--reconnect-wait", "0s", "-o", "json"];
     let report = cluster.orch(&cutover).ok().json();
     assert_eq!((&report["zxid"], &report["proven"]), (&json!(last), &json!(0)), "{first}");
     let done = row();
@@ -217,7 +217,7 @@ fn an_observers_copy_that_was_killed_half_way_begins_anew() {
 }
 
 #[test]
-fn who_can_not_follow_is_told_what_else_there_is() {
+fn who_can_not_follow_learns_what_else_there_is() {
     let zookeeper = ZooKeeper::standalone(Options::default());
     let cluster = Cluster::start(1);
     let alone = format!("zk://{}", zookeeper.connect_string());
@@ -266,7 +266,7 @@ fn a_source_that_does_not_answer_is_waited_for_aloud() {
 }
 
 #[test]
-fn a_copy_is_proven_while_the_source_is_written_and_tells_wrong_digests() {
+fn a_copy_is_proven_while_the_source_is_written_and_shows_wrong_digests() {
     let zookeeper = ensemble(Options::default());
     let stop = Arc::new(AtomicBool::new(false));
     // The root beside its children: that is what ZooKeeper gets wrong.
@@ -297,22 +297,22 @@ fn a_copy_is_proven_while_the_source_is_written_and_tells_wrong_digests() {
 }
 
 /// The client ports of an ensemble at other addresses, behind which no quorum port is.
-fn doors(zookeeper: &ZooKeeper) -> String {
-    let doors: Vec<String> = (0..zookeeper.count())
+fn client_ports(zookeeper: &ZooKeeper) -> String {
+    let client_ports: Vec<String> = (0..zookeeper.count())
         .map(|index| {
-            let (door, behind) =
+            let (client_port, behind) =
                 (LoopbackAddress::next().port(CLIENT_PORT), zookeeper.client_address(index));
-            let listener = TcpListener::bind(door).unwrap();
+            let listener = TcpListener::bind(client_port).unwrap();
             std::thread::spawn(move || {
                 for here in listener.incoming() {
                     let Ok(there) = TcpStream::connect(behind) else { continue };
                     pass_on(here.unwrap(), there);
                 }
             });
-            door.to_string()
+            client_port.to_string()
         })
         .collect();
-    doors.join(",")
+    client_ports.join(",")
 }
 
 /// Passes on what comes on either side, until one closes.
@@ -333,7 +333,7 @@ fn the_quorum_port_is_the_one_that_the_ensemble_names() {
     let digest = format!("-Dzookeeper.DigestAuthenticationProvider.superDigest={hash}");
     let zookeeper = ensemble(Options::default().java(&digest));
     let _clients = fill(&zookeeper);
-    let source = format!("zk://{}", doors(&zookeeper));
+    let source = format!("zk://{}", client_ports(&zookeeper));
     let cluster = Cluster::start(1);
     let done = cluster.orch(&["zk", "import", &source, "--at", "/one", "-o", "json"]).ok();
     let leader = zookeeper.quorum_address(zookeeper.leader());

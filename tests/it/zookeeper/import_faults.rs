@@ -4,7 +4,7 @@
 use std::net::TcpListener;
 use std::process::Stdio;
 
-use orch::migrate::zookeeper::chunks::first_rows;
+use orch::migrate::zookeeper::chunks::initial_chunk;
 use serde_json::{Value, json};
 
 use super::migration_faults::{S, epoch_without_transactions};
@@ -25,7 +25,7 @@ fn step(cluster: &Cluster, step: &Value) -> (u16, Value) {
 
 /// Sends the rows of an empty tree as the first of the copy that `query` names.
 fn send_rows(cluster: &Cluster, query: &str) -> (u16, String) {
-    let rows = first_rows();
+    let rows = initial_chunk();
     let body = [&u32::try_from(rows.len()).unwrap().to_be_bytes()[..], &rows].concat();
     let reply = cluster.http("s1").send("POST", &format!("{IMPORT}/rows?{query}"), &BYTES, body);
     let reply = reply.unwrap();
@@ -33,7 +33,7 @@ fn send_rows(cluster: &Cluster, query: &str) -> (u16, String) {
 }
 
 #[test]
-fn a_wrong_source_is_told_before_any_server_is_asked() {
+fn a_wrong_source_is_reported_before_any_server_is_asked() {
     let nobody = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
     let import =
         |source: &str| orch_with(&[("ORCH_ADDR", &nobody)], &["zk", "import", source], b"");
@@ -45,8 +45,8 @@ fn a_wrong_source_is_told_before_any_server_is_asked() {
         (empty.as_str(), ["no snapshot.* or log.* files", "dataDir of zoo.cfg"]),
         (silent.as_str(), [nobody.as_str(), "quorum ports"]),
     ] {
-        let told = import(source).code(1).says(&says);
-        assert!(!told.stderr.contains("can't reach a server"), "{}", told.stderr);
+        let reported = import(source).code(1).says(&says);
+        assert!(!reported.stderr.contains("can't reach a server"), "{}", reported.stderr);
     }
 }
 

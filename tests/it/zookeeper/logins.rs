@@ -1,46 +1,65 @@
-//! Clients of an ensemble that log in by SASL: what orch needs for them is said before they move.
+//! An ensemble whose clients have to log in by SASL is not cut over to servers that let them fail, or
+//! let others in.
 
-use serde_json::Value;
+use orch::jute::request::WatchRequest;
+use orch::jute::{ErrorCode, Op};
 
+use super::migration::ClientPorts;
+use super::migration_faults::{CutOver, status, wait_for_copy};
+use super::settings::{add_flags, verdict};
 use crate::support::zookeeper::{CLIENT_PORT, Options, ZooKeeper};
-use crate::support::{Cluster, LONG, LoopbackAddress, wait_until};
+use crate::support::{Cluster, LoopbackAddress, orch};
 
 const NEEDED: &str = "--zk-sasl-users FILE";
 
 #[test]
-fn what_clients_need_to_log_in_is_said_before_they_move() {
-    let directory = tempfile::tempdir().unwrap();
-    let jaas = directory.path().join("jaas.conf");
+fn a_cutover_needs_the_users_on_every_server_and_admits_no_anonymous_client() {
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let mut cluster = Cluster::empty();
+    let jaas = cluster.path().join("jaas.conf").display().to_string();
     let module = "org.apache.zookeeper.server.auth.DigestLoginModule";
     std::fs::write(&jaas, format!("Server {{ {module} required user_bob=\"secret\"; }};\n"))
         .unwrap();
-    let provider = "org.apache.zookeeper.server.auth.SASLAuthenticationProvider";
     let options = Options::default()
-        .java(&format!("-Djava.security.auth.login.config={}", jaas.display()))
-        .property("authProvider.1", provider)
+        .java(&format!("-Djava.security.auth.login.config={jaas}"))
+        .property("authProvider.1", "org.apache.zookeeper.server.auth.SASLAuthenticationProvider")
+        .property("sessionRequireClientSASLAuth", "true")
+        .property("4lw.commands.whitelist", "srvr")
+        // The sessions of the check expire after this.
+        .property("maxSessionTimeout", "2000")
         .property("standaloneEnabled", "false");
     let zookeeper = ZooKeeper::ensemble(1, options);
-    let source = format!("zk://{}", zookeeper.connect_string());
-    crate::support::orch(&["zk", "inspect", &source]).ok().says(&[NEEDED]);
+    let mut client_ports = ClientPorts::before(&zookeeper);
+    runtime.block_on(client_ports.open());
+    let quorum = format!("observer://{}", zookeeper.quorum_address(0));
+    let clients = format!("zk://{}", client_ports.names());
+    orch(&["zk", "inspect", &quorum])
+        .ok()
+        .says(&["does not show SASL", "orch zk migrate check zk://"]);
 
-    let mut cluster = Cluster::empty();
-    let endpoint = LoopbackAddress::next().port(CLIENT_PORT).to_string();
-    cluster.server("s1", &["--zk-addr", &endpoint]);
-    cluster.wait_for_voters(1);
-    cluster.orch(&["zk", "migrate", "start", "move", &source]).ok().says(&[NEEDED]);
-    let row: Value = wait_until("the cut-over to be next", LONG, || {
-        let row = cluster.orch(&["zk", "migrate", "status", "move", "-o", "json"]).json();
-        let next = row["next"].as_str().unwrap().contains("cutover move");
-        next.then_some(row.clone()).ok_or_else(|| row.to_string())
-    });
+    let endpoints = [(); 2].map(|()| LoopbackAddress::next().port(CLIENT_PORT));
+    cluster.server("s1", &["--zk-addr", &endpoints[0].to_string(), "--zk-sasl-users", &jaas]);
+    cluster.server("s2", &["--zk-addr", &endpoints[1].to_string()]);
+    cluster.wait_for_voters(2);
+    let lacks =
+        ["sasl: on s2: ", NEEDED, "would serve anonymous clients", "--zk-require-auth sasl"];
+    cluster.orch(&["zk", "migrate", "start", "move", &quorum, &clients]).ok().says(&lacks);
+    wait_for_copy(&cluster);
+    let row = status(&cluster);
     assert!(row["note"].as_str().unwrap().contains(NEEDED), "{row}");
-    // The ports stay open, so that it comes to nothing.
-    let cutover = cluster.orch(&["zk", "migrate", "cutover", "move", "--timeout", "1s"]);
-    cutover.code(1).says(&[NEEDED]);
+    assert_eq!(verdict(&row["check"], "maxClientCnxns"), "unchecked", "{row}");
+    cluster.orch(&["zk", "migrate", "cutover", "move"]).code(4).says(&lacks);
 
-    // Others are not bothered.
-    let other = ZooKeeper::standalone(Options::default());
-    let source = format!("zk://{}", other.connect_string());
-    let told = crate::support::orch(&["zk", "inspect", &source]).ok();
-    assert!(!told.stdout.contains("SASL"), "{}", told.stdout);
+    add_flags(&mut cluster, "s1", "--zk-require-auth sasl");
+    add_flags(&mut cluster, "s2", &format!("--zk-require-auth sasl --zk-sasl-users {jaas}"));
+    cluster.wait_for_voters(2);
+    let ready = cluster.orch(&["zk", "migrate", "status", "move"]).ok().says(&["no known loss"]);
+    assert!(!ready.stdout.contains("--zk-sasl-users"), "{}", ready.stdout);
+    let cut_over = CutOver::with(&cluster, &["-o", "json"]);
+    runtime.block_on(client_ports.close());
+    let report = cut_over.end().ok().json();
+    assert_eq!(report["sessions"], 0, "those of the check have come along: {report}");
+    let mut anonymous = super::restore::connect(endpoints[1]);
+    let read = anonymous.call(Op::Exists, &WatchRequest { path: "/", watch: false });
+    assert_eq!(read.unwrap(), Err(ErrorCode::SessionClosedRequireSaslAuth.number()));
 }

@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use orch::jute::{Acl, ErrorCode};
-use orch::zookeeper::client::{Client, ClientError, Ensemble, Mode, Options as ClientOptions};
+use orch::zookeeper::client::{Client, ClientError, Ensemble, Options as ClientOptions, ZnodeMode};
 use serde_json::Value;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
@@ -24,13 +24,13 @@ const SESSION: Duration = Duration::from_secs(20);
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// The client ports of an ensemble, which can be closed without its servers knowing.
-struct Doors {
+pub(super) struct ClientPorts {
     ways: Vec<(SocketAddr, SocketAddr)>,
     tasks: Vec<JoinHandle<()>>,
 }
 
-impl Doors {
-    fn before(zookeeper: &ZooKeeper) -> Self {
+impl ClientPorts {
+    pub(super) fn before(zookeeper: &ZooKeeper) -> Self {
         let ways = (0..zookeeper.count())
             .map(|index| {
                 (LoopbackAddress::next().port(CLIENT_PORT), zookeeper.client_address(index))
@@ -39,14 +39,15 @@ impl Doors {
         Self { ways, tasks: Vec::new() }
     }
 
-    fn names(&self) -> String {
-        let names: Vec<String> = self.ways.iter().map(|(door, _)| door.to_string()).collect();
+    pub(super) fn names(&self) -> String {
+        let names: Vec<String> =
+            self.ways.iter().map(|(client_port, _)| client_port.to_string()).collect();
         names.join(",")
     }
 
-    async fn open(&mut self) {
-        for (door, behind) in self.ways.clone() {
-            let listener = TcpListener::bind(door).await.unwrap();
+    pub(super) async fn open(&mut self) {
+        for (client_port, behind) in self.ways.clone() {
+            let listener = TcpListener::bind(client_port).await.unwrap();
             self.tasks.push(tokio::spawn(async move {
                 // Dropped with the task, and all connections with it.
                 let mut connections = tokio::task::JoinSet::new();
@@ -61,7 +62,7 @@ impl Doors {
         }
     }
 
-    async fn close(&mut self) {
+    pub(super) async fn close(&mut self) {
         for task in self.tasks.drain(..) {
             task.abort();
             let _ = task.await;
@@ -124,7 +125,7 @@ async fn load(client: Client, number: usize, shared: Arc<Shared>, own: Arc<Own>)
         let others = shared.holders.fetch_add(1, Ordering::SeqCst);
         assert_eq!(others, 0, "the lock is held twice");
         match client
-            .create("/log/entry-", token.as_bytes(), open(), Mode::PersistentSequential)
+            .create("/log/entry-", token.as_bytes(), open(), ZnodeMode::PersistentSequential)
             .await
         {
             Ok(created) => {
@@ -152,7 +153,7 @@ fn open() -> Vec<Acl> {
 /// A place in the queue for the lock.
 async fn ticket(client: &Client, token: &str) -> String {
     let name = format!("/locks/{token}-");
-    match client.create(&name, b"", open(), Mode::EphemeralSequential).await {
+    match client.create(&name, b"", open(), ZnodeMode::EphemeralSequential).await {
         Ok(created) => created.path,
         Err(ClientError::Lost) => {
             // It may have been made: there is one at most.
@@ -177,19 +178,19 @@ async fn remove(client: &Client, path: &str) {
 }
 
 /// All clients of the load.
-struct Crowd {
+struct LoadClients {
     shared: Arc<Shared>,
     clients: Vec<(Client, i64, Arc<Own>)>,
     tasks: Vec<JoinHandle<()>>,
 }
 
-impl Crowd {
+impl LoadClients {
     async fn gather(count: usize, servers: &str) -> Self {
         let ensemble: Ensemble = servers.parse().unwrap();
         let options = ClientOptions {
             timeout: SESSION,
-            give_up: LONG,
-            pause: Duration::from_millis(50),
+            connect_timeout: LONG,
+            retry_delay: Duration::from_millis(50),
             ..ClientOptions::default()
         };
         let shared = Arc::new(Shared::default());
@@ -199,12 +200,12 @@ impl Crowd {
             tokio::spawn(async move { while events.next().await.is_some() {} });
             if number == 0 {
                 for path in ["/locks", "/log", "/counters", "/members", "/app"] {
-                    client.create(path, b"", open(), Mode::Persistent).await.unwrap();
+                    client.create(path, b"", open(), ZnodeMode::Persistent).await.unwrap();
                 }
             }
             for path in [format!("/counters/{number}"), format!("/members/{number}")] {
                 let ephemeral = path.starts_with("/members");
-                let mode = if ephemeral { Mode::Ephemeral } else { Mode::Persistent };
+                let mode = if ephemeral { ZnodeMode::Ephemeral } else { ZnodeMode::Persistent };
                 client.create(&path, b"0", open(), mode).await.unwrap();
             }
             let own = Arc::new(Own::default());
@@ -227,9 +228,10 @@ impl Crowd {
                 panic!("a client has ended {when}: {task:?}");
             }
             let now = self.turns();
-            match now.iter().zip(&before).all(|(now, before)| now >= &(before + 3)) {
-                true => Ok(()),
-                false => Err(format!("{before:?} -> {now:?}")),
+            if now.iter().zip(&before).all(|(now, before)| now >= &(before + 3)) {
+                Ok(())
+            } else {
+                Err(format!("{before:?} -> {now:?}"))
             }
         });
         for (client, id, _) in &self.clients {
@@ -307,23 +309,23 @@ fn an_ensemble_in_use_moves_here_and_back() {
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     let options = Options::default().property("maxSessionTimeout", "60000");
     let mut zookeeper = ZooKeeper::ensemble(3, options);
-    let mut doors = Doors::before(&zookeeper);
-    runtime.block_on(doors.open());
+    let mut client_ports = ClientPorts::before(&zookeeper);
+    runtime.block_on(client_ports.open());
     let mut cluster = Cluster::empty();
-    let mut servers = vec![doors.names()];
+    let mut servers = vec![client_ports.names()];
     for name in ["s1", "s2", "s3"] {
         let address = LoopbackAddress::next().port(CLIENT_PORT).to_string();
         cluster.server(name, &["--zk-addr", &address]);
         servers.push(address);
     }
     cluster.wait_for_voters(3);
-    let crowd = runtime.block_on(Crowd::gather(4, &servers.join(",")));
-    crowd.go_on("at first");
+    let load_clients = runtime.block_on(LoadClients::gather(4, &servers.join(",")));
+    load_clients.go_on("at first");
 
     let learners: Vec<String> =
         (0..3).map(|index| zookeeper.quorum_address(index).to_string()).collect();
     let learners = format!("observer://{}", learners.join(","));
-    let clients = format!("zk://{}", doors.names());
+    let clients = format!("zk://{}", client_ports.names());
     // A client that went on elsewhere at first has left a session behind for a while.
     wait_until("four sessions", LONG, || {
         let inspected = cluster.orch(&["zk", "inspect", &learners, "-o", "json"]).ok().json();
@@ -331,7 +333,7 @@ fn an_ensemble_in_use_moves_here_and_back() {
     });
     cluster.orch(&["zk", "migrate", "start", "move", &learners, &clients]).ok();
     wait_for_proof(&cluster, "at first");
-    crowd.go_on("while it is followed");
+    load_clients.go_on("while it is followed");
 
     // Whoever follows goes away, then whoever is followed.
     let leader = cluster.leader();
@@ -342,28 +344,29 @@ fn an_ensemble_in_use_moves_here_and_back() {
     zookeeper.kill(leader);
     wait_for_proof(&cluster, "after the source's leader was killed");
     zookeeper.start_all();
-    crowd.go_on("after both leaders were killed");
+    load_clients.go_on("after both leaders were killed");
 
-    let report = cut_over(&cluster, || runtime.block_on(doors.close()));
+    let report = cut_over(&cluster, || runtime.block_on(client_ports.close()));
     assert!(report["without_server_ms"].as_u64().unwrap() < 20_000, "{report}");
     assert_eq!(report["sessions"], 4, "{report}");
+    assert_eq!(report["clients"]["sessions"], 4, "{report}");
     for index in 0..zookeeper.count() {
         zookeeper.kill(index);
     }
-    crowd.go_on("here");
+    load_clients.go_on("here");
     let leader = cluster.leader();
     cluster.kill(&leader);
-    crowd.go_on("here after a leader was killed");
+    load_clients.go_on("here after a leader was killed");
     cluster.restart(&leader);
-    runtime.block_on(crowd.check("here"));
-    let made = crowd.shared.made.lock().unwrap().len();
+    runtime.block_on(load_clients.check("here"));
+    let made = load_clients.shared.made.lock().unwrap().len();
     let list = cluster.orch(&["zk", "ls", "/log", "-o", "json"]).ok().json();
     assert!(list.as_array().unwrap().len() >= made);
 
     // And back, at a moment when nobody writes, so that digests can be compared.
     let refused = cluster.orch(&["zk", "migrate", "abort", "move", "--yes"]).code(4);
     refused.says(&["move is already cut over", "rollback move --to DIR"]);
-    crowd.rest(true);
+    load_clients.rest(true);
     let back = cluster.path().join("back");
     let to = back.display().to_string();
     let report =
@@ -379,14 +382,14 @@ fn an_ensemble_in_use_moves_here_and_back() {
     let digest = format!("{:#018x}", inspected["inventory"]["digest"].as_u64().unwrap());
     assert_eq!(Value::from(digest), report["digest"]);
     assert_eq!(inspected["inventory"]["sessions"], 4);
-    runtime.block_on(doors.open());
-    crowd.rest(false);
-    crowd.go_on("back there");
-    runtime.block_on(crowd.check("back there"));
+    runtime.block_on(client_ports.open());
+    load_clients.rest(false);
+    load_clients.go_on("back there");
+    runtime.block_on(load_clients.check("back there"));
     let aborted = cluster.orch(&["zk", "migrate", "abort", "move", "--yes"]).ok();
     aborted.says(&["stays closed"]);
-    crowd.go_on("back there, with what was kept here given up");
-    runtime.block_on(crowd.disperse());
+    load_clients.go_on("back there, with what was kept here given up");
+    runtime.block_on(load_clients.disperse());
 }
 
 /// Runs the cut-over; `close` is called when it tells to close the client ports.
@@ -401,7 +404,7 @@ fn cut_over(cluster: &Cluster, close: impl FnOnce()) -> Value {
     .stderr(Stdio::piped())
     .spawn()
     .unwrap();
-    let mut told = String::new();
+    let mut reported = String::new();
     let mut close = Some(close);
     for line in BufReader::new(process.stderr.take().unwrap()).lines() {
         let line = line.unwrap();
@@ -410,16 +413,16 @@ fn cut_over(cluster: &Cluster, close: impl FnOnce()) -> Value {
         {
             close();
         }
-        told.push_str(&line);
-        told.push('\n');
+        reported.push_str(&line);
+        reported.push('\n');
     }
     let mut report = String::new();
     process.stdout.take().unwrap().read_to_string(&mut report).unwrap();
-    assert!(process.wait().unwrap().success(), "{told}");
+    assert!(process.wait().unwrap().success(), "{reported}");
     serde_json::from_str(&report).unwrap()
 }
 
-fn copy_files(from: &Path, to: &Path) {
+pub(super) fn copy_files(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap() {
         let entry = entry.unwrap();

@@ -12,9 +12,10 @@ use std::thread::JoinHandle;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
+use super::migration::copy_files;
 use crate::support::zookeeper::{CLIENT_PORT, Options, ZooKeeper};
 use crate::support::zookeeper_client::{Client, mode};
-use crate::support::zookeeper_leader::{Answer, FakeLeader};
+use crate::support::zookeeper_leader::{FakeLeader, SyncMode};
 use crate::support::{Cluster, LONG, LoopbackAddress, Output, command, wait_until};
 
 pub(super) const S: i64 = 3 << 32 | 0x20;
@@ -38,6 +39,15 @@ pub(super) fn wait_until_following(cluster: &Cluster, zxid: i64) -> Value {
     })
 }
 
+/// Waits until the copy of a real ensemble follows it.
+pub(super) fn wait_for_copy(cluster: &Cluster) {
+    wait_until("the copy to follow", LONG, || {
+        let row = cluster.http("s1").get("/v1/zk/imports/move").value();
+        let there = row["phase"] == "following" && row["lag_transactions"] == 0;
+        there.then_some(()).ok_or_else(|| row.to_string())
+    });
+}
+
 /// Waits until it has stopped; why.
 pub(super) fn wait_until_stopped(cluster: &Cluster) -> String {
     let reason = wait_until("the migration to stop", LONG, || {
@@ -52,7 +62,7 @@ pub(super) fn wait_until_stopped(cluster: &Cluster) -> String {
 
 #[test]
 fn a_source_that_has_less_than_was_copied_stops_the_migration() {
-    for answer in [Answer::Truncate, Answer::Snapshot] {
+    for answer in [SyncMode::Truncate, SyncMode::Snapshot] {
         let leader = FakeLeader::start(S, &[("/app", "one"), ("/app/a", "a")]);
         let cluster = Cluster::start(1);
         start(&cluster, &leader.name(), &[]);
@@ -60,7 +70,7 @@ fn a_source_that_has_less_than_was_copied_stops_the_migration() {
         leader.restart(|source| {
             source.zxid = S - 3;
             source.nodes.pop();
-            source.answer = answer;
+            source.sync_mode = answer;
         });
         let reason = wait_until_stopped(&cluster);
         let words = ["lost committed transactions", &format!("{:#x}", S - 3), &format!("{S:#x}")];
@@ -119,14 +129,6 @@ fn a_real_ensemble_that_lost_data_stops_the_migration() {
     assert_eq!(status(&cluster)["nodes"], nodes);
 }
 
-fn copy_files(from: &std::path::Path, to: &std::path::Path) {
-    fs::create_dir_all(to).unwrap();
-    for entry in fs::read_dir(from).unwrap() {
-        let entry = entry.unwrap();
-        fs::copy(entry.path(), to.join(entry.file_name())).unwrap();
-    }
-}
-
 #[test]
 fn a_mismatch_is_looked_into_and_only_a_difference_stops() {
     let leader = FakeLeader::start(S, &[("/app", ""), ("/app/a", "one"), ("/app/b", "b")]);
@@ -174,7 +176,7 @@ fn a_mismatch_is_looked_into_and_only_a_difference_stops() {
 pub(super) fn epoch_without_transactions() -> (i64, FakeLeader) {
     let zxid = ((S >> 32) + 1) << 32;
     let leader = FakeLeader::start(zxid, &[("/app", "one")]);
-    leader.source().answer = Answer::Elected(S);
+    leader.source().sync_mode = SyncMode::Elected(S);
     leader.source().snapshots = 2;
     (zxid, leader)
 }
@@ -217,7 +219,7 @@ fn what_cannot_be_applied_stops_the_migration_and_is_named() {
     let cluster = Cluster::start(1);
     start(&cluster, &leader.name(), &[]);
     wait_until_following(&cluster, S);
-    leader.set_half("/app");
+    leader.set_truncated("/app");
     let reason = wait_until_stopped(&cluster);
     let named = format!("the transaction {:#x} (node \"/app\")", S + 1);
     assert!(reason.contains(&named), "{reason}");
@@ -229,24 +231,29 @@ fn what_cannot_be_applied_stops_the_migration_and_is_named() {
 pub(super) struct CutOver {
     process: std::process::Child,
     lines: std::io::Lines<BufReader<std::process::ChildStderr>>,
-    told: String,
+    reported: String,
 }
 
 impl CutOver {
     /// Starts it, and reads until it asks to close the ports.
     pub(super) fn until_it_asks(cluster: &Cluster, port: &str) -> Self {
+        Self::with(cluster, &["--client-ports", port, "-o", "json"])
+    }
+
+    /// The same with these flags.
+    pub(super) fn with(cluster: &Cluster, flags: &[&str]) -> Self {
         let address = cluster.api_address("s1");
-        let words = ["zk", "migrate", "cutover", "move", "--client-ports", port, "-o", "json"];
+        let words = [&["zk", "migrate", "cutover", "move"], flags].concat();
         let mut process = command(&[("ORCH_ADDR", &address)], &words)
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()
             .unwrap();
         let lines = BufReader::new(process.stderr.take().unwrap()).lines();
-        let mut cut_over = Self { process, lines, told: String::new() };
-        while !cut_over.told.contains("close ALL client ports") {
-            let Some(line) = cut_over.lines.next() else { panic!("{}", cut_over.told) };
-            cut_over.told.push_str(&line.unwrap());
+        let mut cut_over = Self { process, lines, reported: String::new() };
+        while !cut_over.reported.contains("close ALL client ports") {
+            let Some(line) = cut_over.lines.next() else { panic!("{}", cut_over.reported) };
+            cut_over.reported.push_str(&line.unwrap());
         }
         cut_over
     }
@@ -254,12 +261,12 @@ impl CutOver {
     /// Reads to its end.
     pub(super) fn end(mut self) -> Output {
         for line in self.lines {
-            self.told.push_str(&line.unwrap());
-            self.told.push('\n');
+            self.reported.push_str(&line.unwrap());
+            self.reported.push('\n');
         }
         let mut output =
             Output::of(&["zk", "migrate", "cutover"], self.process.wait_with_output().unwrap());
-        output.stderr = self.told;
+        output.stderr = self.reported;
         output
     }
 }

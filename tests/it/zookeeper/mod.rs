@@ -1,6 +1,7 @@
 //! ZooKeeper moves in: against real servers and the files that they wrote.
 
 mod client;
+mod curator;
 mod cutover_faults;
 mod differential;
 mod endpoint;
@@ -15,6 +16,8 @@ mod migration;
 mod migration_faults;
 mod observer;
 mod older_releases;
+mod restore;
 mod servers;
+mod settings;
 mod tree;
 mod verbs;

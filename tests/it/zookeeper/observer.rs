@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use orch::net::OsNet;
 use orch::zookeeper::observer::{
-    Event, FindError, Leader, Observer, ObserverError, Options as Join, find_leader, join,
+    EnsembleLeader, Event, FindError, Observer, ObserverError, Options as Join, find_leader, join,
     read_config,
 };
 
@@ -105,7 +105,7 @@ impl Copy {
                 }
             }
             Event::SnapshotEnd { zxid } => self.tree.zxid = zxid,
-            Event::Heard { .. } => {}
+            Event::Heartbeat { .. } => {}
             Event::Diff => self.began.push("diff"),
             Event::Truncate { zxid } => panic!("nothing was lost, but it has only {zxid:#x}"),
             Event::Transaction { zxid, bytes } => {
@@ -145,7 +145,7 @@ fn has_lost_its_leader(error: &ObserverError) -> bool {
     matches!(error, ObserverError::Closed { .. } | ObserverError::Broken { .. })
 }
 
-async fn leader_of(zookeeper: &ZooKeeper) -> Leader {
+async fn leader_of(zookeeper: &ZooKeeper) -> EnsembleLeader {
     let servers: Vec<_> =
         (0..zookeeper.count()).map(|index| zookeeper.client_address(index).to_string()).collect();
     find_leader(&OsNet::shared(), &servers, None, WAIT).await.unwrap()
@@ -266,7 +266,7 @@ fn an_observer_that_has_nothing_to_do_is_kept() {
 }
 
 #[test]
-fn the_leader_is_found_and_others_are_told_apart() {
+fn the_leader_is_found_and_others_are_distinguished() {
     let zookeeper =
         ZooKeeper::ensemble(3, Options::default().property("4lw.commands.whitelist", "*"));
     let index = zookeeper.leader();
@@ -274,7 +274,7 @@ fn the_leader_is_found_and_others_are_told_apart() {
         let leader = leader_of(&zookeeper).await;
         let client = zookeeper.client_address(index).to_string();
         let quorum = zookeeper.quorum_address(index).to_string();
-        assert_eq!(leader, Leader { client: Some(client.clone()), quorum: quorum.clone() });
+        assert_eq!(leader, EnsembleLeader { client: Some(client.clone()), quorum: quorum.clone() });
         let given = find_leader(&OsNet::shared(), std::slice::from_ref(&client), Some(2888), WAIT)
             .await
             .unwrap();
@@ -284,7 +284,7 @@ fn the_leader_is_found_and_others_are_told_apart() {
         let follower = (0..3).find(|other| *other != index).unwrap();
         let servers = [zookeeper.client_address(follower).to_string()];
         let found = find_leader(&OsNet::shared(), &servers, None, WAIT).await.unwrap();
-        assert_eq!(found, Leader { client: None, quorum });
+        assert_eq!(found, EnsembleLeader { client: None, quorum });
         // But it does not let learners in, nor does the leader on its clients' port.
         let wrong = zookeeper.quorum_address(follower).to_string();
         let error = join(&OsNet::shared(), &wrong, &Join::default()).await.unwrap_err();
@@ -308,7 +308,7 @@ fn a_standalone_server_has_no_quorum_port() {
     let server = zookeeper.client_address(0).to_string();
     let error =
         run(find_leader(&OsNet::shared(), std::slice::from_ref(&server), None, WAIT)).unwrap_err();
-    assert_eq!(error, FindError::Alone(server));
+    assert_eq!(error, FindError::Standalone(server));
 }
 
 /// An ensemble of one server.
@@ -323,7 +323,7 @@ fn join_one(zookeeper: &ZooKeeper) -> Result<Observer, ObserverError> {
 }
 
 #[test]
-fn a_quorum_port_that_wants_tls_is_told_with_the_remedy() {
+fn a_quorum_port_that_wants_tls_is_reported_with_the_remedy() {
     let directory = tempfile::tempdir().unwrap();
     let keytool = |words: &[&str], store: &str| {
         let made = std::process::Command::new("keytool")
@@ -360,7 +360,7 @@ fn a_quorum_port_that_wants_tls_is_told_with_the_remedy() {
 }
 
 #[test]
-fn an_ensemble_that_asks_for_proof_is_told_with_the_remedy() {
+fn an_ensemble_that_asks_for_proof_is_reported_with_the_remedy() {
     let directory = tempfile::tempdir().unwrap();
     let jaas = directory.path().join("jaas.conf");
     let module = "org.apache.zookeeper.server.auth.DigestLoginModule required";

@@ -4,18 +4,18 @@
 use std::fs::File;
 use std::path::Path;
 
-use orch::ground::Ground;
+use orch::env::Env;
 use orch::jute::txn::{CreateKind, CreateTxn, Transaction, Txn, TxnHeader};
 use orch::jute::{Acl, Field, Op};
 use orch::migrate::zookeeper::link::LiveSource;
-use orch::migrate::zookeeper::second::SecondCopy;
+use orch::migrate::zookeeper::reference_copy::ReferenceCopy;
 use orch::zookeeper::data_dir::log_name;
 use orch::zookeeper::observer::ids;
 use orch::zookeeper::txn_log_file::LogWriter;
 use serde_json::{Value, json};
 
 use super::migration_faults::{S, start, status, wait_until_following};
-use crate::support::zookeeper_leader::{Answer, FakeLeader};
+use crate::support::zookeeper_leader::{FakeLeader, SyncMode};
 use crate::support::{Cluster, LONG, wait_until};
 
 fn compare(cluster: &Cluster) {
@@ -47,7 +47,7 @@ fn a_second_copy_has_what_came_behind_the_message_that_its_leader_leads() {
     leader.set("/app", b"two", None);
     let source: LiveSource = leader.name().parse().unwrap();
     let copy = tokio::runtime::Runtime::new().unwrap().block_on(async {
-        let copy = SecondCopy::take(&Ground::machine(), &source, ids::COMPARING).await.unwrap();
+        let copy = ReferenceCopy::take(&Env::machine(), &source, ids::COMPARING).await.unwrap();
         assert_eq!(copy.zxid(), S + 1);
         copy.finish().await.unwrap()
     });
@@ -99,7 +99,7 @@ fn where_an_epoch_began_nothing_is_lost() {
     // The next leader names its last transaction, which is one of an epoch before.
     leader.restart(|source| {
         source.zxid = S;
-        source.answer = Answer::Truncate;
+        source.sync_mode = SyncMode::Truncate;
     });
     assert_eq!(wait_until_following(&cluster, S)["phase"], "following");
 }
@@ -172,8 +172,8 @@ fn who_is_silent_is_no_one_to_leave() {
     assert!(row["heard_ms_ago"].as_u64() > Some(10_000), "{row}");
     // What is over waits for nobody.
     cluster.orch(&["zk", "migrate", "abort", "move", "--reason", "it is gone"]).ok();
-    let told = cluster.orch(&["zk", "migrate", "status", "move"]).ok().stdout;
-    assert!(told.contains("it is gone") && !told.contains("last contact"), "{told}");
+    let reported = cluster.orch(&["zk", "migrate", "status", "move"]).ok().stdout;
+    assert!(reported.contains("it is gone") && !reported.contains("last contact"), "{reported}");
 }
 
 #[test]

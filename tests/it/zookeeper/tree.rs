@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use orch::jute::file::{AclRow, NodeRow, OPEN_ACL_KEY, SessionRow};
-use orch::jute::op::{CONTAINER_OWNER, Owner};
-use orch::jute::rows::Row;
+use orch::jute::op::{CONTAINER_OWNER, EphemeralOwner};
+use orch::jute::rows::SnapshotRow;
 use orch::jute::txn::{CreateKind, CreateTxn, Transaction, Txn, TxnHeader};
 use orch::jute::{Acl, Field, Op, Reader, StatPersisted, digest, path};
 
@@ -37,15 +37,15 @@ pub struct Tree {
 
 impl Tree {
     /// Takes a row of a snapshot or a stream.
-    pub fn add(&mut self, row: &Row<'_>) {
+    pub fn add(&mut self, row: &SnapshotRow<'_>) {
         match row {
-            Row::Session(SessionRow { id, timeout }) => {
+            SnapshotRow::Session(SessionRow { id, timeout }) => {
                 self.sessions.insert(*id, *timeout);
             }
-            Row::Acl(AclRow { key, acl }) => {
+            SnapshotRow::Acl(AclRow { key, acl }) => {
                 self.acls.insert(*key, acl.clone());
             }
-            Row::Node(NodeRow { path, data, acl, stat }) => {
+            SnapshotRow::Node(NodeRow { path, data, acl, stat }) => {
                 let path = if path.is_empty() { "/" } else { path };
                 let acl = match *acl {
                     OPEN_ACL_KEY => Some(vec![Acl::open()]),
@@ -69,7 +69,7 @@ impl Tree {
     pub fn digest(&self) -> i64 {
         let sum = |sum: u64, (path, node): (&String, &Node)| {
             let part = digest::of(path, node.data.as_deref(), &node.stat);
-            if digest::counts(path) { sum.wrapping_add(part.into()) } else { sum }
+            if digest::is_included(path) { sum.wrapping_add(part.into()) } else { sum }
         };
         self.nodes.iter().fold(0, sum).cast_signed()
     }
@@ -78,7 +78,7 @@ impl Tree {
     pub fn digest_ascii(&self) -> i64 {
         let sum = |sum: u64, (path, node): (&String, &Node)| {
             let part = digest::of_ascii(path, node.data.as_deref(), &node.stat);
-            if digest::counts(path) { sum.wrapping_add(part.into()) } else { sum }
+            if digest::is_included(path) { sum.wrapping_add(part.into()) } else { sum }
         };
         self.nodes.iter().fold(0, sum).cast_signed()
     }
@@ -123,7 +123,8 @@ impl Tree {
                 self.sessions.remove(&header.client_id);
                 let listed = paths.iter().flatten().map(|path| (*path).to_owned());
                 let owned = self.nodes.iter().filter(|(_, node)| {
-                    Owner::of(node.stat.ephemeral_owner) == Owner::Session(header.client_id)
+                    EphemeralOwner::of(node.stat.ephemeral_owner)
+                        == EphemeralOwner::Session(header.client_id)
                 });
                 let gone: BTreeSet<String> =
                     listed.chain(owned.map(|(path, _)| path.clone())).collect();
@@ -154,7 +155,7 @@ impl Tree {
                 CreateKind::Persistent => 0,
                 CreateKind::Ephemeral => header.client_id,
                 CreateKind::Container => CONTAINER_OWNER,
-                CreateKind::Ttl(ms) => Owner::Ttl(ms).number(),
+                CreateKind::Ttl(ms) => EphemeralOwner::Ttl(ms).number(),
             };
             let (czxid, mzxid, pzxid) = (zxid, zxid, zxid);
             let (ctime, mtime) = (header.time, header.time);

@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::support::{Cluster, command};
 
 #[test]
-fn an_operator_looks_at_nodes_and_changes_them() {
+fn an_operator_inspects_nodes_and_changes_them() {
     let cluster = Cluster::start(1);
     let orch = |arguments: &[&str]| cluster.orch(arguments);
     orch(&["zk", "get", "/app"]).code(3);
@@ -65,7 +65,7 @@ fn an_operator_looks_at_nodes_and_changes_them() {
 }
 
 #[test]
-fn changes_are_told_from_where_one_was() {
+fn changes_are_reported_from_where_one_was() {
     let cluster = Cluster::start(1);
     let position = cluster.orch(&["zk", "stat", "-o", "json"]).ok().json()["position"].to_string();
     for (path, data) in [("/w", "1"), ("/w/a", "1"), ("/other", "1"), ("/w/a", "2")] {
@@ -81,7 +81,7 @@ fn changes_are_told_from_where_one_was() {
     .spawn()
     .unwrap();
     let lines = BufReader::new(watching.stdout.take().unwrap()).lines();
-    let told: Vec<(String, String)> = lines
+    let reported: Vec<(String, String)> = lines
         .take(4)
         .map(|line| {
             let change: Value = serde_json::from_str(&line.unwrap()).unwrap();
@@ -92,7 +92,7 @@ fn changes_are_told_from_where_one_was() {
     watching.kill().unwrap();
     watching.wait().unwrap();
     let expected = [("created", "/w"), ("created", "/w/a"), ("data", "/w/a"), ("deleted", "/w/a")];
-    assert_eq!(told, expected.map(|(change, path)| (change.to_owned(), path.to_owned())));
+    assert_eq!(reported, expected.map(|(change, path)| (change.to_owned(), path.to_owned())));
     // What has not come yet can't be gone on from.
     let reply = cluster.http("s1").try_get("/v1/zk/watch?since=999999").unwrap();
     assert_eq!(reply.status, 410, "{}", reply.text());

@@ -1,28 +1,28 @@
-//! What one server has applied at an index, every server applies at that index, whatever happens
-//! to either (Raft, section 5.4: state machine safety); and the same entries make the same state,
-//! to the byte, or a change of leaders would change what everybody was told.
+//! Every server applies the same entry at an index, whatever the faults (Raft, section 5.4: state
+//! machine safety); and the same entries make the same state, to the byte, or a change of leaders
+//! would change what clients were answered.
 
 use std::collections::BTreeMap;
 
 use orch::state::State;
 
 /// Entries between two comparisons of the whole state.
-const WHOLE_EVERY: u64 = 256;
+const CHECKSUM_INTERVAL: u64 = 256;
 
-/// What each entry made of the state.
+/// The state that each entry produced.
 #[derive(Default)]
 pub struct Agreement {
-    /// What is cheap to compute, after each entry.
-    marks: BTreeMap<u64, Mark>,
+    /// A cheap fingerprint after each entry.
+    fingerprints: BTreeMap<u64, StateFingerprint>,
     /// The checksum of everything, now and then.
     checksums: BTreeMap<u64, u64>,
-    /// How far each server is in its present life.
+    /// The applied index of each server since its last start.
     applied: BTreeMap<usize, u64>,
 }
 
-/// What a state shows of its history without a look at all of it.
+/// A summary of a state that needs no full scan.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Mark {
+struct StateFingerprint {
     at: u64,
     events: u64,
     digest: u64,
@@ -41,15 +41,15 @@ impl Agreement {
             "s{} went back from {last:?} to {index}",
             server + 1
         );
-        let mark = Mark {
+        let mark = StateFingerprint {
             at: state.stamp().at.0,
             events: state.last_event(),
             digest: state.zk().digest(),
         };
-        let is_first = !self.marks.contains_key(&index);
-        let known = *self.marks.entry(index).or_insert(mark);
+        let is_first = !self.fingerprints.contains_key(&index);
+        let known = *self.fingerprints.entry(index).or_insert(mark);
         assert_eq!(known, mark, "s{} differs after entry {index}", server + 1);
-        if index.is_multiple_of(WHOLE_EVERY) {
+        if index.is_multiple_of(CHECKSUM_INTERVAL) {
             let checksum = state.checksum();
             let known = *self.checksums.entry(index).or_insert(checksum);
             assert_eq!(known, checksum, "the state of s{} differs after entry {index}", server + 1);

@@ -1,4 +1,4 @@
-//! Work of a batch job that is done is not done again: whoever asked for one run would pay twice.
+//! Completed work of a batch job is not repeated: one requested run must not execute twice.
 
 use orch::model::allocation::AllocStatus;
 use orch::model::job::JobKind;

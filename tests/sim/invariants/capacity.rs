@@ -8,7 +8,7 @@ pub fn check(index: u64, state: &State) {
         let mut used = NodeUse::default();
         let (mut ports, mut gpus) = (0, 0);
         for alloc in state.allocs_on(&node.name).filter(|alloc| !alloc.ended()) {
-            used.take(alloc);
+            used.reserve(alloc);
             ports += alloc.reserved_ports.len();
             gpus += alloc.grant.gpus.len();
         }

@@ -1,10 +1,10 @@
-//! What a release adds is written only once every server knows it: one of the older release would
-//! take the entry for another, or stop. Here deleting a variable stands for what is new.
+//! What a release adds is written only once every server knows it: a server of the older release
+//! would misread the entry, or stop. Here deleting a variable stands for what is new.
 
 use orch::state::State;
 use orch::state::format::FORMAT;
 
-/// Has the program take a command for one of the next release.
+/// Makes the program treat a command as new in the next release.
 pub const NEW_COMMAND: &str = "ORCH_TEST_NEW_COMMAND";
 
 pub fn check(index: u64, before: &State, now: &State) {

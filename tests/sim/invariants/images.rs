@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 
 use orch::model::name::AllocId;
 
-use super::jobs::Jobs;
-use crate::machine::Task;
+use super::jobs::JobHistory;
+use crate::machine::SimTask;
 
-/// `running`: by node, the allocation and what runs of it.
-pub fn check(jobs: &Jobs, running: &[(String, AllocId, Task)]) {
+/// `running`: the node, allocation and task of all that runs.
+pub fn check(jobs: &JobHistory, running: &[(String, AllocId, SimTask)]) {
     let Some(state) = jobs.state() else { return };
     let mut images = BTreeMap::new();
     for (node, id, task) in running {

@@ -1,5 +1,5 @@
-//! Follows the state entry by entry, whichever server has applied it first, and shows each step
-//! to what must hold of jobs.
+//! Follows the state entry by entry, on the first server to apply each, and checks the invariants
+//! of jobs at each step.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,24 +8,24 @@ use orch::model::name::AllocId;
 use orch::state::State;
 
 use super::{
-    batches, capacity, formats, places, promises, quotas, releases, runs, timers, traffic,
+    availability, batches, capacity, formats, quotas, releases, replica_slots, runs, traffic, ttl,
 };
 
-/// What has been seen.
+/// The observed history of jobs.
 #[derive(Default)]
-pub struct Jobs {
+pub struct JobHistory {
     last: Option<(u64, State)>,
     /// Allocations that were lost with their node, whatever became of them.
     lost: BTreeSet<AllocId>,
     /// Allocations that were lost and came back with their node.
     returned: BTreeSet<AllocId>,
     /// Times of schedules that have had their run.
-    fired: runs::Fired,
+    fired: runs::FiredTimes,
     /// What planners asked to stop, by reason.
     pub stops: BTreeMap<&'static str, u64>,
 }
 
-impl Jobs {
+impl JobHistory {
     /// A server has applied an entry.
     pub fn applied(&mut self, index: u64, now: &State) {
         if let Some((last, before)) = &self.last {
@@ -42,16 +42,16 @@ impl Jobs {
                     self.returned.insert(alloc.id);
                 }
                 if let (Desired::Run, Desired::Stop(reason)) = (&earlier.desired, &alloc.desired) {
-                    *self.stops.entry(word(*reason)).or_default() += 1;
+                    *self.stops.entry(reason_name(*reason)).or_default() += 1;
                 }
             }
             // A server that takes a snapshot leaps over entries, and is followed from there.
             if index == last + 1 {
-                promises::check(index, before, now);
+                availability::check(index, before, now);
                 batches::check(index, before, now);
-                timers::check(index, before, now);
+                ttl::check(index, before, now);
                 traffic::check(index, before, now);
-                places::check_new(index, before, now);
+                replica_slots::check_new(index, before, now);
                 formats::check(index, before, now);
                 runs::check(index, before, now);
                 releases::check(index, before, now);
@@ -59,7 +59,7 @@ impl Jobs {
             }
         }
         runs::times(index, now, &mut self.fired);
-        places::check(index, now, &self.returned);
+        replica_slots::check(index, now, &self.returned);
         capacity::check(index, now);
         self.last = Some((index, now.clone()));
     }
@@ -69,13 +69,13 @@ impl Jobs {
         self.last.as_ref().map(|(_, state)| state)
     }
 
-    /// Whether this was ever given up with its node.
+    /// Whether this allocation was ever lost with its node.
     pub fn was_lost(&self, id: AllocId) -> bool {
         self.lost.contains(&id)
     }
 }
 
-fn word(reason: StopReason) -> &'static str {
+fn reason_name(reason: StopReason) -> &'static str {
     match reason {
         StopReason::JobStopped => "stops: job stopped",
         StopReason::ScaledDown => "stops: scaled down",

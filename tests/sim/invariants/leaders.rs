@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-/// Who led in which term.
+/// The leader of each term.
 #[derive(Default)]
 pub struct Leaders(BTreeMap<u64, u64>);
 

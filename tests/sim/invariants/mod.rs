@@ -1,20 +1,20 @@
-//! What must hold all the while, one file each with its reason.
+//! The invariants, one file each with its reason.
 
 mod agreement;
 mod batches;
 mod capacity;
-mod copies;
-mod doubles;
+mod zk_import;
+mod duplicate_tasks;
 pub mod formats;
 mod images;
 mod jobs;
 mod leaders;
-mod places;
-mod promises;
+mod replica_slots;
+mod availability;
 mod quotas;
 pub mod releases;
 mod runs;
-mod timers;
+mod ttl;
 mod traffic;
 mod znodes;
 
@@ -22,20 +22,22 @@ use orch::model::name::AllocId;
 use orch::state::State;
 
 use self::agreement::Agreement;
-use self::copies::Copies;
-use self::jobs::Jobs;
+use self::jobs::JobHistory;
 use self::leaders::Leaders;
+use self::zk_import::ImportChecker;
 use super::ensemble::Ensemble;
-use super::machine::Task;
+use super::machine::SimTask;
 
 /// All of them.
 #[derive(Default)]
 pub struct Invariants {
     leaders: Leaders,
     agreement: Agreement,
-    copies: Copies,
-    jobs: Jobs,
-    /// Entries that were looked at.
+    import: ImportChecker,
+    jobs: JobHistory,
+    /// A restore reverts jobs, which their invariants forbid.
+    has_restores: bool,
+    /// Entries that were checked.
     pub entries: u64,
     /// Reasons for which servers stopped themselves.
     pub stopped: Vec<String>,
@@ -52,29 +54,36 @@ impl Invariants {
         if self.agreement.applied(server, index, state) {
             self.entries += 1;
             znodes::check(index, state);
-            self.copies.check(index, state);
+            self.import.check(index, state);
         }
-        self.jobs.applied(index, state);
+        if !self.has_restores {
+            self.jobs.applied(index, state);
+        }
+    }
+
+    /// From now on, snapshots are restored.
+    pub fn expect_restores(&mut self) {
+        self.has_restores = true;
     }
 
     /// A copy of that ensemble may be made.
     pub fn follows(&mut self, source: Ensemble) {
-        self.copies.follows(source);
+        self.import.follows(source);
     }
 
-    /// That runs on the machines: by node, the allocation and what runs of it. How many rightly
-    /// stand beside another.
-    pub fn runs(&self, running: &[(String, AllocId, Task)]) -> u64 {
+    /// Checks the tasks on the machines, each with its node and allocation. Returns the number of
+    /// permitted overlaps.
+    pub fn check_running(&self, running: &[(String, AllocId, SimTask)]) -> u64 {
         images::check(&self.jobs, running);
-        doubles::check(&self.jobs, running)
+        duplicate_tasks::check(&self.jobs, running)
     }
 
     /// What is known of jobs.
-    pub fn jobs(&self) -> &Jobs {
+    pub fn jobs(&self) -> &JobHistory {
         &self.jobs
     }
 
-    /// A server takes another, or itself, for the leader of a term.
+    /// Records that a server regards `leader` as the leader of a term.
     pub fn leads(&mut self, term: u64, leader: u64) {
         self.leaders.leads(term, leader);
     }
@@ -85,12 +94,10 @@ impl Invariants {
     }
 
     /// A server has stopped by itself.
-    pub fn stopped_itself(&mut self, why: &str) {
+    pub fn stopped_itself(&mut self, why: &str, had_bit_flip: bool) {
         let allowed = [
             "StorageFull",
             "no storage space",
-            "damaged",
-            "checksum",
             "was taken out",
             "was removed",
             // It was no member yet when the others were upgraded: it is started as a newer one then.
@@ -98,7 +105,8 @@ impl Invariants {
             // It was rotated while the server joined, which is then started with the new one.
             "the join token was ended",
         ];
-        let expected = allowed.iter().any(|word| why.contains(word));
+        let is_damage = had_bit_flip && (why.contains("damaged") || why.contains("checksum"));
+        let expected = is_damage || allowed.iter().any(|word| why.contains(word));
         assert!(expected, "a server stopped itself without a fault of its disk: {why}");
         self.stopped.push(why.to_owned());
     }

@@ -1,13 +1,13 @@
-//! No race gets around a project: nothing is placed beyond its maximum or while it is not active, and
-//! others take from it only what it has borrowed.
+//! No race bypasses a project's quota: nothing is placed beyond its maximum or while it is not
+//! active, and others take from it only what it has borrowed.
 
 use orch::model::allocation::{Allocation, Desired, StopReason};
 use orch::model::project::ProjectState;
-use orch::model::quota::Held;
+use orch::model::quota::QuotaUsage;
 use orch::state::State;
 
-fn sum<'s>(allocs: impl Iterator<Item = &'s Allocation>) -> Held {
-    allocs.fold(Held::default(), |held, alloc| held.plus(Held::one(alloc.reserved)))
+fn sum<'s>(allocs: impl Iterator<Item = &'s Allocation>) -> QuotaUsage {
+    allocs.fold(QuotaUsage::default(), |held, alloc| held.plus(QuotaUsage::one(alloc.reserved)))
 }
 
 pub fn check(index: u64, before: &State, now: &State) {
@@ -23,13 +23,14 @@ pub fn check(index: u64, before: &State, now: &State) {
         let new = sum(all().filter(|alloc| before.alloc(alloc.id).is_none()));
         let is_active = project.state == ProjectState::Active;
         assert!(new.replicas == 0 || is_active, "entry {index} places in {project:#?}");
-        for (measure, max) in project.settings.max.each() {
+        for (measure, max) in project.settings.max.amounts() {
             let fits = new.of(measure) == 0 || held.of(measure) <= max;
             assert!(fits, "entry {index} exceeds the {measure} of {project:#?}: {held:?}");
         }
         let is_same = before.capacity() == now.capacity()
             && before.projects().guaranteed() == now.projects().guaranteed();
-        let was_wanted = |alloc: &&Allocation| before.alloc(alloc.id).is_some_and(|a| a.wanted());
+        let was_wanted =
+            |alloc: &&Allocation| before.alloc(alloc.id).is_some_and(|a| a.is_active());
         let reclaimed = Desired::Stop(StopReason::Reclaimed);
         for taken in all().filter(|alloc| is_same && alloc.desired == reclaimed).filter(was_wanted)
         {

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use orch::model::allocation::AllocStatus;
 use orch::model::expression::Value;
 use orch::model::run::{RunId, RunStatus, StepStatus};
-use orch::model::workflow::Overlap;
+use orch::model::workflow::OverlapPolicy;
 use orch::state::State;
 use orch::state::runs::Run;
 
@@ -25,9 +25,9 @@ pub fn check(index: u64, before: &State, now: &State) {
     let active: Vec<_> = now.runs().of(&id).filter(|run| run.active()).collect();
     let running = active.iter().filter(|run| run.steps.iter().any(|step| step.began_at.is_some()));
     let at_once = match active.first().map(|run| run.workflow.triggers[0].overlap) {
-        Some(Overlap::Skip) => active.len(),
-        Some(Overlap::Queue | Overlap::Cancel) => running.count(),
-        Some(Overlap::Allow) | None => 0,
+        Some(OverlapPolicy::Skip) => active.len(),
+        Some(OverlapPolicy::Queue | OverlapPolicy::Cancel) => running.count(),
+        Some(OverlapPolicy::Allow) | None => 0,
     };
     assert!(at_once <= 1, "entry {index}: runs overlap: {active:#?}");
     groups(index, now);
@@ -65,10 +65,10 @@ fn results(index: u64, state: &State, run: &Run, earlier: Option<&Run>) {
     }
 }
 
-/// Of all workflows; their groups have one place each.
+/// Checks all workflows; their concurrency groups have one slot each.
 fn groups(index: u64, state: &State) {
     let mut holders = BTreeMap::new();
-    for alloc in state.allocs().filter(|alloc| alloc.wanted()) {
+    for alloc in state.allocs().filter(|alloc| alloc.is_active()) {
         let Some(attempt) = &alloc.grant.attempt else { continue };
         let run = state.runs().get(&RunId { job: alloc.job.clone(), number: alloc.index });
         let group =

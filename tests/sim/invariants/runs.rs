@@ -9,15 +9,15 @@ use orch::model::expression::Value;
 use orch::model::job::JobKind;
 use orch::model::name::JobId;
 use orch::model::run::{RunId, StepStatus};
-use orch::model::workflow::Until;
+use orch::model::workflow::RequiredOutcome;
 use orch::state::runs::Run;
 use orch::state::{State, TimeSet};
 
-use crate::user::{EVERY_MS, FLOW};
+use crate::user::{FLOW, SCHEDULE_INTERVAL_MS};
 
 /// The times of schedules that had their runs since cluster time was last set.
 #[derive(Default)]
-pub struct Fired {
+pub struct FiredTimes {
     /// The last one, by job.
     last: BTreeMap<JobId, i64>,
     set: TimeSet,
@@ -26,7 +26,7 @@ pub struct Fired {
     earlier: BTreeSet<RunId>,
 }
 
-/// Whether what was done stays done.
+/// Checks that completed work stays completed.
 pub fn check(index: u64, before: &State, now: &State) {
     for run in before.runs().all() {
         let Some(later) = now.runs().get(&run.id) else {
@@ -50,7 +50,7 @@ pub fn check(index: u64, before: &State, now: &State) {
             run.workflow.steps[usize::from(step)]
                 .needs
                 .iter()
-                .any(|need| need.until == Until::Ended)
+                .any(|need| need.until == RequiredOutcome::Ended)
         };
         let done = cells
             .filter(|(step, _, cell)| cell.status == StepStatus::Succeeded && !cleans_up(*step));
@@ -66,7 +66,7 @@ pub fn check(index: u64, before: &State, now: &State) {
     }
     for (id, _) in now.jobs().filter(|(_, job)| job.spec().kind == JobKind::Workflow) {
         let mut there = BTreeSet::new();
-        for alloc in now.allocs_of(id).filter(|alloc| alloc.wanted()) {
+        for alloc in now.allocs_of(id).filter(|alloc| alloc.is_active()) {
             let attempt = alloc.grant.attempt.as_ref().map(|attempt| (attempt.step, attempt.cell));
             let is_only = there.insert((alloc.index, attempt));
             assert!(is_only, "entry {index}: {attempt:?} has two attempts at once: {alloc:#?}");
@@ -75,11 +75,12 @@ pub fn check(index: u64, before: &State, now: &State) {
 }
 
 /// Notes the times that have had their run; each must follow the one before.
-pub fn times(index: u64, state: &State, fired: &mut Fired) {
+pub fn times(index: u64, state: &State, fired: &mut FiredTimes) {
     let set = state.time_set();
     if set != fired.set {
         let earlier = state.runs().all().map(|run| run.id.clone()).collect();
-        *fired = Fired { last: BTreeMap::new(), set, since: state.stamp().at.0 as i64, earlier };
+        *fired =
+            FiredTimes { last: BTreeMap::new(), set, since: state.stamp().at.0 as i64, earlier };
     }
     for (id, _) in state.jobs().filter(|(id, _)| id.name.as_str() == FLOW) {
         let at = |run: &Arc<Run>| match run.trigger.get("at_ms") {
@@ -94,9 +95,9 @@ pub fn times(index: u64, state: &State, fired: &mut Fired) {
             let known = fired.last.entry(id.clone()).or_insert(at);
             if at > *known {
                 // After a long pause, only the last times are made up for.
-                let ago = state.stamp().at.0 as i64 - (at - EVERY_MS);
-                let is_too_old = ago >= MISSED_RUNS_MAX as i64 * EVERY_MS;
-                let follows = at == *known + EVERY_MS;
+                let ago = state.stamp().at.0 as i64 - (at - SCHEDULE_INTERVAL_MS);
+                let is_too_old = ago >= MISSED_RUNS_MAX as i64 * SCHEDULE_INTERVAL_MS;
+                let follows = at == *known + SCHEDULE_INTERVAL_MS;
                 assert!(
                     follows || is_too_old,
                     "entry {index}: a time of {id} before {at} had no run"

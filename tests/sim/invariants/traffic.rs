@@ -1,6 +1,6 @@
-//! Nothing that is decided about a service takes its traffic away: while there is a replica that
-//! took some and still can, one of the service does. A user who submits a version, promotes it or
-//! goes back must never be answered with an outage.
+//! No decision about a service takes its traffic away: while a replica that received traffic still
+//! can, some replica of the service does. Submitting, promoting or rolling back a version must
+//! never cause an outage.
 
 use orch::model::job::JobKind;
 use orch::model::node::NodeState;

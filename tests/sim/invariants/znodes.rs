@@ -1,14 +1,14 @@
-//! An ephemeral node belongs to a session that lives: it goes with it in one transaction, or two
-//! clients could both believe that they hold a lock. And the digest that is kept at each change is
-//! that of the nodes that are there.
+//! An ephemeral znode belongs to a live session: both are removed in one transaction, or two
+//! clients could both believe that they hold a lock. And the incrementally updated digest is that
+//! of the existing znodes.
 
 use orch::state::State;
 
-/// Entries between two looks.
-const EVERY: u64 = 16;
+/// Entries between two checks.
+const CHECK_INTERVAL: u64 = 16;
 
 pub fn check(index: u64, state: &State) {
-    if !index.is_multiple_of(EVERY) {
+    if !index.is_multiple_of(CHECK_INTERVAL) {
         return;
     }
     let tree = state.zk();

@@ -42,7 +42,7 @@ pub enum Ask {
         acl: Vec<Acl>,
         version: i32,
     },
-    Look {
+    Inspect {
         op: Op,
         path: String,
         watch: bool,
@@ -88,7 +88,7 @@ impl Ask {
         let op = match self {
             Self::Create { op, .. }
             | Self::Version { op, .. }
-            | Self::Look { op, .. }
+            | Self::Inspect { op, .. }
             | Self::Path { op, .. }
             | Self::Watches { op, .. } => *op,
             Self::Set { .. } => Op::SetData,
@@ -153,7 +153,7 @@ impl Ask {
                 let (acl, version) = (acl.clone(), *version);
                 SetAclRequest { path, acl, version }.write(out);
             }
-            Self::Look { path, watch, .. } => WatchRequest { path, watch: *watch }.write(out),
+            Self::Inspect { path, watch, .. } => WatchRequest { path, watch: *watch }.write(out),
             Self::Path { path, .. } => PathRequest { path }.write(out),
             Self::Multi(asks) => {
                 for ask in asks {
@@ -207,17 +207,17 @@ impl Ask {
                 let CreateReply { path, stat } = Field::from_bytes(body)?;
                 format!("{path} {}", seen.stat(&stat))
             }
-            Self::Set { .. } | Self::SetAcl { .. } | Self::Look { op: Op::Exists, .. } => {
+            Self::Set { .. } | Self::SetAcl { .. } | Self::Inspect { op: Op::Exists, .. } => {
                 seen.stat(&StatReply::from_bytes(body)?.stat)
             }
-            Self::Look { op: Op::GetData, .. } => {
+            Self::Inspect { op: Op::GetData, .. } => {
                 let DataReply { data, stat } = Field::from_bytes(body)?;
                 format!("{data:?} {}", seen.stat(&stat))
             }
-            Self::Look { op: Op::GetChildren, .. } => {
+            Self::Inspect { op: Op::GetChildren, .. } => {
                 format!("{:?}", sorted(NamesReply::from_bytes(body)?.names))
             }
-            Self::Look { .. } => {
+            Self::Inspect { .. } => {
                 let ChildrenReply { names, stat } = Field::from_bytes(body)?;
                 format!("{:?} {}", sorted(names), seen.stat(&stat))
             }

@@ -52,9 +52,10 @@ impl Order {
 
     fn pair(&mut self, one: i64, other: i64) -> Result<(), String> {
         if let Some(known) = self.pairs.get(&one) {
-            return match *known == other {
-                true => Ok(()),
-                false => Err(format!("{one:#x} stood with {known:#x}, now with {other:#x}")),
+            return if *known == other {
+                Ok(())
+            } else {
+                Err(format!("{one:#x} stood with {known:#x}, now with {other:#x}"))
             };
         }
         let below = self.pairs.range(..one).next_back();

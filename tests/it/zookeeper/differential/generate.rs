@@ -143,7 +143,7 @@ impl Generator {
             0..260 => self.create(false),
             260..370 => self.delete(),
             370..470 => self.set(),
-            470..640 => self.look(session),
+            470..640 => self.inspect(session),
             640..670 => Ask::Path { op: Op::GetAcl, path: self.path() },
             670..700 => {
                 let (path, acl, version) = (self.path(), self.acl(), self.version());
@@ -185,13 +185,15 @@ impl Generator {
             Op::CreateTtl => &[5, 6],
             _ => &[0, 0, 0, 1, 2, 3],
         };
-        let flags = match !in_multi && self.chance(4) {
-            true => *self.pick(&[-1, 0, 1, 2, 3, 4, 5, 6, 7, 100]),
-            false => *self.pick(usual),
+        let flags = if !in_multi && self.chance(4) {
+            *self.pick(&[-1, 0, 1, 2, 3, 4, 5, 6, 7, 100])
+        } else {
+            *self.pick(usual)
         };
-        let ttl = match self.chance(10) {
-            true => *self.pick(&[0, -1, i64::MIN, 0x00ff_ffff_ffff, 0x0100_0000_0000, i64::MAX]),
-            false => 3_600_000,
+        let ttl = if self.chance(10) {
+            *self.pick(&[0, -1, i64::MIN, 0x00ff_ffff_ffff, 0x0100_0000_0000, i64::MAX])
+        } else {
+            3_600_000
         };
         let mut path = self.path();
         if matches!(flags, 2 | 3 | 6) && self.chance(30) {
@@ -211,13 +213,13 @@ impl Generator {
         Ask::Set { path: self.path(), data: self.data(), version: self.version() }
     }
 
-    fn look(&mut self, session: usize) -> Ask {
+    fn inspect(&mut self, session: usize) -> Ask {
         let ops = [Op::Exists, Op::GetData, Op::GetChildren, Op::GetChildren2];
         let (op, path) = (*self.pick(&ops), self.path());
         let is_closed = self.closed.iter().any(|closed| path.starts_with(closed));
         let op = if op == Op::Exists && is_closed { Op::GetData } else { op };
         let watch = self.chance(40) && self.may_watch(session, &path, Kind::Once);
-        Ask::Look { op, path, watch }
+        Ask::Inspect { op, path, watch }
     }
 
     fn close(&mut self, path: &str, acl: &[Acl]) {
@@ -241,10 +243,7 @@ impl Generator {
     fn add_watch(&mut self, session: usize) -> Ask {
         let (path, mode) = (self.path(), self.rng.random_range(0..2));
         let kind = if mode == 0 { Kind::Persistent } else { Kind::Recursive };
-        match self.may_watch(session, &path, kind) {
-            true => Ask::AddWatch { path, mode },
-            false => Ask::Ping,
-        }
+        if self.may_watch(session, &path, kind) { Ask::AddWatch { path, mode } } else { Ask::Ping }
     }
 
     fn watches(&mut self, session: usize) -> Ask {
@@ -254,10 +253,7 @@ impl Generator {
         // For persistent watches the answer changed with 3.9.
         let once = self.kinds.get(&(session, path.clone())).is_none_or(|kind| *kind == Kind::Once);
         let mine = self.watchers.get(&path).is_none_or(|all| all.iter().all(|one| *one == session));
-        match once && mine {
-            true => Ask::Watches { op, path, kind },
-            false => Ask::Ping,
-        }
+        if once && mine { Ask::Watches { op, path, kind } } else { Ask::Ping }
     }
 
     fn set_watches(&mut self, session: usize) -> Ask {
@@ -286,10 +282,7 @@ impl Generator {
         ];
         let odd: [(&str, &[u8]); 4] =
             [("nothing", b"x"), ("", b""), ("world", b"anyone"), ("auth", b"")];
-        let (scheme, auth) = match self.chance(6) {
-            true => *self.pick(&odd),
-            false => *self.pick(&known),
-        };
+        let (scheme, auth) = if self.chance(6) { *self.pick(&odd) } else { *self.pick(&known) };
         Ask::Auth { scheme: scheme.to_owned(), auth: auth.to_vec() }
     }
 

@@ -100,13 +100,13 @@ impl Run {
         self.history.push(format!("{}: {step:?}", self.history.len()));
         let xid = self.xid + 1;
         let [one, other] = &mut self.sides;
-        let (mut seen, mut told) =
+        let (mut seen, mut reported) =
             tokio::join!(perform(one, &step, xid), perform(other, &step, xid));
         // A session's nodes go in no order that anybody has promised.
         let ends_session = matches!(step, Step::Close { .. });
         if ends_session {
             sort_events(&mut seen);
-            sort_events(&mut told);
+            sort_events(&mut reported);
         }
         if let Step::Ask { asks, .. } = &step {
             self.xid += i32::try_from(asks.len()).unwrap();
@@ -115,7 +115,7 @@ impl Run {
         for entry in &seen {
             self.history.push(format!("    {} {:x?}", entry.text, entry.zxids));
         }
-        self.order.compare(&seen, &told)?;
+        self.order.compare(&seen, &reported)?;
         if let Step::Close { session } = step {
             self.xid += 1;
             self.generator.ended(session);
@@ -123,16 +123,17 @@ impl Run {
         // Then whatever the step has caused elsewhere.
         for session in self.generator.alive().to_vec() {
             let [one, other] = &mut self.sides;
-            let (mut seen, mut told) = tokio::join!(one.settle(session), other.settle(session));
+            let (mut seen, mut reported) = tokio::join!(one.settle(session), other.settle(session));
             if ends_session {
                 sort_events(&mut seen);
-                sort_events(&mut told);
+                sort_events(&mut reported);
             }
             for entry in &seen {
                 self.history.push(format!("    session {session}: {}", entry.text));
             }
-            let compared = self.order.compare(&seen, &told);
-            compared.map_err(|what| format!("session {session} afterwards, {what}\n{told:?}"))?;
+            let compared = self.order.compare(&seen, &reported);
+            compared
+                .map_err(|what| format!("session {session} afterwards, {what}\n{reported:?}"))?;
         }
         Ok(())
     }

@@ -14,7 +14,7 @@ use orch::zookeeper::client::{Wire, WireError};
 use super::asks::{Ask, Seen, split};
 
 /// For any one reply; nothing is expected to take long.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What a session has seen, in order.
 #[derive(Debug, Clone, PartialEq)]
@@ -111,7 +111,7 @@ impl Side {
             read_only: if old_client { None } else { Some(false) },
         };
         let mut wire =
-            Wire::connect(&OsNet::shared(), &self.address, PATIENCE).await.expect("a connection");
+            Wire::connect(&OsNet::shared(), &self.address, TIMEOUT).await.expect("a connection");
         wire.to.add(|out| request.write(out));
         wire.to.flush().await.expect("a connection");
         let mut entries = Vec::new();
@@ -272,10 +272,10 @@ fn event(body: &[u8]) -> Entry {
 
 /// The next frame; none if the server has closed the connection.
 async fn next(wire: &mut Wire) -> Option<Vec<u8>> {
-    match tokio::time::timeout(PATIENCE, wire.from.next()).await {
+    match tokio::time::timeout(TIMEOUT, wire.from.next()).await {
         Ok(Ok(frame)) => Some(frame.to_vec()),
         Ok(Err(WireError::Closed | WireError::Io(_))) => None,
         Ok(Err(error)) => panic!("a frame that can't be: {error}"),
-        Err(_) => panic!("no answer for {PATIENCE:?}"),
+        Err(_) => panic!("no answer for {TIMEOUT:?}"),
     }
 }

@@ -54,8 +54,8 @@ fn the_answer_to_many_reads_is_bounded_with_the_names_in_it() {
 #[test]
 fn thousands_of_requests_at_once_wait_their_turn_and_hold_up_nobody() {
     const REQUESTS: i32 = 10_000;
-    let most = 300;
-    let flags = ["--zk-4lw", "*", "--zk-max-outstanding", &most.to_string()];
+    let max = 300;
+    let flags = ["--zk-4lw", "*", "--zk-max-outstanding", &max.to_string()];
     let (mut cluster, addresses) = endpoints(1, &flags);
     let data = vec![b'x'; 20_000];
     run(async {
@@ -84,7 +84,7 @@ fn thousands_of_requests_at_once_wait_their_turn_and_hold_up_nobody() {
             let path = format!("/other{i}");
             assert_eq!(err(&mut other, Op::Create, &create(&path, b"", 0)).await, ErrorCode::Ok);
             let waiting = outstanding(&addresses[0]).await;
-            assert!(waiting <= most, "{waiting} requests of one client");
+            assert!(waiting <= max, "{waiting} requests of one client");
         }
         let held = memory(&mut cluster, "s1");
         assert!(held < 256 << 20, "{held} bytes for requests that nobody takes the answers of");
@@ -125,7 +125,7 @@ fn reads_between_writes_are_answered_however_much_they_ask_for() {
 }
 
 #[test]
-fn one_client_s_long_requests_leave_room_for_those_of_others() {
+fn one_client_s_long_requests_leave_capacity_for_those_of_others() {
     const READS: i32 = 40;
     const LONG_ONES: i32 = 320;
     let (mut cluster, addresses) = endpoints(1, &["--zk-4lw", "*"]);

@@ -7,7 +7,7 @@ use std::process::Command;
 use orch::jute::Id;
 use orch::jute::op::PERM_ALL;
 use orch::jute::request::{AuthPacket, MultiOp, MultiRequest, SaslRequest};
-use orch::zookeeper::client::{SaslMechanism, sasl_mechanism};
+use orch::zookeeper::client::{SaslMechanism, SettingsProbe};
 
 use super::*;
 use crate::support::zookeeper::{Options as ServerOptions, ZooKeeper};
@@ -67,8 +67,7 @@ fn wait_for_sasl(address: &str) {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let net = OsNet::shared();
     wait_until("users to be let in", LONG, || {
-        let ask = sasl_mechanism(&net, address, SHORT);
-        match runtime.block_on(ask) {
+        match runtime.block_on(SettingsProbe::new(&net, address, SHORT).sasl_mechanism()) {
             Ok(Some(SaslMechanism::DigestMd5)) => Ok(()),
             other => Err(format!("{other:?}")),
         }
@@ -128,7 +127,7 @@ fn clients_with_a_jaas_file_have_the_rights_that_they_had() {
 }
 
 #[test]
-fn who_must_log_in_and_does_not_is_told_so() {
+fn who_must_log_in_and_does_not_is_informed() {
     let both = Both::new(
         &["-Dzookeeper.sessionRequireClientSASLAuth=true"],
         &["--zk-require-auth", "sasl"],
@@ -139,7 +138,7 @@ fn who_must_log_in_and_does_not_is_told_so() {
             // After it the connection is over.
             let (mut wire, _) = open_new(address).await;
             let request = SaslRequest { token: None };
-            let (header, body) = wire.ask(5, Op::Exists.number(), &request).await.unwrap();
+            let (header, body) = wire.call(5, Op::Exists.number(), &request).await.unwrap();
             assert!(wire.from.next().await.is_err(), "{address}");
             let code = ErrorCode::of(header.err).unwrap();
             let said = (header.xid, header.zxid, code, body.to_vec());
@@ -149,7 +148,7 @@ fn who_must_log_in_and_does_not_is_told_so() {
         // fail at its challenge; here it is refused, and the log says why.
         let (mut wire, _) = open_new(&both.addresses[1]).await;
         let request = SaslRequest { token: Some(b"token") };
-        let (header, body) = wire.ask(5, Op::Sasl.number(), &request).await.unwrap();
+        let (header, body) = wire.call(5, Op::Sasl.number(), &request).await.unwrap();
         let code = ErrorCode::SessionClosedRequireSaslAuth;
         assert_eq!((ErrorCode::of(header.err).unwrap(), body.to_vec()), (code, vec![0xff; 4]));
     });
@@ -166,15 +165,22 @@ fn servers_without_users_answer_as_a_zookeeper_without_sasl() {
         for address in [&zookeeper.connect_string(), &addresses[0]] {
             let (mut wire, _) = open_new(address).await;
             let begin = SaslRequest { token: Some(b"") };
-            let (header, body) = wire.ask(3, Op::Sasl.number(), &begin).await.unwrap();
+            let (header, body) = wire.call(3, Op::Sasl.number(), &begin).await.unwrap();
             assert_eq!((header.xid, header.zxid, header.err), (3, 0, 0), "{address}");
             assert_eq!(body[..], [0xff; 4], "{address}");
             let exists = WatchRequest { path: "/", watch: false };
             assert_eq!(err(&mut wire, Op::Exists, &exists).await, ErrorCode::Ok);
-            let asked = sasl_mechanism(&OsNet::shared(), address, SHORT).await;
+            let asked = SettingsProbe::new(&OsNet::shared(), address, SHORT).sasl_mechanism().await;
             assert_eq!(asked.unwrap(), None, "{address}");
         }
     });
+}
+
+#[test]
+fn inspect_names_sasl_where_clients_can_use_it() {
+    let both = Both::new(&[], &[]);
+    let source = format!("zk://{}", both.addresses[0]);
+    crate::support::orch(&["zk", "inspect", &source]).ok().says(&["--zk-sasl-users FILE"]);
 }
 
 /// An ensemble whose passwords are hashed with SHA-256, and whose super user has a name of its own.

@@ -85,7 +85,7 @@ fn connections_are_shown_as_zookeeper_shows_them() {
     run(async {
         let (mut wire, session) = open_new(&addresses[0]).await;
         let exists = WatchRequest { path: "/", watch: false };
-        let (header, _) = wire.ask(7, Op::Exists.number(), &exists).await.unwrap();
+        let (header, _) = wire.call(7, Op::Exists.number(), &exists).await.unwrap();
         let line = ask(&addresses[0], "cons").await;
         let (from, rest) = line.trim().split_once("[1](").unwrap();
         assert!(from.strip_prefix('/').unwrap().parse::<std::net::SocketAddr>().is_ok(), "{line}");
@@ -112,17 +112,17 @@ fn without_a_majority_servers_say_that_they_do_not_serve() {
     for server in ["s2", "s3"] {
         cluster.stop(server);
     }
-    let look = |word: &str, expected: &str| {
+    let inspect = |word: &str, expected: &str| {
         wait_until(&format!("{word} to say {expected:?}"), LONG, || {
             let said = run(ask(&addresses[0], word));
             if said == expected { Ok(()) } else { Err(said) }
         });
     };
     for word in ["srvr", "stat", "mntr", "conf", "cons", "dump", "wchs"] {
-        look(word, NOT_SERVING);
+        inspect(word, NOT_SERVING);
     }
-    look("isro", "null");
-    look("ruok", "imok");
+    inspect("isro", "null");
+    inspect("ruok", "imok");
     // Nor does one that has just started.
     cluster.kill("s1");
     cluster.spawn("s1");
@@ -139,10 +139,10 @@ fn without_a_majority_servers_say_that_they_do_not_serve() {
 }
 
 /// Waits until the list has exactly the servers with these endpoints. Each change makes an event.
-async fn wait_for_list(wire: &mut Wire, addresses: &[String]) {
+pub(super) async fn wait_for_list(wire: &mut Wire, addresses: &[String]) {
     loop {
         let get = WatchRequest { path: "/zookeeper/config", watch: true };
-        let (header, body) = wire.ask(1, Op::GetData.number(), &get).await.unwrap();
+        let (header, body) = wire.call(1, Op::GetData.number(), &get).await.unwrap();
         assert_eq!(header.err, 0);
         let reply = DataReply::from_bytes(&body).unwrap();
         let text = String::from_utf8_lossy(reply.data.unwrap_or_default()).into_owned();
@@ -156,7 +156,7 @@ async fn wait_for_list(wire: &mut Wire, addresses: &[String]) {
 }
 
 #[test]
-fn clients_learn_the_servers_and_hear_of_new_ones() {
+fn clients_learn_the_servers_and_are_notified_of_new_ones() {
     let (mut cluster, mut addresses) = endpoints(2, &[]);
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let (mut wire, _) = runtime.block_on(open_new(&addresses[0]));

@@ -149,6 +149,22 @@ fn x509(subject: &str) -> Id {
 }
 
 #[test]
+fn the_server_list_sends_no_client_with_tls_to_the_port_without() {
+    let (_cluster, encrypted, plain, authority) = encrypted(None);
+    run(async {
+        let (mut wire, _) = open_new(&plain).await;
+        monitoring::wait_for_list(&mut wire, &[plain]).await;
+        let mut client = Secure::open(&encrypted, &authority, None).await.unwrap();
+        let get = WatchRequest { path: "/zookeeper/config", watch: false };
+        let (_, body) = client.ask(Op::GetData, &get).await;
+        let DataReply { data, stat } = DataReply::from_bytes(&body).unwrap();
+        let list = String::from_utf8_lossy(data.unwrap());
+        assert!(list.starts_with("server.1=") && !list.contains(';'), "{list}");
+        assert_eq!(stat.data_length as usize, list.len());
+    });
+}
+
+#[test]
 fn a_port_that_is_taken_keeps_nobody_from_the_other() {
     let (mut cluster, encrypted, plain, _) = encrypted(None);
     cluster.kill("s1");

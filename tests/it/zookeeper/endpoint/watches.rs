@@ -9,7 +9,7 @@ use orch::jute::request::{
     AddWatchRequest, CreateRequest, MultiOp, SetDataRequest, VersionRequest, WatchRequest,
 };
 use orch::jute::{Acl, ErrorCode, Id, Op, Reader};
-use orch::zookeeper::client::{Client, EventKind, Events, Mode, Options};
+use orch::zookeeper::client::{Client, EventKind, Events, Options, ZnodeMode};
 
 use super::{create, endpoints, err, open_new, run};
 use crate::support::LONG;
@@ -32,12 +32,12 @@ fn below_a_chroot_watches_have_its_paths_also_after_a_restart() {
     let (mut cluster, addresses) = endpoints(1, &[]);
     run(async {
         let (outside, _) = connect(&addresses[0]).await;
-        outside.create("/app", b"", open(), Mode::Persistent).await.unwrap();
+        outside.create("/app", b"", open(), ZnodeMode::Persistent).await.unwrap();
         let (inside, mut events) = connect(&format!("{}/app", addresses[0])).await;
 
         assert_eq!(inside.exists("/n", true).await, Ok(None));
-        outside.create("/n", b"", open(), Mode::Persistent).await.unwrap();
-        outside.create("/app/n", b"", open(), Mode::Persistent).await.unwrap();
+        outside.create("/n", b"", open(), ZnodeMode::Persistent).await.unwrap();
+        outside.create("/app/n", b"", open(), ZnodeMode::Persistent).await.unwrap();
         assert_eq!(next(&mut events).await, (EventKind::Created, "/n".to_owned()));
 
         assert_eq!(inside.get_children("/", true).await.unwrap().0, ["n"]);
@@ -46,12 +46,12 @@ fn below_a_chroot_watches_have_its_paths_also_after_a_restart() {
         assert_eq!(inside.exists("/later", true).await, Ok(None));
         tokio::task::block_in_place(|| cluster.restart("s1"));
         // What it watched it watches again, by the same names.
-        outside.create("/app/later", b"", open(), Mode::Persistent).await.unwrap();
-        let mut told = [next(&mut events).await, next(&mut events).await];
-        told.sort();
+        outside.create("/app/later", b"", open(), ZnodeMode::Persistent).await.unwrap();
+        let mut reported = [next(&mut events).await, next(&mut events).await];
+        reported.sort();
         let expected = [(EventKind::Created, "/later"), (EventKind::ChildrenChanged, "/")];
-        assert_eq!(told, expected.map(|(kind, path)| (kind, path.to_owned())));
-        outside.create("/app/n/x", b"", open(), Mode::Persistent).await.unwrap();
+        assert_eq!(reported, expected.map(|(kind, path)| (kind, path.to_owned())));
+        outside.create("/app/n/x", b"", open(), ZnodeMode::Persistent).await.unwrap();
         assert_eq!(next(&mut events).await, (EventKind::ChildrenChanged, "/n".to_owned()));
         outside.set_data("/app/n", b"new", -1).await.unwrap();
         assert_eq!(next(&mut events).await, (EventKind::DataChanged, "/n".to_owned()));
@@ -65,14 +65,14 @@ fn below_a_chroot_watches_have_its_paths_also_after_a_restart() {
 }
 
 #[test]
-fn who_may_not_read_a_node_is_not_told_of_it_not_even_if_it_comes_and_goes_at_once() {
+fn who_may_not_read_a_node_is_not_notified_of_it_not_even_if_it_comes_and_goes_at_once() {
     let (_cluster, addresses) = endpoints(1, &[]);
     run(async {
         let (owner, _) = connect(&addresses[0]).await;
         owner.auth("digest", b"owner:secret").await.unwrap();
-        let (stranger, mut told) = connect(&addresses[0]).await;
+        let (stranger, mut reported) = connect(&addresses[0]).await;
         stranger.add_watch("/", true).await.unwrap();
-        let (friend, mut told_too) = connect(&addresses[0]).await;
+        let (friend, mut also_notified) = connect(&addresses[0]).await;
         friend.auth("digest", b"owner:secret").await.unwrap();
         friend.add_watch("/", true).await.unwrap();
 
@@ -81,18 +81,18 @@ fn who_may_not_read_a_node_is_not_told_of_it_not_even_if_it_comes_and_goes_at_on
         let gone = VersionRequest { path: "/secret", version: -1 };
         let both = vec![MultiOp::Create(secret), MultiOp::Delete(gone)];
         owner.multi(both).await.unwrap();
-        owner.create("/public", b"", open(), Mode::Persistent).await.unwrap();
+        owner.create("/public", b"", open(), ZnodeMode::Persistent).await.unwrap();
 
         let (created, deleted) = (EventKind::Created, EventKind::Deleted);
         for (kind, path) in [(created, "/secret"), (deleted, "/secret"), (created, "/public")] {
-            assert_eq!(next(&mut told_too).await, (kind, path.to_owned()));
+            assert_eq!(next(&mut also_notified).await, (kind, path.to_owned()));
         }
-        assert_eq!(next(&mut told).await, (created, "/public".to_owned()));
+        assert_eq!(next(&mut reported).await, (created, "/public".to_owned()));
     });
 }
 
 #[test]
-fn all_that_a_client_is_told_comes_in_the_order_of_transactions() {
+fn all_that_a_client_receives_comes_in_the_order_of_transactions() {
     const ROUNDS: usize = 400;
     let (cluster, addresses) = endpoints(3, &[]);
     // The leader knows first what became of a write, the others what has changed.

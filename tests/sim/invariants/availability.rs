@@ -1,11 +1,11 @@
-//! Planners never stop a replica that the service's strategy promises to keep. What fails by
-//! itself, is scaled down, or is still there at a drain's deadline breaks no promise; a plan that
-//! came too late, after something else had failed, does.
+//! Planners never stop a replica that the service's strategy guarantees to keep available. A
+//! replica that fails by itself, is scaled down, or remains at a drain's deadline is no violation;
+//! a stale plan, applied after something else had failed, is.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use orch::model::allocation::{Allocation, Desired, StopReason};
-use orch::model::job::{JobKind, UpdateOrder};
+use orch::model::job::JobKind;
 use orch::model::name::{AllocId, JobId};
 use orch::state::State;
 
@@ -13,18 +13,15 @@ pub fn check(index: u64, before: &State, now: &State) {
     let mut stopped: BTreeMap<&JobId, BTreeSet<AllocId>> = BTreeMap::new();
     for alloc in now.allocs() {
         let Desired::Stop(reason) = alloc.desired else { continue };
-        let was_wanted = before.alloc(alloc.id).is_some_and(|earlier| earlier.wanted());
-        if was_wanted && bound(reason) && !overdue(now, alloc, reason) {
+        let was_wanted = before.alloc(alloc.id).is_some_and(|earlier| earlier.is_active());
+        if was_wanted && is_limited(reason) && !overdue(now, alloc, reason) {
             stopped.entry(&alloc.job).or_default().insert(alloc.id);
         }
     }
     for (id, stopped) in stopped {
         let Some(job) = before.job(id).filter(|job| job.active()) else { continue };
         let JobKind::Service { replicas } = job.spec().kind else { continue };
-        let promised = match job.spec().order() {
-            UpdateOrder::StartFirst => replicas,
-            UpdateOrder::StopFirst => replicas.saturating_sub(job.spec().update.max_parallel),
-        };
+        let promised = replicas.saturating_sub(job.spec().unavailable_and_surge(replicas).0);
         let available = |without: &BTreeSet<AllocId>| {
             // A second set that was given up before its promotion has served nobody.
             let counts = |alloc: &&std::sync::Arc<Allocation>| {
@@ -48,8 +45,8 @@ pub fn check(index: u64, before: &State, now: &State) {
     }
 }
 
-/// Whether planners stop for this reason only as far as the promise allows.
-fn bound(reason: StopReason) -> bool {
+/// Whether stops for this reason are limited by the availability guarantee.
+fn is_limited(reason: StopReason) -> bool {
     matches!(
         reason,
         StopReason::Updated

@@ -1,6 +1,6 @@
-//! The network between simulated hosts: connections of bytes in order, as TCP gives them. A way
-//! that is cut holds what is sent until it is whole again; what is lost comes later; a process
-//! that ends closes its connections, a host without power says nothing.
+//! The network between simulated hosts: ordered byte streams, as with TCP. A link that is cut holds
+//! what is sent until it is restored; lost packets are retransmitted; a process that ends closes
+//! its connections, a host without power sends nothing.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
@@ -17,20 +17,19 @@ use futures::future::BoxFuture;
 use orch::net::{self, Connection, Listen, Listener, Net};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::chance::below;
+use super::random::below;
 
-/// Bytes on their way in one direction of a connection; more has to wait.
+/// Bytes in flight in one direction of a connection; further writes block.
 const WINDOW: usize = 256 << 10;
-/// What is sent again comes so much later.
-const RESEND: Duration = Duration::from_millis(200);
-/// Between two looks for connections that nobody has any more.
-const SWEEP: Duration = Duration::from_millis(100);
-/// A connection that nobody answers is tried again.
-const KNOCK_AGAIN: Duration = Duration::from_millis(500);
+const RETRANSMIT_DELAY: Duration = Duration::from_millis(200);
+/// Interval at which abandoned connections are removed.
+const SWEEP_INTERVAL: Duration = Duration::from_millis(100);
+/// Delay before an unanswered connection attempt is repeated.
+const CONNECT_RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// How a way is, in one direction.
+/// The properties of a link, in one direction.
 #[derive(Debug, Clone, Copy)]
-pub struct Way {
+pub struct LinkProfile {
     /// The shortest time of a message, and the usual longest.
     pub latency: (Duration, Duration),
     /// Of 1000 messages, so many are lost and sent again.
@@ -39,41 +38,41 @@ pub struct Way {
     pub bytes_per_milli: u64,
 }
 
-impl Default for Way {
+impl Default for LinkProfile {
     fn default() -> Self {
         let latency = (Duration::ZERO, Duration::from_millis(2));
         Self { latency, loss: 0, bytes_per_milli: 100_000 }
     }
 }
 
-/// All connections; clones are the same.
+/// All connections; clones share them.
 #[derive(Clone, Default)]
-pub struct Wires(Arc<Mutex<State>>);
+pub struct SimNetwork(Arc<Mutex<NetworkState>>);
 
 #[derive(Default)]
-struct State {
+struct NetworkState {
     now: Duration,
     next: u64,
-    /// Ways on which nothing comes through.
+    /// Links that are cut.
     cuts: BTreeSet<(IpAddr, IpAddr)>,
-    /// Those that are not as the others.
-    own: BTreeMap<(IpAddr, IpAddr), Way>,
-    /// All others.
-    usual: Way,
-    /// Hosts without power: they don't even say that nobody is there.
-    dark: BTreeSet<IpAddr>,
-    doors: BTreeMap<SocketAddr, Door>,
+    /// Links that differ from the default.
+    overrides: BTreeMap<(IpAddr, IpAddr), LinkProfile>,
+    /// The profile of all other links.
+    default_link: LinkProfile,
+    /// Hosts without power: they don't even refuse connections.
+    powered_off: BTreeSet<IpAddr>,
+    listeners: BTreeMap<SocketAddr, AcceptQueue>,
     pipes: BTreeMap<u64, Pipe>,
     /// When something arrives, and on which of them.
     arrivals: BinaryHeap<Reverse<(Duration, u64)>>,
-    /// When those that nobody has any more were last forgotten.
+    /// When abandoned connections were last removed.
     swept: Duration,
-    knocks: Vec<Knock>,
+    attempts: Vec<ConnectAttempt>,
 }
 
 #[derive(Default)]
-struct Door {
-    arrived: VecDeque<(Stream, SocketAddr)>,
+struct AcceptQueue {
+    arrived: VecDeque<(SimStream, SocketAddr)>,
     waker: Option<Waker>,
 }
 
@@ -83,7 +82,7 @@ struct Pipe {
     to: IpAddr,
     /// The other direction.
     pair: u64,
-    /// What is on its way, with the time it arrives; none: the end.
+    /// Data in flight, with its arrival time; none: end of stream.
     sent: VecDeque<(Duration, Option<Bytes>)>,
     /// When the last of it arrives.
     last: Duration,
@@ -92,45 +91,48 @@ struct Pipe {
     arrived: VecDeque<Bytes>,
     ended: bool,
     reset: bool,
-    /// Nobody reads it any more.
-    deaf: bool,
-    /// Nobody writes to it any more.
-    mute: bool,
+    /// The reading end is closed.
+    read_closed: bool,
+    /// The writing end is closed.
+    write_closed: bool,
     reader: Option<Waker>,
     writer: Option<Waker>,
 }
 
-/// A connection that is asked for.
-struct Knock {
+/// A pending connection attempt.
+struct ConnectAttempt {
     from: IpAddr,
     to: SocketAddr,
     at: Duration,
-    answer: Arc<Mutex<Answer>>,
+    answer: Arc<Mutex<ConnectResult>>,
 }
 
 #[derive(Default)]
-struct Answer {
-    result: Option<io::Result<Stream>>,
+struct ConnectResult {
+    result: Option<io::Result<SimStream>>,
     waker: Option<Waker>,
 }
 
-impl State {
-    fn way(&self, from: IpAddr, to: IpAddr) -> Way {
+impl NetworkState {
+    fn link(&self, from: IpAddr, to: IpAddr) -> LinkProfile {
         if from == to {
-            return Way { latency: (Duration::ZERO, Duration::ZERO), ..Way::default() };
+            return LinkProfile {
+                latency: (Duration::ZERO, Duration::ZERO),
+                ..LinkProfile::default()
+            };
         }
-        self.own.get(&(from, to)).copied().unwrap_or(self.usual)
+        self.overrides.get(&(from, to)).copied().unwrap_or(self.default_link)
     }
 
     /// When something that is sent now arrives.
     fn arrival(&self, from: IpAddr, to: IpAddr, bytes: usize) -> Duration {
-        let way = self.way(from, to);
+        let way = self.link(from, to);
         let (least, usual) = way.latency;
         let spread = usual.saturating_sub(least).as_micros() as u64;
         let mut takes = least + Duration::from_micros(below(spread + 1));
         takes += Duration::from_millis(bytes as u64 / way.bytes_per_milli.max(1));
         if from != to && below(1000) < way.loss {
-            takes += RESEND;
+            takes += RETRANSMIT_DELAY;
         }
         self.now + takes
     }
@@ -146,7 +148,12 @@ impl State {
         self.arrivals.push(Reverse((at, id)));
     }
 
-    fn connect(&mut self, from: SocketAddr, to: SocketAddr, wires: &Wires) -> (Stream, Stream) {
+    fn connect(
+        &mut self,
+        from: SocketAddr,
+        to: SocketAddr,
+        network: &SimNetwork,
+    ) -> (SimStream, SimStream) {
         let (there, back) = (self.next + 1, self.next + 2);
         self.next += 2;
         for (id, pair, from, to) in [(there, back, from, to), (back, there, to, from)] {
@@ -160,14 +167,14 @@ impl State {
                 arrived: VecDeque::new(),
                 ended: false,
                 reset: false,
-                deaf: false,
-                mute: false,
+                read_closed: false,
+                write_closed: false,
                 reader: None,
                 writer: None,
             };
             self.pipes.insert(id, pipe);
         }
-        let stream = |out, into| Stream { wires: wires.clone(), out, into };
+        let stream = |out, into| SimStream { network: network.clone(), out, into };
         (stream(there, back), stream(back, there))
     }
 
@@ -184,7 +191,7 @@ impl State {
         }
     }
 
-    fn deliver(&mut self, wires: &Wires, wake: &mut Vec<Waker>) {
+    fn deliver(&mut self, network: &SimNetwork, wake: &mut Vec<Waker>) {
         let now = self.now;
         while self.arrivals.peek().is_some_and(|Reverse((at, _))| *at <= now) {
             let Some(Reverse((_, id))) = self.arrivals.pop() else { break };
@@ -194,18 +201,18 @@ impl State {
                 continue;
             }
             let (from, to) = (pipe.from, pipe.to);
-            let held = self.cuts.contains(&(from, to)) || self.dark.contains(&to);
+            let held = self.cuts.contains(&(from, to)) || self.powered_off.contains(&to);
             let Some(pipe) = self.pipes.get_mut(&id) else { continue };
             if held {
                 // It is sent again and again.
                 if let Some(next) = pipe.sent.front_mut() {
-                    next.0 = now + RESEND;
+                    next.0 = now + RETRANSMIT_DELAY;
                     pipe.last = pipe.last.max(next.0);
                     self.arrivals.push(Reverse((next.0, id)));
                 }
                 continue;
             }
-            if pipe.deaf {
+            if pipe.read_closed {
                 self.reset(id, wake);
                 continue;
             }
@@ -217,49 +224,50 @@ impl State {
             }
             wake.extend(pipe.reader.take());
         }
-        if now >= self.swept + SWEEP {
+        if now >= self.swept + SWEEP_INTERVAL {
             self.swept = now;
-            self.pipes.retain(|_, pipe| !(pipe.deaf && pipe.mute && pipe.sent.is_empty()));
+            self.pipes
+                .retain(|_, pipe| !(pipe.read_closed && pipe.write_closed && pipe.sent.is_empty()));
         }
-        for mut knock in std::mem::take(&mut self.knocks) {
-            if Arc::strong_count(&knock.answer) == 1 {
+        for mut attempt in std::mem::take(&mut self.attempts) {
+            if Arc::strong_count(&attempt.answer) == 1 {
                 continue;
             }
-            if knock.at > now {
-                self.knocks.push(knock);
+            if attempt.at > now {
+                self.attempts.push(attempt);
                 continue;
             }
-            let (from, to) = (knock.from, knock.to.ip());
+            let (from, to) = (attempt.from, attempt.to.ip());
             let silent = self.cuts.contains(&(from, to)) || self.cuts.contains(&(to, from));
-            if silent || self.dark.contains(&to) {
-                knock.at = now + KNOCK_AGAIN;
-                self.knocks.push(knock);
+            if silent || self.powered_off.contains(&to) {
+                attempt.at = now + CONNECT_RETRY_DELAY;
+                self.attempts.push(attempt);
                 continue;
             }
-            let result = if self.doors.contains_key(&knock.to) {
+            let result = if self.listeners.contains_key(&attempt.to) {
                 let peer = SocketAddr::new(from, 40_000 + (self.next % 20_000) as u16);
-                let (near, far) = self.connect(peer, knock.to, wires);
-                if let Some(door) = self.doors.get_mut(&knock.to) {
-                    door.arrived.push_back((far, peer));
-                    wake.extend(door.waker.take());
+                let (near, far) = self.connect(peer, attempt.to, network);
+                if let Some(queue) = self.listeners.get_mut(&attempt.to) {
+                    queue.arrived.push_back((far, peer));
+                    wake.extend(queue.waker.take());
                 }
                 Ok(near)
             } else {
                 Err(ErrorKind::ConnectionRefused.into())
             };
-            let mut answer = knock.answer.lock().unwrap();
+            let mut answer = attempt.answer.lock().unwrap();
             answer.result = Some(result);
             wake.extend(answer.waker.take());
         }
     }
 }
 
-impl Wires {
-    fn lock(&self) -> MutexGuard<'_, State> {
+impl SimNetwork {
+    fn lock(&self) -> MutexGuard<'_, NetworkState> {
         self.0.lock().unwrap()
     }
 
-    /// Time has gone on: what has arrived by now is there.
+    /// Delivers what has arrived by `now`.
     pub fn deliver(&self, now: Duration) {
         let mut wake = Vec::new();
         {
@@ -270,57 +278,57 @@ impl Wires {
         wake.into_iter().for_each(Waker::wake);
     }
 
-    /// One host's way into it.
+    /// One host's interface to the network.
     pub fn of(&self, host: IpAddr) -> Arc<dyn Net> {
-        Arc::new(Exit { wires: self.clone(), host })
+        Arc::new(HostNet { network: self.clone(), host })
     }
 
-    /// Nothing comes from one host to another any more.
+    /// Cuts the link from one host to another.
     pub fn cut(&self, from: IpAddr, to: IpAddr) {
         self.lock().cuts.insert((from, to));
     }
 
-    /// The way from one host to another is whole again.
-    pub fn join(&self, from: IpAddr, to: IpAddr) {
+    /// Restores the link from one host to another.
+    pub fn restore(&self, from: IpAddr, to: IpAddr) {
         self.lock().cuts.remove(&(from, to));
     }
 
-    /// How the way between two hosts is from now on; none: as the others.
-    pub fn set_own(&self, a: IpAddr, b: IpAddr, way: Option<Way>) {
+    /// Sets the profile of the link between two hosts; none: the default.
+    pub fn set_link(&self, a: IpAddr, b: IpAddr, way: Option<LinkProfile>) {
         let mut state = self.lock();
         for pair in [(a, b), (b, a)] {
             match way {
-                Some(way) => state.own.insert(pair, way),
-                None => state.own.remove(&pair),
+                Some(way) => state.overrides.insert(pair, way),
+                None => state.overrides.remove(&pair),
             };
         }
     }
 
-    /// Changes all ways that are not set by themselves.
-    pub fn change_usual(&self, change: impl FnOnce(&mut Way)) {
-        change(&mut self.lock().usual);
+    /// Changes the default profile of links.
+    pub fn change_default_link(&self, change: impl FnOnce(&mut LinkProfile)) {
+        change(&mut self.lock().default_link);
     }
 
-    /// All ways are whole.
-    pub fn mend(&self) {
+    /// Restores all links.
+    pub fn restore_all(&self) {
         let mut state = self.lock();
         state.cuts.clear();
-        state.own.clear();
-        state.usual = Way::default();
+        state.overrides.clear();
+        state.default_link = LinkProfile::default();
     }
 
-    /// Whether a host has no power: it neither answers nor closes anything.
-    pub fn darken(&self, host: IpAddr, dark: bool) {
+    /// Sets whether a host has no power: it then neither answers nor closes anything.
+    pub fn set_powered_off(&self, host: IpAddr, dark: bool) {
         let mut state = self.lock();
         if dark {
-            state.dark.insert(host);
+            state.powered_off.insert(host);
         } else {
-            state.dark.remove(&host);
+            state.powered_off.remove(&host);
         }
     }
 
-    /// Breaks all connections between two hosts, as a router does that forgets them.
-    pub fn forget(&self, a: IpAddr, b: IpAddr) {
+    /// Resets all connections between two hosts, like a router that drops its connection table.
+    pub fn reset_connections(&self, a: IpAddr, b: IpAddr) {
         let mut wake = Vec::new();
         {
             let mut state = self.lock();
@@ -333,29 +341,29 @@ impl Wires {
     }
 }
 
-impl fmt::Debug for Wires {
+impl fmt::Debug for SimNetwork {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Wires")
     }
 }
 
 #[derive(Debug)]
-struct Exit {
-    wires: Wires,
+struct HostNet {
+    network: SimNetwork,
     host: IpAddr,
 }
 
-impl Net for Exit {
+impl Net for HostNet {
     fn listen(&self, addr: SocketAddr) -> BoxFuture<'static, io::Result<Listener>> {
-        let (wires, addr) = (self.wires.clone(), SocketAddr::new(self.host, addr.port()));
+        let (network, addr) = (self.network.clone(), SocketAddr::new(self.host, addr.port()));
         Box::pin(async move {
-            let mut state = wires.lock();
-            if state.doors.contains_key(&addr) {
+            let mut state = network.lock();
+            if state.listeners.contains_key(&addr) {
                 return Err(ErrorKind::AddrInUse.into());
             }
-            state.doors.insert(addr, Door::default());
+            state.listeners.insert(addr, AcceptQueue::default());
             drop(state);
-            let listening: Listener = Box::new(Listening { wires, addr });
+            let listening: Listener = Box::new(SimListener { network, addr });
             Ok(listening)
         })
     }
@@ -365,14 +373,14 @@ impl Net for Exit {
         addr: String,
         within: Duration,
     ) -> BoxFuture<'static, io::Result<Connection>> {
-        let (wires, from) = (self.wires.clone(), self.host);
+        let (network, from) = (self.network.clone(), self.host);
         Box::pin(async move {
             let to: SocketAddr = addr.parse().map_err(|_| io::Error::from(ErrorKind::NotFound))?;
-            let answer = Arc::new(Mutex::new(Answer::default()));
+            let answer = Arc::new(Mutex::new(ConnectResult::default()));
             {
-                let mut state = wires.lock();
+                let mut state = network.lock();
                 let at = state.arrival(from, to.ip(), 0).max(state.arrival(to.ip(), from, 0));
-                state.knocks.push(Knock { from, to, at, answer: answer.clone() });
+                state.attempts.push(ConnectAttempt { from, to, at, answer: answer.clone() });
             }
             let stream = std::future::poll_fn(|cx| {
                 let mut answer = answer.lock().unwrap();
@@ -385,30 +393,30 @@ impl Net for Exit {
                 }
             });
             let stream = tokio::time::timeout(within, stream).await;
-            let stream: Connection = Box::new(stream.map_err(|_| net::silence(within))??);
+            let stream: Connection = Box::new(stream.map_err(|_| net::timeout_error(within))??);
             Ok(stream)
         })
     }
 }
 
 #[derive(Debug)]
-struct Listening {
-    wires: Wires,
+struct SimListener {
+    network: SimNetwork,
     addr: SocketAddr,
 }
 
-impl Listen for Listening {
+impl Listen for SimListener {
     fn accept(&mut self) -> BoxFuture<'_, io::Result<(Connection, SocketAddr)>> {
         Box::pin(std::future::poll_fn(|cx| {
-            let mut state = self.wires.lock();
-            let Some(door) = state.doors.get_mut(&self.addr) else { return Poll::Pending };
-            match door.arrived.pop_front() {
+            let mut state = self.network.lock();
+            let Some(queue) = state.listeners.get_mut(&self.addr) else { return Poll::Pending };
+            match queue.arrived.pop_front() {
                 Some((stream, peer)) => {
                     let stream: Connection = Box::new(stream);
                     Poll::Ready(Ok((stream, peer)))
                 }
                 None => {
-                    door.waker = Some(cx.waker().clone());
+                    queue.waker = Some(cx.waker().clone());
                     Poll::Pending
                 }
             }
@@ -416,18 +424,18 @@ impl Listen for Listening {
     }
 }
 
-impl Drop for Listening {
+impl Drop for SimListener {
     fn drop(&mut self) {
-        let door = self.wires.lock().doors.remove(&self.addr);
+        let queue = self.network.lock().listeners.remove(&self.addr);
         // Connections that nobody took end here, which looks at the wires again.
-        drop(door);
+        drop(queue);
     }
 }
 
 /// One end of a connection.
 #[derive(Debug)]
-struct Stream {
-    wires: Wires,
+struct SimStream {
+    network: SimNetwork,
     out: u64,
     into: u64,
 }
@@ -436,13 +444,13 @@ fn broken() -> io::Error {
     ErrorKind::ConnectionReset.into()
 }
 
-impl AsyncRead for Stream {
+impl AsyncRead for SimStream {
     fn poll_read(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let mut state = self.wires.lock();
+        let mut state = self.network.lock();
         let Some(pipe) = state.pipes.get_mut(&self.into) else {
             return Poll::Ready(Err(broken()));
         };
@@ -471,25 +479,25 @@ impl AsyncRead for Stream {
     }
 }
 
-impl AsyncWrite for Stream {
+impl AsyncWrite for SimStream {
     fn poll_write(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        let mut state = self.wires.lock();
+        let mut state = self.network.lock();
         let Some(pipe) = state.pipes.get_mut(&self.out) else {
             return Poll::Ready(Err(broken()));
         };
-        if pipe.reset || pipe.mute {
+        if pipe.reset || pipe.write_closed {
             return Poll::Ready(Err(broken()));
         }
-        let room = WINDOW.saturating_sub(pipe.unread);
-        if room == 0 {
+        let available = WINDOW.saturating_sub(pipe.unread);
+        if available == 0 {
             pipe.writer = Some(cx.waker().clone());
             return Poll::Pending;
         }
-        let length = bytes.len().min(room);
+        let length = bytes.len().min(available);
         state.push(self.out, Some(Bytes::copy_from_slice(&bytes[..length])));
         Poll::Ready(Ok(length))
     }
@@ -499,30 +507,30 @@ impl AsyncWrite for Stream {
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.wires.lock().end(self.out);
+        self.network.lock().end(self.out);
         Poll::Ready(Ok(()))
     }
 }
 
-impl State {
-    /// Says that nothing more comes.
+impl NetworkState {
+    /// Sends the end of the stream.
     fn end(&mut self, id: u64) {
         let Some(pipe) = self.pipes.get_mut(&id) else { return };
-        if !pipe.mute {
-            pipe.mute = true;
-            if !self.dark.contains(&self.pipes[&id].from) {
+        if !pipe.write_closed {
+            pipe.write_closed = true;
+            if !self.powered_off.contains(&self.pipes[&id].from) {
                 self.push(id, None);
             }
         }
     }
 }
 
-impl Drop for Stream {
+impl Drop for SimStream {
     fn drop(&mut self) {
-        let mut state = self.wires.lock();
+        let mut state = self.network.lock();
         state.end(self.out);
         if let Some(pipe) = state.pipes.get_mut(&self.into) {
-            pipe.deaf = true;
+            pipe.read_closed = true;
             pipe.arrived.clear();
         }
     }

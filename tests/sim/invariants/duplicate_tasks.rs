@@ -1,7 +1,7 @@
-//! What really runs: no replica runs twice at once, on two machines or on one, since both would take
-//! a client's request or write the same data. Only where the state has told so before: a successor
-//! that is to be ready before its predecessor stops, versions side by side where the job lets them,
-//! and a replica that was given up with its node, of which nobody can tell what it does.
+//! No replica really runs twice at once, on two machines or on one, since both would take a
+//! client's request or write the same data. The exceptions are recorded in the state beforehand: a
+//! replacement that has to be ready before the old allocation stops, overlapping versions where the
+//! job allows them, and a replica on a lost node, whose status is unknown.
 
 use std::collections::BTreeMap;
 
@@ -9,12 +9,13 @@ use orch::model::allocation::Allocation;
 use orch::model::name::AllocId;
 use orch::state::State;
 
-use super::jobs::Jobs;
-use super::places::ever_overlaps;
-use crate::machine::Task;
+use super::jobs::JobHistory;
+use super::replica_slots::ever_overlaps;
+use crate::machine::SimTask;
 
-/// `running`: by node, the allocation and what runs of it. How many rightly stand beside another.
-pub fn check(jobs: &Jobs, running: &[(String, AllocId, Task)]) -> u64 {
+/// `running`: the node, allocation and task of all that runs. Returns the number of permitted
+/// overlaps.
+pub fn check(jobs: &JobHistory, running: &[(String, AllocId, SimTask)]) -> u64 {
     let Some(state) = jobs.state() else { return 0 };
     let mut beside = 0;
     let mut places: BTreeMap<_, Vec<(&str, &Allocation)>> = BTreeMap::new();
@@ -32,7 +33,7 @@ pub fn check(jobs: &Jobs, running: &[(String, AllocId, Task)]) -> u64 {
         for (place, (node, alloc)) in allocs.iter().enumerate() {
             for (other_node, other) in &allocs[place + 1..] {
                 assert!(
-                    may_stand_beside(state, alloc, other),
+                    may_overlap(state, alloc, other),
                     "{job}.{replica} runs on {node} and on {other_node}: {alloc:#?} {other:#?}"
                 );
                 beside += 1;
@@ -42,12 +43,12 @@ pub fn check(jobs: &Jobs, running: &[(String, AllocId, Task)]) -> u64 {
     beside
 }
 
-fn may_stand_beside(state: &State, a: &Allocation, b: &Allocation) -> bool {
+fn may_overlap(state: &State, a: &Allocation, b: &Allocation) -> bool {
     if a.id == b.id {
         return false;
     }
     let Some(job) = state.job(&a.job) else { return false };
     let runs_as = |alloc: &Allocation| job.version(alloc.version).map(|version| version.runs_as);
     let follows = a.previous == Some(b.id) || b.previous == Some(a.id);
-    ever_overlaps(job) && (runs_as(a) != runs_as(b) || !a.wanted() || !b.wanted() || follows)
+    ever_overlaps(job) && (runs_as(a) != runs_as(b) || !a.is_active() || !b.is_active() || follows)
 }

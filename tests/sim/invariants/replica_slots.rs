@@ -1,6 +1,6 @@
-//! A place holds one replica of a version: two would take a client's request twice, or write the
-//! same data. Only the successor of one that is to go elsewhere stands beside it for a while, and
-//! what came back with a lost node until it is seen which of the two is well.
+//! A replica has one allocation of a version: two would take a client's request twice, or write the
+//! same data. The exceptions are temporary: the replacement of an allocation that is being moved,
+//! and one that came back with a lost node, until it is known which of the two is healthy.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ pub fn check(index: u64, state: &State, returned: &BTreeSet<AllocId>) {
     let jobs = state.jobs().filter(|(_, job)| job.spec().kind != JobKind::Workflow);
     for (id, job) in jobs {
         let mut places: BTreeMap<_, Vec<&Allocation>> = BTreeMap::new();
-        for alloc in state.allocs_of(id).filter(|alloc| alloc.wanted()) {
+        for alloc in state.allocs_of(id).filter(|alloc| alloc.is_active()) {
             if !returned.contains(&alloc.id) {
                 let runs_as = job.version(alloc.version).map(|version| version.runs_as);
                 places.entry((alloc.index, runs_as)).or_default().push(alloc);
@@ -35,7 +35,7 @@ pub fn check(index: u64, state: &State, returned: &BTreeSet<AllocId>) {
     }
 }
 
-/// Whether any of its versions lets one stand beside another.
+/// Whether any of its versions allows overlapping allocations.
 pub fn ever_overlaps(job: &Job) -> bool {
     job.versions.iter().any(|version| {
         version.spec.order() == UpdateOrder::StartFirst
@@ -43,11 +43,12 @@ pub fn ever_overlaps(job: &Job) -> bool {
     })
 }
 
-/// Where nothing may stand beside another, whatever its version, a place is empty before it is filled.
+/// Where no overlap is allowed, whatever the version, a replica's old allocation ends before a new
+/// one is placed.
 pub fn check_new(index: u64, before: &State, now: &State) {
     for alloc in now.allocs().filter(|alloc| before.alloc(alloc.id).is_none()) {
         let Some(job) = before.job(&alloc.job) else { continue };
-        if job.lets_overlap() || matches!(job.spec().kind, JobKind::System | JobKind::Workflow) {
+        if job.allows_overlap() || matches!(job.spec().kind, JobKind::System | JobKind::Workflow) {
             continue;
         }
         let mut there = before.allocs_of(&alloc.job).filter(|other| other.index == alloc.index);

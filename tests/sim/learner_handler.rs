@@ -1,6 +1,6 @@
-//! What a played ensemble tells those who learn from it, as ZooKeeper's leaders do: all of its tree
-//! while that goes on changing, or what was missed, then each transaction; until it loses the
-//! learner, or its place.
+//! What the simulated ensemble sends to learners, as ZooKeeper's leaders do: a fuzzy snapshot or
+//! the missed transactions, then each new transaction, until the learner disconnects or the leader
+//! changes.
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
@@ -16,36 +16,36 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::chance::{below, between};
-use super::ensemble::{Book, Ensemble};
+use super::ensemble::{Ensemble, EnsembleState};
+use super::random::{below, between};
 
 /// Ports of a server.
-pub const LEARNERS: u16 = 2888;
-pub const CLIENTS: u16 = 2181;
-/// Between two looks at who leads.
-const LOOK_AGAIN: Duration = Duration::from_millis(20);
-/// Nodes that are read together.
+pub const QUORUM_PORT: u16 = 2888;
+pub const CLIENT_PORT: u16 = 2181;
+/// Interval of checks which server leads.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Znodes that are read together.
 const BLOCK: usize = 40;
-/// The most that a learner says at once.
-const HEARD_MAX: usize = 1 << 10;
+/// The largest packet of a learner.
+const PACKET_BYTES_MAX: usize = 1 << 10;
 
-fn anywhere(port: u16) -> SocketAddr {
+fn any_address(port: u16) -> SocketAddr {
     SocketAddr::from(([0, 0, 0, 0], port))
 }
 
-/// The learners' port of a server, on which it listens while it leads.
-pub async fn port(ensemble: Ensemble, number: usize, net: SharedNet) {
+/// Serves a server's quorum port, on which it listens while it leads.
+pub async fn serve_quorum_port(ensemble: Ensemble, number: usize, net: SharedNet) {
     loop {
-        let Some(epoch) = ensemble.with(|book| book.leads(number)) else {
-            sleep(LOOK_AGAIN).await;
+        let Some(epoch) = ensemble.with(|state| state.leads(number)) else {
+            sleep(POLL_INTERVAL).await;
             continue;
         };
-        let mut listener = net.listen(anywhere(LEARNERS)).await.unwrap();
+        let mut listener = net.listen(any_address(QUORUM_PORT)).await.unwrap();
         // All of them are left when it no longer leads.
         let mut lessons = JoinSet::new();
         let over = async {
-            while ensemble.with(|book| book.leads(number)) == Some(epoch) {
-                sleep(LOOK_AGAIN).await;
+            while ensemble.with(|state| state.leads(number)) == Some(epoch) {
+                sleep(POLL_INTERVAL).await;
             }
         };
         tokio::pin!(over);
@@ -57,7 +57,7 @@ pub async fn port(ensemble: Ensemble, number: usize, net: SharedNet) {
                     let ensemble = ensemble.clone();
                     lessons.spawn(async move {
                         // It ends with the connection.
-                        let _ = teach(&ensemble, learner, epoch).await;
+                        let _ = serve_learner(&ensemble, learner, epoch).await;
                     });
                 }
             }
@@ -65,13 +65,13 @@ pub async fn port(ensemble: Ensemble, number: usize, net: SharedNet) {
     }
 }
 
-/// The clients' port of a server, which says no more than whether it leads.
-pub async fn clients_port(ensemble: Ensemble, number: usize, net: SharedNet) {
-    let mut listener = net.listen(anywhere(CLIENTS)).await.unwrap();
+/// Serves a server's client port, which only reports whether it leads.
+pub async fn serve_client_port(ensemble: Ensemble, number: usize, net: SharedNet) {
+    let mut listener = net.listen(any_address(CLIENT_PORT)).await.unwrap();
     loop {
         let Ok((mut client, _)) = listener.accept().await else { continue };
-        let mode = ensemble.with(|book| match book.leads(number) {
-            _ if book.is_closed() => None,
+        let mode = ensemble.with(|state| match state.leads(number) {
+            _ if state.is_closed() => None,
             Some(_) => Some("leader"),
             None => Some("follower"),
         });
@@ -87,7 +87,7 @@ pub async fn clients_port(ensemble: Ensemble, number: usize, net: SharedNet) {
     }
 }
 
-async fn say(
+async fn send_packet(
     to: &mut (impl AsyncWrite + Unpin),
     kind: i32,
     zxid: i64,
@@ -96,13 +96,13 @@ async fn say(
     to.write_all(&QuorumPacket { kind, zxid, data, auth: AuthInfo(None) }.to_bytes()).await
 }
 
-/// Kind and number of the learner's next message.
-async fn hear(from: &mut (impl AsyncRead + Unpin)) -> io::Result<(i32, i64)> {
+/// The type and zxid of the learner's next packet.
+async fn read_packet(from: &mut (impl AsyncRead + Unpin)) -> io::Result<(i32, i64)> {
     let mut bytes = Vec::new();
     loop {
         match packet_bytes(&bytes).unwrap() {
             size if size <= bytes.len() => break,
-            size if size <= HEARD_MAX => bytes.push(from.read_u8().await?),
+            size if size <= PACKET_BYTES_MAX => bytes.push(from.read_u8().await?),
             size => panic!("a learner says {size} bytes"),
         }
     }
@@ -110,85 +110,86 @@ async fn hear(from: &mut (impl AsyncRead + Unpin)) -> io::Result<(i32, i64)> {
     Ok((packet.kind, packet.zxid))
 }
 
-async fn teach(ensemble: &Ensemble, learner: Connection, epoch: i64) -> io::Result<()> {
+async fn serve_learner(ensemble: &Ensemble, learner: Connection, epoch: i64) -> io::Result<()> {
     let (mut from, mut to) = tokio::io::split(learner);
-    assert_eq!(hear(&mut from).await?.0, quorum::OBSERVERINFO);
+    assert_eq!(read_packet(&mut from).await?.0, quorum::OBSERVERINFO);
     let version = quorum::PROTOCOL_VERSION.to_be_bytes();
-    say(&mut to, quorum::LEADERINFO, epoch << 32, Some(&version)).await?;
-    let (kind, has) = hear(&mut from).await?;
+    send_packet(&mut to, quorum::LEADERINFO, epoch << 32, Some(&version)).await?;
+    let (kind, has) = read_packet(&mut from).await?;
     assert_eq!(kind, quorum::ACKEPOCH);
     let is_beginner = has == -1;
     let (was_there, is_there, last) =
-        ensemble.with(|book| (book.digest_after(has).is_some(), book.has(has), book.last()));
+        ensemble.with(|state| (state.digest_after(has).is_some(), state.has(has), state.last()));
     assert!(was_there || is_beginner, "a learner has transaction {has:#x}, which never was");
     // Where an epoch began, leaders of 3.4 say it although nothing is lost.
     let has_more = has > last && (begins_epoch(has) || !is_there);
     // What is far behind is no longer in a leader's memory.
-    let mut told = if has_more && below(2) == 0 {
-        say(&mut to, quorum::TRUNC, last, None).await?;
+    let mut last_sent = if has_more && below(2) == 0 {
+        send_packet(&mut to, quorum::TRUNC, last, None).await?;
         last
     } else if is_beginner || !is_there || below(4) == 0 {
         ensemble.count("ensemble: trees sent");
-        tell_tree(ensemble, &mut to, epoch).await?
+        send_snapshot(ensemble, &mut to, epoch).await?
     } else {
         ensemble.count("ensemble: differences sent");
-        say(&mut to, quorum::DIFF, ensemble.with(|book| book.last()), None).await?;
+        send_packet(&mut to, quorum::DIFF, ensemble.with(|state| state.last()), None).await?;
         has
     };
     // Up to 3.5.4, leaders say that they lead before what was written while they sent the tree.
     let is_early = below(2) == 0;
     if is_early {
-        say(&mut to, quorum::NEWLEADER, epoch << 32, None).await?;
+        send_packet(&mut to, quorum::NEWLEADER, epoch << 32, None).await?;
     }
-    for (zxid, transaction) in ensemble.with(|book| book.behind(told)) {
+    for (zxid, transaction) in ensemble.with(|state| state.transactions_after(last_sent)) {
         if below(2) == 0 {
-            say(&mut to, quorum::PROPOSAL, zxid, Some(&transaction)).await?;
-            say(&mut to, quorum::COMMIT, zxid, None).await?;
+            send_packet(&mut to, quorum::PROPOSAL, zxid, Some(&transaction)).await?;
+            send_packet(&mut to, quorum::COMMIT, zxid, None).await?;
         } else {
-            say(&mut to, quorum::INFORM, zxid, Some(&transaction)).await?;
+            send_packet(&mut to, quorum::INFORM, zxid, Some(&transaction)).await?;
         }
-        told = zxid;
+        last_sent = zxid;
     }
     if !is_early {
-        say(&mut to, quorum::NEWLEADER, epoch << 32, None).await?;
+        send_packet(&mut to, quorum::NEWLEADER, epoch << 32, None).await?;
     }
-    assert_eq!(hear(&mut from).await?, (quorum::ACK, epoch << 32));
-    say(&mut to, quorum::UPTODATE, -1, None).await?;
+    assert_eq!(read_packet(&mut from).await?, (quorum::ACK, epoch << 32));
+    send_packet(&mut to, quorum::UPTODATE, -1, None).await?;
     let mut nowhere = tokio::io::sink();
     tokio::select! {
         answers = tokio::io::copy(&mut from, &mut nowhere) => answers.map(drop),
-        told = go_on(ensemble, &mut to, epoch, told) => told,
+        last_sent = stream_transactions(ensemble, &mut to, epoch, last_sent) => last_sent,
     }
 }
 
-/// All nodes, read one block after the other from a tree that changes meanwhile. The transaction
-/// behind which others have to follow: some come although the tree has them.
-async fn tell_tree(
+/// Sends a fuzzy snapshot: all znodes, read block by block from a tree that changes meanwhile.
+/// Returns the zxid after which transactions have to follow; the snapshot may include some of them
+/// already.
+async fn send_snapshot(
     ensemble: &Ensemble,
     to: &mut (impl AsyncWrite + Unpin),
     epoch: i64,
 ) -> io::Result<i64> {
     let mut bytes = Vec::new();
     let again = below(3) as i64;
-    let zxid = ensemble.with(|book| {
+    let zxid = ensemble.with(|state| {
         // Up to 3.5.10, the newest session may be missing in the tree that is named after it.
-        let comes_again = again > 0 && book.last() > epoch << 32;
-        let missing = if comes_again { book.last_if_session() } else { None };
-        let sessions = book.tree().sessions().filter(|(id, _)| Some(*id) != missing);
+        let comes_again = again > 0 && state.last() > epoch << 32;
+        let missing = if comes_again { state.last_if_session() } else { None };
+        let sessions = state.tree().sessions().filter(|(id, _)| Some(*id) != missing);
         let sessions = sessions.map(|(id, session)| SessionRow { id, timeout: session.timeout });
         let (sessions, acls): (Vec<SessionRow>, Vec<AclRow>) =
-            (sessions.collect(), book.tree().snapshot_acls().collect());
+            (sessions.collect(), state.tree().snapshot_acls().collect());
         write_tables(sessions.iter(), acls.iter(), &mut bytes);
-        book.last()
+        state.last()
     });
     // Until the first write of its time, a leader is where its epoch began; but not while it is
     // elected.
     let named = if below(4) == 0 { zxid } else { zxid.max(epoch << 32) };
-    say(to, quorum::SNAP, named, None).await?;
+    send_packet(to, quorum::SNAP, named, None).await?;
     let pause = below(80);
     let mut left = vec!["/".to_owned()];
     while !left.is_empty() {
-        ensemble.with(|book| read_block(book, &mut left, &mut bytes));
+        ensemble.with(|state| read_block(state, &mut left, &mut bytes));
         to.write_all(&bytes).await?;
         bytes.clear();
         sleep(Duration::from_millis(below(pause + 1))).await;
@@ -196,39 +197,38 @@ async fn tell_tree(
     NODES_END.write(&mut bytes);
     SNAP_END.write(&mut bytes);
     to.write_all(&bytes).await?;
-    match zxid < epoch << 32 {
-        true => Ok(zxid),
-        false => Ok((zxid - again).max(epoch_start(zxid))),
-    }
+    if zxid < epoch << 32 { Ok(zxid) } else { Ok((zxid - again).max(epoch_start(zxid))) }
 }
 
-/// As ZooKeeper does it: each node as it is when its turn comes, with the children that it has then.
-fn read_block(book: &Book, left: &mut Vec<String>, bytes: &mut Vec<u8>) {
+/// As ZooKeeper does it: each znode as it is when its turn comes, with the children that it has
+/// then.
+fn read_block(state: &EnsembleState, left: &mut Vec<String>, bytes: &mut Vec<u8>) {
     for _ in 0..BLOCK {
         let Some(path) = left.pop() else { return };
-        let Some(node) = book.tree().get(&path) else { continue };
-        book.tree().snapshot_row(&path, node).write(bytes);
-        left.extend(book.tree().children(&path).map(|(_, path, _)| path.to_string()));
+        let Some(node) = state.tree().get(&path) else { continue };
+        state.tree().snapshot_row(&path, node).write(bytes);
+        left.extend(state.tree().children(&path).map(|(_, path, _)| path.to_string()));
     }
 }
 
-/// Each transaction as it comes, and signs of life; until the learner is lost.
-async fn go_on(
+/// Sends each new transaction, and pings, until the learner disconnects.
+async fn stream_transactions(
     ensemble: &Ensemble,
     to: &mut (impl AsyncWrite + Unpin),
     epoch: i64,
-    mut told: i64,
+    mut last_sent: i64,
 ) -> io::Result<()> {
     loop {
-        let (last, behind) = ensemble.with(|book| (book.last(), book.behind(told)));
+        let (last, behind) =
+            ensemble.with(|state| (state.last(), state.transactions_after(last_sent)));
         let pings = below(8) == 0;
         // It names the last one, which may still be on its way.
         if pings {
-            say(to, quorum::PING, last.max(epoch << 32), None).await?;
+            send_packet(to, quorum::PING, last.max(epoch << 32), None).await?;
         }
         for (zxid, transaction) in behind {
-            say(to, quorum::INFORM, zxid, Some(&transaction)).await?;
-            told = zxid;
+            send_packet(to, quorum::INFORM, zxid, Some(&transaction)).await?;
+            last_sent = zxid;
         }
         match below(1500) {
             0 => {

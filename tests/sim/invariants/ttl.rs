@@ -1,14 +1,14 @@
-//! A node with a time to live stays for that time, and goes with nobody's help but the leader's,
-//! who looks at a state that may be older than the one in which the node is then removed.
+//! A TTL znode stays for its TTL, although the leader decides on its expiry from a state that may
+//! be older than the one in which it is removed.
 
-use orch::jute::op::Owner;
+use orch::jute::op::EphemeralOwner;
 use orch::state::State;
 
 pub fn check(index: u64, before: &State, now: &State) {
     let at = now.stamp().at.0 as i64;
-    for path in before.zk().mortals() {
+    for path in before.zk().expirable() {
         let Some(node) = before.zk().get(path) else { continue };
-        let Owner::Ttl(ttl) = node.owner() else { continue };
+        let EphemeralOwner::Ttl(ttl) = node.owner() else { continue };
         let (created, due) = (node.persisted().czxid, node.persisted().mtime + ttl);
         let same = |node: &orch::state::znodes::Znode| node.persisted().czxid == created;
         // Clients that go back where they came from take it with them.

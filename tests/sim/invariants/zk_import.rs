@@ -1,24 +1,24 @@
-//! A copy that follows an ensemble is at each transaction what the ensemble was there: one that was
-//! missed or came twice would be found by clients, once they are here and can't go back. And they
-//! come here only with all that was acknowledged to them there.
+//! A copy that follows an ensemble equals the ensemble at each transaction: clients would notice a
+//! missed or duplicated one after the cutover, when they can't go back. And the cutover happens
+//! only with all that the ensemble has acknowledged.
 
 use orch::state::State;
-use orch::state::znodes::{Tree, ZkImportPhase};
+use orch::state::znodes::{ZkImportPhase, ZnodeTree};
 
 use crate::ensemble::Ensemble;
 
-/// Transactions between two looks at all nodes while the copy is where the ensemble is.
-const EVERY: u64 = 16;
+/// Transactions between two comparisons of all znodes while the copy is caught up.
+const COMPARE_INTERVAL: u64 = 16;
 
-/// What is known of the copy.
+/// The observed progress of the copy.
 #[derive(Default)]
-pub struct Copies {
+pub struct ImportChecker {
     source: Option<Ensemble>,
-    /// The last entry that was looked at, and how far the copy was.
+    /// The last entry that was checked, and the phase of the copy then.
     last: Option<(u64, ZkImportPhase)>,
 }
 
-impl Copies {
+impl ImportChecker {
     /// There is an ensemble that may be followed.
     pub fn follows(&mut self, source: Ensemble) {
         self.source = Some(source);
@@ -33,12 +33,12 @@ impl Copies {
         match status.phase {
             // Only where the source has lost what the copy has: a person must look at it.
             ZkImportPhase::Stopped if is_new => {
-                let is_lost = !source.with(|book| book.has(copy.zxid()));
+                let is_lost = !source.with(|ensemble| ensemble.has(copy.zxid()));
                 assert!(is_lost, "entry {index}: {name} stopped: {}", status.reason);
                 source.count("copies stopped by a loss at the source");
             }
             ZkImportPhase::Following => {
-                let there = source.with(|book| book.digest_after(copy.zxid()));
+                let there = source.with(|ensemble| ensemble.digest_after(copy.zxid()));
                 assert_eq!(
                     there,
                     Some(copy.digest()),
@@ -48,26 +48,26 @@ impl Copies {
                 if is_new {
                     source.count("copies that became exact");
                 }
-                let is_there = source.with(|book| book.ends_at(copy.zxid()));
-                if is_there && (is_new || index.is_multiple_of(EVERY)) {
-                    same(index, source, copy);
+                let is_there = source.with(|ensemble| ensemble.ends_at(copy.zxid()));
+                if is_there && (is_new || index.is_multiple_of(COMPARE_INTERVAL)) {
+                    assert_same_tree(index, source, copy);
                 }
             }
             // Clients may have changed it since, but not in the entry that let them in.
             ZkImportPhase::CutOver if is_new => {
                 source.count("copies that clients went over to");
                 assert!(
-                    source.with(|book| book.is_closed()),
+                    source.with(|ensemble| ensemble.is_closed()),
                     "entry {index}: clients are at both, source and copy"
                 );
-                let is_last = |zxid| source.with(|book| book.ends_at(zxid));
+                let is_last = |zxid| source.with(|ensemble| ensemble.ends_at(zxid));
                 assert!(
                     status.cut_over_zxid.is_some_and(is_last),
                     "entry {index}: the last transaction is not {:x?}",
                     status.cut_over_zxid
                 );
                 if before.is_some_and(|(before, _)| before + 1 == index) {
-                    same(index, source, state.zk());
+                    assert_same_tree(index, source, state.zk());
                 }
             }
             ZkImportPhase::Aborted if is_new => source.count("copies given up"),
@@ -76,9 +76,9 @@ impl Copies {
     }
 }
 
-/// Nothing is another, nor is what clients see beside it: how many children there are.
-fn same(index: u64, source: &Ensemble, copy: &Tree) {
-    let difference = source.with(|book| copy.difference(book.tree()));
+/// Asserts that all znodes are equal, including their child counts.
+fn assert_same_tree(index: u64, source: &Ensemble, copy: &ZnodeTree) {
+    let difference = source.with(|ensemble| copy.difference(ensemble.tree()));
     assert_eq!(difference, None, "entry {index}: between copy and source");
     for (path, node) in copy.walk("/") {
         let children = copy.children(path).count();
