@@ -10,13 +10,15 @@ const [address, alg, ...redirects] = process.argv.slice(2);
 const issuer = new URL(`http://${address}`);
 const GROUPS = { ann: ['web'], bob: ['guests'] };
 
+// Node.js 20 can deadlock in its garbage collector when a new key is exported afterwards.
+const privateKeyEncoding = { format: 'jwk' };
 const { privateKey } =
   alg === 'ES256'
-    ? generateKeyPairSync('ec', { namedCurve: 'P-256' })
-    : generateKeyPairSync('rsa', { modulusLength: 2048 });
+    ? generateKeyPairSync('ec', { namedCurve: 'P-256', privateKeyEncoding })
+    : generateKeyPairSync('rsa', { modulusLength: 2048, privateKeyEncoding });
 const client = { client_secret: process.env.CLIENT_SECRET, id_token_signed_response_alg: alg };
 const provider = new Provider(issuer.origin, {
-  jwks: { keys: [{ ...privateKey.export({ format: 'jwk' }), kid: randomUUID() }] },
+  jwks: { keys: [{ ...privateKey, kid: randomUUID() }] },
   cookies: { keys: [randomUUID()] },
   clients: [
     {
