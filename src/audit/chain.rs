@@ -1,8 +1,6 @@
 //! The format of the files: a JSON object on each line, which ends with the SHA-256 digest of the
 //! digest before it and of everything since.
 
-use std::fmt::Write as _;
-
 use ring::digest::{Context, SHA256};
 
 use crate::view::audit::AuditRow;
@@ -33,7 +31,7 @@ impl ChainLink {
         text.extend_from_slice(json.get(1..json.len().saturating_sub(1)).unwrap_or_default());
         self.hash = digest(&self.hash, torn, text.get(begin..).unwrap_or_default());
         text.extend_from_slice(HASH_PREFIX);
-        text.extend_from_slice(hex(&self.hash).as_bytes());
+        text.extend_from_slice(hex::encode(self.hash).as_bytes());
         text.extend_from_slice(END);
         text.push(b'\n');
     }
@@ -84,26 +82,12 @@ pub(crate) fn last_row(text: &[u8]) -> Option<(ChainLink, usize)> {
     }
 }
 
-pub(crate) fn hex(hash: &Hash) -> String {
-    let mut text = String::with_capacity(HASH_CHARS);
-    for byte in hash {
-        let _ = write!(text, "{byte:02x}");
-    }
-    text
-}
-
 pub(crate) fn from_hex(text: &str) -> Option<Hash> {
     // There is one way to write a hash, so that no byte of a file can change unnoticed.
-    if text.len() != HASH_CHARS
-        || !text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
-    {
+    if text.bytes().any(|byte| byte.is_ascii_uppercase()) {
         return None;
     }
-    let mut hash = Hash::default();
-    for (at, byte) in hash.iter_mut().enumerate() {
-        *byte = u8::from_str_radix(text.get(2 * at..2 * at + 2)?, 16).ok()?;
-    }
-    Some(hash)
+    hex::FromHex::from_hex(text).ok()
 }
 
 #[cfg(test)]
@@ -120,7 +104,7 @@ mod tests {
         let (first, second) = text.split_at(text.len() / 2);
         let line = ParsedRow::parse(second.strip_suffix(b"\n").unwrap()).unwrap();
         assert_eq!(line.link, link);
-        let hash = hex(&link.hash);
+        let hash = hex::encode(link.hash);
         assert_eq!(line.row, AuditRow { number: 2, hash, ..row });
         let previous = ParsedRow::parse(first.strip_suffix(b"\n").unwrap()).unwrap().link;
         assert_eq!(digest(&previous.hash, b"", line.body), link.hash);

@@ -14,7 +14,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::MissedTickBehavior;
 
-use super::chain::{ChainLink, hex, last_row};
+use super::chain::{ChainLink, last_row};
 use super::files::{list, path};
 use super::log::{ALTERED, FILE, LOST, QueuedRow, TORN, WriterCommand, json};
 use super::refusals::RefusalAggregator;
@@ -228,7 +228,7 @@ impl AuditWriter {
             ..AuditRow::default()
         };
         if open.bytes == 0 {
-            let (previous, keeps) = (Some(hex(&link.hash)), Some(self.files_max));
+            let (previous, keeps) = (Some(hex::encode(link.hash)), Some(self.files_max));
             let first = AuditRow { previous, keeps, ..row(FILE) };
             link.append(b"", &json(&first), &mut text);
         } else if !open.torn.is_empty() {

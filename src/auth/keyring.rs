@@ -61,7 +61,7 @@ fn id(key: &[u8; KEY_BYTES]) -> KeyId {
 
 /// The ID of a key in messages.
 pub fn key_name(id: &KeyId) -> String {
-    id.iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(id)
 }
 
 /// Random bytes of the operating system; in a simulation, those of its seed.

@@ -20,9 +20,7 @@ impl Signer {
     /// Whether a text is the HMAC-SHA256 of a body, in hexadecimal digits, with a sealed secret.
     pub fn verify_hook_signature(&self, sealed: &[u8], body: &[u8], signature: &str) -> bool {
         let Ok(secret) = self.open_sealed(PURPOSE, sealed) else { return false };
-        let digit = |at: usize| u8::from_str_radix(signature.get(at..at + 2)?, 16).ok();
-        let bytes: Option<Vec<u8>> = (0..signature.len()).step_by(2).map(digit).collect();
         let key = hmac::Key::new(hmac::HMAC_SHA256, &secret);
-        bytes.is_some_and(|bytes| hmac::verify(&key, body, &bytes).is_ok())
+        hex::decode(signature).is_ok_and(|bytes| hmac::verify(&key, body, &bytes).is_ok())
     }
 }

@@ -17,7 +17,7 @@ pub struct Digest(#[serde(with = "serde_bytes")] pub [u8; 32]);
 
 impl fmt::Display for Digest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        f.write_str(&hex::encode(self.0))
     }
 }
 
@@ -30,15 +30,7 @@ impl fmt::Debug for Digest {
 impl FromStr for Digest {
     type Err = DigestError;
     fn from_str(text: &str) -> Result<Self, DigestError> {
-        let mut digest = Self::default();
-        if text.len() != 2 * digest.0.len() || !text.bytes().all(|b| b.is_ascii_hexdigit()) {
-            return Err(DigestError);
-        }
-        for (at, byte) in digest.0.iter_mut().enumerate() {
-            let digits = text.get(2 * at..2 * at + 2).ok_or(DigestError)?;
-            *byte = u8::from_str_radix(digits, 16).map_err(|_| DigestError)?;
-        }
-        Ok(digest)
+        hex::FromHex::from_hex(text).map(Self).map_err(|_| DigestError)
     }
 }
 

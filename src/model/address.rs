@@ -2,23 +2,16 @@
 
 use std::net::IpAddr;
 
+use ipnet::IpNet;
+
 /// A range of addresses, such as `10.0.0.0/8`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct AddressRange {
-    first: IpAddr,
-    prefix: u32,
-}
+pub struct AddressRange(IpNet);
 
 impl AddressRange {
     /// Whether an address is in it.
     pub fn contains(self, address: IpAddr) -> bool {
-        let bits = |address: IpAddr| match address {
-            IpAddr::V4(v4) => (32_u32, u128::from(v4.to_bits())),
-            IpAddr::V6(v6) => (128, v6.to_bits()),
-        };
-        let ((size, own), (other_size, other)) = (bits(self.first), bits(address));
-        let rest = size.saturating_sub(self.prefix);
-        size == other_size && own.checked_shr(rest) == other.checked_shr(rest)
+        self.0.contains(&address)
     }
 }
 
@@ -32,9 +25,9 @@ impl std::str::FromStr for AddressRange {
         let wrong =
             || format!("{text:?} is not valid; use an address or a range such as 10.0.0.0/8");
         let first: IpAddr = address.parse().map_err(|_| wrong())?;
-        let max = if first.is_ipv4() { 32 } else { 128 };
-        let prefix = prefix.map_or(Ok(max), |prefix| prefix.parse::<u32>().map_err(|_| wrong()))?;
-        if prefix > max { Err(wrong()) } else { Ok(Self { first, prefix }) }
+        let Some(prefix) = prefix else { return Ok(Self(first.into())) };
+        let prefix = prefix.parse().map_err(|_| wrong())?;
+        IpNet::new(first, prefix).map(Self).map_err(|_| wrong())
     }
 }
 

@@ -4,6 +4,8 @@
 //! is written: the delta, or the delta of deltas. A zero precedes a run length, of values that were
 //! as predicted or of empty slots.
 
+use crate::varint;
+
 /// Bits for the kind of a run length.
 const KIND_BITS: u32 = 1;
 /// Integers beyond it are not exact in floating-point numbers. Internal.
@@ -154,7 +156,7 @@ impl Column {
             0 => self.expected += 1,
             residual => {
                 self.flush_run();
-                put_varint(&mut self.bytes, residual);
+                varint::put(&mut self.bytes, residual);
             }
         }
         self.predictor.update(count);
@@ -179,7 +181,7 @@ impl Column {
 
     fn count(&mut self, count: u32, empty: bool) {
         self.bytes.push(0);
-        put_varint(&mut self.bytes, u64::from(count - 1) << KIND_BITS | u64::from(empty));
+        varint::put(&mut self.bytes, u64::from(count - 1) << KIND_BITS | u64::from(empty));
     }
 
     /// All values with their slots.
@@ -250,9 +252,9 @@ impl Iterator for ColumnDecoder<'_> {
                 self.expected -= 1;
                 0
             } else {
-                let residual = take_varint(&mut self.bytes)?;
+                let residual = varint::take(&mut self.bytes)?;
                 if residual == 0 {
-                    let count = take_varint(&mut self.bytes)?;
+                    let count = varint::take(&mut self.bytes)?;
                     let length = u32::try_from(count >> KIND_BITS).ok()?.checked_add(1)?;
                     if count & 1 == 1 {
                         self.slot = self.slot.checked_add(length)?;
@@ -270,28 +272,6 @@ impl Iterator for ColumnDecoder<'_> {
             return Some((slot, self.unit.value(count)));
         }
     }
-}
-
-/// Writes a varint: seven bits a byte, the lowest first.
-fn put_varint(bytes: &mut Vec<u8>, mut number: u64) {
-    while number >= 0x80 {
-        bytes.push(number as u8 | 0x80);
-        number >>= 7;
-    }
-    bytes.push(number as u8);
-}
-
-fn take_varint(bytes: &mut &[u8]) -> Option<u64> {
-    let mut number = 0;
-    for shift in (0..64).step_by(7) {
-        let (byte, rest) = bytes.split_first()?;
-        *bytes = rest;
-        number |= u64::from(byte & 0x7f) << shift;
-        if byte & 0x80 == 0 {
-            return Some(number);
-        }
-    }
-    None
 }
 
 #[cfg(test)]

@@ -24,6 +24,7 @@ pub mod promql;
 mod select;
 mod store;
 mod downsample;
+pub mod varint;
 
 pub use self::batch::{BatchError, Sample, SampleBatch, SampleGroup};
 pub use self::budget::{BudgetError, QueryBudget, QueryMemory};

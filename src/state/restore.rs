@@ -129,7 +129,7 @@ impl ApplyContext<'_> {
         let needed = restored.access.sealed_by().chain(restored.certificates.sealed_by());
         let missing = needed.chain(restored.secrets.sealed_by()).find(|id| !self.state.has_key(id));
         if let Some(id) = missing.filter(|_| secure) {
-            let id: String = id.iter().map(|byte| format!("{byte:02x}")).collect();
+            let id = hex::encode(id);
             return invalid(format!(
                 "the snapshot comes from another cluster and is sealed with its key {id}; restore it \
                  with --keyring FILE, a copy of that cluster's keyring, or if that is lost with \

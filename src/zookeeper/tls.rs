@@ -115,7 +115,7 @@ const STRING_TAGS: [u32; 7] = [12, 19, 20, 22, 27, 28, 30];
 fn encoded(value: &Any<'_>) -> String {
     // Writing to memory can't fail.
     let bytes = value.to_der_vec().unwrap_or_default();
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(bytes)
 }
 
 /// Formats a name by RFC 2253: last part first, separated by commas. Exactly like Java, since ACLs

@@ -6,6 +6,7 @@ use std::io;
 use std::os::unix::fs::FileExt as _;
 
 use bytes::Bytes;
+use orch_series::varint;
 
 use crate::agent::runtime::{OutputLine, OutputPosition};
 use crate::limits::OUTPUT_BLOCK_BYTES_MAX;
@@ -95,8 +96,8 @@ impl OpenBlock {
         let by = line.at.wrapping_sub(self.at).cast_signed();
         self.at = line.at;
         self.bytes.push(flags);
-        put_varint(&mut self.bytes, ((by << 1) ^ (by >> 63)).cast_unsigned());
-        put_varint(&mut self.bytes, line.text.len() as u64);
+        varint::put(&mut self.bytes, ((by << 1) ^ (by >> 63)).cast_unsigned());
+        varint::put(&mut self.bytes, line.text.len() as u64);
         self.bytes.extend_from_slice(&line.text);
     }
 
@@ -145,8 +146,8 @@ impl Iterator for BlockLines {
         let (flags, after) = rest.split_first()?;
         let flags = *flags;
         rest = after;
-        let by = take_varint(&mut rest)?;
-        let length = usize::try_from(take_varint(&mut rest)?).ok()?;
+        let by = varint::take(&mut rest)?;
+        let length = usize::try_from(varint::take(&mut rest)?).ok()?;
         let by = (by >> 1).cast_signed() ^ -((by & 1).cast_signed());
         self.at = self.at.wrapping_add_signed(by);
         let begin = self.bytes.len() - rest.len();
@@ -156,28 +157,6 @@ impl Iterator for BlockLines {
         let has = |flag| flags & flag != 0;
         Some(OutputLine { at: self.at, stderr: has(STDERR), text, more: has(MORE), gap: has(GAP) })
     }
-}
-
-/// A varint: seven bits per byte, the lowest first.
-fn put_varint(bytes: &mut Vec<u8>, mut number: u64) {
-    while number >= 0x80 {
-        bytes.push(number as u8 | 0x80);
-        number >>= 7;
-    }
-    bytes.push(number as u8);
-}
-
-fn take_varint(bytes: &mut &[u8]) -> Option<u64> {
-    let mut number = 0;
-    for shift in (0..64).step_by(7) {
-        let (byte, rest) = bytes.split_first()?;
-        *bytes = rest;
-        number |= u64::from(byte & 0x7f) << shift;
-        if byte & 0x80 == 0 {
-            return Some(number);
-        }
-    }
-    None
 }
 
 #[cfg(test)]

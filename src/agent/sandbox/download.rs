@@ -121,7 +121,7 @@ fn refusal(loopback: Loopback) -> String {
 }
 
 pub(super) fn hex(digest: Context) -> String {
-    digest.finish().as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(digest.finish())
 }
 
 /// Refuses a file whose digest is not the one in the job.

@@ -426,8 +426,7 @@ fn fingerprint(path: &Path) -> Result<String, FilesError> {
     file.seek(SeekFrom::Start(length.saturating_sub(TAIL_BYTES))).map_err(failed)?;
     let mut last = Vec::new();
     file.take(TAIL_BYTES).read_to_end(&mut last).map_err(failed)?;
-    let last: String = last.iter().map(|byte| format!("{byte:02x}")).collect();
-    Ok(format!("{length} bytes, {last}"))
+    Ok(format!("{length} bytes, {}", hex::encode(last)))
 }
 
 fn open(path: &Path) -> Result<File, FilesError> {

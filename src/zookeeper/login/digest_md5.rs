@@ -2,7 +2,6 @@
 //! challenge, the client's proof that it knows the password, and the server's.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 
 use md5::{Digest, Md5};
 
@@ -186,10 +185,7 @@ fn latin(text: &str) -> Vec<u8> {
 }
 
 fn hex(text: &[u8]) -> String {
-    Md5::digest(text).iter().fold(String::new(), |mut hex, byte| {
-        let _ = write!(hex, "{byte:02x}");
-        hex
-    })
+    hex::encode(Md5::digest(text))
 }
 
 #[cfg(test)]
