@@ -29,8 +29,6 @@ pub struct Options {
 const REPLICAS_PER_JOB: u32 = 100;
 /// How long viewers stay connected: measurements change every 15 seconds.
 const VIEW_DURATION: Duration = Duration::from_secs(45);
-/// The kernel's unit of CPU time.
-const TICKS_PER_SECOND: f64 = 100.0;
 
 /// Runs the benchmark. Takes about two minutes.
 ///
@@ -109,10 +107,8 @@ async fn in_browser(url: &str) -> Result<Vec<FigureRow>, BenchError> {
 
 /// CPU seconds that a process has used.
 fn cpu(process: u32) -> f64 {
-    let stat = std::fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
-    let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
-    let ticks = fields.skip(11).take(2).filter_map(|ticks| ticks.parse::<f64>().ok());
-    ticks.sum::<f64>() / TICKS_PER_SECOND
+    let stat = procfs::process::Process::new(process.cast_signed()).and_then(|found| found.stat());
+    stat.map_or(0.0, |stat| (stat.utime + stat.stime) as f64 / procfs::ticks_per_second() as f64)
 }
 
 async fn viewers(count: usize, api: &str, server: &Child) -> Result<Vec<FigureRow>, BenchError> {

@@ -40,8 +40,6 @@ pub(super) fn distribution(
 
 /// Resident memory of this process in MiB.
 pub(super) fn resident_mib() -> f64 {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-    let kib = line.and_then(|line| line.trim().split(' ').next()?.parse::<u64>().ok());
-    kib.unwrap_or_default() as f64 / 1024.0
+    let status = procfs::process::Process::myself().and_then(|process| process.status());
+    status.ok().and_then(|status| status.vmrss).unwrap_or_default() as f64 / 1024.0
 }

@@ -1,5 +1,6 @@
 //! The machine and build that a benchmark ran on; a figure means nothing without them.
 
+use procfs::{CpuInfo, Current as _, LoadAverage, Meminfo};
 use serde::Serialize;
 
 /// The machine and program that were measured.
@@ -16,7 +17,7 @@ pub struct MachineInfo {
     /// Engine version; empty if not used.
     pub engine: String,
     /// Load average of the last minute before the benchmark. Other work distorts the results.
-    pub load: f64,
+    pub load: f32,
     /// Version of this program.
     pub orch: &'static str,
     /// Its commit, if set in `ORCH_COMMIT` at build time.
@@ -31,13 +32,14 @@ impl MachineInfo {
     /// Collects the information about this machine.
     pub fn read(engine: String) -> Self {
         let file = |path| std::fs::read_to_string(path).unwrap_or_default();
+        let cpus = CpuInfo::current().ok();
         Self {
-            cpu: value(&file("/proc/cpuinfo"), "model name").unwrap_or("unknown").to_owned(),
+            cpu: cpus.as_ref().and_then(|cpus| cpus.model_name(0)).unwrap_or("unknown").to_owned(),
             cores: std::thread::available_parallelism().map_or(1, usize::from),
-            memory: kibibytes(&file("/proc/meminfo"), "MemTotal") * 1024,
+            memory: Meminfo::current().map_or(0, |memory| memory.mem_total),
             kernel: file("/proc/sys/kernel/osrelease").trim().to_owned(),
             engine,
-            load: first_number(&file("/proc/loadavg")),
+            load: LoadAverage::current().map_or(0.0, |load| load.one),
             orch: env!("CARGO_PKG_VERSION"),
             commit: option_env!("ORCH_COMMIT"),
             optimised: !cfg!(debug_assertions),
@@ -60,40 +62,14 @@ impl MachineInfo {
     }
 }
 
-/// The value of the first line `KEY : VALUE`.
-fn value<'t>(text: &'t str, key: &str) -> Option<&'t str> {
-    text.lines()
-        .filter_map(|line| line.split_once(':'))
-        .find(|(found, _)| found.trim() == key)
-        .map(|(_, value)| value.trim())
-}
-
-fn kibibytes(text: &str, key: &str) -> u64 {
-    value(text, key)
-        .and_then(|value| value.strip_suffix("kB"))
-        .and_then(|number| number.trim().parse().ok())
-        .unwrap_or_default()
-}
-
-fn first_number(text: &str) -> f64 {
-    text.split_whitespace().next().and_then(|word| word.parse().ok()).unwrap_or_default()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn facts_are_read_from_the_kernels_files() {
-        let cpu = "processor\t: 0\nmodel name\t: A Chip @ 2 GHz\nprocessor\t: 1\nmodel name\t: B\n";
-        assert_eq!(value(cpu, "model name"), Some("A Chip @ 2 GHz"));
-        assert_eq!(value("", "model name"), None);
-        assert_eq!(
-            kibibytes("MemTotal:       24680136 kB\nMemFree: 1 kB\n", "MemTotal"),
-            24_680_136
-        );
-        assert_eq!(kibibytes("MemTotal: lots\n", "MemTotal"), 0);
-        assert!((first_number("11.18 7.63 5.41 3/400 1\n") - 11.18).abs() < 1e-9);
+        let facts = MachineInfo::read(String::new());
+        assert!(facts.memory > 1 << 28 && facts.kernel.contains('.'), "{facts:?}");
     }
 
     #[test]

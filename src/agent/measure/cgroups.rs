@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use super::series::SampleGroup;
 use crate::agent::cgroup;
+use crate::agent::meter::UsageSample;
 
 /// The kernel represents "no limit" by a number larger than any host's memory.
 const NO_LIMIT: f64 = (1_u64 << 60) as f64;
@@ -16,6 +17,24 @@ pub(super) struct CgroupReader {
     /// Below the root, or below each controller.
     path: String,
     unified: bool,
+}
+
+impl UsageSample {
+    /// Reads a control group; none if it does not exist.
+    pub(crate) fn of(group: &str) -> Option<Self> {
+        CgroupReader { root: cgroup::ROOT.into(), path: group.to_owned(), unified: cgroup::is_v2() }
+            .usage()
+    }
+}
+
+/// The memory of a group, in bytes.
+struct MemoryUsage {
+    used: Option<f64>,
+    /// Without the page cache that was not used recently.
+    working_set: Option<f64>,
+    rss: Option<f64>,
+    cache: Option<f64>,
+    limit: Option<f64>,
 }
 
 impl CgroupReader {
@@ -46,6 +65,41 @@ impl CgroupReader {
         cgroup::processes(&self.dir("memory"))
     }
 
+    fn memory(&self) -> MemoryUsage {
+        let stat = self.text("memory", "memory.stat");
+        let ([usage, limit], [rss, cache, inactive]) = if self.unified {
+            (["memory.current", "memory.max"], ["anon", "file", "inactive_file"])
+        } else {
+            (
+                ["memory.usage_in_bytes", "memory.limit_in_bytes"],
+                ["total_rss", "total_cache", "total_inactive_file"],
+            )
+        };
+        let used = self.number("memory", usage);
+        let inactive = field(&stat, inactive).unwrap_or_default();
+        MemoryUsage {
+            used,
+            working_set: used.map(|used| (used - inactive).max(0.0)),
+            rss: field(&stat, rss),
+            cache: field(&stat, cache),
+            limit: self.number("memory", limit).filter(|limit| *limit < NO_LIMIT),
+        }
+    }
+
+    fn usage(&self) -> Option<UsageSample> {
+        let nanos = if self.unified {
+            field(&self.text("cpu", "cpu.stat"), "usage_usec")? * 1e3
+        } else {
+            self.number("cpuacct", "cpuacct.usage")?
+        };
+        let memory = self.memory();
+        Some(UsageSample {
+            cpu: nanos as u64,
+            memory: memory.working_set.unwrap_or_default() as u64,
+            memory_limit: memory.limit.unwrap_or_default() as u64,
+        })
+    }
+
     /// Adds its CPU time, memory and I/O. `devices`: the block devices by their numbers.
     pub(super) fn measure(&self, group: &mut SampleGroup, devices: &Path) {
         let mut add = |name: &str, value: Option<f64>| {
@@ -72,25 +126,13 @@ impl CgroupReader {
             add("container_cpu_cfs_throttled_seconds_total", held);
         }
 
-        let memory = self.text("memory", "memory.stat");
-        let (usage, limit, events, [rss, cache, inactive]) = if self.unified {
-            ("memory.current", "memory.max", "memory.events", ["anon", "file", "inactive_file"])
-        } else {
-            (
-                "memory.usage_in_bytes",
-                "memory.limit_in_bytes",
-                "memory.oom_control",
-                ["total_rss", "total_cache", "total_inactive_file"],
-            )
-        };
-        let used = self.number("memory", usage);
-        let inactive = field(&memory, inactive).unwrap_or_default();
-        add("container_memory_usage_bytes", used);
-        add("container_memory_working_set_bytes", used.map(|used| (used - inactive).max(0.0)));
-        add("container_memory_rss", field(&memory, rss));
-        add("container_memory_cache", field(&memory, cache));
-        let limit = self.number("memory", limit).filter(|limit| *limit < NO_LIMIT);
-        add("container_spec_memory_limit_bytes", limit);
+        let memory = self.memory();
+        add("container_memory_usage_bytes", memory.used);
+        add("container_memory_working_set_bytes", memory.working_set);
+        add("container_memory_rss", memory.rss);
+        add("container_memory_cache", memory.cache);
+        add("container_spec_memory_limit_bytes", memory.limit);
+        let events = if self.unified { "memory.events" } else { "memory.oom_control" };
         add("container_oom_events_total", field(&self.text("memory", events), "oom_kill"));
 
         let [reads, writes] = self.transferred(devices);
@@ -269,5 +311,31 @@ mod tests {
         ]);
         assert_expected(&measured(root.path(), "docker/4e1f").0);
         assert_eq!(CgroupReader::find(root.path(), &["docker/none".to_owned()]), None);
+    }
+
+    #[test]
+    fn usage_is_read_from_groups_of_both_versions() {
+        let root = cgroup::test_tree(&[
+            ("cpuacct/a/cpuacct.usage", "123\n"),
+            ("memory/a/memory.usage_in_bytes", "1000\n"),
+            ("memory/a/memory.limit_in_bytes", "9223372036854771712\n"),
+            ("memory/a/memory.stat", "cache 5\ninactive_file 30\ntotal_inactive_file 400\n"),
+            ("a/cpu.stat", "usage_usec 7\nuser_usec 3\n"),
+            ("a/memory.current", "1000\n"),
+            ("a/memory.max", "4096\n"),
+            ("a/memory.stat", "inactive_file 30\n"),
+            ("b/cpu.stat", "usage_usec 7\n"),
+            ("b/memory.max", "max\n"),
+        ]);
+        let usage = |path: &str, unified| {
+            CgroupReader { root: root.path().to_owned(), path: path.to_owned(), unified }.usage()
+        };
+        assert_eq!(usage("a", false), Some(UsageSample { cpu: 123, memory: 600, memory_limit: 0 }));
+        assert_eq!(
+            usage("a", true),
+            Some(UsageSample { cpu: 7000, memory: 970, memory_limit: 4096 })
+        );
+        assert_eq!(usage("b", true).unwrap().memory_limit, 0);
+        assert_eq!(usage("c", true), None);
     }
 }

@@ -1,4 +1,6 @@
 //! The host's own resource usage, from `/proc`, under node_exporter's names.
+//!
+//! Read line by line, not with `procfs`, which refuses a whole file if the kernel omits one field.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -4,6 +4,8 @@ use std::fs;
 use std::io;
 use std::os::fd::OwnedFd;
 
+use procfs::FromRead as _;
+use procfs::process::Stat;
 use rustix::process::Pid;
 use serde::{Deserialize, Serialize};
 use tokio::io::unix::AsyncFd;
@@ -20,33 +22,19 @@ pub(super) struct ProcessIdentity {
 impl ProcessIdentity {
     /// The process that has this PID now.
     pub(super) fn of(pid: i32) -> Option<Self> {
-        Some(Self { pid, start: stat(pid)?.start, boot: boot_id() })
+        Some(Self { pid, start: stat(pid)?.starttime, boot: boot_id() })
     }
 
     /// Its PID, if it still exists and is not a zombie.
     pub(super) fn alive(&self) -> Option<Pid> {
         let stat = stat(self.pid)?;
-        let same = stat.start == self.start && stat.state != 'Z' && boot_id() == self.boot;
+        let same = stat.starttime == self.start && stat.state != 'Z' && boot_id() == self.boot;
         Pid::from_raw(self.pid).filter(|_| same)
     }
 }
 
-struct ProcStat {
-    state: char,
-    parent: i32,
-    start: u64,
-}
-
-/// See proc(5): the second field is in parentheses and may contain anything.
-fn stat(pid: i32) -> Option<ProcStat> {
-    let text = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    let (_, rest) = text.rsplit_once(')')?;
-    let fields: Vec<_> = rest.split_whitespace().collect();
-    Some(ProcStat {
-        state: fields.first()?.chars().next()?,
-        parent: fields.get(1)?.parse().ok()?,
-        start: fields.get(19)?.parse().ok()?,
-    })
+fn stat(pid: i32) -> Option<Stat> {
+    Stat::from_file(format!("/proc/{pid}/stat")).ok()
 }
 
 /// The boot ID of the host.
@@ -71,7 +59,7 @@ pub(super) fn register_fd(fd: OwnedFd) -> io::Result<AsyncFd<OwnedFd>> {
 pub(super) fn children(parent: i32) -> Vec<Pid> {
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok());
-    pids.filter(|pid| stat(*pid).is_some_and(|stat| stat.parent == parent))
+    pids.filter(|pid| stat(*pid).is_some_and(|stat| stat.ppid == parent))
         .filter_map(Pid::from_raw)
         .collect()
 }

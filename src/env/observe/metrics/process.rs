@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use procfs::process::Process;
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
 use prometheus::{Counter, Error, IntGauge};
@@ -65,12 +66,12 @@ impl ProcessCollector {
             self.open_files.set(open);
             self.open_files_max.set(max);
         }
-        if let Some(stat) = ProcSelfStat::read() {
-            self.virtual_memory.set(stat.virtual_bytes);
-            self.resident_memory.set(stat.resident_pages * page_size() as i64);
-            self.threads.set(stat.threads);
-            if let Some(boot) = boot_time() {
-                self.started.set(boot + stat.started_ticks / clock_ticks_per_second() as i64);
+        if let Ok(stat) = Process::myself().and_then(|process| process.stat()) {
+            self.virtual_memory.set(stat.vsize as i64);
+            self.resident_memory.set(stat.rss as i64 * page_size() as i64);
+            self.threads.set(stat.num_threads);
+            if let Ok(boot) = procfs::boot_time_secs() {
+                self.started.set((boot + stat.starttime / clock_ticks_per_second()) as i64);
             }
         }
     }
@@ -94,36 +95,6 @@ impl Collector for ProcessCollector {
     }
 }
 
-/// Fields of `/proc/self/stat`.
-struct ProcSelfStat {
-    threads: i64,
-    started_ticks: i64,
-    virtual_bytes: i64,
-    resident_pages: i64,
-}
-
-impl ProcSelfStat {
-    fn read() -> Option<Self> {
-        let text = fs::read_to_string("/proc/self/stat").ok()?;
-        // The second field is the program's name in parentheses, which may contain any character.
-        let (_, rest) = text.rsplit_once(") ")?;
-        let fields: Vec<&str> = rest.split(' ').collect();
-        let field = |number: usize| fields.get(number - 3)?.parse().ok();
-        Some(Self {
-            threads: field(20)?,
-            started_ticks: field(22)?,
-            virtual_bytes: field(23)?,
-            resident_pages: field(24)?,
-        })
-    }
-}
-
-/// Boot time in seconds since 1970.
-fn boot_time() -> Option<i64> {
-    let text = fs::read_to_string("/proc/stat").ok()?;
-    text.lines().find_map(|line| line.strip_prefix("btime "))?.parse().ok()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -139,7 +110,7 @@ mod tests {
             let value = metric.get_gauge().get_value() + metric.get_counter().get_value();
             assert!(value > 0.0, "{} is {value}", family.name());
         }
-        let boot = boot_time().unwrap();
+        let boot = procfs::boot_time_secs().unwrap() as i64;
         assert!(collector.started.get() >= boot);
         assert!(collector.resident_memory.get() < collector.virtual_memory.get());
     }
