@@ -40,9 +40,6 @@ pub const RETIRED: &str = "orch-retired";
 /// Metadata of `NOT_FOUND` for a file: the state shows that no server has received it.
 pub const NEVER_STORED: &str = "orch-never-stored";
 
-/// Maximum nesting of a message. No type needs more, and it prevents a stack overflow. Internal.
-const DEPTH_MAX: usize = 64;
-
 /// The bytes don't contain a value of the expected type.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("malformed message: {0}")]
@@ -53,7 +50,7 @@ pub struct Malformed(pub String);
 /// # Errors
 /// Never for the types of this crate, whose maps have only string keys.
 pub fn pack<T: serde::Serialize>(value: &T) -> Result<Vec<u8>, Malformed> {
-    rmp_serde::to_vec_named(value).map_err(|error| Malformed(error.to_string()))
+    orch_msgpack::encode(value).map_err(|error| Malformed(error.to_string()))
 }
 
 /// Decodes a value that fills all of `bytes`.
@@ -61,14 +58,5 @@ pub fn pack<T: serde::Serialize>(value: &T) -> Result<Vec<u8>, Malformed> {
 /// # Errors
 /// The bytes are malformed, or bytes are left.
 pub fn unpack<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, Malformed> {
-    let mut rest = bytes;
-    let mut reader = rmp_serde::Deserializer::new(&mut rest);
-    reader.set_max_depth(DEPTH_MAX);
-    let value = serde::Deserialize::deserialize(&mut reader)
-        .map_err(|error| Malformed(error.to_string()))?;
-    if rest.is_empty() {
-        Ok(value)
-    } else {
-        Err(Malformed("trailing bytes after the value".to_owned()))
-    }
+    orch_msgpack::decode(bytes).map_err(|error| Malformed(error.to_string()))
 }

@@ -27,8 +27,6 @@ const ENTRY_AGE_MAX: Millis = Millis::from_secs(1);
 const NO_BYTES: [u8; 2] = [0xc4, 0];
 /// Above this size, memory for a whole entry is reserved at once.
 const LARGE_BYTES: usize = 128 << 10;
-/// Deeper than any valid value; prevents a stack overflow. Internal.
-const DEPTH_MAX: usize = 64;
 
 /// Why an entry or a request can't be encoded or decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -263,7 +261,7 @@ pub fn decode_batch(bytes: &[u8]) -> Result<(Timestamp, Vec<Request>), CodecErro
 /// # Errors
 /// Never for the types of this crate.
 pub fn to_bytes<T: serde::Serialize>(value: &T) -> Result<Vec<u8>, CodecError> {
-    rmp_serde::to_vec_named(value).map_err(|error| CodecError::Malformed(error.to_string()))
+    orch_msgpack::encode(value).map_err(|error| CodecError::Malformed(error.to_string()))
 }
 
 /// Decodes a value, which must use all of `bytes`.
@@ -271,16 +269,7 @@ pub fn to_bytes<T: serde::Serialize>(value: &T) -> Result<Vec<u8>, CodecError> {
 /// # Errors
 /// If the bytes are not a valid value.
 pub fn from_bytes<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
-    // Reads from a slice, which avoids copying texts and byte strings.
-    let mut reader = rmp_serde::Deserializer::from_read_ref(bytes);
-    reader.set_max_depth(DEPTH_MAX);
-    let value = serde::Deserialize::deserialize(&mut reader)
-        .map_err(|error| CodecError::Malformed(error.to_string()))?;
-    // The decoder does not return its position, but reading another value fails at the end.
-    match <bool as serde::Deserialize>::deserialize(&mut reader) {
-        Err(rmp_serde::decode::Error::InvalidMarkerRead(_)) => Ok(value),
-        _ => Err(CodecError::Malformed("bytes behind the value".to_owned())),
-    }
+    orch_msgpack::decode(bytes).map_err(|error| CodecError::Malformed(error.to_string()))
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ const MOD_LINES_MAX: usize = 150;
 
 /// In these packages none of these words stands in code.
 const ABSENCES: &[(&[&str], &[&str], &str)] = &[(
-    &["model", "jobfile", "jute", "state", "planner"],
+    &["model", "jobfile", "jute", "msgpack", "state", "planner"],
     &[
         "tokio",
         "std::fs",
