@@ -150,7 +150,8 @@ impl Output {
         if self.is_text() { self.text(&text()) } else { self.data(value) }
     }
 
-    fn data<T: Serialize>(&self, value: &T) -> Result<(), Failure> {
+    /// Not generic, so that each printed type is compiled once, not once for each format.
+    fn data(&self, value: &dyn erased_serde::Serialize) -> Result<(), Failure> {
         let text = match self.format {
             Format::Yaml => yaml(value)?,
             _ => serde_json::to_string_pretty(value)
@@ -161,9 +162,9 @@ impl Output {
     }
 
     /// Prints one item of a stream: a text line, a JSON line or a YAML document.
-    pub(super) fn item<T: Serialize>(
+    pub(super) fn item(
         &self,
-        value: &T,
+        value: &dyn erased_serde::Serialize,
         text: impl FnOnce() -> String,
     ) -> Result<(), Failure> {
         match self.format {
@@ -244,8 +245,8 @@ impl Output {
 }
 
 /// A value as a YAML document.
-pub(super) fn yaml<T: Serialize>(value: &T) -> Result<String, Failure> {
-    let document = serde_saphyr::to_string(value)
+pub(super) fn yaml(value: &dyn erased_serde::Serialize) -> Result<String, Failure> {
+    let document = serde_saphyr::to_string(&value)
         .map_err(|error| Failure::failed(format!("can't write YAML: {error}")))?;
     Ok(escapes::yaml(&document).into_owned())
 }
