@@ -1,9 +1,12 @@
 //! The security class of each job-file key: its effect beyond the job. A test refuses a key without
 //! a class, and one whose permission `privileges` does not require.
 
+use std::sync::LazyLock;
+
 use crate::model::access::Verb::{
     self, Capabilities, Engine, HostNetwork, HostPath, Overcommit, Privileged,
 };
+use crate::{keys, options};
 
 /// The effect of a key beyond the job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,23 +29,29 @@ const VARIABLES: KeyClass = Bounded("variables of the project, with `read:variab
 const JOBS: KeyClass = Bounded("jobs of the project that the caller may change");
 const NODES: KeyClass = Bounded("nodes of the project");
 const MEMORY: KeyClass = Needs(Overcommit, "above both the reservation and the project's maximum");
-const ALWAYS: &str = "";
+pub(super) const ALWAYS: &str = "";
 
 /// A section of [`KNOWN_KEYS`](super::KNOWN_KEYS), some of its keys, and their class. A key that
 /// is bounded can need a permission as well.
+pub static CLASSES: LazyLock<Vec<(&str, &str, KeyClass)>> = LazyLock::new(|| {
+    let listed =
+        keys::TASK.iter().filter_map(|key| options::all().find(|one| one.key.name == key.name));
+    let classes =
+        listed.flat_map(|one| one.classes.iter().map(|class| ("task", one.key.name, *class)));
+    classes.chain(CLASSES_WITHOUT_OPTIONS.iter().copied()).collect()
+});
+
 #[rustfmt::skip]
-pub const CLASSES: &[(&str, &str, KeyClass)] = &[
+const CLASSES_WITHOUT_OPTIONS: &[(&str, &str, KeyClass)] = &[
     ("job", "job timeout cleanup_timeout retries replicas_owner restart reschedule update disconnect shutdown_delay \
              expose tasks steps trigger inputs on_failure depends_on placement", Harmless),
     ("job", "project", Bounded("projects in which the caller has `write:job`")),
     ("job", "replicas per completions parallelism", QUOTA),
     ("job", "priority", Bounded("`--max-priority`")),
     ("job", "labels", Bounded("a `marathon.id` counts for the project that had it first")),
-    ("task", "entrypoint command args env_file ports networks hostname resources limits deploy cpus \
-              cpuset pids_limit config tmpfs shm_size user group_add working_dir stop_signal \
-              stop_grace_period cap_drop read_only init sysctls dns dns_search dns_opt extra_hosts \
-              pull_policy registry healthcheck readiness metrics logs labels legacy_environment \
-              fetch scratch",
+    ("task", "entrypoint command args env_file ports networks resources limits deploy cpus config \
+              tmpfs user working_dir stop_signal stop_grace_period cap_drop read_only pull_policy \
+              registry healthcheck readiness metrics logs labels legacy_environment fetch scratch",
      Harmless),
     ("task", "mem_reservation", QUOTA),
     ("task", "volumes networks", OWNER),
@@ -50,17 +59,9 @@ pub const CLASSES: &[(&str, &str, KeyClass)] = &[
     ("task", "identity", Bounded("roles that the caller has too")),
     ("task", "volumes", Needs(HostPath, "with a path of the host")),
     ("task", "image", Needs(Privileged, "without one")),
-    ("task", "privileged devices pid", Needs(Privileged, ALWAYS)),
-    ("task", "ipc", Needs(Privileged, "`host`")),
-    ("task", "security_opt", Needs(Privileged, "other than `no-new-privileges`")),
-    ("task", "security_opt", Needs(Engine, "`no-new-privileges:false`")),
     ("task", "network_mode", Needs(HostNetwork, "`host`")),
     ("task", "cap_add", Needs(Capabilities, ALWAYS)),
-    ("task", "runtime", Needs(Engine, ALWAYS)),
-    ("task", "logging", Harmless),
-    ("task", "ulimits", Needs(Engine, "`rtprio`")),
     ("task", "mem_limit", MEMORY),
-    ("task", "cpu_shares", Needs(Overcommit, "above the reservation, in a project with a maximum")),
     ("task", "environment",
      Needs(Overcommit, "`NVIDIA_VISIBLE_DEVICES` and the like, in a project with a maximum")),
     ("ports", "container protocol address name mode", Harmless),

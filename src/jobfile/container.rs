@@ -17,11 +17,10 @@ use crate::templates;
 use crate::tree::Value;
 use crate::validate::{is_volume_name, path_problem};
 
-const IPC: [&str; 4] = ["host", "none", "private", "shareable"];
 /// Internal.
 const PERMISSION_BITS: u32 = 0o7777;
 
-/// Adds them to the other options.
+/// Adds the files to the other options.
 pub(super) fn read(
     fields: &Fields<'_>,
     options: TaskOptions,
@@ -31,38 +30,38 @@ pub(super) fn read(
     let files = fields.get("config").map(|item| config(&item, process, report)).unwrap_or_default();
     let made = files.iter().filter_map(|(path, (_, made))| Some((path.clone(), made.clone()?)));
     TaskOptions {
-        hostname: fields.get("hostname").and_then(|item| {
-            let name = item.text(report, "a host name")?;
-            if !is_host_name(&name) {
-                item.invalid(report, format!("{name:?} is not a valid host name"));
-            }
-            Some(name)
-        }),
-        runtime: fields.get("runtime").and_then(|item| {
-            let name = item.text(report, "a runtime of the engine, for example runsc")?;
-            match not_a_word(&name) {
-                Some(problem) => {
-                    item.invalid(report, problem);
-                    None
-                }
-                None => Some(name),
-            }
-        }),
-        host_pid: fields
-            .get("pid")
-            .is_some_and(|item| namespace_mode(&item, &["host"], report).is_some()),
-        ipc: fields.get("ipc").and_then(|item| namespace_mode(&item, &IPC, report)),
-        security_opt: security(fields, report),
-        logging: fields.get("logging").and_then(|item| logging(&item, report)),
         templates: Templates { files: made.collect(), ..Templates::default() },
         config: files.into_iter().map(|(path, (file, _))| (path, file)).collect(),
         ..options
     }
 }
 
+pub(super) fn hostname(item: &Item<'_>, report: &mut Diagnostics) -> Option<String> {
+    let name = item.text(report, "a host name")?;
+    if !is_host_name(&name) {
+        item.invalid(report, format!("{name:?} is not a valid host name"));
+    }
+    Some(name)
+}
+
+pub(super) fn runtime(item: &Item<'_>, report: &mut Diagnostics) -> Option<String> {
+    let name = item.text(report, "a runtime of the engine, for example runsc")?;
+    match not_a_word(&name) {
+        Some(problem) => {
+            item.invalid(report, problem);
+            None
+        }
+        None => Some(name),
+    }
+}
+
 /// Reads a namespace mode. Namespaces of other jobs' containers can't be shared, since those start
 /// and stop independently.
-fn namespace_mode(item: &Item<'_>, known: &[&str], report: &mut Diagnostics) -> Option<String> {
+pub(super) fn namespace_mode(
+    item: &Item<'_>,
+    known: &[&str],
+    report: &mut Diagnostics,
+) -> Option<String> {
     let text = item.text(report, "host")?;
     if known.contains(&text.as_str()) {
         return Some(text);
@@ -79,10 +78,9 @@ fn namespace_mode(item: &Item<'_>, known: &[&str], report: &mut Diagnostics) -> 
     None
 }
 
-fn security(fields: &Fields<'_>, report: &mut Diagnostics) -> Vec<String> {
+pub(super) fn security(item: &Item<'_>, report: &mut Diagnostics) -> Vec<String> {
     let wanted = "a list, for example [ \"no-new-privileges:true\" ]";
-    let items = fields.get("security_opt");
-    let items = items.and_then(|item| item.list_or_one(report, TASK_OPTION_ITEMS_MAX, wanted));
+    let items = item.list_or_one(report, TASK_OPTION_ITEMS_MAX, wanted);
     let mut options = Vec::new();
     for item in items.unwrap_or_default() {
         let Some(text) = item.text(report, "an option") else { continue };
@@ -95,7 +93,7 @@ fn security(fields: &Fields<'_>, report: &mut Diagnostics) -> Vec<String> {
     options
 }
 
-fn logging(item: &Item<'_>, report: &mut Diagnostics) -> Option<Logging> {
+pub(super) fn logging(item: &Item<'_>, report: &mut Diagnostics) -> Option<Logging> {
     let fields = item.fields(report, "a map, for example { driver: journald }")?;
     fields.check_keys(report, keys::LOGGING, &[]);
     let driver = match fields.get("driver") {

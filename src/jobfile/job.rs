@@ -157,9 +157,9 @@ fn shares_data(spec: &JobSpec) -> bool {
 fn check_keys(fields: &Fields<'_>, several: bool, report: &mut Diagnostics) {
     if several {
         let remedy = "belongs to a task; move it to one of the tasks under tasks";
-        fields.check_keys(report, keys::JOB, &[MisplacedKeys { keys: keys::TASK, remedy }]);
+        fields.check_keys(report, keys::JOB, &[MisplacedKeys { keys: &keys::TASK, remedy }]);
     } else {
-        let all: Vec<keys::Key> = keys::JOB.iter().chain(keys::TASK).copied().collect();
+        let all: Vec<keys::Key> = keys::JOB.iter().chain(keys::TASK.iter()).copied().collect();
         fields.check_keys(report, &all, &[]);
     }
 }
@@ -196,7 +196,7 @@ fn is_workflow(fields: &Fields<'_>, report: &mut Diagnostics) -> bool {
     for item in NOT_IN_WORKFLOWS.iter().filter_map(|key| fields.get(key)) {
         item.invalid(report, "is not possible in a job with steps or a trigger; remove it");
     }
-    let of_steps = keys::names(keys::TASK).chain(["retries", "completions", "parallelism"]);
+    let of_steps = keys::names(&keys::TASK).chain(["retries", "completions", "parallelism"]);
     for key in of_steps.filter(|key| steps && *key != "labels") {
         if let Some(item) = fields.get(key) {
             item.invalid(report, "belongs to a step; move it to one of those under steps");

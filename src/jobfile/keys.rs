@@ -1,4 +1,8 @@
-//! The valid keys of a job file.
+//! The valid keys of a job file. Those of simple options come from `options`.
+
+use std::sync::LazyLock;
+
+use crate::options;
 
 /// A key with its description.
 #[derive(Debug, Clone, Copy)]
@@ -192,7 +196,12 @@ pub(super) const WEBHOOK: &[Key] = &[key("secret", "the secret that has the addr
 
 /// Keys of a task. In a job with one task they can also be set at the top level, except `labels`,
 /// which are the job's there.
-pub(super) const TASK: &[Key] = &[
+pub(super) static TASK: LazyLock<Vec<Key>> = LazyLock::new(|| {
+    let options = options::all().map(|option| (option.listed_after, option.key));
+    options::insert_into(TASK_WITHOUT_OPTIONS, options.collect(), |key| key.name)
+});
+
+const TASK_WITHOUT_OPTIONS: &[Key] = &[
     key("image", "the container's image; without one, the task is a process on the host"),
     key(
         "entrypoint",
@@ -224,17 +233,12 @@ pub(super) const TASK: &[Key] = &[
         "networks that it shares with tasks of other jobs on its node, where each answers by the name \
          of its job: a list, or a map to { aliases, address, external, internal, subnets }",
     ),
-    key("hostname", "the container's host name [default: its ID]"),
     key("resources", "reserved on the node: cpu, memory, disk, gpu"),
     key("limits", "the most that the task may use: cpu, memory"),
     key("mem_limit", "Compose's name for limits.memory"),
     key("mem_reservation", "Compose's name for resources.memory"),
     key("cpus", "Compose's name for limits.cpu"),
     key("deploy", "Compose's place for both: resources.limits and resources.reservations"),
-    key("cpu_shares", "weight of its CPU time [default: 1024 for each reserved core]"),
-    key("cpuset", "the CPUs that it may use, for example 0-2,5"),
-    key("pids_limit", "maximum number of processes and threads"),
-    key("ulimits", "a map from limit to number, or to { soft, hard }, for example nofile: 65536"),
     key(
         "volumes",
         "a list of \"/host:/in:ro\", \"name:/in\", or { type, source, target, read_only }",
@@ -267,9 +271,7 @@ pub(super) const TASK: &[Key] = &[
         "tmpfs",
         "a path, or a list of paths, to mount in memory: /run, or \"/run:size=64m,mode=755\"",
     ),
-    key("shm_size", "size of /dev/shm, for example 256m [default: 64m]"),
     key("user", "the user to run as: name, uid or uid:gid"),
-    key("group_add", "further groups of the user: names or numbers"),
     key("working_dir", "the working directory"),
     key("stop_signal", "the signal that stops the task [default: the image's, or SIGTERM]"),
     key_with_aliases(
@@ -280,37 +282,6 @@ pub(super) const TASK: &[Key] = &[
     key("cap_add", "Linux capabilities to add to the runtime's default set"),
     key("cap_drop", "Linux capabilities to remove; ALL removes all"),
     key("read_only", "true mounts the root file system read-only"),
-    key("init", "true runs an init process that forwards signals and reaps orphaned processes"),
-    key("privileged", "true gives full access to the host; the agent needs --allow-privileged"),
-    key(
-        "devices",
-        "a list of devices of the host: /dev/fuse, or \"/dev/sda:/dev/xvda:r\"; the agent needs \
-         --allow-privileged",
-    ),
-    key("pid", "host: the container sees the host's processes; the agent needs --allow-privileged"),
-    key(
-        "ipc",
-        "shared memory: private, shareable, none, or host, for which the agent needs --allow-privileged \
-         [default: the engine's]",
-    ),
-    key(
-        "security_opt",
-        "a list of options of the kernel's security modules; all but no-new-privileges need \
-         --allow-privileged",
-    ),
-    key("runtime", "the engine's runtime, for example runsc [default: the engine's]"),
-    key(
-        "logging",
-        "where the engine writes the output: driver, options [default: json-file, 3 files of 10 MB]",
-    ),
-    key("sysctls", "kernel parameters, as a map or a list of KEY=VALUE"),
-    key("dns", "an IP address, or a list, of name servers"),
-    key("dns_search", "a domain, or a list, in which host names are searched"),
-    key("dns_opt", "a list of options of the resolver, for example ndots:1"),
-    key(
-        "extra_hosts",
-        "lines of /etc/hosts: a map from name to address, or a list of NAME:ADDRESS",
-    ),
     key("pull_policy", "when the image is pulled: missing, always or never [default: missing]"),
     key("registry", "credentials for the image's registry: username and password, or secret"),
     key(
@@ -721,47 +692,49 @@ pub(super) const EXPOSE: &[Key] = &[
 ];
 
 /// All keys of a job file, by section, for documentation and completion.
-pub const KNOWN: &[(&str, &[Key])] = &[
-    ("job", JOB),
-    ("task", TASK),
-    ("ports", PORT),
-    ("networks", NETWORK),
-    ("networks.subnets", SUBNET),
-    ("resources", RESOURCES),
-    ("limits", LIMITS),
-    ("deploy", DEPLOY),
-    ("deploy.resources", DEPLOY_RESOURCES),
-    ("deploy.resources.limits", DEPLOY_LIMITS),
-    ("deploy.resources.reservations", DEPLOY_RESERVATIONS),
-    ("ulimits", ULIMIT),
-    ("devices", DEVICE),
-    ("env_file", ENV_FILE),
-    ("volumes", VOLUME),
-    ("volumes.tmpfs", TMPFS),
-    ("volumes.bind", BIND),
-    ("volumes.volume", ENGINE_VOLUME),
-    ("environment", VALUE_FROM),
-    ("secrets", SECRET_FILE),
-    ("config", CONFIG),
-    ("fetch", FETCH),
-    ("logging", LOGGING),
-    ("registry", REGISTRY),
-    ("healthcheck", HEALTHCHECK),
-    ("healthcheck.port", CHECK_PORT),
-    ("metrics", METRICS),
-    ("logs", LOGS),
-    ("placement", PLACEMENT),
-    ("depends_on", DEPENDENCY),
-    ("restart", RESTART),
-    ("reschedule", RESCHEDULE),
-    ("disconnect", DISCONNECT),
-    ("update", UPDATE),
-    ("expose", EXPOSE),
-    ("steps", STEP),
-    ("steps.retry", RETRY),
-    ("steps.concurrency", CONCURRENCY),
-    ("trigger", TRIGGER),
-    ("inputs", INPUT),
-    ("on_failure", ON_FAILURE),
-    ("on_failure.webhook", WEBHOOK),
-];
+pub static KNOWN: LazyLock<Vec<(&str, &[Key])>> = LazyLock::new(|| {
+    vec![
+        ("job", JOB),
+        ("task", TASK.as_slice()),
+        ("ports", PORT),
+        ("networks", NETWORK),
+        ("networks.subnets", SUBNET),
+        ("resources", RESOURCES),
+        ("limits", LIMITS),
+        ("deploy", DEPLOY),
+        ("deploy.resources", DEPLOY_RESOURCES),
+        ("deploy.resources.limits", DEPLOY_LIMITS),
+        ("deploy.resources.reservations", DEPLOY_RESERVATIONS),
+        ("ulimits", ULIMIT),
+        ("devices", DEVICE),
+        ("env_file", ENV_FILE),
+        ("volumes", VOLUME),
+        ("volumes.tmpfs", TMPFS),
+        ("volumes.bind", BIND),
+        ("volumes.volume", ENGINE_VOLUME),
+        ("environment", VALUE_FROM),
+        ("secrets", SECRET_FILE),
+        ("config", CONFIG),
+        ("fetch", FETCH),
+        ("logging", LOGGING),
+        ("registry", REGISTRY),
+        ("healthcheck", HEALTHCHECK),
+        ("healthcheck.port", CHECK_PORT),
+        ("metrics", METRICS),
+        ("logs", LOGS),
+        ("placement", PLACEMENT),
+        ("depends_on", DEPENDENCY),
+        ("restart", RESTART),
+        ("reschedule", RESCHEDULE),
+        ("disconnect", DISCONNECT),
+        ("update", UPDATE),
+        ("expose", EXPOSE),
+        ("steps", STEP),
+        ("steps.retry", RETRY),
+        ("steps.concurrency", CONCURRENCY),
+        ("trigger", TRIGGER),
+        ("inputs", INPUT),
+        ("on_failure", ON_FAILURE),
+        ("on_failure.webhook", WEBHOOK),
+    ]
+});

@@ -1,15 +1,22 @@
-//! Reads the options of a task that few tasks need, with Compose's names and forms.
+//! The table of a task's simple options, with Compose's names and forms. The lists of keys and classes,
+//! the readers of job files and Compose files, and the writer all take them from here.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use crate::keys;
+use serde_json::json;
+
+use crate::classes::ALWAYS;
+use crate::classes::KeyClass::{self, Harmless, Needs};
+use crate::keys::{self, Key, key};
 use crate::limits::{CPU_SHARES, CPUSET_CPUS_MAX, TASK_OPTION_ITEMS_MAX, TASK_PIDS_MAX};
+use crate::model::access::Verb::{Engine, Overcommit, Privileged};
 use crate::model::job::{Device, TaskOptions, Ulimit};
 use crate::reader::{Diagnostics, Fields, Item};
 use crate::task::{MapKind, text_map};
 use crate::tree::Value;
 use crate::validate::{is_user, path_problem};
+use crate::{container, writer};
 
 /// The names of resource limits; see setrlimit(2).
 const ULIMITS: [&str; 15] = [
@@ -30,39 +37,333 @@ const ULIMITS: [&str; 15] = [
     "stack",
 ];
 
-/// Reads all options but those that belong to other keys: addresses, checks, metrics,
-/// logs, networks, and `tmpfs`.
+const IPC: [&str; 4] = ["host", "none", "private", "shareable"];
+
+/// A key of a task that sets one field of [`TaskOptions`], independently of other keys.
+pub(super) struct TaskOption {
+    pub(super) key: Key,
+    /// The key that it follows in the list of valid keys.
+    pub(super) listed_after: &'static str,
+    /// Whether it is refused for a process.
+    pub(super) containers_only: bool,
+    /// Its effects beyond the job; at least one. `model/privileges` enforces a permission.
+    pub(super) classes: &'static [KeyClass],
+    /// Set if a Compose service has the same key, in the same forms.
+    pub(super) compose: Option<InCompose>,
+    read: fn(&mut TaskOptions, &Item<'_>, &mut Diagnostics),
+    /// Its value; null, false and empty ones are left out.
+    pub(super) write: fn(&TaskOptions) -> serde_json::Value,
+}
+
+/// An option as a key of a Compose service.
+#[derive(Clone, Copy)]
+pub(super) struct InCompose {
+    /// The key that it follows in the list of a service's keys.
+    pub(super) listed_after: &'static str,
+    /// Its note in the manual; may be empty.
+    pub(super) note: &'static str,
+    /// Whether 0 and -1 mean that it is not set.
+    pub(super) zero_is_unset: bool,
+}
+
+/// The options that are written before the files and secrets of a task, in this order.
+pub(super) const BEFORE_FILES: &[TaskOption] = &[
+    TaskOption {
+        key: key("hostname", "the container's host name [default: its ID]"),
+        listed_after: "networks",
+        containers_only: true,
+        classes: &[Harmless],
+        compose: Some(InCompose { listed_after: "working_dir", note: "", zero_is_unset: false }),
+        read: |options, item, report| options.hostname = container::hostname(item, report),
+        write: |options| json!(options.hostname),
+    },
+    TaskOption {
+        key: key(
+            "pid",
+            "host: the container sees the host's processes; the agent needs --allow-privileged",
+        ),
+        listed_after: "devices",
+        containers_only: true,
+        classes: &[Needs(Privileged, ALWAYS)],
+        compose: Some(InCompose {
+            listed_after: "security_opt",
+            note: "host, as privileged",
+            zero_is_unset: false,
+        }),
+        read: |options, item, report| {
+            options.host_pid = container::namespace_mode(item, &["host"], report).is_some()
+        },
+        write: |options| json!(options.host_pid.then_some("host")),
+    },
+    TaskOption {
+        key: key(
+            "ipc",
+            "shared memory: private, shareable, none, or host, for which the agent needs \
+             --allow-privileged [default: the engine's]",
+        ),
+        listed_after: "pid",
+        containers_only: true,
+        classes: &[Needs(Privileged, "`host`")],
+        compose: Some(InCompose {
+            listed_after: "pid",
+            note: "host, as privileged; none, private, shareable",
+            zero_is_unset: false,
+        }),
+        read: |options, item, report| options.ipc = container::namespace_mode(item, &IPC, report),
+        write: |options| json!(options.ipc),
+    },
+    TaskOption {
+        key: key(
+            "security_opt",
+            "a list of options of the kernel's security modules; all but no-new-privileges need \
+             --allow-privileged",
+        ),
+        listed_after: "ipc",
+        containers_only: true,
+        classes: &[
+            Needs(Privileged, "other than `no-new-privileges`"),
+            Needs(Engine, "`no-new-privileges:false`"),
+        ],
+        compose: Some(InCompose {
+            listed_after: "devices",
+            note: "as privileged, but for no-new-privileges",
+            zero_is_unset: false,
+        }),
+        read: |options, item, report| options.security_opt = container::security(item, report),
+        write: |options| json!(options.security_opt),
+    },
+    TaskOption {
+        key: key("runtime", "the engine's runtime, for example runsc [default: the engine's]"),
+        listed_after: "security_opt",
+        containers_only: true,
+        classes: &[Needs(Engine, ALWAYS)],
+        compose: Some(InCompose { listed_after: "ulimits", note: "", zero_is_unset: false }),
+        read: |options, item, report| options.runtime = container::runtime(item, report),
+        write: |options| json!(options.runtime),
+    },
+    TaskOption {
+        key: key(
+            "logging",
+            "where the engine writes the output: driver, options [default: json-file, 3 files of \
+             10 MB]",
+        ),
+        listed_after: "runtime",
+        containers_only: true,
+        classes: &[Harmless],
+        compose: Some(InCompose {
+            listed_after: "configs",
+            note: "orch keeps the output too, whatever the driver",
+            zero_is_unset: false,
+        }),
+        read: |options, item, report| options.logging = container::logging(item, report),
+        write: |options| json!(options.logging),
+    },
+];
+
+/// The options that are written after the files and secrets of a task, in this order.
+pub(super) const AFTER_FILES: &[TaskOption] = &[
+    TaskOption {
+        key: key("cpu_shares", "weight of its CPU time [default: 1024 for each reserved core]"),
+        listed_after: "deploy",
+        containers_only: false,
+        classes: &[Needs(Overcommit, "above the reservation, in a project with a maximum")],
+        compose: Some(InCompose { listed_after: "cpus", note: "", zero_is_unset: true }),
+        read: |options, item, report| options.cpu_shares = item.number(report, CPU_SHARES),
+        write: |options| json!(options.cpu_shares),
+    },
+    TaskOption {
+        key: key("cpuset", "the CPUs that it may use, for example 0-2,5"),
+        listed_after: "cpu_shares",
+        containers_only: false,
+        classes: &[Harmless],
+        compose: Some(InCompose { listed_after: "cpu_shares", note: "", zero_is_unset: false }),
+        read: |options, item, report| options.cpuset = cpuset(item, report),
+        write: |options| json!(options.cpuset),
+    },
+    TaskOption {
+        key: key("pids_limit", "maximum number of processes and threads"),
+        listed_after: "cpuset",
+        containers_only: false,
+        classes: &[Harmless],
+        compose: Some(InCompose { listed_after: "mem_reservation", note: "", zero_is_unset: true }),
+        read: |options, item, report| options.pids_limit = pids_limit(item, report),
+        write: |options| json!(options.pids_limit),
+    },
+    TaskOption {
+        key: key(
+            "ulimits",
+            "a map from limit to number, or to { soft, hard }, for example nofile: 65536",
+        ),
+        listed_after: "pids_limit",
+        containers_only: false,
+        classes: &[Needs(Engine, "`rtprio`")],
+        compose: Some(InCompose { listed_after: "sysctls", note: "", zero_is_unset: false }),
+        read: |options, item, report| options.ulimits = ulimits(item, report),
+        write: |options| options.ulimits.iter().map(write_ulimit).collect(),
+    },
+    TaskOption {
+        key: key("group_add", "further groups of the user: names or numbers"),
+        listed_after: "user",
+        containers_only: false,
+        classes: &[Harmless],
+        compose: Some(InCompose { listed_after: "user", note: "", zero_is_unset: false }),
+        read: |options, item, report| {
+            options.group_add = texts(item, "a list of groups", report, not_a_group)
+        },
+        write: |options| json!(options.group_add),
+    },
+    TaskOption {
+        key: key(
+            "init",
+            "true runs an init process that forwards signals and reaps orphaned processes",
+        ),
+        listed_after: "read_only",
+        containers_only: true,
+        classes: &[Harmless],
+        compose: Some(InCompose { listed_after: "stop_signal", note: "", zero_is_unset: false }),
+        read: |options, item, report| options.init = item.boolean(report).unwrap_or(false),
+        write: |options| json!(options.init),
+    },
+    TaskOption {
+        key: key(
+            "privileged",
+            "true gives full access to the host; the agent needs --allow-privileged",
+        ),
+        listed_after: "init",
+        containers_only: true,
+        classes: &[Needs(Privileged, ALWAYS)],
+        compose: Some(InCompose {
+            listed_after: "cap_drop",
+            note: "on a cluster, the agent needs --allow-privileged",
+            zero_is_unset: false,
+        }),
+        read: |options, item, report| options.privileged = item.boolean(report).unwrap_or(false),
+        write: |options| json!(options.privileged),
+    },
+    TaskOption {
+        key: key(
+            "devices",
+            "a list of devices of the host: /dev/fuse, or \"/dev/sda:/dev/xvda:r\"; the agent \
+             needs --allow-privileged",
+        ),
+        listed_after: "privileged",
+        containers_only: true,
+        classes: &[Needs(Privileged, ALWAYS)],
+        compose: Some(InCompose {
+            listed_after: "privileged",
+            note: "as privileged",
+            zero_is_unset: false,
+        }),
+        read: |options, item, report| options.devices = devices(item, report),
+        write: |options| options.devices.iter().map(write_device).collect(),
+    },
+    TaskOption {
+        key: key("shm_size", "size of /dev/shm, for example 256m [default: 64m]"),
+        listed_after: "tmpfs",
+        containers_only: true,
+        classes: &[Harmless],
+        compose: Some(InCompose { listed_after: "tmpfs", note: "", zero_is_unset: true }),
+        read: |options, item, report| options.shm_size = item.compose_bytes(report, 1),
+        write: |options| json!(options.shm_size.map(writer::bytes)),
+    },
+    TaskOption {
+        key: key("sysctls", "kernel parameters, as a map or a list of KEY=VALUE"),
+        listed_after: "logging",
+        containers_only: true,
+        classes: &[Harmless],
+        compose: Some(InCompose { listed_after: "gpus", note: "", zero_is_unset: false }),
+        read: |options, item, report| options.sysctls = text_map(item, MapKind::Sysctls, report),
+        write: |options| json!(options.sysctls),
+    },
+    TaskOption {
+        key: key("dns", "an IP address, or a list, of name servers"),
+        listed_after: "sysctls",
+        containers_only: true,
+        classes: &[Harmless],
+        compose: Some(InCompose { listed_after: "extra_hosts", note: "", zero_is_unset: false }),
+        read: |options, item, report| options.dns = name_servers(item, report),
+        write: |options| json!(options.dns),
+    },
+    TaskOption {
+        key: key("dns_search", "a domain, or a list, in which host names are searched"),
+        listed_after: "dns",
+        containers_only: true,
+        classes: &[Harmless],
+        compose: Some(InCompose { listed_after: "dns", note: "", zero_is_unset: false }),
+        read: |options, item, report| {
+            options.dns_search = texts(item, "a list of domains", report, not_a_word)
+        },
+        write: |options| json!(options.dns_search),
+    },
+    TaskOption {
+        key: key("dns_opt", "a list of options of the resolver, for example ndots:1"),
+        listed_after: "dns_search",
+        containers_only: true,
+        classes: &[Harmless],
+        compose: Some(InCompose { listed_after: "dns_search", note: "", zero_is_unset: false }),
+        read: |options, item, report| {
+            options.dns_opt = texts(item, "a list of options", report, not_a_word)
+        },
+        write: |options| json!(options.dns_opt),
+    },
+    TaskOption {
+        key: key(
+            "extra_hosts",
+            "lines of /etc/hosts: a map from name to address, or a list of NAME:ADDRESS",
+        ),
+        listed_after: "dns_opt",
+        containers_only: true,
+        classes: &[Harmless],
+        compose: Some(InCompose { listed_after: "hostname", note: "", zero_is_unset: false }),
+        read: |options, item, report| options.extra_hosts = hosts(item, report),
+        write: |options| json!(options.extra_hosts),
+    },
+];
+
+pub(super) fn all() -> impl Iterator<Item = &'static TaskOption> {
+    BEFORE_FILES.iter().chain(AFTER_FILES)
+}
+
+/// The options that Compose has too, by name.
+pub(super) fn in_compose() -> impl Iterator<Item = (&'static str, InCompose)> {
+    all().filter_map(|option| Some((option.key.name, option.compose?)))
+}
+
+/// A list of keys with each of `options` inserted after the key that it names, which may be another
+/// option; or at the end if there is no such key.
+pub(super) fn insert_into<K: Copy>(
+    keys: &[K],
+    mut options: Vec<(&str, K)>,
+    name: fn(&K) -> &str,
+) -> Vec<K> {
+    let (mut list, mut next) = (keys.to_vec(), 0);
+    while let Some(key) = list.get(next).copied() {
+        next += 1;
+        let following = options.extract_if(.., |(after, _)| *after == name(&key));
+        list.splice(next..next, following.map(|(_, option)| option));
+    }
+    list.extend(options.into_iter().map(|(_, option)| option));
+    list
+}
+
+/// Reads all options of the table. `pids` is the limit under `deploy`, which `pids_limit` overrides.
 pub(super) fn read(
     fields: &Fields<'_>,
     pids: Option<u64>,
     report: &mut Diagnostics,
 ) -> TaskOptions {
-    let mut truth =
-        |key: &str| fields.get(key).and_then(|item| item.boolean(report)).unwrap_or(false);
-    let (init, privileged) = (truth("init"), truth("privileged"));
-    TaskOptions {
-        cpu_shares: fields.get("cpu_shares").and_then(|item| item.number(report, CPU_SHARES)),
-        cpuset: fields.get("cpuset").and_then(|item| cpuset(&item, report)),
-        pids_limit: fields.get("pids_limit").map_or(pids, |item| pids_limit(&item, report)),
-        ulimits: fields.get("ulimits").map(|item| ulimits(&item, report)).unwrap_or_default(),
-        group_add: texts(fields, "group_add", "a list of groups", report, |group| {
-            let good = is_user(group) && !group.contains(':');
-            (!good).then(|| format!("{group:?} is not a valid group; use a name or a number"))
-        }),
-        init,
-        privileged,
-        devices: devices(fields, report),
-        shm_size: fields.get("shm_size").and_then(|item| item.compose_bytes(report, 1)),
-        sysctls: fields
-            .get("sysctls")
-            .map(|item| text_map(&item, MapKind::Sysctls, report))
-            .unwrap_or_default(),
-        dns: name_servers(fields, report),
-        dns_search: texts(fields, "dns_search", "a list of domains", report, not_a_word),
-        dns_opt: texts(fields, "dns_opt", "a list of options", report, not_a_word),
-        extra_hosts: fields.get("extra_hosts").map(|i| hosts(&i, report)).unwrap_or_default(),
-        ..TaskOptions::default()
+    let mut options = TaskOptions { pids_limit: pids, ..TaskOptions::default() };
+    for option in all() {
+        if let Some(item) = fields.get(option.key.name) {
+            (option.read)(&mut options, &item, report);
+        }
     }
+    options
+}
+
+fn not_a_group(group: &str) -> Option<String> {
+    let good = is_user(group) && !group.contains(':');
+    (!good).then(|| format!("{group:?} is not a valid group; use a name or a number"))
 }
 
 /// The problem of a text that must have no spaces.
@@ -73,14 +374,12 @@ pub(super) fn not_a_word(text: &str) -> Option<String> {
 
 /// Reads a text, or a list of them; `problem` checks each.
 fn texts(
-    fields: &Fields<'_>,
-    key: &str,
+    item: &Item<'_>,
     wanted: &str,
     report: &mut Diagnostics,
     problem: impl Fn(&str) -> Option<String>,
 ) -> Vec<String> {
-    let items = fields.get(key);
-    let items = items.and_then(|item| item.list_or_one(report, TASK_OPTION_ITEMS_MAX, wanted));
+    let items = item.list_or_one(report, TASK_OPTION_ITEMS_MAX, wanted);
     let mut texts = Vec::new();
     for item in items.unwrap_or_default() {
         if item.text(report, "a string").is_none() {
@@ -95,12 +394,12 @@ fn texts(
     texts
 }
 
-fn name_servers(fields: &Fields<'_>, report: &mut Diagnostics) -> Vec<IpAddr> {
+fn name_servers(item: &Item<'_>, report: &mut Diagnostics) -> Vec<IpAddr> {
     let not_an_address = |text: &str| {
         let message = || format!("{text:?} is not an IP address, for example 10.0.0.53");
         text.parse::<IpAddr>().is_err().then(message)
     };
-    let texts = texts(fields, "dns", "a list of IP addresses", report, not_an_address);
+    let texts = texts(item, "a list of IP addresses", report, not_an_address);
     texts.iter().filter_map(|text| text.parse().ok()).collect()
 }
 
@@ -184,10 +483,17 @@ fn ulimit(item: &Item<'_>, report: &mut Diagnostics) -> Option<i64> {
     value
 }
 
-fn devices(fields: &Fields<'_>, report: &mut Diagnostics) -> Vec<Device> {
+fn write_ulimit((name, Ulimit { soft, hard }): (&String, &Ulimit)) -> (String, serde_json::Value) {
+    (name.clone(), if soft == hard { json!(soft) } else { json!({ "soft": soft, "hard": hard }) })
+}
+
+fn write_device(device: &Device) -> String {
+    format!("{}:{}:{}", device.source, device.target, device.permissions)
+}
+
+fn devices(item: &Item<'_>, report: &mut Diagnostics) -> Vec<Device> {
     let wanted = "a list, for example [ \"/dev/ttyUSB0:/dev/ttyUSB0\" ]";
-    let items = fields.get("devices");
-    let items = items.and_then(|item| item.list_or_one(report, TASK_OPTION_ITEMS_MAX, wanted));
+    let items = item.list_or_one(report, TASK_OPTION_ITEMS_MAX, wanted);
     let mut devices = Vec::new();
     for item in items.unwrap_or_default() {
         let parts = match &item.node.value {
@@ -283,23 +589,36 @@ fn host(item: &Item<'_>, name: &str, address: &str, report: &mut Diagnostics) ->
     Some(format!("{name}:{bare}"))
 }
 
-/// Options that don't apply to a process.
-pub(super) const CONTAINER_ONLY: [&str; 17] = [
-    "network_mode",
-    "networks",
-    "init",
-    "privileged",
-    "devices",
-    "shm_size",
-    "sysctls",
-    "dns",
-    "dns_search",
-    "dns_opt",
-    "extra_hosts",
-    "hostname",
-    "runtime",
-    "pid",
-    "ipc",
-    "security_opt",
-    "logging",
-];
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::compose::keys::SERVICE;
+
+    #[test]
+    fn every_field_is_in_the_table_or_has_its_own_reader() {
+        let own_reader = "addresses further_addresses healthchecks image_check readiness metrics \
+            logs fetch scratch network_of network networks mounts templates secrets \
+            config tmpfs";
+        let text = format!("{:#?}", TaskOptions::default());
+        let fields = text.lines().filter_map(|line| line.strip_prefix("    ")?.split_once(':'));
+        let fields: BTreeSet<_> =
+            fields.map(|(name, _)| name).filter(|name| !name.starts_with(' ')).collect();
+        let listed = all().map(|one| if one.key.name == "pid" { "host_pid" } else { one.key.name });
+        assert_eq!(fields, listed.chain(own_reader.split(' ')).collect());
+    }
+
+    #[test]
+    fn every_option_directly_follows_the_key_that_it_names() {
+        let task: Vec<_> = keys::TASK.iter().map(|key| key.name).collect();
+        for TaskOption { key, listed_after, .. } in all() {
+            assert!(task.windows(2).any(|pair| pair == [*listed_after, key.name]), "{}", key.name);
+        }
+        let service: Vec<_> = SERVICE.iter().map(|key| key.name).collect();
+        for (name, compose) in in_compose() {
+            assert!(service.windows(2).any(|pair| pair == [compose.listed_after, name]), "{name}");
+            assert_eq!(service.iter().filter(|one| **one == name).count(), 1, "{name}");
+        }
+    }
+}

@@ -49,7 +49,7 @@ pub(super) fn read(
             continue;
         };
         let remedy = "belongs to the workflow; move it to the top level, next to job";
-        let known: Vec<_> = keys::STEP.iter().chain(keys::TASK).copied().collect();
+        let known: Vec<_> = keys::STEP.iter().chain(keys::TASK.iter()).copied().collect();
         of_step.check_keys(report, &known, &[MisplacedKeys { keys: keys::JOB, remedy }]);
         steps.extend(step(key, &item, &of_step, &names, context, report));
     }
@@ -120,7 +120,7 @@ fn step(
         let kind = "steps that run a task";
         only(&TASK_ONLY, kind, report);
         only(&["matrix", "max_parallel", "retry", "concurrency", "placement"], kind, report);
-        only(&keys::names(keys::TASK).collect::<Vec<_>>(), kind, report);
+        only(&keys::names(&keys::TASK).collect::<Vec<_>>(), kind, report);
     } else if fields.get("matrix").is_none() {
         only(&["max_parallel"], "steps with a matrix", report);
     }

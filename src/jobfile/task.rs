@@ -21,9 +21,18 @@ use crate::{
     templates, volumes,
 };
 
-/// Keys for containers only.
-const IMAGE_ONLY: [&str; 7] =
-    ["entrypoint", "cap_add", "cap_drop", "read_only", "pull_policy", "registry", "tmpfs"];
+/// Keys for containers only, besides options.
+const IMAGE_ONLY: [&str; 9] = [
+    "entrypoint",
+    "cap_add",
+    "cap_drop",
+    "read_only",
+    "pull_policy",
+    "registry",
+    "tmpfs",
+    "network_mode",
+    "networks",
+];
 
 /// Reads a task under `tasks:`, and checks its keys.
 pub(super) fn read_named(
@@ -33,7 +42,7 @@ pub(super) fn read_named(
 ) -> Option<TaskSpec> {
     let fields = item.fields(report, "a map, for example { image: nginx:1.27 }")?;
     let remedy = "belongs to the job; move it to the top level, next to job";
-    fields.check_keys(report, keys::TASK, &[MisplacedKeys { keys: keys::JOB, remedy }]);
+    fields.check_keys(report, &keys::TASK, &[MisplacedKeys { keys: keys::JOB, remedy }]);
     let labels = fields.get("labels").map(|item| text_map(&item, MapKind::Labels, report));
     let mut task = read(name, &fields, report)?;
     task.labels = labels.unwrap_or_default();
@@ -214,7 +223,8 @@ pub(super) fn read(
 }
 
 fn image_keys(fields: &Fields<'_>, report: &mut Diagnostics) {
-    for key in IMAGE_ONLY.into_iter().chain(options::CONTAINER_ONLY) {
+    let options = options::all().filter(|option| option.containers_only);
+    for key in IMAGE_ONLY.into_iter().chain(options.map(|option| option.key.name)) {
         if let Some(item) = fields.get(key) {
             let message = "applies to containers only; remove it, or set image";
             item.invalid(report, message);

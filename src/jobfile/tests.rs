@@ -628,7 +628,7 @@ fn what_would_eat_memory_is_refused() {
 
 #[test]
 fn every_key_is_known_once() {
-    for (place, keys) in KNOWN_KEYS {
+    for (place, keys) in KNOWN_KEYS.iter() {
         let mut names: Vec<_> =
             keys.iter().flat_map(|k| k.aliases.iter().chain([&k.name])).collect();
         let count = names.len();

@@ -16,14 +16,15 @@ use crate::model::health::ImageCheck;
 use crate::model::job::{
     CheckPort, ConfigFile, CountOrPercent, DisconnectPolicy, HealthCheck, JobKind, JobSpec,
     NetworkMode, PortSpec, Probe, Promotion, Protocol, PullPolicy, ReschedulePolicy, RestartPolicy,
-    SharedNetwork, Subnet, TaskOptions, TaskRuntime, TaskSpec, Ulimit, UpdatePolicy,
-    UpdateStrategy, VolumeMount, VolumeSource,
+    SharedNetwork, Subnet, TaskOptions, TaskRuntime, TaskSpec, UpdatePolicy, UpdateStrategy,
+    VolumeMount, VolumeSource,
 };
 use crate::model::name::{JobId, NetworkName};
 use crate::model::resources::ResourceRequest;
 use crate::model::secret::{SecretFile, SecretUse, TaskSecrets};
 use crate::model::time::Millis;
 use crate::model::workflow::WebhookTarget;
+use crate::options::{AFTER_FILES, BEFORE_FILES, TaskOption};
 
 /// Keys with secret values, which are never returned.
 pub const HIDDEN_FIELDS: [&str; 2] = ["password", "secret"];
@@ -157,7 +158,7 @@ pub fn duration(millis: Millis) -> Value {
 }
 
 /// In the largest unit that is exact.
-fn bytes(bytes: u64) -> Value {
+pub(crate) fn bytes(bytes: u64) -> Value {
     const UNITS: [(&str, u64); 4] =
         [("Ti", 1 << 40), ("Gi", 1 << 30), ("Mi", 1 << 20), ("Ki", 1 << 10)];
     match UNITS.iter().find(|(_, factor)| bytes > 0 && bytes.is_multiple_of(*factor)) {
@@ -320,18 +321,6 @@ fn volume(mount: &VolumeMount, options: &TaskOptions) -> Value {
 
 /// The options that have a key of their own.
 fn options(map: &mut Map<String, Value>, options: &TaskOptions) {
-    let devices = options.devices.iter();
-    let devices = devices
-        .map(|device| format!("{}:{}:{}", device.source, device.target, device.permissions))
-        .collect::<Vec<_>>();
-    let ulimit = |limit: &Ulimit| {
-        if limit.soft == limit.hard {
-            json!(limit.soft)
-        } else {
-            json!({ "soft": limit.soft, "hard": limit.hard })
-        }
-    };
-    let ulimits = options.ulimits.iter().map(|(name, limit)| (name.clone(), ulimit(limit)));
     let network = Some(options.network).filter(|network| *network != NetworkMode::default());
     let network = network.map(|mode| mode.as_str().to_owned());
     let network = network.or(options.network_of.as_ref().map(|task| format!("task:{task}")));
@@ -344,37 +333,22 @@ fn options(map: &mut Map<String, Value>, options: &TaskOptions) {
     let keep = options.logs.keep.map(|keep| keep.to_string());
     put_unless_empty(&mut logs, "keep", json!(keep));
     put_unless_empty(&mut logs, "size", options.logs.size.map_or(Value::Null, bytes));
-    for (key, value) in [
+    let first = [
         ("metrics", json!(metrics)),
         ("logs", Value::Object(logs)),
         ("network_mode", json!(network)),
         ("networks", networks(&options.networks)),
-        ("hostname", json!(options.hostname)),
-        ("pid", json!(options.host_pid.then_some("host"))),
-        ("ipc", json!(options.ipc)),
-        ("security_opt", json!(options.security_opt)),
-        ("runtime", json!(options.runtime)),
-        ("logging", json!(options.logging)),
+    ];
+    let files = [
         ("config", config(options)),
         ("fetch", json!(options.fetch)),
         ("scratch", scratch.collect()),
         ("secrets", secrets(&options.secrets)),
         ("identity", json!(options.secrets.identity)),
-        ("cpu_shares", json!(options.cpu_shares)),
-        ("cpuset", json!(options.cpuset)),
-        ("pids_limit", json!(options.pids_limit)),
-        ("ulimits", Value::Object(ulimits.collect())),
-        ("group_add", json!(options.group_add)),
-        ("init", json!(options.init)),
-        ("privileged", json!(options.privileged)),
-        ("devices", json!(devices)),
-        ("shm_size", options.shm_size.map_or(Value::Null, bytes)),
-        ("sysctls", json!(options.sysctls)),
-        ("dns", json!(options.dns)),
-        ("dns_search", json!(options.dns_search)),
-        ("dns_opt", json!(options.dns_opt)),
-        ("extra_hosts", json!(options.extra_hosts)),
-    ] {
+    ];
+    let entry = |option: &TaskOption| (option.key.name, (option.write)(options));
+    let (before, after) = (BEFORE_FILES.iter().map(entry), AFTER_FILES.iter().map(entry));
+    for (key, value) in first.into_iter().chain(before).chain(files).chain(after) {
         put_unless_empty(map, key, value);
     }
 }

@@ -2,6 +2,7 @@
 //! zero, and those that are stated twice.
 
 use crate::model::resources::ByteSize;
+use crate::options;
 use crate::tree::{Node, Value};
 
 /// Keys of a service, with the same ones under `deploy.resources`.
@@ -13,10 +14,10 @@ const RESOURCES: [(&str, &str, &str); 4] = [
 ];
 
 pub(super) fn remove(service: &mut Node) {
-    remove_zeros(
-        service,
-        &["cpus", "cpu_shares", "mem_limit", "mem_reservation", "pids_limit", "shm_size"],
-    );
+    remove_zeros(service, &["cpus", "mem_limit", "mem_reservation"]);
+    for (name, _) in options::in_compose().filter(|(_, how)| how.zero_is_unset) {
+        remove_zeros(service, &[name]);
+    }
     if let Some(check) = service.get_mut("healthcheck") {
         remove_zeros(check, &["interval", "timeout", "retries", "start_interval"]);
     }

@@ -1,8 +1,10 @@
 //! How each key of a Compose file is supported.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
 
 use crate::model::problem::nearest;
+use crate::options;
 use crate::reader::{Diagnostics, Fields};
 
 /// How a key is supported.
@@ -45,7 +47,12 @@ const DAEMON: &str = "set it in the Docker daemon.json of the node";
 const NAMES: &str = "services of one network reach each other by name";
 
 /// Keys of a service.
-pub const SERVICE: &[ComposeKey] = &[
+pub static SERVICE: LazyLock<Vec<ComposeKey>> = LazyLock::new(|| {
+    let options = options::in_compose().map(|(name, how)| (how.listed_after, same(name, how.note)));
+    options::insert_into(SERVICE_WITHOUT_OPTIONS, options.collect(), |key| key.name)
+});
+
+const SERVICE_WITHOUT_OPTIONS: &[ComposeKey] = &[
     same("image", "the image"),
     same("command", ""),
     same("entrypoint", ""),
@@ -54,7 +61,6 @@ pub const SERVICE: &[ComposeKey] = &[
     same("ports", "published on the service's node, or by proxies; see above"),
     same("volumes", "named volumes have the names that Compose gives them"),
     same("tmpfs", ""),
-    same("shm_size", ""),
     same("networks", "each service answers by its name, its container_name and its aliases"),
     same("network_mode", "bridge, host or none"),
     same("depends_on", "all conditions, and restart"),
@@ -62,41 +68,22 @@ pub const SERVICE: &[ComposeKey] = &[
     same("restart", "see above"),
     same("labels", "of the job and its containers"),
     same("user", ""),
-    same("group_add", ""),
     same("working_dir", ""),
-    same("hostname", ""),
-    same("extra_hosts", ""),
-    same("dns", ""),
-    same("dns_search", ""),
-    same("dns_opt", ""),
     same("secrets", "secrets of the project, under /run/secrets"),
     same("configs", "from file, environment or content"),
-    same("logging", "orch keeps the output too, whatever the driver"),
     same("stop_grace_period", ""),
     same("stop_signal", ""),
-    same("init", ""),
     same("read_only", ""),
     same("cap_add", ""),
     same("cap_drop", ""),
-    same("privileged", "on a cluster, the agent needs --allow-privileged"),
-    same("devices", "as privileged"),
-    same("security_opt", "as privileged, but for no-new-privileges"),
-    same("pid", "host, as privileged"),
-    same("ipc", "host, as privileged; none, private, shareable"),
     same("gpus", "a list with count or device_ids; a number is reserved"),
-    same("sysctls", ""),
-    same("ulimits", ""),
-    same("runtime", ""),
     same("platform", "a constraint on nodes"),
     same("pull_policy", "always, missing, never; daily, weekly and every_… are always"),
     same("profiles", "--profile, or COMPOSE_PROFILES"),
     same("scale", "the number of replicas"),
     same("cpus", ""),
-    same("cpu_shares", ""),
-    same("cpuset", ""),
     same("mem_limit", ""),
     same("mem_reservation", "a soft limit, and reserved on the node"),
-    same("pids_limit", ""),
     same("deploy", "see below"),
     same("extends", ""),
     same("build", "with orch run --build"),

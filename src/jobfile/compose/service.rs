@@ -6,43 +6,24 @@ use super::keys::{self, ServiceNotes, check};
 use super::merge::as_map;
 use super::{build, command, deploy, environment, network, storage};
 use crate::model::container::COMPOSE_SERVICE_LABEL;
+use crate::options;
 use crate::reader::{Diagnostics, Fields, Item};
 use crate::tree::{Entry, Node, Position, Value};
 
-/// Keys that mean the same in a job file, in the same forms.
-const PASSTHROUGH_KEYS: [&str; 32] = [
+/// Keys that mean the same in a job file, in the same forms, besides options.
+const PASSTHROUGH_KEYS: [&str; 12] = [
     "tmpfs",
-    "shm_size",
     "network_mode",
     "user",
-    "group_add",
     "working_dir",
-    "hostname",
-    "extra_hosts",
-    "dns",
-    "dns_search",
-    "dns_opt",
-    "logging",
     "stop_grace_period",
     "stop_signal",
-    "init",
     "read_only",
     "cap_add",
     "cap_drop",
-    "privileged",
-    "devices",
-    "pid",
-    "ipc",
-    "sysctls",
-    "ulimits",
-    "runtime",
     "cpus",
-    "cpu_shares",
-    "cpuset",
     "mem_limit",
     "mem_reservation",
-    "pids_limit",
-    "security_opt",
 ];
 
 /// A service, with the files that it refers to.
@@ -106,7 +87,7 @@ pub(super) fn job(
     let name = entry.key.as_str();
     let item = Item { node: &entry.value, path: format!("services.{name}") };
     let fields = item.fields(report, "a map, for example { image: nginx:1.27 }")?;
-    check(&fields, keys::SERVICE, name, notes, report);
+    check(&fields, &keys::SERVICE, name, notes, report);
     if fields.get("image").or(fields.get("build")).is_none() {
         fields.missing(report, "image", "set the image to run, or build");
         return None;
@@ -115,7 +96,7 @@ pub(super) fn job(
     job.text("job", entry.at, model.name_of(name));
     let service = ComposeService { model, name, fields };
     let fields = &service.fields;
-    for key in PASSTHROUGH_KEYS {
+    for key in PASSTHROUGH_KEYS.into_iter().chain(options::in_compose().map(|(name, _)| name)) {
         job.copy(key, fields.get(key).filter(|item| !is_empty(item)));
     }
     build::write(&service, &mut job, notes, report);

@@ -29,7 +29,7 @@ fn make(name: &str) -> String {
         "roles" => roles(),
         "keys" => keys(),
         "limits" => super::limits::tables(),
-        "compose" => compose(compose::keys::SERVICE),
+        "compose" => compose(&compose::keys::SERVICE),
         "compose-deploy" => compose(compose::keys::DEPLOY),
         "compose-top" => compose(compose::keys::TOP),
         "measured" => {
@@ -121,7 +121,7 @@ fn settings(command: &Command) -> String {
 /// The keys of a job file that are not harmless.
 fn keys() -> String {
     let mut rows = Vec::new();
-    for (section, keys, class) in CLASSES {
+    for (section, keys, class) in CLASSES.iter() {
         let (permission, text) = match class {
             KeyClass::Harmless => continue,
             KeyClass::Bounded(by) => (String::new(), by),
