@@ -2,16 +2,45 @@
 
 use std::sync::Arc;
 
-use super::{JobWrite, MarathonDeploy, OUTDATED, PlanRecord, TargetVersion, VersionDeclaration};
-use crate::limits::{MARATHON_DEFINITIONS_MAX, MARATHON_WORK_MS};
+use super::{
+    JobWrite, MarathonChange, MarathonDeploy, OUTDATED, PlanRecord, TargetVersion,
+    VersionDeclaration,
+};
+use crate::limits::{LARGE_REQUEST_BYTES_MAX, MARATHON_DEFINITIONS_MAX, MARATHON_WORK_MS};
 use crate::model::job::JobKind;
 use crate::model::name::JobId;
 use crate::model::work::{self, MILLISECOND};
+use crate::state::format::{SECOND, THIRD};
 use crate::state::projects::SpecOrigin;
-use crate::state::{ApplyContext, JobChange, Rejected, RejectedCode, cost};
+use crate::state::table::Change;
+use crate::state::{ApplyContext, JobChange, Rejected, RejectedCode, Reply, State, cost};
 
 fn outdated() -> Rejected {
     Rejected::new(RejectedCode::Conflict, OUTDATED)
+}
+
+impl Change for MarathonChange {
+    fn name(&self) -> &'static str {
+        "change_marathon"
+    }
+
+    fn format(&self) -> u32 {
+        let Self::Deploy(deploy) = self else { return SECOND };
+        let mut targets = deploy.writes.iter().filter_map(|write| write.after.as_ref());
+        if targets.any(|target| target.spec.needs_format_3()) { THIRD } else { SECOND }
+    }
+
+    fn bytes_max(&self) -> usize {
+        LARGE_REQUEST_BYTES_MAX
+    }
+
+    fn base_work(&self, _: &State) -> u64 {
+        0
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> Result<Reply, Rejected> {
+        context.change_marathon(self)
+    }
 }
 
 impl ApplyContext<'_> {

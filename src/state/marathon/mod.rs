@@ -15,7 +15,6 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::table::MarathonRow;
 pub use self::table::{MarathonTable, PlanRecord};
 use super::{ApplyContext, JobChange, Rejected, Reply};
 use crate::model::job::JobSpec;

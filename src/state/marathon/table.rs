@@ -10,6 +10,7 @@ use crate::model::marathon::{AnonymousRequest, DeploymentPlan, FormerVersion, Gr
 use crate::model::name::{JobId, ServerName};
 use crate::model::time::Timestamp;
 use crate::state::State;
+use crate::state::table::Table;
 
 /// A plan with the definitions that it replaced, for rollbacks and earlier versions of groups.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -175,14 +176,12 @@ impl MarathonTable {
             self.anonymous.remove(&oldest);
         }
     }
+}
 
-    /// After a restore: keeps the current plan counter and server addresses.
-    pub(crate) fn carry_over(&mut self, now: &Self) {
-        self.last = (self.last.0.max(now.last.0), self.last.1.max(now.last.1));
-        self.servers = now.servers.clone();
-    }
+impl Table for MarathonTable {
+    type Row = MarathonRow;
 
-    pub(crate) fn rows(&self) -> impl Iterator<Item = MarathonRow> {
+    fn rows(&self) -> impl Iterator<Item = MarathonRow> {
         let last = (self.last.0 > 0).then_some(MarathonRow::Last(self.last.0, self.last.1));
         let groups = self.groups().map(|(id, group)| MarathonRow::Group(id.clone(), group.clone()));
         let plan =
@@ -194,7 +193,7 @@ impl MarathonTable {
         last.into_iter().chain(groups).chain(self.records().map(plan)).chain(servers).chain(calls)
     }
 
-    pub(crate) fn put_row(&mut self, row: MarathonRow) {
+    fn put_row(&mut self, row: MarathonRow) {
         match row {
             MarathonRow::Last(number, version) => self.last = (number, version),
             MarathonRow::Group(id, group) => drop(self.groups.insert(id, group)),
@@ -202,5 +201,12 @@ impl MarathonTable {
             MarathonRow::Server(server, address) => self.set_address(&server, &address),
             MarathonRow::Anonymous(from, call) => drop(self.anonymous.insert(from, call)),
         }
+    }
+
+    /// After a restore: keeps the current plan counter and server addresses.
+    fn merge_current(&mut self, now: &State, _: bool) {
+        let now = &now.marathon;
+        self.last = (self.last.0.max(now.last.0), self.last.1.max(now.last.1));
+        self.servers = now.servers.clone();
     }
 }

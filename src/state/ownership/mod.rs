@@ -18,7 +18,6 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 pub use self::change::{NameAction, SharedWith};
-pub(crate) use self::table::OwnershipRow;
 pub use self::table::OwnershipTable;
 use crate::model::ownership::ClusterName;
 use crate::model::privileges::Privilege;

@@ -10,7 +10,8 @@ use crate::model::marathon::{LABEL_ID, dns_name};
 use crate::model::name::{JobId, ProjectName};
 use crate::model::ownership::{ClusterName, NameClaim, NameKind};
 use crate::model::work::WorkMeter;
-use crate::state::cost;
+use crate::state::table::Table;
+use crate::state::{State, cost};
 
 type ClaimRow<'s> = (&'s ClusterName, &'s Arc<NameClaim>);
 
@@ -170,26 +171,32 @@ impl OwnershipTable {
             self.apps.entry(dns_name(id)).or_default().insert(job.clone());
         }
     }
+}
 
-    /// Adds the owners of volumes and networks from before a restore, which changes neither.
-    pub(crate) fn keep_from(&mut self, before: &Self) {
-        for (name, claim) in before.claims.iter().filter(|(name, _)| name.kind.is_in_engine()) {
-            if self.get(name).is_none() {
-                self.put(name, Some((**claim).clone()));
-            }
-        }
-    }
+impl Table for OwnershipTable {
+    type Row = OwnershipRow;
 
-    pub(crate) fn rows(&self) -> impl Iterator<Item = OwnershipRow> {
+    fn rows(&self) -> impl Iterator<Item = OwnershipRow> {
         let claims = self.claims.iter();
         let claims = claims.map(|(name, claim)| OwnershipRow::Claim(name.clone(), claim.clone()));
         self.active.then_some(OwnershipRow::Active).into_iter().chain(claims)
     }
 
-    pub(crate) fn put_row(&mut self, row: OwnershipRow) {
+    fn put_row(&mut self, row: OwnershipRow) {
         match row {
             OwnershipRow::Active => self.active = true,
             OwnershipRow::Claim(name, claim) => self.put(&name, Some(Arc::unwrap_or_clone(claim))),
+        }
+    }
+
+    /// Adds the owners of volumes and networks from before a restore, which changes neither.
+    fn merge_current(&mut self, now: &State, _: bool) {
+        for (name, claim) in
+            now.ownership.claims.iter().filter(|(name, _)| name.kind.is_in_engine())
+        {
+            if self.get(name).is_none() {
+                self.put(name, Some((**claim).clone()));
+            }
         }
     }
 }

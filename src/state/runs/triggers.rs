@@ -6,7 +6,7 @@ use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
 use super::start::RunRequest;
-use super::{Run, RunChange};
+use super::{Run, RunChange, RunVerb};
 use crate::limits::MESSAGE_BYTES_MAX;
 use crate::model::access::Digest;
 use crate::model::expression::{MeteredScope, Scope, Value, text};
@@ -20,6 +20,8 @@ use crate::model::workflow::{JobEvent, Trigger, TriggerEvent};
 use crate::state::apply::ApplyContext;
 use crate::state::backlog::FollowUp;
 use crate::state::event::{DeploymentChange, Event, JobChange, RunEvent};
+use crate::state::format::{SECOND, THIRD};
+use crate::state::table::Change;
 use crate::state::{Job, Rejected, RejectedCode, Reply, State, cost};
 
 /// Why a trigger with `overlap: skip` has started no run.
@@ -175,6 +177,24 @@ impl State {
         for (source, index) in now {
             self.runs.listeners.entry(source).or_default().insert((id.clone(), index));
         }
+    }
+}
+
+impl Change for RunChange {
+    fn name(&self) -> &'static str {
+        "change_runs"
+    }
+
+    fn format(&self) -> u32 {
+        if matches!(self, Self::Control { verb: RunVerb::CancelNow, .. }) { THIRD } else { SECOND }
+    }
+
+    fn base_work(&self, _: &State) -> u64 {
+        0
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> Result<Reply, Rejected> {
+        context.change_runs(self)
     }
 }
 

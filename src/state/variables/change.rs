@@ -6,9 +6,11 @@ use super::{PreviousVariable, VariableChange, VariableEdit, VariableTable};
 use crate::limits::{VARIABLE_REVISIONS_KEPT, VARIABLE_VALUE_BYTES_MAX};
 use crate::model::configuration::effect_on;
 use crate::model::variable::{Layer, Variable, VariableKey, VariablePath, read_json};
+use crate::model::work;
 use crate::state::apply::ApplyContext;
 use crate::state::backlog::FollowUp;
-use crate::state::format::SECOND;
+use crate::state::format::{SECOND, THIRD};
+use crate::state::table::Change;
 use crate::state::{Event, Rejected, RejectedCode, Reply, State, cost};
 
 impl State {
@@ -98,6 +100,24 @@ impl State {
                 Ok(Variable { earlier: Vec::new(), ..found.clone() })
             }
         }
+    }
+}
+
+impl Change for VariableChange {
+    fn name(&self) -> &'static str {
+        "change_variable"
+    }
+
+    fn format(&self) -> u32 {
+        if self.reservation.is_some() { THIRD } else { SECOND }
+    }
+
+    fn base_work(&self, _: &State) -> u64 {
+        work::of(self)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> Result<Reply, Rejected> {
+        context.change_variable(self)
     }
 }
 
