@@ -168,12 +168,10 @@ fn affects_endpoints(event: &Event, id: &JobId) -> bool {
         | Event::AllocChanged { job, .. }
         | Event::DeploymentChanged { job, .. } => job == id,
         Event::VariableChanged { .. }
-        | Event::SecretChanged { .. }
-        | Event::AccessChanged { .. }
+        | crate::state::row_event!()
         | Event::TimeSet { .. }
         | Event::RunChanged { .. }
         | Event::ProjectChanged { .. }
-        | Event::PolicyChanged { .. }
         | Event::PlanChanged { .. }
         | Event::LayerChanged { .. } => false,
     }

@@ -371,3 +371,103 @@ pub enum NodeChange {
     /// It was removed.
     Removed,
 }
+
+/// A pattern for the events that only report a changed row: planners, agents and endpoints ignore
+/// them, and the API shows their [`RowChange`].
+#[macro_export]
+macro_rules! row_event {
+    () => {
+        $crate::Event::AccessChanged { .. }
+            | $crate::Event::PolicyChanged { .. }
+            | $crate::Event::SecretChanged { .. }
+    };
+}
+
+/// What a [`row_event`](crate::row_event) reports.
+#[derive(Debug, Default)]
+pub struct RowChange<'e> {
+    /// The kind of row, for example `secret`.
+    pub kind: &'static str,
+    /// What happened to it, for example `written`.
+    pub change: &'static str,
+    /// Its project; none: it concerns the cluster.
+    pub project: Option<&'e ProjectName>,
+    pub name: Option<&'e str>,
+    /// Its new version.
+    pub version: Option<u64>,
+    /// Details; may be empty.
+    pub message: &'e str,
+}
+
+impl Event {
+    /// What it reports, if it is a [`row_event`](crate::row_event).
+    pub fn row_change(&self) -> Option<RowChange<'_>> {
+        Some(match self {
+            Self::AccessChanged { change, name } => RowChange {
+                kind: "access",
+                change: access_change_name(*change),
+                message: name,
+                ..RowChange::default()
+            },
+            Self::PolicyChanged { project, name, change, message } => RowChange {
+                kind: "policy",
+                change: policy_change_name(*change),
+                project: project.as_ref(),
+                name: Some(name.as_str()),
+                version: None,
+                message,
+            },
+            Self::SecretChanged { secret, version } => RowChange {
+                kind: "secret",
+                change: if version.is_some() { "written" } else { "removed" },
+                project: Some(&secret.project),
+                name: Some(secret.name.as_str()),
+                version: *version,
+                message: "",
+            },
+            Self::JobChanged { .. }
+            | Self::AllocChanged { .. }
+            | Self::NodeChanged { .. }
+            | Self::VariableChanged { .. }
+            | Self::DeploymentChanged { .. }
+            | Self::RunChanged { .. }
+            | Self::ProjectChanged { .. }
+            | Self::LayerChanged { .. }
+            | Self::PlanChanged { .. }
+            | Self::Restored
+            | Self::TimeSet { .. } => return None,
+        })
+    }
+}
+
+fn access_change_name(change: AccessEvent) -> &'static str {
+    match change {
+        AccessEvent::AuthorityCreated => "authority created",
+        AccessEvent::AuthorityRotated => "authority rotated",
+        AccessEvent::JoinTokenCreated => "join token created",
+        AccessEvent::MemberAdmitted => "member admitted",
+        AccessEvent::MemberRevoked => "member revoked",
+        AccessEvent::TokenCreated => "token created",
+        AccessEvent::TokenRevoked => "token revoked",
+        AccessEvent::KeysAdded => "keys added",
+        AccessEvent::CertificateAdded => "certificate added",
+        AccessEvent::CertificateRemoved => "certificate removed",
+        AccessEvent::CertificateAsked => "certificate asked for",
+        AccessEvent::RoleWritten => "role written",
+        AccessEvent::RoleRemoved => "role removed",
+        AccessEvent::RoleBound => "role bound",
+        AccessEvent::RoleUnbound => "role unbound",
+        AccessEvent::IssuerWritten => "issuer written",
+        AccessEvent::IssuerRemoved => "issuer removed",
+    }
+}
+
+fn policy_change_name(change: PolicyEvent) -> &'static str {
+    match change {
+        PolicyEvent::Written => "written",
+        PolicyEvent::Removed => "removed",
+        PolicyEvent::Scanning => "scanning",
+        PolicyEvent::Allowed => "allowed",
+        PolicyEvent::Refused => "refused",
+    }
+}

@@ -6,8 +6,8 @@ use crate::model::name::{JobId, NodeName};
 use crate::model::time::ahead_or_behind;
 use crate::model::variable::Layer;
 use crate::state::{
-    AccessEvent, AllocChange, DeploymentChange, Event, EventRecord, NodeChange, PlanEvent,
-    PolicyEvent, ProjectEvent, RunEvent,
+    AllocChange, DeploymentChange, Event, EventRecord, NodeChange, PlanEvent, ProjectEvent,
+    RunEvent, row_event,
 };
 use crate::view::event::EventRow;
 
@@ -34,15 +34,12 @@ impl EventFilter {
             Event::VariableChanged { project, .. } | Event::ProjectChanged { project, .. } => {
                 (None, Some(project), None)
             }
-            Event::SecretChanged { secret, .. } => (None, Some(&secret.project), None),
-            Event::PolicyChanged { project, .. } => (None, project.as_ref(), None),
+            row_event!() => (None, event.row_change().and_then(|row| row.project), None),
             Event::LayerChanged { layer: Layer::Job(job), .. } => {
                 (Some(job), Some(&job.project), None)
             }
             Event::LayerChanged { layer, .. } => (None, layer.project(), None),
-            Event::AccessChanged { .. } | Event::PlanChanged { .. } | Event::TimeSet { .. } => {
-                (None, None, None)
-            }
+            Event::PlanChanged { .. } | Event::TimeSet { .. } => (None, None, None),
         };
         self.job.as_ref().is_none_or(|wanted| job == Some(wanted))
             && self.projects.includes_owner(project)
@@ -109,14 +106,18 @@ pub(crate) fn row(record: &EventRecord) -> EventRow {
             path: Some(path.to_string()),
             ..bare
         },
-        Event::SecretChanged { secret, version } => EventRow {
-            kind: "secret".to_owned(),
-            change: if version.is_some() { "written" } else { "removed" }.to_owned(),
-            project: Some(secret.project.to_string()),
-            path: Some(secret.name.to_string()),
-            version: *version,
-            ..bare
-        },
+        row_event!() => {
+            let row = record.event.row_change().unwrap_or_default();
+            EventRow {
+                kind: row.kind.to_owned(),
+                change: row.change.to_owned(),
+                project: row.project.map(ToString::to_string),
+                path: row.name.map(str::to_owned),
+                version: row.version,
+                message: row.message.to_owned(),
+                ..bare
+            }
+        }
         Event::LayerChanged { layer, path, deleted } => EventRow {
             kind: "variable".to_owned(),
             change: if *deleted { "deleted" } else { "written" }.to_owned(),
@@ -145,14 +146,6 @@ pub(crate) fn row(record: &EventRecord) -> EventRow {
             message: message.clone(),
             ..bare
         },
-        Event::PolicyChanged { project, name, change, message } => EventRow {
-            kind: "policy".to_owned(),
-            change: policy_change_name(*change).to_owned(),
-            project: project.as_ref().map(ToString::to_string),
-            path: Some(name.to_string()),
-            message: message.clone(),
-            ..bare
-        },
         Event::DeploymentChanged { deployment, job, version, change, message } => EventRow {
             kind: "deployment".to_owned(),
             change: deployment_change_name(*change).to_owned(),
@@ -173,12 +166,6 @@ pub(crate) fn row(record: &EventRecord) -> EventRow {
             message: message.clone(),
             ..bare
         },
-        Event::AccessChanged { change, name } => EventRow {
-            kind: "access".to_owned(),
-            change: access_change_name(*change).to_owned(),
-            message: name.clone(),
-            ..bare
-        },
         Event::TimeSet { by } => EventRow {
             kind: "time".to_owned(),
             change: "set".to_owned(),
@@ -188,28 +175,6 @@ pub(crate) fn row(record: &EventRecord) -> EventRow {
         Event::Restored => {
             EventRow { kind: "restored".to_owned(), change: "restored".to_owned(), ..bare }
         }
-    }
-}
-
-fn access_change_name(change: AccessEvent) -> &'static str {
-    match change {
-        AccessEvent::AuthorityCreated => "authority created",
-        AccessEvent::AuthorityRotated => "authority rotated",
-        AccessEvent::JoinTokenCreated => "join token created",
-        AccessEvent::MemberAdmitted => "member admitted",
-        AccessEvent::MemberRevoked => "member revoked",
-        AccessEvent::TokenCreated => "token created",
-        AccessEvent::TokenRevoked => "token revoked",
-        AccessEvent::KeysAdded => "keys added",
-        AccessEvent::CertificateAdded => "certificate added",
-        AccessEvent::CertificateRemoved => "certificate removed",
-        AccessEvent::CertificateAsked => "certificate asked for",
-        AccessEvent::RoleWritten => "role written",
-        AccessEvent::RoleRemoved => "role removed",
-        AccessEvent::RoleBound => "role bound",
-        AccessEvent::RoleUnbound => "role unbound",
-        AccessEvent::IssuerWritten => "issuer written",
-        AccessEvent::IssuerRemoved => "issuer removed",
     }
 }
 
@@ -223,16 +188,6 @@ fn project_change_name(change: ProjectEvent) -> &'static str {
         ProjectEvent::Deleting => "deleting",
         ProjectEvent::Deleted => "deleted",
         ProjectEvent::Restored => "restored",
-    }
-}
-
-fn policy_change_name(change: PolicyEvent) -> &'static str {
-    match change {
-        PolicyEvent::Written => "written",
-        PolicyEvent::Removed => "removed",
-        PolicyEvent::Scanning => "scanning",
-        PolicyEvent::Allowed => "allowed",
-        PolicyEvent::Refused => "refused",
     }
 }
 

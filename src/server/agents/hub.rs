@@ -244,14 +244,12 @@ impl AgentHub {
                         | Event::JobChanged { .. }
                         | Event::DeploymentChanged { .. }
                         | Event::VariableChanged { .. }
-                        | Event::SecretChanged { .. }
+                        | crate::state::row_event!()
                         | Event::RunChanged { .. }
                         | Event::ProjectChanged { .. }
-                        | Event::PolicyChanged { .. }
                         | Event::PlanChanged { .. }
                         | Event::LayerChanged { .. }
-                        | Event::TimeSet { .. }
-                        | Event::AccessChanged { .. } => {}
+                        | Event::TimeSet { .. } => {}
                     }
                 }
             }

@@ -30,12 +30,10 @@ pub(crate) fn add_affected(state: &State, event: &Event, jobs: &mut BTreeSet<Job
             jobs.extend(live.map(|alloc| alloc.job.clone()));
         }
         Event::VariableChanged { .. }
-        | Event::SecretChanged { .. }
-        | Event::AccessChanged { .. }
+        | crate::state::row_event!()
         | Event::TimeSet { .. }
         | Event::RunChanged { .. }
         | Event::ProjectChanged { .. }
-        | Event::PolicyChanged { .. }
         | Event::PlanChanged { .. }
         | Event::LayerChanged { .. } => {}
     }

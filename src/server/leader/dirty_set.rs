@@ -76,11 +76,9 @@ impl DirtySet {
             // Its jobs no longer wait for each other.
             Event::PlanChanged { change: PlanEvent::Failed, .. } => self.scope.all = true,
             Event::VariableChanged { .. }
-            | Event::SecretChanged { .. }
+            | crate::state::row_event!()
             | Event::PlanChanged { .. }
-            | Event::LayerChanged { .. }
-            | Event::PolicyChanged { .. }
-            | Event::AccessChanged { .. } => {}
+            | Event::LayerChanged { .. } => {}
         }
     }
 
