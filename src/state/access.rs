@@ -7,9 +7,11 @@ use imbl::{OrdMap, Vector};
 use serde::{Deserialize, Serialize};
 
 use super::event::{AccessEvent, Event};
-use super::format::THIRD;
+use super::format::{SECOND, THIRD};
+use super::projects::format_list;
+use super::table::{Change, Table};
 use super::time::{change_each, shift_all};
-use super::{ApplyContext, Rejected, RejectedCode, Reply};
+use super::{ApplyContext, Rejected, RejectedCode, Reply, State, cost};
 use crate::limits::{
     API_TOKENS_MAX, AUTHORITIES_MAX, JOIN_TOKEN_KEPT_MS, JOIN_TOKENS_MAX, USER_LOGINS_MAX,
 };
@@ -17,9 +19,10 @@ use crate::model::access::{
     ANONYMOUS_TOKEN, Admission, ApiToken, Authority, Digest, JoinToken, KeyId, MemberId, MemberRole,
 };
 use crate::model::issuer::{TokenHolder, User};
-use crate::model::name::{NodeName, TokenName};
+use crate::model::name::{NodeName, ProjectName, TokenName};
 use crate::model::node::NodeState;
 use crate::model::time::{Millis, Timestamp};
+use crate::model::work;
 
 /// A change of authorities, members or tokens.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,6 +83,25 @@ pub enum AccessChange {
         /// Its name.
         name: TokenName,
     },
+}
+
+impl Change for AccessChange {
+    fn name(&self) -> &'static str {
+        "change_access"
+    }
+
+    fn format(&self) -> u32 {
+        let Self::CreateToken { token, .. } = self else { return SECOND };
+        if token.allow.iter().any(|one| one.is_part_of_privileged()) { THIRD } else { SECOND }
+    }
+
+    fn base_work(&self, state: &State) -> u64 {
+        work::of(self) + state.access.rows_count() as u64 * cost::LOOKUP
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> Result<Reply, Rejected> {
+        context.change_access(self)
+    }
 }
 
 /// The table of authorities, members and tokens.
@@ -210,32 +232,9 @@ impl AccessTable {
         });
     }
 
-    pub(super) fn rows(&self) -> impl Iterator<Item = AccessRow> + '_ {
-        let authorities = self.authorities.iter().cloned().map(AccessRow::Authority);
-        let join_tokens = self.join_tokens.values().cloned().map(AccessRow::JoinToken);
-        let members = self.members.iter();
-        let members =
-            members.map(|(member, admission)| AccessRow::Member(member.clone(), admission.clone()));
-        let tokens = self.tokens.values().cloned().map(AccessRow::Token);
-        authorities.chain(join_tokens).chain(members).chain(tokens)
-    }
-
     /// The number of tokens that a change may have to scan.
     pub(super) fn rows_count(&self) -> usize {
         self.tokens.len() + self.join_tokens.len()
-    }
-
-    pub(super) fn put_row(&mut self, row: AccessRow) {
-        match row {
-            AccessRow::Authority(authority) => self.authorities.push_back(authority),
-            AccessRow::JoinToken(token) => {
-                self.join_tokens.insert(token.digest, token);
-            }
-            AccessRow::Member(member, admission) => {
-                self.members.insert(member, admission);
-            }
-            AccessRow::Token(token) => self.put_token(token),
-        }
     }
 
     fn put_token(&mut self, token: Arc<ApiToken>) {
@@ -251,9 +250,36 @@ impl AccessTable {
         self.by_digest.remove(&token.digest);
         true
     }
+}
+
+impl Table for AccessTable {
+    type Row = AccessRow;
+
+    fn rows(&self) -> impl Iterator<Item = AccessRow> {
+        let authorities = self.authorities.iter().cloned().map(AccessRow::Authority);
+        let join_tokens = self.join_tokens.values().cloned().map(AccessRow::JoinToken);
+        let members = self.members.iter();
+        let members =
+            members.map(|(member, admission)| AccessRow::Member(member.clone(), admission.clone()));
+        let tokens = self.tokens.values().cloned().map(AccessRow::Token);
+        authorities.chain(join_tokens).chain(members).chain(tokens)
+    }
+
+    fn put_row(&mut self, row: AccessRow) {
+        match row {
+            AccessRow::Authority(authority) => self.authorities.push_back(authority),
+            AccessRow::JoinToken(token) => {
+                self.join_tokens.insert(token.digest, token);
+            }
+            AccessRow::Member(member, admission) => {
+                self.members.insert(member, admission);
+            }
+            AccessRow::Token(token) => self.put_token(token),
+        }
+    }
 
     /// Shifts the expiry of tokens, and of the trust in former authorities.
-    pub(super) fn shift_times(&mut self, by: i64) {
+    fn shift_times(&mut self, by: i64) {
         for authority in self.authorities.iter_mut() {
             shift_all(&mut Arc::make_mut(authority).trusted_until, by);
         }
@@ -269,21 +295,33 @@ impl AccessTable {
         });
     }
 
-    /// After a snapshot was restored: access stays as it was before, so that nothing that was
-    /// revoked since comes back. Only a backup of another cluster adds its tokens, without logins
-    /// and those of its servers.
-    pub(super) fn after_restore(&self, restored: &Self, other_cluster: bool, format: u32) -> Self {
-        let mut access = self.clone();
-        if other_cluster {
+    fn needed_keys(&self) -> Vec<KeyId> {
+        self.sealed_by().collect()
+    }
+
+    /// Access stays as it is, so that nothing that was revoked since comes back. Only a backup of
+    /// another cluster adds its tokens, without logins and those of its servers.
+    fn merge_current(&mut self, now: &State, from_other_cluster: bool) {
+        let restored = std::mem::replace(self, now.access.clone());
+        if from_other_cluster {
             for token in restored.tokens.values() {
-                let is_left =
-                    token.holder.is_some() || (format >= THIRD && token.is_server_admin_token());
-                if !is_left && !access.tokens.contains_key(&token.name) {
-                    access.put_token(token.clone());
+                let is_left = token.holder.is_some()
+                    || (now.format() >= THIRD && token.is_server_admin_token());
+                if !is_left && !self.tokens.contains_key(&token.name) {
+                    self.put_token(token.clone());
                 }
             }
         }
-        access
+    }
+
+    fn project_contents(&self, project: &ProjectName) -> Option<String> {
+        let tokens = self.tokens().filter(|token| token.project.as_ref() == Some(project));
+        format_list(("token", "tokens"), tokens.map(|token| &token.name))
+    }
+
+    /// The deletion revokes the project's tokens itself, since each needs an event.
+    fn project_removal_work(&self, _: &ProjectName) -> u64 {
+        self.rows_count() as u64 * cost::SCAN
     }
 }
 

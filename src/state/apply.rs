@@ -11,11 +11,13 @@ use super::backlog::FollowUp;
 use super::format::{SECOND, THIRD};
 use super::projects::ProjectChange;
 use super::runs::CellCount;
+use super::table::Change;
 use super::variables::VariableChange;
 use super::{Command, Event, EventRecord, Rejected, RejectedCode, Reply, Request, State, cost};
 use crate::limits::{
     CHECK_WORK_MS, ENTRY_WORK_MAX, EVENTS_KEPT, FORMAT_2_WORK_MS, REQUEST_WORK_MAX,
 };
+use crate::match_command;
 use crate::model::name::JobId;
 use crate::model::run::RunId;
 use crate::model::time::Timestamp;
@@ -295,7 +297,7 @@ impl ApplyContext<'_> {
     pub(super) fn execute(&mut self, command: &Command) -> Result<Reply, Rejected> {
         self.state.check_project_of(command)?;
         self.work.add(self.state.base_work(command));
-        match command {
+        match_command!(command, |change| change.apply(self), {
             Command::FoundCluster { cluster_id } => {
                 if self.state.cluster_id == 0 {
                     self.state.cluster_id = *cluster_id;
@@ -356,15 +358,7 @@ impl ApplyContext<'_> {
                 Err(Rejected::new(RejectedCode::Invalid, message))
             }
             Command::DropParts { ids } => self.drop_parts(ids),
-            Command::ChangeAccess(change) => self.change_access(change),
-            Command::ChangeCertificates(change) => self.change_certificates(change),
-            Command::ChangeRuns(change) => self.change_runs(change),
             Command::ChangeProject { project, change } => self.change_project(project, change),
-            Command::ChangeRules(change) => self.change_policies(change),
-            Command::ChangeVariable(change) => self.change_variable(change),
-            Command::ChangeMarathon(change) => self.change_marathon(change),
-            Command::ChangeSecrets(change) => self.change_secrets(change),
-            Command::ChangeRoles(change) => self.change_roles(change),
             Command::Continue => self.continue_backlog(),
             Command::ReserveLayer { id, layer } => self.reserve_layer(*id, layer),
             Command::ReleaseLayer { id } => self.release_layer(*id),
@@ -373,7 +367,7 @@ impl ApplyContext<'_> {
                 self.state.retired_servers.insert(*id, name.clone());
                 Ok(Reply::Done)
             }
-        }
+        })
     }
 
     pub(super) fn emit(&mut self, event: Event) {

@@ -6,11 +6,14 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-use super::{AccessEvent, ApplyContext, Event, Rejected, RejectedCode, Reply};
+use super::format::SECOND;
+use super::table::{Change, Table};
+use super::{AccessEvent, ApplyContext, Event, Rejected, RejectedCode, Reply, State};
 use crate::limits::{ACME_ANSWERS_MAX, CERTIFICATE_BYTES_MAX, CERTIFICATES_MAX};
 use crate::model::access::KeyId;
 use crate::model::certificate::{AcmeAccount, Certificate, IssuanceFailure};
 use crate::model::expose::HostPattern;
+use crate::model::work;
 
 /// A change of the certificates of services.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,6 +28,24 @@ pub enum CertificateChange {
     SetAnswers(Vec<(String, String)>),
     /// An authority has not issued a certificate.
     Failed(IssuanceFailure),
+}
+
+impl Change for CertificateChange {
+    fn name(&self) -> &'static str {
+        "change_certificates"
+    }
+
+    fn format(&self) -> u32 {
+        SECOND
+    }
+
+    fn base_work(&self, _: &State) -> u64 {
+        work::of(self)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> Result<Reply, Rejected> {
+        context.change_certificates(self)
+    }
 }
 
 /// The table of all certificates of services.
@@ -103,32 +124,18 @@ impl CertificateTable {
         self.failures.get(host)
     }
 
-    /// Shifts the retry times after failures. Certificates are dated by their authorities.
-    pub(super) fn shift_times(&mut self, by: i64) {
-        super::time::change_each(&mut self.failures, |one| one.again_at = one.again_at.shifted(by));
-    }
-
-    /// Merges a restored snapshot: current entries are newer and stay; missing ones are added if
-    /// `opens` accepts their key.
-    pub(super) fn after_restore(&self, restored: &Self, opens: impl Fn(&KeyId) -> bool) -> Self {
-        let mut now = self.clone();
-        for (host, one) in &restored.by_host {
-            if one.sealed_by().is_none_or(|id| opens(&id)) {
-                now.by_host.entry(host.clone()).or_insert_with(|| one.clone());
-            }
+    fn put(&mut self, one: Arc<Certificate>) {
+        if let Some(host) = one.hosts.first() {
+            self.failures.remove(host);
+            self.by_host.insert(host.clone(), one);
         }
-        let account = restored.account.clone();
-        now.account =
-            now.account.or(account.filter(|one| one.sealed.0.first_chunk().is_none_or(&opens)));
-        now
     }
+}
 
-    /// The keys of the keyring that have sealed something here.
-    pub(super) fn sealed_by(&self) -> impl Iterator<Item = KeyId> {
-        self.by_host.values().filter_map(|one| one.sealed_by())
-    }
+impl Table for CertificateTable {
+    type Row = CertificateRow;
 
-    pub(super) fn rows(&self) -> impl Iterator<Item = CertificateRow> + '_ {
+    fn rows(&self) -> impl Iterator<Item = CertificateRow> {
         let certificates = self.by_host.values().cloned().map(CertificateRow::Certificate);
         let account = self.account.clone().map(CertificateRow::Account);
         let answers = self.answers.iter();
@@ -138,7 +145,7 @@ impl CertificateTable {
         certificates.chain(account).chain(answers).chain(failures)
     }
 
-    pub(super) fn put_row(&mut self, row: CertificateRow) {
+    fn put_row(&mut self, row: CertificateRow) {
         match row {
             CertificateRow::Certificate(one) => self.put(one),
             CertificateRow::Account(account) => self.account = Some(account),
@@ -149,11 +156,26 @@ impl CertificateTable {
         }
     }
 
-    fn put(&mut self, one: Arc<Certificate>) {
-        if let Some(host) = one.hosts.first() {
-            self.failures.remove(host);
-            self.by_host.insert(host.clone(), one);
+    /// Shifts the retry times after failures. Certificates are dated by their authorities.
+    fn shift_times(&mut self, by: i64) {
+        super::time::change_each(&mut self.failures, |one| one.again_at = one.again_at.shifted(by));
+    }
+
+    fn needed_keys(&self) -> Vec<KeyId> {
+        self.by_host.values().filter_map(|one| one.sealed_by()).collect()
+    }
+
+    /// Current entries are newer and stay; missing ones are added if the servers have their key.
+    fn merge_current(&mut self, now: &State, _: bool) {
+        let opens = |id: &KeyId| now.access.signer().is_none() || now.has_key(id);
+        let restored = std::mem::replace(self, now.certificates.clone());
+        for (host, one) in restored.by_host {
+            if one.sealed_by().is_none_or(|id| opens(&id)) {
+                self.by_host.entry(host).or_insert(one);
+            }
         }
+        let account = restored.account.filter(|one| one.sealed.0.first_chunk().is_none_or(opens));
+        self.account = self.account.take().or(account);
     }
 }
 
@@ -162,10 +184,7 @@ fn refused(code: RejectedCode, message: impl Into<String>) -> Result<Reply, Reje
 }
 
 impl ApplyContext<'_> {
-    pub(super) fn change_certificates(
-        &mut self,
-        change: &CertificateChange,
-    ) -> Result<Reply, Rejected> {
+    fn change_certificates(&mut self, change: &CertificateChange) -> Result<Reply, Rejected> {
         let table = &mut self.state.certificates;
         let concerned = match change {
             CertificateChange::Put(one) => {

@@ -16,6 +16,7 @@ use super::projects::ProjectChange;
 use super::roles::RoleChange;
 use super::runs::RunChange;
 use super::secrets::SecretChange;
+use super::table::Change;
 use super::variables::VariableChange;
 use crate::limits::{LARGE_REQUEST_BYTES_MAX, REQUEST_BYTES_MAX};
 use crate::model::allocation::{AllocReport, StopReason};
@@ -326,6 +327,25 @@ pub enum Command {
     },
 }
 
+/// A `match` on a command, with one expression for all commands whose contents implement `Change`,
+/// followed by the arms for the others. This is the only list of those commands.
+#[macro_export]
+macro_rules! match_command {
+    ($command:expr, |$change:ident| $each:expr, { $($others:tt)* }) => {
+        match $command {
+            $crate::Command::ChangeAccess($change) => $each,
+            $crate::Command::ChangeCertificates($change) => $each,
+            $crate::Command::ChangeRuns($change) => $each,
+            $crate::Command::ChangeRules($change) => $each,
+            $crate::Command::ChangeVariable($change) => $each,
+            $crate::Command::ChangeMarathon($change) => $each,
+            $crate::Command::ChangeSecrets($change) => $each,
+            $crate::Command::ChangeRoles($change) => $each,
+            $($others)*
+        }
+    };
+}
+
 impl From<MarathonChange> for Command {
     fn from(change: MarathonChange) -> Self {
         Self::ChangeMarathon(Box::new(change))
@@ -335,7 +355,7 @@ impl From<MarathonChange> for Command {
 impl Command {
     /// The name of the command, for logs and metrics.
     pub fn as_str(&self) -> &'static str {
-        match self {
+        match_command!(self, |change| change.name(), {
             Self::FoundCluster { .. } => "found_cluster",
             Self::SubmitJob { .. } => "submit_job",
             Self::StopJob { .. } => "stop_job",
@@ -373,30 +393,22 @@ impl Command {
             Self::RequestPart { .. } => "request_part",
             Self::WholeRequest { .. } => "whole_request",
             Self::DropParts { .. } => "drop_parts",
-            Self::ChangeAccess(_) => "change_access",
-            Self::ChangeCertificates(_) => "change_certificates",
-            Self::ChangeRuns(_) => "change_runs",
             Self::ChangeProject { .. } => "change_project",
-            Self::ChangeRules(_) => "change_rules",
-            Self::ChangeVariable(_) => "change_variable",
-            Self::ChangeMarathon(_) => "change_marathon",
-            Self::ChangeSecrets(_) => "change_secrets",
-            Self::ChangeRoles(_) => "change_roles",
             Self::Continue => "continue",
             Self::ReserveLayer { .. } => "reserve_layer",
             Self::ReleaseLayer { .. } => "release_layer",
             Self::SetTime { .. } => "set_time",
-        }
+        })
     }
 
     /// The maximum size of an encoded request with this command. One that is too large for an entry
     /// is sent in parts.
     pub fn bytes_max(&self) -> usize {
-        match self {
-            Self::Zk(_) | Self::ChangeMarathon(_) => LARGE_REQUEST_BYTES_MAX,
+        match_command!(self, |change| change.bytes_max(), {
+            Self::Zk(_) => LARGE_REQUEST_BYTES_MAX,
             Self::ImportZk { step, .. } if step.has_data() => LARGE_REQUEST_BYTES_MAX,
             _ => REQUEST_BYTES_MAX,
-        }
+        })
     }
 }
 

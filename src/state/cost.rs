@@ -1,8 +1,10 @@
 //! What the steps of `apply` count as [work](crate::model::work). `orch bench limits` shows whether
 //! the estimates hold.
 
+use super::table::Change;
 use super::{Command, State};
-use crate::limits::{ENTRY_WORK_MAX, PROJECT_SECRETS_MAX};
+use crate::limits::ENTRY_WORK_MAX;
+use crate::match_command;
 use crate::model::work;
 
 /// A request, whatever it does.
@@ -25,7 +27,7 @@ impl State {
     /// All other work is counted where it is done.
     pub(super) fn base_work(&self, command: &Command) -> u64 {
         let rows = |count: usize, each: u64| count as u64 * each;
-        match command {
+        match_command!(command, |change| change.base_work(self), {
             Command::PutVariable { value, .. } => value.len() as u64,
             Command::RestoreChunk { bytes, .. } | Command::RequestPart { bytes, .. } => {
                 bytes.len() as u64
@@ -34,23 +36,11 @@ impl State {
             // Nothing follows them in the same entry.
             Command::RestoreCommit { .. } | Command::ImportZk { .. } => ENTRY_WORK_MAX,
             Command::SetTime { .. } => ENTRY_WORK_MAX,
-            Command::ChangeAccess(change) => {
-                work::of(change) + rows(self.access.rows_count(), LOOKUP)
-            }
-            Command::ChangeRoles(change) => {
-                work::of(change) + rows(self.roles.rows_count() + self.access.rows_count(), LOOKUP)
-            }
-            Command::ChangeRules(change) => {
-                work::of(change) + rows(self.rules.scans_count(), LOOKUP)
-            }
-            Command::ChangeSecrets(change) => work::of(change) + rows(PROJECT_SECRETS_MAX, SCAN),
             Command::ChangeProject { change, .. } => {
                 work::of(change) + rows(self.nodes.len(), SCAN)
             }
-            Command::ChangeCertificates(change) => work::of(change),
-            Command::ChangeVariable(change) => work::of(change),
             Command::RegisterNode { spec } => work::of(spec),
             _ => 0,
-        }
+        })
     }
 }

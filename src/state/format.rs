@@ -9,18 +9,13 @@
 
 use std::sync::Arc;
 
-use super::access::AccessChange;
 use super::apply::ApplyContext;
-use super::marathon::MarathonChange;
-use super::policies::PolicyChange;
 use super::projects::ProjectChange;
-use super::roles::RoleChange;
-use super::runs::{RunChange, RunVerb};
-use super::secrets::SecretChange;
+use super::table::Change;
 use super::{Command, Rejected, Reply, State};
+use crate::match_command;
 use crate::model::job::JobSpec;
 use crate::model::marathon::LABEL_ID;
-use crate::model::policy::PolicyCheck;
 
 /// The format of release 0.1.0.
 const FIRST: u32 = 1;
@@ -89,21 +84,10 @@ impl Command {
     /// The format that a server has to support to apply this command like all others. Fields and
     /// job types that were added later count too.
     pub fn format(&self) -> u32 {
-        match self {
+        match_command!(self, |change| change.format(), {
             Self::Continue | Self::ReserveLayer { .. } | Self::ReleaseLayer { .. } => THIRD,
             Self::SetTime { .. } | Self::RestoreCommit { keep_zk: true, .. } => THIRD,
-            Self::ChangeSecrets(change)
-                if matches!(**change, SecretChange::RestoreWithoutKeys { keep_zk: true, .. }) =>
-            {
-                THIRD
-            }
             Self::ImportZk { step, .. } if step.needs_format_3() => THIRD,
-            Self::ChangeVariable(change) if change.reservation.is_some() => THIRD,
-            Self::ChangeRuns(change)
-                if matches!(**change, RunChange::Control { verb: RunVerb::CancelNow, .. }) =>
-            {
-                THIRD
-            }
             Self::ReportAllocs { reports, .. }
                 if reports.iter().flat_map(|one| one.tasks.values()).any(|task| {
                     let counts = task.liveness.as_ref().and_then(|check| check.failures);
@@ -112,9 +96,10 @@ impl Command {
             {
                 THIRD
             }
-            Self::ChangeMarathon(change) if change.needs_format_3() => THIRD,
-            _ if self.separates_projects() => THIRD,
-            Self::ChangeRoles(change) if change.separates_groups() => THIRD,
+            Self::ChangeProject { change: ProjectChange::Name { .. }, .. } => THIRD,
+            Self::SubmitJob { spec, .. } | Self::AdoptJob { spec, .. } if spec.needs_format_3() => {
+                THIRD
+            }
             Self::SubmitJob { spec, .. } | Self::AdoptJob { spec, .. } if spec.needs_format_2() => {
                 SECOND
             }
@@ -157,46 +142,8 @@ impl Command {
             Self::RequestPart { .. }
             | Self::WholeRequest { .. }
             | Self::DropParts { .. }
-            | Self::ChangeAccess(_)
-            | Self::ChangeCertificates(_)
-            | Self::ChangeRuns(_)
-            | Self::ChangeProject { .. }
-            | Self::ChangeRules(_)
-            | Self::ChangeVariable(_)
-            | Self::ChangeMarathon(_)
-            | Self::ChangeSecrets(_)
-            | Self::ChangeRoles(_) => SECOND,
-        }
-    }
-
-    /// Whether it has a part of what separates projects.
-    fn separates_projects(&self) -> bool {
-        match self {
-            Self::SubmitJob { spec, .. } | Self::AdoptJob { spec, .. } => spec.needs_format_3(),
-            Self::ChangeProject { change, .. } => matches!(change, ProjectChange::Name { .. }),
-            Self::ChangeRules(change) => {
-                let PolicyChange::Put(policies) = &**change else { return false };
-                let mut rules = policies.iter().flat_map(|policy| &policy.rules);
-                rules.any(|rule| matches!(rule.check, PolicyCheck::Forbid(_)))
-            }
-            Self::ChangeAccess(change) => {
-                let AccessChange::CreateToken { token, .. } = &**change else { return false };
-                token.allow.iter().any(|permission| permission.is_part_of_privileged())
-            }
-            Self::ChangeRoles(change) => {
-                let RoleChange::Put(role) = &**change else { return false };
-                role.rules.iter().any(|rule| rule.permission.is_part_of_privileged())
-            }
-            _ => false,
-        }
-    }
-}
-
-impl MarathonChange {
-    fn needs_format_3(&self) -> bool {
-        let Self::Deploy(deploy) = self else { return false };
-        let mut targets = deploy.writes.iter().filter_map(|write| write.after.as_ref());
-        targets.any(|target| target.spec.needs_format_3())
+            | Self::ChangeProject { .. } => SECOND,
+        })
     }
 }
 

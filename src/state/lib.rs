@@ -24,6 +24,7 @@ mod deployments;
 mod endpoints;
 pub mod event;
 mod exposed;
+mod fields;
 pub mod format;
 pub mod images;
 mod jobs;
@@ -43,108 +44,42 @@ pub mod policies;
 pub mod runs;
 pub mod secrets;
 pub mod snapshot;
+mod table;
 mod time;
 mod together;
 pub mod variables;
 pub mod znodes;
 
-use std::sync::Arc;
-
-use imbl::{OrdMap, OrdSet, Vector};
-
-use self::access::AccessTable;
 use self::apply::ApplyContext;
 pub use self::apply::{ApplyOutcome, Stamp};
-use self::backlog::Remainder;
-use self::certificates::CertificateTable;
 pub use self::command::{Adoption, AllocMove, Command, Placement, Placements, Request};
-use self::dependencies::NeededBy;
 pub use self::event::{
     AccessEvent, AllocChange, DeploymentChange, Event, EventRecord, JobChange, NodeChange,
     PlanEvent, PolicyEvent, ProjectEvent, RunEvent,
 };
-use self::exposed::RouteOwners;
+pub use self::fields::State;
 pub use self::jobs::{Job, JobOutcome, JobVersion};
-use self::marathon::MarathonTable;
-use self::ownership::OwnershipTable;
-use self::parts::RequestParts;
-use self::policies::PolicyTable;
-use self::projects::ProjectTable;
 pub use self::query::NodeUse;
 pub use self::rejected::{Rejected, RejectedCode};
 pub use self::replies::Reply;
-use self::replies::StoredReply;
-use self::restore::StagedSnapshot;
-use self::roles::Roles;
-use self::runs::RunTable;
-use self::secrets::SecretTable;
 pub use self::time::TimeSet;
-use self::together::JobGroups;
-use self::variables::VariableTable;
-use self::znodes::{ZkImport, ZnodeTree};
-use crate::model::allocation::Allocation;
-use crate::model::configuration::PathSet;
-use crate::model::deployment::{Deployment, DeploymentId};
-use crate::model::name::{AllocId, JobId, NodeName, ProjectName, ServerName};
-use crate::model::node::Node;
 
-/// The cluster's state. Cheap to clone, since tables share their structure.
-#[derive(Debug, Clone, Default)]
-pub struct State {
-    cluster_id: u64,
-    /// 0 if none was written yet, which means the first format.
-    format: u32,
-    last: Stamp,
-    time_set: TimeSet,
-    next_alloc: u64,
-    next_event: u64,
-    next_deployment: u64,
-    jobs: OrdMap<JobId, Arc<Job>>,
-    nodes: OrdMap<NodeName, Arc<Node>>,
-    allocs: OrdMap<AllocId, Arc<Allocation>>,
-    deployments: OrdMap<DeploymentId, Arc<Deployment>>,
-    variables: VariableTable,
-    replies: OrdMap<String, Arc<StoredReply>>,
-    replies_order: Vector<String>,
-    events: Vector<Arc<EventRecord>>,
-    staging: StagedSnapshot,
-    /// By the ID of their request.
-    parts: OrdMap<u64, RequestParts>,
-    retired_servers: OrdMap<u64, ServerName>,
-    /// Purged Compose services, each with the last allocation of that time.
-    purges: OrdMap<JobId, AllocId>,
-    zk: ZnodeTree,
-    zk_imports: OrdMap<String, Arc<ZkImport>>,
-    access: AccessTable,
-    roles: Roles,
-    secrets: SecretTable,
-    certificates: CertificateTable,
-    runs: RunTable,
-    projects: ProjectTable,
-    ownership: OwnershipTable,
-    rules: PolicyTable,
-    marathon: MarathonTable,
-    /// The remainders of requests; the first one is continued next.
-    backlog: Vector<Remainder>,
-    /// In the state of a snapshot of one project: that project.
-    only_project: Option<ProjectName>,
-    // Indexes, derived from `jobs` and `allocs`, and not part of a snapshot.
-    needed_by: NeededBy,
-    groups: JobGroups,
-    route_owners: RouteOwners,
-    /// Services, system jobs and workflows that should run and have templates, with the paths that
-    /// those read.
-    configured: OrdMap<JobId, Arc<PathSet>>,
-    allocs_of_job: OrdMap<JobId, OrdSet<AllocId>>,
-    allocs_on_node: OrdMap<NodeName, OrdSet<AllocId>>,
-    /// Allocations that have not ended, by replica number, with their version.
-    live_of_job: OrdMap<JobId, OrdSet<(u32, AllocId, u64)>>,
-    /// The number of those that are not ready, or are being moved or stopped.
-    unsteady_of_job: OrdMap<JobId, u32>,
-    /// The number of allocations that are complete.
-    complete_of_job: OrdMap<JobId, usize>,
-    uses: OrdMap<NodeName, NodeUse>,
+/// Passes the list of all [tables](table::Table) to a macro, in the order of a snapshot: the field
+/// of [`State`], its type, and the name of its rows in a snapshot. New ones are added at the end.
+macro_rules! with_tables {
+    ($define:ident) => {
+        $define! {
+            access: crate::access::AccessTable => Access,
+            certificates: crate::certificates::CertificateTable => Certificate,
+            rules: crate::policies::PolicyTable => Rule,
+            marathon: crate::marathon::MarathonTable => Marathon,
+            secrets: crate::secrets::SecretTable => Secret,
+            roles: crate::roles::Roles => Role,
+            ownership: crate::ownership::OwnershipTable => Ownership,
+        }
+    };
 }
+use with_tables;
 
 #[cfg(test)]
 mod tests;

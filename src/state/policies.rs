@@ -8,14 +8,16 @@ use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
 use super::event::PolicyEvent;
-use super::projects::SpecOrigin;
+use super::format::{SECOND, THIRD};
+use super::projects::{SpecOrigin, format_list};
+use super::table::{Change, Table};
 use super::{ApplyContext, Event, Rejected, RejectedCode, Reply, State, cost};
 use crate::limits::{CHECK_WORK_MS, MESSAGE_BYTES_MAX, POLICIES_MAX, SCANS_MAX, VERDICT_MS};
 use crate::model::job::{JobSpec, TaskRuntime};
 use crate::model::name::{PolicyName, ProjectName};
 use crate::model::policy::{CheckSize, Policy, PolicyCheck, PolicyId, ScanVerdict, images};
 use crate::model::time::Millis;
-use crate::model::work::WorkMeter;
+use crate::model::work::{self, WorkMeter};
 
 /// Maximum number of refusals in one message.
 const REFUSALS_PER_MESSAGE: usize = 10;
@@ -36,6 +38,26 @@ pub enum PolicyChange {
     Judge(Scan, ScanVerdict),
 }
 
+impl Change for PolicyChange {
+    fn name(&self) -> &'static str {
+        "change_rules"
+    }
+
+    fn format(&self) -> u32 {
+        let Self::Put(policies) = self else { return SECOND };
+        let mut rules = policies.iter().flat_map(|policy| &policy.rules);
+        if rules.any(|rule| matches!(rule.check, PolicyCheck::Forbid(_))) { THIRD } else { SECOND }
+    }
+
+    fn base_work(&self, state: &State) -> u64 {
+        work::of(self) + state.rules.scans_count() as u64 * cost::LOOKUP
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> Result<Reply, Rejected> {
+        context.change_policies(self)
+    }
+}
+
 /// All policies.
 #[derive(Debug, Clone, Default)]
 pub struct PolicyTable {
@@ -53,11 +75,6 @@ pub(super) enum PolicyTableRow {
 }
 
 impl PolicyTable {
-    /// Shifts the expiry of verdicts.
-    pub(super) fn shift_times(&mut self, by: i64) {
-        super::time::change_each(&mut self.verdicts, |one| one.at = one.at.shifted(by));
-    }
-
     /// A policy.
     pub fn get(&self, id: &PolicyId) -> Option<&Arc<Policy>> {
         self.policies.get(id)
@@ -91,7 +108,7 @@ impl PolicyTable {
         &self.pending_scans
     }
 
-    pub(super) fn put(&mut self, policy: Arc<Policy>) {
+    fn put(&mut self, policy: Arc<Policy>) {
         if self.get(&policy.id()).is_some_and(|known| known.scanner != policy.scanner) {
             self.remove(&policy.id());
         }
@@ -112,13 +129,16 @@ impl PolicyTable {
         }
     }
 
-    pub(super) fn remove_all(&mut self, project: &ProjectName) {
-        for id in self.of(Some(project)).map(|policy| policy.id()).collect::<Vec<_>>() {
-            self.remove(&id);
-        }
+    /// The number of scans that a change may have to iterate over.
+    fn scans_count(&self) -> usize {
+        self.pending_scans.len() + self.verdicts.len()
     }
+}
 
-    pub(super) fn rows(&self) -> impl Iterator<Item = PolicyTableRow> {
+impl Table for PolicyTable {
+    type Row = PolicyTableRow;
+
+    fn rows(&self) -> impl Iterator<Item = PolicyTableRow> {
         let policies = self.policies.values().cloned().map(PolicyTableRow::Policy);
         let verdicts = self.verdicts.iter();
         policies
@@ -126,17 +146,39 @@ impl PolicyTable {
             .chain(verdicts.map(|(scan, one)| PolicyTableRow::Verdict(scan.clone(), one.clone())))
     }
 
-    /// The number of scans that a change may have to iterate over.
-    pub(super) fn scans_count(&self) -> usize {
-        self.pending_scans.len() + self.verdicts.len()
-    }
-
-    pub(super) fn put_row(&mut self, row: PolicyTableRow) {
+    fn put_row(&mut self, row: PolicyTableRow) {
         match row {
             PolicyTableRow::Policy(policy) => self.put(policy),
             PolicyTableRow::Asked(scan) => drop(self.pending_scans.insert(scan)),
             PolicyTableRow::Verdict(scan, verdict) => drop(self.verdicts.insert(scan, verdict)),
         }
+    }
+
+    /// Shifts the expiry of verdicts.
+    fn shift_times(&mut self, by: i64) {
+        super::time::change_each(&mut self.verdicts, |one| one.at = one.at.shifted(by));
+    }
+
+    fn remove_project(&mut self, project: &ProjectName) {
+        for id in self.of(Some(project)).map(|policy| policy.id()).collect::<Vec<_>>() {
+            self.remove(&id);
+        }
+    }
+
+    fn project_contents(&self, project: &ProjectName) -> Option<String> {
+        format_list(("policy", "policies"), self.of(Some(project)).map(|policy| &policy.name))
+    }
+
+    fn save_project(&self, project: &ProjectName, backup: &mut State) {
+        self.of(Some(project)).for_each(|policy| backup.rules.put(policy.clone()));
+    }
+
+    fn restore_project(&mut self, project: &ProjectName, _: &State) {
+        self.remove_project(project);
+    }
+
+    fn finish_project_restore(&mut self, project: &ProjectName, backup: &State) {
+        backup.rules.of(Some(project)).for_each(|policy| self.put(policy.clone()));
     }
 }
 
@@ -280,7 +322,7 @@ impl State {
 }
 
 impl ApplyContext<'_> {
-    pub(super) fn change_policies(&mut self, change: &PolicyChange) -> Result<Reply, Rejected> {
+    fn change_policies(&mut self, change: &PolicyChange) -> Result<Reply, Rejected> {
         match change {
             PolicyChange::Put(policies) => {
                 self.atomically(|change| {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use imbl::Vector;
 use xxhash_rust::xxh3::Xxh3;
 
+use super::table::Table;
 use super::{ApplyContext, Event, Rejected, RejectedCode, Reply, State, snapshot};
 use crate::limits::{RESTORE_BYTES_MAX, RESTORE_CHUNK_BYTES};
 use crate::model::access::KeyId;
@@ -25,7 +26,7 @@ pub(super) struct StagedSnapshot {
 
 impl State {
     /// Whether the servers have a key in their keyrings.
-    fn has_key(&self, id: &KeyId) -> bool {
+    pub(super) fn has_key(&self, id: &KeyId) -> bool {
         self.secrets.keys().contains(id) || self.access.sealed_by().any(|own| own == *id)
     }
 
@@ -126,8 +127,8 @@ impl ApplyContext<'_> {
     /// Like [`Self::restore`], unless the servers lack a key that seals something in it.
     fn restore_with_keys(&mut self, restored: State, keep_zk: bool) -> Result<Reply, Rejected> {
         let secure = self.state.access.signer().is_some() && restored.only_project.is_none();
-        let needed = restored.access.sealed_by().chain(restored.certificates.sealed_by());
-        let missing = needed.chain(restored.secrets.sealed_by()).find(|id| !self.state.has_key(id));
+        let needed = restored.tables().map(Table::needed_keys);
+        let missing = needed.into_iter().flatten().find(|id| !self.state.has_key(id));
         if let Some(id) = missing.filter(|_| secure) {
             let id = hex::encode(id);
             return invalid(format!(
@@ -160,16 +161,11 @@ impl ApplyContext<'_> {
         } else {
             restored.restore_zk_over(now)?;
         }
-        // Counters and time never go back, so that IDs stay unique and streams can resume.
         let other = restored.cluster_id != now.cluster_id;
-        restored.access = now.access.after_restore(&restored.access, other, now.format());
-        let opens = |id: &KeyId| now.access.signer().is_none() || now.has_key(id);
-        restored.certificates = now.certificates.after_restore(&restored.certificates, opens);
-        let roles = std::mem::replace(&mut restored.roles, now.roles.clone());
-        if other {
-            restored.roles.add_missing(&roles, &now.access);
+        for table in restored.tables_mut() {
+            table.merge_current(now, other);
         }
-        restored.secrets = now.secrets.after_restore(&restored.secrets);
+        // Counters and time never go back, so that IDs stay unique and streams can resume.
         restored.cluster_id = now.cluster_id;
         restored.format = now.format;
         restored.staging = StagedSnapshot::default();
@@ -183,9 +179,7 @@ impl ApplyContext<'_> {
         restored.replies = now.replies.clone();
         restored.replies_order = now.replies_order.clone();
         restored.retired_servers = now.retired_servers.clone();
-        restored.marathon.carry_over(&now.marathon);
         restored.projects.users = restored.projects.users.max(now.projects.users);
-        restored.ownership.keep_from(&now.ownership);
         restored.ensure_projects();
         for (id, _) in restored.secrets.clone().all() {
             restored.ensure_project(&id.project, self.stamp.at);

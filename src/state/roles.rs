@@ -8,12 +8,15 @@ use serde::{Deserialize, Serialize};
 
 use super::access::AccessTable;
 use super::event::AccessEvent;
-use super::{ApplyContext, Command, Rejected, RejectedCode, Reply, State};
+use super::format::{SECOND, THIRD};
+use super::table::{Change, Table};
+use super::{ApplyContext, Command, Rejected, RejectedCode, Reply, State, cost};
 use crate::limits::{BINDINGS_MAX, ISSUERS_MAX, ROLES_MAX};
 use crate::model::access::{ApiToken, Permission, Role};
 use crate::model::issuer::{Issuer, OidcProvider, TokenHolder};
 use crate::model::name::{IssuerName, ProjectName, RoleName};
 use crate::model::role::{CustomRole, RoleBinding, RoleRule, Subject, matches};
+use crate::model::work;
 
 /// A change of roles, bindings or issuers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,11 +35,31 @@ pub enum RoleChange {
     RemoveIssuer(IssuerName),
 }
 
-impl RoleChange {
-    /// Whether it writes an issuer with `groups_separator`.
-    pub(super) fn separates_groups(&self) -> bool {
-        matches!(self, Self::PutIssuer(issuer)
-            if issuer.provider().is_some_and(|provider| provider.groups_separator.is_some()))
+impl Change for RoleChange {
+    fn name(&self) -> &'static str {
+        "change_roles"
+    }
+
+    fn format(&self) -> u32 {
+        let needs_third = match self {
+            Self::Put(role) => {
+                role.rules.iter().any(|rule| rule.permission.is_part_of_privileged())
+            }
+            Self::PutIssuer(issuer) => {
+                issuer.provider().is_some_and(|provider| provider.groups_separator.is_some())
+            }
+            _ => false,
+        };
+        if needs_third { THIRD } else { SECOND }
+    }
+
+    fn base_work(&self, state: &State) -> u64 {
+        let rows = state.roles.rows_count() + state.access.rows_count();
+        work::of(self) + rows as u64 * cost::LOOKUP
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> Result<Reply, Rejected> {
+        context.change_roles(self)
     }
 }
 
@@ -216,7 +239,7 @@ impl Roles {
 
     /// After a snapshot of another cluster was restored: its roles and issuers are added, where this
     /// one has none of the same name.
-    pub(super) fn add_missing(&mut self, restored: &Self, access: &AccessTable) {
+    fn add_missing(&mut self, restored: &Self, access: &AccessTable) {
         let own = self.clone();
         for row in restored.rows() {
             let is_missing = match &row {
@@ -233,14 +256,6 @@ impl Roles {
                 self.put_row(row);
             }
         }
-    }
-
-    /// Removes the bindings that count in a project, and those of its jobs.
-    pub(super) fn remove_project(&mut self, project: &ProjectName) {
-        self.unbind_all(|binding| {
-            binding.project.as_ref() == Some(project)
-                || matches!(&binding.subject, Subject::Job(job) if job.project == *project)
-        });
     }
 
     fn unbind_all(&mut self, is_meant: impl Fn(&RoleBinding) -> bool) {
@@ -266,18 +281,22 @@ impl Roles {
         had
     }
 
-    pub(super) fn rows(&self) -> impl Iterator<Item = RoleRow> + '_ {
+    /// The number of subjects that a change may have to scan.
+    fn rows_count(&self) -> usize {
+        self.bindings.len()
+    }
+}
+
+impl Table for Roles {
+    type Row = RoleRow;
+
+    fn rows(&self) -> impl Iterator<Item = RoleRow> {
         let roles = self.custom().cloned().map(RoleRow::Role);
         let issuers = self.issuers().cloned().map(RoleRow::Issuer);
         roles.chain(issuers).chain(self.bindings().cloned().map(RoleRow::Binding))
     }
 
-    /// The number of subjects that a change may have to scan.
-    pub(super) fn rows_count(&self) -> usize {
-        self.bindings.len()
-    }
-
-    pub(super) fn put_row(&mut self, row: RoleRow) {
+    fn put_row(&mut self, row: RoleRow) {
         match row {
             RoleRow::Role(role) => drop(self.custom.insert(role.name.clone(), role)),
             RoleRow::Issuer(issuer) => drop(self.issuers.insert(issuer.name.clone(), issuer)),
@@ -290,6 +309,25 @@ impl Roles {
                 }
                 self.bindings.entry(binding.subject.clone()).or_default().insert(binding);
             }
+        }
+    }
+
+    /// Removes the bindings that count in a project, and those of its jobs.
+    fn remove_project(&mut self, project: &ProjectName) {
+        self.unbind_all(|binding| {
+            binding.project.as_ref() == Some(project)
+                || matches!(&binding.subject, Subject::Job(job) if job.project == *project)
+        });
+    }
+
+    fn project_removal_work(&self, _: &ProjectName) -> u64 {
+        self.rows_count() as u64 * cost::SCAN
+    }
+
+    fn merge_current(&mut self, now: &State, from_other_cluster: bool) {
+        let restored = std::mem::replace(self, now.roles.clone());
+        if from_other_cluster {
+            self.add_missing(&restored, &now.access);
         }
     }
 }
@@ -320,7 +358,7 @@ fn check_custom(name: &RoleName) -> Result<(), Rejected> {
 }
 
 impl ApplyContext<'_> {
-    pub(super) fn change_roles(&mut self, change: &RoleChange) -> Result<Reply, Rejected> {
+    fn change_roles(&mut self, change: &RoleChange) -> Result<Reply, Rejected> {
         let roles = &mut self.state.roles;
         match change {
             RoleChange::Put(role) => {

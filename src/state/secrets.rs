@@ -9,6 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use super::bulk::JobAction;
 use super::event::{AccessEvent, Event};
+use super::format::{SECOND, THIRD};
+use super::projects::format_list;
+use super::table::{Change, Table};
 use super::{ApplyContext, Command, JobChange, Rejected, RejectedCode, Reply, State, cost};
 use crate::limits::{JOB_TOKEN_MS, KEYRING_KEYS_MAX, PROJECT_SECRETS_MAX, SECRET_VERSIONS_KEPT};
 use crate::model::access::KeyId;
@@ -17,6 +20,7 @@ use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::{JobId, ProjectName};
 use crate::model::secret::{SecretId, SecretName, SecretVersion};
 use crate::model::time::{Millis, Timestamp};
+use crate::model::work;
 
 /// A change of secrets, or of their keys.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,6 +51,24 @@ pub enum SecretChange {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         keep_zk: bool,
     },
+}
+
+impl Change for SecretChange {
+    fn name(&self) -> &'static str {
+        "change_secrets"
+    }
+
+    fn format(&self) -> u32 {
+        if matches!(self, Self::RestoreWithoutKeys { keep_zk: true, .. }) { THIRD } else { SECOND }
+    }
+
+    fn base_work(&self, _: &State) -> u64 {
+        work::of(self) + PROJECT_SECRETS_MAX as u64 * cost::SCAN
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> Result<Reply, Rejected> {
+        context.change_secrets(self)
+    }
 }
 
 impl From<SecretChange> for Command {
@@ -101,11 +123,6 @@ impl SecretTable {
         } else {
             self.keys.get(..1).unwrap_or_default()
         }
-    }
-
-    /// Shifts the expiry of the older keys' tokens.
-    pub(super) fn shift_times(&mut self, by: i64) {
-        self.since = self.since.shifted(by);
     }
 
     /// The versions of a secret.
@@ -168,34 +185,26 @@ impl SecretTable {
         Ok(())
     }
 
-    /// The keys that seal the versions that are not lost.
-    pub(super) fn sealed_by(&self) -> BTreeSet<KeyId> {
-        let versions = self.all.values().flatten().filter(|version| !self.is_lost(version));
-        versions.map(|version| version.sealed_by()).collect()
-    }
-
     /// The table with nothing but one project.
-    pub(super) fn only(&self, project: &ProjectName) -> Self {
+    fn only(&self, project: &ProjectName) -> Self {
         let all = self.of(project).map(|(id, versions)| (id.clone(), versions.clone())).collect();
         Self { all, ..self.clone() }
     }
 
-    pub(super) fn remove_all(&mut self, project: &ProjectName) {
-        for id in self.only(project).all.keys() {
-            self.all.remove(id);
-        }
-    }
-
     /// Merges a restored snapshot: current secrets are newer and stay; missing ones are added.
-    pub(super) fn after_restore(&self, restored: &Self) -> Self {
+    fn after_restore(&self, restored: &Self) -> Self {
         let mut now = self.clone();
         for (id, versions) in &restored.all {
             now.all.entry(id.clone()).or_insert_with(|| versions.clone());
         }
         now
     }
+}
 
-    pub(super) fn rows(&self) -> impl Iterator<Item = SecretRow> + '_ {
+impl Table for SecretTable {
+    type Row = SecretRow;
+
+    fn rows(&self) -> impl Iterator<Item = SecretRow> {
         let keys = (!self.keys.is_empty()).then(|| SecretRow::Keys(self.keys.clone(), self.since));
         let versions = self.all.iter().flat_map(|(id, versions)| {
             versions.iter().map(|version| SecretRow::Version(id.clone(), version.clone()))
@@ -203,11 +212,49 @@ impl SecretTable {
         keys.into_iter().chain(versions)
     }
 
-    pub(super) fn put_row(&mut self, row: SecretRow) {
+    fn put_row(&mut self, row: SecretRow) {
         match row {
             SecretRow::Keys(keys, since) => (self.keys, self.since) = (keys, since),
             SecretRow::Version(id, version) => self.all.entry(id).or_default().push_back(version),
         }
+    }
+
+    /// Shifts the expiry of the older keys' tokens.
+    fn shift_times(&mut self, by: i64) {
+        self.since = self.since.shifted(by);
+    }
+
+    fn remove_project(&mut self, project: &ProjectName) {
+        for id in self.only(project).all.keys() {
+            self.all.remove(id);
+        }
+    }
+
+    /// The keys that seal the versions that are not lost.
+    fn needed_keys(&self) -> Vec<KeyId> {
+        let versions = self.all.values().flatten().filter(|version| !self.is_lost(version));
+        let keys: BTreeSet<_> = versions.map(|version| version.sealed_by()).collect();
+        keys.into_iter().collect()
+    }
+
+    fn merge_current(&mut self, now: &State, _: bool) {
+        *self = now.secrets.after_restore(self);
+    }
+
+    fn project_contents(&self, project: &ProjectName) -> Option<String> {
+        format_list(("secret", "secrets"), self.of(project).map(|(id, _)| &id.name))
+    }
+
+    fn project_removal_work(&self, project: &ProjectName) -> u64 {
+        self.of(project).count() as u64 * cost::ROW
+    }
+
+    fn save_project(&self, project: &ProjectName, backup: &mut State) {
+        backup.secrets = self.only(project);
+    }
+
+    fn restore_project(&mut self, _: &ProjectName, backup: &State) {
+        *self = self.after_restore(&backup.secrets);
     }
 }
 
@@ -233,7 +280,7 @@ fn conflict(message: String) -> Result<Reply, Rejected> {
 }
 
 impl ApplyContext<'_> {
-    pub(super) fn change_secrets(&mut self, change: &SecretChange) -> Result<Reply, Rejected> {
+    fn change_secrets(&mut self, change: &SecretChange) -> Result<Reply, Rejected> {
         match change {
             SecretChange::Put { id, version } => self.put_secret(id, version),
             SecretChange::Remove { id } => self.remove_secret(id),

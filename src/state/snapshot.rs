@@ -9,21 +9,17 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-use super::access::AccessRow;
 use super::backlog::Remainder;
-use super::certificates::CertificateRow;
 use super::codec::{self, CodecError};
 use super::format::FORMAT;
-use super::marathon::MarathonRow;
-use super::ownership::OwnershipRow;
-use super::policies::PolicyTableRow;
 use super::projects::ProjectRow;
-use super::roles::RoleRow;
+use super::replies::StoredReply;
+use super::restore::StagedSnapshot;
 use super::runs::{RunRow, SharedWorkflows};
-use super::secrets::SecretRow;
+use super::table::TableRow;
 use super::variables::QueuedWrite;
 use super::znodes::{self, RowReader, ZkRow};
-use super::{EventRecord, Job, StagedSnapshot, Stamp, State, StoredReply, TimeSet};
+use super::{EventRecord, Job, Stamp, State, TimeSet};
 use crate::limits::SNAPSHOT_ROW_BYTES_MAX;
 use crate::model::allocation::Allocation;
 use crate::model::deployment::Deployment;
@@ -91,25 +87,20 @@ enum RowRef<'s> {
         #[serde(with = "serde_bytes")]
         bytes: &'s [u8],
     },
-    Access(AccessRow),
-    Certificate(CertificateRow),
     End {
         rows: u64,
     },
     Run(RunRow),
     Project(ProjectRow),
-    Rule(PolicyTableRow),
     Layered(&'s VariableKey, &'s Variable),
-    Marathon(MarathonRow),
-    Secret(SecretRow),
-    Role(RoleRow),
     /// An allocation with the same specification as the last one of its step, which is left out.
     SameAttempt(&'s Allocation),
     Remainder(&'s Remainder),
     Reservation(&'s QueuedWrite),
-    Ownership(OwnershipRow),
     TimeSet(TimeSet),
     Purge(&'s JobId, AllocId),
+    #[serde(untagged)]
+    Table(&'s TableRow),
 }
 
 #[derive(Deserialize)]
@@ -143,22 +134,15 @@ enum Row {
         #[serde(with = "serde_bytes")]
         bytes: Vec<u8>,
     },
-    Access(AccessRow),
-    Certificate(CertificateRow),
     End {
         rows: u64,
     },
     Run(RunRow),
     Project(ProjectRow),
-    Rule(PolicyTableRow),
     Layered(VariableKey, Variable),
-    Marathon(MarathonRow),
-    Secret(SecretRow),
-    Role(RoleRow),
     SameAttempt(Allocation),
     Remainder(Remainder),
     Reservation(QueuedWrite),
-    Ownership(OwnershipRow),
     TimeSet(TimeSet),
     Purge(JobId, AllocId),
 }
@@ -275,11 +259,11 @@ fn write_rows(state: &State, with_nodes: bool, out: &mut impl Write) -> Result<(
             put(RowRef::Part { id: *id, number: *number, at: parts.at, bytes })?;
         }
     }
-    for row in state.access.rows() {
-        put(RowRef::Access(row))?;
-    }
-    for row in state.certificates.rows() {
-        put(RowRef::Certificate(row))?;
+    // Released formats have runs and projects after the first two tables.
+    let is_early = |row: &TableRow| matches!(row, TableRow::Access(_) | TableRow::Certificate(_));
+    let mut table_rows = state.table_rows().peekable();
+    while let Some(row) = table_rows.next_if(is_early) {
+        put(RowRef::Table(&row))?;
     }
     for row in state.runs.rows() {
         put(RowRef::Run(if state.is_bounded() { shared.workflows.omit(state, row) } else { row }))?;
@@ -287,20 +271,8 @@ fn write_rows(state: &State, with_nodes: bool, out: &mut impl Write) -> Result<(
     for row in state.projects.rows().chain(state.only_project.clone().map(ProjectRow::Only)) {
         put(RowRef::Project(row))?;
     }
-    for row in state.rules.rows() {
-        put(RowRef::Rule(row))?;
-    }
-    for row in state.marathon.rows() {
-        put(RowRef::Marathon(row))?;
-    }
-    for row in state.secrets.rows() {
-        put(RowRef::Secret(row))?;
-    }
-    for row in state.roles.rows() {
-        put(RowRef::Role(row))?;
-    }
-    for row in state.ownership.rows() {
-        put(RowRef::Ownership(row))?;
+    for row in table_rows {
+        put(RowRef::Table(&row))?;
     }
     for remainder in &state.backlog {
         put(RowRef::Remainder(remainder))?;
@@ -357,17 +329,29 @@ pub fn read_up_to(input: &mut impl Read, known: u32) -> Result<State, SnapshotEr
         if bytes.len() < length {
             return Err(SnapshotError::Damaged("it ends within a row"));
         }
-        match codec::from_bytes(&bytes)? {
-            Row::End { rows } if rows == count => return Ok(state),
-            Row::End { .. } => return Err(SnapshotError::Damaged("rows are missing")),
-            Row::Head { format, .. } if format > known => {
-                return Err(SnapshotError::Format { format, known });
+        if is_table_row(&bytes) {
+            state.put_table_row(codec::from_bytes(&bytes)?);
+        } else {
+            match codec::from_bytes(&bytes)? {
+                Row::End { rows } if rows == count => return Ok(state),
+                Row::End { .. } => return Err(SnapshotError::Damaged("rows are missing")),
+                Row::Head { format, .. } if format > known => {
+                    return Err(SnapshotError::Format { format, known });
+                }
+                Row::Zk(row) => trees.put(&mut state, row).map_err(SnapshotError::Damaged)?,
+                row => put_row(&mut state, row, &mut shared)?,
             }
-            Row::Zk(row) => trees.put(&mut state, row).map_err(SnapshotError::Damaged)?,
-            row => put_row(&mut state, row, &mut shared)?,
         }
         count += 1;
     }
+}
+
+/// Whether an encoded row is a [`TableRow`]. In MessagePack, a variant is a map with one entry, whose
+/// key is the name: a string with its length in the low bits of the first byte.
+fn is_table_row(bytes: &[u8]) -> bool {
+    let [0x81, marker @ 0xa0..=0xbf, rest @ ..] = bytes else { return false };
+    let name = rest.get(..usize::from(marker & 0x1f));
+    TableRow::VARIANTS.iter().any(|variant| name == Some(variant.as_bytes()))
 }
 
 fn read_u32(input: &mut impl Read) -> Result<u32, SnapshotError> {
@@ -429,9 +413,6 @@ fn put_row(state: &mut State, row: Row, shared: &mut SharedRowData) -> Result<()
         }
         Row::Layered(key, variable) => state.variables.put(key, Arc::new(variable)),
         Row::Project(row) => state.put_project_row(row),
-        Row::Ownership(row) => state.ownership.put_row(row),
-        Row::Rule(row) => state.rules.put_row(row),
-        Row::Marathon(row) => state.marathon.put_row(row),
         Row::Reply(key, reply) => {
             state.replies_order.push_back(key.clone());
             state.replies.insert(key, Arc::new(reply));
@@ -452,10 +433,6 @@ fn put_row(state: &mut State, row: Row, shared: &mut SharedRowData) -> Result<()
             parts.rows.insert(number, bytes.into());
             parts.at = at;
         }
-        Row::Access(row) => state.access.put_row(row),
-        Row::Certificate(row) => state.certificates.put_row(row),
-        Row::Secret(row) => state.secrets.put_row(row),
-        Row::Role(row) => state.roles.put_row(row),
         Row::Run(row) => {
             let row = shared.workflows.fill_in(state, row);
             state.runs.put_row(row.ok_or(SnapshotError::Damaged("a run has no workflow"))?);

@@ -12,18 +12,22 @@ mod secrets;
 mod time;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use proptest::prelude::*;
 
 use super::*;
 use crate::limits::EVENTS_KEPT;
-use crate::model::allocation::{AllocReport, AllocStatus, Health, StopReason, TaskState};
+use crate::model::allocation::{
+    AllocReport, AllocStatus, Allocation, Health, StopReason, TaskState,
+};
 use crate::model::deployment::DeploymentId;
 use crate::model::job::{
     HealthCheck, JobKind, JobSpec, LegacyEnvironment, Probe, Promotion, TaskRuntime, TaskSpec,
     UpdatePolicy, UpdateStrategy,
 };
-use crate::model::node::NodeState;
+use crate::model::name::{AllocId, JobId, ProjectName};
+use crate::model::node::{Node, NodeState};
 use crate::model::time::{Millis, Timestamp};
 
 fn spec(name: &str, kind: JobKind, command: &str) -> Arc<JobSpec> {

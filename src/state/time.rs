@@ -107,12 +107,11 @@ impl State {
             self.put_project(Project { state_since, created_at, ..(**project).clone() });
         }
         self.zk.shift_times(by);
-        self.access.shift_times(by);
-        self.secrets.shift_times(by);
-        self.certificates.shift_times(by);
         self.runs.shift_times(by);
-        self.rules.shift_times(by);
         self.variables.shift_times(by);
+        for table in self.tables_mut() {
+            table.shift_times(by);
+        }
     }
 }
 

@@ -32,8 +32,9 @@ impl State {
         for (key, variable) in self.variables.of_project(name) {
             part.variables.put(key.clone(), variable.clone());
         }
-        self.rules.of(Some(name)).for_each(|policy| part.rules.put(policy.clone()));
-        part.secrets = self.secrets.only(name);
+        for table in self.tables() {
+            table.save_project(name, &mut part);
+        }
         Some(part)
     }
 
@@ -79,8 +80,9 @@ impl ApplyContext<'_> {
         // Writable until its jobs are back.
         let state = ProjectState::Active;
         self.state.put_project(Project { settings, user, state, state_since: at, ..saved.clone() });
-        self.state.rules.remove_all(name);
-        self.state.secrets = self.state.secrets.after_restore(&part.secrets);
+        for table in self.state.tables_mut() {
+            table.restore_project(name, part);
+        }
         self.restore_variables(&Layer::Project(name.clone()), &part.variables);
         for (id, job) in self.jobs_now(name) {
             match part.jobs.get(&id) {
@@ -112,7 +114,9 @@ impl ApplyContext<'_> {
                 self.store_job(&spec, job.current().marathon.clone())?;
             }
         }
-        part.rules.of(Some(name)).for_each(|policy| self.state.rules.put(policy.clone()));
+        for table in self.state.tables_mut() {
+            table.finish_project_restore(name, part);
+        }
         self.state.put_project(Project { state: saved.state, ..bounds });
         self.emit_project_event(name, ProjectEvent::Restored, "");
         Ok(())

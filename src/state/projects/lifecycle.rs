@@ -26,7 +26,7 @@ fn conflict<T>(message: String) -> Result<T, Rejected> {
 }
 
 /// `2 jobs (db, web)`; none without names.
-fn format_list(
+pub(crate) fn format_list(
     kind: (&str, &str),
     mut names: impl Iterator<Item = impl ToString>,
 ) -> Option<String> {
@@ -128,19 +128,13 @@ impl State {
     fn contents(&self, name: &ProjectName) -> Vec<String> {
         let jobs = self.jobs_of(name).filter(|(_, job)| !job.purged);
         let variables = self.variables.of_project(name).map(|((_, path), _)| path);
-        let policies = self.rules.of(Some(name)).map(|policy| policy.name.to_string());
-        let tokens = self.access.tokens().filter(|token| token.project.as_ref() == Some(name));
         let each = [
             format_list(("job", "jobs"), jobs.map(|(id, _)| &id.name)),
             format_list(("variable", "variables"), variables),
-            format_list(
-                ("secret", "secrets"),
-                self.secrets.of(name).map(|(id, _)| id.name.to_string()),
-            ),
-            format_list(("policy", "policies"), policies),
-            format_list(("token", "tokens"), tokens.map(|token| token.name.to_string())),
         ];
-        each.into_iter().flatten().collect()
+        // The message is replicated, and released formats have this order.
+        let tables = self.tables().into_iter().rev().map(|table| table.project_contents(name));
+        each.into_iter().chain(tables).flatten().collect()
     }
 }
 
@@ -335,13 +329,13 @@ impl ApplyContext<'_> {
             ));
         }
         self.set_project_state(project, ProjectState::Deleting, ProjectEvent::Deleting);
-        self.work
-            .add_each(self.state.roles.rows_count() + self.state.access.rows_count(), cost::SCAN);
-        self.work.add_each(self.state.secrets.of(&name).count(), cost::ROW);
+        for table in self.state.tables() {
+            self.work.add(table.project_removal_work(&name));
+        }
         self.each_job(&self.job_ids(&name), &JobAction::Purge);
-        self.state.rules.remove_all(&name);
-        self.state.secrets.remove_all(&name);
-        self.state.roles.remove_project(&name);
+        for table in self.state.tables_mut() {
+            table.remove_project(&name);
+        }
         let own = self.state.access.tokens().filter(|token| token.project.as_ref() == Some(&name));
         for token in own.cloned().collect::<Vec<_>>() {
             self.change_access(&AccessChange::RevokeToken { name: token.name.clone() })?;

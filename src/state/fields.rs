@@ -1,0 +1,80 @@
+//! The fields of the state: counters, what scheduling works on, indexes, and one for each table.
+
+use std::sync::Arc;
+
+use imbl::{OrdMap, OrdSet, Vector};
+
+use super::backlog::Remainder;
+use super::dependencies::NeededBy;
+use super::exposed::RouteOwners;
+use super::parts::RequestParts;
+use super::projects::ProjectTable;
+use super::replies::StoredReply;
+use super::restore::StagedSnapshot;
+use super::runs::RunTable;
+use super::together::JobGroups;
+use super::variables::VariableTable;
+use super::znodes::{ZkImport, ZnodeTree};
+use super::{EventRecord, Job, NodeUse, Stamp, TimeSet};
+use crate::model::allocation::Allocation;
+use crate::model::configuration::PathSet;
+use crate::model::deployment::{Deployment, DeploymentId};
+use crate::model::name::{AllocId, JobId, NodeName, ProjectName, ServerName};
+use crate::model::node::Node;
+
+macro_rules! define_state {
+    ($($field:ident: $table:ty => $row:ident,)*) => {
+        /// The cluster's state. Cheap to clone, since tables share their structure.
+        #[derive(Debug, Clone, Default)]
+        pub struct State {
+            pub(crate) cluster_id: u64,
+            /// 0 if none was written yet, which means the first format.
+            pub(crate) format: u32,
+            pub(crate) last: Stamp,
+            pub(crate) time_set: TimeSet,
+            pub(crate) next_alloc: u64,
+            pub(crate) next_event: u64,
+            pub(crate) next_deployment: u64,
+            pub(crate) jobs: OrdMap<JobId, Arc<Job>>,
+            pub(crate) nodes: OrdMap<NodeName, Arc<Node>>,
+            pub(crate) allocs: OrdMap<AllocId, Arc<Allocation>>,
+            pub(crate) deployments: OrdMap<DeploymentId, Arc<Deployment>>,
+            pub(crate) variables: VariableTable,
+            pub(crate) replies: OrdMap<String, Arc<StoredReply>>,
+            pub(crate) replies_order: Vector<String>,
+            pub(crate) events: Vector<Arc<EventRecord>>,
+            pub(crate) staging: StagedSnapshot,
+            /// By the ID of their request.
+            pub(crate) parts: OrdMap<u64, RequestParts>,
+            pub(crate) retired_servers: OrdMap<u64, ServerName>,
+            /// Purged Compose services, each with the last allocation of that time.
+            pub(crate) purges: OrdMap<JobId, AllocId>,
+            pub(crate) zk: ZnodeTree,
+            pub(crate) zk_imports: OrdMap<String, Arc<ZkImport>>,
+            pub(crate) runs: RunTable,
+            pub(crate) projects: ProjectTable,
+            $(pub(crate) $field: $table,)*
+            /// The remainders of requests; the first one is continued next.
+            pub(crate) backlog: Vector<Remainder>,
+            /// In the state of a snapshot of one project: that project.
+            pub(crate) only_project: Option<ProjectName>,
+            // Indexes, derived from `jobs` and `allocs`, and not part of a snapshot.
+            pub(crate) needed_by: NeededBy,
+            pub(crate) groups: JobGroups,
+            pub(crate) route_owners: RouteOwners,
+            /// Services, system jobs and workflows that should run and have templates,
+            /// with the paths that those read.
+            pub(crate) configured: OrdMap<JobId, Arc<PathSet>>,
+            pub(crate) allocs_of_job: OrdMap<JobId, OrdSet<AllocId>>,
+            pub(crate) allocs_on_node: OrdMap<NodeName, OrdSet<AllocId>>,
+            /// Allocations that have not ended, by replica number, with their version.
+            pub(crate) live_of_job: OrdMap<JobId, OrdSet<(u32, AllocId, u64)>>,
+            /// The number of those that are not ready, or are being moved or stopped.
+            pub(crate) unsteady_of_job: OrdMap<JobId, u32>,
+            /// The number of allocations that are complete.
+            pub(crate) complete_of_job: OrdMap<JobId, usize>,
+            pub(crate) uses: OrdMap<NodeName, NodeUse>,
+        }
+    };
+}
+crate::with_tables!(define_state);

@@ -1,0 +1,121 @@
+//! What a table and its command implement, in the table's own file. Snapshots, restores, projects and
+//! apply reach them only through these traits, the list in `lib` and the list in `command`.
+//!
+//! Jobs, nodes, allocations, deployments, runs, variables, projects and znodes are not such tables:
+//! their rows depend on each other, or are too many to change in one log entry.
+
+use serde::{Deserialize, Serialize};
+
+use super::{ApplyContext, Rejected, Reply, State};
+use crate::limits::REQUEST_BYTES_MAX;
+use crate::model::access::KeyId;
+use crate::model::name::ProjectName;
+
+/// A part of the state that can be written and read on its own. By default it has no times, nothing
+/// sealed and nothing of a project, and a restore replaces it.
+pub(crate) trait Table {
+    /// A row of a snapshot. Variants are only ever added.
+    type Row
+    where
+        Self: Sized;
+
+    /// All rows, ordered by key. An unused table has none, so that older releases can read the
+    /// snapshot.
+    fn rows(&self) -> impl Iterator<Item = Self::Row>
+    where
+        Self: Sized;
+
+    /// Adds a row, and updates the indexes.
+    fn put_row(&mut self, row: Self::Row)
+    where
+        Self: Sized;
+
+    /// Shifts the times from which something is measured by milliseconds; see `time`.
+    fn shift_times(&mut self, _by: i64) {}
+
+    /// The keys of the keyring that a restore of this table needs.
+    fn needed_keys(&self) -> Vec<KeyId> {
+        Vec::new()
+    }
+
+    /// Called on the table of a snapshot that replaces the state `now`: keeps what must not go back.
+    fn merge_current(&mut self, _now: &State, _from_other_cluster: bool) {}
+
+    /// Describes the rows that keep a project from being deleted without `--cascade`.
+    fn project_contents(&self, _project: &ProjectName) -> Option<String> {
+        None
+    }
+
+    /// The [work](crate::model::work) of removing the rows of a project.
+    fn project_removal_work(&self, _project: &ProjectName) -> u64 {
+        0
+    }
+
+    /// Removes the rows of a project that is being deleted.
+    fn remove_project(&mut self, _project: &ProjectName) {}
+
+    /// Copies the rows of a project to its backup.
+    fn save_project(&self, _project: &ProjectName, _backup: &mut State) {}
+
+    /// Restores the rows of a project from its backup, before its jobs are submitted again.
+    fn restore_project(&mut self, _project: &ProjectName, _backup: &State) {}
+
+    /// Restores the rows that could have refused those jobs.
+    fn finish_project_restore(&mut self, _project: &ProjectName, _backup: &State) {}
+}
+
+/// The contents of a command that is listed in [`match_command`](crate::match_command).
+pub(crate) trait Change {
+    /// The name of the command, for logs and metrics.
+    fn name(&self) -> &'static str;
+
+    /// The [format](super::format) that a server has to support to apply it like all others.
+    fn format(&self) -> u32;
+
+    /// The maximum size of its encoded request.
+    fn bytes_max(&self) -> usize {
+        REQUEST_BYTES_MAX
+    }
+
+    /// The [work](crate::model::work) that only depends on its own size, or on that of a table with a
+    /// limit. `apply` counts the rest.
+    fn base_work(&self, state: &State) -> u64;
+
+    /// Applies it. If it is refused, nothing has changed.
+    fn apply(&self, context: &mut ApplyContext<'_>) -> Result<Reply, Rejected>;
+}
+
+macro_rules! define_tables {
+    ($($field:ident: $table:ty => $row:ident,)*) => {
+        /// A row of any table.
+        #[derive(Serialize, Deserialize)]
+        pub(crate) enum TableRow {
+            $($row(<$table as Table>::Row),)*
+        }
+
+        impl TableRow {
+            pub(crate) const VARIANTS: &[&str] = &[$(stringify!($row)),*];
+        }
+
+        impl State {
+            pub(crate) fn tables(&self) -> [&dyn Table; TableRow::VARIANTS.len()] {
+                [$(&self.$field),*]
+            }
+
+            pub(crate) fn tables_mut(&mut self) -> [&mut dyn Table; TableRow::VARIANTS.len()] {
+                [$(&mut self.$field),*]
+            }
+
+            pub(crate) fn table_rows(&self) -> impl Iterator<Item = TableRow> {
+                std::iter::empty()$(.chain(self.$field.rows().map(TableRow::$row)))*
+            }
+
+            pub(crate) fn put_table_row(&mut self, row: TableRow) {
+                match row {
+                    $(TableRow::$row(row) => self.$field.put_row(row),)*
+                }
+            }
+        }
+    };
+}
+crate::with_tables!(define_tables);
