@@ -4,7 +4,7 @@
 //! Rows never contain a raw request body. `details` describes what each proposed command changes; a
 //! handler that changes something without a command, or has more details, calls [`describe`].
 
-mod details;
+pub(crate) mod details;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -22,6 +22,7 @@ use super::error::Problem;
 use super::extract::Params;
 use super::guard::Caller;
 use super::permissions::{Route, route};
+use super::router::requirements;
 use super::view::audit::{AuditRow, AuditedJob, ReadAudit};
 use super::view::problem::ProblemDetails;
 use super::work_queues;
@@ -34,38 +35,7 @@ use crate::model::name::JobId;
 use crate::state::marathon::MarathonChange;
 use crate::state::{Command, Reply};
 
-pub(crate) const ROUTES: &[Route] = &[route!(read_audit, Read, Audit, Cluster)];
-
-/// Routes whose GET requests are recorded too: they access tasks, or return permissions or data
-/// that may be secret.
-const RECORDED_READS: &[&str] = &[
-    "/v1/jobs/{name}/logs",
-    "/v1/jobs/{name}/spec",
-    "/v1/jobs/{name}/versions",
-    "/v1/runs/{id}/artifacts",
-    "/v1/runs/{id}/artifacts/download",
-    "/v1/allocations/{id}/logs",
-    "/v1/allocations/{id}/exec",
-    "/v1/allocations/{id}/files",
-    "/v1/allocations/{id}/forward",
-    "/v1/jobs/{name}/exec",
-    "/v1/volumes/{name}/archive",
-    "/v1/snapshot",
-    "/v1/secrets",
-    "/v1/secrets/{name}",
-    "/v1/secrets/{name}/versions",
-    "/v1/variables",
-    "/v1/variables/{*path}",
-    "/v1/config/history/{*path}",
-    "/v1/config/explain/{*path}",
-    "/v1/zk/node",
-    "/v1/zk/dump",
-    "/v1/zk/imports/{name}/snapshot",
-    "/v1/tokens",
-    "/v1/roles",
-    "/v1/issuers",
-    "/v1/audit",
-];
+pub(crate) const ROUTES: &[Route] = &[route!(read_audit, Read, Audit, Cluster).audited()];
 
 /// Query parameters that are never secret. Only the program of a command is recorded: arguments
 /// often contain passwords.
@@ -270,7 +240,7 @@ pub(super) async fn record(
         uri: request.uri().clone(),
         progress: AuditProgress::default(),
         // Anybody can send these two, and could fill the log with them.
-        is_recorded: (!reads && !is_login) || RECORDED_READS.contains(&route),
+        is_recorded: (!reads && !is_login) || requirements().is_audited(route),
     };
     let response = PROGRESS.scope(asked.progress.clone(), next.run(request)).await;
     let has_logged_in = asked.progress.lock().who.is_some();

@@ -30,7 +30,7 @@ use crate::rpc::v1::session_request::Kind;
 use crate::rpc::v1::{CustomExecRequest, ExecRequest, SessionRequest};
 use crate::state::State as ClusterState;
 
-pub(crate) const ROUTES: &[Route] = &[route!(exec, Exec, Job, Allocation)];
+pub(crate) const ROUTES: &[Route] = &[route!(exec, Exec, Job, Allocation).audited()];
 
 /// The query; `command` may be repeated.
 #[derive(Debug)]

@@ -24,8 +24,10 @@ use crate::rpc::v1::session_request::Kind;
 use crate::rpc::v1::{FileInfo, FilesAction, FilesRequest, SessionFrame, SessionRequest, StdinEnd};
 use crate::server::SessionChannels;
 
-pub(crate) const ROUTES: &[Route] =
-    &[route!(read_files, Exec, Job, Allocation), route!(write_files, Exec, Job, Allocation)];
+pub(crate) const ROUTES: &[Route] = &[
+    route!(read_files, Exec, Job, Allocation).audited(),
+    route!(write_files, Exec, Job, Allocation),
+];
 
 const TAR: &str = "application/x-tar";
 

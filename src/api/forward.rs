@@ -16,7 +16,7 @@ use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
 use crate::rpc::v1::{ForwardRequest, SessionRequest};
 
-pub(crate) const ROUTES: &[Route] = &[route!(forward, Exec, Job, Allocation)];
+pub(crate) const ROUTES: &[Route] = &[route!(forward, Exec, Job, Allocation).audited()];
 
 /// Connects to a port. The connection becomes a WebSocket with binary messages, whose first byte is
 /// the channel: 0 to the port, 1 from it (empty: end of the stream), 4 ExecExit as JSON (the last

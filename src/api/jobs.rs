@@ -27,8 +27,8 @@ pub(crate) const ROUTES: &[Route] = &[
     route!(list_jobs, Read, Job, List),
     route!(read_graph, Read, Job, List),
     route!(read_job, Read, Job, Project),
-    route!(read_job_spec, Read, Job, Project),
-    route!(list_job_versions, Read, Job, Project),
+    route!(read_job_spec, Read, Job, Project).audited(),
+    route!(list_job_versions, Read, Job, Project).audited(),
     route!(scale_job, Control, Job, Project),
     route!(stop_job, Write, Job, Project),
 ];

@@ -93,3 +93,39 @@ pub use self::program::Upgrades;
 pub use self::router::{openapi, router};
 pub use self::serve::serve;
 pub use self::zk::zk_settings;
+
+/// The routes of all files of handlers. A folder lists those of its own files.
+const RESOURCES: &[permissions::Resources] = &[
+    access::RESOURCES,
+    &[adopt::ROUTES, allocations::ROUTES, audit::ROUTES],
+    console::RESOURCES,
+    &[
+        deployments::ROUTES,
+        endpoints::ROUTES,
+        events::ROUTES,
+        exec::ROUTES,
+        files::ROUTES,
+        forward::ROUTES,
+    ],
+    history::RESOURCES,
+    &[jobs::ROUTES],
+    live::RESOURCES,
+    logs::RESOURCES,
+    marathon::RESOURCES,
+    &[nodes::ROUTES, one_off::ROUTES, plan::ROUTES, policies::ROUTES, program::ROUTES],
+    projects::RESOURCES,
+    &[proxies::ROUTES, rebalance::ROUTES],
+    runs::RESOURCES,
+    &[
+        secrets::ROUTES,
+        servers::ROUTES,
+        snapshot::ROUTES,
+        submit::ROUTES,
+        system::ROUTES,
+        time::ROUTES,
+        usage::ROUTES,
+    ],
+    variables::RESOURCES,
+    volumes::RESOURCES,
+    zk::RESOURCES,
+];

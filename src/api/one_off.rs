@@ -36,7 +36,7 @@ use crate::rpc::v1::session_request::Kind;
 use crate::rpc::v1::{OneOffRequest, SecretValue, SessionFrame, SessionRequest};
 use crate::state::{Job, State as ClusterState};
 
-pub(crate) const ROUTES: &[Route] = &[route!(exec_new, Exec, Job, Project)];
+pub(crate) const ROUTES: &[Route] = &[route!(exec_new, Exec, Job, Project).audited()];
 
 /// The query; `command` and `env` may be repeated.
 #[derive(Debug)]

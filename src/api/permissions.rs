@@ -1,7 +1,7 @@
 //! What a route needs to be authorized. Each file of handlers declares that in its `ROUTES`, so that
 //! no handler can be served without it. `admission` has the permissions that a job needs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use axum::http::Method;
 use utoipa::openapi::Paths;
@@ -46,7 +46,19 @@ pub(super) enum ProjectSource {
 pub(crate) struct Route {
     pub(crate) handler: fn() -> UtoipaMethodRouter<Context>,
     pub(crate) requirement: Requirement,
+    pub(crate) is_audited: bool,
 }
+
+impl Route {
+    /// Records a read in the audit log, like every write: it accesses tasks, or returns permissions or
+    /// data that may be secret.
+    pub(crate) const fn audited(self) -> Self {
+        Self { is_audited: true, ..self }
+    }
+}
+
+/// The `ROUTES` of several files.
+pub(crate) type Resources = &'static [&'static [Route]];
 
 /// `route!(handler, Verb, Kind, ProjectSource)` needs a permission; `route!(handler, Token)` names
 /// another [`Requirement`].
@@ -54,12 +66,14 @@ macro_rules! route {
     ($handler:ident, $requirement:ident) => {
         $crate::permissions::Route {
             handler: || utoipa_axum::routes!($handler),
+            is_audited: false,
             requirement: $crate::permissions::Requirement::$requirement,
         }
     };
     ($handler:ident, $verb:ident, $kind:ident, $source:ident) => {
         $crate::permissions::Route {
             handler: || utoipa_axum::routes!($handler),
+            is_audited: false,
             requirement: $crate::permissions::Requirement::Permission(
                 $crate::model::access::Permission::new(
                     $crate::model::access::Verb::$verb,
@@ -74,10 +88,13 @@ pub(crate) use route;
 
 /// The requirements of all routes, by path and method.
 #[derive(Debug, Default)]
-pub(super) struct Requirements(BTreeMap<String, Vec<(Method, Requirement)>>);
+pub(super) struct Requirements {
+    by_path: BTreeMap<String, Vec<(Method, Requirement)>>,
+    audited_paths: BTreeSet<String>,
+}
 
 impl Requirements {
-    pub(super) fn add(&mut self, paths: &Paths, requirement: Requirement) {
+    pub(super) fn add(&mut self, paths: &Paths, route: &Route) {
         for (path, item) in &paths.paths {
             let operations = [
                 (Method::GET, &item.get),
@@ -87,15 +104,23 @@ impl Requirements {
                 (Method::DELETE, &item.delete),
             ];
             let methods = operations.into_iter().filter(|(_, operation)| operation.is_some());
-            let known = self.0.entry(path.clone()).or_default();
-            known.extend(methods.map(|(method, _)| (method, requirement)));
+            let known = self.by_path.entry(path.clone()).or_default();
+            known.extend(methods.map(|(method, _)| (method, route.requirement)));
+            if route.is_audited {
+                self.audited_paths.insert(path.clone());
+            }
         }
+    }
+
+    /// Whether reads of a route are recorded in the audit log.
+    pub(super) fn is_audited(&self, route: &str) -> bool {
+        self.audited_paths.contains(route)
     }
 
     /// What a request needs; a valid token if there is no such route.
     pub(super) fn of(&self, method: &Method, route: Option<&str>) -> Requirement {
         let method = if method == Method::HEAD { &Method::GET } else { method };
-        let mut known = route.and_then(|route| self.0.get(route)).into_iter().flatten();
+        let mut known = route.and_then(|route| self.by_path.get(route)).into_iter().flatten();
         known.find(|(known, _)| known == method).map_or(Requirement::Token, |(_, needs)| *needs)
     }
 }
@@ -111,7 +136,7 @@ mod tests {
         let document = serde_json::to_value(openapi()).unwrap();
         let paths = document["paths"].as_object().unwrap().values();
         let operations: usize = paths.map(|item| item.as_object().unwrap().len()).sum();
-        assert_eq!(requirements().0.values().map(Vec::len).sum::<usize>(), operations);
+        assert_eq!(requirements().by_path.values().map(Vec::len).sum::<usize>(), operations);
     }
 
     #[test]

@@ -7,8 +7,10 @@ use std::time::Duration;
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
+use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_128;
 
+use super::audit::details::AuditDetails;
 use super::context::{Context, Indexed, only_project};
 use super::error::Problem;
 use super::extract::{IdempotencyKey, Params, PathParam};
@@ -192,4 +194,22 @@ fn test(
         test.refusals.append(&mut found);
     }
     Ok(test)
+}
+
+impl AuditDetails for PolicyChange {
+    fn audit_details(&self) -> Value {
+        match self {
+            Self::Put(policies) => {
+                let each = policies.iter().map(|policy| {
+                    let PolicyRow { policy, project, rules, scanner } = PolicyRow::from(&**policy);
+                    let name =
+                        project.map_or(policy.clone(), |project| format!("{project}/{policy}"));
+                    (name, json!({ "rules": rules, "scanner": scanner.is_some() }))
+                });
+                json!({ "policies": each.collect::<Value>() })
+            }
+            Self::Remove((project, name)) => json!({ "project": project, "policy": name }),
+            Self::Ask(_) | Self::Judge(..) => Value::Null,
+        }
+    }
 }

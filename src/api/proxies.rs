@@ -4,7 +4,9 @@
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
+use serde_json::{Value, json};
 
+use super::audit::details::{AuditDetails, texts};
 use super::context::{Context, Indexed};
 use super::error::Problem;
 use super::extract::{IdempotencyKey, NoParams, Params, PathParam, WholeBody};
@@ -15,6 +17,7 @@ use super::view::job::ExposedPort;
 use super::view::problem::ProblemDetails;
 use super::view::proxy::{CertificateRow, ProxyPort, ProxyRow};
 use super::view::query::{Read, WriteHeaders};
+use super::view::time::Time;
 use crate::limits::CERTIFICATE_BYTES_MAX;
 use crate::model::certificate::{Certificate, CertificateOrigin, IssuanceFailure};
 use crate::model::expose::HostPattern;
@@ -163,4 +166,17 @@ pub(super) async fn remove_certificate(
     let change = CertificateChange::Remove(host);
     context.propose(key, Command::ChangeCertificates(Box::new(change))).await?;
     Ok(StatusCode::NO_CONTENT)
+}
+
+impl AuditDetails for CertificateChange {
+    fn audit_details(&self) -> Value {
+        match self {
+            Self::Put(new) => {
+                json!({ "hosts": texts(&new.hosts), "expires_at": Time(new.valid_until) })
+            }
+            Self::Remove(_) | Self::SetAccount(_) | Self::SetAnswers(_) | Self::Failed(_) => {
+                Value::Null
+            }
+        }
+    }
 }

@@ -13,19 +13,14 @@ use utoipa_axum::router::OpenApiRouter;
 
 use super::context::Context;
 use super::error::Problem;
-use super::permissions::{Requirements, Route};
+use super::permissions::Requirements;
 use super::view::allocation::{ExecControl, TerminalSize};
 use super::view::live::{
     ImportsView, JobView, JobsView, LiveMessage, MapView, NodeView, NodesView, Overview,
     ProjectView, ProjectsView, RunView, RunsView, ViewName,
 };
 use super::view::query::ConsistencyChoice;
-use super::{
-    access, adopt, allocations, audit, console, deployments, endpoints, events, exec, files,
-    forward, guard, history, jobs, live, logs, marathon, nodes, one_off, plan, policies, program,
-    projects, proxies, rebalance, runs, secrets, servers, snapshot, submit, system, time, usage,
-    variables, volumes, zk,
-};
+use super::{RESOURCES, audit, guard};
 
 #[derive(OpenApi)]
 #[openapi(
@@ -59,77 +54,13 @@ use super::{
 )]
 struct ApiDoc;
 
-/// The routes of each file of handlers.
-const RESOURCES: &[&[Route]] = &[
-    access::authorities::ROUTES,
-    access::device::ROUTES,
-    access::issuers::ROUTES,
-    access::join_tokens::ROUTES,
-    access::login::ROUTES,
-    access::roles::ROUTES,
-    access::session::ROUTES,
-    access::tokens::ROUTES,
-    access::whoami::ROUTES,
-    adopt::ROUTES,
-    allocations::ROUTES,
-    audit::ROUTES,
-    console::manual::ROUTES,
-    console::pages::ROUTES,
-    deployments::ROUTES,
-    endpoints::ROUTES,
-    events::ROUTES,
-    exec::ROUTES,
-    files::ROUTES,
-    forward::ROUTES,
-    history::map::ROUTES,
-    history::prometheus::ROUTES,
-    history::services::ROUTES,
-    jobs::ROUTES,
-    live::route::ROUTES,
-    logs::routes::ROUTES,
-    marathon::status::ROUTES,
-    nodes::ROUTES,
-    one_off::ROUTES,
-    plan::ROUTES,
-    policies::ROUTES,
-    program::ROUTES,
-    projects::change::ROUTES,
-    projects::names::ROUTES,
-    projects::read::ROUTES,
-    projects::usage::ROUTES,
-    proxies::ROUTES,
-    rebalance::ROUTES,
-    runs::artifacts::ROUTES,
-    runs::change::ROUTES,
-    runs::hook::ROUTES,
-    runs::read::ROUTES,
-    secrets::ROUTES,
-    servers::ROUTES,
-    snapshot::ROUTES,
-    submit::ROUTES,
-    system::ROUTES,
-    time::ROUTES,
-    usage::ROUTES,
-    variables::layers::ROUTES,
-    variables::values::ROUTES,
-    volumes::list::ROUTES,
-    volumes::single::ROUTES,
-    zk::imports::ROUTES,
-    zk::nodes::ROUTES,
-    zk::sessions::ROUTES,
-    zk::settings::ROUTES,
-    zk::tree::ROUTES,
-    zk::warnings::ROUTES,
-    zk::watch::ROUTES,
-];
-
 /// All routes, registered in one place so that the OpenAPI document is complete.
 fn routes() -> (OpenApiRouter<Context>, Requirements) {
     let mut router = OpenApiRouter::with_openapi(ApiDoc::openapi());
     let mut requirements = Requirements::default();
-    for route in RESOURCES.iter().copied().flatten() {
+    for route in RESOURCES.iter().copied().flatten().copied().flatten() {
         let handler = (route.handler)();
-        requirements.add(&handler.1, route.requirement);
+        requirements.add(&handler.1, route);
         router = router.routes(handler);
     }
     (router, requirements)

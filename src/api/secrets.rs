@@ -4,10 +4,11 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::access::tokens::NO_STORE;
 use super::audit;
+use super::audit::details::{AuditDetails, flag, snapshot, with};
 use super::context::{Context, Indexed, project};
 use super::error::Problem;
 use super::extract::{IdempotencyKey, NoIdempotencyKey, Params, PathParam, body_within};
@@ -30,9 +31,9 @@ use crate::state::State as ClusterState;
 use crate::state::secrets::SecretChange;
 
 pub(crate) const ROUTES: &[Route] = &[
-    route!(list_secrets, Read, Secret, List),
-    route!(list_secret_versions, Read, Secret, Project),
-    route!(read_secret, Reveal, Secret, Project),
+    route!(list_secrets, Read, Secret, List).audited(),
+    route!(list_secret_versions, Read, Secret, Project).audited(),
+    route!(read_secret, Reveal, Secret, Project).audited(),
     route!(write_secret, Write, Secret, Project),
     route!(remove_secret, Write, Secret, Project),
     route!(rekey, Write, Server, Cluster),
@@ -197,4 +198,19 @@ pub(super) async fn rekey(
 pub(super) fn lost(context: &Context) -> Vec<String> {
     let state = context.consensus.views().borrow().state.clone();
     state.secrets().lost().map(ToString::to_string).collect()
+}
+
+impl AuditDetails for SecretChange {
+    fn audit_details(&self) -> Value {
+        match self {
+            Self::Put { id, .. } | Self::Remove { id } => {
+                json!({ "project": id.project, "secret": id.name.as_str() })
+            }
+            Self::RestoreWithoutKeys { length, checksum, keep_zk } => with(
+                snapshot(*length, *checksum),
+                json!({ "without_keyring": true, "keep_zk": flag(*keep_zk) }),
+            ),
+            Self::Keys { .. } | Self::Reseal { .. } => Value::Null,
+        }
+    }
 }

@@ -35,7 +35,7 @@ use crate::state::projects::ProjectChange;
 use crate::state::secrets::SecretChange;
 
 pub(crate) const ROUTES: &[Route] = &[
-    route!(save_snapshot, Read, Snapshot, Cluster),
+    route!(save_snapshot, Read, Snapshot, Cluster).audited(),
     route!(restore_snapshot, Write, Snapshot, Cluster),
 ];
 

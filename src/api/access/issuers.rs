@@ -25,7 +25,7 @@ use crate::server::secrets::vault::VaultError;
 use crate::state::roles::RoleChange;
 
 pub(crate) const ROUTES: &[Route] = &[
-    route!(list_issuers, Read, Token, Cluster),
+    route!(list_issuers, Read, Token, Cluster).audited(),
     route!(put_issuer, Write, Token, Cluster),
     route!(remove_issuer, Write, Token, Cluster),
 ];

@@ -9,3 +9,15 @@ pub(super) mod roles;
 pub(super) mod session;
 pub(super) mod tokens;
 pub(super) mod whoami;
+
+pub(crate) const RESOURCES: crate::permissions::Resources = &[
+    authorities::ROUTES,
+    device::ROUTES,
+    issuers::ROUTES,
+    join_tokens::ROUTES,
+    login::ROUTES,
+    roles::ROUTES,
+    session::ROUTES,
+    tokens::ROUTES,
+    whoami::ROUTES,
+];

@@ -4,7 +4,10 @@
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
+use serde_json::{Value, json};
 
+use super::issuers::issuer_row;
+use crate::api::audit::details::{AuditDetails, with};
 use crate::api::context::{Context, Indexed, only_project};
 use crate::api::error::Problem;
 use crate::api::extract::{IdempotencyKey, JsonBody, NoParams, Params, PathParam};
@@ -15,14 +18,16 @@ use crate::api::view::Page;
 use crate::api::view::problem::ProblemDetails;
 use crate::api::view::query::WriteHeaders;
 use crate::api::view::role::{BindingRow, RoleRequest, RoleRow};
+use crate::auth::secret::digest;
 use crate::limits::ROLE_RULES_MAX;
 use crate::model::access::{Kind, Permission, Role, Verb};
+use crate::model::issuer::Issuer;
 use crate::model::name::RoleName;
 use crate::model::role::{CustomRole, RoleBinding, RoleRule, Subject};
 use crate::state::roles::{GrantedRole, RoleChange, RoleDefinition};
 
 pub(crate) const ROUTES: &[Route] = &[
-    route!(list_roles, Read, Role, Body),
+    route!(list_roles, Read, Role, Body).audited(),
     route!(put_role, Write, Role, Cluster),
     route!(remove_role, Write, Role, Cluster),
     route!(bind_role, Write, Role, Body),
@@ -177,4 +182,28 @@ pub(crate) async fn unbind_role(
     let row = BindingRow { subject: binding.subject.to_string(), ..ask };
     context.propose(key, RoleChange::Unbind(binding).into()).await?;
     Ok(Json(row))
+}
+
+impl AuditDetails for RoleChange {
+    fn audit_details(&self) -> Value {
+        match self {
+            Self::Put(role) => json!({ "role": role.name, "rules": role.rules }),
+            Self::Remove(name) => json!({ "role": name }),
+            Self::Bind(binding) | Self::Unbind(binding) => {
+                let RoleBinding { subject, role, project } = binding;
+                json!({ "subject": subject, "role": role, "project": project })
+            }
+            Self::PutIssuer(new) => issuer_details(new),
+            Self::RemoveIssuer(name) => json!({ "issuer": name }),
+        }
+    }
+}
+
+/// Its settings as the API shows them, with digests for the texts of certificates.
+fn issuer_details(issuer: &Issuer) -> Value {
+    let mut settings = issuer_row(issuer).settings;
+    for text in [&mut settings.ca, &mut settings.client_ca].into_iter().flatten() {
+        *text = format!("sha256:{}", digest(text.as_bytes()));
+    }
+    with(json!({ "issuer": issuer.name }), json!(settings))
 }

@@ -4,9 +4,10 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::api::audit;
+use crate::api::audit::details::{AuditDetails, flag};
 use crate::api::context::{Context, Indexed};
 use crate::api::error::Problem;
 use crate::api::extract::{IdempotencyKey, JsonBody, NoParams, Params, PathParam};
@@ -17,6 +18,7 @@ use crate::api::view::Page;
 use crate::api::view::access::{TokenBinding, TokenCreated, TokenRequest, TokenRow};
 use crate::api::view::problem::ProblemDetails;
 use crate::api::view::query::{List, WriteHeaders};
+use crate::api::view::time::Time;
 use crate::auth::secret::{api_secret, digest};
 use crate::limits::API_TOKEN_MS_MAX;
 use crate::model::access::{ANONYMOUS_TOKEN, ApiToken, Digest, Permission};
@@ -27,7 +29,7 @@ use crate::state::access::AccessChange;
 use crate::state::roles::GrantedRole;
 
 pub(crate) const ROUTES: &[Route] = &[
-    route!(list_tokens, Read, Token, Cluster),
+    route!(list_tokens, Read, Token, Cluster).audited(),
     route!(create_token, Write, Token, Cluster),
     route!(revoke_token, Write, Token, Cluster),
 ];
@@ -193,6 +195,38 @@ pub(crate) fn ttl(text: Option<&str>, max: u64) -> Result<Option<Millis>, Proble
         return Ok(Some(ttl));
     }
     Err(Problem::invalid(format!("ttl: {text} is out of range; must be 1ms to {}", Millis(max))))
+}
+
+impl AuditDetails for AccessChange {
+    fn audit_details(&self) -> Value {
+        match self {
+            Self::CreateToken { token: new, .. } => token_details(new),
+            Self::RevokeToken { name } => json!({ "token": name }),
+            Self::CreateJoinToken { token, rotate } => json!({
+                "role": token.role,
+                "uses": token.uses_left,
+                "expires_at": Time(token.expires_at),
+                "rotate": flag(*rotate),
+            }),
+            Self::RotateAuthority { authority, until, .. } => json!({
+                "authority": digest(&authority.certificate).to_string(),
+                "old_trusted_until": Time(*until),
+            }),
+            Self::Revoke { member } => json!({ "member": member.to_string() }),
+            Self::FoundAuthority { .. } | Self::Admit { .. } | Self::AdmitOwn { .. } => Value::Null,
+        }
+    }
+}
+
+fn token_details(token: &ApiToken) -> Value {
+    json!({
+        "token": token.name,
+        "role": token.role,
+        "project": token.project,
+        "allow": token.allow,
+        "expires_at": token.expires_at.map(Time),
+        "groups": token.holder.as_ref().and_then(|holder| Some(&holder.user()?.groups)),
+    })
 }
 
 #[cfg(test)]

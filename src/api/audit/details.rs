@@ -6,35 +6,31 @@
 
 use serde_json::{Value, json};
 
-use crate::api::access::issuers::issuer_row;
 use crate::api::view::audit::AuditedJob;
-use crate::api::view::policy::PolicyRow;
 use crate::api::view::project::ALL_PROJECTS;
 use crate::api::view::time::Time;
-use crate::auth::secret::digest;
-use crate::model::access::ApiToken;
-use crate::model::issuer::Issuer;
 use crate::model::name::JobId;
 use crate::model::project::SettingsPatch;
 use crate::model::quota::QuotaEdit;
-use crate::model::role::RoleBinding;
 use crate::model::variable::Layer;
-use crate::state::Command;
-use crate::state::access::AccessChange;
-use crate::state::certificates::CertificateChange;
 use crate::state::marathon::{MarathonChange, MarathonDeploy};
 use crate::state::ownership::{NameAction, SharedWith};
-use crate::state::policies::PolicyChange;
 use crate::state::projects::ProjectChange;
-use crate::state::roles::RoleChange;
 use crate::state::runs::{RunChange, RunVerb};
-use crate::state::secrets::SecretChange;
 use crate::state::variables::{VariableChange, VariableEdit};
 use crate::state::znodes::ZkImportStep;
+use crate::state::{Command, match_command};
+
+/// Implemented by the contents of each command in [`match_command`], usually beside its handlers.
+pub(crate) trait AuditDetails {
+    /// An object with the details, never with a secret value; null if the request's path and query
+    /// say everything. Match without a wildcard, so that a new variant has to be described.
+    fn audit_details(&self) -> Value;
+}
 
 /// An object with the details; null if the request's path and query say everything.
 pub(super) fn of(command: &Command) -> Value {
-    match command {
+    match_command!(command, |change| change.audit_details(), {
         Command::SubmitJob { spec, .. } => job(&spec.id()),
         Command::AdoptJob { spec, adoptions } => {
             with(job(&spec.id()), json!({ "adopted": adoptions.len() }))
@@ -59,17 +55,9 @@ pub(super) fn of(command: &Command) -> Value {
         }
         Command::SetTime { from, to } => json!({ "from": Time(*from), "to": Time(*to) }),
         Command::ImportZk { step, .. } => import(step),
-        Command::ChangeAccess(change) => access(change),
-        Command::ChangeCertificates(change) => certificate(change),
-        Command::ChangeRuns(change) => run(change),
         Command::ChangeProject { project: name, change } => {
             with(json!({ "project": name }), project(change))
         }
-        Command::ChangeRules(change) => policy(change),
-        Command::ChangeVariable(change) => variable(change),
-        Command::ChangeMarathon(change) => marathon(change),
-        Command::ChangeSecrets(change) => secret(change),
-        Command::ChangeRoles(change) => role(change),
         Command::RemoveNode { .. }
         | Command::PromoteDeployment { .. }
         | Command::PauseDeployment { .. }
@@ -97,7 +85,7 @@ pub(super) fn of(command: &Command) -> Value {
         | Command::Continue
         | Command::ReserveLayer { .. }
         | Command::ReleaseLayer { .. } => Value::Null,
-    }
+    })
 }
 
 /// The versions that a request to Marathon's API gives its jobs, if it is accepted.
@@ -106,7 +94,7 @@ pub(super) fn versions(deploy: &MarathonDeploy) -> Vec<AuditedJob> {
     written.map(|write| super::audited_job(&write.job, write.if_version + 1)).collect()
 }
 
-fn with(mut details: Value, more: Value) -> Value {
+pub(crate) fn with(mut details: Value, more: Value) -> Value {
     if let (Some(details), Value::Object(more)) = (details.as_object_mut(), more) {
         details.extend(more);
     }
@@ -114,11 +102,11 @@ fn with(mut details: Value, more: Value) -> Value {
 }
 
 /// Left out unless it is set.
-fn flag(is_set: bool) -> Option<bool> {
+pub(crate) fn flag(is_set: bool) -> Option<bool> {
     is_set.then_some(true)
 }
 
-fn texts(items: impl IntoIterator<Item: ToString>) -> Vec<String> {
+pub(crate) fn texts(items: impl IntoIterator<Item: ToString>) -> Vec<String> {
     items.into_iter().map(|item| item.to_string()).collect()
 }
 
@@ -126,62 +114,8 @@ fn job(id: &JobId) -> Value {
     json!({ "project": id.project, "job": id.name })
 }
 
-fn snapshot(length: u64, checksum: u64) -> Value {
+pub(crate) fn snapshot(length: u64, checksum: u64) -> Value {
     json!({ "bytes": length, "checksum": format!("{checksum:016x}") })
-}
-
-fn access(change: &AccessChange) -> Value {
-    match change {
-        AccessChange::CreateToken { token: new, .. } => token(new),
-        AccessChange::RevokeToken { name } => json!({ "token": name }),
-        AccessChange::CreateJoinToken { token, rotate } => json!({
-            "role": token.role,
-            "uses": token.uses_left,
-            "expires_at": Time(token.expires_at),
-            "rotate": flag(*rotate),
-        }),
-        AccessChange::RotateAuthority { authority, until, .. } => json!({
-            "authority": digest(&authority.certificate).to_string(),
-            "old_trusted_until": Time(*until),
-        }),
-        AccessChange::Revoke { member } => json!({ "member": member.to_string() }),
-        AccessChange::FoundAuthority { .. }
-        | AccessChange::Admit { .. }
-        | AccessChange::AdmitOwn { .. } => Value::Null,
-    }
-}
-
-fn token(token: &ApiToken) -> Value {
-    json!({
-        "token": token.name,
-        "role": token.role,
-        "project": token.project,
-        "allow": token.allow,
-        "expires_at": token.expires_at.map(Time),
-        "groups": token.holder.as_ref().and_then(|holder| Some(&holder.user()?.groups)),
-    })
-}
-
-fn role(change: &RoleChange) -> Value {
-    match change {
-        RoleChange::Put(role) => json!({ "role": role.name, "rules": role.rules }),
-        RoleChange::Remove(name) => json!({ "role": name }),
-        RoleChange::Bind(binding) | RoleChange::Unbind(binding) => {
-            let RoleBinding { subject, role, project } = binding;
-            json!({ "subject": subject, "role": role, "project": project })
-        }
-        RoleChange::PutIssuer(new) => issuer(new),
-        RoleChange::RemoveIssuer(name) => json!({ "issuer": name }),
-    }
-}
-
-/// Its settings as the API shows them, with digests for the texts of certificates.
-fn issuer(issuer: &Issuer) -> Value {
-    let mut settings = issuer_row(issuer).settings;
-    for text in [&mut settings.ca, &mut settings.client_ca].into_iter().flatten() {
-        *text = format!("sha256:{}", digest(text.as_bytes()));
-    }
-    with(json!({ "issuer": issuer.name }), json!(settings))
 }
 
 fn project(change: &ProjectChange) -> Value {
@@ -226,107 +160,75 @@ fn settings(edit: &SettingsPatch) -> Value {
     with(json!(edit), readable)
 }
 
-fn policy(change: &PolicyChange) -> Value {
-    match change {
-        PolicyChange::Put(policies) => {
-            let each = policies.iter().map(|policy| {
-                let PolicyRow { policy, project, rules, scanner } = PolicyRow::from(&**policy);
-                let name = project.map_or(policy.clone(), |project| format!("{project}/{policy}"));
-                (name, json!({ "rules": rules, "scanner": scanner.is_some() }))
-            });
-            json!({ "policies": each.collect::<Value>() })
-        }
-        PolicyChange::Remove((project, name)) => json!({ "project": project, "policy": name }),
-        PolicyChange::Ask(_) | PolicyChange::Judge(..) => Value::Null,
+impl AuditDetails for VariableChange {
+    fn audit_details(&self) -> Value {
+        let Self { key: (layer, path), edit, .. } = self;
+        let layer = match layer {
+            Layer::Cluster => json!({ "cluster": true }),
+            Layer::Project(project) => json!({ "project": project }),
+            Layer::Job(id) => job(id),
+        };
+        let edit = match edit {
+            VariableEdit::Put { lock, .. } => json!({ "lock": lock }),
+            VariableEdit::Rollback { to } => json!({ "to": to }),
+            VariableEdit::Delete => Value::Null,
+        };
+        with(with(layer, json!({ "variable": path.as_str() })), edit)
     }
 }
 
-fn variable(VariableChange { key: (layer, path), edit, .. }: &VariableChange) -> Value {
-    let layer = match layer {
-        Layer::Cluster => json!({ "cluster": true }),
-        Layer::Project(project) => json!({ "project": project }),
-        Layer::Job(id) => job(id),
-    };
-    let edit = match edit {
-        VariableEdit::Put { lock, .. } => json!({ "lock": lock }),
-        VariableEdit::Rollback { to } => json!({ "to": to }),
-        VariableEdit::Delete => Value::Null,
-    };
-    with(with(layer, json!({ "variable": path.as_str() })), edit)
-}
-
-fn secret(change: &SecretChange) -> Value {
-    match change {
-        SecretChange::Put { id, .. } | SecretChange::Remove { id } => {
-            json!({ "project": id.project, "secret": id.name.as_str() })
+impl AuditDetails for RunChange {
+    fn audit_details(&self) -> Value {
+        match self {
+            Self::Start { job: id, inputs, .. } => {
+                with(job(id), json!({ "inputs": texts(inputs.keys()) }))
+            }
+            Self::Answer { run, step, yes, answers, .. } => with(
+                job(&run.job),
+                json!({ "step": step, "approved": yes, "answers": texts(answers.keys()) }),
+            ),
+            Self::Control { of, verb, .. } => {
+                let action = match verb {
+                    RunVerb::Pause => "pause",
+                    RunVerb::Resume => "resume",
+                    RunVerb::Cancel => "cancel",
+                    RunVerb::CancelNow => "cancel now",
+                };
+                json!({ "project": of.project, "job": of.job, "run": of.run, "action": action })
+            }
+            Self::Retry { run, from, .. } => with(job(&run.job), json!({ "from": from })),
+            Self::Hook { job: id, .. } => job(id),
+            Self::Due { .. } | Self::Timers { .. } | Self::Told { .. } => Value::Null,
         }
-        SecretChange::RestoreWithoutKeys { length, checksum, keep_zk } => with(
-            snapshot(*length, *checksum),
-            json!({ "without_keyring": true, "keep_zk": flag(*keep_zk) }),
-        ),
-        SecretChange::Keys { .. } | SecretChange::Reseal { .. } => Value::Null,
     }
 }
 
-fn certificate(change: &CertificateChange) -> Value {
-    match change {
-        CertificateChange::Put(new) => {
-            json!({ "hosts": texts(&new.hosts), "expires_at": Time(new.valid_until) })
+impl AuditDetails for MarathonChange {
+    fn audit_details(&self) -> Value {
+        match self {
+            Self::Deploy(MarathonDeploy { writes, groups, .. }) => {
+                let apps = |stay| {
+                    texts(
+                        writes.iter().filter(|one| one.after.is_some() == stay).map(|one| &one.id),
+                    )
+                };
+                let groups = |stay| {
+                    texts(groups.iter().filter(|one| one.1.is_some() == stay).map(|one| &one.0))
+                };
+                json!({
+                    "apps": apps(true),
+                    "removed_apps": apps(false),
+                    "groups": groups(true),
+                    "removed_groups": groups(false),
+                })
+            }
+            Self::Declare(declare) => job(&declare.job),
+            Self::Kill { allocs, wipe } => {
+                json!({ "allocations": texts(allocs), "wipe": flag(*wipe) })
+            }
+            Self::ResetDelay { job: id } => job(id),
+            Self::Cancel { .. } | Self::Serve { .. } | Self::Anonymous { .. } => Value::Null,
         }
-        CertificateChange::Remove(_)
-        | CertificateChange::SetAccount(_)
-        | CertificateChange::SetAnswers(_)
-        | CertificateChange::Failed(_) => Value::Null,
-    }
-}
-
-fn run(change: &RunChange) -> Value {
-    match change {
-        RunChange::Start { job: id, inputs, .. } => {
-            with(job(id), json!({ "inputs": texts(inputs.keys()) }))
-        }
-        RunChange::Answer { run, step, yes, answers, .. } => with(
-            job(&run.job),
-            json!({ "step": step, "approved": yes, "answers": texts(answers.keys()) }),
-        ),
-        RunChange::Control { of, verb, .. } => {
-            let action = match verb {
-                RunVerb::Pause => "pause",
-                RunVerb::Resume => "resume",
-                RunVerb::Cancel => "cancel",
-                RunVerb::CancelNow => "cancel now",
-            };
-            json!({ "project": of.project, "job": of.job, "run": of.run, "action": action })
-        }
-        RunChange::Retry { run, from, .. } => with(job(&run.job), json!({ "from": from })),
-        RunChange::Hook { job: id, .. } => job(id),
-        RunChange::Due { .. } | RunChange::Timers { .. } | RunChange::Told { .. } => Value::Null,
-    }
-}
-
-fn marathon(change: &MarathonChange) -> Value {
-    match change {
-        MarathonChange::Deploy(MarathonDeploy { writes, groups, .. }) => {
-            let apps = |stay| {
-                texts(writes.iter().filter(|one| one.after.is_some() == stay).map(|one| &one.id))
-            };
-            let groups =
-                |stay| texts(groups.iter().filter(|one| one.1.is_some() == stay).map(|one| &one.0));
-            json!({
-                "apps": apps(true),
-                "removed_apps": apps(false),
-                "groups": groups(true),
-                "removed_groups": groups(false),
-            })
-        }
-        MarathonChange::Declare(declare) => job(&declare.job),
-        MarathonChange::Kill { allocs, wipe } => {
-            json!({ "allocations": texts(allocs), "wipe": flag(*wipe) })
-        }
-        MarathonChange::ResetDelay { job: id } => job(id),
-        MarathonChange::Cancel { .. }
-        | MarathonChange::Serve { .. }
-        | MarathonChange::Anonymous { .. } => Value::Null,
     }
 }
 

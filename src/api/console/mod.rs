@@ -2,3 +2,5 @@
 
 pub(super) mod manual;
 pub(super) mod pages;
+
+pub(crate) const RESOURCES: crate::permissions::Resources = &[manual::ROUTES, pages::ROUTES];

@@ -6,3 +6,6 @@ pub(super) mod map;
 pub(super) mod prometheus;
 pub(super) mod services;
 pub(super) mod usage;
+
+pub(crate) const RESOURCES: crate::permissions::Resources =
+    &[map::ROUTES, prometheus::ROUTES, services::ROUTES];

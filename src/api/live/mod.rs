@@ -11,3 +11,5 @@ pub(super) mod route;
 mod runs;
 
 pub(super) use self::hub::LiveHub;
+
+pub(crate) const RESOURCES: crate::permissions::Resources = &[route::ROUTES];

@@ -7,3 +7,5 @@ mod merge;
 mod expired;
 mod fallback;
 pub(super) mod routes;
+
+pub(crate) const RESOURCES: crate::permissions::Resources = &[routes::ROUTES];

@@ -40,8 +40,10 @@ use crate::rpc::v1::{LogCursor, LogField, LogsRequest, SessionRequest};
 use crate::server::{SessionChannels, SessionError};
 use crate::state::State as ClusterState;
 
-pub(crate) const ROUTES: &[Route] =
-    &[route!(allocation_logs, Logs, Job, Allocation), route!(job_logs, Logs, Job, Project)];
+pub(crate) const ROUTES: &[Route] = &[
+    route!(allocation_logs, Logs, Job, Allocation).audited(),
+    route!(job_logs, Logs, Job, Project).audited(),
+];
 
 /// How often a followed job is checked for new replicas.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

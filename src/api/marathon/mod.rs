@@ -24,3 +24,5 @@ mod tasks;
 mod tree;
 
 pub use self::listener::serve_marathon;
+
+pub(crate) const RESOURCES: crate::permissions::Resources = &[status::ROUTES];

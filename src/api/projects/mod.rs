@@ -4,3 +4,6 @@ pub(super) mod change;
 pub(super) mod names;
 pub(super) mod read;
 pub(super) mod usage;
+
+pub(crate) const RESOURCES: crate::permissions::Resources =
+    &[change::ROUTES, names::ROUTES, read::ROUTES, usage::ROUTES];

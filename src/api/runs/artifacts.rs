@@ -30,8 +30,10 @@ use crate::rpc::v1;
 use crate::server::{ArtifactError, ArtifactReader, Download};
 use crate::state::runs::{Cell, Run};
 
-pub(crate) const ROUTES: &[Route] =
-    &[route!(list_artifacts, Logs, Job, Project), route!(download_artifacts, Logs, Job, Project)];
+pub(crate) const ROUTES: &[Route] = &[
+    route!(list_artifacts, Logs, Job, Project).audited(),
+    route!(download_artifacts, Logs, Job, Project).audited(),
+];
 
 /// Cells whose files are listed at the same time.
 const CONCURRENT_LISTS: usize = 8;

@@ -4,3 +4,6 @@ pub(super) mod artifacts;
 pub(super) mod change;
 pub(super) mod hook;
 pub(super) mod read;
+
+pub(crate) const RESOURCES: crate::permissions::Resources =
+    &[artifacts::ROUTES, change::ROUTES, hook::ROUTES, read::ROUTES];

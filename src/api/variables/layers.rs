@@ -22,9 +22,9 @@ use crate::view::query::{ReadVariable, RollbackVariable, WriteHeaders};
 use crate::view::variable::{Explanation, Revision, Source};
 
 pub(crate) const ROUTES: &[Route] = &[
-    route!(read_history, Read, Variable, Project),
+    route!(read_history, Read, Variable, Project).audited(),
     route!(roll_back, Write, Variable, Project),
-    route!(explain, Read, Variable, Project),
+    route!(explain, Read, Variable, Project).audited(),
 ];
 
 fn revision(one: &Variable) -> Revision {

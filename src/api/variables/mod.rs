@@ -25,6 +25,8 @@ use crate::model::name::JobId;
 use crate::model::variable::{Layer, VariablePath};
 use crate::state::variables::{VariableChange, VariableEdit};
 
+pub(crate) const RESOURCES: crate::permissions::Resources = &[layers::ROUTES, values::ROUTES];
+
 /// The layer that the parameters `project`, `job` and `cluster` name.
 fn layer(name: Option<&str>, job: Option<&str>, cluster: bool) -> Result<Layer, Problem> {
     let project = project(name)?;

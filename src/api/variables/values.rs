@@ -23,8 +23,8 @@ use crate::view::query::{ListVariables, ReadVariable, WriteHeaders, WriteVariabl
 use crate::view::variable::{VariableRow, VariableWritten};
 
 pub(crate) const ROUTES: &[Route] = &[
-    route!(list_variables, Read, Variable, List),
-    route!(read_variable, Read, Variable, Project),
+    route!(list_variables, Read, Variable, List).audited(),
+    route!(read_variable, Read, Variable, Project).audited(),
     route!(write_variable, Write, Variable, Project),
     route!(delete_variable, Write, Variable, Project),
 ];

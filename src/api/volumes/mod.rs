@@ -4,3 +4,5 @@
 mod catalog;
 pub(super) mod list;
 pub(super) mod single;
+
+pub(crate) const RESOURCES: crate::permissions::Resources = &[list::ROUTES, single::ROUTES];

@@ -26,7 +26,7 @@ use crate::view::volume::{RemoveVolume, RestoreVolume, SaveVolume, VolumeRestore
 
 pub(crate) const ROUTES: &[Route] = &[
     route!(remove_volume, Write, Job, Project),
-    route!(save_volume, Exec, Job, Project),
+    route!(save_volume, Exec, Job, Project).audited(),
     route!(restore_volume, Exec, Job, Project),
 ];
 

@@ -37,7 +37,7 @@ pub(crate) const ROUTES: &[Route] = &[
     route!(step_zk_import, Write, Znode, Cluster),
     route!(add_zk_rows, Write, Znode, Cluster),
     route!(add_zk_transactions, Write, Znode, Cluster),
-    route!(read_zk_import_snapshot, Read, Snapshot, Cluster),
+    route!(read_zk_import_snapshot, Read, Snapshot, Cluster).audited(),
 ];
 
 const BYTES: &str = "application/octet-stream";

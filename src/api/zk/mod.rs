@@ -16,3 +16,13 @@ pub(super) mod watch;
 
 pub(super) use self::gauges::export_gauges;
 pub use self::settings::zk_settings;
+
+pub(crate) const RESOURCES: crate::permissions::Resources = &[
+    imports::ROUTES,
+    nodes::ROUTES,
+    sessions::ROUTES,
+    settings::ROUTES,
+    tree::ROUTES,
+    warnings::ROUTES,
+    watch::ROUTES,
+];

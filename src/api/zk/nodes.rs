@@ -26,7 +26,7 @@ use crate::view::query::{ListZkChildren, ReadZkNode, RemoveZkNode, WriteHeaders,
 use crate::view::zk::{ZkChild, ZkNode, ZkRemoved, ZkWritten};
 
 pub(crate) const ROUTES: &[Route] = &[
-    route!(read_zk_node, Read, Znode, Cluster),
+    route!(read_zk_node, Read, Znode, Cluster).audited(),
     route!(list_zk_children, Read, Znode, Cluster),
     route!(write_zk_node, Write, Znode, Cluster),
     route!(remove_zk_node, Write, Znode, Cluster),

@@ -19,7 +19,7 @@ use crate::view::zk::{ZkNode, ZkSummary, ZkTree, ZkTreeRow};
 pub(crate) const ROUTES: &[Route] = &[
     route!(read_zk_summary, Read, Znode, Cluster),
     route!(read_zk_tree, Read, Znode, Cluster),
-    route!(dump_zk, Read, Znode, Cluster),
+    route!(dump_zk, Read, Znode, Cluster).audited(),
 ];
 
 /// A summary of the whole tree: number of znodes, size, digest.
