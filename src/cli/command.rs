@@ -72,6 +72,53 @@ pub(super) struct Globals {
     pub(super) stale: bool,
 }
 
+/// The commands of `orch --help`, grouped by purpose.
+pub(super) const GROUPS: &[(&str, &[&str])] = &[
+    ("Run jobs", &["run", "plan", "runs", "scale", "stop", "restart", "deploy", "rollback"]),
+    (
+        "See and reach what runs",
+        &[
+            "status",
+            "ps",
+            "logs",
+            "top",
+            "endpoints",
+            "events",
+            "history",
+            "inspect",
+            "exec",
+            "cp",
+            "volume",
+            "port-forward",
+        ],
+    ),
+    (
+        "Run a cluster",
+        &["dev", "setup", "server", "agent", "proxy", "node", "rebalance", "snapshot"],
+    ),
+    (
+        "Share a cluster, control access",
+        &["project", "policy", "var", "secret", "login", "token", "role", "context", "audit"],
+    ),
+    ("Move to orch", &["migrate", "zk"]),
+];
+
+/// Commands that `orch --help` lists without a description.
+pub(super) const OTHERS: &[&str] = &[
+    "bench",
+    "ca",
+    "can",
+    "certificate",
+    "completion",
+    "config",
+    "graph",
+    "help",
+    "issuer",
+    "logout",
+    "version",
+    "whoami",
+];
+
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Start or update the jobs in files, and wait until they are healthy

@@ -8,6 +8,7 @@ use std::process::{Command as Process, Stdio};
 use clap::{Args, Command};
 use serde::Serialize;
 
+use super::command::{GROUPS, OTHERS};
 use super::context::Context;
 use super::failure::{Exit, Failure, Outcome};
 use super::output::Output;
@@ -18,53 +19,6 @@ use crate::output::markdown;
 
 /// Maximum width of a page, on wider terminals too. Internal.
 const COLUMNS_MAX: u16 = 100;
-
-/// The commands of `orch --help`, grouped by purpose.
-const GROUPS: &[(&str, &[&str])] = &[
-    ("Run jobs", &["run", "plan", "runs", "scale", "stop", "restart", "deploy", "rollback"]),
-    (
-        "See and reach what runs",
-        &[
-            "status",
-            "ps",
-            "logs",
-            "top",
-            "endpoints",
-            "events",
-            "history",
-            "inspect",
-            "exec",
-            "cp",
-            "volume",
-            "port-forward",
-        ],
-    ),
-    (
-        "Run a cluster",
-        &["dev", "setup", "server", "agent", "proxy", "node", "rebalance", "snapshot"],
-    ),
-    (
-        "Share a cluster, control access",
-        &["project", "policy", "var", "secret", "login", "token", "role", "context", "audit"],
-    ),
-    ("Move to orch", &["migrate", "zk"]),
-];
-
-/// Commands that `orch --help` lists without a description.
-const OTHERS: &[&str] = &[
-    "bench",
-    "ca",
-    "can",
-    "certificate",
-    "completion",
-    "config",
-    "graph",
-    "help",
-    "issuer",
-    "logout",
-    "version",
-    "whoami",
-];
 
 const EXAMPLES: &str = "  orch dev                  start a cluster of one on this machine
   orch run web.yaml         start or update a job, and wait until it is healthy
