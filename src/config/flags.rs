@@ -17,14 +17,14 @@ use crate::auth::secret::JoinSecretError;
 use crate::consensus::{self, Tuning};
 use crate::memory;
 use crate::model::agent;
+use crate::model::certificate::AcmeConfig;
 use crate::model::marathon;
 use crate::model::name::{NodeName, ServerName};
 use crate::model::proxy;
 use crate::model::resources::{ByteSize, Resources};
-use crate::model::server::RateLimits;
+use crate::model::server::{self, RateLimits};
 use crate::model::time::Millis;
 use crate::net::own_addresses;
-use crate::server;
 use crate::zookeeper;
 
 /// Where a server keeps its data.
@@ -584,7 +584,7 @@ pub struct ServerPart {
     /// Certificates; none with `--insecure`.
     pub security: Option<auth::config::Config>,
     /// Where certificates of services come from; none: only from the cluster's authority.
-    pub acme: Option<server::proxy::acme::Config>,
+    pub acme: Option<AcmeConfig>,
     /// Where the keyring is.
     pub keys: auth::keys::KeyFiles,
     /// Limits of the API.

@@ -10,7 +10,7 @@ use crate::auth::config::{Config, WebFiles};
 use crate::auth::keys::KeyFiles;
 use crate::auth::secret::JoinSecret;
 use crate::limits::CONFIG_FILE_BYTES_MAX;
-use crate::server::proxy::acme;
+use crate::model::certificate::AcmeConfig;
 
 /// How a host joins: of `orch server` and `orch agent`.
 #[derive(Debug, Clone, Args)]
@@ -130,8 +130,8 @@ pub struct AcmeFlags {
 }
 
 impl AcmeFlags {
-    pub(super) fn config(&self) -> Option<acme::Config> {
-        self.acme.then(|| acme::Config {
+    pub(super) fn config(&self) -> Option<AcmeConfig> {
+        self.acme.then(|| AcmeConfig {
             directory: self.acme_directory.clone(),
             email: self.acme_email.clone(),
             roots: self.acme_ca.clone(),

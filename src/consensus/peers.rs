@@ -9,6 +9,7 @@ use futures::future::BoxFuture;
 
 use super::controller::ControllerError;
 use crate::model::server::Server;
+pub use crate::model::server::ZkEndpoint;
 use crate::state::{Rejected, Reply};
 
 /// A request to another server.
@@ -98,17 +99,6 @@ pub struct PeerStatus {
     /// By how many milliseconds its clock is ahead of log time, if it knows that.
     pub clock_offset: Option<i64>,
     pub controller_errors: Vec<ControllerError>,
-}
-
-/// A server's ZooKeeper endpoint; addresses are `host:port`.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct ZkEndpoint {
-    /// Without TLS.
-    pub plain: Option<String>,
-    /// With TLS.
-    pub tls: Option<String>,
-    /// Its settings as JSON; none from releases up to 0.2.0.
-    pub settings: Option<String>,
 }
 
 /// Why a call failed.

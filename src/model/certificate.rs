@@ -1,5 +1,7 @@
 //! TLS certificates that proxies present for the host names of services.
 
+use std::path::PathBuf;
+
 use serde::{Deserialize, Serialize};
 
 use super::access::KeyId;
@@ -80,4 +82,15 @@ pub struct IssuanceFailure {
     pub reason: String,
     /// The earliest time of the next attempt.
     pub again_at: Timestamp,
+}
+
+/// The ACME authority that issues certificates.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AcmeConfig {
+    /// The authority's directory.
+    pub directory: String,
+    /// The contact address of the account; may be empty.
+    pub email: String,
+    /// The certificate of the authority behind that server (PEM) [default: those that the host trusts].
+    pub roots: Option<PathBuf>,
 }

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::name::ServerName;
+use super::time::Millis;
 
 /// A server of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,4 +27,42 @@ pub struct RateLimits {
     pub address: u32,
     /// Failed logins a minute from one address.
     pub failed_logins: u32,
+}
+
+/// Settings of a server's work with agents and planners.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Config {
+    /// A node without heartbeats for longer is lost.
+    pub node_timeout: Millis,
+    /// The interval of agents' heartbeats.
+    pub heartbeat: Millis,
+    /// The maximum time between two full planning passes.
+    pub full_pass: Millis,
+    /// The timeout for opening a session.
+    pub session_open: Millis,
+    /// How often replicas are rebalanced automatically; zero: never.
+    pub rebalance_every: Millis,
+}
+
+impl Default for Config {
+    fn default() -> Self {
+        Self {
+            node_timeout: Millis::from_secs(10),
+            heartbeat: Millis::from_secs(2),
+            full_pass: Millis::from_secs(30),
+            session_open: Millis::from_secs(5),
+            rebalance_every: Millis(0),
+        }
+    }
+}
+
+/// A server's ZooKeeper endpoint; addresses are `host:port`.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct ZkEndpoint {
+    /// Without TLS.
+    pub plain: Option<String>,
+    /// With TLS.
+    pub tls: Option<String>,
+    /// Its settings as JSON; none from releases up to 0.2.0.
+    pub settings: Option<String>,
 }

@@ -19,38 +19,12 @@ use crate::leader::planners::PlanningLoop;
 use crate::leader::rebalance::Rebalancer;
 use crate::limits::{HUB_QUEUE_MAX, RPC_MESSAGE_BYTES_MAX, SERVER_SESSIONS_MAX, USAGE_BYTES_MAX};
 use crate::model::name::NodeName;
+use crate::model::server::Config;
 use crate::model::time::Millis;
 use crate::observe::metrics::Metrics;
 use crate::policies::scans::ImageScans;
 use crate::rpc::v1;
 use crate::rpc::v1::agents_server::AgentsServer;
-
-/// The settings of this module.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Config {
-    /// A node without heartbeats for longer is lost.
-    pub node_timeout: Millis,
-    /// The interval of agents' heartbeats.
-    pub heartbeat: Millis,
-    /// The maximum time between two full planning passes.
-    pub full_pass: Millis,
-    /// The timeout for opening a session.
-    pub session_open: Millis,
-    /// How often replicas are rebalanced automatically; zero: never.
-    pub rebalance_every: Millis,
-}
-
-impl Default for Config {
-    fn default() -> Self {
-        Self {
-            node_timeout: Millis::from_secs(10),
-            heartbeat: Millis::from_secs(2),
-            full_pass: Millis::from_secs(30),
-            session_open: Millis::from_secs(5),
-            rebalance_every: Millis(0),
-        }
-    }
-}
 
 /// The handle of this module; clones refer to the same one.
 #[derive(Debug, Clone)]

@@ -3,7 +3,6 @@
 //! authority's challenges.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,7 +16,7 @@ use crate::consensus::controller::{Controller, ControllerResult, RunContext, Sco
 use crate::consensus::{Consensus, ProposeError};
 use crate::env::root_cause;
 use crate::limits::MESSAGE_BYTES_MAX;
-use crate::model::certificate::{self, CertificateOrigin, IssuanceFailure};
+use crate::model::certificate::{self, AcmeConfig, CertificateOrigin, IssuanceFailure};
 use crate::model::expose::HostPattern;
 use crate::model::time::{Millis, Timestamp};
 use crate::state::certificates::{CertificateChange, CoveredHosts};
@@ -38,17 +37,6 @@ const UNREACHABLE_RETRY_DELAY: Millis = Millis::from_secs(60);
 const REFUSED_RETRY_DELAY: Millis = Millis::from_secs(15 * 60);
 /// Internal.
 const MAX_REFUSED_RETRY_DELAY: Millis = Millis::from_secs(24 * 60 * 60);
-
-/// Where certificates come from.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Config {
-    /// The authority's directory.
-    pub directory: String,
-    /// The contact address of the account; may be empty.
-    pub email: String,
-    /// The certificate of the authority behind that server (PEM) [default: those that the host trusts].
-    pub roots: Option<PathBuf>,
-}
 
 /// Why there is no certificate.
 enum OrderError {
@@ -77,7 +65,7 @@ fn unavailable(error: impl std::fmt::Display) -> OrderError {
 pub struct AcmeClient {
     pub consensus: Consensus,
     pub signer: Arc<Signer>,
-    pub config: Config,
+    pub config: AcmeConfig,
 }
 
 /// The next action.
