@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
+use reqwest::Url;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_name;
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
@@ -182,6 +183,20 @@ pub fn is_loopback(host: &str) -> bool {
     host == "localhost" || address.is_ok_and(|address| address.is_loopback())
 }
 
+/// Reads an address to which credentials may be sent: with TLS, or on this host.
+///
+/// # Errors
+/// What is wrong with it.
+pub fn private_url(text: &str) -> Result<Url, String> {
+    let shown = &text[..text.floor_char_boundary(200)];
+    let url = Url::parse(text).map_err(|error| format!("{shown:?} is not a valid URL: {error}"))?;
+    match url.scheme() {
+        "https" => Ok(url),
+        "http" if url.host_str().is_some_and(is_loopback) => Ok(url),
+        _ => Err(format!("{shown} has no TLS; use https://, or a loopback address")),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use tokio_rustls::{TlsAcceptor, TlsConnector};
@@ -246,5 +261,17 @@ mod tests {
             Authorities::parse(damaged.as_bytes()),
             Err(AuthoritiesError::Damaged(_))
         ));
+    }
+
+    #[test]
+    fn credentials_travel_with_tls_or_stay_on_this_host() {
+        for good in
+            ["https://id.example/realm", "http://127.0.0.1:1", "http://[::1]", "http://localhost"]
+        {
+            assert!(private_url(good).is_ok(), "{good}");
+        }
+        for bad in ["http://id.example", "http://localhost.example", "javascript:1", "id.example"] {
+            assert!(private_url(bad).is_err(), "{bad}");
+        }
     }
 }

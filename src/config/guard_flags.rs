@@ -7,10 +7,10 @@ use reqwest::Url;
 
 use super::SettingsError;
 use crate::auth::client::Authorities;
+use crate::auth::client::private_url;
 use crate::auth::config::WebFiles;
 use crate::auth::web::{KeyPairError, pair};
 use crate::model::server::RateLimits;
-use crate::server::issuers::private_url;
 
 /// Limits of the API, for each server by itself.
 #[derive(Debug, Clone, Args)]

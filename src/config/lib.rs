@@ -7,7 +7,6 @@ use orch_auth as auth;
 use orch_consensus as consensus;
 use orch_env::{memory, net};
 use orch_model::{self as model, limits};
-use orch_server as server;
 use orch_zookeeper as zookeeper;
 
 mod file;

@@ -14,9 +14,9 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use self::http::document;
-pub use self::http::private_url;
 use self::logins::ClientAuth;
 pub use self::logins::{DevicePollResult, LoginError, LoginTicket, LoginTokens, OidcClient};
+use crate::auth::client::private_url;
 use crate::auth::jwt::{Jwt, KeySet};
 use crate::env::fault;
 use crate::limits::{ISSUER_REQUESTS_MAX, ISSUERS_MAX};

@@ -15,12 +15,13 @@ use crate::api::view::problem::ProblemDetails;
 use crate::api::view::query::WriteHeaders;
 use crate::api::view::role::{IssuerRow, IssuerSettings};
 use crate::auth::client::Authorities;
+use crate::auth::client::private_url;
 use crate::limits::{CLAIM_BYTES_MAX, ISSUER_ANSWER_BYTES_MAX, LOGIN_MS_MAX, ROLE_RULES_MAX};
 use crate::model::issuer::{AuthMethod, Issuer, OidcProvider};
 use crate::model::name::IssuerName;
 use crate::model::role::is_plain;
 use crate::model::time::Millis;
-use crate::server::issuers::{Issuers, private_url};
+use crate::server::issuers::Issuers;
 use crate::server::secrets::vault::VaultError;
 use crate::state::roles::RoleChange;
 

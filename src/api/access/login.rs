@@ -25,6 +25,7 @@ use crate::api::view::access::TokenCreated;
 use crate::api::view::problem::ProblemDetails;
 use crate::api::view::role::{LoginAnswer, LoginBegun, LoginChoices, LoginFinished, LoginRequest};
 use crate::auth::claims::{Claims, quoted};
+use crate::auth::client::private_url;
 use crate::auth::jwt::Jwt;
 use crate::auth::oauth::OauthError;
 use crate::auth::secret::{api_secret, digest, random};
@@ -32,7 +33,7 @@ use crate::limits::{CLAIM_BYTES_MAX, ISSUER_REQUESTS_MAX, JWT_BYTES_MAX, USER_GR
 use crate::model::access::{ApiToken, Digest};
 use crate::model::issuer::{Issuer, OidcProvider, TokenHolder, User};
 use crate::model::role::Subject;
-use crate::server::issuers::{LoginError, LoginTicket, LoginTokens, OidcClient, private_url};
+use crate::server::issuers::{LoginError, LoginTicket, LoginTokens, OidcClient};
 use crate::state::access::AccessChange;
 use crate::state::roles::Roles;
 

@@ -8,7 +8,7 @@ use reqwest::{Client, RequestBuilder, StatusCode, Url};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::auth::client::{self, Authorities};
+use crate::auth::client::{self, Authorities, private_url};
 use crate::auth::oauth::OauthError;
 use crate::env::root_cause;
 use crate::limits::{ISSUER_ANSWER_BYTES_MAX, ISSUER_REDIRECTS_MAX};
@@ -16,20 +16,6 @@ use crate::model::issuer::OidcProvider;
 
 /// Timeout of a request.
 const TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Reads an address to which credentials may be sent: with TLS, or on this host.
-///
-/// # Errors
-/// What is wrong with it.
-pub fn private_url(text: &str) -> Result<Url, String> {
-    let shown = &text[..text.floor_char_boundary(200)];
-    let url = Url::parse(text).map_err(|error| format!("{shown:?} is not a valid URL: {error}"))?;
-    match url.scheme() {
-        "https" => Ok(url),
-        "http" if url.host_str().is_some_and(client::is_loopback) => Ok(url),
-        _ => Err(format!("{shown} has no TLS; use https://, or a loopback address")),
-    }
-}
 
 /// Follows a redirect unless it leaves TLS.
 fn redirect_policy(attempt: Attempt<'_>) -> reqwest::redirect::Action {
@@ -136,21 +122,4 @@ pub(super) async fn document<T: DeserializeOwned>(
         return Err(format!("{url}: {failure}"));
     }
     serde_json::from_value(answer.json).map_err(|_| format!("{url}: the answer is no {what}"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn credentials_travel_with_tls_or_stay_on_this_host() {
-        for good in
-            ["https://id.example/realm", "http://127.0.0.1:1", "http://[::1]", "http://localhost"]
-        {
-            assert!(private_url(good).is_ok(), "{good}");
-        }
-        for bad in ["http://id.example", "http://localhost.example", "javascript:1", "id.example"] {
-            assert!(private_url(bad).is_err(), "{bad}");
-        }
-    }
 }
