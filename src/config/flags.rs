@@ -14,8 +14,6 @@ use super::secure_flags::{AcmeFlags, JoinFlags, SecureFlags};
 use super::zk_flags::ZkFlags;
 use crate::auth;
 use crate::auth::secret::JoinSecretError;
-use crate::consensus::{self, Tuning};
-use crate::memory;
 use crate::model::agent;
 use crate::model::certificate::AcmeConfig;
 use crate::model::marathon;
@@ -564,6 +562,21 @@ pub struct ProxyPart {
     pub joins: Option<auth::config::Config>,
 }
 
+/// A server's data directory, and its name and addresses in the cluster.
+#[derive(Debug, Clone)]
+pub struct ConsensusSettings {
+    /// The directory of log and snapshots.
+    pub data_dir: PathBuf,
+    /// The name of this server, unique in the cluster.
+    pub name: ServerName,
+    /// `host:port` at which other servers reach its gRPC port.
+    pub rpc_addr: String,
+    /// `host:port` at which clients reach its API.
+    pub api_addr: String,
+    /// gRPC addresses of a cluster to join. Without any, an empty directory creates a new cluster.
+    pub join: Vec<String>,
+}
+
 /// Configuration of a server.
 #[derive(Debug, Clone)]
 pub struct ServerPart {
@@ -572,7 +585,7 @@ pub struct ServerPart {
     /// Listen address of gRPC.
     pub rpc_addr: SocketAddr,
     /// Log and cluster membership.
-    pub consensus: consensus::Config,
+    pub consensus: ConsensusSettings,
     /// Agents and planners.
     pub server: server::Config,
     /// The ZooKeeper endpoint, if enabled.
@@ -615,13 +628,12 @@ impl ServerFlags {
         } else {
             None
         };
-        let consensus = consensus::Config {
+        let consensus = ConsensusSettings {
             data_dir: self.data_dir.clone(),
             name,
             rpc_addr: rpc,
             api_addr: api,
             join: non_empty(&self.join),
-            tuning: Tuning::default().limit_to_memory(memory::limit()),
         };
         let server = server::Config {
             node_timeout: self.node_timeout,
@@ -737,13 +749,12 @@ impl DevFlags {
         let name: ServerName = own_name("dev".parse().ok())?;
         let node: NodeName = own_name("dev".parse().ok())?;
         let (api, rpc) = (self.api_addr.to_string(), self.rpc_addr.to_string());
-        let consensus = consensus::Config {
+        let consensus = ConsensusSettings {
             data_dir: data_dir.join("server"),
             name,
             rpc_addr: rpc.clone(),
             api_addr: api,
             join: Vec::new(),
-            tuning: Tuning::default().limit_to_memory(memory::limit()),
         };
         let mut proxy = self.node.proxy.part(&node, &data_dir, vec![rpc.clone()], None)?;
         if let Some(proxy) = &mut proxy {

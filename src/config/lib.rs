@@ -1,11 +1,10 @@
-//! Settings: file + environment + flags -> each module's own Config.
+//! Settings: file + environment + flags -> the plain values with which `node` starts a process.
 //!
 //! A setting has one name everywhere: `--api-addr`, `ORCH_API_ADDR`, and `api_addr` in the file's
 //! `[server]` table. Flags win over the environment, the environment over the file.
 
 use orch_auth as auth;
-use orch_consensus as consensus;
-use orch_env::{memory, net};
+use orch_env::net;
 use orch_model::{self as model, limits};
 use orch_zookeeper as zookeeper;
 
@@ -22,8 +21,8 @@ mod zk_flags;
 
 pub use self::file::{ConfigFileError, lenient, peek, server_data_dir, tables, with_file};
 pub use self::flags::{
-    AgentFlags, DevFlags, NodeFlags, ProcessConfig, ProxyPart, SERVER_DATA_DIR, ServerFlags,
-    ServerPart, SettingsError, host_name,
+    AgentFlags, ConsensusSettings, DevFlags, NodeFlags, ProcessConfig, ProxyPart, SERVER_DATA_DIR,
+    ServerFlags, ServerPart, SettingsError, host_name,
 };
 pub use self::guard_flags::{AuditExport, AuditFlags, RateFlags};
 pub use self::log_flags::LogFlags;

@@ -18,11 +18,11 @@ use super::{audit_export, expiries, metrics_store};
 use crate::audit_log::{self, AuditLog};
 use crate::auth::gate::{GateLayer, RefusedCall};
 use crate::auth::keys::KeyStore;
-use crate::config::{ServerPart, StopSignals};
+use crate::config::{ConsensusSettings, ServerPart, StopSignals};
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope, Supervisor};
-use crate::consensus::{Consensus, Storage, ZkEndpoint};
+use crate::consensus::{Consensus, Storage, Tuning, ZkEndpoint};
 use crate::env::staged_binaries::StagedBinaries;
-use crate::env::{Env, Offload};
+use crate::env::{Env, Offload, memory};
 use crate::limits::{RPC_CONNECTION_WINDOW_BYTES, RPC_STREAM_WINDOW_BYTES};
 use crate::model::access::{MemberId, MemberRole};
 use crate::net::Listener;
@@ -71,7 +71,10 @@ impl Server {
         let (dir, new_id) = (&part.consensus.data_dir, env.clock.random());
         let storage = Storage::open(dir, new_id, metrics.clone()).await?;
         let programs = StagedBinaries::below(dir);
-        let server = Self::start_with(storage, listeners, part, hosted, env, metrics, stop).await?;
+        let tuning = Tuning::default().limit_to_memory(memory::limit());
+        let server =
+            Self::start_with((storage, tuning), listeners, part, hosted, env, metrics, stop)
+                .await?;
         if programs.dir().exists() {
             server
                 .supervisor
@@ -87,6 +90,7 @@ impl Server {
     /// See [`NodeError`].
     pub async fn start_on(
         storage: Storage,
+        tuning: Tuning,
         listeners: ServerListeners,
         part: ServerPart,
         env: Env,
@@ -94,11 +98,11 @@ impl Server {
         stop: &CancellationToken,
     ) -> Result<Self, NodeError> {
         let stop = StopSignals { graceful: stop.clone(), ..StopSignals::default() };
-        Self::start_with(storage, listeners, part, Vec::new(), env, metrics, &stop).await
+        Self::start_with((storage, tuning), listeners, part, Vec::new(), env, metrics, &stop).await
     }
 
     async fn start_with(
-        storage: Storage,
+        (storage, tuning): (Storage, Tuning),
         ServerListeners { rpc, api, marathon }: ServerListeners,
         part: ServerPart,
         hosted: Vec<MemberId>,
@@ -122,8 +126,13 @@ impl Server {
         let on_loopback = part.api_addr.ip().is_loopback();
         let data_dir = part.consensus.data_dir.clone();
         let audit = start_audit_log(&part, &env, &metrics)?;
-        let (consensus, services) =
-            Consensus::open_on(storage, part.consensus, env, metrics.clone()).await?;
+        let (consensus, services) = Consensus::open_on(
+            storage,
+            consensus_config(part.consensus, tuning),
+            env,
+            metrics.clone(),
+        )
+        .await?;
         let (planners, listeners) = (CancellationToken::new(), CancellationToken::new());
         let vault = Vault::new(consensus.clone(), keys);
         let signer = security.as_ref().map(|security| security.trust.signer.clone());
@@ -419,4 +428,9 @@ async fn listen(
 ) -> Result<Listener, NodeError> {
     let listener = env.net.listen(addr).await;
     listener.map_err(|source| NodeError::Listen { what, flag, addr, source })
+}
+
+fn consensus_config(settings: ConsensusSettings, tuning: Tuning) -> consensus::Config {
+    let ConsensusSettings { data_dir, name, rpc_addr, api_addr, join } = settings;
+    consensus::Config { data_dir, name, rpc_addr, api_addr, join, tuning }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use orch::auth::config::Config as Security;
 use orch::auth::secret::JoinSecret;
-use orch::config::ServerPart;
+use orch::config::{ConsensusSettings, ServerPart};
 use orch::consensus::{self, ApplyObserver, Consensus, Storage, Tuning};
 use orch::jute::op::EphemeralOwner;
 use orch::model::access::MemberRole;
@@ -122,7 +122,7 @@ pub fn server_addr(number: usize, port: u16) -> SocketAddr {
     SocketAddr::from((server_ip(number), port))
 }
 
-fn part(number: usize, join: Vec<String>, format: u32) -> ServerPart {
+fn part(number: usize, join: Vec<String>) -> ServerPart {
     let (api_addr, rpc_addr) = (server_addr(number, API), server_addr(number, RPC));
     ServerPart {
         api_addr,
@@ -138,22 +138,13 @@ fn part(number: usize, join: Vec<String>, format: u32) -> ServerPart {
         rates: Default::default(),
         audit: Default::default(),
         allow_upgrade: false,
-        consensus: consensus::Config {
+        consensus: ConsensusSettings {
             // Nothing is kept there.
             data_dir: PathBuf::from("/nowhere"),
             name: format!("s{}", number + 1).parse().unwrap(),
             rpc_addr: rpc_addr.to_string(),
             api_addr: api_addr.to_string(),
             join,
-            tuning: Tuning {
-                // Small, so that snapshots and their transfer belong to every run.
-                snapshot_entries: 400,
-                keep_entries: 100,
-                keep_bytes: 256 << 10,
-                checkpoint_every: 256,
-                format,
-                ..Tuning::default()
-            },
         },
         server: server::Config {
             node_timeout: Millis(NODE_TIMEOUT.as_millis() as u64),
@@ -171,8 +162,21 @@ fn part(number: usize, join: Vec<String>, format: u32) -> ServerPart {
     }
 }
 
+fn tuning(format: u32) -> Tuning {
+    Tuning {
+        // Small, so that snapshots and their transfer belong to every run.
+        snapshot_entries: 400,
+        keep_entries: 100,
+        keep_bytes: 256 << 10,
+        checkpoint_every: 256,
+        format,
+        ..Tuning::default()
+    }
+}
+
 async fn serve(
     storage: Storage,
+    tuning: Tuning,
     part: ServerPart,
     env: orch::env::Env,
     incarnation: Arc<Incarnation>,
@@ -180,7 +184,7 @@ async fn serve(
     let metrics = Metrics::new()?;
     let listeners = ServerListeners::open(&part, &env).await?;
     let stop = CancellationToken::new();
-    let server = Server::start_on(storage, listeners, part, env, metrics, &stop).await?;
+    let server = Server::start_on(storage, tuning, listeners, part, env, metrics, &stop).await?;
     let _ = incarnation.consensus.set(server.consensus().clone());
     Err(server.fatal().await)
 }
@@ -265,7 +269,8 @@ impl Cluster {
         let joins = number > 0 || self.start_counts.of(number) > 0;
         self.start_counts.0[number].fetch_add(1, Ordering::Relaxed);
         let join = others.filter(|_| joins).map(|other| server_addr(other, RPC).to_string());
-        let mut part = part(number, join.collect(), self.format);
+        let mut part = part(number, join.collect());
+        let tuning = tuning(self.format);
         if let Some(dir) = self.data_dir(number) {
             let token = &mut self.servers[number].token;
             if !dir.join("signer").exists() {
@@ -288,7 +293,7 @@ impl Cluster {
         self.invariants.lock().unwrap().starts(number);
         self.kernel.start(server.host, async move {
             let ended = match storage {
-                Ok(storage) => serve(storage, part, env, incarnation.clone()).await,
+                Ok(storage) => serve(storage, tuning, part, env, incarnation.clone()).await,
                 Err(damaged) => Err(NodeError::Open(damaged.into())),
             };
             *incarnation.ended.lock().unwrap() = ended.err().map(|error| error.to_string());
