@@ -1,5 +1,8 @@
 //! Validates, splits and joins paths of znodes.
 
+/// The znode with the server list.
+pub const CONFIG: &str = "/zookeeper/config";
+
 /// Maximum number of characters of a path in messages.
 const DISPLAY_CHARS: usize = 200;
 

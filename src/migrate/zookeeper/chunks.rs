@@ -5,11 +5,11 @@ use bytes::Bytes;
 
 use crate::jute::file::{AclRow, NodeRow, OPEN_ACL_KEY};
 use crate::jute::op::PERM_READ;
-use crate::jute::rows::{HEADER_RESERVE_BYTES, RowBuffer, SnapshotRow};
+use crate::jute::path::CONFIG;
+use crate::jute::rows::{HEADER_RESERVE_BYTES, RowBuffer, RowKind, SnapshotRow};
 use crate::jute::txn::describe;
 use crate::jute::{Acl, Field, StatPersisted};
 use crate::limits::{ZK_CHUNK_BYTES, ZK_CHUNK_BYTES_MAX};
-use crate::state::znodes::{ROW_ACL, ROW_NODE, ROW_SESSION};
 
 /// A row that exceeds the size of a chunk.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -36,15 +36,15 @@ impl RowChunker {
         let begin = self.bytes.len();
         match row {
             SnapshotRow::Session(session) => {
-                self.bytes.push(ROW_SESSION);
+                self.bytes.push(RowKind::Session.letter());
                 session.write(&mut self.bytes);
             }
             SnapshotRow::Acl(acl) => {
-                self.bytes.push(ROW_ACL);
+                self.bytes.push(RowKind::Acl.letter());
                 acl.write(&mut self.bytes);
             }
             SnapshotRow::Node(node) => {
-                self.bytes.push(ROW_NODE);
+                self.bytes.push(RowKind::Node.letter());
                 node.write(&mut self.bytes);
             }
         }
@@ -130,8 +130,6 @@ pub fn chunk_of(rows: RowBuffer) -> Result<RowChunk, RowTooLarge> {
 
 /// Znodes that every server has before its first transaction.
 pub const INITIAL_NODES: [&str; 4] = ["", "/zookeeper", "/zookeeper/quota", CONFIG];
-/// The one of these that is read-only for clients.
-const CONFIG: &str = "/zookeeper/config";
 
 /// The rows that every server has before its first transaction.
 pub fn initial_rows() -> Vec<SnapshotRow<'static>> {

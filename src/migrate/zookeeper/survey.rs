@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::servers::{STATUS_TIMEOUT, ServerStatus, query_status};
+use crate::jute::path::CONFIG;
 use crate::limits::{ZK_LISTED_WATCHES_MAX, ZK_SERVED_REQUEST_BYTES_MAX};
 use crate::net::{OsNet, SharedNet};
-use crate::state::znodes::CONFIG;
 use orch_zookeeper::client::{SaslMechanism, SettingsProbe, WireError, four_letter};
 use orch_zookeeper::zoo_cfg::{self, Settings, key};
 

@@ -8,12 +8,10 @@ use super::ops::{OpContext, OpOutcome};
 use super::requests::ZkRequest;
 use super::tree::ZnodeTree;
 use crate::jute::op::{ErrorCode, Op, PERM_READ, PERM_WRITE};
+pub use crate::jute::path::CONFIG;
 use crate::jute::request::{CreateRequest, ReconfigRequest, SetDataRequest};
 use crate::jute::{Acl, Field};
 use crate::state::State;
-
-/// The znode with the server list.
-pub const CONFIG: &str = "/zookeeper/config";
 
 /// A list, or a line of it, without the addresses for clients. Clients that follow the list keep
 /// their connect strings then.

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use super::error::WireError;
 use super::wire::Wire;
 use crate::jute::op::{ErrorCode, Op, PERM_WRITE, XID_AUTH};
+use crate::jute::path::CONFIG;
 use crate::jute::reply::{AclReply, SaslReply};
 use crate::jute::request::{
     AuthPacket, ConnectRequest, CreateTtlRequest, PathRequest, RequestHeader, SaslRequest,
@@ -14,7 +15,6 @@ use crate::jute::request::{
 };
 use crate::jute::{Acl, Field, Reader};
 use crate::net::SharedNet;
-use crate::state::znodes::CONFIG;
 
 /// The timeout of a probe's session.
 const SESSION_MS: i32 = 4000;

@@ -6,13 +6,12 @@ use std::time::Duration;
 use futures::future::join_all;
 
 use super::config::read_config;
+use crate::jute::path::CONFIG;
 use crate::net::SharedNet;
 use crate::zookeeper::client::{Client, Ensemble, Options, four_letter};
 
 /// The default quorum port.
 pub const QUORUM_PORT: u16 = 2888;
-/// The znode with the ensemble's server list.
-const CONFIG_PATH: &str = "/zookeeper/config";
 
 /// The leader of an ensemble.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -159,7 +158,7 @@ async fn configured_quorum_ports(
     let Ok((client, _events)) = Client::connect(&ensemble, options).await else {
         return Vec::new();
     };
-    let data = client.get_data(CONFIG_PATH, false).await.ok().and_then(|(data, _)| data);
+    let data = client.get_data(CONFIG, false).await.ok().and_then(|(data, _)| data);
     let text = String::from_utf8_lossy(&data.unwrap_or_default()).into_owned();
     // If closing the session fails, it expires by itself.
     let _ = client.close().await;
