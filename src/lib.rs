@@ -31,6 +31,7 @@ pub use orch_network as network;
 pub use orch_rpc as rpc;
 pub use orch_series as series;
 pub use orch_server as server;
+pub use orch_zkserver as zkserver;
 pub use orch_zookeeper as zookeeper;
 
 // Migration from other systems.

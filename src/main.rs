@@ -33,5 +33,12 @@ fn main() -> ExitCode {
     }
     #[cfg(debug_assertions)]
     orch::fault::arm();
-    orch::cli::main(&words, &orch::node::Parts)
+    let backends = orch::cli::Backends {
+        parts: &orch::node::Parts,
+        bench: orch::bench::run,
+        inspect_snapshot: orch::backup::inspect_file,
+        verify_snapshot: orch::backup::verify_file,
+        trees: &orch::zkserver::import::LocalTrees,
+    };
+    orch::cli::main(&words, &backends)
 }

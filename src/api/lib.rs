@@ -27,6 +27,7 @@ use orch_series as series;
 use orch_server as server;
 use orch_state as state;
 use orch_view as view;
+use orch_zkserver as zkserver;
 use orch_zookeeper as zookeeper;
 
 mod access;

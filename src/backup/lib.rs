@@ -9,6 +9,5 @@ use orch_view as view;
 mod snapshot_file;
 
 pub use self::snapshot_file::{
-    SavedMigration, SavedZkSummary, SnapshotFileError, SnapshotSummary, TRAILER_BYTES,
-    VerifiedSnapshot, check, inspect, verify, write,
+    SnapshotFileError, TRAILER_BYTES, check, inspect, inspect_file, verify_file, write,
 };

@@ -1,14 +1,14 @@
 //! Writes and checks saved snapshots: the state's bytes, then a magic word and their checksum, so
 //! that a damaged file is detected before it is restored.
 
-use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::fs::File;
+use std::io::{self, BufReader, Read, Seek, SeekFrom, Write};
 
-use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::limits::RESTORE_BYTES_MAX;
 use crate::state::{State, snapshot};
-use crate::view::time::Time;
+use crate::view::snapshot::{SavedMigration, SavedZkSummary, SnapshotSummary, VerifiedSnapshot};
 
 /// Magic number before the checksum.
 const TRAILER: &[u8; 8] = b"ORCHSUM1";
@@ -47,86 +47,18 @@ pub enum SnapshotFileError {
     },
 }
 
-/// Summary of a saved snapshot.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SnapshotSummary {
-    /// Id of the original cluster, as 16 hexadecimal digits.
-    pub cluster_id: String,
-    /// Index of the last log entry.
-    pub index: u64,
-    /// When that entry was applied.
-    pub at: Time,
-    /// The project, if the snapshot has nothing else.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub project: Option<String>,
-    /// Number of jobs.
-    pub jobs: u64,
-    /// Number of nodes.
-    pub nodes: u64,
-    /// Number of allocations.
-    pub allocations: u64,
-    /// Number of variables.
-    pub variables: u64,
-    /// The ZooKeeper data in it.
-    pub zookeeper: SavedZkSummary,
-    /// Index of the last event.
-    pub last_event: u64,
-    /// Size of the file in bytes.
-    pub bytes: u64,
-    /// Checksum of the state, as 16 hexadecimal digits.
-    pub checksum: String,
-}
-
-/// The ZooKeeper data in a snapshot.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SavedZkSummary {
-    /// Number of znodes; none while a migration had no complete copy.
-    pub znodes: Option<u64>,
-    /// The digest of the znodes, as `orch zk stat` shows it.
-    pub digest: Option<String>,
-    /// The migration that kept the ZooKeeper endpoint closed, if one did.
-    pub migration: Option<SavedMigration>,
-}
-
-/// A migration in a snapshot.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SavedMigration {
-    pub name: String,
-    /// Its phase, in words.
-    pub phase: String,
-    /// Its ensemble.
-    pub source: String,
-}
-
-impl SavedZkSummary {
-    fn of(state: &State) -> Self {
-        let tree = state.zk_client_tree();
-        let closing = state.zk_imports().find(|(_, import)| import.closes_endpoint());
-        Self {
-            znodes: tree.map(|tree| tree.node_count() as u64),
-            digest: tree.map(|tree| format!("{:#018x}", tree.digest())),
-            migration: closing.map(|(name, import)| SavedMigration {
-                name: name.to_owned(),
-                phase: import.status.phase.as_str().to_owned(),
-                source: import.status.source.clone(),
-            }),
-        }
+fn zk_summary(state: &State) -> SavedZkSummary {
+    let tree = state.zk_client_tree();
+    let closing = state.zk_imports().find(|(_, import)| import.closes_endpoint());
+    SavedZkSummary {
+        znodes: tree.map(|tree| tree.node_count() as u64),
+        digest: tree.map(|tree| format!("{:#018x}", tree.digest())),
+        migration: closing.map(|(name, import)| SavedMigration {
+            name: name.to_owned(),
+            phase: import.status.phase.as_str().to_owned(),
+            source: import.status.source.clone(),
+        }),
     }
-}
-
-/// A snapshot whose checksum is right.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-#[serde(untagged)]
-pub enum VerifiedSnapshot {
-    /// In a format that this release reads.
-    Known(Box<SnapshotSummary>),
-    /// In a newer one.
-    Newer {
-        /// Size of the file in bytes.
-        bytes: u64,
-        /// Checksum of the state, as 16 hexadecimal digits.
-        checksum: String,
-    },
 }
 
 /// Counts the bytes and computes their checksum.
@@ -214,7 +146,7 @@ pub fn inspect(input: impl Read) -> Result<SnapshotSummary, SnapshotFileError> {
 ///
 /// # Errors
 /// See [`SnapshotFileError`].
-pub fn verify(mut input: impl Read + Seek) -> Result<VerifiedSnapshot, SnapshotFileError> {
+fn verify(mut input: impl Read + Seek) -> Result<VerifiedSnapshot, SnapshotFileError> {
     use snapshot::SnapshotError::{Format, Version};
     match inspect(&mut input) {
         Err(SnapshotFileError::Snapshot(Format { .. } | Version(_))) => {}
@@ -229,6 +161,22 @@ pub fn verify(mut input: impl Read + Seek) -> Result<VerifiedSnapshot, SnapshotF
     input.read_to_end(&mut rest)?;
     check(&rest, found)?;
     Ok(VerifiedSnapshot::Newer { bytes, checksum: format!("{found:016x}") })
+}
+
+/// [`inspect`] for the command line.
+///
+/// # Errors
+/// The message of a [`SnapshotFileError`].
+pub fn inspect_file(file: File) -> Result<SnapshotSummary, String> {
+    inspect(BufReader::new(file)).map_err(|error| error.to_string())
+}
+
+/// Like [`inspect_file`], but also accepts a snapshot in a newer format.
+///
+/// # Errors
+/// The message of a [`SnapshotFileError`].
+pub fn verify_file(file: File) -> Result<VerifiedSnapshot, String> {
+    verify(BufReader::new(file)).map_err(|error| error.to_string())
 }
 
 fn inspect_up_to(input: impl Read, max: u64) -> Result<SnapshotSummary, SnapshotFileError> {
@@ -251,7 +199,7 @@ fn inspect_up_to(input: impl Read, max: u64) -> Result<SnapshotSummary, Snapshot
         nodes: state.nodes().count() as u64,
         allocations: state.allocs().count() as u64,
         variables: state.variables().count() as u64,
-        zookeeper: SavedZkSummary::of(&state),
+        zookeeper: zk_summary(&state),
         last_event: state.last_event(),
         bytes: bytes + TRAILER_BYTES as u64,
         checksum: format!("{found:016x}"),

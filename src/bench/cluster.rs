@@ -2,12 +2,13 @@
 
 use std::time::{Duration, Instant};
 
-use reqwest::header::{AUTHORIZATION, HeaderValue};
+use reqwest::header::AUTHORIZATION;
 use reqwest::{Client, Method, RequestBuilder, Response, StatusCode};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::error::BenchError;
+use crate::config::BenchApi;
 use crate::view::Page;
 use crate::view::allocation::AllocationRow;
 use crate::view::deployment::DeploymentRow;
@@ -18,27 +19,16 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub(super) const WAIT_TIMEOUT: Duration = Duration::from_secs(300);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How to reach the API of the cluster under test.
-#[derive(Debug, Clone)]
-pub struct Api {
-    /// Address of a server, for example `http://127.0.0.1:7400`.
-    pub addr: String,
-    /// An HTTP client that trusts the server's certificate.
-    pub http: Client,
-    /// `Authorization` of requests to it.
-    pub bearer: Option<HeaderValue>,
-}
-
 /// An API client for one server.
 #[derive(Debug, Clone)]
 pub(super) struct ClusterClient {
-    api: Api,
+    api: BenchApi,
     http: Client,
 }
 
 impl ClusterClient {
     /// Uses the server of `api`.
-    pub(super) fn new(api: &Api) -> Result<Self, BenchError> {
+    pub(super) fn new(api: &BenchApi) -> Result<Self, BenchError> {
         let http = Client::builder()
             .tls_certs_only([])
             .timeout(REQUEST_TIMEOUT)

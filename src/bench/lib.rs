@@ -1,9 +1,11 @@
 //! `orch bench`: load and scheduling benchmarks, also for operators.
 //!
-//! Each returns rows and never prints. Start at the file of the benchmark.
+//! Each returns rows and never prints. Start at the file of the benchmark; `runner` calls it with
+//! the flags from `config`, and `tables` formats its rows.
 
 use crate as bench;
 use orch_auth as auth;
+use orch_config as config;
 use orch_consensus as consensus;
 use orch_env::{self as env, clock, net, observe};
 use orch_jobfile as jobfile;
@@ -15,6 +17,7 @@ use orch_rpc as rpc;
 use orch_server as server;
 use orch_state as state;
 use orch_view as view;
+use orch_zkserver as zkserver;
 use orch_zookeeper as zookeeper;
 
 mod subprocess;
@@ -32,12 +35,14 @@ pub mod names;
 pub mod nodes;
 pub mod projects;
 pub mod proxy;
+mod runner;
 pub mod schedule;
 pub mod series;
 mod servers;
 pub mod services;
 pub mod start;
 pub mod store;
+mod tables;
 pub mod tree;
 mod workers;
 pub mod workflow;
@@ -48,7 +53,7 @@ use std::time::Instant;
 
 use serde::Serialize;
 
-pub use cluster::Api;
+pub use runner::run;
 
 /// Median and range of several measurements.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]

@@ -7,16 +7,17 @@ use serde::Serialize;
 use serde_json::json;
 use tokio::task::JoinSet;
 
-use super::cluster::{Api, ClusterClient, POLL_INTERVAL, WAIT_TIMEOUT};
+use super::cluster::{ClusterClient, POLL_INTERVAL, WAIT_TIMEOUT};
 use super::engine::docker;
 use super::error::BenchError;
 use super::{Spread, millis};
+use crate::config::BenchApi;
 
 /// Options of the benchmark.
 #[derive(Debug, Clone)]
 pub struct Options {
     /// The cluster under test.
-    pub api: Api,
+    pub api: BenchApi,
     /// An image on the engine that contains `sh`, `sleep` and `httpd`, such as busybox.
     pub image: String,
     /// Number of containers to start at once.

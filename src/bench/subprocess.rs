@@ -9,9 +9,10 @@ use std::time::{Duration, Instant};
 use reqwest::Client;
 use tokio::process::{Child, Command};
 
-use super::cluster::{Api, ClusterClient, POLL_INTERVAL, WAIT_TIMEOUT};
+use super::cluster::{ClusterClient, POLL_INTERVAL, WAIT_TIMEOUT};
 use super::error::BenchError;
 use super::nodes::{self, HeartbeatControl};
+use crate::config::BenchApi;
 use crate::model::time::Millis;
 
 const REPLICAS_PER_NODE: u32 = 20;
@@ -47,7 +48,7 @@ impl ServerProcess {
             .map_err(BenchError::api)?;
         let http = Client::builder().tls_certs_only([]).build().map_err(BenchError::api)?;
         let cluster =
-            ClusterClient::new(&Api { addr: format!("http://{api}"), http, bearer: None })?;
+            ClusterClient::new(&BenchApi { addr: format!("http://{api}"), http, bearer: None })?;
         wait_until("the server to be ready", async || cluster.jobs().await.is_ok()).await?;
         Ok(Self { api, rpc, process, cluster })
     }

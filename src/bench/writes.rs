@@ -9,8 +9,9 @@ use reqwest::{Method, RequestBuilder};
 use serde::Serialize;
 use tokio::task::JoinSet;
 
+use super::Spread;
 use super::error::BenchError;
-use super::{Api, Spread};
+use crate::config::BenchApi;
 
 /// Number of different variables written.
 const PATHS: usize = 1000;
@@ -52,7 +53,7 @@ type RunResult = [f64; 3];
 ///
 /// # Errors
 /// A request failed.
-pub async fn run(servers: &[Api], options: &Options) -> Result<Vec<WritesRow>, BenchError> {
+pub async fn run(servers: &[BenchApi], options: &Options) -> Result<Vec<WritesRow>, BenchError> {
     let mut rows: Vec<WritesRow> = Vec::new();
     for outstanding in &options.outstanding {
         let mut runs: Vec<Vec<RunResult>> = vec![Vec::new(); servers.len()];
@@ -85,7 +86,7 @@ pub async fn run(servers: &[Api], options: &Options) -> Result<Vec<WritesRow>, B
     Ok(rows)
 }
 
-fn request(api: &Api, method: Method, number: usize) -> RequestBuilder {
+fn request(api: &BenchApi, method: Method, number: usize) -> RequestBuilder {
     let addr = api.addr.trim_end_matches('/');
     let request =
         api.http.request(method, format!("{addr}/v1/variables/bench/{number}?project=bench"));
@@ -96,7 +97,7 @@ fn request(api: &Api, method: Method, number: usize) -> RequestBuilder {
 }
 
 async fn measure(
-    api: &Api,
+    api: &BenchApi,
     options: &Options,
     outstanding: usize,
 ) -> Result<RunResult, BenchError> {

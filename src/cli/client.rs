@@ -16,7 +16,6 @@ use std::time::Duration;
 use backon::{ExponentialBuilder, Retryable};
 use bytes::Bytes;
 use futures::{Stream, StreamExt, TryStreamExt};
-use orch_bench::Api;
 use reqwest::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, RETRY_AFTER};
 use reqwest::redirect::Policy;
 use reqwest::{ClientBuilder, Method, Response, StatusCode, Url};
@@ -34,6 +33,7 @@ use crate::auth;
 use crate::client::connection::{ApiServer, ClusterConnection, certificate};
 use crate::client::hosts::HostResolver;
 use crate::clock::SharedClock;
+use crate::config::BenchApi;
 use crate::env::root_cause;
 use crate::jobs::job_file::problem_lines;
 use crate::limits::{API_BODY_BYTES_MAX, API_PAGE_ROWS_MAX, LIST_ROWS_MAX};
@@ -265,17 +265,11 @@ impl ApiClient {
         self.tls.clone()
     }
 
-    /// The first server, for benchmarks.
-    pub(super) fn for_bench(&self) -> Result<Api, Failure> {
-        let first = self.all_for_bench().into_iter().next();
-        first.ok_or_else(|| Failure::usage("no server address"))
-    }
-
     /// All servers, for benchmarks.
-    pub(super) fn all_for_bench(&self) -> Vec<Api> {
+    pub(super) fn for_bench(&self) -> Vec<BenchApi> {
         let api = |server: &ApiServer| {
             let (addr, bearer) = (server.url.to_string(), server.bearer.clone());
-            Api { addr, http: self.http.clone(), bearer }
+            BenchApi { addr, http: self.http.clone(), bearer }
         };
         self.servers.iter().map(api).collect()
     }

@@ -7,6 +7,7 @@ use clap::builder::StyledStr;
 use clap::error::{ContextKind, ContextValue};
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
+use super::backends::Backends;
 use super::context::Context;
 use super::failure::{Exit, Failure, Outcome};
 use super::output::{self, Format};
@@ -18,7 +19,7 @@ use crate::access::{
 use crate::cluster::{
     certificate, dev, node, proxy, rebalance, server, settings, setup, snapshot, start,
 };
-use crate::config::{ConfigFileError, DevFlags, ProcessRunner};
+use crate::config::{BenchArgs, ConfigFileError, DevFlags};
 use crate::jobs::{deploy, plan, rollback, run, runs, scale, stop};
 use crate::migration::{migrate, zk};
 use crate::observe::{
@@ -216,7 +217,7 @@ enum Command {
     /// Show or check settings
     Config(settings::ConfigArgs),
     /// Measure this machine
-    Bench(bench::BenchArgs),
+    Bench(BenchArgs),
     /// Print the version
     Version,
     /// Read the manual, or the help of a command
@@ -232,8 +233,8 @@ pub fn command() -> clap::Command {
     command.override_help(overview)
 }
 
-/// Parses the command line and runs the command; `parts` starts servers and agents.
-pub fn main(args: &[OsString], parts: &'static dyn ProcessRunner) -> ExitCode {
+/// Parses the command line and runs the command.
+pub fn main(args: &[OsString], backends: &Backends) -> ExitCode {
     if completion::try_complete(args) {
         return ExitCode::SUCCESS;
     }
@@ -262,7 +263,7 @@ pub fn main(args: &[OsString], parts: &'static dyn ProcessRunner) -> ExitCode {
         }
         Err(error) => return ExitCode::from(output::failure(&error.into()).0),
     };
-    let exit = match dispatch(cli, parts) {
+    let exit = match dispatch(cli, backends) {
         Ok(exit) => exit,
         Err(failure) => output::failure(&failure),
     };
@@ -284,27 +285,27 @@ fn without_dashes(error: &mut clap::Error) {
     }
 }
 
-fn dispatch(cli: Cli, parts: &'static dyn ProcessRunner) -> Outcome {
+fn dispatch(cli: Cli, backends: &Backends) -> Outcome {
     let Cli { globals, command } = cli;
     if globals.output == Format::Dot && !matches!(command, Command::Graph(_)) {
         let failure = Failure::usage("only orch graph can print the format dot");
         return Err(failure.hint("-o json"));
     }
     match command {
-        Command::Agent(flags) => start::agent(&flags, parts),
-        Command::Dev(flags) => dev::dev(&flags, parts),
-        Command::Config(args) => settings::config(args, &globals, parts),
-        Command::Setup(args) => in_runtime(setup::run(args, &globals, parts)),
-        Command::Server(args) if args.verb.is_none() => start::server(&args.start, parts),
-        Command::Proxy(args) if args.verb.is_none() => start::proxy(&args.start, parts),
+        Command::Agent(flags) => start::agent(&flags, backends.parts),
+        Command::Dev(flags) => dev::dev(&flags, backends.parts),
+        Command::Config(args) => settings::config(args, &globals, backends.parts),
+        Command::Setup(args) => in_runtime(setup::run(args, &globals, backends.parts)),
+        Command::Server(args) if args.verb.is_none() => start::server(&args.start, backends.parts),
+        Command::Proxy(args) if args.verb.is_none() => start::proxy(&args.start, backends.parts),
         Command::Completion(args) => completion::print(&args),
-        Command::Bench(args) => bench::run(args, &Context::new(&globals)?),
+        Command::Bench(args) => bench::run(args, &Context::new(&globals)?, backends),
         Command::Version => version::print(&Context::offline(&globals)?),
         Command::Help(args) => help::run(&args, self::command(), &Context::offline(&globals)?),
         Command::Context(args) => in_runtime(contexts::run(args, &globals)),
         Command::Login(args) => in_runtime(login::login(args, &globals)),
         Command::Logout => in_runtime(login::logout(&globals)),
-        other => in_runtime(run_client_command(other, Context::new(&globals)?)),
+        other => in_runtime(run_client_command(other, Context::new(&globals)?, backends)),
     }
 }
 
@@ -326,7 +327,7 @@ pub(super) fn install_crypto() {
 }
 
 /// Runs the commands that send requests to a server.
-async fn run_client_command(command: Command, context: Context) -> Outcome {
+async fn run_client_command(command: Command, context: Context, backends: &Backends) -> Outcome {
     match command {
         Command::Run(args) => run::run(args, &context).await,
         Command::Plan(args) => plan::run(args, &context).await,
@@ -359,7 +360,7 @@ async fn run_client_command(command: Command, context: Context) -> Outcome {
         Command::Events(args) => events::run(args, &context).await,
         Command::Graph(args) => graph::run(args, &context).await,
         Command::Audit(args) => audit::run(args, &context).await,
-        Command::Snapshot(args) => snapshot::run(args, &context).await,
+        Command::Snapshot(args) => snapshot::run(args, &context, backends).await,
         Command::Var(args) => var::run(args, &context).await,
         Command::Project(args) => project::run(*args, &context).await,
         Command::Policy(args) => policy::run(args, &context).await,
@@ -372,8 +373,8 @@ async fn run_client_command(command: Command, context: Context) -> Outcome {
         Command::Can(args) => permission::can(args, &context).await,
         Command::Ca(args) => authority::run(args, &context).await,
         Command::Certificate(args) => certificate::run(args, &context).await,
-        Command::Migrate(args) => migrate::run(args, &context).await,
-        Command::Zk(args) => zk::run(*args, &context).await,
+        Command::Migrate(args) => migrate::run(args, &context, backends.trees).await,
+        Command::Zk(args) => zk::run(*args, &context, backends.trees).await,
         Command::Agent(_)
         | Command::Dev(_)
         | Command::Config(_)

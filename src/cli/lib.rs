@@ -1,13 +1,12 @@
 //! Command line: one file per command, all of them clients of the REST API, in a folder for each
 //! group of the help text.
 //!
-//! Never reads the state or calls consensus; `cluster` starts servers and agents. Start at
+//! Never builds on the state, consensus or the server: `backends` has what needs them. Start at
 //! `command` for the list of commands, at `client` for how a request reaches a server, at `output`
 //! for what is printed: data goes to stdout, everything else to stderr.
 
 use orch_audit as audit_log;
 use orch_auth as auth;
-use orch_backup as backup;
 use orch_config as config;
 use orch_cron as cron;
 use orch_env::{self as env, archive, clock, fault, net};
@@ -20,6 +19,7 @@ use orch_view as view;
 use orch_zookeeper as zookeeper;
 
 mod access;
+mod backends;
 mod bench;
 mod client;
 mod cluster;
@@ -36,4 +36,5 @@ mod since;
 mod target;
 mod version;
 
+pub use backends::Backends;
 pub use command::{Cli, command, main};

@@ -4,10 +4,12 @@
 //! `[server]` table. Flags win over the environment, the environment over the file.
 
 use orch_auth as auth;
-use orch_env::net;
+use orch_env::{clock, net};
 use orch_model::{self as model, limits};
 use orch_zookeeper as zookeeper;
 
+mod bench_flags;
+mod bench_runner;
 mod file;
 mod flags;
 mod guard_flags;
@@ -19,6 +21,8 @@ mod secure_flags;
 mod show;
 mod zk_flags;
 
+pub use self::bench_flags::{BenchArgs, BenchVerb, PartArg, WorkloadArg};
+pub use self::bench_runner::{BenchApi, BenchContext, BenchFailure, BenchOutput};
 pub use self::file::{ConfigFileError, lenient, peek, server_data_dir, tables, with_file};
 pub use self::flags::{
     AgentFlags, ConsensusSettings, DevFlags, NodeFlags, ProcessConfig, ProxyPart, SERVER_DATA_DIR,

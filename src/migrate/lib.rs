@@ -3,12 +3,9 @@
 //!
 //! They return the data in the other system's own format; modules such as `marathon` translate it.
 
-use crate as migrate;
-use orch_consensus as consensus;
-use orch_env::{self as env, net};
+use orch_env::net;
 use orch_jute as jute;
-use orch_model::{self as model, limits};
-use orch_state as state;
+use orch_model::limits;
 
 pub mod marathon;
 pub mod zookeeper;

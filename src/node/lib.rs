@@ -9,12 +9,12 @@ use orch_auth as auth;
 use orch_config as config;
 use orch_consensus as consensus;
 use orch_env::{self as env, clock, net, observe};
-use orch_migrate as migrate;
 use orch_model::{self as model, limits};
 use orch_network as network;
 use orch_series as series;
 use orch_server as server;
 use orch_view as view;
+use orch_zkserver as zkserver;
 use orch_zookeeper as zookeeper;
 
 mod audit;

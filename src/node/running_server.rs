@@ -31,7 +31,7 @@ use crate::server::access::trust::TrustController;
 use crate::server::proxy::acme::AcmeClient;
 use crate::server::secrets::service::SecretService;
 use crate::server::secrets::vault::{KeyLoader, Vault};
-use crate::{api, auth, consensus, migrate, net, server, zookeeper};
+use crate::{api, auth, consensus, net, server, zkserver, zookeeper};
 
 /// How long syncing the audit log may take when the server stops.
 const AUDIT_STOP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -152,7 +152,7 @@ impl Server {
         let supervisor = handle.supervisor().clone();
         supervisor.spawn(KeyLoader(vault.clone()));
         supervisor.spawn(server::Webhooks(vault.clone()));
-        supervisor.spawn(migrate::zookeeper::LiveMigration(consensus.clone()));
+        supervisor.spawn(zkserver::import::LiveMigration(consensus.clone()));
         if let Some((config, signer)) = part.acme.zip(signer.clone()) {
             supervisor.spawn(AcmeClient { consensus: consensus.clone(), signer, config });
         }
@@ -168,7 +168,7 @@ impl Server {
         // The port for ZooKeeper's clients. It is retried while it is in use: an ensemble that is being
         // migrated may still have it.
         part.zookeeper.iter().for_each(|config| advertise_zookeeper(&consensus, config, &gauges));
-        let zookeeper = zookeeper::endpoint::start(
+        let zookeeper = zkserver::endpoint::start(
             consensus.clone(),
             handle.leadership(),
             part.zookeeper,

@@ -35,6 +35,7 @@ pub mod policy;
 pub mod run;
 pub mod secret;
 pub mod server;
+pub mod snapshot;
 pub mod time;
 pub mod usage;
 pub mod variable;

@@ -121,7 +121,7 @@ impl Config {
     }
 
     /// Limits a requested session timeout, in milliseconds.
-    pub(super) fn timeout(&self, wanted: i32) -> i32 {
+    pub fn timeout(&self, wanted: i32) -> i32 {
         let (min, max) = self.timeouts();
         wanted.min(max).max(min)
     }

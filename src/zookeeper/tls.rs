@@ -59,7 +59,7 @@ fn of_client_ca(path: &Path, reason: impl ToString) -> TlsError {
 }
 
 /// Creates the TLS acceptor. `cluster` is the certificate where no file has another one.
-pub(super) fn acceptor(
+pub fn acceptor(
     files: &TlsFiles,
     cluster: Option<Arc<dyn ResolvesServerCert>>,
 ) -> Result<TlsAcceptor, TlsError> {
@@ -98,7 +98,7 @@ pub(super) fn acceptor(
 
 /// The identity from a client's verified certificate: its subject in the format of RFC 2253, as in
 /// ZooKeeper's `x509` scheme.
-pub(super) fn identity(connection: &rustls::ServerConnection) -> Vec<Id> {
+pub fn identity(connection: &rustls::ServerConnection) -> Vec<Id> {
     let certificate = connection.peer_certificates().and_then(|chain| chain.first());
     let subject = certificate
         .and_then(|der| X509Certificate::from_der(der).ok().map(|(_, cert)| name(cert.subject())))

@@ -40,6 +40,11 @@ const APART: &[(&str, &[&str], &str)] = &[
     ),
     ("auth", &["state"], "certificates and secrets don't depend on who may do what"),
     ("audit", &["state"], "the audit log records what it is told"),
+    (
+        "cli",
+        &["state", "consensus", "server", "agent", "api", "node"],
+        "the command line is a client of the API; main passes it everything else",
+    ),
     ("consensus", &["planner"], "consensus carries commands and makes none"),
     ("server", &["agent"], "servers and agents meet on the wire alone"),
     ("api", &["agent"], "servers and agents meet on the wire alone"),
@@ -79,14 +84,14 @@ const PHRASES: &[&str] =
 
 /// Names that are stored or sent, and so can't change, and where they may stand.
 const SERIALIZED: &[(&str, &[&str])] = &[
-    ("Heard", &["api", "migrate", "state"]),
+    ("Heard", &["api", "state", "zkserver/import"]),
     ("heard", &["api/zk", "cli/migration/zk", "state/znodes", "view/zk"]),
     ("heard_at", &["api/zk", "cli/migration/zk", "state", "view"]),
     ("heard_ms_ago", &["api/zk", "cli/migration/zk", "view"]),
     ("last_heard", &["api", "cli", "view"]),
     ("Look", &["agent/session_files", "api/files"]),
     ("look", &["api/files", "cli/observe/cp", "view/query"]),
-    ("most", &["bench/workflow", "cli/bench"]),
+    ("most", &["bench/tables", "bench/workflow"]),
     ("Told", &["api", "server/runs", "state"]),
     ("untold", &["state/runs"]),
 ];
@@ -180,14 +185,9 @@ fn packages_that_must_not_know_each_other_do_not() {
             faults.push(format!("src/{package}/Cargo.toml: builds on {other}: {why}"));
         }
     }
-    // Nor on what it starts: a change there does not compile it.
-    for other in ["consensus", "state", "node", "agent", "api"] {
-        if names("cli").contains(other) {
-            faults.push(format!("src/cli/Cargo.toml: names {other}: it is a client of the API"));
-        }
-    }
     none(&faults);
-    assert!(builds_on("api").contains("model"), "the reader of Cargo.toml reads nothing");
+    // A dependency by way of other packages is found.
+    assert!(!names("backup").contains("jute") && builds_on("backup").contains("jute"));
 }
 
 #[test]
@@ -331,10 +331,10 @@ fn root() -> PathBuf {
 /// The packages of ours that its Cargo.toml names.
 fn names(package: &str) -> BTreeSet<String> {
     let manifest = fs::read_to_string(root().join(package).join("Cargo.toml")).unwrap();
-    let dependencies = manifest.split("[dependencies]").nth(1).unwrap();
-    let dependencies = dependencies.split("\n[").next().unwrap();
-    let ours =
-        dependencies.lines().filter_map(|line| line.strip_prefix("orch-")?.split('.').next());
+    let manifest: toml::Table = manifest.parse().unwrap();
+    let tables = ["dependencies", "build-dependencies"].map(|name| manifest.get(name));
+    let all = tables.into_iter().flatten().flat_map(|table| table.as_table().unwrap().keys());
+    let ours = all.filter_map(|name| name.strip_prefix("orch-"));
     ours.map(str::to_owned).collect()
 }
 

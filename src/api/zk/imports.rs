@@ -21,7 +21,6 @@ use crate::api::permissions::{Route, route};
 use crate::api::streamed_body::from_writer;
 use crate::consensus::View;
 use crate::jute::file::{AclRow, SessionRow};
-use crate::migrate::zookeeper::uploader::ChunkUploader;
 use crate::model::time::Millis;
 use crate::state::Command;
 use crate::state::znodes::{CONFIG, ZkExisting, ZkImport, ZkImportPhase, ZkImportStep, ZnodeTree};
@@ -29,6 +28,7 @@ use crate::view::Page;
 use crate::view::problem::ProblemDetails;
 use crate::view::query::{List, Read, WriteHeaders, ZkRowsQuery, ZkTransactionsQuery};
 use crate::view::zk::{ZkImportRow, ZkMerged, ZkStep};
+use crate::zkserver::import::uploader::ChunkUploader;
 use crate::zookeeper::snapshot_file::{SnapshotTrailer, SnapshotWriter};
 
 pub(crate) const ROUTES: &[Route] = &[

@@ -8,7 +8,7 @@ use futures::StreamExt;
 use crate::api::error::Problem;
 use crate::limits::{API_BODY_TIMEOUT_MS, ZK_CHUNK_BYTES_MAX};
 use crate::migrate::zookeeper::chunks::RowChunk;
-use crate::migrate::zookeeper::uploader::ChunkUploader;
+use crate::zkserver::import::uploader::ChunkUploader;
 
 const BODY_TIMEOUT: Duration = Duration::from_millis(API_BODY_TIMEOUT_MS);
 

@@ -17,6 +17,7 @@ use crate::net::OsNet;
 use crate::observe::metrics::Metrics;
 use crate::state::znodes::{ZkImportPhase, ZkImportStatus, ZkImportStep};
 use crate::state::{Command, Request};
+use crate::zkserver::import::LiveMigration;
 use crate::zookeeper::observer::{Event, ids};
 use orch_migrate::zookeeper::link::LiveSource;
 
@@ -83,7 +84,7 @@ impl ImportServer {
         consensus.leadership().wait_for(|now| now.ready).await.map_err(setup)?;
         let stop = CancellationToken::new();
         let supervisor = consensus.supervisor(consensus.leadership(), stop.clone());
-        let follower = supervisor.spawn(orch_migrate::zookeeper::LiveMigration(consensus.clone()));
+        let follower = supervisor.spawn(LiveMigration(consensus.clone()));
         Ok(Self { consensus, stop, follower, _dir: dir })
     }
 

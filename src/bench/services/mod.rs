@@ -17,10 +17,10 @@ use std::collections::BTreeMap;
 
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::cluster::Api;
 use super::engine::docker;
 use super::error::BenchError;
 use super::machine_info::MachineInfo;
+use crate::config::BenchApi;
 use orch::Orch;
 use orchestrator::Orchestrator;
 use report::{ScenarioRuns, row};
@@ -33,7 +33,7 @@ pub use report::{ServicesReport, ServicesRow};
 #[derive(Debug, Clone)]
 pub struct Options {
     /// The cluster under test.
-    pub api: Api,
+    pub api: BenchApi,
     /// An image on the engine that contains `sleep`, `true` and `false`, such as busybox.
     pub image: String,
     /// Number of replicas to start at once; other measurements use fewer.

@@ -4,9 +4,10 @@ use std::sync::Mutex;
 
 use serde_json::{Value, json};
 
-use super::super::cluster::{Api, ClusterClient};
+use super::super::cluster::ClusterClient;
 use super::super::error::BenchError;
 use super::orchestrator::{BenchService, BenchUpdateOrder, Orchestrator, ReportedReplica};
+use crate::config::BenchApi;
 use crate::view::allocation::AllocationRow;
 
 pub(super) const JOB: &str = "bench-services";
@@ -19,7 +20,7 @@ pub(super) struct Orch {
 }
 
 impl Orch {
-    pub(super) fn new(api: &Api, image: &str) -> Result<Self, BenchError> {
+    pub(super) fn new(api: &BenchApi, image: &str) -> Result<Self, BenchError> {
         Ok(Self {
             cluster: ClusterClient::new(api)?,
             image: image.to_owned(),

@@ -26,6 +26,7 @@ const FORMER_NAMES: &[(&str, &str)] = &[
     ("consensus::succession", "consensus::fast_failover"),
     ("ground", "env"),
     ("ground::awake", "env::suspend"),
+    ("migrate::zookeeper::driver", "zkserver::import::driver"),
     ("network::dns::door", "network::dns::listener"),
     ("network::proxy::doors", "network::proxy::listeners"),
     ("network::proxy::kept", "network::proxy::cert_cache"),
@@ -43,19 +44,47 @@ const FORMER_NAMES: &[(&str, &str)] = &[
     ("server::rebalance", "server::leader::rebalance"),
     ("server::trust", "server::access::trust"),
     ("server::vault", "server::secrets::vault"),
+    ("zookeeper::connection", "zkserver::connection"),
+    ("zookeeper::endpoint", "zkserver::endpoint"),
+    ("zookeeper::expiry", "zkserver::expiry"),
+    ("zookeeper::hub", "zkserver::hub"),
+    ("zookeeper::members", "zkserver::members"),
 ];
 
 /// Translates the modules in a filter: `orch::agent=debug` becomes `orch_agent=debug`.
 pub(super) fn by_package(filter: &str) -> String {
-    filter.split(',').map(translate).collect::<Vec<_>>().join(",")
+    // Of two directives for one target the later one holds, so the more specific ones come last.
+    let mut parents: Vec<_> = filter.split(',').filter_map(own_path).map(split_module).collect();
+    parents.sort_by_key(|(module, _)| module.len());
+    let inherited = parents.into_iter().flat_map(|(module, rest)| {
+        moved_out_of(module).map(move |now| format!("orch_{now}{rest}"))
+    });
+    inherited.chain(filter.split(',').map(translate)).collect::<Vec<_>>().join(",")
+}
+
+/// A directive for one of orch's modules, without the prefix.
+fn own_path(directive: &str) -> Option<&str> {
+    ["orch::", "orch_"].iter().find_map(|prefix| directive.trim_start().strip_prefix(prefix))
+}
+
+/// Splits a directive into its module, and its span and level.
+fn split_module(path: &str) -> (&str, &str) {
+    path.split_at(path.find(['=', '[']).unwrap_or(path.len()))
+}
+
+/// The present names of the modules that were below `module`, and no longer are.
+fn moved_out_of(module: &str) -> impl Iterator<Item = &'static str> {
+    let (before, today) = (format!("{module}::"), translate(&format!("orch_{module}::")));
+    FORMER_NAMES
+        .iter()
+        .filter(move |(former, now)| {
+            former.starts_with(&before) && !format!("orch_{now}").starts_with(&today)
+        })
+        .map(|(_, now)| *now)
 }
 
 fn translate(directive: &str) -> String {
-    let Some(path) =
-        ["orch::", "orch_"].iter().find_map(|prefix| directive.trim_start().strip_prefix(prefix))
-    else {
-        return directive.to_owned();
-    };
+    let Some(path) = own_path(directive) else { return directive.to_owned() };
     let starts_with = |module: &str| {
         path.strip_prefix(module)
             .is_some_and(|rest| rest.is_empty() || rest.starts_with([':', '=', '[']))
@@ -74,6 +103,9 @@ fn translate(directive: &str) -> String {
 mod tests {
     use std::path::Path;
 
+    use tracing::Level;
+    use tracing_subscriber::filter::Targets;
+
     use super::*;
 
     #[test]
@@ -91,6 +123,26 @@ mod tests {
         }
         // The names above depend on it.
         assert!(module_path!().starts_with("orch_cli::cluster::log_targets"));
+    }
+
+    #[test]
+    fn a_module_in_another_package_has_the_level_of_its_closest_former_parent() {
+        let driver = "orch_zkserver::import::driver";
+        for (filter, target, is_enabled) in [
+            ("orch::zookeeper=debug", "orch_zkserver::hub::login", true),
+            ("orch::zookeeper=debug", "orch_zookeeper::observer", true),
+            ("orch::zookeeper=debug", driver, false),
+            ("orch::zookeeper::hub=off,orch::zookeeper=debug", "orch_zkserver::hub", false),
+            ("orch::migrate", driver, true),
+            ("orch::migrate::zookeeper=debug,orch::migrate=off", driver, true),
+        ] {
+            let targets: Targets = by_package(filter).parse().unwrap();
+            assert_eq!(
+                targets.would_enable(target, &Level::DEBUG),
+                is_enabled,
+                "{filter}: {target}"
+            );
+        }
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! `orch snapshot`: saves, inspects and restores the cluster's whole state as a file.
 
 use std::fs::File;
-use std::io::{BufReader, IsTerminal, Write};
+use std::io::{IsTerminal, Write};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
@@ -13,7 +13,7 @@ use reqwest::Method;
 
 use crate::access::secret::warn_of_lost;
 use crate::auth::keys;
-use crate::backup::{self, SnapshotSummary, VerifiedSnapshot};
+use crate::backends::Backends;
 use crate::client::connection::read_bounded;
 use crate::client::{ApiCall, byte_stream};
 use crate::context::Context;
@@ -25,6 +25,7 @@ use crate::output::format::{age, bytes, count, or_dash};
 use crate::output::note;
 use crate::view::query::{RestoreSnapshot, SaveSnapshot};
 use crate::view::server::{KEYRING_HEADER, RestoreReply};
+use crate::view::snapshot::{SnapshotSummary, VerifiedSnapshot};
 use zeroize::Zeroizing;
 
 /// Verbs of `orch snapshot`.
@@ -109,10 +110,10 @@ enum SnapshotVerb {
     },
 }
 
-pub(crate) async fn run(args: SnapshotArgs, context: &Context) -> Outcome {
+pub(crate) async fn run(args: SnapshotArgs, context: &Context, backends: &Backends) -> Outcome {
     match args.verb {
         SnapshotVerb::Save { file, project } => {
-            let verified = save(&file, project, context).await?;
+            let verified = save(&file, project, context, backends).await?;
             let (size, checksum) = match &verified {
                 VerifiedSnapshot::Known(summary) => (summary.bytes, &summary.checksum),
                 VerifiedSnapshot::Newer { bytes, checksum } => (*bytes, checksum),
@@ -124,10 +125,10 @@ pub(crate) async fn run(args: SnapshotArgs, context: &Context) -> Outcome {
         SnapshotVerb::Restore { file, yes, keyring, project, keep_zk } => {
             let (project, without_keyring) = (project.map(String::from), keyring.without_keyring);
             let query = RestoreSnapshot { project, without_keyring, keep_zk };
-            restore(file, yes, keyring, query, context).await?;
+            restore(file, yes, keyring, query, context, backends).await?;
         }
         SnapshotVerb::Inspect { file } => {
-            let summary = read(&file, backup::inspect)?;
+            let summary = read(&file, backends.inspect_snapshot)?;
             context.output.value(&summary, || describe(&summary, context))?;
         }
     }
@@ -155,14 +156,10 @@ fn describe(summary: &SnapshotSummary, context: &Context) -> String {
     text
 }
 
-fn read<T>(
-    file: &Path,
-    check: impl FnOnce(BufReader<File>) -> Result<T, backup::SnapshotFileError>,
-) -> Result<T, Failure> {
+fn read<T>(file: &Path, check: fn(File) -> Result<T, String>) -> Result<T, Failure> {
     let input = File::open(file)
         .map_err(|error| Failure::failed(format!("can't read {}: {error}", file.display())))?;
-    check(BufReader::new(input))
-        .map_err(|error| Failure::failed(format!("{}: {error}", file.display())))
+    check(input).map_err(|error| Failure::failed(format!("{}: {error}", file.display())))
 }
 
 /// Saves under a temporary name until the snapshot is complete and verified.
@@ -170,6 +167,7 @@ async fn save(
     file: &Path,
     project: Option<ProjectName>,
     context: &Context,
+    backends: &Backends,
 ) -> Result<VerifiedSnapshot, Failure> {
     let query =
         SaveSnapshot { project: project.map(String::from), consistency: context.consistency };
@@ -181,10 +179,11 @@ async fn save(
         Ok(response) => receive(response, &partial).await,
         Err(failure) => return Err(failure),
     };
-    let summary = outcome.and_then(|()| read(&partial, backup::verify)).and_then(|summary| {
-        rename(&partial, file).map_err(|error| write_failure(file, &error))?;
-        Ok(summary)
-    });
+    let summary =
+        outcome.and_then(|()| read(&partial, backends.verify_snapshot)).and_then(|summary| {
+            rename(&partial, file).map_err(|error| write_failure(file, &error))?;
+            Ok(summary)
+        });
     if summary.is_err() {
         // An incomplete snapshot is useless.
         let _ = std::fs::remove_file(&partial);
@@ -231,9 +230,10 @@ async fn restore(
     keyring: KeyringFlags,
     query: RestoreSnapshot,
     context: &Context,
+    backends: &Backends,
 ) -> Result<(), Failure> {
     // Of a newer format only the servers know the contents.
-    let summary = match read(&file, backup::verify)? {
+    let summary = match read(&file, backends.verify_snapshot)? {
         VerifiedSnapshot::Known(summary) => Some(*summary),
         VerifiedSnapshot::Newer { .. } => None,
     };
@@ -282,6 +282,7 @@ fn confirm(
     summary: Option<&SnapshotSummary>,
     what: &str,
     context: &Context,
+    backends: &Backends,
 ) -> Result<(), Failure> {
     if !std::io::stdin().is_terminal() {
         return Err(Failure::usage(format!("restoring replaces {what}"))

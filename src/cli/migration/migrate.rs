@@ -8,6 +8,7 @@ use clap::{Args, Subcommand};
 
 use crate::context::Context;
 use crate::failure::Outcome;
+use orch_migrate::zookeeper::tree_builder::TreeBuilder;
 
 /// Verbs of `orch migrate`.
 #[derive(Debug, Args)]
@@ -28,9 +29,13 @@ enum MigrateSource {
     Marathon(marathon::MarathonArgs),
 }
 
-pub(crate) async fn run(args: MigrateArgs, context: &Context) -> Outcome {
+pub(crate) async fn run(
+    args: MigrateArgs,
+    context: &Context,
+    trees: &'static dyn TreeBuilder,
+) -> Outcome {
     match args.from {
         MigrateSource::Cron(args) => cron::run(args, context).await,
-        MigrateSource::Marathon(args) => marathon::run(args, context).await,
+        MigrateSource::Marathon(args) => marathon::run(args, context, trees).await,
     }
 }

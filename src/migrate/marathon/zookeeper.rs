@@ -12,8 +12,7 @@ use super::nodes::{NodeFuture, NodeSource};
 use super::storage::MarathonState;
 use super::tree::from_nodes;
 use crate::jute::ErrorCode;
-use crate::migrate::zookeeper::files::DataDirSource;
-use crate::state::znodes::{ZkImport, ZnodeTree};
+use crate::zookeeper::tree_builder::TreeBuilder;
 use orch_zookeeper::client::{Client, ClientError, Ensemble, Options};
 
 /// Marathon's default path in ZooKeeper.
@@ -103,64 +102,14 @@ pub async fn from_directory(
     directory: &Path,
     logs: Option<&Path>,
     root: &str,
+    trees: &'static dyn TreeBuilder,
 ) -> Result<MarathonState, SourceError> {
     let (path, logs) = (directory.to_owned(), logs.map(Path::to_owned));
-    let copy = tokio::task::spawn_blocking(move || copy(&path, logs.as_deref())).await;
-    let copy = copy.map_err(|error| SourceError::Unreachable(error.to_string()))??;
-    let mut storage = from_nodes(&copy.tree, root).await?;
+    let copy =
+        tokio::task::spawn_blocking(move || trees.read_directory(&path, logs.as_deref())).await;
+    let copy = copy.map_err(|error| SourceError::Unreachable(error.to_string()))?;
+    let tree = copy.map_err(|why| SourceError::malformed(directory.display().to_string(), why))?;
+    let mut storage = from_nodes(tree.as_ref(), root).await?;
     storage.origin = format!("data directory, {}", storage.origin);
     Ok(storage)
-}
-
-fn copy(directory: &Path, logs: Option<&Path>) -> Result<ZkImport, SourceError> {
-    let place = directory.display().to_string();
-    let wrong = |error: &dyn std::fmt::Display| SourceError::malformed(place.as_str(), error);
-    let files = DataDirSource::open(directory, logs).map_err(|error| wrong(&error))?;
-    let mut copy = ZkImport::standalone();
-    // The first change that the copy could not apply.
-    let mut fault = None;
-    let mut keep = |added: Result<(), String>| {
-        fault = added.err();
-        fault.is_none()
-    };
-    let read = files.read_snapshot(|chunk| keep(copy.add_rows(&chunk)));
-    let mut copied = match (fault.take(), read) {
-        (Some(fault), _) => return Err(wrong(&fault)),
-        (None, read) => read.map_err(|error| wrong(&error))?,
-    };
-    copy.record_copied(copied.zxid);
-    let mut keep = |added: Result<(), String>| {
-        fault = added.err();
-        fault.is_none()
-    };
-    let read =
-        files.read_transactions(&mut copied, 0, |chunk| keep(copy.add_transactions(&chunk.bytes)));
-    match (fault, read) {
-        (Some(fault), _) => return Err(wrong(&fault)),
-        (None, read) => read.map_err(|error| wrong(&error))?,
-    }
-    // Without the newest transactions, the apps would be outdated.
-    match files.missing(&copied).map_err(|error| wrong(&error))? {
-        Some(what) => {
-            let hint = "add --log-dir if zoo.cfg sets dataLogDir";
-            Err(wrong(&format!("{what}; {hint}")))
-        }
-        None => Ok(copy),
-    }
-}
-
-impl NodeSource for ZnodeTree {
-    fn children<'a>(&'a self, path: &'a str) -> NodeFuture<'a, Option<Vec<String>>> {
-        let names = self.get(path).map(|_| {
-            let children = ZnodeTree::children(self, path);
-            children.map(|(name, ..)| name.to_owned()).collect()
-        });
-        async move { Ok(names) }.boxed()
-    }
-
-    fn data<'a>(&'a self, path: &'a str) -> NodeFuture<'a, Option<Bytes>> {
-        let data =
-            self.get(path).map(|node| Bytes::copy_from_slice(node.data().unwrap_or_default()));
-        async move { Ok(data) }.boxed()
-    }
 }

@@ -86,14 +86,19 @@ impl RowChunker {
 /// Encoded rows, with optional free space before them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RowChunk {
-    pub(super) bytes: Vec<u8>,
-    pub(super) begin: usize,
+    bytes: Vec<u8>,
+    begin: usize,
 }
 
 impl RowChunk {
     /// The encoded rows.
     pub fn rows(&self) -> &[u8] {
         &self.bytes[self.begin..]
+    }
+
+    /// The buffer, and the offset at which the rows begin.
+    pub fn into_parts(self) -> (Vec<u8>, usize) {
+        (self.bytes, self.begin)
     }
 }
 

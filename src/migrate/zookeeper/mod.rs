@@ -5,19 +5,14 @@
 //! refused. An import falls back to the client protocol by itself, and lists what was lost.
 //!
 //! Start at `source` for the kinds of sources, at `inventory` for the counts and warnings, at
-//! `files` for reading a data directory, at `driver` for the live migration.
+//! `files` for reading a data directory. The live migration is in the package `zkserver`.
 
 pub mod chunks;
-mod driver;
 pub mod files;
 pub mod inventory;
 pub mod link;
-pub mod uploader;
-pub mod reference_copy;
 pub mod servers;
 pub mod source;
 pub mod survey;
-mod verify;
+pub mod tree_builder;
 pub mod walk;
-
-pub use self::driver::LiveMigration;

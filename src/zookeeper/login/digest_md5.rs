@@ -41,7 +41,7 @@ impl std::str::FromStr for SaslUsers {
 
 /// Why a login has failed, for the server's log.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum LoginError {
+pub enum LoginError {
     #[error("the client did not begin with DIGEST-MD5; Kerberos is not supported")]
     OtherMechanism,
     #[error("invalid response: {0}")]
@@ -56,11 +56,11 @@ pub(crate) enum LoginError {
 
 /// A login that has begun: the challenge's nonce.
 #[derive(Debug)]
-pub(crate) struct Challenge(String);
+pub struct Challenge(String);
 
 impl Challenge {
     /// Answers the client's first token, which must be empty. Returns the server's.
-    pub(crate) fn new(first: &[u8], random: [u64; 3]) -> Result<(Self, Vec<u8>), LoginError> {
+    pub fn new(first: &[u8], random: [u64; 3]) -> Result<(Self, Vec<u8>), LoginError> {
         if !first.is_empty() {
             return Err(LoginError::OtherMechanism);
         }
@@ -71,7 +71,7 @@ impl Challenge {
 
     /// Checks the client's response. Returns the user, and the proof that the server knows the
     /// password too.
-    pub(crate) fn check(
+    pub fn check(
         &self,
         response: &[u8],
         users: &SaslUsers,

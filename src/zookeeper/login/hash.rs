@@ -64,7 +64,7 @@ impl HashAlgorithm {
 
     /// `USER:HASH` for the proof `USER:PASSWORD`, all of which is hashed, so that it works without
     /// a password too; none if it is no text.
-    pub(crate) fn identity(self, proof: &[u8]) -> Option<String> {
+    pub fn identity(self, proof: &[u8]) -> Option<String> {
         let user = std::str::from_utf8(proof).ok()?.split(':').next().unwrap_or_default();
         Some(format!("{user}:{}", self.of(proof)))
     }

@@ -8,7 +8,7 @@ use orch::env::Env;
 use orch::jute::txn::{CreateKind, CreateTxn, Transaction, Txn, TxnHeader};
 use orch::jute::{Acl, Field, Op};
 use orch::migrate::zookeeper::link::LiveSource;
-use orch::migrate::zookeeper::reference_copy::ReferenceCopy;
+use orch::zkserver::import::reference_copy::ReferenceCopy;
 use orch::zookeeper::data_dir::log_name;
 use orch::zookeeper::observer::ids;
 use orch::zookeeper::txn_log_file::LogWriter;

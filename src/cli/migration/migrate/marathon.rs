@@ -30,6 +30,7 @@ use orch_migrate::marathon::{
     MarathonState, MesosTask, ROOT, SourceError, from_directory, from_ensemble, from_file,
     from_rest,
 };
+use orch_migrate::zookeeper::tree_builder::TreeBuilder;
 
 /// Progress is printed after each of this many jobs.
 const PROGRESS_STEP: usize = 100;
@@ -116,8 +117,12 @@ impl MarathonArgs {
     }
 }
 
-pub(super) async fn run(args: MarathonArgs, context: &Context) -> Outcome {
-    let storage = read(&args, context).await?;
+pub(super) async fn run(
+    args: MarathonArgs,
+    context: &Context,
+    trees: &'static dyn TreeBuilder,
+) -> Outcome {
+    let storage = read(&args, context, trees).await?;
     let options = args.options();
     check_renames(&storage, &options)?;
     let mut translation = translate(&storage.definitions, &options);
@@ -174,7 +179,11 @@ pub(super) async fn run(args: MarathonArgs, context: &Context) -> Outcome {
     submit(&mut report, &storage.definitions, context).await
 }
 
-async fn read(args: &MarathonArgs, context: &Context) -> Result<MarathonState, Failure> {
+async fn read(
+    args: &MarathonArgs,
+    context: &Context,
+    trees: &'static dyn TreeBuilder,
+) -> Result<MarathonState, Failure> {
     let source = args.source.as_str();
     let storage = if source.starts_with("http://") || source.starts_with("https://") {
         let url: Url = source
@@ -190,7 +199,7 @@ async fn read(args: &MarathonArgs, context: &Context) -> Result<MarathonState, F
              (DELETE /v2/leader?backup=file:///…)",
         ));
     } else if Path::new(source).is_dir() {
-        from_directory(Path::new(source), args.log_dir.as_deref(), &args.zk_path).await
+        from_directory(Path::new(source), args.log_dir.as_deref(), &args.zk_path, trees).await
     } else {
         from_file(Path::new(source)).await
     };

@@ -22,6 +22,7 @@ use orch_migrate::zookeeper::chunks::RowChunker;
 use orch_migrate::zookeeper::inventory::Inventory;
 use orch_migrate::zookeeper::link::LiveSource;
 use orch_migrate::zookeeper::servers;
+use orch_migrate::zookeeper::tree_builder::TreeBuilder;
 use orch_migrate::zookeeper::walk::{WalkError, WalkSummary, losses, walk};
 
 /// Chunks buffered between reader and sender.
@@ -83,6 +84,7 @@ pub(super) async fn copy(
     ways: CopyOptions<'_>,
     again: bool,
     feed: &ImportClient<'_>,
+    trees: &dyn TreeBuilder,
 ) -> Result<StagedCopy, Failure> {
     // An observer receives the whole tree, so paths must not be relative to the chroot.
     let all = Ensemble { chroot: String::new(), ..ensemble.clone() };
@@ -98,7 +100,14 @@ pub(super) async fn copy(
                 ));
                 drop(observer);
                 let _ = client.close().await;
-                return observe::copy(&source, &format!("{all} as an observer"), again, feed).await;
+                return observe::copy(
+                    &source,
+                    &format!("{all} as an observer"),
+                    again,
+                    feed,
+                    trees,
+                )
+                .await;
             }
             Err(why) => why,
         };

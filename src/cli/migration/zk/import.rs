@@ -17,6 +17,7 @@ use crate::zookeeper::observer::ids;
 use orch_migrate::zookeeper::inventory::Inventory;
 use orch_migrate::zookeeper::link::LiveSource;
 use orch_migrate::zookeeper::source::ImportSource;
+use orch_migrate::zookeeper::tree_builder::TreeBuilder;
 
 /// Flags of `orch zk import`.
 #[derive(Debug, Args)]
@@ -176,7 +177,11 @@ struct ImportReport<'r> {
     losses: &'r [String],
 }
 
-pub(super) async fn run(args: ImportArgs, context: &Context) -> Outcome {
+pub(super) async fn run(
+    args: ImportArgs,
+    context: &Context,
+    trees: &'static dyn TreeBuilder,
+) -> Outcome {
     let began = tokio::time::Instant::now();
     let feed = ImportClient::new(&args.name, context);
     let below = |top: &str, path: &str| match path {
@@ -196,7 +201,7 @@ pub(super) async fn run(args: ImportArgs, context: &Context) -> Outcome {
         }
         ImportSource::Ensemble(from) => {
             let ways = CopyOptions { auth: &args.auth, as_client: args.as_client, top: &only };
-            ensemble::copy(from, ways, args.again, &feed).await?
+            ensemble::copy(from, ways, args.again, &feed, trees).await?
         }
         ImportSource::Observer(quorum) => {
             let from = LiveSource { quorum: quorum.clone(), clients: None };
@@ -207,7 +212,7 @@ pub(super) async fn run(args: ImportArgs, context: &Context) -> Outcome {
                      machine; for client ports use zk://",
                 )
             })?;
-            observe::copy(&from, &from.to_string(), args.again, &feed).await?
+            observe::copy(&from, &from.to_string(), args.again, &feed, trees).await?
         }
     };
     // The transactions after a fuzzy snapshot complete it, so orphans are counted in the copy.

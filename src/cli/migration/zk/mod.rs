@@ -25,6 +25,7 @@ use clap::{Args, Subcommand};
 pub(crate) use self::warnings::{warn_of_clients, warn_of_restore};
 use crate::context::Context;
 use crate::failure::{Failure, Outcome};
+use orch_migrate::zookeeper::tree_builder::TreeBuilder;
 
 /// Verbs of `orch zk`.
 #[derive(Debug, Args)]
@@ -71,7 +72,11 @@ enum ZkVerb {
     Migrate(migrate::ZkMigrateArgs),
 }
 
-pub(crate) async fn run(args: ZkArgs, context: &Context) -> Outcome {
+pub(crate) async fn run(
+    args: ZkArgs,
+    context: &Context,
+    trees: &'static dyn TreeBuilder,
+) -> Outcome {
     match args.verb {
         ZkVerb::Ls(args) => nodes::list(args, context).await,
         ZkVerb::Get(args) => nodes::get(args, context).await,
@@ -83,7 +88,7 @@ pub(crate) async fn run(args: ZkArgs, context: &Context) -> Outcome {
         ZkVerb::Dump(args) => tree::dump(args, context).await,
         ZkVerb::Sessions(args) => sessions::run(args, context).await,
         ZkVerb::Inspect(args) => inspect::run(args, context).await,
-        ZkVerb::Import(args) => import::run(args, context).await,
+        ZkVerb::Import(args) => import::run(args, context, trees).await,
         ZkVerb::Migrate(args) => migrate::run(args, context).await,
     }
 }

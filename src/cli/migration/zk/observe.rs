@@ -3,7 +3,7 @@
 //! A complete copy, and each transaction applied to it, is kept when the command ends: after
 //! joining again, the ensemble sends only what is newer. An incomplete tree is copied again.
 
-use std::io::{Seek, SeekFrom, Write};
+use std::io::Write;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,7 +14,6 @@ use super::import::{CopyVerification, StagedCopy, is_digest_of};
 use super::import_client::{ImportClient, progress};
 use super::wait;
 use crate::client::{ApiCall, byte_stream};
-use crate::env::Env;
 use crate::failure::{Exit, Failure};
 use crate::jute::digest::VERSION;
 use crate::jute::rows::SnapshotRow;
@@ -26,7 +25,7 @@ use crate::zookeeper::observer::{Event, Observer, ObserverError, ids};
 use orch_migrate::zookeeper::chunks::{TransactionChunker, chunk_of};
 use orch_migrate::zookeeper::inventory::Inventory;
 use orch_migrate::zookeeper::link::LiveSource;
-use orch_migrate::zookeeper::reference_copy::{ReferenceCopy, difference};
+use orch_migrate::zookeeper::tree_builder::TreeBuilder;
 
 /// Chunks buffered between reader and sender.
 const BUFFERED_CHUNKS: usize = 8;
@@ -128,6 +127,7 @@ pub(super) async fn copy(
     label: &str,
     again: bool,
     feed: &ImportClient<'_>,
+    trees: &dyn TreeBuilder,
 ) -> Result<StagedCopy, Failure> {
     let start = ZkStep::Start { source: label.to_owned(), live: false, again };
     let row = feed.step(&start).await?;
@@ -139,7 +139,7 @@ pub(super) async fn copy(
     learner.catch_up().await?;
     let proof = match learner.digest {
         Some(digest) if is_digest_of(&learner.row, digest) => CopyVerification::Digest(digest),
-        _ => learner.compare().await?,
+        _ => learner.compare(trees).await?,
     };
     let ObserverImport { row, inventory, .. } = learner;
     Ok(StagedCopy { row, inventory, verification: proof, losses: Vec::new() })
@@ -328,7 +328,7 @@ impl ObserverImport<'_> {
     }
 
     /// Compares the copy with a second one at the same transaction.
-    async fn compare(&mut self) -> Result<CopyVerification, Failure> {
+    async fn compare(&mut self, trees: &dyn TreeBuilder) -> Result<CopyVerification, Failure> {
         note(match self.digest {
             Some(_) => {
                 "the source's last digest differs from the copy's, but ZooKeeper sometimes writes \
@@ -336,7 +336,7 @@ impl ObserverImport<'_> {
             }
             None => "the source has no digests: comparing with a second copy",
         });
-        let second = ReferenceCopy::take(&Env::machine(), self.source, ids::COMPARING_IMPORT).await;
+        let second = trees.observe(self.source, ids::COMPARING_IMPORT).await;
         let mut second = match second {
             Ok(second) => second,
             Err(error) => {
@@ -368,12 +368,7 @@ impl ObserverImport<'_> {
         while let Some(block) = blocks.next().await {
             file.write_all(&block?).map_err(failed)?;
         }
-        let second = second.finish().await.map_err(failed)?;
-        let compared = tokio::task::spawn_blocking(move || {
-            file.seek(SeekFrom::Start(0)).map_err(|error| error.to_string())?;
-            difference(file, &second).map_err(|error| error.to_string())
-        });
-        match compared.await.map_err(failed)?.map_err(failed)? {
+        match second.difference(file).await.map_err(failed)? {
             None => Ok(CopyVerification::Compared),
             Some(place) => {
                 let reason = format!("the copy differs from the source: {place}");

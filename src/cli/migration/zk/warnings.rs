@@ -1,11 +1,11 @@
 //! Warnings about ZooKeeper's clients in `orch status` and `orch snapshot restore`.
 
-use crate::backup::{SavedMigration, SavedZkSummary};
 use crate::client::ApiCall;
 use crate::context::Context;
 use crate::output::format::count;
 use crate::output::warn;
 use crate::view::Page;
+use crate::view::snapshot::{SavedMigration, SavedZkSummary};
 use crate::view::zk::{ZkImportRow, ZkSummary, ZkWarning};
 
 /// Warns of migrations and sessions that need the operator's attention.

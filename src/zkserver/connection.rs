@@ -10,8 +10,6 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadHalf, Wr
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
-use super::config::Config;
-use super::four_letter;
 use super::hub::HubEvent;
 use super::watches::ConnId;
 use crate::jute::Id;
@@ -20,6 +18,8 @@ use crate::limits::{
     ZK_LARGE_REQUEST_BYTES, ZK_LAST_WRITE_MS, ZK_OUT_BYTES_HIGH, ZK_OUT_BYTES_MAX,
     ZK_OUT_CHUNKS_MAX,
 };
+use crate::zookeeper::config::Config;
+use crate::zookeeper::four_letter;
 
 /// Timeout for writing the last responses.
 const LAST_WRITE_TIMEOUT: Duration = Duration::from_millis(ZK_LAST_WRITE_MS);

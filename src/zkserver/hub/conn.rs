@@ -9,13 +9,13 @@ use tokio::sync::Semaphore;
 use super::login::SaslState;
 use super::pipeline::{Pipeline, PipelineItem, ReceivedBatch};
 use super::stats::ConnStats;
+use crate::connection::{QueuePermit, SendQueue};
 use crate::jute::op::ErrorCode;
 use crate::jute::reply::{ReplyHeader, WatcherEvent};
 use crate::jute::{Field, Id};
 use crate::limits::ZK_OUT_BYTES_HIGH;
 use crate::state::znodes::{Requester, ZkCaller};
-use crate::zookeeper::connection::{QueuePermit, SendQueue};
-use crate::zookeeper::watches::ConnId;
+use crate::watches::ConnId;
 
 /// The stage of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use super::conn::ConnStage;
 use super::pipeline::{PipelineItem, ReceivedBatch, ReleasedRequest};
 use super::{Hub, ZkRequest};
+use crate::connection::QueuePermit;
 use crate::jute::op::{ErrorCode, Op, XID_PING};
 use crate::jute::reply::{ConnectReply, ErrorReply, MultiReply, MultiResult};
 use crate::jute::request::{
@@ -18,9 +19,8 @@ use crate::jute::request::{
 use crate::jute::txn::{begins_epoch, epoch_start};
 use crate::jute::{Field, Reader};
 use crate::limits::{ZK_WATCHED_BYTES_PER_CONNECTION_MAX, ZK_WATCHES_PER_CONNECTION_MAX};
-use crate::zookeeper::connection::QueuePermit;
-use crate::zookeeper::reads::{self, ReadCaller, WatchesToSet};
-use crate::zookeeper::watches::{ConnId, WatchMode, WatcherType};
+use crate::reads::{self, ReadCaller, WatchesToSet};
+use crate::watches::{ConnId, WatchMode, WatcherType};
 
 /// How an operation is handled.
 enum OpClass {

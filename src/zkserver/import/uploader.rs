@@ -7,9 +7,9 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesOrdered;
 use futures::{FutureExt, StreamExt};
 
-use super::chunks::RowChunk;
 use crate::consensus::{CommittedReply, Consensus, Consistency, ProposeError};
 use crate::limits::{REQUEST_BYTES_MAX, ZK_CHUNKS_IN_FLIGHT};
+use crate::migrate::zookeeper::chunks::RowChunk;
 use crate::state::znodes::ZkImportStep;
 use crate::state::{Command, Rejected, RejectedCode, Request, codec};
 
@@ -57,7 +57,8 @@ impl ChunkUploader {
         let step = Box::new(ZkImportStep::Rows { generation, chunk, bytes: Vec::new() });
         let request = Request::from(Command::ImportZk { name: self.name.clone(), step });
         let now = self.consensus.log_time();
-        let (entry, begin) = codec::encode_around(now, &request, rows.bytes, rows.begin)
+        let (bytes, begin) = rows.into_parts();
+        let (entry, begin) = codec::encode_around(now, &request, bytes, begin)
             .map_err(|error| ProposeError::TooLarge(error.to_string()))?;
         let entry = Bytes::from(entry).slice(begin..);
         // A large chunk is sent in parts, which others would overtake.

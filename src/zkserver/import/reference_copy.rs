@@ -7,14 +7,14 @@ use std::io::Read;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
-use super::chunks::{RowChunk, RowChunker, RowTooLarge, chunk_of};
-use super::link::{LinkError, LiveSource};
 use crate::env::Env;
 use crate::jute::Field;
 use crate::jute::txn::begins_epoch;
+use crate::migrate::zookeeper::chunks::{RowChunk, RowChunker, RowTooLarge, chunk_of};
+use crate::migrate::zookeeper::link::{LinkError, LiveSource};
 use crate::state::znodes::{TreeComparison, ZkImport};
-use orch_zookeeper::observer::{Event, Observer, ObserverError};
-use orch_zookeeper::snapshot_file::{SnapshotError, SnapshotReader};
+use crate::zookeeper::observer::{Event, Observer, ObserverError};
+use crate::zookeeper::snapshot_file::{SnapshotError, SnapshotReader};
 
 /// Number of inputs buffered for the task that builds the tree.
 const QUEUE_CAPACITY: usize = 16;
@@ -186,7 +186,7 @@ impl ReferenceCopy {
 ///
 /// # Errors
 /// See [`ReferenceCopyError`].
-pub fn difference(
+pub(super) fn difference(
     snapshot: impl Read,
     second: &ZkImport,
 ) -> Result<Option<String>, ReferenceCopyError> {

@@ -12,9 +12,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::time::Instant;
 
+use crate::connection::QueuePermit;
 use crate::jute::op::{ErrorCode, Op};
 use crate::state::znodes::{ZkCaller, ZkReply};
-use crate::zookeeper::connection::QueuePermit;
 
 /// A queued request. Responses are sent in the order of the requests.
 #[derive(Debug)]

@@ -7,14 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::{Hub, QueuedRequest};
+use crate::connection::QueuePermit;
 use crate::limits::{
     ZK_BATCH_BYTES, ZK_BATCH_REQUESTS_MAX, ZK_BATCH_REQUESTS_MIN, ZK_BATCHES_IN_FLIGHT,
     ZK_LARGE_REQUEST_BYTES, ZK_PASSING_READS_BYTES, ZK_PASSING_READS_PER_CALLER_MAX,
 };
 use crate::state::znodes::{ZkBatch, ZkCaller, ZkRequest};
 use crate::state::{Command, Request};
-use crate::zookeeper::connection::QueuePermit;
-use crate::zookeeper::watches::ConnId;
+use crate::watches::ConnId;
 
 /// A batch that is being assembled.
 #[derive(Default)]

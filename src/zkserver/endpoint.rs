@@ -13,13 +13,10 @@ use tokio::time::Instant;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
-use super::config::{Config, TICK};
 use super::connection::ClientSocket;
 use super::expiry::{SessionExpiry, SessionTouchService};
 use super::hub::{Hub, HubContext, HubEvent};
-use super::login::HashAlgorithm;
 use super::members::MemberTracker;
-use super::tls::{TlsError, identity};
 use crate::clock::SharedClock;
 use crate::consensus::{Consensus, Leadership};
 use crate::limits::{
@@ -29,6 +26,9 @@ use crate::limits::{
 use crate::net::{Connection, Listener};
 use crate::observe::metrics::Metrics;
 use crate::rpc::v1::zoo_keeper_server::ZooKeeperServer;
+use crate::zookeeper::config::{Config, TICK};
+use crate::zookeeper::login::HashAlgorithm;
+use crate::zookeeper::tls::{self, TlsError, identity};
 
 /// Delay before retrying to listen on a port that is in use, or after a failed accept.
 const BIND_RETRY_DELAY: Duration = Duration::from_millis(50);
@@ -51,7 +51,7 @@ pub fn start(
     stop: CancellationToken,
 ) -> Result<ZooKeeperServer<SessionTouchService>, TlsError> {
     let tls = match config.as_ref().and_then(|config| config.tls.as_ref()) {
-        Some((addr, files)) => Some((*addr, super::tls::acceptor(files, certificate)?)),
+        Some((addr, files)) => Some((*addr, tls::acceptor(files, certificate)?)),
         None => None,
     };
     let (heartbeats, here) = mpsc::channel(4);

@@ -9,8 +9,8 @@ use crate::jute::request::{AuthPacket, SaslRequest};
 use crate::jute::{Field, Id};
 use crate::limits::{ZK_ID_BYTES_MAX, ZK_IDS_BYTES_MAX, ZK_IDS_MAX};
 use crate::state::format::SECOND;
-use crate::zookeeper::login::digest_md5::{Challenge, LoginError};
-use crate::zookeeper::watches::ConnId;
+use crate::watches::ConnId;
+use crate::zookeeper::login::{Challenge, LoginError};
 
 /// The progress of a connection's SASL login.
 #[derive(Debug, Default)]

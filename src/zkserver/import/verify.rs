@@ -9,14 +9,14 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-use super::link::LiveSource;
 use super::reference_copy::{ReferenceCopy, ReferenceCopyError};
 use crate::consensus::View;
 use crate::env::Env;
 use crate::limits::ZK_HELD_BYTES_MAX;
+use crate::migrate::zookeeper::link::LiveSource;
 use crate::state::format::SECOND;
 use crate::state::znodes::{TreeComparison, ZkImport};
-use orch_zookeeper::observer::ids;
+use crate::zookeeper::observer::ids;
 
 /// Memory used by a transaction besides its bytes.
 const TRANSACTION_OVERHEAD: usize = 48;

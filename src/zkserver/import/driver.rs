@@ -9,8 +9,6 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::chunks::{TransactionChunker, chunk_of};
-use super::link::LiveSource;
 use super::uploader::ChunkUploader;
 use super::verify::{ComparisonResult, compare};
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
@@ -18,10 +16,12 @@ use crate::consensus::{Consensus, Consistency, ProposeError};
 use crate::env::retry::Backoff;
 use crate::jute::txn::begins_epoch;
 use crate::limits::ZK_UNVERIFIED_MS;
+use crate::migrate::zookeeper::chunks::{TransactionChunker, chunk_of};
+use crate::migrate::zookeeper::link::LiveSource;
 use crate::model::time::Millis;
 use crate::state::znodes::{TreeComparison, ZkImportPhase, ZkImportStatus, ZkImportStep};
 use crate::state::{Command, Rejected, RejectedCode, Request, State};
-use orch_zookeeper::observer::{Event, Observer, ObserverError, ids};
+use crate::zookeeper::observer::{Event, Observer, ObserverError, ids};
 
 /// Delay before reconnecting to the source; it doubles from the first to the last value.
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(100);

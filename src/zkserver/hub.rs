@@ -32,7 +32,6 @@ use tokio_util::sync::CancellationToken;
 use self::conn::{Conn, ConnStage};
 use self::pipeline::{Event, PipelineItem, ReleasedRequest};
 use self::stats::{LatencyStats, ResponseSizes};
-use super::config::Config;
 use super::connection::{QueuePermit, SendQueue};
 use super::members::FollowerCounts;
 use super::reads::{self, ReadCaller, WatchesToSet};
@@ -46,6 +45,7 @@ use crate::limits::ZK_OUT_BYTES_HIGH;
 use crate::observe::metrics::Metrics;
 use crate::state::Reply;
 use crate::state::znodes::{ZkCaller, ZkReply, ZkRequest, ZnodeChange, ZnodeTree};
+use crate::zookeeper::config::Config;
 
 /// An event from the connections.
 #[derive(Debug)]

@@ -7,10 +7,10 @@ use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
-use super::config::ServerList;
 use crate::consensus::{Consensus, Leadership, MemberStatus};
 use crate::state::znodes::{ZkBatch, ZkCaller, ZkMember};
 use crate::state::{Command, State};
+use crate::zookeeper::config::ServerList;
 
 /// How often the members are polled.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);

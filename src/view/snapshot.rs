@@ -1,0 +1,71 @@
+//! The summary of a saved snapshot, as `orch snapshot` prints it.
+
+use serde::{Deserialize, Serialize};
+
+use super::time::Time;
+
+/// Summary of a saved snapshot.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SnapshotSummary {
+    /// Id of the original cluster, as 16 hexadecimal digits.
+    pub cluster_id: String,
+    /// Index of the last log entry.
+    pub index: u64,
+    /// When that entry was applied.
+    pub at: Time,
+    /// The project, if the snapshot has nothing else.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub project: Option<String>,
+    /// Number of jobs.
+    pub jobs: u64,
+    /// Number of nodes.
+    pub nodes: u64,
+    /// Number of allocations.
+    pub allocations: u64,
+    /// Number of variables.
+    pub variables: u64,
+    /// The ZooKeeper data in it.
+    pub zookeeper: SavedZkSummary,
+    /// Index of the last event.
+    pub last_event: u64,
+    /// Size of the file in bytes.
+    pub bytes: u64,
+    /// Checksum of the state, as 16 hexadecimal digits.
+    pub checksum: String,
+}
+
+/// The ZooKeeper data in a snapshot.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SavedZkSummary {
+    /// Number of znodes; none while a migration had no complete copy.
+    pub znodes: Option<u64>,
+    /// The digest of the znodes, as `orch zk stat` shows it.
+    pub digest: Option<String>,
+    /// The migration that kept the ZooKeeper endpoint closed, if one did.
+    pub migration: Option<SavedMigration>,
+}
+
+/// A migration in a snapshot.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SavedMigration {
+    pub name: String,
+    /// Its phase, in words.
+    pub phase: String,
+    /// Its ensemble.
+    pub source: String,
+}
+
+/// A snapshot whose checksum is right.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(untagged)]
+pub enum VerifiedSnapshot {
+    /// In a format that this release reads.
+    Known(Box<SnapshotSummary>),
+    /// In a newer one.
+    Newer {
+        /// Size of the file in bytes.
+        bytes: u64,
+        /// Checksum of the state, as 16 hexadecimal digits.
+        checksum: String,
+    },
+}
