@@ -13,7 +13,6 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use backon::{ExponentialBuilder, Retryable};
 use bytes::Bytes;
 use futures::{Stream, StreamExt, TryStreamExt};
 use reqwest::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, RETRY_AFTER};
@@ -34,6 +33,7 @@ use crate::client::connection::{ApiServer, ClusterConnection, certificate};
 use crate::client::hosts::HostResolver;
 use crate::clock::SharedClock;
 use crate::config::BenchApi;
+use crate::env::retry::Backoff;
 use crate::env::root_cause;
 use crate::jobs::job_file::problem_lines;
 use crate::limits::{API_BODY_BYTES_MAX, API_PAGE_ROWS_MAX, LIST_ROWS_MAX};
@@ -317,10 +317,7 @@ impl ApiClient {
             let key = format!("{:016x}{:016x}", self.clock.random(), self.clock.random());
             call.key = Some(key);
         }
-        let policy = ExponentialBuilder::default()
-            .with_min_delay(Duration::from_millis(100))
-            .with_max_delay(Duration::from_secs(1))
-            .without_max_times();
+        let mut backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
         // The limit covers all attempts, including the time servers take to answer.
         let until = Instant::now() + RETRY_TIMEOUT;
         let why = Mutex::new(String::new());
@@ -328,7 +325,14 @@ impl ApiClient {
             why.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&failure.message);
             failure.retryable && Instant::now() < until
         };
-        let mut answer = std::pin::pin!((|| self.try_each(&call)).retry(policy).when(again));
+        let mut answer = std::pin::pin!(async {
+            loop {
+                match self.try_each(&call).await {
+                    Err(failure) if again(&failure) => backoff.wait().await,
+                    answer => return answer,
+                }
+            }
+        });
         tokio::select! {
             answer = &mut answer => return answer,
             // Streaming and long requests report their own progress.
