@@ -578,14 +578,14 @@ async fn read_error(response: Response, call: &ApiCall, server: &ApiServer) -> F
     failure
 }
 
-/// Query parameters in the API's messages, and the flags for them.
-const IN_FLAGS: [(&str, &str); 6] = [
-    (STALE, "--stale"),
-    ("?recursive=true", "--recursive"),
-    ("?if_version=", "--if-version"),
-    ("?where=", "--where "),
-    ("?at=", "--at "),
-    ("name one with ?index=", "name one, for example JOB.0"),
+/// Error codes, the query parameters that their messages name, and the flags for those.
+const IN_FLAGS: [(&str, &str, &str); 6] = [
+    ("no_leader", STALE, "--stale"),
+    ("conflict", "?recursive=true", "--recursive"),
+    ("bad_request", "?if_version=", "--if-version"),
+    ("bad_request", "?where=", "--where "),
+    ("bad_request", "?at=", "--at "),
+    ("invalid", "name one with ?index=", "name one, for example JOB.0"),
 ];
 
 /// The error in a response with this status and body.
@@ -600,11 +600,11 @@ pub(super) fn parse_error(
             .hint("--addr with the API address of an orch server");
     };
     // One line: it may quote what others wrote, for example the message of a policy.
-    let what = IN_FLAGS
-        .iter()
-        .fold(crate::output::format::printable(&problem.detail), |what, (parameter, flag)| {
-            what.replace(parameter, flag)
-        });
+    let what =
+        IN_FLAGS.iter().filter(|(code, ..)| problem.code == *code).fold(
+            crate::output::format::printable(&problem.detail),
+            |what, (_, parameter, flag)| what.replace(_, parameter, flag),
+        );
     let mut failure = Failure::new(exit_of(status, &problem), what);
     failure.details = problem_lines("", None, &problem.problems);
     if problem.code == "no_leader" {

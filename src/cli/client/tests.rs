@@ -194,3 +194,16 @@ async fn what_speaks_no_http_is_reported_at_once() {
         client(&format!("{address},{well}")).json(ApiCall::get(["jobs"])).await.unwrap();
     assert_eq!(reply, json!(1));
 }
+
+#[tokio::test]
+async fn a_parameter_becomes_a_flag_only_in_errors_about_it() {
+    let (address, _) = server(|n| {
+        let code = if n == 1 { "bad_request" } else { "forbidden" };
+        problem(StatusCode::BAD_REQUEST, code, &json!({"detail": "?at=noon"}))
+    })
+    .await;
+    for expected in ["--at noon", "?at=noon"] {
+        let failure = client(&address).send(ApiCall::get(["map"])).await.unwrap_err();
+        assert_eq!(failure.message, expected);
+    }
+}
