@@ -3,7 +3,7 @@
 //!
 //! They return the data in the other system's own format; modules such as `marathon` translate it.
 
-use orch_env::net;
+use orch_env::{self as env, net};
 use orch_jute as jute;
 use orch_model::limits;
 

@@ -10,6 +10,7 @@ use super::error::SourceError;
 use super::instances;
 use super::saved::from_json;
 use super::storage::MarathonState;
+use crate::env::root_cause;
 use crate::limits::MARATHON_SOURCE_BYTES_MAX;
 
 /// Timeout for a complete response; a large Marathon needs long to list all groups.
@@ -91,12 +92,9 @@ async fn body(response: Response, place: &str) -> Result<Vec<u8>, SourceError> {
 
 /// The innermost cause. Outer messages repeat the URL, which may contain a password.
 fn cause(error: &reqwest::Error) -> String {
-    let mut cause: &dyn std::error::Error = error;
-    while let Some(deeper) = cause.source() {
-        cause = deeper;
+    match std::error::Error::source(error) {
+        Some(source) => root_cause(source),
+        None if error.is_timeout() => "timed out".into(),
+        None => "no response".into(),
     }
-    if std::ptr::eq(cause, error as &dyn std::error::Error) {
-        return if error.is_timeout() { "timed out".into() } else { "no response".into() };
-    }
-    cause.to_string()
 }
