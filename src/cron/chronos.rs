@@ -8,9 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::Timestamp;
 use serde_json::{Map, Value, json};
 
-use super::findings::CronFindings;
 use super::iso8601;
-use super::marathon::{self, Finding, Weight};
+use super::marathon::{self, Finding, FindingCollector, Weight};
 use super::model::name::JobName;
 use super::translate::escape_expressions;
 
@@ -83,7 +82,7 @@ pub(super) fn jobs_by_name(
     };
     let mut jobs = BTreeMap::new();
     for (index, job) in list.into_iter().enumerate() {
-        let mut notes = CronFindings::new(&format!("[{index}]"));
+        let mut notes = FindingCollector::truncating(&format!("[{index}]"));
         let name = job.get("name").and_then(Value::as_str).filter(|name| !name.is_empty());
         match (name.map(str::to_owned), job) {
             (Some(name), Value::Object(job)) if !jobs.contains_key(&name) => {
@@ -108,7 +107,7 @@ pub(super) fn job_file_keys(
     mut job: Map<String, Value>,
     names: &BTreeMap<String, JobName>,
     now: Timestamp,
-    notes: &mut CronFindings,
+    notes: &mut FindingCollector,
 ) -> Option<Map<String, Value>> {
     if flag(&mut job, "disabled") == Some(true) {
         let why = "it is switched off, so there is no job";
@@ -189,7 +188,7 @@ fn trigger(
     job: &mut Map<String, Value>,
     names: &BTreeMap<String, JobName>,
     now: Timestamp,
-    notes: &mut CronFindings,
+    notes: &mut FindingCollector,
 ) -> Option<Map<String, Value>> {
     let (schedule, zone) = (text(job, "schedule"), text(job, "scheduleTimeZone"));
     let epsilon = text(job, "epsilon");
@@ -219,14 +218,14 @@ fn trigger(
 fn dependency_trigger(
     job: &mut Map<String, Value>,
     names: &BTreeMap<String, JobName>,
-    notes: &mut CronFindings,
+    notes: &mut FindingCollector,
 ) -> Option<Map<String, Value>> {
     let parents = job.shift_remove("parents");
     let parents = parents.as_ref().and_then(Value::as_array).into_iter().flatten();
     let parents: BTreeSet<&str> = parents.filter_map(Value::as_str).collect();
     let said = parents.iter().copied().collect::<Vec<_>>().join(", ");
     let known: Vec<&JobName> = parents.iter().filter_map(|parent| names.get(*parent)).collect();
-    let blocked = |notes: &mut CronFindings, field: &str, why: &str, remedy: &str| {
+    let blocked = |notes: &mut FindingCollector, field: &str, why: &str, remedy: &str| {
         notes.add(Weight::Blocked, field, said.clone(), why, remedy);
         None
     };
@@ -257,7 +256,7 @@ fn dependency_trigger(
 fn task(
     job: &mut Map<String, Value>,
     is_scheduled: bool,
-    notes: &mut CronFindings,
+    notes: &mut FindingCollector,
 ) -> Map<String, Value> {
     let mut app = json!({ "id": "/job", "instances": 1, "portDefinitions": [] });
     let mut environment = Map::new();
@@ -325,7 +324,7 @@ fn task(
 }
 
 /// Names the variables that a job lacks without a shell to set them.
-fn report_unset_variables(words: &str, is_scheduled: bool, notes: &mut CronFindings) {
+fn report_unset_variables(words: &str, is_scheduled: bool, notes: &mut FindingCollector) {
     let unset = RUN_VARIABLES.into_iter().filter(|name| !is_scheduled || *name != RUN_TIME);
     let unset: Vec<&str> = unset.collect();
     let mut names = words.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
@@ -336,7 +335,7 @@ fn report_unset_variables(words: &str, is_scheduled: bool, notes: &mut CronFindi
     notes.add(weight, "shell", "", why, remedy);
 }
 
-fn translate_app(app: Value, notes: &mut CronFindings) -> Map<String, Value> {
+fn translate_app(app: Value, notes: &mut FindingCollector) -> Map<String, Value> {
     let definitions = marathon::definitions(json!([app]));
     let translation = marathon::translate(&definitions, &marathon::Options::default());
     for mut finding in translation.findings {

@@ -8,8 +8,7 @@ use jiff::tz::{TimeZone, TimeZoneDatabase};
 use jiff::{Span, Timestamp, Zoned};
 use serde_json::{Map, Value, json};
 
-use super::findings::CronFindings;
-use super::marathon::Weight;
+use super::marathon::{FindingCollector, Weight};
 use super::model::schedule::Zone;
 
 /// Java's short zone names, with their names in the time zone database.
@@ -46,9 +45,9 @@ pub(super) fn trigger(
     schedule: &str,
     zone: Option<&str>,
     now: Timestamp,
-    notes: &mut CronFindings,
+    notes: &mut FindingCollector,
 ) -> Option<Map<String, Value>> {
-    let blocked = |notes: &mut CronFindings, why: &str, remedy: &str| {
+    let blocked = |notes: &mut FindingCollector, why: &str, remedy: &str| {
         notes.add(Weight::Blocked, "schedule", schedule, why, remedy);
     };
     let zone = zone.filter(|zone| !zone.is_empty()).and_then(|text| parse_zone(text, notes));
@@ -95,7 +94,7 @@ pub(super) fn trigger(
     Some(trigger)
 }
 
-fn parse_zone(text: &str, notes: &mut CronFindings) -> Option<Zone> {
+fn parse_zone(text: &str, notes: &mut FindingCollector) -> Option<Zone> {
     let short = SHORT_ZONES.iter().find(|(short, _)| *short == text);
     let found = short.map_or(text, |(_, name)| name).parse::<Zone>();
     if found.is_err() && text != "GMT" {
@@ -130,7 +129,7 @@ fn times(
     start: Option<IntervalStart>,
     zone: Option<&Zone>,
     schedule: &str,
-    notes: &mut CronFindings,
+    notes: &mut FindingCollector,
 ) -> Option<Map<String, Value>> {
     let months = i64::from(span.get_years()) * 12 + i64::from(span.get_months());
     let days = i64::from(span.get_weeks()) * 7 + i64::from(span.get_days());
@@ -242,7 +241,7 @@ mod tests {
 
     /// The keys, and the grades of the findings.
     fn of(schedule: &str, zone: &str) -> (Value, Vec<&'static str>) {
-        let mut notes = CronFindings::new("a");
+        let mut notes = FindingCollector::truncating("a");
         let found =
             trigger(schedule, Some(zone), "2027-01-01T00:00:00Z".parse().unwrap(), &mut notes);
         let grades = notes.findings.iter().map(|finding| finding.weight.as_str()).collect();

@@ -16,7 +16,6 @@ mod chronos;
 mod crontab;
 mod iso8601;
 mod names;
-mod findings;
 mod pattern;
 mod script;
 mod translate;

@@ -6,9 +6,8 @@ use serde_json::{Map, Value, json};
 
 use super::chronos;
 use super::crontab::{self, AmbiguousWord, CrontabEntry, Timing};
-use super::findings::CronFindings;
 use super::limits::{CRON_JOBS_MAX, CRON_VARIABLES_BYTES_MAX};
-use super::marathon::{Finding, Weight};
+use super::marathon::{Finding, FindingCollector, Weight};
 use super::model::job::JobSpec;
 use super::model::name::{JobName, ProjectName};
 use super::model::schedule::Zone;
@@ -127,15 +126,15 @@ pub fn translate(text: &str, options: &Options) -> Result<Translation, CronError
     let crontab =
         crontab::read(text, form == SourceFormat::System).map_err(CronError::TooManyVariables)?;
     check_job_count(crontab.entries.len())?;
-    let mut of_all = CronFindings::new("*");
+    let mut of_all = FindingCollector::truncating("*");
     let mut rest = Vec::new();
     for (line, said, why) in crontab.invalid_lines {
-        let mut notes = CronFindings::new(&id_of(line));
+        let mut notes = FindingCollector::truncating(&id_of(line));
         notes.add(Weight::Blocked, "schedule", said, why, "correct the line, or remove it");
         rest.append(&mut notes.findings);
     }
     if let Some((line, address)) = crontab.mail {
-        let mut notes = CronFindings::new(&id_of(line));
+        let mut notes = FindingCollector::truncating(&id_of(line));
         let why = "orch sends no mail, and keeps the output";
         let remedy =
             "read it with `orch logs JOB`; set on_failure: { webhook: URL } to learn of failures";
@@ -146,7 +145,7 @@ pub fn translate(text: &str, options: &Options) -> Result<Translation, CronError
     options.names.values().for_each(|name| names.reserve(name));
     let mut jobs = Vec::new();
     for entry in crontab.entries {
-        let mut notes = CronFindings::new(&id_of(entry.line));
+        let mut notes = FindingCollector::truncating(&id_of(entry.line));
         jobs.extend(translate_entry(entry, options, &mut names, &mut notes));
         rest.append(&mut notes.findings);
     }
@@ -187,7 +186,7 @@ fn line_of(id: &str) -> Option<usize> {
 }
 
 /// Findings about all jobs of a crontab.
-fn add_global_findings(form: SourceFormat, options: &Options, notes: &mut CronFindings) {
+fn add_global_findings(form: SourceFormat, options: &Options, notes: &mut FindingCollector) {
     if form == SourceFormat::User && options.user.is_none() {
         let why =
             "a user's crontab does not name the user, so the commands would run as the agent's";
@@ -204,7 +203,7 @@ fn translate_entry(
     entry: CrontabEntry,
     options: &Options,
     names: &mut NameAllocator,
-    notes: &mut CronFindings,
+    notes: &mut FindingCollector,
 ) -> Option<CronJob> {
     let CrontabEntry { line, when, user, script, mut variables, comment } = entry;
     let Timing::Times(pattern) = when else {
@@ -299,7 +298,7 @@ fn translate_chronos(text: &str, options: &Options) -> Result<Translation, CronE
     let mut jobs = Vec::new();
     let mut of_all = BTreeSet::new();
     for (id, job) in all {
-        let mut notes = CronFindings::new(&id);
+        let mut notes = FindingCollector::truncating(&id);
         match names.get(&id) {
             Some(name) => {
                 if name.as_str() != id && !options.names.contains_key(&id) {
@@ -334,7 +333,7 @@ fn finish(
     name: &JobName,
     rest: Map<String, Value>,
     options: &Options,
-    notes: &mut CronFindings,
+    notes: &mut FindingCollector,
 ) -> Option<CronJob> {
     let mut file = Map::from_iter([("job".to_owned(), json!(name.as_str()))]);
     if options.project != ProjectName::default() {

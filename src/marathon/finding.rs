@@ -46,34 +46,53 @@ pub struct Finding {
     pub weight: Weight,
 }
 
+/// Maximum characters of a truncated value.
+const VALUE_PREVIEW_CHARS: usize = 120;
+
 /// Collects the findings of a definition.
 #[derive(Debug, Default)]
-pub(super) struct FindingCollector {
+pub struct FindingCollector {
     /// Id of the definition.
-    pub(super) id: String,
+    pub id: String,
     /// Findings in the order they were made.
-    pub(super) findings: Vec<Finding>,
+    pub findings: Vec<Finding>,
+    truncates: bool,
 }
 
 impl FindingCollector {
     pub(super) fn of(id: &str) -> Self {
-        Self { id: id.to_owned(), findings: Vec::new() }
+        Self { id: id.to_owned(), ..Self::default() }
     }
 
-    pub(super) fn add(
+    /// A collector that truncates long values.
+    pub fn truncating(id: &str) -> Self {
+        Self { truncates: true, ..Self::of(id) }
+    }
+
+    pub fn is_blocked(&self) -> bool {
+        self.findings.iter().any(|finding| finding.weight == Weight::Blocked)
+    }
+
+    pub fn add(
         &mut self,
         weight: Weight,
         field: &str,
         said: impl Into<String>,
-        why: &str,
-        remedy: &str,
+        why: impl Into<String>,
+        remedy: impl Into<String>,
     ) {
+        let mut said = said.into();
+        if self.truncates
+            && let Some((end, _)) = said.char_indices().nth(VALUE_PREVIEW_CHARS)
+        {
+            said.replace_range(end.., "…");
+        }
         self.findings.push(Finding {
             id: self.id.clone(),
             field: field.to_owned(),
-            said: said.into(),
-            why: why.to_owned(),
-            remedy: remedy.to_owned(),
+            said,
+            why: why.into(),
+            remedy: remedy.into(),
             weight,
         });
     }
