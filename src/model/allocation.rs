@@ -10,6 +10,7 @@ use super::job::{JobSpec, Protocol};
 use super::name::ProjectName;
 use super::name::{AllocId, JobId, NodeName, PortName, TaskName};
 use super::ownership::ClusterName;
+use super::reason::Reason;
 use super::resources::Resources;
 use super::run::StepAttempt;
 use super::time::{Millis, Timestamp};
@@ -52,7 +53,7 @@ pub struct Allocation {
     pub tasks: BTreeMap<TaskName, TaskState>,
     /// Its current activity or error, in one line; may be empty.
     #[serde(default)]
-    pub message: String,
+    pub message: Reason,
     /// The allocation that it replaces.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous: Option<AllocId>,
@@ -139,7 +140,7 @@ impl Allocation {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Note {
     pub at: Timestamp,
-    pub text: String,
+    pub text: Reason,
 }
 
 /// A move to another node, without downtime.
@@ -240,29 +241,6 @@ pub enum StopReason {
     Reclaimed,
     /// A user killed it, and it is replaced.
     Killed,
-}
-
-impl StopReason {
-    /// The reason in words.
-    pub fn sentence(self) -> &'static str {
-        match self {
-            Self::JobStopped => "the job was stopped",
-            Self::ScaledDown => "fewer replicas are wanted",
-            Self::Updated => "a new version takes its place",
-            Self::Drained => "its node is being drained",
-            Self::NodeUnfit => "its node no longer fits the job",
-            Self::TimedOut => "it ran longer than its timeout",
-            Self::NodeLost => "its node was lost and it was replaced",
-            Self::Moved => "it was moved",
-            Self::Preempted => "a job of higher priority needs its room",
-            Self::Rebalanced => "it fits better elsewhere",
-            Self::Reverted => "its version failed and the job goes back to an earlier one",
-            Self::Reconnected => "the replica that it replaced came back with its node",
-            Self::ProjectPaused => "its project was paused",
-            Self::Killed => "it was killed through Marathon's API",
-            Self::Reclaimed => "it ran on borrowed capacity, which another project is guaranteed",
-        }
-    }
 }
 
 /// The status of an allocation.

@@ -6,6 +6,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use super::name::JobId;
+use super::reason::Reason;
 use super::time::Timestamp;
 
 /// The ID of a deployment: a counter of the replicated state, never reused.
@@ -55,7 +56,7 @@ pub struct Deployment {
     pub promoted_at: Option<Timestamp>,
     /// The reason for the status; may be empty.
     #[serde(default)]
-    pub reason: String,
+    pub reason: Reason,
     /// The failed deployment that this one reverts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reverts: Option<DeploymentId>,

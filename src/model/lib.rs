@@ -35,6 +35,7 @@ pub mod problem;
 pub mod project;
 pub mod proxy;
 pub mod quota;
+pub mod reason;
 mod reservation;
 pub mod resources;
 pub mod role;

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::job::{HealthCheck, LegacyEnvironment, TaskSpec, VolumeSource};
 use super::name::NodeName;
+use super::reason::Reason;
 use super::resources::Resources;
 use super::time::{Millis, Timestamp};
 
@@ -115,7 +116,7 @@ pub struct Node {
     pub state: NodeState,
     /// The reason for the state; empty when ready, unless it is on probation.
     #[serde(default)]
-    pub reason: String,
+    pub reason: Reason,
     /// Whether new work may be placed on it.
     pub eligible: bool,
     /// The drain in progress.
@@ -192,12 +193,10 @@ impl Node {
     }
 
     /// The reason shown for a ready node on probation.
-    pub fn probation_reason(&self) -> Option<String> {
+    pub fn probation_reason(&self) -> Option<Reason> {
         self.probation_until.map(|until| match self.state {
             NodeState::Ready => self.reason.clone(),
-            NodeState::Lost | NodeState::Left => {
-                format!("on probation until {}", until.time_of_day())
-            }
+            NodeState::Lost | NodeState::Left => Reason::Probation { until },
         })
     }
 
@@ -206,7 +205,7 @@ impl Node {
         if self.probation_until.take().is_some() {
             self.losses.clear();
             if self.state == NodeState::Ready {
-                self.reason.clear();
+                self.reason = Reason::NONE;
             }
         }
     }
@@ -227,7 +226,7 @@ impl Node {
                 version: "0.1.0".into(),
             },
             state: NodeState::Ready,
-            reason: String::new(),
+            reason: Reason::NONE,
             eligible: true,
             drain: None,
             registered_at: Timestamp(0),

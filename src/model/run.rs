@@ -6,6 +6,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use super::name::{AllocId, JobId};
+use super::reason::Reason;
 use super::time::{Millis, Timestamp};
 
 /// The ID of a run: `release.12` is the twelfth of that job.
@@ -197,8 +198,8 @@ pub struct LedgerEntry {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub by: String,
     /// Details; may be empty.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub text: String,
+    #[serde(default, skip_serializing_if = "Reason::is_empty")]
+    pub text: Reason,
 }
 
 #[cfg(test)]

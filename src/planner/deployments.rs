@@ -18,6 +18,7 @@ use crate::model::deployment::{Deployment, DeploymentStatus};
 use crate::model::job::{JobKind, Promotion, UpdateStrategy};
 use crate::model::name::JobId;
 use crate::model::node::Node;
+use crate::model::reason::Reason;
 use crate::model::time::Timestamp;
 use crate::state::{Command, Job, State};
 
@@ -102,7 +103,7 @@ pub(super) fn update_status(pass: &mut Pass<'_>, id: &JobId, job: &Job) -> bool 
         Some(why) => why,
         None if all_ready && !waiting => return false,
         None => match deadline(pass.state, job, deployment).0 {
-            Some(until) if until <= pass.inputs.now => no_progress_message(pass, job, deployment),
+            Some(until) if until <= pass.inputs.now => no_progress(pass, job, deployment),
             Some(until) => {
                 pass.plan.schedule_replan(until);
                 return false;
@@ -112,7 +113,7 @@ pub(super) fn update_status(pass: &mut Pass<'_>, id: &JobId, job: &Job) -> bool 
     };
     pass.plan.commands.push(Command::FailDeployment {
         deployment: deployment.id,
-        reason: why,
+        reason: pass.state.stored_reason(why),
         revert: job.spec().update.auto_revert,
     });
     true
@@ -250,7 +251,7 @@ fn failed_replica(
     id: &JobId,
     job: &Job,
     deployment: &Deployment,
-) -> Option<String> {
+) -> Option<Reason> {
     let state = pass.state;
     if deployment.from.is_some_and(|from| job.runs_current(from)) || never_fails(state, id) {
         return None;
@@ -264,7 +265,8 @@ fn failed_replica(
         of_this(alloc) && alloc.is_active() && is_settled(pass.state, pass.inputs.now, job, alloc)
     });
     if !others_do && let Some((index, node, why)) = pass.fetch_failure(id, job) {
-        return Some(format!("{}.{index} on {node}: {why}", id.name));
+        let (job, cause) = (id.clone().into(), Box::new(why.into()));
+        return Some(Reason::ReplicaFailed { job, index, node: node.clone(), cause });
     }
     let mut failures = state.allocs_of(id).filter(|alloc| {
         alloc.status == AllocStatus::Failed && of_this(alloc) && (!others_do || alloc.failures > 0)
@@ -277,23 +279,24 @@ fn failed_replica(
             return None;
         }
     }
-    Some(format!("{}.{} on {}: {}", id.name, failed.index, failed.node, failure_message(failed)))
+    Some(Reason::ReplicaFailed {
+        job: id.clone().into(),
+        index: failed.index,
+        node: failed.node.clone(),
+        cause: failure_message(failed).into(),
+    })
 }
 
-fn failure_message(alloc: &Allocation) -> String {
+fn failure_message(alloc: &Allocation) -> Reason {
     let error = alloc.tasks.values().map(|task| &task.error).find(|error| !error.is_empty());
-    match (alloc.message.as_str(), error) {
-        ("", Some(error)) => error.clone(),
-        ("", None) => "failed without an error message".to_owned(),
-        (message, _) => message.to_owned(),
+    match error {
+        Some(error) if alloc.message.is_empty() => error.as_str().into(),
+        _ => alloc.message.clone(),
     }
 }
 
-fn no_progress_message(pass: &Pass<'_>, job: &Job, deployment: &Deployment) -> String {
+fn no_progress(pass: &Pass<'_>, job: &Job, deployment: &Deployment) -> Reason {
     let waits = progress::progress(pass.state, pass.inputs.now, job, deployment).waits;
     let deadline = job.spec().update.deadline;
-    match waits {
-        Some(wait) => format!("no progress for {deadline} while waiting for {}", wait.what),
-        None => format!("no progress for {deadline}"),
-    }
+    Reason::NoProgress { deadline, awaited: waits.map(|wait| wait.what).unwrap_or_default().into() }
 }

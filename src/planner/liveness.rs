@@ -4,6 +4,7 @@
 use super::Pass;
 use crate::limits::STOPS_PER_COMMAND_MAX;
 use crate::model::node::NodeState;
+use crate::model::reason::Reason;
 use crate::state::Command;
 
 /// Marks allocations on lost nodes as lost once `disconnect.replace_after` of their job has passed.
@@ -41,7 +42,7 @@ pub(super) fn plan(pass: &mut Pass<'_>) {
             node: node.name.clone(),
             agent_id: node.agent_id,
             state: NodeState::Lost,
-            reason: format!("no heartbeat for {}", inputs.node_timeout),
+            reason: pass.state.stored_reason(Reason::NoHeartbeat { timeout: inputs.node_timeout }),
         });
     }
 }

@@ -15,6 +15,7 @@ use crate::model::deployment::DeploymentStatus;
 use crate::model::job::JobKind;
 use crate::model::name::{AllocId, JobId, NodeName};
 use crate::model::node::Node;
+use crate::model::reason::Reason;
 use crate::model::time::{Millis, Timestamp};
 use crate::state::{Command, Job, State};
 
@@ -25,7 +26,7 @@ pub(super) struct Pass<'s> {
     pub(super) plan: Plan,
     pub(super) requests: Vec<PlacementRequest<'s>>,
     pub(super) stops: Vec<(AllocId, StopReason)>,
-    pub(super) given_up: Vec<(AllocId, String)>,
+    pub(super) given_up: Vec<(AllocId, Reason)>,
     /// The fleet including replicas that had to leave a node and are not placed yet; created when
     /// needed.
     displaced: Option<Fleet<'s>>,
@@ -54,8 +55,8 @@ impl<'s> Pass<'s> {
         self.stops.push((alloc, reason));
     }
 
-    pub(super) fn give_up(&mut self, alloc: AllocId, why: String) {
-        self.given_up.push((alloc, why));
+    pub(super) fn give_up(&mut self, alloc: AllocId, why: Reason) {
+        self.given_up.push((alloc, self.state.stored_reason(why)));
     }
 
     fn jobs(&self, scope: &PlanScope) -> Vec<(&'s JobId, &'s Job)> {

@@ -9,6 +9,7 @@ use crate::model::allocation::{AllocStatus, Allocation};
 use crate::model::deployment::{Deployment, DeploymentStatus};
 use crate::model::job::{JobKind, Promotion, UpdateOrder, UpdateStrategy};
 use crate::model::name::JobId;
+use crate::model::reason::legacy;
 use crate::model::time::{Millis, Timestamp};
 use crate::state::{Job, State};
 
@@ -168,7 +169,7 @@ fn current_wait(
             return PendingCondition { what, since: alloc.ready_since, until: Some(until), then };
         }
         Some(alloc) => {
-            let message = match alloc.message.as_str() {
+            let message = match legacy::text(&alloc.message).as_str() {
                 "" => String::new(),
                 message => format!(" ({message})"),
             };

@@ -8,6 +8,7 @@ use crate::model::allocation::{AllocStatus, Allocation, Desired, StopReason};
 use crate::model::job::JobKind;
 use crate::model::name::JobId;
 use crate::model::node::Node;
+use crate::model::reason::Reason;
 use crate::model::time::{Millis, Timestamp};
 use crate::state::{Job, State};
 
@@ -94,7 +95,7 @@ pub enum RescheduleTime {
     /// At this time, after failures.
     At(Timestamp),
     /// Not at all, with the reason.
-    Never(String),
+    Never(Reason),
 }
 
 /// When an ended allocation may be replaced by an identical one.
@@ -108,11 +109,8 @@ pub fn reschedule_time(job: &Job, last: &Allocation) -> RescheduleTime {
         && !batch
         && last.failures >= attempts
     {
-        let tries = match attempts {
-            0 => "1 attempt".to_owned(),
-            more => format!("{} attempts within {}", u64::from(more) + 1, policy.within),
-        };
-        return RescheduleTime::Never(format!("gave up after {tries}; restart the job to retry"));
+        let (attempts, within) = (u64::from(attempts) + 1, policy.within);
+        return RescheduleTime::Never(Reason::ReschedulesExhausted { attempts, within });
     }
     let factor = policy.factor.map_or(2.0, |factor| f64::from(factor) / 1000.0);
     let grown = policy.delay_min.0 as f64 * factor.powf(f64::from(last.failures));

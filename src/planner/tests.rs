@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use orch_view::reason::Render;
 use proptest::prelude::*;
 
 use super::*;
@@ -261,7 +262,8 @@ impl Cluster {
             assert!(self.state.live_of(id).map(|alloc| (alloc.index, alloc.id)).eq(live));
             let mut places: BTreeMap<_, Vec<&Allocation>> = BTreeMap::new();
             // What came back with a lost node may stand beside its replacement for a while.
-            let returned = |a: &Allocation| a.notes.iter().any(|n| n.text.starts_with("lost"));
+            let returned =
+                |a: &Allocation| a.notes.iter().any(|n| n.text.sentence().starts_with("lost"));
             let wanted = self.state.allocs_of(id).filter(|alloc| alloc.is_active());
             for alloc in wanted.filter(|alloc| !returned(alloc) && alloc.grant.attempt.is_none()) {
                 let runs_as = job.version(alloc.version).map(|version| version.runs_as);
@@ -451,7 +453,7 @@ fn a_bad_version_stops_at_its_first_replica() {
     let [first, bad, back] = deployments.as_slice() else { panic!("{deployments:#?}") };
     assert_eq!(first.status, DeploymentStatus::Successful);
     assert_eq!(bad.status, DeploymentStatus::Failed);
-    assert!(bad.reason.contains("going back to version 1"), "{}", bad.reason);
+    assert!(bad.reason.sentence().contains("going back to version 1"), "{}", bad.reason.sentence());
     assert_eq!((back.status, back.reverts), (DeploymentStatus::Successful, Some(bad.id)));
     assert_eq!(job.stable, Some(3));
 }

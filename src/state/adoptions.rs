@@ -8,7 +8,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::allocations::add_note;
 use super::command::Adoption;
 use super::format::SECOND;
 use super::projects::SpecOrigin;
@@ -17,6 +16,7 @@ use crate::limits::ADOPT_TASKS_MAX;
 use crate::model::job::{JobKind, JobSpec, TaskRuntime};
 use crate::model::name::NodeName;
 use crate::model::quota::QuotaUsage;
+use crate::model::reason::Reason;
 
 impl State {
     /// Why these containers can't become the replicas of a new job: the index of the first
@@ -166,8 +166,7 @@ impl ApplyContext<'_> {
                 alloc.grant.mesos_task =
                     one.origin.strip_prefix(Adoption::MESOS_ORIGIN_PREFIX).map(str::to_owned);
             }
-            let at = self.stamp.at;
-            add_note(&mut alloc, at, format!("taken over where it runs: {}", one.origin));
+            self.add_note(&mut alloc, Reason::Adopted { origin: one.origin.as_str().into() });
             self.state.put_alloc(alloc);
         }
         Ok(reply)

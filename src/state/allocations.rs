@@ -31,6 +31,7 @@ use crate::model::deployment::DeploymentStatus;
 use crate::model::job::{JobKind, JobSpec, Protocol};
 use crate::model::name::{AllocId, JobId, NodeName, PortName};
 use crate::model::node::Node;
+use crate::model::reason::Reason;
 use crate::model::resources::Resources;
 use crate::model::time::Timestamp;
 
@@ -346,7 +347,7 @@ impl ApplyContext<'_> {
             health: Health::Unknown,
             ready: false,
             tasks: Default::default(),
-            message: String::new(),
+            message: Reason::NONE,
             previous: row.previous,
             failures,
             failing_since: failing_since.or(in_a_row.map(|_| at)),
@@ -358,10 +359,10 @@ impl ApplyContext<'_> {
             began_at: None,
             health_since: at,
             ready_since: at,
-            notes: vec![Note { at, text: format!("placed on {}", row.node) }],
+            notes: vec![self.note(Reason::Placed { node: row.node.clone() })],
         };
         self.state.put_alloc(alloc);
-        self.emit_alloc(id, AllocChange::Placed, "");
+        self.emit_alloc(id, AllocChange::Placed, &Reason::NONE);
         Some(id)
     }
 
@@ -379,8 +380,8 @@ impl ApplyContext<'_> {
 
     /// Sends new orders for the job's running allocations, since something has changed that needs
     /// no restart; with `all`, also for those of older versions.
-    pub(super) fn resend_orders(&mut self, id: &JobId, why: &str, all: bool) {
-        self.each_alloc(&self.live_ids(id), &AllocAction::Renew { why: why.to_owned(), all });
+    pub(super) fn resend_orders(&mut self, id: &JobId, why: &Reason, all: bool) {
+        self.each_alloc(&self.live_ids(id), &AllocAction::Renew { why: why.clone(), all });
     }
 
     /// The last attempt to replace a running allocation, if it has ended.
@@ -428,10 +429,15 @@ impl ApplyContext<'_> {
     }
 
     pub(super) fn request_stop(&mut self, id: AllocId, reason: StopReason) {
-        self.request_stop_with_message(id, reason, reason.sentence());
+        self.request_stop_with_message(id, reason, &reason.into());
     }
 
-    pub(super) fn request_stop_with_message(&mut self, id: AllocId, reason: StopReason, why: &str) {
+    pub(super) fn request_stop_with_message(
+        &mut self,
+        id: AllocId,
+        reason: StopReason,
+        why: &Reason,
+    ) {
         let Some(known) = self.state.allocs.get(&id) else { return };
         if !known.is_active() {
             return;
@@ -439,17 +445,17 @@ impl ApplyContext<'_> {
         let mut alloc = (**known).clone();
         alloc.desired = Desired::Stop(reason);
         alloc.grant.generation = self.stamp.index;
-        add_note(&mut alloc, self.stamp.at, format!("stopping: {why}"));
+        self.add_note(&mut alloc, Reason::Stopping { cause: why.clone().into() });
         self.state.put_alloc(alloc);
         self.emit_alloc(id, AllocChange::Stopping, why);
     }
 
-    pub(super) fn set_alloc_status(&mut self, id: AllocId, status: AllocStatus, message: &str) {
+    pub(super) fn set_alloc_status(&mut self, id: AllocId, status: AllocStatus, message: &Reason) {
         let Some(known) = self.state.allocs.get(&id) else { return };
         let mut alloc = (**known).clone();
         let at = self.stamp.at;
         alloc.status = status;
-        alloc.message = message.to_owned();
+        alloc.message = self.state.stored_reason(message.clone());
         alloc.changed_at = at;
         alloc.disconnected_at = None;
         if alloc.ready {
@@ -464,7 +470,7 @@ impl ApplyContext<'_> {
             // Its agent may have an older order to stop it.
             alloc.grant.generation = self.stamp.index;
         }
-        add_note(&mut alloc, at, format!("{}: {message}", status.as_str()));
+        self.add_note(&mut alloc, Reason::StatusSet { status, cause: message.clone().into() });
         if status == AllocStatus::Lost {
             // It may have started without a report.
             self.record_home(&alloc);
@@ -511,7 +517,7 @@ impl ApplyContext<'_> {
         let at = self.stamp.at;
         alloc.status = report.status;
         alloc.health = report.health;
-        alloc.message = truncate(&report.message, MESSAGE_BYTES_MAX);
+        alloc.message = truncate(&report.message, MESSAGE_BYTES_MAX).into();
         let spec = self.state.spec_of(&alloc).cloned();
         alloc.tasks = report
             .tasks
@@ -531,23 +537,23 @@ impl ApplyContext<'_> {
         if before.ready != alloc.ready {
             alloc.ready_since = at;
         }
+        let cause = Box::new(alloc.message.clone());
         // Only changes that are visible to users are added to the history.
         let change = if before.status != alloc.status {
-            add_note(&mut alloc, at, format_note(report.status.as_str(), &report.message));
+            self.add_note(&mut alloc, Reason::Status { status: report.status, cause });
             Some(AllocChange::Status)
         } else if before.restarts() != alloc.restarts() {
-            add_note(&mut alloc, at, format_note("restarted", &report.message));
+            self.add_note(&mut alloc, Reason::Restarted { cause });
             Some(AllocChange::Restarted)
         } else if before.health != alloc.health {
-            add_note(&mut alloc, at, format_note(report.health.as_str(), &report.message));
+            self.add_note(&mut alloc, Reason::Health { health: report.health, cause });
             Some(AllocChange::Health)
         } else if before.ready != alloc.ready {
-            let word = if alloc.ready { "ready" } else { "not ready" };
-            add_note(&mut alloc, at, format_note(word, &report.message));
+            let ready = alloc.ready;
+            self.add_note(&mut alloc, Reason::Ready { ready, cause });
             Some(AllocChange::Health)
         } else if before.message != alloc.message {
-            let message = alloc.message.clone();
-            add_note(&mut alloc, at, message);
+            self.add_note(&mut alloc, *cause);
             Some(AllocChange::Message)
         } else if before.tasks != alloc.tasks {
             Some(AllocChange::Message)
@@ -639,17 +645,33 @@ impl ApplyContext<'_> {
         if !self.state.allocs.contains_key(&id) {
             return;
         }
-        self.emit_alloc(id, AllocChange::Removed, "");
+        self.emit_alloc(id, AllocChange::Removed, &Reason::NONE);
         self.state.remove_alloc(id);
     }
 
-    pub(super) fn emit_alloc(&mut self, id: AllocId, change: AllocChange, message: &str) {
+    /// An entry for the history of an allocation.
+    pub(super) fn note(&self, reason: Reason) -> Note {
+        Note { at: self.stamp.at, text: self.state.stored_reason(reason) }
+    }
+
+    pub(super) fn add_note(&self, alloc: &mut Allocation, reason: Reason) {
+        if reason.is_empty() {
+            return;
+        }
+        if alloc.notes.len() >= ALLOCATION_NOTES_KEPT {
+            // The first entry, with the placement, is kept.
+            alloc.notes.remove(1);
+        }
+        alloc.notes.push(self.note(reason));
+    }
+
+    pub(super) fn emit_alloc(&mut self, id: AllocId, change: AllocChange, message: &Reason) {
         let Some(alloc) = self.state.allocs.get(&id) else { return };
         let texts = alloc.tasks.values().map(|task| {
             let outputs = task.outputs.values().map(String::len).sum::<usize>();
             cost::LOOKUP as usize + task.error.len() + task.output_tail.len() + outputs
         });
-        let texts = texts.chain(alloc.notes.iter().map(|note| note.text.len()));
+        let texts = texts.chain(alloc.notes.iter().map(|note| note.text.bytes()));
         self.work.add(cost::ALLOCATION + texts.sum::<usize>() as u64);
         self.work.add_each(alloc.reserved_ports.len(), cost::LOOKUP);
         let event = Event::AllocChanged {
@@ -660,28 +682,10 @@ impl ApplyContext<'_> {
             change,
             status: alloc.status,
             health: alloc.health,
-            message: message.to_owned(),
+            message: message.clone(),
         };
         self.emit(event);
     }
-}
-
-fn format_note(word: &str, message: &str) -> String {
-    match message {
-        "" => word.to_owned(),
-        message => format!("{word}: {}", truncate(message, MESSAGE_BYTES_MAX)),
-    }
-}
-
-pub(super) fn add_note(alloc: &mut Allocation, at: Timestamp, text: String) {
-    if text.is_empty() {
-        return;
-    }
-    if alloc.notes.len() >= ALLOCATION_NOTES_KEPT {
-        // The first entry, with the placement, is kept.
-        alloc.notes.remove(1);
-    }
-    alloc.notes.push(Note { at, text });
 }
 
 fn truncate_task_state(task: &TaskState) -> TaskState {

@@ -8,6 +8,7 @@ use super::{AllocChange, ApplyContext, cost};
 use crate::model::allocation::{AllocStatus, StopReason};
 use crate::model::name::{AllocId, JobId, NodeName, ProjectName};
 use crate::model::project::ProjectState;
+use crate::model::reason::Reason;
 use crate::model::secret::SecretId;
 
 /// An action on a job.
@@ -39,11 +40,11 @@ pub(crate) enum AllocAction {
     /// Stops it.
     Stop(StopReason),
     /// Sends its agent a new order; without `all`, only if it runs the current version.
-    Renew { why: String, all: bool },
+    Renew { why: Reason, all: bool },
     /// Marks it as lost.
-    Lose(String),
+    Lose(Reason),
     /// Its node is lost.
-    Disconnect(String),
+    Disconnect(Reason),
     /// Its node is back.
     Reconnect,
     /// Its node was removed.

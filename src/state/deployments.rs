@@ -16,6 +16,7 @@ use crate::limits::{DEPLOYMENTS_KEPT_PER_JOB, MESSAGE_BYTES_MAX};
 use crate::model::deployment::{Deployment, DeploymentId, DeploymentStatus};
 use crate::model::job::{JobKind, UpdateStrategy};
 use crate::model::name::{JobId, NodeName};
+use crate::model::reason::Reason;
 use crate::model::secret::SecretId;
 
 impl State {
@@ -89,7 +90,7 @@ impl ApplyContext<'_> {
                 self.state.deployments.insert(latest.id, Arc::new(latest));
                 return;
             }
-            let why = format!("version {version} took its place");
+            let why = Reason::Superseded { version: Some(version) };
             self.set_deployment(latest, DeploymentStatus::Superseded, why);
         } else if let Some(latest) = self.state.latest_deployment(job)
             && latest.status == DeploymentStatus::Failed
@@ -118,7 +119,7 @@ impl ApplyContext<'_> {
             from: job.stable,
             status: DeploymentStatus::Running,
             promoted_at: None,
-            reason: String::new(),
+            reason: Reason::NONE,
             reverts,
             started_at: at,
             changed_at: at,
@@ -130,9 +131,9 @@ impl ApplyContext<'_> {
             self.state.deployments.remove(&old);
         }
         let message = match (reverts, deployment.from) {
-            (Some(failed), _) => format!("takes {failed} back"),
-            (None, Some(from)) => format!("from version {from}"),
-            (None, None) => String::new(),
+            (Some(failed), _) => Reason::RevertStarted { failed },
+            (None, Some(from)) => Reason::UpdateStarted { from },
+            (None, None) => Reason::NONE,
         };
         self.emit_deployment(&deployment, DeploymentChange::Started, message);
         self.state.deployments.insert(deployment.id, Arc::new(deployment));
@@ -142,7 +143,7 @@ impl ApplyContext<'_> {
         &mut self,
         deployment: &Deployment,
         change: DeploymentChange,
-        message: String,
+        message: Reason,
     ) {
         self.emit(Event::DeploymentChanged {
             deployment: deployment.id,
@@ -157,7 +158,7 @@ impl ApplyContext<'_> {
         &mut self,
         mut deployment: Deployment,
         status: DeploymentStatus,
-        reason: String,
+        reason: Reason,
     ) {
         let change = match status {
             DeploymentStatus::Running => DeploymentChange::Resumed,
@@ -168,7 +169,7 @@ impl ApplyContext<'_> {
         };
         deployment.status = status;
         deployment.changed_at = self.stamp.at;
-        deployment.reason.clone_from(&reason);
+        deployment.reason = self.state.stored_reason(reason.clone());
         self.emit_deployment(&deployment, change, reason);
         self.state.deployments.insert(deployment.id, Arc::new(deployment));
     }
@@ -220,7 +221,7 @@ impl ApplyContext<'_> {
         deployment.promoted_at = Some(at);
         deployment.progress_at = at;
         deployment.status = DeploymentStatus::Running;
-        self.emit_deployment(&deployment, DeploymentChange::Promoted, String::new());
+        self.emit_deployment(&deployment, DeploymentChange::Promoted, Reason::NONE);
         // The second set receives all traffic now, and any later deployment starts from it.
         if matches!(strategy, UpdateStrategy::BlueGreen { .. }) {
             self.record_healthy(&deployment.job, &job);
@@ -249,7 +250,7 @@ impl ApplyContext<'_> {
         if deployment.status != status {
             // The time during which it was paused does not count.
             deployment.progress_at = self.stamp.at;
-            self.set_deployment(deployment, status, String::new());
+            self.set_deployment(deployment, status, Reason::NONE);
         }
         Ok(Reply::Done)
     }
@@ -272,35 +273,30 @@ impl ApplyContext<'_> {
             self.record_healthy(&deployment.job, &job);
         }
         let late = deployment.status == DeploymentStatus::Failed;
-        let reason = if late { "all replicas became ready after all" } else { "" };
-        self.set_deployment(deployment, DeploymentStatus::Successful, reason.to_owned());
+        let reason = if late { Reason::Recovered } else { Reason::NONE };
+        self.set_deployment(deployment, DeploymentStatus::Successful, reason);
         Ok(Reply::Done)
     }
 
     pub(super) fn fail_deployment(
         &mut self,
         id: DeploymentId,
-        reason: &str,
+        reason: &Reason,
         revert: bool,
     ) -> Result<Reply, Rejected> {
         let (deployment, job) = self.active_deployment(id)?;
         let back = deployment.from.filter(|_| revert).filter(|from| !job.runs_current(*from));
-        let mut why = reason[..reason.floor_char_boundary(MESSAGE_BYTES_MAX)].to_owned();
+        let mut why = reason.clone().truncated(MESSAGE_BYTES_MAX);
         let secret = back.and_then(|from| self.secret_changed_since(&job, from));
         let back = back.filter(|from| secret.is_none() || self.revert_may_help(&job, *from));
         if let Some((secret, version)) = secret {
-            let (name, project) = (&secret.name, &secret.project);
-            let verb = if back.is_some() { "does not bring back" } else { "can't help without" };
-            why.push_str(&format!(
-                "; a revert {verb} the earlier value of secret {name}; write a working one, for \
-                 example: orch secret get {name} -p {project} --version {version} | orch secret put \
-                 {name} -p {project}"
-            ));
+            let (secret, reverts) = (secret.into(), back.is_some());
+            why = Reason::SecretNotReverted { secret, version, reverts, cause: why.into() };
         }
         match back {
-            Some(from) => why.push_str(&format!("; going back to version {from}")),
+            Some(to) => why = Reason::Reverting { to, cause: why.into() },
             None if revert && deployment.from.is_none() => {
-                why.push_str("; there is no earlier version that was healthy to go back to");
+                why = Reason::NoHealthyVersion { cause: why.into() };
             }
             None => {}
         }
@@ -349,10 +345,10 @@ impl ApplyContext<'_> {
     }
 
     /// A stopped job has no active deployment.
-    pub(super) fn end_deployment(&mut self, job: &Job, why: &str) {
+    pub(super) fn end_deployment(&mut self, job: &Job, why: &Reason) {
         if let Some(latest) = self.state.latest_deployment(job).filter(|latest| latest.active()) {
             let latest = (**latest).clone();
-            self.set_deployment(latest, DeploymentStatus::Superseded, why.to_owned());
+            self.set_deployment(latest, DeploymentStatus::Superseded, why.clone());
         }
     }
 

@@ -9,6 +9,7 @@ use crate::model::allocation::{AllocStatus, Health};
 use crate::model::deployment::DeploymentId;
 use crate::model::name::{AllocId, JobId, NodeName, PolicyName, ProjectName};
 use crate::model::node::NodeState;
+use crate::model::reason::Reason;
 use crate::model::secret::SecretId;
 use crate::model::time::Timestamp;
 use crate::model::variable::{Layer, VariablePath};
@@ -48,7 +49,7 @@ pub enum Event {
         /// Its current health.
         health: Health,
         /// Details; may be empty.
-        message: String,
+        message: Reason,
     },
     /// A node was registered, changed or removed.
     NodeChanged {
@@ -57,7 +58,7 @@ pub enum Event {
         /// Its current state.
         state: NodeState,
         /// Details; may be empty.
-        message: String,
+        message: Reason,
     },
     /// A variable was written or deleted.
     VariableChanged {
@@ -77,7 +78,7 @@ pub enum Event {
         version: u64,
         change: DeploymentChange,
         /// Details; may be empty.
-        message: String,
+        message: Reason,
     },
     /// Authorities, members, tokens or roles have changed.
     AccessChanged {
@@ -95,14 +96,14 @@ pub enum Event {
         step: String,
         change: RunEvent,
         /// Details; may be empty.
-        message: String,
+        message: Reason,
     },
     /// A project was created, changed or deleted.
     ProjectChanged {
         project: ProjectName,
         change: ProjectEvent,
         /// Details; may be empty.
-        message: String,
+        message: Reason,
     },
     /// A policy was changed, or a scan has started or ended.
     PolicyChanged {
@@ -111,7 +112,7 @@ pub enum Event {
         /// Its name.
         name: PolicyName,
         change: PolicyEvent,
-        /// Details; may be empty.
+        /// The image of a scan, with the scanner's message; may be empty.
         message: String,
     },
     /// A variable of the cluster or of a job was written or deleted.
@@ -130,7 +131,7 @@ pub enum Event {
         /// The index of its step.
         step: usize,
         /// Details; may be empty.
-        message: String,
+        message: Reason,
     },
     /// A secret was written or removed.
     SecretChanged {
@@ -143,6 +144,28 @@ pub enum Event {
         /// The shift in milliseconds; negative: back.
         by: i64,
     },
+}
+
+impl Event {
+    /// Its reason, if its kind has one.
+    pub(super) fn reason_mut(&mut self) -> Option<&mut Reason> {
+        match self {
+            Self::AllocChanged { message, .. }
+            | Self::NodeChanged { message, .. }
+            | Self::DeploymentChanged { message, .. }
+            | Self::RunChanged { message, .. }
+            | Self::ProjectChanged { message, .. }
+            | Self::PlanChanged { message, .. } => Some(message),
+            Self::JobChanged { .. }
+            | Self::VariableChanged { .. }
+            | Self::AccessChanged { .. }
+            | Self::PolicyChanged { .. }
+            | Self::LayerChanged { .. }
+            | Self::SecretChanged { .. }
+            | Self::Restored
+            | Self::TimeSet { .. } => None,
+        }
+    }
 }
 
 /// A change of a plan.

@@ -26,6 +26,7 @@ use crate::model::job::{JobKind, JobSpec, UpdateOrder, UpdateStrategy};
 use crate::model::marathon::{Declaration, LABEL_ID};
 use crate::model::name::{JobId, NodeName};
 use crate::model::policy::PolicyCheck;
+use crate::model::reason::Reason;
 use crate::model::time::{Millis, Timestamp};
 use crate::model::work::{self, MILLISECOND};
 
@@ -468,9 +469,9 @@ impl ApplyContext<'_> {
         self.begin_deployment(id, job, back.and_then(|back| back.reverts));
         self.state.put_job(id.clone(), Arc::new(job.clone()));
         if needs_new_orders {
-            self.resend_orders(id, "how it is to end has changed", false);
+            self.resend_orders(id, &Reason::StopSettingsChanged, false);
         } else if other_files {
-            self.resend_orders(id, "its configuration has changed", false);
+            self.resend_orders(id, &Reason::ConfigChanged, false);
         }
         if is_replaced {
             self.restart_dependents(id);
@@ -580,7 +581,7 @@ impl ApplyContext<'_> {
         job.changed_at = self.stamp.at;
         let change = JobChange::Stopped;
         self.emit(Event::JobChanged { job: id.clone(), version, change });
-        self.end_deployment(&job, "the job was stopped");
+        self.end_deployment(&job, &Reason::JobStopped);
         self.state.put_job(id.clone(), Arc::new(job));
         self.stop_runs(id);
         if self.state.ends_after(id).is_some() {

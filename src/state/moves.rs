@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use super::allocations::add_note;
 use super::backlog::FollowUp;
 use super::{AllocChange, AllocMove, ApplyContext, Command, Rejected, Reply, cost};
 use crate::limits::MESSAGE_BYTES_MAX;
 use crate::model::allocation::{AllocStatus, Allocation, Move, StopReason};
 use crate::model::name::{AllocId, JobId};
 use crate::model::node::NodeState;
+use crate::model::reason::Reason;
 
 impl ApplyContext<'_> {
     pub(super) fn move_allocs(&mut self, moves: &[AllocMove]) -> Result<Reply, Rejected> {
@@ -21,13 +21,10 @@ impl ApplyContext<'_> {
             }
             let mut alloc = (**known).clone();
             alloc.moving = Some(Move { reason: wish.reason, since: at, to: wish.to.clone() });
-            let text = match &wish.to {
-                Some(to) => format!("moving to {to}: {}", wish.reason.sentence()),
-                None => format!("moving: {}", wish.reason.sentence()),
-            };
-            add_note(&mut alloc, at, text.clone());
+            let why = Reason::Moving { to: wish.to.clone(), cause: Box::new(wish.reason.into()) };
+            self.add_note(&mut alloc, why.clone());
             self.state.put_alloc(alloc);
-            self.emit_alloc(wish.alloc, AllocChange::Moving, &text);
+            self.emit_alloc(wish.alloc, AllocChange::Moving, &why);
         }
         Ok(Reply::Done)
     }
@@ -50,9 +47,7 @@ impl ApplyContext<'_> {
             if state.priorities_decide(own, theirs) {
                 let lower = state.priority_of(victim);
                 if lower < priority {
-                    let why = format!(
-                        "preempted by {by}, whose priority is {priority} and this one's {lower}"
-                    );
+                    let why = Reason::PreemptedBy { by: by.clone().into(), priority, own: lower };
                     self.request_stop_with_message(*id, StopReason::Preempted, &why);
                 }
                 continue;
@@ -66,10 +61,10 @@ impl ApplyContext<'_> {
                 parts.any(|part| covers[own].can_cover(part.reserved(), 0))
             });
             if covers[theirs].is_borrowed(*id) && fits_guarantee {
-                let why = format!(
-                    "preempted by {by}: it ran on borrowed capacity, and project {own} is guaranteed {}",
-                    covers[own].guarantee
-                );
+                let why = Reason::ReclaimedBy {
+                    by: by.clone().into(),
+                    guarantee: covers[own].guarantee.to_string().into(),
+                };
                 self.request_stop_with_message(*id, StopReason::Reclaimed, &why);
             }
         }
@@ -86,7 +81,7 @@ impl ApplyContext<'_> {
             let alloc = change.state.allocs.get(id);
             let gone = alloc.filter(|alloc| !alloc.ended() && alloc.disconnected_at.is_some());
             if let Some(alloc) = gone {
-                let reason = format!("{} was not heard for as long as the job waits", alloc.node);
+                let reason = Reason::DisconnectExpired { node: alloc.node.clone() };
                 change.set_alloc_status(*id, AllocStatus::Lost, &reason);
             }
         });
@@ -95,7 +90,7 @@ impl ApplyContext<'_> {
 
     pub(super) fn give_up_allocs(
         &mut self,
-        allocs: &[(AllocId, String)],
+        allocs: &[(AllocId, Reason)],
     ) -> Result<Reply, Rejected> {
         let rest = |allocs| FollowUp::Rows(Box::new(Command::GiveUpAllocs { allocs }));
         self.for_each_bounded(allocs, rest, |change, (id, reason)| {
@@ -105,10 +100,10 @@ impl ApplyContext<'_> {
             }
             let mut alloc = (**known).clone();
             alloc.gave_up = true;
-            let reason = &reason[..reason.floor_char_boundary(MESSAGE_BYTES_MAX)];
-            add_note(&mut alloc, change.stamp.at, reason.to_owned());
+            let reason = reason.clone().truncated(MESSAGE_BYTES_MAX);
+            change.add_note(&mut alloc, reason.clone());
             change.state.put_alloc(alloc);
-            change.emit_alloc(*id, AllocChange::GaveUp, reason);
+            change.emit_alloc(*id, AllocChange::GaveUp, &reason);
         });
         Ok(Reply::Done)
     }
@@ -120,7 +115,7 @@ impl ApplyContext<'_> {
 
     /// Handles an allocation of a node that is lost: if the job has `replace_after`, it is not
     /// replaced yet.
-    pub(super) fn disconnect_alloc(&mut self, known: &Allocation, reason: &str) {
+    pub(super) fn disconnect_alloc(&mut self, known: &Allocation, reason: &Reason) {
         if self.node_state(known) == Some(NodeState::Ready) {
             return;
         }
@@ -133,9 +128,10 @@ impl ApplyContext<'_> {
         }
         let mut alloc = known.clone();
         alloc.disconnected_at = Some(self.stamp.at);
-        add_note(&mut alloc, self.stamp.at, format!("disconnected: {reason}"));
+        let why = Reason::Disconnected { cause: reason.clone().into() };
+        self.add_note(&mut alloc, why.clone());
         self.state.put_alloc(alloc);
-        self.emit_alloc(known.id, AllocChange::Message, &format!("disconnected: {reason}"));
+        self.emit_alloc(known.id, AllocChange::Message, &why);
     }
 
     /// Handles an allocation of a node that reconnects before it was replaced.
@@ -145,8 +141,8 @@ impl ApplyContext<'_> {
         }
         let mut alloc = known.clone();
         alloc.disconnected_at = None;
-        add_note(&mut alloc, self.stamp.at, "connected again".to_owned());
+        self.add_note(&mut alloc, Reason::ConnectedAgain);
         self.state.put_alloc(alloc);
-        self.emit_alloc(known.id, AllocChange::Message, "connected again");
+        self.emit_alloc(known.id, AllocChange::Message, &Reason::ConnectedAgain);
     }
 }

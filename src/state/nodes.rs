@@ -13,6 +13,7 @@ use crate::model::allocation::{AllocStatus, Desired};
 use crate::model::job::JobKind;
 use crate::model::name::{JobId, NodeName};
 use crate::model::node::{Drain, Node, NodeSpec, NodeState};
+use crate::model::reason::Reason;
 use crate::model::time::{Millis, Timestamp};
 
 impl ApplyContext<'_> {
@@ -70,14 +71,15 @@ impl ApplyContext<'_> {
         };
         self.put_node(node, change);
         if another {
-            self.lose_allocs(name, "its node came back with an empty data directory");
+            self.lose_allocs(name, &Reason::NodeReset);
         } else if let Some(since) = lost_since {
             self.recover_allocs(name, since);
         }
         Ok(Reply::Done)
     }
 
-    fn put_node(&mut self, node: Node, change: NodeChange) {
+    fn put_node(&mut self, mut node: Node, change: NodeChange) {
+        node.reason = self.state.stored_reason(node.reason);
         let event = Event::NodeChanged {
             node: node.name.clone(),
             change,
@@ -102,7 +104,7 @@ impl ApplyContext<'_> {
         name: &NodeName,
         agent_id: u64,
         state: NodeState,
-        reason: &str,
+        reason: &Reason,
     ) -> Result<Reply, Rejected> {
         let mut node = self.require_node(name)?;
         if node.agent_id != agent_id {
@@ -113,7 +115,7 @@ impl ApplyContext<'_> {
             return Ok(Reply::Done);
         }
         node.state = state;
-        node.reason = reason.to_owned();
+        node.reason = reason.clone();
         node.state_since = self.stamp.at;
         if state == NodeState::Lost {
             node.losses.push(self.stamp.at);
@@ -124,7 +126,7 @@ impl ApplyContext<'_> {
         match state {
             NodeState::Ready => {}
             NodeState::Lost => {
-                self.each_alloc(&self.ids_on(name), &AllocAction::Disconnect(reason.to_owned()));
+                self.each_alloc(&self.ids_on(name), &AllocAction::Disconnect(reason.clone()));
             }
             // It had stopped its tasks before it said goodbye.
             NodeState::Left => self.lose_allocs(name, reason),
@@ -133,8 +135,8 @@ impl ApplyContext<'_> {
     }
 
     /// Marks a node's allocations as lost, since their state is unknown.
-    pub(super) fn lose_allocs(&mut self, name: &NodeName, reason: &str) {
-        self.each_alloc(&self.ids_on(name), &AllocAction::Lose(reason.to_owned()));
+    pub(super) fn lose_allocs(&mut self, name: &NodeName, reason: &Reason) {
+        self.each_alloc(&self.ids_on(name), &AllocAction::Lose(reason.clone()));
     }
 
     /// Recovers the allocations of a lost node that reconnects, if the job still needs them. If one
@@ -189,7 +191,7 @@ impl ApplyContext<'_> {
             let free = self.state.is_slot_free(&alloc.job, alloc.index, name, alloc.version, None);
             let first = taken.insert(place);
             if first && (free || (service && !probation)) && self.state.fits_again(alloc) {
-                self.set_alloc_status(alloc.id, AllocStatus::Pending, "its node came back");
+                self.set_alloc_status(alloc.id, AllocStatus::Pending, &Reason::NodeReturned);
             }
         }
     }
@@ -262,8 +264,8 @@ impl ApplyContext<'_> {
     }
 
     /// Deletes the records of data on a removed node, so that its replicas can be placed elsewhere.
-    /// Returns a message for users.
-    fn remove_homes(&mut self, name: &NodeName) -> String {
+    /// Returns the reason for its event.
+    fn remove_homes(&mut self, name: &NodeName) -> Reason {
         let at_home: Vec<_> = self
             .state
             .jobs
@@ -283,27 +285,24 @@ impl ApplyContext<'_> {
             self.state.put_job(id, Arc::new(job));
         }
         if gone.is_empty() {
-            return String::new();
+            return Reason::NONE;
         }
         let more = gone.len().saturating_sub(REPLICAS_PER_MESSAGE);
         gone.truncate(REPLICAS_PER_MESSAGE);
-        let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-        format!("the data there is given up, that of {}{more}", gone.join(", "))
+        Reason::DataAbandoned { replicas: gone.join(", ").into(), more }
     }
 }
 
 /// Maximum number of replicas in a message.
 const REPLICAS_PER_MESSAGE: usize = 5;
 
-/// The end of the probation of a node that reconnects at `at`, with a message; none if it was not
+/// The end of the probation of a node that reconnects at `at`, with the reason; none if it was not
 /// lost too often.
-fn probation(losses: &[Timestamp], at: Timestamp) -> Option<(Timestamp, String)> {
+fn probation(losses: &[Timestamp], at: Timestamp) -> Option<(Timestamp, Reason)> {
     let within = Millis(PROBATION_WITHIN_MS);
     let count = losses.iter().filter(|loss| at.since(**loss) <= within).count();
     let further = count.checked_sub(PROBATION_LOSSES)?;
     let length = PROBATION_MS.saturating_mul(1 << further.min(16)).min(PROBATION_MS_MAX);
     let until = at + Millis(length);
-    let text =
-        format!("on probation until {}: lost {count} times within {within}", until.time_of_day());
-    Some((until, text))
+    Some((until, Reason::ProbationStarted { until, losses: count, within }))
 }

@@ -8,12 +8,14 @@ mod golden;
 mod marathon;
 mod ownership;
 mod projects;
+mod reasons;
 mod secrets;
 mod time;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use orch_view::reason::Render;
 use proptest::prelude::*;
 
 use super::*;
@@ -421,7 +423,7 @@ fn what_runs_already_becomes_copies_of_a_new_job_or_nothing_changes() {
         .map(|alloc| (alloc.index, alloc.grant.adopted.values().next().unwrap().as_str()))
         .collect();
     assert_eq!(adopted, [(0, "c0"), (2, "c2")]);
-    assert!(allocs[0].notes[1].text.contains("MESOS_TASK_ID t1"));
+    assert!(allocs[0].notes[1].text.sentence().contains("MESOS_TASK_ID t1"));
     // They are the node's assignments.
     let orders = state.assignments(&"n1".parse().unwrap());
     assert_eq!(orders.iter().filter(|order| !order.grant.adopted.is_empty()).count(), 2);
@@ -485,7 +487,7 @@ fn arb_command() -> impl Strategy<Value = Command> {
                 2 => Command::PauseDeployment { deployment, paused: false },
                 3 => Command::CompleteDeployment { deployment },
                 _ => {
-                    let reason = "it failed".to_owned();
+                    let reason = "it failed".into();
                     Command::FailDeployment { deployment, reason, revert: what == 4 }
                 }
             }

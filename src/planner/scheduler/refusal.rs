@@ -123,6 +123,27 @@ impl NodeRefusal {
         }
     }
 
+    /// The API's `reason_code`.
+    pub fn code(&self) -> &'static str {
+        match self {
+            Self::Runtime { runtime: "docker" } => "no_docker_runtime",
+            Self::Runtime { .. } => "no_process_runtime",
+            Self::NoCapacity { .. } => "no_capacity",
+            Self::MissingCompanion { .. } => "missing_companion",
+            Self::GroupElsewhere { .. } => "group_elsewhere",
+            Self::HasReplica => "has_replica",
+            Self::ReservedForJob { .. } => "capacity_reserved",
+            Self::Project(PlacementBlock::State(..)) => "project_inactive",
+            _ => self.label(),
+        }
+    }
+
+    /// The node of [`Self::Data`] with its refusal: `n1, which is lost`.
+    pub fn describe_node(node: &NodeName, why: Option<&Self>) -> String {
+        let clause = why.map_or_else(|| "is not in the cluster".to_owned(), Self::as_clause);
+        format!("{node}, which {clause}")
+    }
+
     /// Whether it explains the refusal of all nodes together.
     pub fn applies_to_all_nodes(&self) -> bool {
         matches!(
@@ -189,11 +210,8 @@ impl fmt::Display for NodeRefusal {
             Self::HasReplica => f.write_str("already has a replica"),
             Self::Probation { until } => write!(f, "on probation until {}", until.time_of_day()),
             Self::Leaving => f.write_str("the replica is being moved off this node"),
-            Self::Data { node, why: None } => {
-                write!(f, "its data is on {node}, which is not in the cluster")
-            }
-            Self::Data { node, why: Some(why) } => {
-                write!(f, "its data is on {node}, which {}", why.as_clause())
+            Self::Data { node, why } => {
+                write!(f, "its data is on {}", Self::describe_node(node, why.as_deref()))
             }
             Self::BeingFreed { node } => write!(f, "waiting for capacity to be freed on {node}"),
             Self::ReservedForJob { node } => {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use orch_view::reason::Render;
 use proptest::prelude::*;
 
 use super::*;
@@ -382,7 +383,7 @@ fn the_weaker_give_way_and_capacity_that_is_being_freed_is_kept() {
         .cloned()
         .collect();
     assert_eq!(victims.len(), 3);
-    let reported = &victims[0].notes.last().unwrap().text;
+    let reported = &victims[0].notes.last().unwrap().text.sentence();
     assert_eq!(reported, "stopping: preempted by high, whose priority is 80 and this one's 10",);
     // The victims end one by one; no other job takes the capacity, and no more are preempted.
     for victim in &victims {
@@ -518,7 +519,10 @@ fn a_node_that_is_lost_too_often_waits_longer_each_time() {
     assert_eq!(lengths[6..], [minutes(16), minutes(30), minutes(30)]);
     let node = world.state.node(&name).unwrap().clone();
     let until = node.probation_until.unwrap().time_of_day();
-    assert_eq!(node.reason, format!("on probation until {until}: lost 9 times within 10m"));
+    assert_eq!(
+        node.reason.sentence(),
+        format!("on probation until {until}: lost 9 times within 10m")
+    );
     let said = world.place("web", 0, None).unwrap_err();
     assert_eq!(said, format!("1 node: on probation until {until}"));
 
@@ -528,7 +532,7 @@ fn a_node_that_is_lost_too_often_waits_longer_each_time() {
     world.state_of("n0", NodeState::Ready);
     let again = world.state.node(&name).unwrap().clone();
     assert_eq!(again.probation_until, node.probation_until);
-    assert_eq!(again.reason, format!("on probation until {until}"));
+    assert_eq!(again.reason.sentence(), format!("on probation until {until}"));
 
     let end_it = |world: &World| {
         let inputs = crate::planner::PlanInputs {

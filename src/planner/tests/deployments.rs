@@ -94,7 +94,7 @@ fn a_canary_waits_beside_the_old_version_for_its_promotion() {
     cluster.submit(newer);
     cluster.settle();
     let deployment = cluster.deployment("web").id;
-    let reason = "aborted".to_owned();
+    let reason = "aborted".into();
     cluster.apply(Command::FailDeployment { deployment, reason, revert: true });
     cluster.settle();
     assert!(cluster.running("web").iter().all(|a| a.version == 2));
@@ -140,7 +140,7 @@ fn a_second_set_beside_a_rollout_that_was_not_over_leaves_no_gap() {
     cluster.settle();
     assert_eq!((cluster.running("web").len(), versions(&cluster)), (6, vec![2, 2, 2]));
     // It is given up: the first version comes back, in place of the second.
-    let (deployment, reason) = (cluster.deployment("web").id, "aborted".to_owned());
+    let (deployment, reason) = (cluster.deployment("web").id, "aborted".into());
     cluster.apply(Command::FailDeployment { deployment, reason, revert: true });
     assert_eq!(versions(&cluster), [2, 2, 2]);
     cluster.live_through(Millis::from_secs(100));
@@ -164,7 +164,7 @@ fn a_second_set_takes_over_and_the_old_one_stays_warm() {
     cluster.settle();
     assert_eq!((cluster.running("web").len(), versions(&cluster)), (6, vec![2, 2, 2]));
     // Back at once: the old set is still there.
-    let reason = "aborted".to_owned();
+    let reason = "aborted".into();
     cluster.apply(Command::FailDeployment { deployment, reason, revert: true });
     cluster.settle();
     assert_eq!((cluster.running("web").len(), versions(&cluster)), (3, vec![1, 1, 1]));
@@ -252,7 +252,7 @@ fn what_stands_by_holds_up_no_replacement() {
     fails(&mut cluster, 2);
     assert_eq!(versions(&cluster), [2, 2], "beside the old one");
     fails(&mut cluster, 1);
-    let reason = "aborted".to_owned();
+    let reason = "aborted".into();
     cluster.apply(Command::FailDeployment { deployment, reason, revert: true });
     cluster.live_through(Millis::from_secs(20));
     // The third runs as the first did: one of that is left.
@@ -300,7 +300,7 @@ fn a_deployment_without_progress_fails_at_its_deadline_and_goes_back() {
     cluster.settle();
     let stuck = cluster.state.deployment(stuck).unwrap().clone();
     assert_eq!(
-        stuck.reason,
+        stuck.reason.sentence(),
         "no progress for 5m while waiting for a node that can take another replica (3 nodes: too \
          small (memory)); going back to version 1"
     );
@@ -393,7 +393,7 @@ fn what_always_fails_is_given_up_in_the_end() {
     let last = cluster.state.replica(&web(), 0).unwrap().clone();
     assert!(last.gave_up);
     assert_eq!(last.failures, 3);
-    let last_note = last.notes.last().unwrap().text.clone();
+    let last_note = last.notes.last().unwrap().text.sentence();
     assert_eq!(last_note, "gave up after 4 attempts within 1d; restart the job to retry");
     cluster.apply(Command::RestartJob { job: web() });
     cluster.settle();

@@ -196,7 +196,7 @@ fn a_job_that_needs_an_operator_is_found_through_others() {
     cluster.submit(service("db", 1));
     assert_eq!(blocker(&cluster), None);
     let deployment = cluster.deployment("db").id;
-    cluster.apply(Command::FailDeployment { deployment, reason: String::new(), revert: true });
+    cluster.apply(Command::FailDeployment { deployment, reason: "".into(), revert: true });
     assert_eq!(blocker(&cluster), Some((id("db"), Blocker::Failed)));
 }
 

@@ -106,7 +106,7 @@ proptest! {
                 }
                 Happening::Abort { job } => {
                     if let Some(deployment) = cluster.latest(job) {
-                        let reason = "aborted".to_owned();
+                        let reason = "aborted".into();
                         cluster.ask(Command::FailDeployment { deployment, reason, revert: true });
                     }
                 }

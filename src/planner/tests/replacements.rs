@@ -31,7 +31,11 @@ fn an_image_that_can_not_be_had_stops_nothing() {
     assert_eq!(after, before);
     let failed = cluster.state.deployments().find(|deployment| deployment.version == 2).unwrap();
     assert_eq!(failed.status, DeploymentStatus::Failed);
-    assert!(failed.reason.contains("can't be pulled: no route"), "{}", failed.reason);
+    assert!(
+        failed.reason.sentence().contains("can't be pulled: no route"),
+        "{}",
+        failed.reason.sentence()
+    );
     // Nothing is kept of what is no longer needed.
     assert_eq!(cluster.successors.images, BTreeMap::new());
 }

@@ -63,7 +63,7 @@ fn a_promoted_set_serves_on_until_the_one_before_is_back() {
         cluster.now = cluster.now + Millis::from_secs(3);
     }
     assert_eq!(versions(&cluster).iter().filter(|version| **version == 2).count(), 2);
-    let reason = "aborted".to_owned();
+    let reason = "aborted".into();
     cluster.apply(Command::FailDeployment { deployment, reason, revert: true });
     assert!(versions(&cluster).len() >= 2, "{:?}", versions(&cluster));
     cluster.live_through(Millis::from_secs(60));
@@ -128,7 +128,7 @@ fn scaling_is_no_reason_to_go_on_with_what_was_given_up() {
     while cluster.running("web").iter().all(|alloc| alloc.version != 3 || !alloc.available()) {
         cluster.step(|_| AllocStatus::Running);
     }
-    let (deployment, reason) = (cluster.deployment("web").id, "enough".to_owned());
+    let (deployment, reason) = (cluster.deployment("web").id, "enough".into());
     cluster.apply(Command::FailDeployment { deployment, reason, revert: false });
     cluster.settle();
     let old = |cluster: &Cluster| cluster.running("web").iter().filter(|a| a.version == 2).count();

@@ -102,7 +102,7 @@ fn a_maximum_that_is_cut_keeps_what_runs_and_admits_nothing() {
     cluster.set("shop", limits("none", "cpu=2"));
     cluster.run(work("shop/urgent", 1, 90));
     assert_eq!(cluster.counts(["shop/web", "shop/urgent"]), [4, 0]);
-    let said = cluster.state.over_quota(&project("shop")).unwrap();
+    let said = cluster.state.over_quota(&project("shop")).unwrap().sentence();
     assert!(said.contains("cpu=4 is above its max of 2"), "{said}");
 }
 
@@ -126,7 +126,8 @@ fn what_was_borrowed_is_taken_back_whatever_its_priority() {
     let victims = cluster.stopped_for(StopReason::Reclaimed);
     assert_eq!(victims.len(), 3);
     for victim in victims {
-        let has_note = |text: &str| victim.notes.iter().any(|note| note.text.contains(text));
+        let has_note =
+            |text: &str| victim.notes.iter().any(|note| note.text.sentence().contains(text));
         assert!(has_note("project shop is guaranteed cpu=3"), "{:?}", victim.notes);
     }
 }

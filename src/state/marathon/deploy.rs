@@ -9,6 +9,7 @@ use super::{
 use crate::limits::{LARGE_REQUEST_BYTES_MAX, MARATHON_DEFINITIONS_MAX, MARATHON_WORK_MS};
 use crate::model::job::JobKind;
 use crate::model::name::JobId;
+use crate::model::reason::Reason;
 use crate::model::work::{self, MILLISECOND};
 use crate::state::format::{SECOND, THIRD};
 use crate::state::projects::SpecOrigin;
@@ -52,7 +53,7 @@ impl ApplyContext<'_> {
         let holders = plan.actions().filter_map(|action| self.state.marathon.holder(&action.job));
         self.work.add(work::of(&deploy.groups));
         for holder in holders.chain(deploy.reverts).collect::<Vec<_>>() {
-            self.fail_plan(holder, "another deployment has superseded it");
+            self.fail_plan(holder, &Reason::PlanSuperseded);
         }
         let mut groups = Vec::new();
         for (id, group) in &deploy.groups {

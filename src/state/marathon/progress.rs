@@ -7,6 +7,7 @@ use super::PlanRecord;
 use crate::model::job::JobKind;
 use crate::model::marathon::{ActionKind, PlanAction};
 use crate::model::name::JobId;
+use crate::model::reason::Reason;
 use crate::state::event::PlanEvent;
 use crate::state::{ApplyContext, DeploymentChange, Event, Rejected, cost};
 
@@ -29,16 +30,16 @@ impl ApplyContext<'_> {
         action.verb == ActionKind::Start || self.has_settled(&action.job)
     }
 
-    fn emit_plan(&mut self, plan: u64, change: PlanEvent, step: usize, message: &str) {
-        self.emit(Event::PlanChanged { plan, change, step, message: message.to_owned() });
+    fn emit_plan(&mut self, plan: u64, change: PlanEvent, step: usize, message: &Reason) {
+        self.emit(Event::PlanChanged { plan, change, step, message: message.clone() });
     }
 
     pub(super) fn begin_plan(&mut self, record: PlanRecord) {
         let (number, has_steps) = (record.plan.number, !record.plan.steps.is_empty());
         self.state.marathon.begin(record);
-        self.emit_plan(number, PlanEvent::Started, 0, "");
+        self.emit_plan(number, PlanEvent::Started, 0, &Reason::NONE);
         if has_steps {
-            self.emit_plan(number, PlanEvent::StepStarted, 0, "");
+            self.emit_plan(number, PlanEvent::StepStarted, 0, &Reason::NONE);
         }
     }
 
@@ -61,7 +62,10 @@ impl ApplyContext<'_> {
             };
             let Some(plan) = self.state.marathon.holder(job) else { continue };
             if let Some(why) = failure {
-                self.fail_plan(plan, &format!("{job}: {why}"));
+                self.fail_plan(
+                    plan,
+                    &Reason::PlanFailed { job: job.clone().into(), cause: why.clone().into() },
+                );
             } else if !advanced.contains(&plan)
                 && checked.insert(job.clone())
                 && self.has_settled(job)
@@ -82,18 +86,18 @@ impl ApplyContext<'_> {
             if !actions.iter().all(|action| self.is_done(action)) {
                 return self.state.marathon.advance(number, step);
             }
-            self.emit_plan(number, PlanEvent::StepDone, step, "");
+            self.emit_plan(number, PlanEvent::StepDone, step, &Reason::NONE);
             step += 1;
             if step < plan.steps.len() {
-                self.emit_plan(number, PlanEvent::StepStarted, step, "");
+                self.emit_plan(number, PlanEvent::StepStarted, step, &Reason::NONE);
             }
         }
         self.state.marathon.end(&plan);
-        self.emit_plan(number, PlanEvent::Successful, step, "");
+        self.emit_plan(number, PlanEvent::Successful, step, &Reason::NONE);
     }
 
     /// Ends a plan, if it runs. The deployments of its jobs continue.
-    pub(super) fn fail_plan(&mut self, number: u64, why: &str) {
+    pub(super) fn fail_plan(&mut self, number: u64, why: &Reason) {
         let table = &self.state.marathon;
         let (Some(record), Some(step)) = (table.record(number), table.step(number)) else { return };
         let plan = record.plan.clone();
@@ -102,16 +106,15 @@ impl ApplyContext<'_> {
     }
 
     pub(super) fn cancel_plan(&mut self, number: u64) -> Result<(), Rejected> {
-        const REASON: &str = "cancelled through Marathon's API";
         let table = &self.state.marathon;
         let record = table.step(number).and(table.record(number));
         let plan = record.ok_or_else(|| Rejected::not_found("running plan", number))?.plan.clone();
-        self.fail_plan(number, REASON);
+        self.fail_plan(number, &Reason::MarathonCancelled);
         for action in plan.actions() {
             let job = self.state.jobs.get(&action.job);
             let latest = job.and_then(|job| self.state.latest_deployment(job));
             if let Some(id) = latest.filter(|latest| latest.active()).map(|latest| latest.id) {
-                self.fail_deployment(id, REASON, false)?;
+                self.fail_deployment(id, &Reason::MarathonCancelled, false)?;
             }
         }
         Ok(())

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::MarathonChange;
 use crate::model::allocation::{AllocStatus, StopReason};
 use crate::model::name::{AllocId, JobId};
-use crate::state::allocations::add_note;
+use crate::model::reason::Reason;
 use crate::state::backlog::FollowUp;
 use crate::state::{AllocChange, ApplyContext, Rejected, cost};
 
@@ -36,7 +36,7 @@ impl ApplyContext<'_> {
         self.count_allocs_of(id);
         let failed = self.state.newest_of(id).find(|alloc| alloc.status == AllocStatus::Failed);
         if let Some(failed) = failed.map(|alloc| alloc.id) {
-            self.emit_alloc(failed, AllocChange::Message, "the delay of its replacement was reset");
+            self.emit_alloc(failed, AllocChange::Message, &Reason::DelayReset);
         }
         Ok(())
     }
@@ -60,8 +60,8 @@ impl ApplyContext<'_> {
         for known in moved.cloned().collect::<Vec<_>>() {
             let mut alloc = (*known).clone();
             alloc.index = now(known.index);
-            let text = format!("renumbered from {} to {}", known.index, alloc.index);
-            add_note(&mut alloc, self.stamp.at, text.clone());
+            let why = Reason::Renumbered { from: known.index, to: alloc.index };
+            self.add_note(&mut alloc, why.clone());
             if known.is_active() {
                 // Its agent labels measurements and output with the number.
                 alloc.grant.generation = self.stamp.index;
@@ -69,7 +69,7 @@ impl ApplyContext<'_> {
             self.state.remove_alloc(known.id);
             self.state.put_alloc(alloc);
             if !known.ended() {
-                self.emit_alloc(known.id, AllocChange::Message, &text);
+                self.emit_alloc(known.id, AllocChange::Message, &why);
             }
         }
     }

@@ -6,6 +6,7 @@ use super::jobs::name_taken_message;
 use crate::limits::NAME_SHARES_MAX;
 use crate::model::name::{JobId, ProjectName};
 use crate::model::ownership::{ClusterName, NameClaim, NameKind};
+use crate::model::reason::Reason;
 use crate::model::work::WorkMeter;
 use crate::state::apply::ApplyContext;
 use crate::state::{ProjectEvent, Rejected, RejectedCode, cost};
@@ -71,10 +72,14 @@ impl ApplyContext<'_> {
                 format!("project {project} has no {name}; see: orch project status {project}");
             Rejected::new(RejectedCode::NotFound, message)
         };
+        let label = name.to_string().into();
         let (claim, done) = match (action, known.clone()) {
             (NameAction::Claim, known) => {
                 let claim = known.map_or_else(|| self.new_claim(project, name), Ok)?;
-                (Some(NameClaim { includes_existing: true, ..claim }), "claimed".to_owned())
+                (
+                    Some(NameClaim { includes_existing: true, ..claim }),
+                    Reason::NameClaimed { name: label },
+                )
             }
             // It may be mistyped.
             (NameAction::Share(_), None) if name.named_after().is_none() => {
@@ -87,22 +92,25 @@ impl ApplyContext<'_> {
             }
             (NameAction::Share(with), known) => {
                 let claim = known.map_or_else(|| self.new_claim(project, name), Ok)?;
-                (Some(self.add_sharing(claim, with)?), format!("shared with {with}"))
+                (
+                    Some(self.add_sharing(claim, with)?),
+                    Reason::NameShared { name: label, with: with.to_string().into() },
+                )
             }
             (NameAction::Release | NameAction::Unshare(_), None) => return Err(unknown()),
             (NameAction::Release, Some(known)) => {
                 self.check_unused(name, |user| known.allows(user))?;
-                (None, "released".to_owned())
+                (None, Reason::NameReleased { name: label })
             }
             (NameAction::Unshare(with), Some(known)) => (
                 Some(self.remove_sharing(name, &known, with)?),
-                format!("no longer shared with {with}"),
+                Reason::NameUnshared { name: label, with: with.to_string().into() },
             ),
         };
         if claim != known {
             self.work.add(2 * cost::ROW);
             self.state.ownership.put(name, claim);
-            self.emit_project_event(project, ProjectEvent::Changed, &format!("{name} {done}"));
+            self.emit_project_event(project, ProjectEvent::Changed, done);
         }
         Ok(())
     }

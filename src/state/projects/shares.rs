@@ -19,6 +19,7 @@ use crate::model::name::{AllocId, ProjectName};
 use crate::model::node::NodeState;
 use crate::model::project::ProjectState;
 use crate::model::quota::{Measure, Quota, QuotaUsage};
+use crate::model::reason::Reason;
 use crate::model::resources::Resources;
 use crate::state::State;
 
@@ -162,14 +163,10 @@ impl State {
     }
 
     /// A message if a project exceeds its maximum, which was lowered; otherwise none.
-    pub fn over_quota(&self, name: &ProjectName) -> Option<String> {
+    pub fn over_quota(&self, name: &ProjectName) -> Option<Reason> {
         self.projects.get(name)?.settings.max.amounts().find_map(|(measure, max)| {
             let has = Some(self.reserved_by(name, measure)).filter(|has| *has > max)?;
-            let (has, max) = (measure.format_amount(has), measure.format_amount(max));
-            Some(format!(
-                "{measure}={has} is above its max of {max}: what runs is kept, and nothing more is \
-                 admitted"
-            ))
+            Some(Reason::OverQuota { measure, reserved: has, max })
         })
     }
 

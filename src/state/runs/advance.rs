@@ -3,6 +3,7 @@
 //! A rejection, a timeout, a lost file or a replaced job never becomes success.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::sync::Arc;
 
 use super::run::cells_of;
@@ -14,6 +15,7 @@ use crate::limits::{
 use crate::model::allocation::StopReason;
 use crate::model::expression::{Scope, Value, text};
 use crate::model::name::JobId;
+use crate::model::reason::Reason;
 use crate::model::run::{LedgerEntry, RunId, RunStatus, StepStatus};
 use crate::model::work;
 use crate::model::workflow::{
@@ -29,7 +31,7 @@ use crate::state::event::{Event, RunEvent};
 enum StepReadiness {
     NotYet,
     Now,
-    Never(StepStatus, String),
+    Never(StepStatus, Reason),
 }
 
 impl ApplyContext<'_> {
@@ -40,16 +42,18 @@ impl ApplyContext<'_> {
         Some((**run).clone())
     }
 
-    pub(super) fn store_run(&mut self, run: Run) {
+    pub(super) fn store_run(&mut self, mut run: Run) {
+        run.reason = self.state.stored_reason(run.reason);
         if self.continues.is_some() && self.announced.insert(run.id.job.clone()) {
-            self.emit_run(&run, "", RunEvent::Due, "");
+            self.emit_run(&run, "", RunEvent::Due, &Reason::NONE);
         }
         self.state.runs.put(run);
     }
 
-    /// Truncates a reason for storage, since it may contain a whole value.
-    pub(super) fn truncate_reason(&self, why: &str, max: usize) -> String {
-        truncate(why, if self.state.is_bounded() { max } else { why.len() })
+    /// A reason as it is stored: truncated, since it may contain a whole value.
+    pub(super) fn truncate_reason(&self, why: &Reason) -> Reason {
+        let why = self.state.stored_reason(why.clone());
+        if self.state.is_bounded() { why.truncated(MESSAGE_BYTES_MAX) } else { why }
     }
 
     pub(super) fn add_ledger_entry(
@@ -58,25 +62,25 @@ impl ApplyContext<'_> {
         step: String,
         what: &str,
         by: &str,
-        text: &str,
+        text: &Reason,
     ) {
-        self.work.add(cost::ROW + 6 * text.len() as u64);
+        self.work.add(cost::ROW + 6 * text.bytes() as u64);
         run.append_entry(LedgerEntry {
             at: self.stamp.at,
             step,
             what: what.to_owned(),
             by: by.to_owned(),
-            text: text.to_owned(),
+            text: self.state.stored_reason(text.clone()),
         });
     }
 
-    pub(super) fn emit_run(&mut self, run: &Run, step: &str, change: RunEvent, message: &str) {
+    pub(super) fn emit_run(&mut self, run: &Run, step: &str, change: RunEvent, message: &Reason) {
         self.emit(Event::RunChanged {
             job: run.id.job.clone(),
             run: run.id.number,
             step: step.to_owned(),
             change,
-            message: message.to_owned(),
+            message: message.clone(),
         });
     }
 
@@ -138,23 +142,18 @@ impl ApplyContext<'_> {
         }
         let opened = self.in_scope(run, None, |scope| {
             let holds = step.when.as_ref().map_or(Ok(true), |when| {
-                text::holds(when, scope).map_err(|error| format!("when {error}"))
+                text::holds(when, scope).map_err(|error| invalid_expression("when", &error))
             });
             match holds? {
                 // Its matrix may read what only exists if the condition holds.
-                false if !scope.is_format_2() => Ok::<_, String>((false, Default::default())),
+                false if !scope.is_format_2() => Ok::<_, Reason>((false, Default::default())),
                 holds => Ok((holds, axes(step, scope)?)),
             }
         });
         let (axes, total) = match opened {
             Ok((true, found)) => found,
             Ok((false, _)) => {
-                return self.end_step(
-                    run,
-                    index,
-                    StepStatus::Skipped,
-                    "its condition did not hold",
-                );
+                return self.end_step(run, index, StepStatus::Skipped, &Reason::ConditionFalse);
             }
             Err(why) => return self.end_step(run, index, StepStatus::Failed, &why),
         };
@@ -175,7 +174,7 @@ impl ApplyContext<'_> {
         state.total = total;
         state.began_at.get_or_insert(at);
         if total == 0 {
-            return self.end_step(run, index, StepStatus::Succeeded, "its matrix is empty");
+            return self.end_step(run, index, StepStatus::Succeeded, &Reason::MatrixEmpty);
         }
         if self.state.is_bounded() && total as usize > LARGE_RUN_CELLS {
             // Other steps start first: a run that exceeds a bound then fails without many cells.
@@ -231,8 +230,10 @@ impl ApplyContext<'_> {
                     Err(format!("has {got} bytes; the maximum is {CONCURRENCY_GROUP_BYTES_MAX}"))
                 }
                 // Each cell keeps its own copy.
-                name => name
-                    .map_err(|error| self.truncate_reason(&error.0, CONCURRENCY_GROUP_BYTES_MAX)),
+                Err(error) if self.state.is_bounded() => {
+                    Err(truncate(&error.0, CONCURRENCY_GROUP_BYTES_MAX))
+                }
+                name => name.map_err(|error| error.0),
             }
         });
         let known = run.cell(index, cell).map(|cell| (**cell).clone()).unwrap_or_default();
@@ -244,7 +245,7 @@ impl ApplyContext<'_> {
                 state.group = Some((name, self.stamp.index));
             }
             Err(error) => {
-                let why = format!("concurrency.group {error}");
+                let why = invalid_expression("concurrency.group", &error);
                 self.state.runs.put_cell(run, index, cell, Arc::new(state));
                 return self.end_cell(run, index, cell, StepStatus::Failed, &why);
             }
@@ -264,6 +265,7 @@ impl ApplyContext<'_> {
         self.work.add(2 * cost::ROW + work::of(&state.outputs));
         let before = state.status;
         change(&mut state);
+        state.reason = self.state.stored_reason(state.reason);
         if state.status != before {
             state.since = self.stamp.at;
         }
@@ -277,9 +279,9 @@ impl ApplyContext<'_> {
         index: u16,
         cell: u32,
         status: StepStatus,
-        why: &str,
+        why: &Reason,
     ) {
-        let why = &self.truncate_reason(why, MESSAGE_BYTES_MAX);
+        let why = &self.truncate_reason(why);
         let group = run.cell(index, cell).and_then(|cell| cell.group.clone());
         self.change_cell(run, index, cell, |state| {
             state.status = status;
@@ -314,27 +316,32 @@ impl ApplyContext<'_> {
             _ if is_open => {}
             _ if is_stopped && (run.stop.is_none() || !has_succeeded()) => {
                 let (status, why) = run.status_when_stopped();
-                self.end_step(run, index, status, why);
+                self.end_step(run, index, status, &why);
             }
             _ if failed == 0 => self.end_step(run, index, status, why),
             _ if total == 1 => self.end_step(run, index, StepStatus::Failed, why),
             _ => {
-                let why = format!("{failed} of {total} cells failed");
+                let why = Reason::CellsFailed { failed, total };
                 self.end_step(run, index, StepStatus::Failed, &why);
             }
         }
     }
 
     /// Ends a step.
-    pub(super) fn end_step(&mut self, run: &mut Run, index: u16, status: StepStatus, why: &str) {
-        let why = &self.truncate_reason(why, MESSAGE_BYTES_MAX);
+    pub(super) fn end_step(&mut self, run: &mut Run, index: u16, status: StepStatus, why: &Reason) {
+        let why = &self.truncate_reason(why);
         let state = Arc::make_mut(&mut run.steps[usize::from(index)]);
         state.status = status;
         state.reason.clone_from(why);
         state.ended_at = Some(self.stamp.at);
         let name = run.workflow.steps[usize::from(index)].name.clone();
         self.add_ledger_entry(run, name.clone(), status.as_str(), "", why);
-        self.emit_run(run, &name, RunEvent::Step, &format_note(status.as_str(), why));
+        self.emit_run(
+            run,
+            &name,
+            RunEvent::Step,
+            &Reason::StepEnded { status, cause: why.clone().into() },
+        );
     }
 
     /// Ends a run.
@@ -350,7 +357,11 @@ impl ApplyContext<'_> {
         let (status, reason) = match failed.next() {
             Some((state, step)) if is_stopped && !run.aborted => {
                 run.cancelled = false;
-                let why = format!("{}; {} failed: {}", run.reason, step.name, state.reason);
+                let why = Reason::CleanupFailed {
+                    step: step.name.as_str().into(),
+                    cancel: run.reason.clone().into(),
+                    cause: state.reason.clone().into(),
+                };
                 (RunStatus::Failed, why)
             }
             _ if std::mem::take(&mut run.aborted) => {
@@ -359,9 +370,10 @@ impl ApplyContext<'_> {
             }
             _ if run.cancelled => (RunStatus::Cancelled, run.reason.clone()),
             Some((state, step)) => {
-                (RunStatus::Failed, format!("{} failed: {}", step.name, state.reason))
+                let (step, cause) = (step.name.as_str().into(), state.reason.clone().into());
+                (RunStatus::Failed, Reason::StepFailed { step, cause })
             }
-            None => (RunStatus::Succeeded, String::new()),
+            None => (RunStatus::Succeeded, Reason::NONE),
         };
         run.status = status;
         run.reason = reason;
@@ -369,7 +381,7 @@ impl ApplyContext<'_> {
         run.untold = status == RunStatus::Failed && run.workflow.on_failure.is_some();
         let reason = run.reason.clone();
         self.add_ledger_entry(run, String::new(), status.as_str(), "", &reason);
-        self.emit_run(run, "", RunEvent::Ended, &format_note(status.as_str(), &reason));
+        self.emit_run(run, "", RunEvent::Ended, &Reason::RunEnded { status, cause: reason.into() });
         self.defer(FollowUp::NextRun(run.id.job.clone()));
         let number = Some(run.id.number).filter(|_| self.state.is_bounded());
         self.defer(FollowUp::Ended(run.id.job.clone(), number));
@@ -428,8 +440,9 @@ impl ApplyContext<'_> {
     }
 }
 
-fn format_note(word: &str, why: &str) -> String {
-    if why.is_empty() { word.to_owned() } else { format!("{word}: {why}") }
+/// An error in the expression of a step's key.
+pub(super) fn invalid_expression(key: &str, error: &dyn Display) -> Reason {
+    Reason::InvalidExpression { key: key.into(), error: error.to_string().into() }
 }
 
 /// Whether the steps that it needs have ended as they should.
@@ -441,7 +454,7 @@ fn step_readiness(run: &Run, index: u16, step: &Step) -> StepReadiness {
         return if run.cleanup_until().is_some() && waits() {
             StepReadiness::NotYet
         } else {
-            StepReadiness::Never(StepStatus::Cancelled, String::new())
+            StepReadiness::Never(StepStatus::Cancelled, Reason::NONE)
         };
     }
     if run.paused || waits() {
@@ -459,41 +472,33 @@ fn step_readiness(run: &Run, index: u16, step: &Step) -> StepReadiness {
         None => StepReadiness::Now,
         Some(need) => {
             let name = &run.workflow.steps[usize::from(need.step)].name;
-            let status = status(need);
-            let verb = match status {
-                StepStatus::Succeeded | StepStatus::Failed => "has",
-                _ => "was",
-            };
-            let why = format!("{name} {verb} {}", status.as_str());
+            let why = Reason::NeedUnmet { step: name.as_str().into(), status: status(need) };
             StepReadiness::Never(StepStatus::Unneeded, why)
         }
     }
 }
 
 /// The values of a matrix, and the number of its cells.
-fn axes(step: &Step, scope: &dyn Scope) -> Result<(BTreeMap<String, Vec<Value>>, u32), String> {
+fn axes(step: &Step, scope: &dyn Scope) -> Result<(BTreeMap<String, Vec<Value>>, u32), Reason> {
     let mut total: usize = 1;
     let mut axes = BTreeMap::new();
     for (name, axis) in &step.matrix {
+        let invalid = |error: &dyn Display| invalid_expression(&format!("matrix.{name}"), error);
         let values = match axis {
             MatrixAxis::Values(values) if scope.is_format_2() => values.clone(),
             MatrixAxis::Values(values) => {
                 let values = values.iter().map(|value| text::fill_value(value, scope));
-                values
-                    .collect::<Result<_, _>>()
-                    .map_err(|error| format!("matrix.{name} {error}"))?
+                values.collect::<Result<_, _>>().map_err(|error| invalid(&error))?
             }
             MatrixAxis::Expression(expression) => {
-                match text::fill(expression, scope)
-                    .map_err(|error| format!("matrix.{name} {error}"))?
-                {
+                match text::fill(expression, scope).map_err(|error| invalid(&error))? {
                     Value::List(values) => values,
                     Value::Int(count @ 0..=10_000) => (0..count).map(Value::Int).collect(),
                     other => {
-                        return Err(format!(
-                            "matrix.{name} is {}; it needs a list, or a number up to {MATRIX_CELLS_MAX}",
+                        return Err(invalid(&format!(
+                            "is {}; it needs a list, or a number up to {MATRIX_CELLS_MAX}",
                             other.kind()
-                        ));
+                        )));
                     }
                 }
             }
@@ -503,13 +508,13 @@ fn axes(step: &Step, scope: &dyn Scope) -> Result<(BTreeMap<String, Vec<Value>>,
             .inspect(|meter| meter.add(work::of(&values)))
             .is_some_and(work::WorkMeter::is_exceeded)
         {
-            return Err(format!("matrix.{name} has too many values; use fewer dimensions"));
+            return Err(invalid(&"has too many values; use fewer dimensions"));
         }
         total = total.saturating_mul(values.len());
         axes.insert(name.clone(), values);
     }
     if total > MATRIX_CELLS_MAX {
-        return Err(format!("its matrix has {total} cells; the maximum is {MATRIX_CELLS_MAX}"));
+        return Err(Reason::TooManyCells { cells: total, max: MATRIX_CELLS_MAX });
     }
     Ok((axes, total as u32))
 }

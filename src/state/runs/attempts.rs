@@ -9,12 +9,13 @@ use std::sync::Arc;
 use super::Run;
 use crate::limits::{LOST_ATTEMPTS_MAX, RUN_VALUES_BYTES_MAX, STEP_ALLOCATIONS_KEPT};
 use crate::model::allocation::{
-    AllocStatus, Allocation, Desired, Grant, Health, Note, StopReason, TaskState,
+    AllocStatus, Allocation, Desired, Grant, Health, StopReason, TaskState,
 };
 use crate::model::expression::Value;
 use crate::model::job::JobSpec;
 use crate::model::name::{AllocId, JobId};
 use crate::model::policy::{PolicyCheck, images};
+use crate::model::reason::Reason;
 use crate::model::run::{RunId, StepAttempt, StepStatus};
 use crate::model::time::Millis;
 use crate::model::work;
@@ -80,7 +81,13 @@ impl ApplyContext<'_> {
             Err(Rejected { code, message }) => {
                 match code {
                     RejectedCode::Unchecked => self.wait_for_scanner(&mut run, step, cell, message),
-                    _ => self.end_cell(&mut run, step, cell, StepStatus::Failed, &message),
+                    _ => self.end_cell(
+                        &mut run,
+                        step,
+                        cell,
+                        StepStatus::Failed,
+                        &Reason::Refused { error: message.into() },
+                    ),
                 }
                 self.advance(&mut run);
                 self.store_run(run);
@@ -137,7 +144,7 @@ impl ApplyContext<'_> {
             health: Health::Unknown,
             ready: false,
             tasks: BTreeMap::default(),
-            message: String::new(),
+            message: Reason::NONE,
             previous: None,
             failures: 0,
             failing_since: None,
@@ -149,18 +156,23 @@ impl ApplyContext<'_> {
             began_at: None,
             health_since: at,
             ready_since: at,
-            notes: vec![Note { at, text: format!("{label} placed on {}", row.node) }],
+            notes: vec![
+                self.note(Reason::StepPlaced {
+                    step: label.as_str().into(),
+                    node: row.node.clone(),
+                }),
+            ],
         });
-        self.emit_alloc(alloc, AllocChange::Placed, "");
+        self.emit_alloc(alloc, AllocChange::Placed, &Reason::NONE);
         self.change_cell(&mut run, step, cell, |state| {
             state.status = StepStatus::Running;
-            state.reason.clear();
+            state.reason = Reason::NONE;
             state.attempt = number;
             state.due = None;
             state.allocs.insert(0, alloc);
             state.allocs.truncate(ATTEMPTS_REMEMBERED);
         });
-        let text = format!("attempt {number} on {} ({alloc})", row.node);
+        let text = Reason::AttemptStarted { number, node: row.node.clone(), alloc };
         self.add_ledger_entry(&mut run, label, "started", "", &text);
         self.store_run(run);
         Some(alloc)
@@ -199,7 +211,12 @@ impl ApplyContext<'_> {
 
     /// Retries a cell soon, without counting an attempt, while its image is being scanned.
     pub(super) fn wait_for_scanner(&mut self, run: &mut Run, step: u16, cell: u32, why: String) {
-        self.retry_later(run, (step, cell), ATTEMPT_RETRY_DELAY, why);
+        self.retry_later(
+            run,
+            (step, cell),
+            ATTEMPT_RETRY_DELAY,
+            Reason::ScanPending { error: why.into() },
+        );
     }
 
     /// Tries a cell again, without counting an attempt.
@@ -208,7 +225,7 @@ impl ApplyContext<'_> {
         run: &mut Run,
         (step, cell): (u16, u32),
         after: Millis,
-        why: String,
+        why: Reason,
     ) {
         let due = Some(self.stamp.at + after);
         self.change_cell(run, step, cell, |state| {
@@ -276,12 +293,12 @@ impl ApplyContext<'_> {
         (step, cell): (u16, u32),
         of_step: &Step,
         failure: StepFailure,
-        why: &str,
+        why: &Reason,
     ) {
         if run.stops(step) {
             let (status, stopped) = run.status_when_stopped();
             let why =
-                if run.stop.is_some() && failure == StepFailure::Lost { stopped } else { why };
+                if run.stop.is_some() && failure == StepFailure::Lost { &stopped } else { why };
             return self.end_cell(run, step, cell, status, why);
         }
         let known = run.cell(step, cell).map(|cell| (cell.failures, cell.lost));
@@ -293,8 +310,10 @@ impl ApplyContext<'_> {
             if costs { counts && failures < retry.attempts } else { lost < LOST_ATTEMPTS_MAX };
         if !again {
             let why = match failures {
-                0 => why.to_owned(),
-                _ => format!("{why}; gave up after {} attempts", failures + 1),
+                0 => why.clone(),
+                _ => {
+                    Reason::AttemptsExhausted { attempts: failures + 1, cause: why.clone().into() }
+                }
             };
             return self.end_cell(run, step, cell, StepStatus::Failed, &why);
         }
@@ -316,8 +335,8 @@ impl ApplyContext<'_> {
             };
         });
         let label = run.label(step, cell);
-        let failure_text = format!("{}: {why}", failure.as_str());
-        self.add_ledger_entry(run, label, "retrying", "", &failure_text);
+        let retrying = Reason::Retrying { failure, cause: why.clone().into() };
+        self.add_ledger_entry(run, label, "retrying", "", &retrying);
     }
 
     /// Stops the attempt at a cell that has used up its time.
@@ -352,28 +371,25 @@ fn outcome(
     alloc: &Allocation,
     step: &Step,
     is_format_2: bool,
-) -> Result<BTreeMap<String, Value>, (StepFailure, String)> {
+) -> Result<BTreeMap<String, Value>, (StepFailure, Reason)> {
     let StepAction::Task(task) = &step.action else { return Ok(BTreeMap::new()) };
     let is_late = alloc.desired == Desired::Stop(StopReason::TimedOut) && !is_format_2;
     if alloc.status == AllocStatus::Complete && !is_late {
         return outputs(alloc, task).map_err(|why| (StepFailure::Exit, why));
     }
     let any = |is: fn(&TaskState) -> bool| alloc.tasks.values().any(is);
-    let message = match alloc.message.as_str() {
-        "" => alloc.notes.last().map(|note| note.text.clone()).unwrap_or_default(),
-        message => message.to_owned(),
+    let cause = match alloc.notes.last() {
+        Some(note) if alloc.message.is_empty() => &note.text,
+        _ => &alloc.message,
     };
     let failure = match (alloc.status, alloc.desired.clone()) {
         (AllocStatus::Lost, _) => StepFailure::Lost,
         (_, Desired::Stop(StopReason::TimedOut)) => {
             let timeout = step.timeout.unwrap_or_default();
-            return Err((
-                StepFailure::Timeout,
-                format!("took longer than its timeout of {timeout}"),
-            ));
+            return Err((StepFailure::Timeout, Reason::Timeout { timeout }));
         }
         (_, Desired::Stop(reason)) => {
-            return Err((StepFailure::Lost, reason.sentence().to_owned()));
+            return Err((StepFailure::Lost, reason.into()));
         }
         // Its agent could not start it there.
         (AllocStatus::Stopped, Desired::Run) => StepFailure::Lost,
@@ -382,21 +398,18 @@ fn outcome(
         _ if any(|task| task.started_at.is_some()) => StepFailure::Exit,
         _ => StepFailure::Start,
     };
-    Err((failure, message))
+    Err((failure, Reason::AttemptFailed { cause: cause.clone().into() }))
 }
 
 /// Names an output that no step can read: it may be a line of the value before it.
-fn undeclared_output(alloc: &Allocation, declared: &BTreeMap<String, Value>) -> Option<String> {
+fn undeclared_output(alloc: &Allocation, declared: &BTreeMap<String, Value>) -> Option<Reason> {
     let mut written = alloc.tasks.values().flat_map(|state| state.outputs.keys());
     let name = written.find(|name| !declared.contains_key(*name))?;
-    Some(format!(
-        "ignored {name:?} in $ORCH_OUTPUT, which is not in outputs; write a value of several lines as \
-         NAME<<END, the lines, and END"
-    ))
+    Some(Reason::OutputIgnored { name: name.as_str().into() })
 }
 
 /// Checks a step's outputs against their declaration.
-fn outputs(alloc: &Allocation, task: &TaskStep) -> Result<BTreeMap<String, Value>, String> {
+fn outputs(alloc: &Allocation, task: &TaskStep) -> Result<BTreeMap<String, Value>, Reason> {
     let written: BTreeMap<&str, &str> = alloc
         .tasks
         .values()
@@ -406,17 +419,17 @@ fn outputs(alloc: &Allocation, task: &TaskStep) -> Result<BTreeMap<String, Value
     let mut found = BTreeMap::new();
     for (name, kind) in &task.outputs {
         let Some(text) = written.get(name.as_str()) else {
-            let why = "exited with 0, but wrote no";
-            return Err(format!("{why} {name}; use: echo \"{name}=VALUE\" >> \"$ORCH_OUTPUT\""));
+            return Err(Reason::OutputMissing { name: name.as_str().into() });
         };
-        let value = kind.read(text).map_err(|why| format!("its output {name}: {why}"))?;
+        let value = kind.read(text).map_err(|why| Reason::OutputInvalid {
+            name: name.as_str().into(),
+            error: why.into(),
+        })?;
         found.insert(name.clone(), value);
     }
     let bytes: usize = found.iter().map(|(name, value)| name.len() + value.bytes()).sum();
     if bytes > RUN_VALUES_BYTES_MAX {
-        return Err(format!(
-            "its outputs have {bytes} bytes; the maximum is {RUN_VALUES_BYTES_MAX}"
-        ));
+        return Err(Reason::OutputsTooLarge { bytes, max: RUN_VALUES_BYTES_MAX });
     }
     Ok(found)
 }

@@ -7,6 +7,7 @@ use super::Run;
 use super::cancel::StopMode;
 use crate::limits::{FORMAT_2_CELLS_MAX, PROJECT_CELLS_MAX, RUN_CELLS_MAX};
 use crate::model::name::ProjectName;
+use crate::model::reason::Reason;
 use crate::model::run::RunId;
 use crate::model::workflow::{Step, StepAction};
 use crate::state::apply::ApplyContext;
@@ -50,26 +51,19 @@ impl CellCount {
     }
 
     /// Why a step must not start.
-    pub(super) fn refusal(self, step: &Step) -> Option<String> {
+    pub(super) fn refusal(self, step: &Step) -> Option<Reason> {
         let multiplies = !step.matrix.is_empty() || matches!(step.action, StepAction::Job(_));
-        (multiplies && [Some(self), self.next_mode()].contains(&Some(Self::TooMany))).then(|| {
-            format!(
-                "one request would create {FORMAT_2_CELLS_MAX} cells or more; use smaller matrices, \
-                 or start fewer workflows at once"
-            )
-        })
+        (multiplies && [Some(self), self.next_mode()].contains(&Some(Self::TooMany)))
+            .then_some(Reason::RequestTooLarge { max: FORMAT_2_CELLS_MAX })
     }
 }
 
 impl ApplyContext<'_> {
     /// Why a run can't have an additional matrix of `cells` cells.
-    pub(super) fn too_many_cells(&self, run: &Run, cells: usize) -> Option<String> {
+    pub(super) fn too_many_cells(&self, run: &Run, cells: usize) -> Option<Reason> {
         let all = run.matrix_cells + cells;
         if self.state.is_bounded() && all > RUN_CELLS_MAX {
-            return Some(format!(
-                "the matrices of the run would have {all} cells; the maximum is {RUN_CELLS_MAX}: use \
-                 smaller matrices, or let each cell do more"
-            ));
+            return Some(Reason::RunTooLarge { cells: all, max: RUN_CELLS_MAX });
         }
         let stored = self.state.runs.get(&run.id).filter(|stored| stored.active());
         let more = (run.size() + cells).saturating_sub(stored.map_or(0, |stored| stored.size()));
@@ -77,33 +71,34 @@ impl ApplyContext<'_> {
     }
 
     /// Why the runs of a project can't have `more` additional steps and cells.
-    pub(super) fn project_is_full(&self, project: &ProjectName, more: usize) -> Option<String> {
+    pub(super) fn project_is_full(&self, project: &ProjectName, more: usize) -> Option<Reason> {
         let all = self.state.runs.active_size(project) + more;
-        (self.state.is_bounded() && all > PROJECT_CELLS_MAX).then(|| {
-            format!(
-                "the runs of project {project} that have not ended would have {all} steps and cells; \
-                 the maximum is {PROJECT_CELLS_MAX}: wait for some, or cancel them"
-            )
+        (self.state.is_bounded() && all > PROJECT_CELLS_MAX).then(|| Reason::ProjectFull {
+            project: project.as_str().into(),
+            cells: all,
+            max: PROJECT_CELLS_MAX,
         })
     }
 
     /// Marks a run that exceeds a bound at this step to fail, before anything else starts.
-    pub(super) fn abort_later(&mut self, run: &Run, step: u16, why: &str) {
+    pub(super) fn abort_later(&mut self, run: &Run, step: u16, why: &Reason) {
         let name = &run.workflow.steps[usize::from(step)].name;
         self.exceeded.set(true);
-        self.aborts.push((run.id.clone(), format!("{name} failed: {why}")));
+        let why = Reason::StepFailed { step: name.as_str().into(), cause: why.clone().into() };
+        self.aborts.push((run.id.clone(), why));
     }
 
     /// Fails a run and those that have started it, and stops their other steps: they can't succeed,
     /// and would hold resources that other runs need.
-    pub(crate) fn abort(&mut self, id: &RunId, why: &str) {
-        let mut chain = vec![(id.clone(), why.to_owned())];
+    pub(crate) fn abort(&mut self, id: &RunId, why: &Reason) {
+        let mut chain = vec![(id.clone(), why.clone())];
         while let Some((last, _)) = chain.last()
             && let Some((parent, _)) =
                 self.state.runs.parents_of(&last.job, Some(last.number)).pop()
             && chain.iter().all(|(known, _)| *known != parent)
         {
-            chain.push((parent, format!("run {id} has failed: {why}")));
+            let (job, cause) = (id.job.clone().into(), why.clone().into());
+            chain.push((parent, Reason::ChildRunAborted { job, run: id.number, cause }));
         }
         for (id, _) in &chain {
             self.work.add(cost::ROW);

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::Run;
 use super::run::RunCancellation;
 use crate::model::allocation::StopReason;
+use crate::model::reason::Reason;
 use crate::model::run::{RunId, RunStatus, StepStatus};
 use crate::model::workflow::StepAction;
 use crate::state::apply::ApplyContext;
@@ -35,11 +36,12 @@ impl StopMode {
 
 impl ApplyContext<'_> {
     /// Cancels a run: no further steps start, and tasks are stopped.
-    pub(super) fn cancel(&mut self, id: &RunId, by: &str, why: &str, mode: StopMode) -> bool {
+    pub(super) fn cancel(&mut self, id: &RunId, by: &str, why: &Reason, mode: StopMode) -> bool {
         let Some(mut run) = self.load_run(id).filter(|run| mode.changes(run)) else { return false };
         if let Some(stop) = &mut run.stop {
             stop.cleanup_until = None;
-            run.reason = format!("{}; its cleanup was stopped: {why}", run.reason);
+            run.reason =
+                Reason::CleanupStopped { cancel: run.reason.into(), cause: why.clone().into() };
         } else {
             run.cancelled = true;
             why.clone_into(&mut run.reason);
@@ -65,11 +67,16 @@ impl ApplyContext<'_> {
     /// Cancels a run whose timeout has passed, or that of its cleanup.
     pub(super) fn time_out_run(&mut self, id: &RunId) {
         let Some(mut run) = self.load_run(id) else { return };
-        let (key, timeout, mode) = match run.stop {
-            Some(_) => ("cleanup_timeout", run.workflow.cleanup_time(), StopMode::Now),
-            None => ("timeout", run.workflow.timeout.unwrap_or_default(), StopMode::Timeout),
+        let (why, mode) = match run.stop {
+            Some(_) => {
+                (Reason::CleanupTimedOut { timeout: run.workflow.cleanup_time() }, StopMode::Now)
+            }
+            None => (
+                Reason::Timeout { timeout: run.workflow.timeout.unwrap_or_default() },
+                StopMode::Timeout,
+            ),
         };
-        if !self.cancel(id, "", &format!("took longer than its {key} of {timeout}"), mode) {
+        if !self.cancel(id, "", &why, mode) {
             // It was cancelled in format 2, and its tasks are being stopped.
             run.started_at = Some(self.stamp.at);
             self.store_run(run);
@@ -95,7 +102,7 @@ impl ApplyContext<'_> {
             }
             if !state.has_open_cells() {
                 // Its next cells were left to a later entry.
-                self.end_step(run, index, status, stopped);
+                self.end_step(run, index, status, &stopped);
             }
             let cells = state.cells.range(if index == from.0 { from.1 } else { 0 }..);
             for (at, cell) in cells.take_while(|_| state.has_open_cells()) {
@@ -112,7 +119,7 @@ impl ApplyContext<'_> {
                         self.request_stop(*alloc, StopReason::JobStopped)
                     }
                     (StepAction::Job(_), _) => self.cancel_child(run, index, by, &why),
-                    _ => self.end_cell(run, index, *at, status, stopped),
+                    _ => self.end_cell(run, index, *at, status, &stopped),
                 }
             }
         }

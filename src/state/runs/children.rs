@@ -14,6 +14,7 @@ use crate::model::job::JobKind;
 use crate::model::name::JobId;
 use crate::model::policy::images;
 use crate::model::privileges::host_privileges;
+use crate::model::reason::Reason;
 use crate::model::run::{RunId, RunStatus, StepStatus};
 use crate::model::time::Millis;
 use crate::model::work;
@@ -23,7 +24,7 @@ use crate::state::backlog::FollowUp;
 use crate::state::{Job, JobOutcome, Rejected, RejectedCode, Reply, State, cost};
 
 /// The outcome of a job that a step has started; none while it runs.
-type ChildOutcome = Option<Result<(), String>>;
+type ChildOutcome = Option<Result<(), Reason>>;
 
 /// How often a step that starts a workflow checks whether its project is active again.
 const PAUSED_POLL_INTERVAL: Millis = Millis::from_secs(15);
@@ -52,22 +53,29 @@ impl State {
     fn child_outcome(&self, parent: &Run, index: u16) -> ChildOutcome {
         let cell = parent.cell(index, 0).filter(|cell| cell.status == StepStatus::Running)?;
         let (id, number) = cell.child.as_ref().map(|(id, number)| (id, *number))?;
-        let Some(job) = self.jobs.get(id) else { return Some(Err(format!("job {id} is gone"))) };
+        let Some(job) = self.jobs.get(id) else {
+            return Some(Err(Reason::ChildGone { job: id.clone().into(), run: None }));
+        };
         // The job may have got another type since.
         let kind = if cell.child_run.is_some() { JobKind::Workflow } else { job.spec().kind };
         let has_other_count = || !self.is_format_2() && job.spec_of(number).kind != kind;
         let replaced = || {
             let now = job.current().version;
-            Some(Err(format!("version {number} of {id} was superseded by version {now}")))
+            Some(Err(Reason::ChildSuperseded { job: id.clone().into(), version: number, by: now }))
         };
         match kind {
             JobKind::Workflow => {
                 match self.child_run(parent, id, number).map(|run| (run.status, &run.reason)) {
-                    None => Some(Err(format!("run {id}.{number} is gone"))),
-                    Some((RunStatus::Succeeded, _)) => Some(Ok(())),
-                    Some((status, reason)) if status.ended() => {
-                        Some(Err(format!("run {id}.{number} was {}: {reason}", status.as_str())))
+                    None => {
+                        Some(Err(Reason::ChildGone { job: id.clone().into(), run: Some(number) }))
                     }
+                    Some((RunStatus::Succeeded, _)) => Some(Ok(())),
+                    Some((status, reason)) if status.ended() => Some(Err(Reason::ChildRunEnded {
+                        job: id.clone().into(),
+                        run: number,
+                        status,
+                        cause: reason.clone().into(),
+                    })),
                     Some(_) => None,
                 }
             }
@@ -75,8 +83,10 @@ impl State {
             JobKind::Batch { .. } if has_other_count() => replaced(),
             JobKind::Batch { .. } => match job.outcome {
                 Some(JobOutcome::Complete) => Some(Ok(())),
-                Some(JobOutcome::Failed) => Some(Err(format!("job {id} has failed"))),
-                None if job.stopped => Some(Err(format!("job {id} was stopped"))),
+                Some(JobOutcome::Failed) => {
+                    Some(Err(Reason::ChildFailed { job: id.clone().into() }))
+                }
+                None if job.stopped => Some(Err(Reason::ChildStopped { job: id.clone().into() })),
                 None => None,
             },
             JobKind::Service { .. } | JobKind::System => {
@@ -92,7 +102,7 @@ impl State {
 
     fn deployment_outcome(&self, id: &JobId, job: &Job, version: u64) -> ChildOutcome {
         if job.stopped {
-            return Some(Err(format!("job {id} was stopped")));
+            return Some(Err(Reason::ChildStopped { job: id.clone().into() }));
         }
         let latest = self.latest_deployment(job)?;
         if latest.active() && latest.version == version {
@@ -105,9 +115,12 @@ impl State {
             return Some(Ok(()));
         }
         let own = self.deployments_of(job).find(|deployment| deployment.version == version);
-        let why = own
-            .map_or_else(|| "another version took its place".to_owned(), |own| own.reason.clone());
-        Some(Err(format!("the deployment of version {version} of {id} failed: {why}")))
+        let why = own.map_or(Reason::Superseded { version: None }, |own| own.reason.clone());
+        Some(Err(Reason::ChildDeploymentFailed {
+            job: id.clone().into(),
+            version,
+            cause: why.into(),
+        }))
     }
 }
 
@@ -118,7 +131,8 @@ impl ApplyContext<'_> {
         let is_workflow =
             self.state.job(&child).is_some_and(|job| job.spec().kind == JobKind::Workflow);
         if let Some(why) = self.state.inactive_block(&child.project).filter(|_| is_workflow) {
-            return self.retry_later(run, (index, 0), PAUSED_POLL_INTERVAL, why.to_string());
+            let why = Reason::ProjectInactive { error: why.to_string().into() };
+            return self.retry_later(run, (index, 0), PAUSED_POLL_INTERVAL, why);
         }
         let is_format_2 = self.state.is_format_2();
         if !is_format_2 && self.queue_for_batch_job(run, index, &child) {
@@ -137,11 +151,12 @@ impl ApplyContext<'_> {
                 return self.wait_for_scanner(run, index, 0, message);
             }
             Err(Rejected { code, message }) => {
+                let why = Reason::Refused { error: message.into() };
                 if is_workflow && code == RejectedCode::TooLarge && self.state.is_bounded() {
-                    self.abort_later(run, index, &message);
+                    self.abort_later(run, index, &why);
                 }
                 self.change_cell(run, index, 0, |_| {});
-                return self.end_cell(run, index, 0, StepStatus::Failed, &message);
+                return self.end_cell(run, index, 0, StepStatus::Failed, &why);
             }
         };
         let timeout = run.workflow.steps[usize::from(index)].timeout;
@@ -150,13 +165,13 @@ impl ApplyContext<'_> {
             cell.due = due;
             cell.status = StepStatus::Running;
             cell.attempt = 1;
-            cell.reason.clear();
+            cell.reason = Reason::NONE;
             cell.child = Some((child.clone(), number));
             cell.child_run = u32::try_from(number).ok().filter(|_| is_workflow && !is_format_2);
         });
         let label = run.label(index, 0);
         let what = self.state.child_name(&child, number);
-        self.add_ledger_entry(run, label, "started", "", &what);
+        self.add_ledger_entry(run, label, "started", "", &what.into());
         if let Some(outcome) = self.state.child_outcome(run, index) {
             self.handle_child_end(run, index, outcome);
         }
@@ -209,7 +224,7 @@ impl ApplyContext<'_> {
     /// Ends a step whose job takes too long.
     pub(super) fn time_out_child(&mut self, run: &mut Run, index: u16) {
         let timeout = run.workflow.steps[usize::from(index)].timeout.unwrap_or_default();
-        let why = format!("took longer than its timeout of {timeout}");
+        let why = Reason::Timeout { timeout };
         let child = run.cell(index, 0).and_then(|cell| cell.child.clone());
         self.stop_batch(run, index);
         self.end_cell(run, index, 0, StepStatus::Failed, &why);
@@ -221,7 +236,7 @@ impl ApplyContext<'_> {
 
     /// Ends a step of a cancelled run, with the run or batch job that it has started; a deployment
     /// continues. Before a cleanup, the step waits for that run.
-    pub(super) fn cancel_child(&mut self, run: &mut Run, index: u16, by: &str, why: &str) {
+    pub(super) fn cancel_child(&mut self, run: &mut Run, index: u16, by: &str, why: &Reason) {
         let child = run.cell(index, 0).and_then(|cell| cell.child.clone());
         let child = child.filter(|(job, _)| self.is_workflow(job));
         let child = child
@@ -231,7 +246,7 @@ impl ApplyContext<'_> {
         if !cleans_up || !child.as_ref().is_some_and(is_active) {
             self.stop_batch(run, index);
             let (status, why) = run.status_when_stopped();
-            self.end_cell(run, index, 0, status, why);
+            self.end_cell(run, index, 0, status, &why);
         }
         if let Some(child) = child {
             self.cancel(&child, by, why, if cleans_up { StopMode::CleanUp } else { StopMode::Now });
@@ -255,9 +270,9 @@ impl ApplyContext<'_> {
         }
     }
 
-    fn handle_child_end(&mut self, run: &mut Run, index: u16, outcome: Result<(), String>) {
+    fn handle_child_end(&mut self, run: &mut Run, index: u16, outcome: Result<(), Reason>) {
         match outcome {
-            Ok(()) => self.end_cell(run, index, 0, StepStatus::Succeeded, ""),
+            Ok(()) => self.end_cell(run, index, 0, StepStatus::Succeeded, &Reason::NONE),
             Err(why) if run.stop.is_some() && run.stops(index) => {
                 self.end_cell(run, index, 0, run.status_when_stopped().0, &why);
             }

@@ -7,6 +7,7 @@ use super::{Run, WHOLE_RUN};
 use crate::limits::TIMERS_PER_COMMAND_MAX;
 use crate::model::job::JobKind;
 use crate::model::name::{JobId, JobName, ProjectName};
+use crate::model::reason::Reason;
 use crate::model::run::{RunId, StepStatus};
 use crate::model::time::Timestamp;
 use crate::model::workflow::StepAction;
@@ -52,13 +53,16 @@ pub(crate) enum RunAction {
     /// Pauses or resumes it.
     Pause { paused: bool, by: String },
     /// Cancels it.
-    Cancel { by: String, why: String, mode: StopMode },
+    Cancel { by: String, why: Reason, mode: StopMode },
 }
 
 impl RunAction {
     fn of(verb: RunVerb, by: &str) -> Self {
-        let cancel =
-            |mode| Self::Cancel { by: by.to_owned(), why: format!("cancelled by {by}"), mode };
+        let cancel = |mode| Self::Cancel {
+            by: by.to_owned(),
+            why: Reason::Cancelled { by: by.into() },
+            mode,
+        };
         match verb {
             RunVerb::Cancel => cancel(StopMode::CleanUp),
             RunVerb::CancelNow => cancel(StopMode::Now),
@@ -159,7 +163,7 @@ impl ApplyContext<'_> {
                 run: 0,
                 step: String::new(),
                 change,
-                message: format!("version {version}: all runs and schedules, by {by}"),
+                message: Reason::WorkflowControlled { version, by: by.into() },
             });
         }
         self.change_active_runs(id, &RunAction::of(verb, by))
@@ -195,8 +199,8 @@ impl ApplyContext<'_> {
         run.paused = paused;
         let (what, change) =
             if paused { ("paused", RunEvent::Paused) } else { ("resumed", RunEvent::Resumed) };
-        self.add_ledger_entry(&mut run, String::new(), what, by, "");
-        self.emit_run(&run, "", change, by);
+        self.add_ledger_entry(&mut run, String::new(), what, by, &Reason::NONE);
+        self.emit_run(&run, "", change, &by.into());
         // Steps that could have started meanwhile.
         self.advance(&mut run);
         self.store_run(run);
@@ -238,7 +242,7 @@ impl ApplyContext<'_> {
                 }),
             }
             self.advance(&mut run);
-            self.emit_run(&run, "", RunEvent::Due, "");
+            self.emit_run(&run, "", RunEvent::Due, &Reason::NONE);
             self.store_run(run);
         }
         Ok(Reply::Done)
@@ -246,7 +250,7 @@ impl ApplyContext<'_> {
 
     /// Cancels the runs of a job that is stopped.
     pub(crate) fn stop_runs(&mut self, job: &JobId) {
-        let why = "the job was stopped".to_owned();
+        let why = Reason::JobStopped;
         self.change_active_runs(
             job,
             &RunAction::Cancel { by: String::new(), why, mode: StopMode::Now },

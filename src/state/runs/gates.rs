@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::advance::status_after_timeout;
+use super::advance::{invalid_expression, status_after_timeout};
 use super::run::GateAnswer;
 use super::{Cell, Run};
 use crate::model::expression::{Value, text};
+use crate::model::reason::Reason;
 use crate::model::run::{RunId, StepStatus};
 use crate::model::time::{Millis, Timestamp};
 use crate::model::workflow::{Gate, GateCondition, StepAction};
@@ -31,19 +32,25 @@ impl ApplyContext<'_> {
             return self.end_gate(run, index, gate, answer);
         }
         let GateCondition::Check { until, redo, every } = &gate.awaits else {
-            let label = run.label(index, 0);
-            self.add_ledger_entry(run, label.clone(), "waiting", "", gate.awaits.as_str());
-            return self.emit_run(run, &label, RunEvent::Waiting, gate.awaits.as_str());
+            let (label, kind) = (run.label(index, 0), gate.awaits.as_str().into());
+            self.add_ledger_entry(run, label.clone(), "waiting", "", &kind);
+            return self.emit_run(run, &label, RunEvent::Waiting, &kind);
         };
         match self.in_scope(run, None, |scope| text::holds(until, scope)) {
-            Ok(true) => self.end_cell(run, index, 0, StepStatus::Succeeded, ""),
+            Ok(true) => self.end_cell(run, index, 0, StepStatus::Succeeded, &Reason::NONE),
             Err(error) => {
-                self.end_cell(run, index, 0, StepStatus::Failed, &format!("until {error}"));
+                self.end_cell(
+                    run,
+                    index,
+                    0,
+                    StepStatus::Failed,
+                    &invalid_expression("until", &error),
+                );
             }
             Ok(false) if due <= at => self.time_out_gate(run, index, gate),
             Ok(false) => {
                 let name = run.workflow.steps[usize::from(*redo)].name.clone();
-                let why = format!("the condition does not hold; {name} runs again");
+                let why = Reason::CheckPending { redo: name.into() };
                 let next = (at + (*every).max(CHECK_INTERVAL_MIN)).min(due);
                 self.change_cell(run, index, 0, |cell| {
                     cell.due = Some(next);
@@ -63,7 +70,9 @@ impl ApplyContext<'_> {
     ) {
         let began = run.steps[usize::from(index)].began_at.unwrap_or(now);
         match &gate.awaits {
-            GateCondition::Sleep => self.end_cell(run, index, 0, StepStatus::Succeeded, ""),
+            GateCondition::Sleep => {
+                self.end_cell(run, index, 0, StepStatus::Succeeded, &Reason::NONE)
+            }
             GateCondition::Check { redo, .. } if now < began + gate.timeout => {
                 self.redo(run, *redo, index);
             }
@@ -77,13 +86,17 @@ impl ApplyContext<'_> {
 
     fn time_out_gate(&mut self, run: &mut Run, index: u16, gate: &Gate) {
         let why = match gate.awaits {
-            GateCondition::Check { .. } => {
-                format!("the condition did not hold within {}", gate.timeout)
-            }
-            _ => format!("nobody answered within {}", gate.timeout),
+            GateCondition::Check { .. } => Reason::CheckTimedOut { timeout: gate.timeout },
+            _ => Reason::NoAnswer { timeout: gate.timeout },
         };
         if run.steps[usize::from(index)].was_rejected {
-            self.end_cell(run, index, 0, StepStatus::Failed, &format!("{why}, after a rejection"))
+            self.end_cell(
+                run,
+                index,
+                0,
+                StepStatus::Failed,
+                &Reason::AfterRejection { cause: why.into() },
+            )
         } else {
             self.end_cell(run, index, 0, status_after_timeout(gate.otherwise), &why)
         }
@@ -97,7 +110,7 @@ impl ApplyContext<'_> {
         gate: &Gate,
         GateAnswer { yes, outputs }: GateAnswer,
     ) {
-        let by = outputs.get("by").map(ToString::to_string).unwrap_or_default();
+        let by = outputs.get("by").map(ToString::to_string).unwrap_or_default().into();
         self.change_cell(run, index, 0, |cell| cell.outputs = outputs);
         let status = match yes {
             true => StepStatus::Succeeded,
@@ -107,7 +120,8 @@ impl ApplyContext<'_> {
                 StepStatus::Failed
             }
         };
-        self.end_cell(run, index, 0, status, &answer_message(answer_label(yes), &by));
+        let why = if yes { Reason::Approved { by } } else { Reason::Rejected { by } };
+        self.end_cell(run, index, 0, status, &why);
     }
 
     /// Runs a step again, with all between it and the gate.
@@ -125,7 +139,13 @@ impl ApplyContext<'_> {
         }
         let label = run.label(gate, 0);
         let name = workflow.steps[usize::from(from)].name.clone();
-        self.add_ledger_entry(run, label, "repeated", "", &format!("from {name} on"));
+        self.add_ledger_entry(
+            run,
+            label,
+            "repeated",
+            "",
+            &Reason::CheckRepeated { redo: name.into() },
+        );
     }
 
     /// Answers a gate that waits. A signal that comes before its gate is kept for it.
@@ -188,7 +208,13 @@ impl ApplyContext<'_> {
             }
         }
         let pairs: Vec<_> = answers.iter().map(|(key, value)| format!("{key}={value}")).collect();
-        self.add_ledger_entry(&mut run, name.to_owned(), answer_label(yes), by, &pairs.join(" "));
+        self.add_ledger_entry(
+            &mut run,
+            name.to_owned(),
+            answer_label(yes),
+            by,
+            &pairs.join(" ").into(),
+        );
         let answer = GateAnswer { yes, outputs };
         if is_early {
             Arc::make_mut(&mut run.steps[usize::from(index)]).early = Some(answer);
@@ -203,12 +229,4 @@ impl ApplyContext<'_> {
 
 fn answer_label(yes: bool) -> &'static str {
     if yes { "approved" } else { "rejected" }
-}
-
-/// The message for an answer, with its author; a cluster without tokens knows none.
-fn answer_message(what: &str, by: &str) -> String {
-    match by {
-        "" | "everybody" => what.to_owned(),
-        by => format!("{what} by {by}"),
-    }
 }

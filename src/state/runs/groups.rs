@@ -2,6 +2,7 @@
 
 use super::Run;
 use crate::model::name::ProjectName;
+use crate::model::reason::Reason;
 use crate::model::workflow::StepAction;
 use crate::state::apply::ApplyContext;
 use crate::state::backlog::FollowUp;
@@ -40,7 +41,7 @@ impl ApplyContext<'_> {
                 self.start_child(&mut run, step, job);
                 self.advance(&mut run);
             }
-            self.emit_run(&run, "", RunEvent::Due, "");
+            self.emit_run(&run, "", RunEvent::Due, &Reason::NONE);
             self.store_run(run);
         }
     }

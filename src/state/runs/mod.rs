@@ -39,7 +39,7 @@ use self::table::WHOLE_RUN;
 pub(super) use self::table::{ParentStep, RunRow};
 pub use self::table::{RunTable, WorkflowState};
 pub(super) use self::triggers::TriggerKey;
-pub use self::triggers::{HookSecret, NextScheduled, SKIPPED};
+pub use self::triggers::{HookSecret, NextScheduled};
 use super::State;
 use crate::model::expression::Value;
 use crate::model::name::{JobId, ProjectName};

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::run::PendingRetries;
 use super::{Cell, Run};
+use crate::model::reason::{Reason, legacy};
 use crate::model::run::{RunId, RunStatus, StepStatus};
 use crate::model::workflow::{OverlapPolicy, StepAction};
 use crate::state::apply::ApplyContext;
@@ -89,6 +90,7 @@ impl ApplyContext<'_> {
         }
         let more = if run.active() { 0 } else { run.size() };
         if let Some(why) = self.project_is_full(&id.job.project, more).filter(|_| more > 0) {
+            let why = legacy::text(&why);
             return Err(self.beyond_bound(format!("{id} can't start again: {why}")));
         }
         (run.status, run.cancelled, run.untold) = (RunStatus::Running, false, false);
@@ -96,16 +98,16 @@ impl ApplyContext<'_> {
         run.paused = false;
         run.started_at = Some(self.stamp.at);
         run.ended_at = None;
-        run.reason.clear();
+        run.reason = Reason::NONE;
         let names: Vec<_> = first.iter().map(|index| run.label(*index, 0)).collect();
         self.add_ledger_entry(
             &mut run,
             String::new(),
             "retried",
             by,
-            &format!("from {}", names.join(", ")),
+            &Reason::Retried { steps: names.join(", ").into() },
         );
-        self.emit_run(&run, "", RunEvent::Created, by);
+        self.emit_run(&run, "", RunEvent::Created, &by.into());
         self.advance(&mut run);
         self.store_run(run);
         Ok(Reply::Done)
@@ -124,7 +126,7 @@ impl ApplyContext<'_> {
         state.rounds += 1;
         // The image may be what was repaired.
         state.images = Default::default();
-        state.reason.clear();
+        state.reason = Reason::NONE;
         self.defer(FollowUp::Advance(run.id.clone()));
     }
 

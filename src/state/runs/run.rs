@@ -11,6 +11,7 @@ use crate::limits::{CELL_BYTES, LEDGER_ENTRIES_MAX};
 use crate::model::access::Digest;
 use crate::model::expression::Value;
 use crate::model::name::{AllocId, JobId};
+use crate::model::reason::Reason;
 use crate::model::run::{LedgerEntry, RunId, RunStatus, StepStatus};
 use crate::model::time::Timestamp;
 use crate::model::work;
@@ -60,7 +61,7 @@ pub struct Run {
     pub stop: Option<RunCancellation>,
     /// Why it is in its state; may be empty.
     #[serde(default)]
-    pub reason: String,
+    pub reason: Reason,
     /// Its steps, in the order of the workflow.
     pub steps: Vec<Arc<StepState>>,
     /// When it was created.
@@ -122,7 +123,7 @@ pub struct StepState {
     pub status: StepStatus,
     /// Why it is in its state; may be empty.
     #[serde(default)]
-    pub reason: String,
+    pub reason: Reason,
     /// The values of its matrix.
     #[serde(default)]
     pub axes: Arc<BTreeMap<String, Vec<Value>>>,
@@ -167,8 +168,8 @@ pub struct Cell {
     /// Its state.
     pub status: StepStatus,
     /// Why it is in its state; may be empty.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub reason: String,
+    #[serde(default, skip_serializing_if = "Reason::is_empty")]
+    pub reason: Reason,
     /// The number of the current or last attempt.
     #[serde(default)]
     pub attempt: u32,
@@ -290,11 +291,11 @@ impl Run {
     }
 
     /// How a step ends that had begun, and is stopped with the run.
-    pub(super) fn status_when_stopped(&self) -> (StepStatus, &'static str) {
+    pub(super) fn status_when_stopped(&self) -> (StepStatus, Reason) {
         if self.stop.is_some_and(|stop| stop.timed_out) {
-            (StepStatus::Failed, "stopped by the timeout of the run")
+            (StepStatus::Failed, Reason::RunTimedOut)
         } else {
-            (StepStatus::Cancelled, "")
+            (StepStatus::Cancelled, Reason::NONE)
         }
     }
 
@@ -327,7 +328,7 @@ impl Run {
 pub fn chain_hash(before: &Digest, entry: &LedgerEntry) -> Digest {
     let mut hasher = Sha256::new();
     hasher.update(before.0);
-    // Encoding can't fail: an entry has only texts and a number.
+    // Encoding can't fail: an entry has only texts and numbers.
     hasher.update(codec::to_bytes(entry).unwrap_or_default());
     Digest(hasher.finalize().into())
 }

@@ -12,6 +12,7 @@ use crate::limits::{
 use crate::model::expression::Value;
 use crate::model::job::JobKind;
 use crate::model::name::JobId;
+use crate::model::reason::{Reason, legacy};
 use crate::model::run::{RunId, RunStatus, StepStatus};
 use crate::model::work;
 use crate::model::workflow::{OverlapPolicy, Workflow};
@@ -98,10 +99,10 @@ impl ApplyContext<'_> {
         // A run that takes the place of others must not be refused because of them.
         let replaces = overlap == OverlapPolicy::Cancel && !earlier.is_empty();
         if let Some(why) = self.project_is_full(&id.project, run.size()).filter(|_| !replaces) {
-            return Err(self.beyond_bound(format!("{id} can't start: {why}")));
+            return Err(self.beyond_bound(format!("{id} can't start: {}", legacy::text(&why))));
         }
         if replaces {
-            let why = "a newer run takes its place".to_owned();
+            let why = Reason::OverlapReplaced;
             self.change_active_runs(
                 id,
                 &RunAction::Cancel { by: by.clone(), why, mode: StopMode::CleanUp },
@@ -114,10 +115,10 @@ impl ApplyContext<'_> {
             .change_job(id, |of_job| (of_job.last, of_job.refused) = (run.id.number, None));
         let pairs: Vec<_> =
             run.inputs.iter().map(|(name, value)| format!("{name}={value}")).collect();
-        self.add_ledger_entry(&mut run, String::new(), "created", &by, &pairs.join(" "));
-        self.emit_run(&run, "", RunEvent::Created, &by);
+        self.add_ledger_entry(&mut run, String::new(), "created", &by, &pairs.join(" ").into());
+        self.emit_run(&run, "", RunEvent::Created, &by.into());
         if waits {
-            run.reason = "waits until the earlier run has ended".to_owned();
+            run.reason = Reason::EarlierRunActive;
         } else {
             self.begin(&mut run);
         }
@@ -144,7 +145,7 @@ impl ApplyContext<'_> {
             cancelled: false,
             aborted: false,
             stop: None,
-            reason: String::new(),
+            reason: Reason::NONE,
             created_at: self.stamp.at,
             started_at: None,
             ended_at: None,
@@ -161,7 +162,7 @@ impl ApplyContext<'_> {
 
     /// Records a trigger that could not start a run as a run that has failed, so that it is reported
     /// like one. Returns false if the job is not meant to run, or one request has started too many.
-    pub(super) fn add_failed_run(&mut self, id: &JobId, order: RunRequest, why: &str) -> bool {
+    pub(super) fn add_failed_run(&mut self, id: &JobId, order: RunRequest, why: &Reason) -> bool {
         let job = self.state.jobs.get(id).filter(|job| !job.stopped).cloned();
         let job = job.filter(|_| self.state.inactive_block(&id.project).is_none());
         let workflow = job.as_ref().and_then(|job| job.spec().workflow.clone());
@@ -176,8 +177,8 @@ impl ApplyContext<'_> {
         run.steps
             .fill(Arc::new(StepState { status: StepStatus::Unneeded, ..StepState::default() }));
         self.state.runs.change_job(id, |of_job| of_job.last = run.id.number);
-        self.add_ledger_entry(&mut run, String::new(), "created", &by, "");
-        (run.aborted, run.reason) = (true, format!("could not start: {why}"));
+        self.add_ledger_entry(&mut run, String::new(), "created", &by, &Reason::NONE);
+        (run.aborted, run.reason) = (true, Reason::StartFailed { cause: why.clone().into() });
         self.end_run(&mut run);
         self.store_run(run);
         true
@@ -186,7 +187,7 @@ impl ApplyContext<'_> {
     /// Starts the first steps of a run.
     pub(super) fn begin(&mut self, run: &mut Run) {
         run.status = RunStatus::Running;
-        run.reason.clear();
+        run.reason = Reason::NONE;
         run.started_at = Some(self.stamp.at);
         self.advance(run);
     }

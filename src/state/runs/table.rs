@@ -11,6 +11,7 @@ use super::run::{Cell, Run, StepState};
 use super::triggers::{HookSecret, NextScheduled, TriggerIndex, TriggerKey};
 use crate::limits::{LARGE_RUN_CELLS, PROJECT_CELLS_KEPT, RUNS_KEPT_PER_JOB};
 use crate::model::name::{JobId, ProjectName};
+use crate::model::reason::Reason;
 use crate::model::run::{LedgerEntry, RunId, StepStatus};
 use crate::model::time::Timestamp;
 use crate::model::workflow::StepAction;
@@ -53,7 +54,7 @@ pub struct WorkflowState {
     pub hook: Option<HookSecret>,
     /// Why a trigger could not start a run, if none has started since.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub refused: Option<String>,
+    pub refused: Option<Reason>,
 }
 
 /// All runs.

@@ -9,6 +9,8 @@ mod triggers;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use orch_view::reason::Render;
+
 use super::*;
 use crate::jobfile::{Format, read};
 use crate::model::allocation::{AllocReport, AllocStatus, Health, StopReason, TaskState};
@@ -207,7 +209,9 @@ impl Played {
     /// The state of a run, with its reason.
     fn outcome(&self, id: &str) -> String {
         let run = self.run(id);
-        format!("{}: {}", run.status.as_str(), run.reason).trim_end_matches(": ").to_owned()
+        format!("{}: {}", run.status.as_str(), run.reason.sentence())
+            .trim_end_matches(": ")
+            .to_owned()
     }
 
     fn wait(&mut self, time: Millis) {
@@ -285,7 +289,7 @@ fn a_run_goes_from_its_first_step_to_its_last() {
     played.report(ship[0], AllocStatus::Complete, &[]);
     assert_eq!(played.work(), 1);
     let run = played.run("release.1");
-    assert_eq!((run.status, run.reason.as_str()), (RunStatus::Succeeded, ""));
+    assert_eq!((run.status, run.reason.sentence().as_str()), (RunStatus::Succeeded, ""));
     // The ledger can be checked from its first entry on.
     let head = run.ledger.iter().fold(Default::default(), |head, entry| chain_hash(&head, entry));
     assert_eq!(head, run.head);
@@ -307,7 +311,7 @@ fn a_lost_node_costs_no_attempt_and_what_is_done_stays_done() {
             node: name,
             agent_id,
             state: NodeState::Lost,
-            reason: String::new(),
+            reason: "".into(),
         });
         played.apply(Command::RegisterNode { spec: node.spec });
         played.wait(Millis::from_secs(2));
@@ -331,7 +335,7 @@ fn a_failure_ends_the_run_and_it_goes_on_from_there() {
     played.report(two[0], AllocStatus::Complete, &[("n", "many")]);
     assert_eq!(played.steps("a.1"), "one succeeded, two failed, three skipped");
     let run = played.run("a.1");
-    assert_eq!(run.reason, "two failed: its output n: \"many\" is not a valid number");
+    assert_eq!(run.reason.sentence(), "two failed: its output n: \"many\" is not a valid number");
     assert_eq!(played.state.runs.unnotified().count(), 1);
     let notified = RunChange::Told { run: run.id.clone(), text: "200".to_owned() };
     assert_eq!(played.change(notified), Ok(Reply::Done));
@@ -376,7 +380,10 @@ fn a_check_repeats_a_step_until_it_holds_or_its_time_is_over() {
         played.wait(Millis::from_secs(10));
     }
     assert_eq!(rounds, 6);
-    assert_eq!(played.run("a.2").reason, "good failed: the condition did not hold within 1m");
+    assert_eq!(
+        played.run("a.2").reason.sentence(),
+        "good failed: the condition did not hold within 1m"
+    );
 }
 
 #[test]
@@ -508,7 +515,10 @@ fn a_time_out_stops_the_task_and_says_so() {
     let desired = played.state.alloc(one[0]).unwrap().desired.clone();
     assert_eq!(desired, crate::model::allocation::Desired::Stop(StopReason::TimedOut));
     played.report(one[0], AllocStatus::Stopped, &[]);
-    assert_eq!(played.run("a.1").reason, "one failed: took longer than its timeout of 10s");
+    assert_eq!(
+        played.run("a.1").reason.sentence(),
+        "one failed: took longer than its timeout of 10s"
+    );
 }
 
 #[test]
@@ -594,7 +604,7 @@ fn thousands_of_cells_that_fail_at_once_are_no_calls_within_each_other() {
     let small = std::thread::Builder::new().stack_size(2 << 20);
     let ended = small.spawn(move || {
         played.start("a", &[]).unwrap();
-        played.run("a.1").reason.clone()
+        played.run("a.1").reason.sentence()
     });
     assert_eq!(ended.unwrap().join().unwrap(), "it failed: 10000 of 10000 cells failed");
 }
@@ -637,11 +647,14 @@ fn a_paused_run_starts_no_job_and_a_stopped_job_ends_its_step() {
     played.change(control(RunVerb::Resume)).unwrap();
     assert_eq!(played.steps("a.1"), "first succeeded, load running");
     assert!(played.apply(stop).reply.is_ok());
-    assert_eq!(played.run("a.1").reason, "load failed: job load was stopped");
+    assert_eq!(played.run("a.1").reason.sentence(), "load failed: job load was stopped");
     played.start("a", &[]).unwrap();
     played.work();
     played.wait(Millis::from_secs(3601));
-    assert_eq!(played.run("a.2").reason, "load failed: took longer than its timeout of 1h");
+    assert_eq!(
+        played.run("a.2").reason.sentence(),
+        "load failed: took longer than its timeout of 1h"
+    );
 }
 
 #[test]

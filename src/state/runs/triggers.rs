@@ -7,11 +7,11 @@ use serde::{Deserialize, Serialize};
 
 use super::start::RunRequest;
 use super::{Run, RunChange, RunVerb};
-use crate::limits::MESSAGE_BYTES_MAX;
 use crate::model::access::Digest;
 use crate::model::expression::{MeteredScope, Scope, Value, text};
 use crate::model::job::JobKind;
 use crate::model::name::JobId;
+use crate::model::reason::Reason;
 use crate::model::run::RunStatus;
 use crate::model::time::Timestamp;
 use crate::model::variable::{Layer, VariableKey};
@@ -23,9 +23,6 @@ use crate::state::event::{DeploymentChange, Event, JobChange, RunEvent};
 use crate::state::format::{SECOND, THIRD};
 use crate::state::table::Change;
 use crate::state::{Job, Rejected, RejectedCode, Reply, State, cost};
-
-/// Why a trigger with `overlap: skip` has started no run.
-pub const SKIPPED: &str = "left out: an earlier run has not ended";
 
 /// When a schedule is due.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
@@ -212,7 +209,7 @@ impl ApplyContext<'_> {
                 let reply =
                     self.start_run(job, RunRequest { inputs, trigger, by, depth: 0, overlap })?;
                 if reply == (Reply::Run { number: None }) {
-                    self.emit_refusal(job, SKIPPED.to_owned());
+                    self.emit_refusal(job, Reason::OverlapSkipped);
                 }
                 Ok(reply)
             }
@@ -240,7 +237,13 @@ impl ApplyContext<'_> {
             RunChange::Told { run, text } => {
                 let mut known = self.require_run(run)?;
                 if std::mem::take(&mut known.untold) {
-                    self.add_ledger_entry(&mut known, String::new(), "told", "", text);
+                    self.add_ledger_entry(
+                        &mut known,
+                        String::new(),
+                        "told",
+                        "",
+                        &text.as_str().into(),
+                    );
                     self.store_run(known);
                 }
                 Ok(Reply::Done)
@@ -329,9 +332,9 @@ impl ApplyContext<'_> {
             .map_err(|why| Rejected::new(RejectedCode::Invalid, why))
             .and_then(|inputs| self.start_run(id, RunRequest { inputs, ..order.clone() }));
         let why = match started {
-            Ok(Reply::Run { number: None }) => SKIPPED.to_owned(),
+            Ok(Reply::Run { number: None }) => Reason::OverlapSkipped,
             Err(rejected) if !self.state.is_format_2() => {
-                let why = self.truncate_reason(&rejected.message, MESSAGE_BYTES_MAX);
+                let why = self.truncate_reason(&Reason::Refused { error: rejected.message.into() });
                 let has_run = self.add_failed_run(id, order, &why);
                 // The job's status shows its last run only if no other one is active.
                 let is_shown = has_run && self.state.runs.active_of(id).is_empty();
@@ -339,13 +342,13 @@ impl ApplyContext<'_> {
                 self.state.runs.change_job(id, |of_job| of_job.refused = refused);
                 why
             }
-            Err(rejected) => rejected.message,
+            Err(rejected) => rejected.message.into(),
             Ok(_) => return,
         };
         self.emit_refusal(id, why);
     }
 
-    fn emit_refusal(&mut self, id: &JobId, message: String) {
+    fn emit_refusal(&mut self, id: &JobId, message: Reason) {
         let change = RunEvent::Refused;
         self.emit(Event::RunChanged {
             job: id.clone(),

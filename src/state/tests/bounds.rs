@@ -117,8 +117,8 @@ fn a_run_with_too_many_cells_fails_with_those_that_started_it() {
     assert_eq!(wholly(&mut state, start("outer")), Ok(Reply::Run { number: Some(1) }));
     let run = run_of(&state, "outer.1");
     assert_eq!(run.status, RunStatus::Failed);
-    assert!(run.reason.starts_with("run inner."), "{}", run.reason);
-    assert!(run.reason.contains(" cells; the maximum is "), "{}", run.reason);
+    assert!(run.reason.sentence().starts_with("run inner."), "{}", run.reason.sentence());
+    assert!(run.reason.sentence().contains(" cells; the maximum is "), "{}", run.reason.sentence());
     assert_eq!(state.runs().active().count(), 0);
 }
 
@@ -129,9 +129,9 @@ fn a_fatal_entry_of_format_2_fails_its_run_and_a_large_one_is_applied_as_release
     let run = run_of(&state, "outer.1");
     assert_eq!(run.status, RunStatus::Failed);
     assert!(
-        run.reason.contains("one request would create 10000000 cells or more"),
+        run.reason.sentence().contains("one request would create 10000000 cells or more"),
         "{}",
-        run.reason
+        run.reason.sentence()
     );
     assert_eq!((cells(&state), state.backlog(), state.runs().active().count()), (0, 0, 0));
     begin(&mut state, workflow("large", 11, MATRIX));
@@ -159,7 +159,7 @@ fn the_runs_of_a_project_have_a_size_before_and_after_their_end() {
         wholly(&mut state, start("a")).unwrap();
     }
     assert!(run_of(&state, "a.9").active());
-    let reason = run_of(&state, "a.10").reason.clone();
+    let reason = run_of(&state, "a.10").reason.sentence();
     assert!(reason.contains(&format!("the maximum is {PROJECT_CELLS_MAX}")), "{reason}");
     assert_eq!(state.runs().active_size(&project), 9 * 100_010);
     wholly(&mut state, start("small")).unwrap();
@@ -207,7 +207,7 @@ fn a_trigger_that_starts_no_run_leaves_the_reason() {
         RunChange::Start { job: id("a"), inputs, trigger: Default::default(), by: "ann".into() };
     let start = Command::ChangeRuns(Box::new(start));
     let state = state_of(THIRD, [submit(parsed(&yaml)), start, put("go", "1")]);
-    let why = state.runs().workflow_state(&id("a")).unwrap().refused.clone();
+    let why = state.runs().workflow_state(&id("a")).unwrap().refused.as_ref().map(Render::sentence);
     assert_eq!(why.as_deref(), Some("input n: \"go\" is not a valid number"));
 }
 
@@ -355,7 +355,7 @@ fn an_expression_that_reads_too_much_fails_its_step() {
          steps: {{ a: {{ command: x, concurrency: '{reads}' }} }} }}"
     );
     let reason =
-        run_of(&state_of(THIRD, [submit(parsed(&yaml)), start("a")]), "a.1").reason.clone();
+        run_of(&state_of(THIRD, [submit(parsed(&yaml)), start("a")]), "a.1").reason.sentence();
     assert!(reason.starts_with("a failed: concurrency.group reads too much"), "{reason}");
 }
 

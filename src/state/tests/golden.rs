@@ -424,7 +424,7 @@ fn golden_path(name: &str) -> std::path::PathBuf {
     std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden").join(name)
 }
 
-fn read_golden(name: &str) -> Vec<u8> {
+pub(super) fn read_golden(name: &str) -> Vec<u8> {
     std::fs::read(golden_path(name)).unwrap()
 }
 

@@ -398,7 +398,7 @@ fn a_step_sets_nothing_that_needs_a_permission() {
         let (inputs, trigger, by) = Default::default();
         let start = crate::state::runs::RunChange::Start { job: id("shop/w"), inputs, trigger, by };
         ok(&mut state, Command::ChangeRuns(Box::new(start)));
-        state.runs().get(&"shop/w.1".parse().unwrap()).unwrap().reason.clone()
+        state.runs().get(&"shop/w.1".parse().unwrap()).unwrap().reason.sentence()
     };
     assert_eq!(failure("", "environment: { A: b }"), "");
     assert_eq!(failure("runtime: kata", "replicas: 2"), "");

@@ -31,6 +31,7 @@ use crate::limits::{
     ZK_IMPORT_NAME_BYTES_MAX, ZK_IMPORTS_MAX, ZK_PORT_NAME_BYTES_MAX, ZK_PORTS_SEEN_MAX,
     ZK_SESSION_GRACE_MS_MAX, ZK_SOURCE_SETTINGS_BYTES_MAX,
 };
+use crate::model::reason::{Reason, legacy};
 use crate::model::time::{Millis, Timestamp};
 use crate::state::apply::ApplyContext;
 use crate::state::format::{FORMAT, SECOND, THIRD};
@@ -85,7 +86,7 @@ impl ZkImport {
             attempt: 0,
             keeps_closed: false,
             ports_seen: Vec::new(),
-            reason: String::new(),
+            reason: Reason::NONE,
             next_chunk: 0,
             transactions: 0,
             proven: 0,
@@ -398,7 +399,7 @@ impl ApplyContext<'_> {
                 let began = import.status.started_at;
                 import = import.restart(self.stamp.index, now);
                 import.status.started_at = began;
-                import.status.reason.clone_from(why);
+                import.status.reason = why.as_str().into();
             }
             ZkImportStep::Rows { chunk, .. } if *chunk < import.status.next_chunk => {
                 // It was applied before, and the reply was lost.
@@ -468,7 +469,8 @@ impl ApplyContext<'_> {
             }
             ZkImportStep::Compared { difference: Some(difference), .. } => {
                 import.status.phase = Stopped;
-                import.status.reason = format!("the copy differs from the source: {difference}");
+                let reason = Reason::CopyDiffers { difference: difference.as_str().into() };
+                import.status.reason = self.state.stored_reason(reason);
             }
             ZkImportStep::Heard { zxid, .. } => {
                 if !matches!(phase, CatchingUp | Following) {
@@ -604,7 +606,7 @@ impl ApplyContext<'_> {
                 }
                 import.status.keeps_closed = keeps_closed;
                 import.status.phase = Aborted;
-                import.status.reason.clone_from(reason);
+                import.status.reason = reason.as_str().into();
                 import.tree = ZnodeTree::empty();
                 import.acl_keys = OrdMap::new();
             }
@@ -613,7 +615,7 @@ impl ApplyContext<'_> {
                     return wrong_phase();
                 }
                 import.status.phase = Stopped;
-                import.status.reason.clone_from(reason);
+                import.status.reason = reason.as_str().into();
             }
         }
         self.state.zk_imports.insert(name.to_owned(), Arc::new(import));
@@ -649,7 +651,7 @@ impl ApplyContext<'_> {
         {
             let message = format!(
                 "{name} has stopped: {}. Start it again with --again, which copies anew, or abort it",
-                stopped.status.reason
+                legacy::text(&stopped.status.reason)
             );
             return Err(refuse(RejectedCode::Conflict, message));
         }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::jute::rows::RowKind;
+use crate::model::reason::Reason;
 use crate::model::time::{Millis, Timestamp};
 
 /// A step of an import.
@@ -231,7 +232,7 @@ pub struct ZkImportStatus {
     /// Client ports of the source that were seen open.
     pub ports_seen: Vec<ZkOpenPort>,
     /// Why it was stopped, aborted or restarted.
-    pub reason: String,
+    pub reason: Reason,
     /// The number of the next chunk of rows.
     pub next_chunk: u64,
     /// The number of transactions applied to the copy.

@@ -101,7 +101,7 @@ steps:
         played.report(count, AllocStatus::Complete, &[("bad", "0")]);
         let it = played.run("a.1").steps[4].clone();
         let wanted = if holds { "running" } else { "skipped" };
-        assert_eq!(it.status.as_str(), wanted, "{condition}: {}", it.reason);
+        assert_eq!(it.status.as_str(), wanted, "{condition}: {}", it.reason.sentence());
     }
 }
 

@@ -90,7 +90,9 @@ fn an_output_that_is_not_declared_is_reported() {
     played.start("a", &[]).unwrap();
     let [it] = played.place_as(["it"]);
     played.report(it, AllocStatus::Complete, &[("notes", "one"), ("two", "2")]);
-    assert!(played.run("a.1").steps[0].reason.starts_with("ignored \"two\" in $ORCH_OUTPUT"));
+    assert!(
+        played.run("a.1").steps[0].reason.sentence().starts_with("ignored \"two\" in $ORCH_OUTPUT")
+    );
 }
 
 #[test]

@@ -2,6 +2,8 @@
 
 mod merges;
 
+use orch_view::reason::Render;
+
 use super::*;
 use crate::jute::StatPersisted;
 use crate::jute::file::{AclRow, NodeRow, SessionRow};
@@ -350,7 +352,7 @@ fn a_comparison_proves_or_stops() {
     let difference = Some("/app: its data are others".to_owned());
     imports.takes(compared(1, difference));
     assert_eq!(imports.status().phase, ZkImportPhase::Stopped);
-    assert!(imports.status().reason.contains("/app"));
+    assert!(imports.status().reason.sentence().contains("/app"));
     imports.refuses(behind(1, transaction(2, set("/app", 2), None)), RejectedCode::Conflict);
 }
 
@@ -507,7 +509,7 @@ fn what_was_sent_for_an_earlier_copy_has_no_place_in_a_later_one() {
     let anew = imports.status().generation;
     assert!(anew > G);
     assert_eq!(
-        (imports.status().next_chunk, imports.status().reason.as_str()),
+        (imports.status().next_chunk, imports.status().reason.sentence().as_str()),
         (0, "it broke off")
     );
     // Each of these was on its way when the copy was begun anew.

@@ -1,0 +1,374 @@
+//! Why something happened, as a value. `view::reason` renders its sentence.
+//!
+//! Sentences in the state are replicated data that can never be reworded, so from format 3 on it
+//! stores these values; `legacy` has the texts of older formats. The tags, the order of the fields
+//! and the codes never change.
+
+mod fields;
+pub mod legacy;
+
+use self::fields::{Field, reasons};
+use super::allocation::{AllocStatus, Health, StopReason};
+use super::deployment::DeploymentId;
+use super::name::{AllocId, JobId, NodeName};
+use super::quota::Measure;
+use super::run::{RunStatus, StepStatus};
+use super::secret::SecretId;
+use super::time::{Millis, Timestamp};
+use super::workflow::StepFailure;
+
+reasons! {
+    // Allocations
+    /// It was placed on a node.
+    "placed" => Placed { node: NodeName },
+    /// An attempt at a step was placed.
+    "step_placed" => StepPlaced { step: Box<str>, node: NodeName },
+    /// Its containers were adopted from another scheduler.
+    "adopted" => Adopted { origin: Box<str> },
+    /// The job was stopped.
+    "job_stopped" => JobStopped,
+    /// The job was scaled down.
+    "scaled_down" => ScaledDown,
+    /// A new version replaces it.
+    "updated" => Updated,
+    /// Its node is being drained.
+    "drained" => Drained,
+    /// Its node no longer fits the job.
+    "node_unfit" => NodeUnfit,
+    /// Its timeout has passed.
+    "timed_out" => TimedOut,
+    /// Its node was lost, and it was replaced.
+    "node_lost" => NodeLost,
+    /// A user moved it.
+    "moved" => Moved,
+    /// A job of higher priority needs its capacity.
+    "preempted" => Preempted,
+    /// The same, with that job.
+    "preempted_by" => PreemptedBy { by: Box<JobId>, priority: u8, own: u8 },
+    /// Rebalancing moves it.
+    "rebalanced" => Rebalanced,
+    /// Its version failed, and the job reverts.
+    "reverted" => Reverted,
+    /// The replica that it replaced is back.
+    "reconnected" => Reconnected,
+    /// Its project was paused.
+    "project_paused" => ProjectPaused,
+    /// It ran on capacity that another project is guaranteed.
+    "reclaimed" => Reclaimed,
+    /// The same, with the job that needs it.
+    "reclaimed_by" => ReclaimedBy { by: Box<JobId>, guarantee: Box<str> },
+    /// It was killed through Marathon's API.
+    "killed" => Killed,
+    /// It has another replica number after a kill through Marathon's API.
+    "renumbered" => Renumbered { from: u32, to: u32 },
+    /// Its node is lost, and it is not replaced yet.
+    "disconnected" => Disconnected { cause: Box<Reason> },
+    /// Its node is back before it counted as lost.
+    "connected_again" => ConnectedAgain,
+    /// `disconnect.replace_after` has passed.
+    "disconnect_expired" => DisconnectExpired { node: NodeName },
+    /// Its node is back after it counted as lost.
+    "node_returned" => NodeReturned,
+    /// Its node is back with an empty data directory.
+    "node_reset" => NodeReset,
+    /// It failed too often, and is not rescheduled.
+    "reschedules_exhausted" => ReschedulesExhausted { attempts: u64, within: Millis },
+    /// The delay of its replacement was reset.
+    "delay_reset" => DelayReset,
+    /// The settings for its stop have changed.
+    "stop_settings_changed" => StopSettingsChanged,
+    /// Its configuration files have changed.
+    "config_changed" => ConfigChanged,
+    /// One of its secrets has changed.
+    "secret_changed" => SecretChanged { secret: Box<str> },
+    /// Its agent reports another status.
+    "status" => Status { status: AllocStatus, cause: Box<Reason> },
+    /// The cluster has set its status.
+    "status_set" => StatusSet { status: AllocStatus, cause: Box<Reason> },
+    /// Its health has changed.
+    "health" => Health { health: Health, cause: Box<Reason> },
+    /// Its readiness has changed.
+    "ready" => Ready { ready: bool, cause: Box<Reason> },
+    /// A task was restarted.
+    "restarted" => Restarted { cause: Box<Reason> },
+    /// It has to stop.
+    "stopping" => Stopping { cause: Box<Reason> },
+    /// It has to move.
+    "moving" => Moving { to: Option<NodeName>, cause: Box<Reason> },
+
+    // Nodes
+    /// Its agent sends no heartbeats.
+    "no_heartbeat" => NoHeartbeat { timeout: Millis },
+    /// Its agent was stopped.
+    "agent_stopped" => AgentStopped,
+    /// Its certificate was revoked.
+    "certificate_revoked" => CertificateRevoked,
+    /// It was lost too often, and gets no new work for a while.
+    "probation" => Probation { until: Timestamp },
+    /// The same, with the number of losses.
+    "probation_started" => ProbationStarted { until: Timestamp, losses: usize, within: Millis },
+    /// It was removed with the data of replicas.
+    "data_abandoned" => DataAbandoned { replicas: Box<str>, more: usize },
+
+    // Deployments
+    /// It replaces a healthy version.
+    "update_started" => UpdateStarted { from: u64 },
+    /// It reverts a failed deployment.
+    "revert_started" => RevertStarted { failed: DeploymentId },
+    /// A newer version or deployment replaces it.
+    "superseded" => Superseded { version: Option<u64> },
+    /// The same, for a deployment of Marathon's API.
+    "plan_superseded" => PlanSuperseded,
+    /// All replicas became ready after it had failed.
+    "recovered" => Recovered,
+    /// A new replica failed, or its image or files can't be fetched.
+    "replica_failed" => ReplicaFailed {
+        job: Box<JobId>, index: u32, node: NodeName, cause: Box<Reason>
+    },
+    /// `update.deadline` has passed without progress.
+    "no_progress" => NoProgress { deadline: Millis, awaited: Box<str> },
+    /// A user aborted it.
+    "aborted" => Aborted,
+    /// It was cancelled through Marathon's API.
+    "marathon_cancelled" => MarathonCancelled,
+    /// It has failed, and the job reverts.
+    "reverting" => Reverting { to: u64, cause: Box<Reason> },
+    /// It has failed, and there is no version to revert to.
+    "no_healthy_version" => NoHealthyVersion { cause: Box<Reason> },
+    /// It has failed after a change of a secret, which a revert does not undo.
+    "secret_not_reverted" => SecretNotReverted {
+        secret: Box<SecretId>, version: u64, reverts: bool, cause: Box<Reason>
+    },
+    /// A deployment of Marathon's API has failed with that of a job.
+    "plan_failed" => PlanFailed { job: Box<JobId>, cause: Box<Reason> },
+
+    // Runs
+    /// It waits for an earlier run.
+    "earlier_run_active" => EarlierRunActive,
+    /// A trigger started no run, since an earlier one has not ended.
+    "overlap_skipped" => OverlapSkipped,
+    /// A newer run replaces it.
+    "overlap_replaced" => OverlapReplaced,
+    /// Its trigger could not start it.
+    "start_failed" => StartFailed { cause: Box<Reason> },
+    /// A user cancelled it.
+    "cancelled" => Cancelled { by: Box<str> },
+    /// The timeout of a run or step has passed.
+    "timeout" => Timeout { timeout: Millis },
+    /// One of its steps failed.
+    "step_failed" => StepFailed { step: Box<str>, cause: Box<Reason> },
+    /// It was cancelled, and a cleanup step failed.
+    "cleanup_failed" => CleanupFailed { step: Box<str>, cancel: Box<Reason>, cause: Box<Reason> },
+    /// It was cancelled, and its cleanup was stopped.
+    "cleanup_stopped" => CleanupStopped { cancel: Box<Reason>, cause: Box<Reason> },
+    /// `cleanup_timeout` has passed.
+    "cleanup_timed_out" => CleanupTimedOut { timeout: Millis },
+    /// A user paused or resumed the whole workflow.
+    "workflow_controlled" => WorkflowControlled { version: u64, by: Box<str> },
+    /// A user retried it.
+    "retried" => Retried { steps: Box<str> },
+    /// It has ended.
+    "run_ended" => RunEnded { status: RunStatus, cause: Box<Reason> },
+
+    // Steps
+    /// `when` is false.
+    "condition_false" => ConditionFalse,
+    /// A step that it needs had another outcome.
+    "need_unmet" => NeedUnmet { step: Box<str>, status: StepStatus },
+    /// An expression has no valid value.
+    "invalid_expression" => InvalidExpression { key: Box<str>, error: Box<str> },
+    /// The cluster refused its task, job or run.
+    "refused" => Refused { error: Box<str> },
+    /// Its image waits for a scanner.
+    "scan_pending" => ScanPending { error: Box<str> },
+    /// Its project is not active.
+    "project_inactive" => ProjectInactive { error: Box<str> },
+    /// Its matrix has no cells.
+    "matrix_empty" => MatrixEmpty,
+    /// A matrix, run, project or request would have too many cells.
+    "too_many_cells" => TooManyCells { cells: usize, max: usize },
+    /// The same, for a run.
+    "run_too_large" => RunTooLarge { cells: usize, max: usize },
+    /// The same, for a project.
+    "project_full" => ProjectFull { project: Box<str>, cells: usize, max: usize },
+    /// The same, for a request.
+    "request_too_large" => RequestTooLarge { max: usize },
+    /// Some of its cells failed.
+    "cells_failed" => CellsFailed { failed: u32, total: u32 },
+    /// An attempt was placed.
+    "attempt_started" => AttemptStarted { number: u32, node: NodeName, alloc: AllocId },
+    /// Its task failed, or was lost.
+    "attempt_failed" => AttemptFailed { cause: Box<Reason> },
+    /// It failed after retries.
+    "attempts_exhausted" => AttemptsExhausted { attempts: u32, cause: Box<Reason> },
+    /// It did not write a declared output.
+    "output_missing" => OutputMissing { name: Box<str> },
+    /// An output does not have its declared type.
+    "output_invalid" => OutputInvalid { name: Box<str>, error: Box<str> },
+    /// Its outputs exceed the limit.
+    "outputs_too_large" => OutputsTooLarge { bytes: usize, max: usize },
+    /// It succeeded, and wrote an output that is not declared.
+    "output_ignored" => OutputIgnored { name: Box<str> },
+    /// The timeout of its run has passed.
+    "run_timed_out" => RunTimedOut,
+    /// The gate was approved, or got its signal.
+    "approved" => Approved { by: Box<str> },
+    /// The gate was rejected.
+    "rejected" => Rejected { by: Box<str> },
+    /// The gate got no answer in time.
+    "no_answer" => NoAnswer { timeout: Millis },
+    /// `until` is false, and steps will run again.
+    "check_pending" => CheckPending { redo: Box<str> },
+    /// Those steps run again.
+    "check_repeated" => CheckRepeated { redo: Box<str> },
+    /// `until` did not become true in time.
+    "check_timed_out" => CheckTimedOut { timeout: Millis },
+    /// The job or run that it started no longer exists.
+    "child_gone" => ChildGone { job: Box<JobId>, run: Option<u64> },
+    /// The job that it started was stopped.
+    "child_stopped" => ChildStopped { job: Box<JobId> },
+    /// The version that it started was replaced.
+    "child_superseded" => ChildSuperseded { job: Box<JobId>, version: u64, by: u64 },
+    /// The job, deployment or run that it started did not succeed.
+    "child_failed" => ChildFailed { job: Box<JobId> },
+    /// The same, for a deployment.
+    "child_deployment_failed" => ChildDeploymentFailed {
+        job: Box<JobId>, version: u64, cause: Box<Reason>
+    },
+    /// The same, for a run.
+    "child_run_ended" => ChildRunEnded {
+        job: Box<JobId>, run: u64, status: RunStatus, cause: Box<Reason>
+    },
+    /// The same, for a run that has exceeded a bound.
+    "child_run_aborted" => ChildRunAborted { job: Box<JobId>, run: u32, cause: Box<Reason> },
+    /// A gate that was rejected before has timed out.
+    "after_rejection" => AfterRejection { cause: Box<Reason> },
+    /// It is tried again.
+    "retrying" => Retrying { failure: StepFailure, cause: Box<Reason> },
+    /// It has ended.
+    "step_ended" => StepEnded { status: StepStatus, cause: Box<Reason> },
+
+    // Projects
+    /// It has reserved more than its new maximum.
+    "over_quota" => OverQuota { measure: Measure, reserved: u64, max: u64 },
+    /// It has claimed a name.
+    "name_claimed" => NameClaimed { name: Box<str> },
+    /// It has released a name.
+    "name_released" => NameReleased { name: Box<str> },
+    /// It shares a name.
+    "name_shared" => NameShared { name: Box<str>, with: Box<str> },
+    /// It no longer shares a name.
+    "name_unshared" => NameUnshared { name: Box<str>, with: Box<str> },
+
+    // Migrations
+    /// The copy of ZooKeeper's tree differs from its source.
+    "copy_differs" => CopyDiffers { difference: Box<str> },
+}
+
+impl Reason {
+    /// No reason.
+    pub const NONE: Self = Self::Text(String::new());
+
+    /// Whether there is no reason.
+    pub fn is_empty(&self) -> bool {
+        matches!(self, Self::Text(text) if text.is_empty())
+    }
+
+    /// Whether every format can store it.
+    pub fn is_text(&self) -> bool {
+        matches!(self, Self::Text(_))
+    }
+
+    /// The API's `reason_code`; none for a text.
+    pub fn code(&self) -> Option<&'static str> {
+        match self {
+            Self::Status { cause, .. }
+            | Self::StatusSet { cause, .. }
+            | Self::Health { cause, .. }
+            | Self::Ready { cause, .. }
+            | Self::Restarted { cause }
+            | Self::Stopping { cause }
+            | Self::Moving { cause, .. }
+            | Self::Reverting { cause, .. }
+            | Self::NoHealthyVersion { cause }
+            | Self::SecretNotReverted { cause, .. }
+            | Self::PlanFailed { cause, .. }
+            | Self::RunEnded { cause, .. }
+            | Self::AfterRejection { cause }
+            | Self::Retrying { cause, .. }
+            | Self::StepEnded { cause, .. } => cause.code(),
+            Self::StepPlaced { .. } | Self::AttemptStarted { .. } => Some("placed"),
+            Self::PreemptedBy { .. } => Some("preempted"),
+            Self::ReclaimedBy { .. } => Some("reclaimed"),
+            Self::ProbationStarted { .. } => Some("probation"),
+            Self::PlanSuperseded => Some("superseded"),
+            Self::Timeout { .. } => Some("timed_out"),
+            Self::RunTooLarge { .. } | Self::ProjectFull { .. } | Self::RequestTooLarge { .. } => {
+                Some("too_many_cells")
+            }
+            Self::CheckRepeated { .. } => Some("check_pending"),
+            Self::ChildDeploymentFailed { .. }
+            | Self::ChildRunEnded { .. }
+            | Self::ChildRunAborted { .. } => Some("child_failed"),
+            _ => self.tag(),
+        }
+    }
+
+    /// Whether it is the end of a step or run that has failed.
+    pub fn is_failure(&self) -> bool {
+        matches!(
+            self,
+            Self::StepEnded { status: StepStatus::Failed, .. }
+                | Self::RunEnded { status: RunStatus::Failed, .. }
+        )
+    }
+
+    /// Why a deployment failed, without the revert that followed.
+    pub fn without_revert(&self) -> Self {
+        match self {
+            Self::Reverting { cause, .. } => (**cause).clone(),
+            Self::Text(text) => legacy::without_revert(text).into(),
+            _ => self.clone(),
+        }
+    }
+}
+
+impl Default for Reason {
+    fn default() -> Self {
+        Self::NONE
+    }
+}
+
+impl From<String> for Reason {
+    fn from(text: String) -> Self {
+        Self::Text(text)
+    }
+}
+
+impl From<&str> for Reason {
+    fn from(text: &str) -> Self {
+        Self::Text(text.to_owned())
+    }
+}
+
+impl From<StopReason> for Reason {
+    fn from(reason: StopReason) -> Self {
+        match reason {
+            StopReason::JobStopped => Self::JobStopped,
+            StopReason::ScaledDown => Self::ScaledDown,
+            StopReason::Updated => Self::Updated,
+            StopReason::Drained => Self::Drained,
+            StopReason::NodeUnfit => Self::NodeUnfit,
+            StopReason::TimedOut => Self::TimedOut,
+            StopReason::NodeLost => Self::NodeLost,
+            StopReason::Moved => Self::Moved,
+            StopReason::Preempted => Self::Preempted,
+            StopReason::Rebalanced => Self::Rebalanced,
+            StopReason::Reverted => Self::Reverted,
+            StopReason::Reconnected => Self::Reconnected,
+            StopReason::ProjectPaused => Self::ProjectPaused,
+            StopReason::Reclaimed => Self::Reclaimed,
+            StopReason::Killed => Self::Killed,
+        }
+    }
+}
