@@ -21,6 +21,7 @@ use crate::model::access::{
 use crate::model::issuer::{TokenHolder, User};
 use crate::model::name::{NodeName, ProjectName, TokenName};
 use crate::model::node::NodeState;
+use crate::model::reason::Reason;
 use crate::model::time::{Millis, Timestamp};
 use crate::model::work;
 
@@ -560,7 +561,7 @@ impl ApplyContext<'_> {
             self.emit_access(AccessEvent::TokenRevoked, name.as_str());
         }
         if let Some(node) = node {
-            let reason = "its certificate was revoked";
+            let reason = &Reason::CertificateRevoked;
             self.set_node_state(&node.name, node.agent_id, NodeState::Lost, reason)?;
             self.lose_allocs(&node.name, reason);
         }

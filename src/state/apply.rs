@@ -19,6 +19,7 @@ use crate::limits::{
 };
 use crate::match_command;
 use crate::model::name::JobId;
+use crate::model::reason::{Reason, legacy};
 use crate::model::run::RunId;
 use crate::model::time::Timestamp;
 use crate::model::work::{self, MILLISECOND, WorkMeter};
@@ -171,8 +172,8 @@ impl State {
             let (applied, exceeded) = copy.apply_one(copy.last, next);
             work += applied.work;
             let failure = applied.events.iter().find_map(|record| match &record.event {
-                Event::RunChanged { job, step, message, .. } if message.starts_with("failed: ") => {
-                    Some(format!("step {step} of {job} would have {message}"))
+                Event::RunChanged { job, step, message, .. } if message.is_failure() => {
+                    Some(format!("step {step} of {job} would have {}", legacy::text(message)))
                 }
                 _ => None,
             });
@@ -228,7 +229,7 @@ pub(super) struct ApplyContext<'s> {
     /// Steps whose cells are being started.
     pub(super) filling: Vec<(RunId, u16)>,
     /// Runs that have exceeded a bound, with the reason.
-    pub(super) aborts: Vec<(RunId, String)>,
+    pub(super) aborts: Vec<(RunId, Reason)>,
     /// Counts its work on cells, before format 3.
     pub(super) cells: CellCount,
 }
@@ -370,7 +371,10 @@ impl ApplyContext<'_> {
         })
     }
 
-    pub(super) fn emit(&mut self, event: Event) {
+    pub(super) fn emit(&mut self, mut event: Event) {
+        if let Some(reason) = event.reason_mut() {
+            *reason = self.state.stored_reason(std::mem::take(reason));
+        }
         self.work.add(cost::EVENT + work::of(&event));
         self.state.next_event += 1;
         let record = EventRecord { index: self.state.next_event, at: self.stamp.at, event };

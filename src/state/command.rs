@@ -24,6 +24,7 @@ use crate::model::deployment::DeploymentId;
 use crate::model::job::JobSpec;
 use crate::model::name::{AllocId, JobId, NodeName, ProjectName, ServerName, TaskName};
 use crate::model::node::{NodeSpec, NodeState};
+use crate::model::reason::Reason;
 use crate::model::time::{Millis, Timestamp};
 use crate::model::variable::{Layer, VariablePath};
 use crate::state::znodes::{ZkBatch, ZkImportStep};
@@ -116,7 +117,7 @@ pub enum Command {
         /// The new state.
         state: NodeState,
         /// The reason.
-        reason: String,
+        reason: Reason,
     },
     /// Sets whether a node is eligible for new work.
     SetEligibility {
@@ -211,7 +212,7 @@ pub enum Command {
     FailDeployment {
         deployment: DeploymentId,
         /// The reason.
-        reason: String,
+        reason: Reason,
         /// Whether to revert to the last healthy version, if there is one.
         revert: bool,
     },
@@ -236,7 +237,7 @@ pub enum Command {
     /// Gives up rescheduling failed allocations.
     GiveUpAllocs {
         /// The allocations with the reason.
-        allocs: Vec<(AllocId, String)>,
+        allocs: Vec<(AllocId, Reason)>,
     },
     /// Ends the probation of a node.
     EndProbation { node: NodeName },

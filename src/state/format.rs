@@ -16,6 +16,7 @@ use super::{Command, Rejected, Reply, State};
 use crate::match_command;
 use crate::model::job::JobSpec;
 use crate::model::marathon::LABEL_ID;
+use crate::model::reason::{Reason, legacy};
 
 /// The format of release 0.1.0.
 const FIRST: u32 = 1;
@@ -34,7 +35,8 @@ pub const SECOND: u32 = 2;
 /// pinned images, their checks and anonymous volumes; restarts after a dependency; restores that end
 /// ZooKeeper's sessions or keep its tree, the origin of an imported tree, and the settings of its source;
 /// `max_unavailable` and `max_surge`, checks with `unhealthy_after` or any port, and places on proxies
-/// that are shared or waited for; `fetch`, `scratch`, shared networks of tasks, volumes of processes.
+/// that are shared or waited for; `fetch`, `scratch`, shared networks of tasks, volumes of processes;
+/// reasons as values.
 pub const THIRD: u32 = 3;
 /// The newest format that this release supports.
 pub const FORMAT: u32 = THIRD;
@@ -69,6 +71,15 @@ impl State {
         self.format.max(FIRST)
     }
 
+    /// A reason as this cluster stores and proposes it: below format 3, as the text of older releases.
+    pub fn stored_reason(&self, reason: Reason) -> Reason {
+        if self.format >= THIRD || reason.is_text() {
+            reason.truncated(usize::MAX)
+        } else {
+            legacy::text(&reason).into()
+        }
+    }
+
     /// Whether apply bounds its work.
     pub(crate) fn is_bounded(&self) -> bool {
         self.format >= THIRD
@@ -88,6 +99,12 @@ impl Command {
             Self::Continue | Self::ReserveLayer { .. } | Self::ReleaseLayer { .. } => THIRD,
             Self::SetTime { .. } | Self::RestoreCommit { keep_zk: true, .. } => THIRD,
             Self::ImportZk { step, .. } if step.needs_format_3() => THIRD,
+            Self::SetNodeState { reason, .. } | Self::FailDeployment { reason, .. }
+                if !reason.is_text() =>
+            {
+                THIRD
+            }
+            Self::GiveUpAllocs { allocs } if allocs.iter().any(|(_, why)| !why.is_text()) => THIRD,
             Self::ReportAllocs { reports, .. }
                 if reports.iter().flat_map(|one| one.tasks.values()).any(|task| {
                     let counts = task.liveness.as_ref().and_then(|check| check.failures);

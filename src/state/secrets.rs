@@ -18,6 +18,7 @@ use crate::model::access::KeyId;
 use crate::model::configuration::OnChange;
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::{JobId, ProjectName};
+use crate::model::reason::Reason;
 use crate::model::secret::{SecretId, SecretName, SecretVersion};
 use crate::model::time::{Millis, Timestamp};
 use crate::model::work;
@@ -354,7 +355,11 @@ impl ApplyContext<'_> {
                 self.push_version(id, &mut job, spec.clone(), change, None);
             }
             Some(OnChange::Signal(_)) => {
-                self.resend_orders(id, &format!("secret {} has changed", secret.name), true);
+                self.resend_orders(
+                    id,
+                    &Reason::SecretChanged { secret: secret.name.as_str().into() },
+                    true,
+                );
             }
             Some(OnChange::None) | None => {}
         }

@@ -9,6 +9,7 @@ use crate::model::job::{JobKind, TaskRuntime};
 use crate::model::name::{JobId, ProjectName};
 use crate::model::project::{Project, ProjectSettings, ProjectState, SettingsPatch};
 use crate::model::quota::Measure;
+use crate::model::reason::Reason;
 use crate::model::variable::Layer;
 use crate::model::work;
 use crate::state::access::AccessChange;
@@ -172,9 +173,9 @@ impl ApplyContext<'_> {
         &mut self,
         project: &ProjectName,
         change: ProjectEvent,
-        message: &str,
+        message: impl Into<Reason>,
     ) {
-        let (project, message) = (project.clone(), message.to_owned());
+        let (project, message) = (project.clone(), message.into());
         self.emit(Event::ProjectChanged { project, change, message });
     }
 
@@ -239,7 +240,7 @@ impl ApplyContext<'_> {
         let other_user = settings.isolate != project.settings.isolate;
         self.state.put_project(Project { settings, ..project });
         let over = self.state.over_quota(&name).unwrap_or_default();
-        self.emit_project_event(&name, ProjectEvent::Changed, &over);
+        self.emit_project_event(&name, ProjectEvent::Changed, over);
         if other_user {
             self.restart_processes(&name);
         }
