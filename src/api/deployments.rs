@@ -19,6 +19,7 @@ use super::view::problem::ProblemDetails;
 use super::view::query::{ConsistencyChoice, ListDeployments, ProjectWrite, Read, WriteHeaders};
 use crate::model::deployment::DeploymentId;
 use crate::model::name::{JobId, JobName};
+use crate::model::reason::Reason;
 use crate::state::Command;
 
 pub(crate) const ROUTES: &[Route] = &[
@@ -31,9 +32,6 @@ pub(crate) const ROUTES: &[Route] = &[
     route!(rollback_job, Control, Job, Project),
     route!(restart_job, Control, Job, Project),
 ];
-
-/// The reason of a deployment that a user aborted.
-const ABORTED: &str = "aborted by a user";
 
 /// Deployments, newest first. Only the last few of each job are kept.
 #[utoipa::path(
@@ -181,7 +179,7 @@ pub(super) async fn abort_deployment(
         let to = active.and_then(|known| state.job(&known.job)?.version(known.from?));
         to.map_or(Ok(()), |to| check_rollback(&caller, &state, &to.spec))?;
     }
-    let reason = ABORTED.to_owned();
+    let reason = context.consensus.views().borrow().state.stored_reason(Reason::Aborted);
     let command = Command::FailDeployment { deployment, reason, revert: ask.revert };
     write(&context, key, deployment, command).await
 }

@@ -35,6 +35,7 @@ use crate::model::time::{Millis, Timestamp};
 use crate::planner::{GROUP_PLACEMENT_DELAY, PlanInputs, PlanScope, plan};
 use crate::state::policies::PolicyChange;
 use crate::state::{Command, Job, Reply, Stamp, State as ClusterState, format};
+use crate::view::reason::Render;
 
 pub(crate) const ROUTES: &[Route] = &[route!(plan_jobs, Read, Job, Body)];
 
@@ -243,7 +244,7 @@ impl DryRun {
                         id: id.to_string(),
                         index: alloc.index,
                         node: alloc.node.to_string(),
-                        reason: reason.sentence().to_owned(),
+                        reason: reason.sentence(),
                     });
                 }
             }

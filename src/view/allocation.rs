@@ -56,6 +56,9 @@ pub struct AllocationRow {
     pub created_at: Option<Time>,
     /// Its current activity or error, or why it is not placed; may be empty.
     pub message: String,
+    /// A stable code for `message`, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason_code: Option<String>,
 }
 
 /// The details of an allocation.
@@ -133,6 +136,9 @@ pub struct NoteRow {
     pub at: Time,
     /// What happened.
     pub text: String,
+    /// A stable code for `text`, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason_code: Option<String>,
 }
 
 /// A log line, sent as one line of `application/x-ndjson`. The output of an allocation that can't be

@@ -26,6 +26,12 @@ pub struct DeploymentRow {
     pub status: String,
     /// Why it is in this status; may be empty.
     pub reason: String,
+    /// A stable code for `reason`, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason_code: Option<String>,
+    /// If it was reverted: `reason` without the revert.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cause: Option<String>,
     /// Its progress; absent if there is a newer deployment.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub progress: Option<DeploymentProgress>,

@@ -63,6 +63,9 @@ pub struct EventRow {
     /// Details; may be empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub message: String,
+    /// A stable code for `message`, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason_code: Option<String>,
 }
 
 /// A page of events, with `?follow=false`.

@@ -150,6 +150,9 @@ pub struct Unplaced {
     pub refusals: Vec<Refusal>,
     /// The explanation in one sentence.
     pub message: String,
+    /// `message` without the list of refusals.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub summary: Option<String>,
 }
 
 /// A reason why nodes can't take a replica.
@@ -157,6 +160,9 @@ pub struct Unplaced {
 pub struct Refusal {
     /// For example `not enough free memory` or `constraint attr.zone != c`.
     pub reason: String,
+    /// A stable code for `reason`, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason_code: Option<String>,
     /// Number of nodes with this reason.
     pub nodes: u32,
 }

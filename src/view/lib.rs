@@ -29,6 +29,7 @@ pub mod problem;
 pub mod project;
 pub mod proxy;
 pub mod query;
+pub mod reason;
 pub mod rebalance;
 pub mod role;
 pub mod policy;

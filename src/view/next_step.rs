@@ -6,6 +6,7 @@ use utoipa::ToSchema;
 use super::allocation::AllocationRow;
 use super::deployment::DeploymentRow;
 use super::job::JobStatus;
+use crate::model::reason::legacy;
 
 /// A suggested command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -56,13 +57,19 @@ pub fn next_steps(status: &JobStatus, name: &str) -> Vec<NextStep> {
         add(format!("orch logs {name}.{}", copy.index), "show its output");
     }
     if let Some(unplaced) = &status.unplaced {
-        if unplaced.refusals.iter().any(|refusal| refusal.reason == "no docker runtime") {
+        let has = |code| {
+            unplaced.refusals.iter().any(|refusal| {
+                let sent = refusal.reason_code.as_deref();
+                sent.or_else(|| legacy::refusal_code(&refusal.reason, &row.project)) == Some(code)
+            })
+        };
+        if has("no_docker_runtime") {
             add(
                 "systemctl start docker".to_owned(),
                 "on the nodes without a running Docker engine",
             );
         }
-        if unplaced.message.contains(&format!("project {} is ", row.project)) {
+        if has("quota") || has("project_inactive") {
             add(format!("orch project status {}", row.project), "show its state and quota")
         } else {
             add("orch node ls".to_owned(), "list nodes with their free resources")

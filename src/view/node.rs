@@ -20,6 +20,9 @@ pub struct NodeRow {
     pub state: String,
     /// The reason for the state; empty when ready.
     pub reason: String,
+    /// A stable code for `reason`, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason_code: Option<String>,
     /// Whether new work may be placed on it.
     pub eligible: bool,
     /// Its class, chosen by the operator; may be empty.
@@ -92,6 +95,9 @@ pub struct DrainRow {
 pub struct DrainLeft {
     /// The allocation.
     pub allocation: String,
+    /// Its replica, for example `db.0`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replica: Option<String>,
     /// The replica and why it is left: `db.0 stays: its data (volume pg) is on n1`.
     pub message: String,
     /// Whether it will move or stop by itself; others are stopped at the deadline, if there is one.

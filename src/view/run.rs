@@ -27,6 +27,12 @@ pub struct RunRow {
     pub paused: bool,
     /// Why it is in its state, or what it waits for; may be empty.
     pub message: String,
+    /// A stable code for `message`, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason_code: Option<String>,
+    /// `message` without the command that lets the run continue, if it ends with one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub summary: Option<String>,
     /// What started it: `hand`, `schedule`, `webhook`, `run`, `variable`, `completed`, `failed` or
     /// `deployed`.
     pub trigger: String,
@@ -71,6 +77,18 @@ pub struct StepRow {
     pub state: String,
     /// Why it is in its state, or what it waits for; may be empty.
     pub message: String,
+    /// A stable code for `message`, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason_code: Option<String>,
+    /// `message` without the command that lets the run continue, if it ends with one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub summary: Option<String>,
+    /// The command that lets it continue, if `message` suggests one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub command: Option<String>,
+    /// While it is retrying: `message` without the time until the next attempt.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_failure: Option<String>,
     /// The steps that it needs.
     pub needs: Vec<String>,
     /// The values that an approval or signal must provide, with their types.
@@ -106,6 +124,12 @@ pub struct CellRow {
     pub state: String,
     /// Why it is in its state, or what it waits for; may be empty.
     pub message: String,
+    /// A stable code for `message`, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason_code: Option<String>,
+    /// `message` without the command that lets the run continue, if it ends with one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub summary: Option<String>,
     /// The number of its last attempt; 0 before the first.
     pub attempt: u32,
     /// The allocation of that attempt.
@@ -150,6 +174,9 @@ pub struct LedgerRow {
     /// Details; may be empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub text: String,
+    /// A stable code for `text`, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason_code: Option<String>,
     /// SHA-256 of the hash before and of this entry.
     pub hash: String,
 }

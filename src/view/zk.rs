@@ -248,6 +248,9 @@ pub struct ZkImportRow {
     pub phase: String,
     /// Why it was stopped or aborted.
     pub reason: String,
+    /// A stable code for `reason`, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason_code: Option<String>,
     /// The generation of the copy: increases with every restart of the import.
     pub generation: u64,
     /// The number of cancelled cutover attempts.

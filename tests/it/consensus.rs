@@ -10,6 +10,7 @@ use orch::model::variable::VariablePath;
 use orch::observe::metrics::Metrics;
 use orch::state::runs::RunChange;
 use orch::state::{Command, Reply, Request};
+use orch::view::reason::Render;
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
@@ -419,7 +420,7 @@ async fn a_server_starts_on_a_log_of_format_2_with_a_fatal_entry() {
     let state = again.consensus.views().borrow().state.clone();
     let run = state.runs().get(&"outer.1".parse().unwrap()).unwrap();
     assert_eq!(run.status.as_str(), "failed");
-    assert!(run.reason.contains("one request would create"), "{}", run.reason);
+    assert!(run.reason.sentence().contains("one request would create"), "{:?}", run.reason);
     again.shutdown().await;
 }
 

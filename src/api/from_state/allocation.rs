@@ -15,6 +15,7 @@ use crate::planner::scheduler::{
 };
 use crate::state::{Job, State};
 use crate::view::allocation::{AllocationRow, AllocationStatus, CheckRow, NoteRow, TaskRow};
+use crate::view::reason::Render;
 
 /// The sort key of an entry; a cursor contains one.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -220,6 +221,7 @@ impl<'s> RowBuilder<'s> {
             restarts: 0,
             started_at: None,
             created_at: None,
+            reason_code: None,
             message: match (waits_for(self.state, job), at_once) {
                 (Some(why), _) => why,
                 (None, 0) => "queued: parallelism reached".to_owned(),
@@ -262,7 +264,7 @@ pub(crate) fn row(state: &State, alloc: &Allocation) -> AllocationRow {
         health: alloc.health.as_str().to_owned(),
         ready: alloc.available(),
         gave_up: alloc.gave_up,
-        moving: alloc.moving.as_ref().map(|to| to.reason.sentence().to_owned()),
+        moving: alloc.moving.as_ref().map(|to| to.reason.sentence()),
         checks: ordered_tasks(state, alloc).flat_map(|(name, task)| checks(name, task)).collect(),
         container_id: ordered_tasks(state, alloc).find_map(|(_, task)| task.container_id.clone()),
         ports: alloc.grant.ports.iter().map(|(name, port)| (name.to_string(), *port)).collect(),
@@ -272,6 +274,11 @@ pub(crate) fn row(state: &State, alloc: &Allocation) -> AllocationRow {
         started_at: alloc.started_at().map(Into::into),
         created_at: Some(alloc.created_at.into()),
         message: message(alloc),
+        reason_code: match alloc.desired {
+            Desired::Stop(reason) => reason.reason_code(),
+            Desired::Run if alloc.disconnected_at.is_some() => Some("disconnected".to_owned()),
+            Desired::Run => alloc.message.reason_code(),
+        },
     }
 }
 
@@ -285,12 +292,12 @@ fn port_addresses(state: &State, alloc: &Allocation) -> BTreeMap<String, String>
 /// Its current activity or error; while it is stopping, the reason first.
 pub(super) fn message(alloc: &Allocation) -> String {
     match alloc.desired {
-        Desired::Stop(reason) if alloc.message.is_empty() => reason.sentence().to_owned(),
-        Desired::Stop(reason) => format!("{}; {}", reason.sentence(), alloc.message),
+        Desired::Stop(reason) if alloc.message.is_empty() => reason.sentence(),
+        Desired::Stop(reason) => format!("{}; {}", reason.sentence(), alloc.message.sentence()),
         Desired::Run if alloc.disconnected_at.is_some() => {
             "the node's agent is disconnected".to_owned()
         }
-        Desired::Run => alloc.message.clone(),
+        Desired::Run => alloc.message.sentence(),
     }
 }
 
@@ -317,7 +324,7 @@ pub(crate) fn status(state: &State, alloc: &Allocation) -> AllocationStatus {
         gpus: alloc.grant.gpus.clone(),
         stop_reason: match alloc.desired {
             Desired::Run => None,
-            Desired::Stop(reason) => Some(reason.sentence().to_owned()),
+            Desired::Stop(reason) => Some(reason.sentence()),
         },
         previous: alloc.previous.map(|id| id.to_string()),
         failures: alloc.failures,
@@ -326,7 +333,11 @@ pub(crate) fn status(state: &State, alloc: &Allocation) -> AllocationStatus {
         notes: alloc
             .notes
             .iter()
-            .map(|note| NoteRow { at: note.at.into(), text: note.text.clone() })
+            .map(|note| NoteRow {
+                at: note.at.into(),
+                text: note.text.sentence(),
+                reason_code: note.text.reason_code(),
+            })
             .collect(),
     }
 }

@@ -7,6 +7,7 @@ use crate::model::time::Timestamp;
 use crate::planner::progress::{ProgressReport, progress};
 use crate::state::{Job, State};
 use crate::view::deployment::{DeploymentProgress, DeploymentRow, DeploymentWait};
+use crate::view::reason::Render;
 
 /// Number of deployments in the status of a job.
 const SHOWN_WITH_JOB: usize = 3;
@@ -36,7 +37,9 @@ pub(crate) fn row(state: &State, now: Timestamp, deployment: &Deployment) -> Dep
             .map_or("", |job| job.spec_of(deployment.version).update.strategy.as_str())
             .to_owned(),
         status: deployment.status.as_str().to_owned(),
-        reason: deployment.reason.clone(),
+        reason: deployment.reason.sentence(),
+        reason_code: deployment.reason.reason_code(),
+        cause: reverted_by.is_some().then(|| deployment.reason.without_revert().sentence()),
         progress: progress.as_ref().map(|progress| DeploymentProgress {
             wanted: progress.wanted,
             updated: progress.updated,

@@ -8,6 +8,7 @@ use crate::model::time::Timestamp;
 use crate::planner::scheduler::{NodeRefusal, explain_replica};
 use crate::state::{Job, State};
 use crate::view::node::{DrainLeft, DrainRow};
+use crate::view::reason::Render;
 
 /// The progress of a drain.
 pub(super) fn row(state: &State, now: Timestamp, node: &Node, drain: &Drain) -> DrainRow {
@@ -48,6 +49,7 @@ fn remaining_row(state: &State, node: &Node, drain: &Drain, alloc: &Allocation) 
             Some(JobKind::Workflow) => format!("a step of {name} {what}"),
             _ => format!("{name} {what}"),
         },
+        replica: Some(name),
         moves,
         alone: matches!(kind, Some(JobKind::Service { .. })) && alloc.is_active(),
     }

@@ -10,6 +10,7 @@ use crate::state::{
     RunEvent, row_event,
 };
 use crate::view::event::EventRow;
+use crate::view::reason::Render;
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct EventFilter {
@@ -66,6 +67,7 @@ pub(crate) fn row(record: &EventRecord) -> EventRow {
         step: None,
         path: None,
         message: String::new(),
+        reason_code: None,
     };
     match &record.event {
         Event::JobChanged { job, version, change } => EventRow {
@@ -87,7 +89,8 @@ pub(crate) fn row(record: &EventRecord) -> EventRow {
                 node: Some(node.to_string()),
                 state: Some(status.as_str().to_owned()),
                 health: Some(health.as_str().to_owned()),
-                message: message.clone(),
+                message: message.sentence(),
+                reason_code: message.reason_code(),
                 ..bare
             }
         }
@@ -96,7 +99,8 @@ pub(crate) fn row(record: &EventRecord) -> EventRow {
             change: node_change_name(*change).to_owned(),
             node: Some(node.to_string()),
             state: Some(state.as_str().to_owned()),
-            message: message.clone(),
+            message: message.sentence(),
+            reason_code: message.reason_code(),
             ..bare
         },
         Event::VariableChanged { project, path, deleted } => EventRow {
@@ -130,20 +134,28 @@ pub(crate) fn row(record: &EventRecord) -> EventRow {
         Event::PlanChanged { plan, change, step, message } => {
             let step = format!("deployment {plan} of Marathon's API, step {}", step + 1);
             let whole = format!("deployment {plan} of Marathon's API");
+            let reason_code = message.reason_code();
             let (change, message) = match change {
                 PlanEvent::Started => ("started", whole),
                 PlanEvent::StepStarted => ("step_started", step),
                 PlanEvent::StepDone => ("step_done", step),
                 PlanEvent::Successful => ("successful", whole),
-                PlanEvent::Failed => ("failed", format!("{step}: {message}")),
+                PlanEvent::Failed => ("failed", format!("{step}: {}", message.sentence())),
             };
-            EventRow { kind: "marathon".to_owned(), change: change.to_owned(), message, ..bare }
+            EventRow {
+                kind: "marathon".to_owned(),
+                change: change.to_owned(),
+                message,
+                reason_code,
+                ..bare
+            }
         }
         Event::ProjectChanged { project, change, message } => EventRow {
             kind: "project".to_owned(),
             change: project_change_name(*change).to_owned(),
             project: Some(project.to_string()),
-            message: message.clone(),
+            message: message.sentence(),
+            reason_code: message.reason_code(),
             ..bare
         },
         Event::DeploymentChanged { deployment, job, version, change, message } => EventRow {
@@ -153,7 +165,8 @@ pub(crate) fn row(record: &EventRecord) -> EventRow {
             job: Some(job.name.to_string()),
             version: Some(*version),
             deployment: Some(deployment.to_string()),
-            message: message.clone(),
+            message: message.sentence(),
+            reason_code: message.reason_code(),
             ..bare
         },
         Event::RunChanged { job, run, step, change, message } => EventRow {
@@ -163,7 +176,8 @@ pub(crate) fn row(record: &EventRecord) -> EventRow {
             job: Some(job.name.to_string()),
             replica: Some(*run).filter(|run| *run > 0),
             step: Some(step.clone()).filter(|step| !step.is_empty()),
-            message: message.clone(),
+            message: message.sentence(),
+            reason_code: message.reason_code(),
             ..bare
         },
         Event::TimeSet { by } => EventRow {

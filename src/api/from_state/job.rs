@@ -27,6 +27,7 @@ use crate::view::job::{
     BlockingJob, ExposedPort, Failure, FieldChange, JobRow, JobStatus, JobVersionRow, Refusal,
     Unplaced, VersionDeployment,
 };
+use crate::view::reason::Render;
 
 /// Runs in the status of a workflow.
 const RUNS_SHOWN: usize = 5;
@@ -63,7 +64,7 @@ fn count_runs(state: &State, id: &JobId) -> ReplicaCounts {
         healthy: desired,
         up_to_date: desired,
         failing: u32::from(failed.is_some()),
-        trouble: failed.map(|run| format!("{}: {}", run.id, run.reason)),
+        trouble: failed.map(|run| format!("{}: {}", run.id, run.reason.sentence())),
         ..ReplicaCounts::default()
     }
 }
@@ -408,6 +409,7 @@ pub(crate) fn unplaced(state: &State, spec: &JobSpec, replicas: u32) -> Option<U
         let (name, why) = (&spec.name, &explanation.refusals);
         unplaced.message =
             format!("{} not placed; {name}.{index}: {why}", format_replicas(replicas));
+        unplaced.summary = Some(unplaced.message.clone());
         return Some(unplaced);
     }
     let waits = !explanation.fits.is_empty() && spec.kind != JobKind::System;
@@ -446,6 +448,11 @@ fn of_explanation(state: &State, explanation: &PlacementExplanation, replicas: u
     let what = format_replicas(replicas);
     let whole = refusals.most_frequent().is_some_and(|refusal| refusal.applies_to_all_nodes());
     let never = if never_fits { ", not even an empty one" } else { "" };
+    let summary = match nodes {
+        0 => format!("{what} not placed: the cluster has no nodes"),
+        _ if whole => format!("{what} not placed: {refusals}"),
+        _ => format!("{what} not placed: no node can take another replica{never}"),
+    };
     Unplaced {
         replicas,
         nodes,
@@ -453,18 +460,18 @@ fn of_explanation(state: &State, explanation: &PlacementExplanation, replicas: u
         refusals: refusals
             .counts()
             .into_iter()
-            .map(|(refusal, nodes)| Refusal { reason: refusal.to_string(), nodes })
+            .map(|(refusal, nodes)| Refusal {
+                reason: refusal.to_string(),
+                reason_code: Some(refusal.code().to_owned()),
+                nodes,
+            })
             .collect(),
-        message: match nodes {
-            0 => format!("{what} not placed: the cluster has no nodes"),
-            _ if whole => format!("{what} not placed: {refusals}"),
-            _ => {
-                let owner = port_owner(state, refusals);
-                format!(
-                    "{what} not placed: no node can take another replica{never} ({refusals}){owner}"
-                )
-            }
+        message: if nodes == 0 || whole {
+            summary.clone()
+        } else {
+            format!("{summary} ({refusals}){}", port_owner(state, refusals))
         },
+        summary: Some(summary),
     }
 }
 
@@ -562,7 +569,7 @@ pub(crate) fn versions(state: &State, job: &Job) -> Vec<JobVersionRow> {
             deployment: deployment(version.version).map(|known| VersionDeployment {
                 id: known.id.to_string(),
                 status: known.status.as_str().to_owned(),
-                reason: known.reason.clone(),
+                reason: known.reason.sentence(),
             }),
             changes: before
                 .replace(&version.spec)

@@ -2,11 +2,13 @@
 
 use super::{allocation, drain};
 use crate::model::node::{Node, NodeState};
+use crate::model::reason::Reason;
 use crate::model::time::Timestamp;
 use crate::rpc::v1::NodeStats;
 use crate::server::AgentUsage;
 use crate::state::State;
 use crate::view::node::{NodeRow, NodeStatus, NodeUsage};
+use crate::view::reason::Render;
 
 /// A node as a row.
 pub(crate) fn row(state: &State, node: &Node) -> NodeRow {
@@ -20,7 +22,8 @@ pub(crate) fn row(state: &State, node: &Node) -> NodeRow {
             state => state.as_str(),
         }
         .to_owned(),
-        reason: node.reason.clone(),
+        reason: node.reason.sentence(),
+        reason_code: node.reason.reason_code(),
         eligible: node.eligible,
         class: node.class.clone(),
         address: node.address.clone(),
@@ -50,6 +53,7 @@ pub(crate) fn row_with_heartbeat(
         row.last_heard = Some((now - info.heartbeat_age).into());
         if node.state == NodeState::Ready && usage.is_suspect(info) {
             row.state = "suspect".to_owned();
+            row.reason_code = Reason::NoHeartbeat { timeout: info.heartbeat_age }.reason_code();
             let silent = format!("no heartbeat for {}s", info.heartbeat_age.0 / 1000);
             row.reason = match row.reason.as_str() {
                 "" => silent,

@@ -13,6 +13,7 @@ use crate::model::time::Timestamp;
 use crate::planner::scheduler::share;
 use crate::state::{Job, State};
 use crate::view::project::{ProjectRow, ProjectStatus, QuotaRow, WaitingJob};
+use crate::view::reason::Render;
 
 /// Maximum number of waiting jobs that are explained, which is expensive. Internal.
 const EXPLAINED_MAX: usize = 50;
@@ -73,7 +74,7 @@ pub(crate) fn row(state: &State, project: &Project, capacity: Resources) -> Proj
         share: share(state, name, capacity),
         quota: quota.collect(),
         waiting: waiting(state, name).map(|(.., count)| count).sum(),
-        message: state.over_quota(name).or(shrunk).unwrap_or_default(),
+        message: state.over_quota(name).map(|why| why.sentence()).or(shrunk).unwrap_or_default(),
         created_at: project.created_at.into(),
         created_by: project.created_by.clone(),
     }

@@ -8,11 +8,13 @@ use super::unplaced::no_node_reason;
 use crate::model::access::Digest;
 use crate::model::expression::Value;
 use crate::model::name::JobId;
+use crate::model::reason::Reason;
 use crate::model::run::{RunStatus as Status, StepStatus};
 use crate::model::time::{Millis, Timestamp};
 use crate::model::workflow::{Gate, GateCondition, Step, StepAction, TimeoutAction};
 use crate::state::runs::{Cell, Run, StepState, chain_hash};
 use crate::state::{Job, State};
+use crate::view::reason::Render;
 use crate::view::run::{CellRow, Ledger, LedgerRow, RunRow, RunStatus, ScheduleRow, StepRow};
 use crate::view::time::Time;
 
@@ -26,13 +28,39 @@ fn json(values: &BTreeMap<String, Value>) -> BTreeMap<String, Json> {
     values.iter().map(|(name, one)| (name.clone(), value(one))).collect()
 }
 
+/// The message of a run, step or cell, with the parts of it that clients use alone.
+#[derive(Default)]
+struct Message {
+    text: String,
+    code: Option<String>,
+    summary: Option<String>,
+    command: Option<String>,
+    last_failure: Option<String>,
+}
+
+impl Message {
+    fn plain(text: String) -> Self {
+        Self { text, ..Self::default() }
+    }
+
+    fn of(reason: &Reason) -> Self {
+        Self { code: reason.reason_code(), ..Self::plain(reason.sentence()) }
+    }
+
+    fn with_command(summary: String, prefix: &str, command: String) -> Self {
+        let text = format!("{summary}; {prefix}{command}");
+        Self { summary: Some(summary), command: Some(command), ..Self::plain(text) }
+    }
+}
+
 /// A run as a row.
 pub(crate) fn row(state: &State, now: Timestamp, run: &Run) -> RunRow {
     let message = match run.status {
-        _ if run.cleanup_until().is_some() => cleanup(now, run),
-        _ if !run.reason.is_empty() => run.reason.clone(),
-        Status::Running => wait_message(state, now, run),
-        _ => String::new(),
+        _ if run.cleanup_until().is_some() => {
+            Message { text: cleanup(now, run), ..Message::of(&run.reason) }
+        }
+        Status::Running if run.reason.is_empty() => wait_message(state, now, run),
+        _ => Message::of(&run.reason),
     };
     RunRow {
         project: run.id.job.project.to_string(),
@@ -42,7 +70,9 @@ pub(crate) fn row(state: &State, now: Timestamp, run: &Run) -> RunRow {
         version: run.version,
         state: run.status.as_str().to_owned(),
         paused: run.paused && run.active(),
-        message,
+        message: message.text,
+        reason_code: message.code,
+        summary: message.summary,
         trigger: run.trigger.get("kind").map(ToString::to_string).unwrap_or_default(),
         steps: run.steps.len() as u32,
         steps_ended: run.steps.iter().filter(|step| step.status.ended()).count() as u32,
@@ -60,17 +90,17 @@ fn cleanup(now: Timestamp, run: &Run) -> String {
     match run.cleanup_until().filter(|_| !names.is_empty()) {
         Some(until) => format!(
             "{}; waiting for the cleanup ({}) until {}; stop it with: orch runs cancel {} --now",
-            run.reason,
+            run.reason.sentence(),
             names.join(", "),
             format_time(now, until),
             run.id
         ),
-        None => run.reason.clone(),
+        None => run.reason.sentence(),
     }
 }
 
 /// What a run waits for: the first step that does not run by itself.
-fn wait_message(state: &State, now: Timestamp, run: &Run) -> String {
+fn wait_message(state: &State, now: Timestamp, run: &Run) -> Message {
     let steps = run.workflow.steps.iter().zip(&run.steps).zip(0..);
     let open = steps.filter(|((_, known), _)| known.status == StepStatus::Running);
     let mut messages = open.filter_map(|((step, known), index)| {
@@ -78,20 +108,23 @@ fn wait_message(state: &State, now: Timestamp, run: &Run) -> String {
             matches!(cell.status, StepStatus::Queued | StepStatus::Waiting | StepStatus::Retrying)
         };
         let (_, cell) = known.cells.iter().find(|(_, cell)| waits(cell))?;
-        Some(format!("{}: {}", step.name, cell_message(state, now, run, index, cell)))
+        let message = cell_message(state, now, run, index, cell);
+        let named = |text| format!("{}: {text}", step.name);
+        Some(Message { text: named(message.text), summary: message.summary.map(named), ..message })
     });
     messages.next().unwrap_or_default()
 }
 
 /// Why a cell is in its state, or what it waits for.
-fn cell_message(state: &State, now: Timestamp, run: &Run, index: u16, cell: &Cell) -> String {
-    let Some(step) = run.workflow.steps.get(usize::from(index)) else { return String::new() };
+fn cell_message(state: &State, now: Timestamp, run: &Run, index: u16, cell: &Cell) -> Message {
+    let Some(step) = run.workflow.steps.get(usize::from(index)) else { return Message::default() };
     let project = &run.id.job.project;
     match (cell.status, &step.action) {
         (StepStatus::Queued, _) if run.paused => {
-            format!("the run is paused; continue it with: orch runs resume {}", run.id)
+            let command = format!("orch runs resume {}", run.id);
+            Message::with_command("the run is paused".to_owned(), "continue it with: ", command)
         }
-        (StepStatus::Queued, action) => match (&cell.group, action) {
+        (StepStatus::Queued, action) => Message::plain(match (&cell.group, action) {
             (Some((group, _)), _) if !cell.has_place => {
                 let inside = state.runs().slot_holders(project, group);
                 let who: Vec<_> = inside
@@ -116,23 +149,22 @@ fn cell_message(state: &State, now: Timestamp, run: &Run, index: u16, cell: &Cel
                 )
             }
             (_, StepAction::Gate(_)) => String::new(),
-        },
+        }),
         (StepStatus::Retrying, _) => {
             let left = cell.due.map_or(Millis(0), |due| due.since(now));
             let left = Millis(left.0.div_ceil(1000) * 1000);
-            format!(
-                "attempt {} failed: {}; the next one starts in {left}",
-                cell.attempt, cell.reason
-            )
+            let failure = format!("attempt {} failed: {}", cell.attempt, cell.reason.sentence());
+            let text = format!("{failure}; the next one starts in {left}");
+            Message { text, last_failure: Some(failure), ..Message::of(&cell.reason) }
         }
         (StepStatus::Waiting, StepAction::Gate(gate)) => {
             of_gate(now, run, (step, &run.steps[usize::from(index)]), gate, cell)
         }
-        (StepStatus::Running, StepAction::Job(_)) => match &cell.child {
+        (StepStatus::Running, StepAction::Job(_)) => Message::plain(match &cell.child {
             Some((child, number)) => format!("waits for {}", state.child_name(child, *number)),
             None => String::new(),
-        },
-        _ => cell.reason.clone(),
+        }),
+        _ => Message::of(&cell.reason),
     }
 }
 
@@ -152,7 +184,7 @@ fn of_gate(
     (step, known): (&Step, &StepState),
     gate: &Gate,
     cell: &Cell,
-) -> String {
+) -> Message {
     let until = cell.due.map(|at| format_time(now, at)).unwrap_or_default();
     let answers = gate.awaits.answers().into_iter().flat_map(|answers| answers.keys());
     let answers: String = answers.map(|name| format!(" --answer {name}=VALUE")).collect();
@@ -168,17 +200,18 @@ fn of_gate(
             let from: Vec<_> = from.iter().map(|name| name.as_str()).collect();
             let from =
                 if from.is_empty() { String::new() } else { format!(" by {}", from.join(" or ")) };
-            format!(
-                "waits for approval{from} until {until}, then {then}; orch runs approve {id} {name}{answers}"
-            )
+            let summary = format!("waits for approval{from} until {until}, then {then}");
+            Message::with_command(summary, "", format!("orch runs approve {id} {name}{answers}"))
         }
         GateCondition::Signal { .. } => {
-            format!(
-                "waits for a signal until {until}, then {then}; orch runs signal {id} {name}{answers}"
-            )
+            let summary = format!("waits for a signal until {until}, then {then}");
+            Message::with_command(summary, "", format!("orch runs signal {id} {name}{answers}"))
         }
-        GateCondition::Sleep => format!("sleeps until {until}"),
-        GateCondition::Check { .. } => format!("{}, at {until}", cell.reason),
+        GateCondition::Sleep => Message::plain(format!("sleeps until {until}")),
+        GateCondition::Check { .. } => Message {
+            text: format!("{}, at {until}", cell.reason.sentence()),
+            ..Message::of(&cell.reason)
+        },
     }
 }
 
@@ -219,11 +252,14 @@ fn step_row(
         .into_iter()
         .map(|(at, cell)| {
             let alloc = cell.allocs.first().copied();
+            let message = cell_message(state, now, run, index, cell);
             CellRow {
                 cell: *at,
                 matrix: json(&known.values(*at)),
                 state: cell.status.as_str().to_owned(),
-                message: cell_message(state, now, run, index, cell),
+                message: message.text,
+                reason_code: message.code,
+                summary: message.summary,
                 attempt: cell.attempt,
                 allocation: alloc.map(|alloc| alloc.to_string()),
                 node: alloc
@@ -238,17 +274,22 @@ fn step_row(
     // A step without a matrix is its only cell.
     let only = shown.first().filter(|_| step.matrix.is_empty() && !known.status.ended());
     let needs = step.needs.iter().filter_map(|need| run.workflow.steps.get(usize::from(need.step)));
+    let message = match only.and_then(|row| known.cells.get(&row.cell)) {
+        Some(cell) => cell_message(state, now, run, index, cell),
+        None if known.early.is_some() && !known.status.ended() => {
+            Message::plain("has its signal already".to_owned())
+        }
+        None => Message::of(&known.reason),
+    };
     StepRow {
         step: step.name.clone(),
         kind: kind.to_owned(),
         state: only.map_or(known.status.as_str().to_owned(), |cell| cell.state.clone()),
-        message: match only {
-            Some(cell) => cell.message.clone(),
-            None if known.early.is_some() && !known.status.ended() => {
-                "has its signal already".to_owned()
-            }
-            None => known.reason.clone(),
-        },
+        message: message.text,
+        reason_code: message.code,
+        summary: message.summary,
+        command: message.command,
+        last_failure: message.last_failure,
         needs: needs.map(|step| step.name.clone()).collect(),
         answers: answers.map(|(name, kind)| (name.clone(), kind.as_str().to_owned())).collect(),
         cells: known.total,
@@ -276,7 +317,8 @@ pub(crate) fn ledger(run: &Run, server: String) -> Ledger {
             step: entry.step.clone(),
             what: entry.what.clone(),
             by: entry.by.clone(),
-            text: shown(&entry.text),
+            text: shown(&entry.text.sentence()),
+            reason_code: entry.text.reason_code(),
             hash: hash.to_string(),
         }
     });

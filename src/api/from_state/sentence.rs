@@ -7,6 +7,7 @@ use crate::model::allocation::{AllocStatus, Allocation};
 use crate::model::deployment::{Deployment, DeploymentStatus};
 use crate::model::job::{JobKind, Promotion, UpdateStrategy};
 use crate::model::name::JobId;
+use crate::model::reason::legacy;
 use crate::model::run::RunId;
 use crate::model::time::Timestamp;
 use crate::planner::dependencies::waits_for;
@@ -14,6 +15,7 @@ use crate::planner::progress::progress;
 use crate::planner::scheduler::{NodeRefusal, explain_replica};
 use crate::state::projects::PlacementBlock;
 use crate::state::{Job, JobOutcome, State};
+use crate::view::reason::Render;
 
 /// The data that the summary is built from.
 pub(super) struct SummaryInput<'s> {
@@ -167,7 +169,7 @@ impl SummaryInput<'_> {
         let now = match (active.len(), last) {
             (0, None) => "has not run yet".to_owned(),
             (0, Some(last)) => {
-                let why = match last.reason.as_str() {
+                let why = match last.reason.sentence().as_str() {
                     "" => String::new(),
                     reason => format!(" ({reason})"),
                 };
@@ -184,7 +186,7 @@ impl SummaryInput<'_> {
             (count, _) => format!("has {count} runs that have not ended"),
         };
         let now = match runs.workflow_state(self.id).and_then(|of_job| of_job.refused.as_ref()) {
-            Some(why) => format!("{now}; its last trigger started no run: {why}"),
+            Some(why) => format!("{now}; its last trigger started no run: {}", why.sentence()),
             None => now,
         };
         let schedules = run::schedules(self.state, self.now, self.id, self.job);
@@ -217,7 +219,7 @@ impl SummaryInput<'_> {
         match (latest.status, from) {
             // Without an earlier version, the state of the replicas is more informative.
             (DeploymentStatus::Failed, Some(_)) => {
-                let why = &latest.reason;
+                let why = latest.reason.sentence();
                 Some(format!("failed to deploy version {version}: {why}; {}", self.format_ready()))
             }
             (DeploymentStatus::Running, Some(from)) => Some(self.in_progress(latest, from)),
@@ -228,7 +230,7 @@ impl SummaryInput<'_> {
     /// After an automatic revert to an earlier version.
     fn reverted(&self, latest: &Deployment, failed: &Deployment) -> Option<String> {
         let back = latest.from?;
-        let why = failed.reason.split("; going back to version").next().unwrap_or_default();
+        let why = failed.reason.without_revert().sentence();
         let end = format!("version {} failed: {why}", failed.version);
         match latest.status {
             DeploymentStatus::Running => {
@@ -348,9 +350,9 @@ impl SummaryInput<'_> {
         let name = &self.id.name;
         let explanation = explain_replica(state, spec, first, None);
         match explanation.refusals.most_frequent() {
-            Some(refusal @ NodeRefusal::Data { .. }) => {
-                let data = format!("its data ({}) is on", unplaced::volumes(spec));
-                let why = refusal.to_string().replacen("its data is on", &data, 1);
+            Some(NodeRefusal::Data { node, why }) => {
+                let node = NodeRefusal::describe_node(node, why.as_deref());
+                let why = format!("its data ({}) is on {node}", unplaced::volumes(spec));
                 return Some(ReplicaProblem::DataNodeUnavailable(format!("{name}.{first}: {why}")));
             }
             Some(NodeRefusal::Project(why @ PlacementBlock::State(..))) => {
@@ -395,7 +397,7 @@ impl SummaryInput<'_> {
         let who = format!("{}.{} on {}", self.id.name, alloc.index, reported.node);
         let text = text_of(reported);
         if alloc.gave_up {
-            let why = alloc.notes.last().map(|note| note.text.clone()).unwrap_or_default();
+            let why = alloc.notes.last().map(|note| note.text.sentence()).unwrap_or_default();
             let why = if why.is_empty() { text.unwrap_or_default() } else { why };
             return Some(ReplicaProblem::GaveUp(format!(
                 "{who}: {why}; it will not be rescheduled until the job is changed or restarted"
@@ -412,7 +414,7 @@ impl SummaryInput<'_> {
         }
         let ran = reported.tasks.values().any(|task| task.exit_code.is_some() || task.oom_killed);
         let text = text.or_else(|| last_end(reported)).unwrap_or_default();
-        let restarts = if text.contains("restart") { 0 } else { reported.restarts() };
+        let restarts = if legacy::mentions_restarts(&text) { 0 } else { reported.restarts() };
         let tries = format_attempts(restarts, alloc.failures);
         match (ran, failed_now || alloc.failures > 0 || reported.restarts() > 0) {
             (true, true) if self.job.outcome.is_some() => {
@@ -464,7 +466,8 @@ fn last_end(alloc: &Allocation) -> Option<String> {
 /// The first line of the allocation's message, or of its tasks' errors.
 fn text_of(alloc: &Allocation) -> Option<String> {
     let errors = alloc.tasks.values().map(|task| task.error.as_str());
-    let mut texts = std::iter::once(alloc.message.as_str()).chain(errors);
+    let message = alloc.message.sentence();
+    let mut texts = std::iter::once(message.as_str()).chain(errors);
     texts.find(|text| !text.is_empty()).map(first_line)
 }
 

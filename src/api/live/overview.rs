@@ -135,10 +135,8 @@ fn jobs(
 /// Steps that wait for approval.
 fn runs(state: &State, now: Timestamp, key: &ViewKey, attention: &mut AttentionList) {
     for gate in gates(state, now, key).take(EXPLAINED_MAX) {
-        let (waits, command) = match gate.step.message.split_once("; orch ") {
-            Some((waits, command)) => (waits, format!("orch {command}")),
-            None => (gate.step.message.as_str(), "orch runs".to_owned()),
-        };
+        let waits = gate.step.summary.unwrap_or(gate.step.message);
+        let command = gate.step.command.unwrap_or_else(|| "orch runs".to_owned());
         let name = if gate.project == ProjectName::default().as_str() {
             gate.id.clone()
         } else {

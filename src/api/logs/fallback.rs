@@ -8,6 +8,7 @@ use crate::model::pattern::Pattern;
 use crate::model::time::Timestamp;
 use crate::server::SessionError;
 use crate::state::{AllocChange, Event, EventRecord, State};
+use crate::view::reason::Render;
 
 /// Selects among the lines that the state has.
 #[derive(Debug)]
@@ -49,7 +50,7 @@ impl LogFallback {
         }
         let (id, version) = (alloc.id, alloc.version);
         let subject = format!("{}.{} ({id}, version {version})", alloc.job, alloc.index);
-        let end = match alloc.message.as_str() {
+        let end = match alloc.message.sentence().as_str() {
             "" => String::new(),
             message => format!("; last known state: {}: {message}", alloc.status.as_str()),
         };
@@ -128,6 +129,7 @@ pub(super) fn describe_deleted(state: &State, id: AllocId) -> Option<String> {
                 at.time_of_day()
             );
         } else if !description.is_empty() && !message.is_empty() {
+            let message = message.sentence();
             return Some(format!(
                 "{description}; last known state: {}: {message}",
                 status.as_str()

@@ -15,6 +15,7 @@ use super::{plans, render};
 use crate::model::access::Verb;
 use crate::model::deployment::DeploymentId;
 use crate::model::marathon::{DefinitionKind, DeploymentPlan, PlanAction};
+use crate::model::reason::Reason;
 use crate::state::Command;
 use crate::state::marathon::{MarathonChange, PlanRecord};
 use crate::view::time::Time;
@@ -114,8 +115,9 @@ pub(super) async fn cancel(call: MarathonCall, id: String) -> MarathonResult {
             return Ok(call.write(move |_, draft| revert(draft, &id)).await?.1.result());
         }
         (None, _) => {
-            let (deployment, reason) =
-                (DeploymentId(plan.number), "cancelled through Marathon's API".to_owned());
+            let deployment = DeploymentId(plan.number);
+            let views = call.context().consensus.views();
+            let reason = views.borrow().state.stored_reason(Reason::MarathonCancelled);
             let abort = Command::FailDeployment { deployment, reason, revert: !force };
             call.context().propose(None, abort).await?;
         }

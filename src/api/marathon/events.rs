@@ -25,14 +25,16 @@ use crate::api::context::StreamSlot;
 use crate::api::sse::KEEP_ALIVE_INTERVAL;
 use crate::consensus::View;
 use crate::model::access::Verb;
-use crate::model::allocation::{AllocStatus, Health, KILLED_BY_CHECK};
+use crate::model::allocation::{AllocStatus, Health};
 use crate::model::marathon::{self, DefinitionKind, DeploymentPlan, FormerVersion, PlanAction};
 use crate::model::name::{AllocId, JobId, ProjectName};
+use crate::model::reason::legacy;
 use crate::model::time::Timestamp;
 use crate::state::marathon::PlanRecord;
 use crate::state::{
     AllocChange, DeploymentChange, Event, EventRecord, Job, JobChange, PlanEvent, State,
 };
+use crate::view::reason::Render;
 use crate::view::time::Time;
 
 pub(super) async fn stream(call: MarathonCall) -> MarathonResult {
@@ -154,7 +156,7 @@ impl MarathonEventReader {
                     record.filter(|one| is_visible(&one.plan, |of| self.sees(of))).cloned()
                 {
                     let id = plans::id(self.state.cluster_id(), *plan);
-                    self.emit_plan_event(&id, &record, *change, *step, message);
+                    self.emit_plan_event(&id, &record, *change, *step, &message.sentence());
                 }
             }
             Event::DeploymentChanged { .. } => drop(self.emit_native_deployment(event)),
@@ -317,6 +319,7 @@ impl MarathonEventReader {
             _ => &[],
         };
         let id = plans::native_id(self.state.cluster_id(), *deployment);
+        let message = &message.sentence();
         changes.iter().for_each(|change| self.emit_plan_event(&id, &record, *change, 0, message));
         Some(())
     }
@@ -336,7 +339,8 @@ impl MarathonEventReader {
         let latest = task((&state, self.at), (&app, &job), state.alloc(*alloc)?, &ports);
         let (mut task, mut sent) = (MarathonTaskView { restarts: sent.restarts, ..latest }, sent);
         let is_app = kind_of(&job, task.app) == DefinitionKind::App && check_count(task.spec) > 0;
-        if is_app && !sent.is_killed && message.contains(KILLED_BY_CHECK) {
+        let message = &message.sentence();
+        if is_app && !sent.is_killed && legacy::is_killed_by_check(message) {
             self.health(&task, &job, false, &mut sent);
             let more =
                 json!({ "reason": message, "host": task.host(), "slaveId": task.alloc.node });

@@ -21,10 +21,12 @@ use crate::auth::secret::{api_secret, digest};
 use crate::limits::{CHECK_WORK_MS, WEBHOOK_BODY_BYTES_MAX};
 use crate::model::expression::{MeteredScope, Value, text};
 use crate::model::name::{JobId, JobName, ProjectName};
+use crate::model::reason::Reason;
 use crate::model::work::{MILLISECOND, WorkMeter};
 use crate::model::workflow::Trigger;
 use crate::state::Command;
-use crate::state::runs::{HookSecret, RunChange, SKIPPED};
+use crate::state::runs::{HookSecret, RunChange};
+use crate::view::reason::Render;
 
 pub(crate) const ROUTES: &[Route] = &[
     route!(create_hook, Write, Job, Project),
@@ -142,7 +144,8 @@ pub(crate) async fn call_hook(
     let inputs = context.work.parse(body.len(), move || inputs(&trigger, &body)).await??;
     // The body may be large, and is not needed any more.
     let trigger_values = BTreeMap::from([("kind".to_owned(), "webhook".into())]);
-    let skipped = || RunSkipped { state: "skipped".to_owned(), message: SKIPPED.to_owned() };
+    let skipped =
+        || RunSkipped { state: "skipped".to_owned(), message: Reason::OverlapSkipped.sentence() };
     Ok(match start(&context, key, id, inputs, trigger_values, "webhook".to_owned()).await? {
         Some(row) => (StatusCode::CREATED, row).into_response(),
         None => Json(skipped()).into_response(),

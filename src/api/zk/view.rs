@@ -16,6 +16,7 @@ use crate::state::znodes::{
     CONFIG, Session, TreeOrigin, ZkImport, ZkImportPhase, Znode, ZnodeTree,
 };
 use crate::view::migration::has_no_contact;
+use crate::view::reason::Render;
 use crate::view::time::Time;
 use crate::view::zk::{
     ZkAcl, ZkClients, ZkImportRow, ZkMember, ZkNode, ZkPortSeen, ZkSession, ZkStat, ZkSummary,
@@ -200,19 +201,21 @@ pub(super) fn import(
         _ => &import.tree,
     };
     let origin = live.origin().filter(|origin| status.cut_over_at == Some(origin.at));
+    let reason = match status.phase {
+        // What once restarted the copy is no reason for its end.
+        ZkImportPhase::Following
+        | ZkImportPhase::CutOver
+        | ZkImportPhase::Finished
+        | ZkImportPhase::RolledBack => None,
+        _ => Some(&status.reason),
+    };
     let mut row = ZkImportRow {
         name: name.to_owned(),
         source: status.source.clone(),
         live: status.live,
         phase: phase(status.phase).to_owned(),
-        reason: match status.phase {
-            // What once restarted the copy is no reason for its end.
-            ZkImportPhase::Following
-            | ZkImportPhase::CutOver
-            | ZkImportPhase::Finished
-            | ZkImportPhase::RolledBack => String::new(),
-            _ => status.reason.clone(),
-        },
+        reason: reason.map(Render::sentence).unwrap_or_default(),
+        reason_code: reason.and_then(Render::reason_code),
         generation: status.generation,
         attempt: status.attempt,
         keeps_closed: status.keeps_closed,

@@ -9,6 +9,7 @@ use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::model::name::NodeName;
+use crate::model::reason::legacy;
 use crate::model::time::Millis;
 use crate::output::format::{printable, until};
 use crate::output::{Output, note};
@@ -107,8 +108,7 @@ async fn wait_until_empty(node: &NodeName, context: &Context) -> Outcome {
 
 /// The replica's name, for example `db.0`.
 fn name(left: &DrainLeft) -> String {
-    let text = left.message.strip_prefix("batch job ").unwrap_or(&left.message);
-    text.split(' ').next().unwrap_or_default().to_owned()
+    left.replica.clone().unwrap_or_else(|| legacy::drained_replica(&left.message).to_owned())
 }
 
 fn report_result(
@@ -138,6 +138,7 @@ mod tests {
     fn it_says_what_can_not_move_and_why() {
         let left = |message: &str, moves: bool| DrainLeft {
             allocation: "a1".into(),
+            replica: None,
             message: message.into(),
             moves,
             alone: false,

@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use super::progress::WaitTarget;
 use crate::context::Context;
+use crate::model::reason::legacy;
 use crate::observe::status::{why_failed, why_unplaced};
 use crate::output::format::{first_line, printable, replica_name};
 use crate::view::allocation::AllocationRow;
@@ -150,8 +151,7 @@ fn evaluate_active(
     let waits = deployment.waits.as_ref();
     // Servers of older releases have no `blocked_by`.
     if let Some(what) = waits.map(|waits| &waits.what)
-        && what.starts_with("another job: ")
-        && what.ends_with(" has failed")
+        && legacy::awaits_failed_job(what)
     {
         return JobVerdict::Failed(format!("waiting for {}", printable(what)));
     }
@@ -236,7 +236,8 @@ fn evaluate_failed(failed: &DeploymentRow, status: &JobStatus, context: &Context
             "failed: {reason}; version {version}: {ready} of {desired} ready"
         )),
         "successful" => {
-            let reason = reason.split("; going back to version").next().unwrap_or_default();
+            let cause = failed.cause.as_deref();
+            let reason = printable(cause.unwrap_or_else(|| legacy::without_revert(&failed.reason)));
             JobVerdict::Failed(format!(
                 "{reason}\nreverted to version {version}: {ready} of {desired} ready\n{failures}"
             ))

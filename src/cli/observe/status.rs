@@ -12,6 +12,7 @@ use crate::jobs::deploy;
 use crate::jobs::runs;
 use crate::model::image::short;
 use crate::model::name::JobId;
+use crate::model::reason::legacy;
 use crate::output::escapes::plain;
 use crate::output::format::{
     age, count, first_line, job_name, or_dash, printable, replica_name, until,
@@ -304,9 +305,11 @@ fn checks(copies: &[AllocationRow]) -> Vec<(String, &CheckRow)> {
 /// Why replicas are unplaced: the number of nodes for each reason.
 pub(crate) fn why_unplaced(unplaced: &Unplaced) -> String {
     // The message ends with the reasons in parentheses; here, each reason gets a line.
-    let Some((sentence, _)) = unplaced.message.split_once(" (") else {
-        return format!("{}\n", printable(&unplaced.message));
-    };
+    let summary = unplaced.summary.as_deref();
+    let sentence = summary.unwrap_or_else(|| legacy::without_refusals(&unplaced.message));
+    if sentence == unplaced.message {
+        return format!("{}\n", printable(sentence));
+    }
     let mut text = format!("{}:\n", printable(sentence));
     for refusal in &unplaced.refusals {
         let nodes = count(u64::from(refusal.nodes), "node", "nodes");
@@ -338,11 +341,12 @@ pub(crate) fn why_failed(
     for line in failure.error.lines() {
         text.push_str(&format!("  {}\n", printable(line)));
     }
-    if let Some(code) = failure.exit_code.filter(|code| !failure.error.contains(&code.to_string()))
+    if let Some(code) =
+        failure.exit_code.filter(|code| !legacy::mentions_exit_code(&failure.error, *code))
     {
         text.push_str(&format!("  {}\n", describe_exit(code)));
     }
-    if failure.oom_killed && !failure.error.contains("memory") {
+    if failure.oom_killed && !legacy::mentions_memory(&failure.error) {
         text.push_str("  killed: out of memory\n");
     }
     text.push_str(&output_of(failure.output_tail.lines()));

@@ -6,14 +6,14 @@ use std::ops::Range;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::model::allocation::{
-    AllocStatus, Allocation, Desired, EXITED_WITH_0, Health, TaskPhase, TaskState,
-};
+use crate::model::allocation::{AllocStatus, Allocation, Desired, Health, TaskPhase, TaskState};
 use crate::model::fetch::MESOS_SANDBOX;
 use crate::model::job::{JobSpec, TaskSpec, VolumeSource};
 use crate::model::marathon::{instance_id, task_id};
 use crate::model::node::{Node, NodeState};
+use crate::model::reason::legacy;
 use crate::model::time::Timestamp;
+use crate::view::reason::Render;
 use crate::view::time::Time;
 
 /// The number of health checks that a job has as an app.
@@ -171,7 +171,7 @@ impl<'t> MarathonTaskView<'t> {
         // The error is cleared at the next start.
         let is_clean = |task: &TaskState| {
             task.exit_code == Some(0)
-                && (task.error.is_empty() || task.error.starts_with(EXITED_WITH_0))
+                && (task.error.is_empty() || legacy::is_clean_exit(&task.error))
         };
         let has_finished = ended.peek().is_some() && ended.all(is_clean);
         state_names(if has_finished { AllocStatus::Complete } else { AllocStatus::Failed })
@@ -303,18 +303,20 @@ impl<'t> MarathonTaskView<'t> {
     pub fn failure(&self) -> Option<(Timestamp, Value)> {
         let alloc = self.alloc;
         let failed = alloc.tasks.values().find(|task| !task.error.is_empty());
-        if failed.is_some_and(|task| task.error.starts_with(EXITED_WITH_0)) {
+        if failed.is_some_and(|task| legacy::is_clean_exit(&task.error)) {
             return None;
         }
         // A task that waits for its restart has the ID of that already.
         let waits = failed.filter(|task| task.phase != TaskPhase::Ended);
         let restarts = waits.map_or(u32::MAX, |task| task.restarts.saturating_sub(1));
         let (at, state, message) = match (alloc.status, failed) {
-            (AllocStatus::Lost, _) => (alloc.changed_at, "TASK_LOST", &alloc.message),
+            (AllocStatus::Lost, _) => (alloc.changed_at, "TASK_LOST", alloc.message.sentence()),
             (_, Some(task)) => {
-                (task.finished_at.unwrap_or(alloc.changed_at), "TASK_FAILED", &task.error)
+                (task.finished_at.unwrap_or(alloc.changed_at), "TASK_FAILED", task.error.clone())
             }
-            (AllocStatus::Failed, None) => (alloc.changed_at, "TASK_FAILED", &alloc.message),
+            (AllocStatus::Failed, None) => {
+                (alloc.changed_at, "TASK_FAILED", alloc.message.sentence())
+            }
             _ => return None,
         };
         let failure = json!({

@@ -241,7 +241,7 @@ aloud!(one_that_gave_up, api, {
     api.submit(&web("a:1", "")).await.ok();
     api.settle(|alloc| Some(if alloc.index == 0 { ready() } else { crashed(3) })).await;
     let failed = api.state().allocs().find(|alloc| alloc.index == 1).unwrap().id;
-    let why = "it failed 50 times within 1d: it ended with exit code 3".to_owned();
+    let why = "it failed 50 times within 1d: it ended with exit code 3".into();
     api.propose(Command::GiveUpAllocs { allocs: vec![(failed, why)] }).await;
 });
 
@@ -268,7 +268,7 @@ aloud!(one_after_an_automatic_revert, api, {
     api.submit(&web("nope:1", "")).await.ok();
     api.plan().await;
     api.say(|alloc| Some(if alloc.version == 1 { ready() } else { no_image() })).await;
-    let reason = "web.0 on n1: image nope:1 does not exist".to_owned();
+    let reason = "web.0 on n1: image nope:1 does not exist".into();
     let command = Command::FailDeployment { deployment: DeploymentId(2), reason, revert: true };
     api.propose(command).await;
     api.settle(|_| Some(ready())).await;
@@ -310,6 +310,6 @@ aloud!(one_whose_data_is_on_a_lost_node, api, {
     api.submit(&file).await.ok();
     api.settle(|_| Some(ready())).await;
     let node = api.state().allocs().next().unwrap().node.clone();
-    let (state, reason) = (NodeState::Lost, "not heard for 10s".to_owned());
+    let (state, reason) = (NodeState::Lost, "not heard for 10s".into());
     api.propose(Command::SetNodeState { node, agent_id: 1, state, reason }).await;
 });

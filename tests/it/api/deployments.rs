@@ -133,6 +133,8 @@ async fn a_deployment_is_held_let_go_on_and_given_up() {
     assert_eq!((&given_up["status"], &given_up["reverted_by"]), (&json!("failed"), &json!("d3")));
     let reason = given_up["reason"].as_str().unwrap();
     assert_eq!(reason, "aborted by a user; going back to version 1");
+    assert_eq!(given_up["reason_code"], "aborted");
+    assert_eq!(given_up["cause"], "aborted by a user");
     let back = api.get("/v1/deployments/d3").await.ok().value();
     assert_eq!((&back["reverts"], &back["version"]), (&json!("d2"), &json!(3)));
     api.settle(|_| Some(ready())).await;

@@ -86,6 +86,7 @@ fn a_node_that_is_silent_is_suspect_before_it_is_lost() {
             let row = &rows[0];
             if row["state"] == "suspect"
                 && row["reason"].as_str().unwrap().contains("no heartbeat for")
+                && row["reason_code"] == "no_heartbeat"
             {
                 Ok(())
             } else {

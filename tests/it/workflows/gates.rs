@@ -29,6 +29,9 @@ fn a_person_answers_and_later_steps_read_it() {
     let status = ended(&cluster, "ask.2");
     assert_eq!(status["state"], "failed", "{status:#}");
     assert!(status["message"].as_str().unwrap().contains("rejected"), "{status:#}");
+    assert_eq!(status["reason_code"], "step_failed", "{status:#}");
+    let steps = status["tree"].as_array().unwrap();
+    assert!(steps.iter().any(|step| step["reason_code"] == "rejected"), "{status:#}");
 }
 
 #[test]

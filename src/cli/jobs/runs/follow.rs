@@ -7,6 +7,7 @@ use super::{read, tree};
 use crate::context::Context;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::model::name::{AllocId, JobId};
+use crate::model::reason::legacy;
 use crate::observe::logs::last_lines_of;
 use crate::observe::status::output_of;
 use crate::output::format::printable;
@@ -79,7 +80,10 @@ fn print_changes(status: &RunStatus, shown: &mut BTreeMap<String, String>) {
     for step in &status.tree {
         // A pending step has nothing to say, and a delay counts down.
         let message = match step.state.as_str() {
-            "retrying" => step.message.split("; the next").next().unwrap_or_default(),
+            "retrying" => step
+                .last_failure
+                .as_deref()
+                .unwrap_or_else(|| legacy::without_countdown(&step.message)),
             _ => &step.message,
         };
         let text = match (step.state.as_str(), message) {

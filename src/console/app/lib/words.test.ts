@@ -43,10 +43,9 @@ test('commands are read by a shell as they are meant', () => {
 
 test('what has a button needs no command', () => {
   const waits = 'waits for approval until 14:03:12 UTC, then it fails';
-  expect(sentence(`${waits}; orch runs approve shop/release.1 ship`)).toBe(waits);
-  expect(sentence('the run is paused; continue it with: orch runs resume a.1')).toBe(
-    'the run is paused',
-  );
+  const message = `${waits}; orch runs approve shop/release.1 ship`;
+  expect(sentence({ message, summary: waits })).toBe(waits);
+  expect(sentence({ message: 'approved' })).toBe('approved');
 });
 
 test('names have a project unless it is the default one', () => {

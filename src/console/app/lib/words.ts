@@ -38,8 +38,8 @@ export function quoted(text: string): string {
 }
 
 /** What the server says of a run, without the command for what the page has a button for. */
-export function sentence(message: string): string {
-  return message.replace(/; (?:continue it with: )?orch runs [^;]*$/, '');
+export function sentence(row: { message: string; summary?: string | null }): string {
+  return row.summary ?? row.message;
 }
 
 /** A value of a run: a text as it is, all else as JSON. */

@@ -95,7 +95,7 @@
     <p>{view.problem}. <a href="/ui/runs">All runs</a></p>
   {:else if run}
     <div class="card stack tight">
-      {#if run.message}<p class="sentence">{sentence(run.message)}</p>{/if}
+      {#if run.message}<p class="sentence">{sentence(run)}</p>{/if}
       <p class="quiet">
         {run.steps_ended} of {run.steps} steps ended;
         <a href={jobPath(run)}>{jobName(run)}</a> version {run.version}, started by {run.trigger}

@@ -30,7 +30,7 @@
             <span class="quiet">for {age(now.ms, gate.step.started_at)}</span>
           {/if}
         </p>
-        <p class="quiet">{sentence(gate.step.message)}</p>
+        <p class="quiet">{sentence(gate.step)}</p>
       </div>
       {#if session.may('control:job')}
         <div class="row">

@@ -41,6 +41,6 @@
     <td class="wide">{row.trigger}</td>
     <td class="number wide">{age(now.ms, row.created_at)} ago</td>
     <td class="number wide">{row.started_at ? span(row.started_at, end(row)) : '–'}</td>
-    <td class="wide quiet" title={row.message}>{sentence(row.message)}</td>
+    <td class="wide quiet" title={row.message}>{sentence(row)}</td>
   {/snippet}
 </Table>

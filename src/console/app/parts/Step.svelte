@@ -93,7 +93,7 @@
         </div>
       {/if}
     </div>
-    {#if step.message}<p class="sentence">{sentence(step.message)}</p>{/if}
+    {#if step.message}<p class="sentence">{sentence(step)}</p>{/if}
     <dl class="facts">
       {#if step.needs.length > 0}
         <dt>Needs</dt>
@@ -157,7 +157,7 @@
           <td><State run word={row.state} /></td>
           <td class="number">{row.attempt || '–'}</td>
           <td class="wide">{row.node ?? '–'}</td>
-          <td class="wide quiet" title={row.message}>{sentence(row.message)}</td>
+          <td class="wide quiet" title={row.message}>{sentence(row)}</td>
         {/snippet}
       </Table>
     </div>
@@ -165,7 +165,7 @@
   {#if several && cell}
     <div class="card stack tight">
       <h3>{values(cell)} <State run word={cell.state} /></h3>
-      {#if cell.message}<p class="sentence">{sentence(cell.message)}</p>{/if}
+      {#if cell.message}<p class="sentence">{sentence(cell)}</p>{/if}
       <dl class="facts">{@render ofCell()}</dl>
     </div>
   {/if}

@@ -49,11 +49,12 @@
     const outputs = Object.entries(cell?.outputs ?? {}).map(
       ([name, value]) => `${name}=${valueText(value)}`,
     );
+    const namesAttempt = step.state === 'retrying' || step.reason_code === 'attempts_exhausted';
     const parts = [
       step.cells > 1 && `${step.cells_ended.toLocaleString('en')} of ${count(step.cells, 'cell')}`,
       step.cells > 1 && failing(step),
-      sentence(step.message) || outputs.join(' '),
-      (cell?.attempt ?? 0) > 1 && !step.message.includes('attempt') && `attempt ${cell?.attempt}`,
+      sentence(step) || outputs.join(' '),
+      (cell?.attempt ?? 0) > 1 && !namesAttempt && `attempt ${cell?.attempt}`,
     ];
     return parts.filter(Boolean).join(' · ');
   }

@@ -1,0 +1,67 @@
+//! Renders reasons: the sentence for people, and the `reason_code` for programs.
+//!
+//! A sentence is worded as older formats stored it, unless it has a case here. To reword one, add a
+//! case: from format 3 on, the state has only the value.
+
+use crate::model::allocation::StopReason;
+use crate::model::reason::{Reason, legacy};
+
+/// A reason as the API shows it.
+pub trait Render {
+    /// The reason in words; empty if there is none.
+    fn sentence(&self) -> String;
+
+    /// Its stable code; none for free text.
+    fn reason_code(&self) -> Option<String>;
+}
+
+impl Render for Reason {
+    fn sentence(&self) -> String {
+        match self {
+            Self::SecretNotReverted { secret, version, reverts, cause } => {
+                let (name, project) = (&secret.name, &secret.project);
+                let verb = if *reverts { "does not bring back" } else { "can't help without" };
+                format!(
+                    "{}; a revert {verb} the earlier value of secret {name}; write a working one, \
+                     for example: orch secret get {name} -p {project} --version {version} | orch \
+                     secret put {name} -p {project}",
+                    cause.sentence()
+                )
+            }
+            Self::CleanupFailed { step, cancel, cause } => {
+                format!("{}; {step} failed: {}", cancel.sentence(), cause.sentence())
+            }
+            Self::CleanupStopped { cancel, cause } => {
+                format!("{}; its cleanup was stopped: {}", cancel.sentence(), cause.sentence())
+            }
+            Self::CleanupTimedOut { timeout } => {
+                format!("took longer than its cleanup_timeout of {timeout}")
+            }
+            Self::OutputIgnored { name } => format!(
+                "ignored {name:?} in $ORCH_OUTPUT, which is not in outputs; write a value of \
+                 several lines as NAME<<END, the lines, and END"
+            ),
+            Self::RunTimedOut => "stopped by the timeout of the run".into(),
+            Self::AfterRejection { cause } => format!("{}, after a rejection", cause.sentence()),
+            Self::NameClaimed { name } => format!("{name} claimed"),
+            Self::NameReleased { name } => format!("{name} released"),
+            Self::NameShared { name, with } => format!("{name} shared with {with}"),
+            Self::NameUnshared { name, with } => format!("{name} no longer shared with {with}"),
+            _ => legacy::text_with(self, Self::sentence),
+        }
+    }
+
+    fn reason_code(&self) -> Option<String> {
+        self.code().map(str::to_owned)
+    }
+}
+
+impl Render for StopReason {
+    fn sentence(&self) -> String {
+        Reason::from(*self).sentence()
+    }
+
+    fn reason_code(&self) -> Option<String> {
+        Reason::from(*self).reason_code()
+    }
+}
