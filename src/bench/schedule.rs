@@ -71,7 +71,7 @@ pub fn run(options: Options, clock: &SharedClock) -> Result<Vec<PlannerPassRow>,
                 node: node.name.clone(),
                 agent_id: node.agent_id,
                 state: crate::model::node::NodeState::Lost,
-                reason: "benchmark".to_owned(),
+                reason: "benchmark".into(),
             });
             bench.measure(&mut lost, &everything());
         }

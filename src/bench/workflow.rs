@@ -21,6 +21,7 @@ use crate::model::run::{RunId, RunStatus};
 use crate::server;
 use crate::state::runs::RunChange;
 use crate::state::{Command, Reply, Request};
+use crate::view::reason::Render;
 
 /// Options of the benchmark.
 #[derive(Debug, Clone)]
@@ -205,7 +206,7 @@ impl WorkflowBench {
         let slow = ServerError::Timeout("not all steps ended", RUN_TIMEOUT.as_secs());
         let status = {
             let view = ended.map_err(|_| slow)?.map_err(setup)?;
-            view.state.runs().get(run).map(|run| (run.status, run.reason.clone()))
+            view.state.runs().get(run).map(|run| (run.status, run.reason.sentence()))
         };
         match status {
             Some((RunStatus::Succeeded, _)) => Ok(()),

@@ -12,6 +12,7 @@ use orch_planner as planner;
 use orch_rpc as rpc;
 use orch_series as series;
 use orch_state as state;
+use orch_view as view;
 
 pub mod access;
 mod agents;

@@ -11,6 +11,7 @@ use orch::model::run::RunStatus;
 use orch::model::time::Millis;
 use orch::state::runs::Run;
 use orch::state::{Job, JobOutcome, State};
+use orch::view::reason::Render;
 
 use super::agents::{HOSTS, host_name};
 use super::user::{self, BATCH, FLOW, JOBS, SYSTEM, UserRequest, job_id, resume, version};
@@ -126,7 +127,9 @@ fn remedy(state: &State, number: u64) -> Option<UserRequest> {
         DeploymentStatus::Paused => Some(resume(latest.id)),
         // Somebody gave it up for good, or there is nothing to go back to.
         DeploymentStatus::Failed => {
-            let aborted = ["aborted", "cancelled"].iter().any(|how| latest.reason.starts_with(how));
+            let aborted = ["aborted", "cancelled"]
+                .iter()
+                .any(|how| latest.reason.sentence().starts_with(how));
             assert!(
                 aborted || !reverts || !has_way_back,
                 "web{number} should have gone back: {latest:#?}"

@@ -114,7 +114,7 @@ pub(super) const CASES: &[Case] = &[
         let mut next = web(cluster);
         next.tasks[0].command = vec!["other".to_owned()];
         cluster.apply([submit(next)]);
-        let (deployment, reason) = (cluster.deployment("web"), String::new());
+        let (deployment, reason) = (cluster.deployment("web"), "".into());
         vec![Command::FailDeployment { deployment, reason, revert: true }]
     }),
     case("100,000 replicas on 5,000 nodes", |cluster| {
@@ -177,7 +177,7 @@ pub(super) const CASES: &[Case] = &[
         let allocs: Vec<_> = allocs.take(STOPS_PER_COMMAND_MAX).collect();
         cluster.apply([report(parsed("n0"), &allocs, AllocStatus::Failed)]);
         vec![Command::GiveUpAllocs {
-            allocs: allocs.into_iter().map(|id| (id, "x".repeat(512))).collect(),
+            allocs: allocs.into_iter().map(|id| (id, "x".repeat(512).into())).collect(),
         }]
     }),
     case("a node with 20,000 replicas is lost", |cluster| {
@@ -219,7 +219,7 @@ fn max_stop_allocs(cluster: &mut StateBuilder) -> Vec<AllocId> {
 }
 
 fn set_state(state: NodeState) -> Command {
-    Command::SetNodeState { node: parsed("n0"), agent_id: 1, state, reason: String::new() }
+    Command::SetNodeState { node: parsed("n0"), agent_id: 1, state, reason: "".into() }
 }
 
 fn lost_node(cluster: &mut StateBuilder) {

@@ -18,6 +18,7 @@ use crate::observe::metrics::Metrics;
 use crate::state::znodes::{ZkImportPhase, ZkImportStatus, ZkImportStep};
 use crate::state::{Command, Request};
 use crate::zkserver::import::LiveMigration;
+use crate::view::reason::Render;
 use crate::zookeeper::observer::{Event, ids};
 use orch_migrate::zookeeper::link::LiveSource;
 
@@ -103,7 +104,7 @@ impl ImportServer {
         let view = copied.map_err(|_| MigrateError::Timeout("the copy"))?.map_err(setup)?.clone();
         match status(&view) {
             Some(status) if status.phase == ZkImportPhase::Stopped => {
-                Err(MigrateError::Setup(status.reason.clone()))
+                Err(MigrateError::Setup(status.reason.sentence()))
             }
             _ => Ok(()),
         }

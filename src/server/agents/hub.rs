@@ -25,6 +25,7 @@ use crate::rpc;
 use crate::rpc::v1;
 use crate::rpc::v1::to_agent::Message;
 use crate::state::Event;
+use crate::view::reason::Render;
 
 /// An agent's last heartbeat, with the usage of its host.
 #[derive(Debug, Clone)]
@@ -286,7 +287,12 @@ impl AgentHub {
                     format!("node {} has registered with another agent since", node.name)
                 }
                 Some(node) => {
-                    format!("node {} is {}: {}", node.name, node.state.as_str(), node.reason)
+                    format!(
+                        "node {} is {}: {}",
+                        node.name,
+                        node.state.as_str(),
+                        node.reason.sentence()
+                    )
                 }
             };
             self.end_stream(name, Status::aborted(why));

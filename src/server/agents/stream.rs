@@ -22,6 +22,7 @@ use crate::limits::{
 use crate::model::allocation::AllocReport;
 use crate::model::name::{AllocId, NodeName};
 use crate::model::node::NodeState;
+use crate::model::reason::Reason;
 use crate::planner::NodeImages;
 use crate::rpc::v1;
 use crate::rpc::v1::from_agent;
@@ -288,7 +289,7 @@ impl AgentReader {
             node: self.node.clone(),
             agent_id: self.agent_id,
             state: NodeState::Left,
-            reason: "the agent was stopped".into(),
+            reason: self.inner.consensus.views().borrow().state.stored_reason(Reason::AgentStopped),
         };
         match self.inner.consensus.propose_one_in_term(self.term, command.into()).await {
             Ok(_) => Status::ok("goodbye"),

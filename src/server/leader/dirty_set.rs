@@ -195,7 +195,7 @@ mod tests {
             change: AllocChange::Status,
             status,
             health: Health::Unknown,
-            message: String::new(),
+            message: "".into(),
         }
     }
 
@@ -265,7 +265,7 @@ mod tests {
             node: "n1".parse().expect("a valid name"),
             change: NodeChange::Joined,
             state: NodeState::Ready,
-            message: String::new(),
+            message: "".into(),
         };
         for event in [node, Event::Restored] {
             let mut dirty_set = after_first_pass(now, &[]);

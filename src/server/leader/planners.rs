@@ -393,7 +393,7 @@ mod tests {
             node: "n1".parse().expect("a valid name"),
             agent_id: Node::example("n1").agent_id,
             state: NodeState::Lost,
-            reason: String::new(),
+            reason: "".into(),
         };
         let stamp = Stamp { index: 9, at: TIME };
         assert_eq!(state.apply(stamp, &lost.into()).reply, Ok(Reply::Done));

@@ -17,6 +17,7 @@ use crate::model::workflow::WebhookTarget;
 use crate::secrets::vault::Vault;
 use crate::state::runs::{Run, RunChange};
 use crate::state::{Command, Request};
+use crate::view::reason::Render;
 
 /// Concurrent calls, so that an unresponsive webhook does not delay the others.
 const CONCURRENCY: usize = 32;
@@ -112,10 +113,10 @@ async fn address(vault: &Vault, run: &Run) -> Result<String, String> {
 /// Calls the webhook of a run; returns a description of the result.
 async fn deliver(client: &reqwest::Client, url: &str, run: &Run) -> String {
     let id = &run.id;
-    let text = format!("{id} failed: {}", run.reason);
+    let text = format!("{id} failed: {}", run.reason.sentence());
     let body = json!({
         "project": id.job.project, "job": id.job.name, "run": id.number,
-        "state": run.status.as_str(), "message": run.reason,
+        "state": run.status.as_str(), "message": run.reason.sentence(),
         // What chat programs show.
         "text": text,
     });

@@ -34,7 +34,7 @@ impl ImportChecker {
             // Only where the source has lost what the copy has: a person must look at it.
             ZkImportPhase::Stopped if is_new => {
                 let is_lost = !source.with(|ensemble| ensemble.has(copy.zxid()));
-                assert!(is_lost, "entry {index}: {name} stopped: {}", status.reason);
+                assert!(is_lost, "entry {index}: {name} stopped: {:?}", status.reason);
                 source.count("copies stopped by a loss at the source");
             }
             ZkImportPhase::Following => {

@@ -12,6 +12,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::{Exit, Failure};
+use crate::model::reason::legacy;
 use crate::view::query::{ZkRowsQuery, ZkTransactionsQuery};
 use crate::view::zk::{ZkImportRow, ZkStep};
 
@@ -20,8 +21,6 @@ const BUFFERED_CHUNKS: usize = 8;
 /// How often sending is resumed from the import's last chunk.
 const TRIES: u32 = 10;
 const BYTES: &str = "application/octet-stream";
-/// A server's error message if a copy would replace znodes that clients see.
-const NOT_EMPTY: &str = "the tree that clients see here is not empty";
 
 /// Sends data to an import.
 #[derive(Debug)]
@@ -87,7 +86,7 @@ impl<'c> ImportClient<'c> {
             .without_timeout();
         let taken = self.context.client.json(self.apply_timeout(call)).await;
         taken.map_err(|failure| match step {
-            _ if !failure.message.contains(NOT_EMPTY) => failure,
+            _ if !legacy::is_tree_not_empty(&failure.message) => failure,
             ZkStep::Merge { .. } => failure.hint(
                 "the same with --existing keep, or with --at PATH to import below another znode",
             ),

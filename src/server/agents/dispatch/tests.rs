@@ -102,7 +102,7 @@ impl Cluster {
                 self.apply(Command::SubmitJob { spec, if_version: None });
             }
             Step::LoseNode => {
-                let (state, reason) = (NodeState::Lost, String::new());
+                let (state, reason) = (NodeState::Lost, "".into());
                 self.apply(Command::SetNodeState { node, agent_id, state, reason });
             }
             Step::NodeBack => self.apply(Command::RegisterNode { spec: example.spec }),
