@@ -19,7 +19,7 @@ use crate::leader::planners::PlanningLoop;
 use crate::leader::rebalance::Rebalancer;
 use crate::limits::{HUB_QUEUE_MAX, RPC_MESSAGE_BYTES_MAX, SERVER_SESSIONS_MAX, USAGE_BYTES_MAX};
 use crate::model::name::NodeName;
-use crate::model::server::Config;
+pub use crate::model::server::Config;
 use crate::model::time::Millis;
 use crate::observe::metrics::Metrics;
 use crate::policies::scans::ImageScans;
