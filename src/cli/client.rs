@@ -603,7 +603,7 @@ pub(super) fn parse_error(
     let what =
         IN_FLAGS.iter().filter(|(code, ..)| problem.code == *code).fold(
             crate::output::format::printable(&problem.detail),
-            |what, (_, parameter, flag)| what.replace(_, parameter, flag),
+            |what, (_, parameter, flag)| what.replace(parameter, flag),
         );
     let mut failure = Failure::new(exit_of(status, &problem), what);
     failure.details = problem_lines("", None, &problem.problems);

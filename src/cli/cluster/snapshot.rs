@@ -282,7 +282,6 @@ fn confirm(
     summary: Option<&SnapshotSummary>,
     what: &str,
     context: &Context,
-    backends: &Backends,
 ) -> Result<(), Failure> {
     if !std::io::stdin().is_terminal() {
         return Err(Failure::usage(format!("restoring replaces {what}"))
