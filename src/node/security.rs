@@ -1,4 +1,7 @@
 //! Certificates of the processes that `process` starts.
+//!
+//! The loops that reload and renew certificates here are no controllers: they start before
+//! consensus, which the supervisor needs, or in a process without a server.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -6,7 +6,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use crate::agents::hub::{AgentHub, AgentPeers, HubEvent, ImageFetchResult};
+use crate::agents::hub::{AgentHub, AgentPeers, HubController, HubEvent, ImageFetchResult};
 use crate::agents::service::AgentService;
 use crate::agents::sessions::{SessionChannels, SessionError};
 use crate::agents::usage::AgentUsage;
@@ -14,7 +14,7 @@ use crate::clock::SharedClock;
 use crate::consensus::controller::Supervisor;
 use crate::consensus::{Consensus, Leadership};
 use crate::leader::log::LeaderLog;
-use crate::leader::majority;
+use crate::leader::majority::{MajorityCheck, majority_timeout};
 use crate::leader::planners::PlanningLoop;
 use crate::leader::rebalance::Rebalancer;
 use crate::limits::{HUB_QUEUE_MAX, RPC_MESSAGE_BYTES_MAX, SERVER_SESSIONS_MAX, USAGE_BYTES_MAX};
@@ -63,14 +63,13 @@ pub fn start(
     let (peers_tx, peers) = watch::channel(AgentPeers::new());
     let (fetched, answers) = mpsc::channel(HUB_QUEUE_MAX);
     let (leadership_tx, leadership) = watch::channel(Leadership::default());
-    let doubt_after = majority::majority_timeout(config.node_timeout.as_duration());
-    tokio::spawn(majority::follow(
-        consensus.clone(),
-        doubt_after,
-        leadership_tx,
-        metrics.clone(),
-        stop.clone(),
-    ));
+    let supervisor = consensus.supervisor(leadership.clone(), stop.clone());
+    supervisor.spawn(MajorityCheck {
+        consensus: consensus.clone(),
+        doubt_after: majority_timeout(config.node_timeout.as_duration()),
+        leadership: leadership_tx,
+        metrics: metrics.clone(),
+    });
     let owner = AgentHub::new(
         consensus.clone(),
         leadership.clone(),
@@ -80,8 +79,7 @@ pub fn start(
         peers_tx,
         fetched.clone(),
     );
-    tokio::spawn(owner.run(events, stop.clone()));
-    let supervisor = consensus.supervisor(leadership.clone(), stop.clone());
+    supervisor.spawn(HubController { hub: owner, events });
     supervisor.spawn(PlanningLoop {
         consensus: consensus.clone(),
         config,

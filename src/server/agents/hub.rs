@@ -14,6 +14,7 @@ use super::dispatch::SentAssignments;
 use super::service::redirect;
 use super::sessions::{AgentSessionEnd, SessionError};
 use crate::clock::SharedClock;
+use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
 use crate::consensus::{Consensus, Leadership, View};
 use crate::handle::Config;
 use crate::limits::AGENT_SESSIONS_MAX;
@@ -142,6 +143,32 @@ pub(crate) struct AgentHub {
     cursor: u64,
 }
 
+/// Runs the hub on every server, since followers answer its requests too.
+pub(crate) struct HubController {
+    pub(crate) hub: AgentHub,
+    pub(crate) events: mpsc::Receiver<HubEvent>,
+}
+
+impl Controller for HubController {
+    const NAME: &'static str = "agents";
+    const SCOPE: Scope = Scope::EveryServer;
+
+    async fn run(&mut self, _: &RunContext) -> ControllerResult {
+        // After a panic it is unknown what agents have received; they get everything again.
+        if self.hub.term.take().is_some() {
+            self.hub.end_all(&Status::unavailable("the agent streams were reset; connect again"));
+        }
+        self.hub.run(&mut self.events).await;
+        Ok(())
+    }
+}
+
+impl Drop for HubController {
+    fn drop(&mut self) {
+        self.hub.end_all(&Status::unavailable("this server is stopping; try another"));
+    }
+}
+
 impl AgentHub {
     pub(crate) fn new(
         consensus: Consensus,
@@ -168,19 +195,14 @@ impl AgentHub {
         }
     }
 
-    /// Runs until `stop`, then ends all streams.
-    pub(crate) async fn run(
-        mut self,
-        mut events: mpsc::Receiver<HubEvent>,
-        stop: CancellationToken,
-    ) {
+    /// Runs until Raft stops.
+    async fn run(&mut self, events: &mut mpsc::Receiver<HubEvent>) {
         let (views, mut event_views) = (self.consensus.views(), self.consensus.event_views());
         let mut leadership = self.leadership.clone();
         leadership.mark_changed();
         loop {
             tokio::select! {
                 biased;
-                () = stop.cancelled() => break,
                 changed = leadership.changed() => {
                     if changed.is_err() {
                         break;
@@ -207,7 +229,6 @@ impl AgentHub {
                 }
             }
         }
-        self.end_all(&Status::unavailable("this server is stopping; try another"));
     }
 
     fn follow_leadership(&mut self, now: &Leadership, view: &View) {

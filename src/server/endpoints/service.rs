@@ -1,7 +1,7 @@
 //! Streams the endpoints of services to agents and proxies: all of them, then each change.
 //!
 //! Without subscribers, nothing is computed. All streams of a server share one task, which converts
-//! a change once.
+//! a change once. It is no controller: it starts with the first stream and ends with the last.
 
 use std::collections::BTreeSet;
 use std::pin::Pin;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
-use tokio_util::sync::CancellationToken;
 
+use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
 use crate::consensus::{Consensus, Leadership};
 use crate::observe::metrics::Metrics;
 
@@ -22,32 +22,32 @@ pub(crate) fn majority_timeout(node_timeout: Duration) -> Duration {
     (node_timeout / 4).clamp(MAJORITY_TIMEOUT_MIN, MAJORITY_TIMEOUT_MAX)
 }
 
-/// Forwards leadership changes, without leaders in doubt, until `stop`.
-pub(crate) async fn follow(
-    consensus: Consensus,
-    doubt_after: Duration,
-    leadership: watch::Sender<Leadership>,
-    metrics: Metrics,
-    stop: CancellationToken,
-) {
-    let publish = |now: Leadership| {
-        metrics.raft_is_leader.set(i64::from(now.ready));
-        publish(&leadership, now)
-    };
-    let mut raft = consensus.leadership();
-    loop {
-        let now = raft.borrow_and_update().clone();
-        let leads = now.ready;
-        publish(now.clone());
-        tokio::select! {
-            biased;
-            () = stop.cancelled() => return,
-            changed = raft.changed() => {
-                if changed.is_err() {
-                    return;
-                }
+/// Forwards leadership changes, without leaders in doubt.
+pub(crate) struct MajorityCheck {
+    pub(crate) consensus: Consensus,
+    pub(crate) doubt_after: Duration,
+    pub(crate) leadership: watch::Sender<Leadership>,
+    pub(crate) metrics: Metrics,
+}
+
+impl Controller for MajorityCheck {
+    const NAME: &'static str = "majority";
+    const SCOPE: Scope = Scope::EveryServer;
+
+    async fn run(&mut self, _: &RunContext) -> ControllerResult {
+        let publish = |now: Leadership| {
+            self.metrics.raft_is_leader.set(i64::from(now.ready));
+            publish(&self.leadership, now)
+        };
+        let mut raft = self.consensus.leadership();
+        loop {
+            let now = raft.borrow_and_update().clone();
+            publish(now.clone());
+            tokio::select! {
+                biased;
+                changed = raft.changed() => if changed.is_err() { return Ok(()) },
+                () = confirm_loop(&self.consensus, &now, self.doubt_after, &publish), if now.ready => {}
             }
-            () = confirm_loop(&consensus, &now, doubt_after, &publish), if leads => {}
         }
     }
 }
